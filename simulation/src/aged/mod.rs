@@ -11,6 +11,7 @@
 
 mod causes;
 mod faults;
+pub mod growth;
 pub mod reference;
 mod shop;
 
@@ -19,7 +20,7 @@ use std::time::Duration;
 
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::entropy::Entropy;
-use dynamo_core::id::PutId;
+use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::limits::{CONTEXT_BYTES_MAX, TOMBSTONE_GRACE_MS_DEFAULT};
 use dynamo_core::versions::clock::context::ContextKeys;
 use dynamo_core::versions::crdt::stored::{has_second_format, is_crdt};
@@ -32,6 +33,7 @@ use self::reference::{Shown, Violation};
 use self::shop::{Kind, Object};
 use crate::checks::known::{Findings, KnownIssue};
 use crate::regions::cluster::Region;
+use crate::regions::node::Node;
 use crate::regions::world::World;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -85,7 +87,8 @@ pub struct AgedReport {
     /// The bytes of the largest record and of the longest context.
     pub record_bytes: usize,
     pub context_bytes: usize,
-    /// The bytes of one version of the map of busy counters at the end of each week.
+    /// The bytes of one version of the map of busy counters at the end of each week, without the
+    /// totals of replaced nodes.
     pub weekly_bytes: Vec<usize>,
 }
 
@@ -109,6 +112,7 @@ pub fn run(config: AgedConfig) -> Result<AgedReport, String> {
         faults: Faults::default(),
         objects: Vec::new(),
         counters,
+        counting_nodes: BTreeSet::new(),
         numbers: 0,
         report: AgedReport::default(),
     };
@@ -137,6 +141,8 @@ struct Run {
     faults: Faults,
     objects: Vec<Object>,
     counters: usize,
+    /// The nodes that have ever incremented the busy counters.
+    counting_nodes: BTreeSet<NodeId>,
     numbers: u128,
     report: AgedReport,
 }
@@ -240,9 +246,16 @@ impl Run {
         // One region alone may lack most increments, after a restore or while its link is down.
         let regions = || self.world.regions.iter();
         let replicas = views.flat_map(|map| regions().flat_map(|region| region.replicas(&map.key)));
+        let replicas: Vec<Record> = replicas.collect();
+        let actors = replicas.iter().flat_map(|record| record.clock().vector());
+        self.counting_nodes.extend(actors.map(|(actor, _)| actor.node));
+        let present = regions().flat_map(|region| &region.nodes).map(Node::id).collect();
+        let replaced = self.counting_nodes.difference(&present).count();
         // Each concurrent version is a whole map. `check_size` bounds their sum.
-        let per_version = |record: Record| record.payload_bytes() / record.sibling_count().max(1);
-        self.report.weekly_bytes.extend(replicas.map(per_version).max());
+        let per_version = |record: &Record| record.payload_bytes() / record.sibling_count().max(1);
+        let bytes = replicas.iter().map(per_version).max().unwrap_or(0);
+        let left_behind = growth::left_behind(replaced, self.counters);
+        self.report.weekly_bytes.push(bytes.saturating_sub(left_behind));
     }
 
     fn check_size(&mut self, index: usize, record: &Record, shown: &Shown) -> Result<(), String> {
@@ -269,6 +282,9 @@ impl Run {
         // The shop moves to a new key, so that the run stays fast.
         self.report.findings.entry(KnownIssue::CountersGrowDaily).or_insert(details);
         let (kind, id) = (*kind, self.number());
+        if kind == Kind::Views {
+            self.counting_nodes.clear();
+        }
         std::mem::replace(&mut self.objects[index], Object::new(kind, id.0))
             .delete(&mut self.world, id);
         self.settle()

@@ -7,7 +7,7 @@ use dynamo_core::time::WallMs;
 use simulation::aged::reference::{
     Items, Operation, Reference, Removal, Response, Shown, Violation,
 };
-use simulation::aged::{AgedConfig, MUST_COVER, run};
+use simulation::aged::{AgedConfig, MUST_COVER, growth, run};
 use simulation::checks::known::{Findings, KnownIssue};
 
 use super::setting;
@@ -38,7 +38,10 @@ fn batch(test: &str, finalized_on: impl Fn(u64) -> u64) -> Option<Vec<KnownIssue
     let (mut covered, mut findings) = (BTreeSet::new(), Findings::new());
     let base = setting("ATOLL_SIM_BASE").unwrap_or(0);
     for seed in only.map_or(base..base + count, |seed| seed..seed + 1) {
-        let replay = format!("ATOLL_SIM_SEED={seed} cargo test -p simulation {test}");
+        let replay = format!(
+            "ATOLL_SIM_SEED={seed} ATOLL_SIM_DAYS={days} ATOLL_SIM_COUNTERS={counters} cargo test -p \
+             simulation {test}"
+        );
         let finalized_on = finalized_on(seed) as usize;
         let report = run(AgedConfig { seed, days, finalized_on, counters });
         let report = report.unwrap_or_else(|broken| panic!("{broken}\n{replay}"));
@@ -51,10 +54,7 @@ fn batch(test: &str, finalized_on: impl Fn(u64) -> u64) -> Option<Vec<KnownIssue
             "  counters: {first} bytes after a week, {last} at the end, at most {:?}",
             weeks.iter().max()
         );
-        assert!(
-            last <= 3 * first,
-            "the counters have grown from {first} to {last} bytes\n{replay}"
-        );
+        growth::check(weeks).unwrap_or_else(|grown| panic!("{grown}\n{replay}"));
         covered.extend(report.covered);
         findings.extend(report.findings);
     }
@@ -83,6 +83,16 @@ fn the_first_format_restores_expired_items_that_a_coordinator_has_missed() {
     let report = run(AgedConfig { seed, days: 60, finalized_on: 93, counters });
     let findings = report.unwrap_or_else(|broken| panic!("{broken}")).findings;
     assert!(findings.contains_key(&KnownIssue::MissedItemsOutliveExpiry), "{findings:?}");
+}
+
+#[test]
+fn the_growth_check_finds_fast_and_slow_leaks() {
+    let leaking = |weeks: usize, bytes: usize| {
+        (0..weeks).map(|week| 5_000 + week * bytes).collect::<Vec<_>>()
+    };
+    assert_eq!(growth::check(&leaking(156, 0)), Ok(()));
+    assert!(growth::check(&leaking(17, 700)).is_err());
+    assert!(growth::check(&leaking(156, 12)).is_err());
 }
 
 fn items(names: &[&str]) -> Items {
