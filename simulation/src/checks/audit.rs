@@ -36,6 +36,8 @@ pub struct Audit {
     puts: BTreeMap<(Key, Dot), PutId>,
     writes: BTreeMap<Key, Vec<Write>>,
     highest: BTreeMap<(Key, ActorId), u64>,
+    /// The highest counter of each actor in the records that its node has reaped.
+    reaped: BTreeMap<ActorId, u64>,
     durable: BTreeSet<(Key, Dot)>,
     /// In a run with changes and touches: every version as it was made.
     made: Option<BTreeMap<(Key, Dot), Sibling>>,
@@ -81,8 +83,10 @@ impl Audit {
         }
         let highest = self.highest.entry((key, dot.actor)).or_insert(0);
         // Counters of one actor have no gaps. A node that lost writes starts a new epoch, and so a
-        // new actor.
-        if dot.counter != *highest + 1 {
+        // new actor. The exception is the dot that follows the reaped counters of all keys.
+        let follows_reaped =
+            self.reaped.get(&dot.actor).is_some_and(|last| dot.counter == last + 1);
+        if dot.counter != *highest + 1 && !follows_reaped {
             return Err(format!("wrong dot: dot {dot} of key {key} follows counter {highest}"));
         }
         *highest = dot.counter;
@@ -98,6 +102,12 @@ impl Audit {
         let shown = context.map(|context| context.clock.clone()).unwrap_or_default();
         self.writes.entry(key).or_default().push(Write { dot, stamp, clock, shown });
         Ok(())
+    }
+
+    /// Notes that the node of `actor` has reaped a record with this clock.
+    pub fn reaped(&mut self, actor: ActorId, clock: &Dvv) {
+        let last = self.reaped.entry(actor).or_default();
+        *last = clock.highest(actor).max(*last);
     }
 
     /// Notes that a record has reached a disk that never loses data.

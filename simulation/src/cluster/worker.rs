@@ -350,6 +350,7 @@ impl World {
     /// Removes a dead record, as all replicas do.
     pub(crate) fn reap_record(&mut self, at: usize, key: Key) {
         let record = self.nodes[at].store.peek(key);
+        self.audit.reaped(self.nodes[at].actor.id(), record.clock());
         if !self.config.is(Mutant::ReapForgetsCounters) {
             self.nodes[at].actor.on_reaped(record.clock());
         }

@@ -178,6 +178,11 @@ fn the_audit_notices_bad_records() {
     let again = audit.minted(0, PutId(3), &second, 0, None);
     assert!(again.expect_err("twice").contains("wrong dot"));
     let third = mint(&second.record, 3, None);
+    let gap = audit.minted(1, PutId(2), &second, 0, None);
+    assert!(gap.expect_err("the first dot of another key").contains("follows counter 0"));
+    audit.reaped(first.dot.actor, first.record.clock());
+    audit.minted(2, PutId(2), &second, 0, None).expect("it follows the reaped counter");
+    audit.minted(3, PutId(3), &third, 0, None).expect_err("it skips further");
     let unknown = audit.record(0, &third.record).expect_err("nobody noted the third");
     assert!(unknown.contains("unknown write"), "{unknown}");
     let sibling = |minted: &Minted| minted.delta.siblings().next().expect("one").clone();
