@@ -11,6 +11,7 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::{Action, Attempt};
 use dynamo_core::versions::apply::put::Minted;
 use dynamo_core::versions::clock::dot::Dot;
+use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::crdt::stored::joined;
 use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::record::Value;
@@ -54,6 +55,7 @@ pub(super) struct Ledger {
 struct LastWrite {
     /// `None` for a delete.
     put: Option<PutId>,
+    dot: Dot,
     region: usize,
     at: WallMs,
 }
@@ -151,12 +153,21 @@ impl Ledger {
             *self.counts.entry(object).or_default() += 1;
             return;
         }
-        let standing = self.standing.entry(object).or_default();
         for sibling in seen.visible(now) {
-            standing.remove(&sibling.put_id);
-            self.replaced.insert(sibling.put_id);
+            self.standing.entry(object.clone()).or_default().remove(&sibling.put_id);
+            if !self.may_win_elsewhere(&object, sibling.put_id, seen.clock()) {
+                self.replaced.insert(sibling.put_id);
+            }
         }
-        standing.extend((!is_delete).then_some(id));
+        self.standing.entry(object).or_default().extend((!is_delete).then_some(id));
+    }
+
+    /// True if another region has just applied an attempt of the last-write-wins `put` that was not
+    /// `seen`. Its clock may be ahead: the limit `retry-applied-twice`.
+    fn may_win_elsewhere(&self, object: &ObjectKey, put: PutId, seen: &Dvv) -> bool {
+        let mut last = self.last.get(object).into_iter().flatten();
+        object.bucket().as_str() == LWW_BUCKET
+            && last.any(|write| write.put == Some(put) && !seen.covers(&write.dot))
     }
 
     /// Sends one attempt to any router of `region`.
@@ -183,7 +194,7 @@ impl Ledger {
         // Within a region the later write wins whatever the clocks show.
         let last = self.last.entry(object.clone()).or_default();
         last.retain(|earlier| earlier.region != region && now.since(earlier.at) <= SKEW);
-        last.push(LastWrite { put, region, at: now });
+        last.push(LastWrite { put, dot: minted.dot, region, at: now });
         minted
     }
 }

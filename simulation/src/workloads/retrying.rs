@@ -8,7 +8,7 @@
 use crate::checks::history::PutEnd;
 use crate::checks::known::KnownIssue;
 use crate::cluster::founding::object;
-use crate::cluster::node::Node;
+use crate::cluster::node::{Node, ProcessState};
 use crate::cluster::store::Key;
 use crate::cluster::world::World;
 use crate::config::{SimConfig, Workload};
@@ -126,7 +126,16 @@ impl World {
                     .versions(id)
                     .any(|put| !self.duplicates.contains(&(key, put.dot)))
             };
-            if self.config.loses_power() && !self.nodes.iter().any(remembers) {
+            let running = self.nodes.iter().filter(|node| node.life == ProcessState::Running);
+            let running = running.filter(|node| remembers(node)).count();
+            let is_out_of_reach = if self.config.loses_power() {
+                // A node may have learned it again from a record, but a quorum can miss that node.
+                running < self.config.w.into()
+            } else {
+                // With w=1, writes go on while all nodes that remember it are down.
+                running == 0 && self.nodes.iter().any(remembers)
+            };
+            if is_out_of_reach {
                 self.findings.entry(KnownIssue::RetryAppliedTwice).or_insert(what);
             } else {
                 self.violate(what);

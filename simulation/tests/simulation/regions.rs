@@ -24,6 +24,11 @@ fn regions_end_equal_and_right() {
 }
 
 #[test]
+fn a_retry_in_another_region_may_win_within_the_clock_skew() {
+    assert_eq!(run(303_308_760, None).err(), None);
+}
+
+#[test]
 fn bugs_of_regions_are_noticed() {
     use RegionMutant::{
         LostDiskUnnoticed, LostRegionUnnoticed, ReapWithoutAsking, RowRemovedAfterWrite,
