@@ -40,28 +40,31 @@ const SEEDS_MAX: u64 = 1_000;
 /// Seeds that notice a mutant which the first seeds miss. They are tried first. If a change of the
 /// core makes other runs of them, the test only takes longer.
 const NOTICED_AT: &[(Mutant, u64)] = &[
-    (Mutant::ResponseBeforeHint, 61),
+    (Mutant::ResponseBeforeHint, 100),
     (Mutant::DeleteReadsTooFew, 13),
     (Mutant::EmptyDeleteForgotten, 46),
-    (Mutant::FallbackConfirmsDelete, 11),
-    (Mutant::FirstVersionRemembered, 53),
-    (Mutant::KeepsEpochOnRemoval, 473),
-    (Mutant::LeaverDropsAll, 61),
+    (Mutant::FallbackConfirmsDelete, 16),
+    (Mutant::FirstVersionRemembered, 48),
+    (Mutant::KeepsEpochOnRemoval, 69),
+    (Mutant::LeaverDropsAll, 71),
     (Mutant::LossReportedOnce, 216),
     (Mutant::LostLastWriteAcknowledged, 125),
-    (Mutant::NewDiskOldEpoch, 20),
-    (Mutant::NoNewEpoch, 20),
+    (Mutant::NewDiskOldEpoch, 85),
+    (Mutant::NoNewEpoch, 107),
     (Mutant::OwnClockOnly, 28),
-    (Mutant::ReadersAloneConfirm, 253),
+    (Mutant::RaisedCountsAsHeld, 38),
+    (Mutant::ReadersAloneConfirm, 60),
     (Mutant::ReapForgetsCounters, 279),
     (Mutant::ReplacesUnconfirmed, 394),
-    (Mutant::TouchWithNewStamp, 24),
+    (Mutant::TouchWithNewStamp, 14),
 ];
 
 /// Seeds of a kind that reach a rare behaviour, or once showed a bug.
 const ALSO_RUN: &[(&str, u64)] = &[
+    ("random", 303_307_926),
     ("moving", 971),
     ("reaping", 10_169),
+    ("reaping", 303_307_955),
     ("buffered", 12_562),
     ("buffered", 303_308_786),
     ("editing", 10_092),
@@ -70,8 +73,11 @@ const ALSO_RUN: &[(&str, u64)] = &[
     ("editing", 11_655),
     ("editing", 13_295),
     ("retrying", 10_174),
+    ("retrying", 303_308_274),
+    ("retrying", 303_309_453),
     ("copies", 10_467),
     ("copies", 11_822),
+    ("copies", 303_308_157),
     ("watching", 10_076),
 ];
 
