@@ -28,9 +28,10 @@ async fn records_that_are_dead_on_all_nodes_are_removed_on_all_nodes() {
     })
     .await;
     assert!(scene.store(1).content().records.contains_key(&hinted.storage_key()));
-    let removed: f64 =
-        workers.iter().map(|worker| worker.metric("atoll_reap_removed_keys_total", "")).sum();
-    assert_eq!(removed as usize, OBJECTS / 2 - 1);
+    let removed =
+        |index: usize| workers[index].metric("atoll_reap_removed_keys_total", "") as usize;
+    until("the removals are counted", || removed(0) + removed(1) >= OBJECTS / 2 - 1).await;
+    assert_eq!(removed(0) + removed(1), OBJECTS / 2 - 1);
     let overdue = |index: usize| workers[index].metric("atoll_reap_overdue_seconds", "");
     until("the tombstone with a hint is overdue", || overdue(0).max(overdue(1)) >= 6.0).await;
     for worker in workers {
