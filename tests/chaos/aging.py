@@ -20,6 +20,7 @@ from tests.chaos.reference import SESSIONS, Cut, Place
 from tests.support.harness import eventually
 from tests.support.hosts import SERVICES, STORAGE, Hosts, named, sh, strike_off
 from tests.support.http import get_json
+from tests.support.tools import faketime_library
 
 DAY_S = 86_400
 WORKER = "anti-entropy-worker"
@@ -47,10 +48,8 @@ class Calendar:
 
     def __init__(self, folder: Path) -> None:
         self.file, self.ahead_s, self.day = folder / "time", 0, 0
-        libraries = list(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
-        assert libraries, "libfaketime is missing"
         self.environment = {
-            "LD_PRELOAD": str(libraries[0]),
+            "LD_PRELOAD": faketime_library(),
             "FAKETIME_TIMESTAMP_FILE": str(self.file),
             "FAKETIME_NO_CACHE": "1",
             "FAKETIME_DONT_FAKE_MONOTONIC": "0",

@@ -3,14 +3,16 @@ keys, the host that was away gets what it missed, the upgrade can be finalized, 
 
 import json
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
 
 from tests.compat.cluster import HOSTS, Cluster, ask, shown
 from tests.support.harness import eventually
+from tests.support.tools import faketime_library
 
-pytestmark = [pytest.mark.ci, pytest.mark.isolated, pytest.mark.needs("xz")]
+pytestmark = [pytest.mark.ci, pytest.mark.isolated, pytest.mark.needs("xz", "faketime")]
 
 
 def listed(host: int, bucket: str) -> list[str]:
@@ -25,7 +27,7 @@ def listed(host: int, bucket: str) -> list[str]:
     return [f"{bucket}/{key}" for key in json.loads(body)["keys"]]
 
 
-def check(cluster, want):
+def check(cluster, want, may_reap=False):
     """Compares what is shown with what was."""
     eventually("the hints are delivered", lambda: not json.loads(cluster.atoll("health", "--json"))["hints"], pause_s=0.5)
     # After a day offline, a node returns 503 until a peer has confirmed that its data is current.
@@ -33,7 +35,8 @@ def check(cluster, want):
     for path, expected in want.items():
         for host in HOSTS:
             found = shown(host, path)
-            assert found == expected, f"{path} through host {host}: {found}, and was {expected}"
+            is_reaped = may_reap and expected[0] == 404 and found == [404, None, []]
+            assert found == expected or is_reaped, f"{path} through host {host}: {found}, and was {expected}"
     for bucket in {path.rpartition("/")[0] for path in want}:
         living = sorted(path for path, (status, _, _) in want.items() if path.startswith(f"{bucket}/") and status != 404)
         for host in HOSTS:
@@ -82,10 +85,29 @@ ARCHIVES = sorted((Path(__file__).parent / "data").glob("*.tar.xz"))
 assert ARCHIVES, "no data of an earlier release"
 
 
+def unpack(archive, folder):
+    """Returns what the release showed."""
+    subprocess.run(["tar", "-C", folder, "-xf", archive], check=True)
+    return json.loads((folder / "want.json").read_text(encoding="utf-8"))
+
+
 @pytest.mark.parametrize("archive", ARCHIVES, ids=lambda path: path.name)
-def test_data_of_a_release(binary, tmp_path, archive):
-    subprocess.run(["tar", "-C", tmp_path, "-xf", archive], check=True)
-    want = json.loads((tmp_path / "want.json").read_text(encoding="utf-8"))
+def test_data_after_the_grace_period(binary, tmp_path, archive):
+    """By the real clock, the hosts were offline for days. They may remove a tombstone at any moment."""
+    want = unpack(archive, tmp_path)
+    with Cluster(binary, tmp_path / "data") as cluster:
+        check(cluster, want, may_reap=True)
+
+
+@pytest.mark.parametrize("archive", ARCHIVES, ids=lambda path: path.name)
+def test_data_of_a_release(binary, tmp_path, archive, monkeypatch):
+    """The clocks are set to an hour after the data was written, so every tombstone must still exist."""
+    want = unpack(archive, tmp_path)
+    offset_s = (tmp_path / "want.json").stat().st_mtime + 3600 - time.time()
+    monkeypatch.setenv("LD_PRELOAD", faketime_library())
+    monkeypatch.setenv("FAKETIME", f"{offset_s:+.0f}")
+    monkeypatch.setenv("FAKETIME_DONT_FAKE_MONOTONIC", "1")
+    monkeypatch.setenv("NO_FAKE_STAT", "1")
     identity_format = 2 if archive.name in FIRST_CLUSTER_VERSION else 3
     for upgrade in (lambda cluster: finalize(cluster, identity_format), stays_finalized):
         with Cluster(binary, tmp_path / "data") as cluster:
