@@ -12,6 +12,7 @@ use crate::limits::TREE_KEYS_MAX;
 use crate::membership::cluster_view::ClusterView;
 use crate::repair::merkle::{KeyEntry, Leaf, Prefix};
 use crate::repair::messages::reap::{ReapCheckResponse, ReapItem, ReapPresence, ReapResult};
+use crate::repair::reap::round::may_miss_leaving_node;
 use crate::ring::ReplicaSets;
 use crate::versions::crdt::stored::is_crdt;
 use crate::versions::record::digest::RecordDigest;
@@ -240,7 +241,7 @@ pub fn presence(
         answer.ring == view.version() && answer.check(objects.len()).is_ok()
     };
     let mut nodes = view.nodes().filter(|node| node.status.may_hold());
-    if !nodes.all(|node| answers.get(&node.id).is_some_and(fits)) {
+    if may_miss_leaving_node(view) || !nodes.all(|node| answers.get(&node.id).is_some_and(fits)) {
         return None;
     }
     let of = |(index, object): (usize, &ObjectKey)| {

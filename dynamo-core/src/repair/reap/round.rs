@@ -15,7 +15,7 @@ use super::candidate::Candidate;
 use crate::id::{ActorId, NodeId, PartitionId};
 use crate::key::ObjectKey;
 use crate::limits::REAP_KEYS_MAX;
-use crate::membership::cluster_view::ClusterView;
+use crate::membership::cluster_view::{ClusterView, MemberStatus};
 use crate::membership::links::Link;
 use crate::repair::messages::reap::{ReapCheckResponse, ReapItem, ReapResult};
 use crate::ring::RingVersion;
@@ -30,6 +30,9 @@ pub enum NotNow {
     /// An owner does not hold the partition yet.
     #[error("an owner does not hold the partition yet")]
     Unsettled,
+    /// See [`may_miss_leaving_node`].
+    #[error("the states of other nodes have not arrived yet")]
+    StatesMissing,
     /// A node did not respond.
     #[error("node {0} did not respond")]
     Unanswered(NodeId),
@@ -39,6 +42,15 @@ pub enum NotNow {
     /// The responses allow nothing.
     #[error("no candidate may be removed yet")]
     NothingAllowed,
+}
+
+/// True if a node that counts as removed may still be handing over data. A former member without a
+/// gossiped state counts as removed, but that proves nothing while those of members are missing too.
+pub fn may_miss_leaving_node(view: &ClusterView) -> bool {
+    let mut unknown = view.nodes().filter(|node| node.store_id.is_none());
+    view.members().any(|node| node.store_id.is_none())
+        && unknown
+            .any(|node| node.status == MemberStatus::Removed && !view.is_force_removed(node.id))
 }
 
 /// An action of the driver for a round.
@@ -112,8 +124,8 @@ impl ReapRound {
     /// Begins a round for candidates of one partition, at most [`REAP_KEYS_MAX`]. The others are
     /// left to the next round.
     ///
-    /// Returns [`NotNow::NotFirstOwner`], [`NotNow::Unsettled`], or [`NotNow::NothingAllowed`] if
-    /// there are no candidates.
+    /// Returns [`NotNow::NotFirstOwner`], [`NotNow::StatesMissing`], [`NotNow::Unsettled`], or
+    /// [`NotNow::NothingAllowed`] if there are no candidates.
     pub fn start(
         me: NodeId,
         view: Arc<ClusterView>,
@@ -123,6 +135,9 @@ impl ReapRound {
     ) -> Result<(Self, Vec<ReapEffect>), NotNow> {
         if view.wanting(partition).first() != Some(&me) {
             return Err(NotNow::NotFirstOwner);
+        }
+        if may_miss_leaving_node(&view) {
+            return Err(NotNow::StatesMissing);
         }
         let is_settled = |candidate: &Candidate| {
             let of = view.replication().get(Some(candidate.object().bucket()));

@@ -16,6 +16,7 @@ use dynamo_core::membership::cluster_view::{
     Addresses, ClusterView, MemberStatus, NodeInfo, RingSnapshot,
 };
 use dynamo_core::params::{BucketProps, Reconciliation};
+use dynamo_core::regions::far;
 use dynamo_core::repair::merkle::KeyEntry;
 use dynamo_core::repair::messages::reap::{
     ReapAction, ReapCheckResponse, ReapPresence, ReapResult,
@@ -50,6 +51,10 @@ fn object() -> ObjectKey {
 
 /// Five nodes; all except the last are members. Partition 0 belongs to the first three in order.
 pub(crate) fn view(holders: &[u128]) -> Arc<ClusterView> {
+    view_with_states(holders, &[0, 1, 2, 3])
+}
+
+fn view_with_states(holders: &[u128], known: &[u128]) -> Arc<ClusterView> {
     let partitions = Partitions::new(4).unwrap();
     let info = |number: u128| NodeInfo {
         id: node(number),
@@ -60,7 +65,7 @@ pub(crate) fn view(holders: &[u128]) -> Arc<ClusterView> {
         status: if number == 4 { MemberStatus::Removed } else { MemberStatus::Member },
         incarnation: Incarnation(1),
         holds: holders.contains(&number).then(|| PartitionSet::full(partitions)),
-        store_id: None,
+        store_id: known.contains(&number).then_some(StoreId(1)),
         founding_store: None,
         epoch: 1,
         buckets: None,
@@ -198,6 +203,20 @@ fn a_copy_outside_the_owners_is_removed_first() {
     let (mut round, _) = decide(&record, &answers);
     let effects = round.on_event(ReapEvent::Reaped { node: node(3), results: None });
     assert_eq!(effects, [ReapEffect::Over(Err(NotNow::Unanswered(node(3))))]);
+}
+
+#[test]
+fn nothing_is_removed_while_a_former_member_may_still_be_leaving() {
+    let answers = all_agree(&tombstone()).into_iter();
+    let answers = answers.map(|(number, answer)| (node(number), answer.unwrap())).collect();
+    let cases: [(&[u128], _); 3] =
+        [(&[0, 1, 2], Some(NotNow::StatesMissing)), (&[0, 1, 2, 3], None), (&[0, 1, 2, 4], None)];
+    for (known, refusal) in cases {
+        let view = view_with_states(&[0, 1, 2], known);
+        assert_eq!(far::presence(&view, &[here()], &answers).is_none(), refusal.is_some());
+        let round = ReapRound::start(node(0), view, P, vec![candidate(&tombstone())], now());
+        assert_eq!(round.err(), refusal);
+    }
 }
 
 #[test]
