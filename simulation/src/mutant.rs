@@ -164,17 +164,10 @@ impl Mutant {
             | Self::KeepsEpochOnRemoval
             | Self::LeaverDropsAll
             | Self::TreeForgetsRemoval => SimConfig::moving(seed),
-            Self::RaisedCountsAsHeld | Self::LoweredCopiesStay | Self::ReleasesOnAdvertisement => {
-                SimConfig::copies(seed)
-            }
-            Self::ReadersAloneConfirm => SimConfig {
-                strict: true,
-                listers: 0,
-                reap: None,
-                changes: 20,
-                loss: 300,
-                ..SimConfig::copies(seed)
-            },
+            Self::RaisedCountsAsHeld
+            | Self::LoweredCopiesStay
+            | Self::ReleasesOnAdvertisement
+            | Self::ReadersAloneConfirm => SimConfig::copies(seed),
             Self::ReapWithoutEvidence | Self::ReapForgetsCounters | Self::ShedsByOwnClock => {
                 SimConfig::reaping(seed)
             }

@@ -84,23 +84,17 @@ impl Agent {
     }
 
     /// Starts a new process on the same disk. A crash may have lost the states of other nodes,
-    /// since they are not worth a flush. `stored` returns what the file has of a state.
-    fn restart(
-        &mut self,
-        forgets: bool,
-        stored: fn(&NodeState) -> NodeState,
-        now: Mono,
-        life: u64,
-    ) -> Result<(), HistoryError> {
+    /// since they are not worth a flush.
+    fn restart(&mut self, forgets: bool, now: Mono, life: u64) -> Result<(), HistoryError> {
         let last = self.membership.my_state();
         let incarnation = Incarnation(last.stamp.incarnation.0 + 1);
         let stamp = Stamp { incarnation, life, version: 1 };
-        let me = NodeState { stamp, ..stored(last) };
+        let me = NodeState { stamp, ..last.without_buckets() };
         let mut kept = self.membership.everything();
         if forgets {
             kept.states.clear();
         }
-        kept.states = kept.states.iter().map(stored).collect();
+        kept.states = kept.states.iter().map(NodeState::without_buckets).collect();
         self.membership = Membership::new(me, now);
         self.membership.apply(kept, now)
     }
@@ -254,9 +248,7 @@ impl World {
     pub(crate) fn restart_agent(&mut self, at: usize) {
         let forgets = self.rng.chance(1, 4);
         let (now, life) = (self.now, self.rng.next_u64());
-        let is_current = self.config.knows_buckets();
-        let stored = if is_current { NodeState::clone } else { NodeState::without_buckets };
-        if let Err(error) = self.nodes[at].agent.restart(forgets, stored, now, life) {
+        if let Err(error) = self.nodes[at].agent.restart(forgets, now, life) {
             self.violate(format!("node {at} cannot read its own history: {error}"));
         }
         self.nodes[at].agent.view = None;

@@ -1,6 +1,7 @@
 //! Bootstraps a run's cluster with one event that lists all founders. Each founder holds its share
 //! of an empty cluster. Also defines the names and placement used in a run.
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
@@ -9,7 +10,6 @@ use crate::cluster::store::Key;
 use crate::cluster::world::{WALL_START_MS, id_of};
 use crate::config::SimConfig;
 use crate::workloads::copies::first_entries;
-use dynamo_core::by_bucket::ByBucket;
 use dynamo_core::id::{ClusterId, Incarnation, NodeId, PartitionId, StoreId};
 use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::membership::fold::Fold;
@@ -19,7 +19,7 @@ use dynamo_core::membership::plan::FoundingParams;
 use dynamo_core::membership::state::{NodeState, Stamp, StoreState};
 use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::params::BucketProps;
-use dynamo_core::ring::{PartitionSet, Partitions, Ring};
+use dynamo_core::ring::{PartitionSet, Partitions};
 use dynamo_core::time::{Mono, WallMs};
 
 /// Partitions of the simulated ring.
@@ -100,9 +100,7 @@ pub(crate) fn first_store(node: usize) -> StoreId {
 #[derive(Debug)]
 pub(crate) struct Founding {
     event: Event,
-    ring: Ring,
-    /// The number of founders that hold each partition.
-    depth: u8,
+    shares: BTreeMap<NodeId, PartitionSet>,
 }
 
 impl Founding {
@@ -137,31 +135,24 @@ impl Founding {
         let mut history = History::new();
         history.insert(event.clone()).expect("a founding event opens a history");
         let fold = Fold::after(None, &event, history.version()).expect("the event founds");
-        Self { event, ring: Ring::clone(&fold.ring), depth: SPACING.max(config.n) }
+        let shares = (0..config.nodes)
+            .map(|index| {
+                let mut share = PartitionSet::empty(PARTITIONS);
+                for partition in PARTITIONS.iter() {
+                    let list = fold.ring.preference_list(partition);
+                    if list.is_primary(id_of(index), SPACING.max(config.n)) {
+                        share.insert(partition);
+                    }
+                }
+                (id_of(index), share)
+            })
+            .collect();
+        Self { event, shares }
     }
 
     /// The partitions of which a node was a replica at the founding.
     pub(crate) fn share_of(&self, node: NodeId) -> PartitionSet {
-        self.share_with(node, self.depth)
-    }
-
-    /// Those of them that it holds of a bucket with `n` copies.
-    fn share_with(&self, node: NodeId, n: u8) -> PartitionSet {
-        let mut share = PartitionSet::empty(PARTITIONS);
-        for partition in PARTITIONS.iter() {
-            if self.ring.preference_list(partition).is_primary(node, n.min(self.depth)) {
-                share.insert(partition);
-            }
-        }
-        share
-    }
-
-    fn holdings_of(&self, node: NodeId, config: &SimConfig) -> ByBucket<PartitionSet> {
-        let entries = first_entries(config);
-        ByBucket::from_fn(buckets(), |bucket| {
-            let props = bucket.and_then(|bucket| entries.get(bucket.as_str())?.props);
-            self.share_with(node, props.map_or(config.n, |props| props.n))
-        })
+        self.shares.get(&node).cloned().unwrap_or_else(|| PartitionSet::empty(PARTITIONS))
     }
 
     /// The initial knowledge of a node's agent. Founders know everything except the report of a
@@ -170,11 +161,7 @@ impl Founding {
         let state_of = |index: usize| {
             let share = self.share_of(id_of(index));
             let here = index < config.nodes && config.late != Some(index);
-            let mut state = state(index, here.then_some(share), config);
-            if let Some(store) = state.store.as_mut().filter(|_| here && config.knows_buckets()) {
-                store.buckets = Some(self.holdings_of(state.node, config));
-            }
-            state
+            state(index, here.then_some(share), config)
         };
         let mut membership = Membership::new(state_of(index), Mono(0));
         if index < config.nodes {

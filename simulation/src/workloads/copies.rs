@@ -51,15 +51,6 @@ pub(crate) fn first_entries(config: &SimConfig) -> BTreeMap<String, BucketEntry>
     all.map(|(bucket, n)| (bucket.to_string(), entry(n))).collect()
 }
 
-impl SimConfig {
-    /// True if every state of a node has the holdings of its buckets. Other runs begin and restart with
-    /// the states of the first two releases. Agents then guess the holdings, which is not enough for
-    /// [`World::is_promised`].
-    pub(crate) fn knows_buckets(&self) -> bool {
-        self.copies && self.strict
-    }
-}
-
 impl World {
     /// N, R and W of a key under `view`. A W of 0 stands for `w=any`.
     pub(crate) fn quorums(&self, view: Option<&ClusterView>, key: Key) -> (u8, u8, u8) {

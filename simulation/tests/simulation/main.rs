@@ -53,7 +53,7 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
     (Mutant::NoNewEpoch, 107),
     (Mutant::OwnClockOnly, 28),
     (Mutant::RaisedCountsAsHeld, 38),
-    (Mutant::ReadersAloneConfirm, 60),
+    (Mutant::ReadersAloneConfirm, 253),
     (Mutant::ReapForgetsCounters, 279),
     (Mutant::ReplacesUnconfirmed, 394),
     (Mutant::TouchWithNewStamp, 14),
@@ -78,6 +78,7 @@ const ALSO_RUN: &[(&str, u64)] = &[
     ("copies", 10_467),
     ("copies", 11_822),
     ("copies", 303_308_157),
+    ("copies", 303_309_774),
     ("watching", 10_076),
 ];
 

@@ -1,7 +1,7 @@
 //! Scripts of gets. Replies: `2=ab` is a record, `2=same` the same record. `2=none` is absence at a
 //! node that holds the partition, `2=empty` absence at one that does not.
 //! `2=~ab` and `2=~same` also come from a node that does not hold it.
-//! `2=deleted_nothing` remembers the put of a lookup.
+//! `2=deleted_nothing` remembers the put of a lookup, and `2=applied:a` has a record with it.
 
 use dynamo_core::id::PutId;
 use dynamo_core::params::Reconciliation;
@@ -92,7 +92,12 @@ fn event_of(text: &str) -> GetEvent {
             put: AppliedPut::nothing_to_delete(),
             holds,
         },
-        record => ReplicaReply::Record { record: record_text::parse(record), holds },
+        record => match record.strip_prefix("applied:").map(record_text::parse) {
+            Some(record) => {
+                ReplicaReply::Applied { record, put: AppliedPut::nothing_to_delete(), holds }
+            }
+            None => ReplicaReply::Record { record: record_text::parse(record), holds },
+        },
     };
     GetEvent::Reply { from: node(from), reply }
 }

@@ -109,6 +109,9 @@ impl Tally {
     /// among the holders. If fewer nodes hold the partition than the goal asks (the rest was lost),
     /// all remaining holders are enough for the second set. Otherwise a partition that lost two of
     /// three disks could not be written until it is restored.
+    ///
+    /// If no holder is known, `pw` cannot be met. Holders may exist all the same, and a strict read
+    /// could rely on them alone after the next ring change.
     pub fn of_write(replicas: &ReplicaSets, goal: WriteGoal, pw: u8) -> Self {
         let mut tally = Self::without_sets(goal == WriteGoal::Any);
         for (index, members) in replicas.write_sets().iter().enumerate() {
@@ -118,6 +121,9 @@ impl Tally {
                 WriteGoal::Count(count) => usize::from(count).min(most),
             };
             tally.add_set(members, needed, usize::from(pw).min(most));
+        }
+        if replicas.holders.is_empty() && pw > 0 {
+            tally.add_set(&[], 0, pw.into());
         }
         tally
     }

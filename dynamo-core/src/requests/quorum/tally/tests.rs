@@ -67,6 +67,14 @@ fn a_set_of_holders_that_is_too_small_needs_all_it_has() {
 }
 
 #[test]
+fn a_strict_write_needs_a_known_holder() {
+    let unknown = replicas(&[1, 2, 3], &[]);
+    check(write(&unknown, 2, 0), &[1, 2], &[(1, false), (2, true)]);
+    let (strict, open) = (write(&unknown, 2, 2), |_| Open { itself: true, stand_in: true });
+    assert_eq!((strict.is_possible(open), strict.prospects(open)), (false, (2, 0)));
+}
+
+#[test]
 fn any_copy_satisfies_any() {
     let settled = replicas(&[1, 2, 3], &[1, 2, 3]);
     check(Tally::of_write(&settled, WriteGoal::Any, 0), &[-3], &[(1, true)]);

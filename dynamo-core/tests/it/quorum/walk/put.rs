@@ -196,6 +196,9 @@ impl<'a> PutLog<'a> {
         reports: &[ReplicaReport],
         counts: impl Fn(&ReplicaReport) -> bool,
     ) -> bool {
+        if self.plan.pw > 0 && self.plan.replicas.holders.is_empty() {
+            return false;
+        }
         let sets = self.plan.replicas.write_sets();
         sets.iter().enumerate().all(|(index, set)| {
             let (any, own) = recount(set, reports, &counts, |_| true);
