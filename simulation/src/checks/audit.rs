@@ -44,7 +44,7 @@ pub struct Audit {
 }
 
 /// The siblings of a record as a client counts them: two versions of one put are one.
-pub(crate) fn puts_among_siblings(record: &Record) -> usize {
+fn puts_among_siblings(record: &Record) -> usize {
     record.siblings().map(|sibling| sibling.put_id).collect::<BTreeSet<_>>().len()
 }
 
@@ -62,8 +62,8 @@ impl Audit {
         Self { made: Some(BTreeMap::new()), ..Self::default() }
     }
 
-    /// Notes that a coordinator minted a version for `put`. The coordinator's record had `before`
-    /// siblings. The client had been shown the versions in `context`.
+    /// Notes that a coordinator minted a version for `put`. The coordinator's record was
+    /// `before`. The client had been shown the versions in `context`.
     ///
     /// # Errors
     /// The dot names another put already, the counters of the actor are not contiguous, or there
@@ -73,7 +73,7 @@ impl Audit {
         key: Key,
         put: PutId,
         minted: &Minted,
-        before: usize,
+        before: &Record,
         context: Option<&CausalContext>,
     ) -> Result<(), String> {
         let dot = minted.dot;
@@ -83,15 +83,16 @@ impl Audit {
         }
         let highest = self.highest.entry((key, dot.actor)).or_insert(0);
         // Counters of one actor have no gaps. A node that lost writes starts a new epoch, and so a
-        // new actor. The exception is the dot that follows the reaped counters of all keys.
-        let follows_reaped =
-            self.reaped.get(&dot.actor).is_some_and(|last| dot.counter == last + 1);
+        // new actor. The exception is its first dot in a record, which follows the reaped counters
+        // of all keys.
+        let follows_reaped = before.clock().highest(dot.actor) == 0
+            && self.reaped.get(&dot.actor).is_some_and(|last| dot.counter == last + 1);
         if dot.counter != *highest + 1 && !follows_reaped {
             return Err(format!("wrong dot: dot {dot} of key {key} follows counter {highest}"));
         }
         *highest = dot.counter;
         let count = puts_among_siblings(&minted.record);
-        if count > SIBLINGS_MAX.max(before) {
+        if count > SIBLINGS_MAX.max(puts_among_siblings(before)) {
             return Err(format!("too many siblings: a put leaves {count} siblings of key {key}"));
         }
         let stamp = minted.delta.sibling(&dot).map(|sibling| sibling.stamp).unwrap_or_default();

@@ -39,6 +39,8 @@ pub struct PutEntry {
     /// True if a process that remembered it has ended. If another coordinator made a version of it,
     /// that version may stand beside the one that superseded the first.
     pub forgotten: bool,
+    /// True if a new replica received a record that supersedes it, but not its id.
+    pub missed_in_transfer: bool,
     /// Number of its attempts that have reached a coordinator, including resent messages.
     pub attempts: u32,
     /// True if a node knew its version as superseded before it ended, and could not tell if an
@@ -71,6 +73,7 @@ impl PutEntry {
             expires: false,
             minted: 0,
             forgotten: false,
+            missed_in_transfer: false,
             attempts: 0,
             is_loss_hidden: false,
             last_minted: Mono(0),

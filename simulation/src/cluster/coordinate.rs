@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use crate::checks::audit::puts_among_siblings;
 use crate::cluster::founding::object;
 use crate::cluster::network::{Answer, Merge, Request};
 use crate::cluster::node::{AfterCommit, GetRun, Purpose, PutRun, Requester};
@@ -427,8 +426,8 @@ impl World {
         if local.is_empty() && self.reaped.contains(&key) {
             self.covered("put made anew after the reap");
         }
-        let (siblings, context) = (puts_among_siblings(&local), command.context.as_ref());
-        let noted = self.audit.minted(key, command.put_id, &minted, siblings, context);
+        let context = command.context.as_ref();
+        let noted = self.audit.minted(key, command.put_id, &minted, &local, context);
         self.demand(noted);
         self.demand(self.audit.record(key, &minted.record));
         self.note(|| format!("node {at} key {key}: put makes {}", shown(&minted.record)));

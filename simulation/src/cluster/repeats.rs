@@ -72,6 +72,21 @@ impl World {
         }
     }
 
+    /// Notes the superseded puts whose ids a new replica does not receive with `incoming`.
+    pub(crate) fn note_missed_in_transfer(&mut self, at: usize, key: Key, incoming: &Record) {
+        let node = &self.nodes[at];
+        if self.config.changes == 0 || node.confirms(key) {
+            return;
+        }
+        let known = node.memory.of(object(key).position());
+        for put in self.audit.puts_superseded_unseen(key, &node.store.peek(key), incoming) {
+            if let Some(entry) = self.history.puts.get_mut(&put) {
+                entry.missed_in_transfer |=
+                    !known.versions(put).any(|version| version.is_hidden_in(put, incoming));
+            }
+        }
+    }
+
     pub(crate) fn note_hidden_loss(&mut self, put: PutId) {
         if let Some(entry) = self.history.puts.get_mut(&put) {
             entry.is_loss_hidden |= entry.end.is_none();

@@ -264,6 +264,7 @@ impl World {
             let key = key_of(&object).filter(|key| self.takes(at, *key, ring, None));
             answers.push(match key {
                 Some(key) => {
+                    self.note_missed_in_transfer(at, key, &record);
                     self.merge(at, key, &record, Durability::Fsync);
                     MergeResponse::Merged
                 }

@@ -133,7 +133,7 @@ impl World {
                 running < self.config.w.into()
             } else {
                 // With w=1, writes go on while all nodes that remember it are down.
-                running == 0 && self.nodes.iter().any(remembers)
+                self.config.w == 1 && running == 0 && self.nodes.iter().any(remembers)
             };
             if is_out_of_reach {
                 self.findings.entry(KnownIssue::RetryAppliedTwice).or_insert(what);

@@ -30,6 +30,7 @@ fn good() -> History {
         expires: false,
         minted: 1,
         forgotten: false,
+        missed_in_transfer: false,
         attempts: 1,
         is_loss_hidden: false,
         last_minted: Mono(1),
@@ -72,6 +73,8 @@ fn bad() -> [(&'static str, &'static str, Spoil); 14] {
             h.puts.get_mut(&PutId(2)).expect("put").seen.clear();
         }),
         ("superseded and back", "resurrected version", |h| {
+            // That excuses only a second version.
+            h.puts.get_mut(&PutId(1)).expect("put").missed_in_transfer = true;
             let back = (PutId(1), Some("one".to_owned()));
             h.last.get_mut(&0).expect("key").iter_mut().for_each(|one| one.push(back.clone()));
         }),
@@ -172,17 +175,20 @@ fn the_audit_notices_bad_records() {
     let second = mint(&first.record, 2, Some(context_of(&first.record)));
     let seen = context_of(&first.record);
     for (minted, id, context) in [(&first, 1, None), (&second, 2, Some(&seen))] {
-        audit.minted(0, PutId(id), minted, 0, context).expect("two dots");
+        audit.minted(0, PutId(id), minted, &Record::default(), context).expect("two dots");
         audit.record(0, &minted.record).expect("a good record");
     }
-    let again = audit.minted(0, PutId(3), &second, 0, None);
+    let again = audit.minted(0, PutId(3), &second, &Record::default(), None);
     assert!(again.expect_err("twice").contains("wrong dot"));
     let third = mint(&second.record, 3, None);
-    let gap = audit.minted(1, PutId(2), &second, 0, None);
+    let gap = audit.minted(1, PutId(2), &second, &Record::default(), None);
     assert!(gap.expect_err("the first dot of another key").contains("follows counter 0"));
     audit.reaped(first.dot.actor, first.record.clock());
-    audit.minted(2, PutId(2), &second, 0, None).expect("it follows the reaped counter");
-    audit.minted(3, PutId(3), &third, 0, None).expect_err("it skips further");
+    audit.minted(4, PutId(2), &second, &first.record, None).expect_err("not the first dot");
+    audit
+        .minted(2, PutId(2), &second, &Record::default(), None)
+        .expect("it follows the reaped counter");
+    audit.minted(3, PutId(3), &third, &Record::default(), None).expect_err("it skips further");
     let unknown = audit.record(0, &third.record).expect_err("nobody noted the third");
     assert!(unknown.contains("unknown write"), "{unknown}");
     let sibling = |minted: &Minted| minted.delta.siblings().next().expect("one").clone();
@@ -211,7 +217,7 @@ fn the_audit_accepts_a_second_version_of_a_put() {
         let command = put(id, context.cloned());
         let minted = coordinate_put(record, &command, &mut actors[at], WallMs(1_000));
         let minted = minted.expect("a legal put");
-        audit.minted(0, PutId(id), &minted, 0, context).expect("a new dot");
+        audit.minted(0, PutId(id), &minted, &Record::default(), context).expect("a new dot");
         minted
     };
     let first = mint(0, &Record::default(), 1, None);

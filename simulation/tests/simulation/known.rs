@@ -56,6 +56,11 @@ fn replaced_value_returns() {
 }
 
 #[test]
+fn new_replica_keeps_duplicate() {
+    check_still_occurs(KnownIssue::NewReplicaKeepsDuplicate, SimConfig::copies, 303_309_889);
+}
+
+#[test]
 fn a_stray_copy_does_not_block_reaping() {
     assert_eq!(run(&SimConfig::reaping(33)).violation, None);
 }
