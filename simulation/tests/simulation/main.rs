@@ -53,7 +53,7 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
     (Mutant::NoNewEpoch, 107),
     (Mutant::OwnClockOnly, 28),
     (Mutant::RaisedCountsAsHeld, 38),
-    (Mutant::ReadersAloneConfirm, 253),
+    (Mutant::ReadersAloneConfirm, 271),
     (Mutant::ReapForgetsCounters, 279),
     (Mutant::ReplacesUnconfirmed, 394),
     (Mutant::TouchWithNewStamp, 14),
