@@ -259,8 +259,9 @@ fn a_bucket_without_a_quorum_blocks_no_other() {
     one.write("PUT", "kv/single/k", "v");
     two.comes_to("single/k", Some("v"));
     cluster.kill(2, Service::Storage);
-    two.until("n=1 is left out", |region| region["without_quorum"] == json!([1]));
+    // A router marks a node as down only after a request has failed.
     one.write("POST", "regions/region-2/sync", "");
+    two.until("n=1 is left out", |region| region["without_quorum"] == json!([1]));
     eventually("the other buckets are synced", 3 * TIMEOUT, || {
         let progress = one.call("GET", "regions/region-2/sync", None, "").json();
         progress == json!({"sent": true, "received": true, "partial": true})
