@@ -98,12 +98,12 @@ def build_release(commit: str) -> Path:
         return cached(f"releases/{commit}", script) / "atoll"
 
 
-if __name__ == "__main__":
-    require(*sys.argv[1:])
-
-
 def faketime_library() -> str:
     """The path of libfaketime, for LD_PRELOAD."""
     libraries = list(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
     assert libraries, "libfaketime is missing"
     return str(libraries[0])
+
+
+if __name__ == "__main__":
+    require(*sys.argv[1:])
