@@ -1,6 +1,7 @@
 """Clients that are generated from /openapi.json store, read, merge and delete a cart: `stories/`. So do the programs
 of docs/api.md."""
 
+import http.server
 import json
 import os
 import pathlib
@@ -106,3 +107,28 @@ def test_watch(tools, folder, url):
                 assert said == {"PUT": "200 on", "DELETE": "404 deleted"}[method], said
         finally:
             watcher.kill()
+
+
+@pytest.mark.parametrize("status", [429, 503, 504])
+def test_watch_backs_off(tools, status):
+    """After these responses the program polls again with the same context. A 403 ends it."""
+    statuses, paths = [200, status, 403], []
+
+    class Router(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(statuses[len(paths)])
+            if not paths:
+                self.send_header("X-Atoll-Context", "seen")
+            self.end_headers()
+            paths.append(self.path)
+
+    with http.server.HTTPServer(("127.0.0.1", 0), Router) as server:
+        server.timeout = 30
+        with subprocess.Popen([tools / "python", "-c", programs(f"http://127.0.0.1:{server.server_port}", "python")[1]]) as watcher:
+            try:
+                for _ in statuses:
+                    server.handle_request()
+                assert watcher.wait(30) == 1
+            finally:
+                watcher.kill()
+    assert ["context=seen" in path for path in paths] == [False, True, True]
