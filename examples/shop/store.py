@@ -10,7 +10,7 @@ A line is named after its product and options. A member of `orders` has an order
 import secrets
 from dataclasses import dataclass
 
-from atoll import Client, MapChange
+from atoll import AtollError, Client, MapChange
 
 # A session ends after this many seconds without a request.
 SESSION_SECONDS = 1800
@@ -18,6 +18,8 @@ SESSION_SECONDS = 1800
 GUEST_CART_SECONDS = 7 * 24 * 3600
 # The owner of a cart is a user, or this prefix with a random ID.
 GUEST = "guest-"
+# A read can miss the write that made a checkout fail, so one restart may not be enough.
+CHECKOUT_RESTARTS = 3
 
 
 @dataclass(frozen=True)
@@ -85,7 +87,7 @@ class Store:
             added: MapChange = {"update": {line: {"increment": quantity} for line, quantity in lines.items()}}
             self.carts.change(user, {"update": {"lines": added, "merged": {"add": [guest]}}}, idempotency_key=guest)
 
-    def check_out(self, user: str, shown: dict[str, int], order: str | None = None) -> bool:
+    def check_out(self, user: str, shown: dict[str, int], order: str | None = None, restarts: int = CHECKOUT_RESTARTS) -> bool:
         """Orders the cart, unless it differs from the quantities that were `shown`. Returns whether these are ordered.
 
         The ID of the order is the cart's ETag. With that of the page as `order`, a retry recognizes a finished checkout."""
@@ -94,9 +96,16 @@ class Store:
             return shown == cart.orders[order]
         if not shown or shown != cart.lines or order not in (None, cart.etag):
             return False
-        # One change, so an item is never both in the cart and in an order, or in neither. Items added since the read stay.
+        # One change, so an item is never both in the cart and in an order, or in neither.
         members = [f"{cart.etag} {quantity} {line}" for line, quantity in shown.items()]
-        self.carts.change(user, {"update": {"lines": {"drop": list(shown)}, "orders": {"add": members}}}, context=cart.context)
+        move: MapChange = {"update": {"lines": {"drop": list(shown)}, "orders": {"add": members}}}
+        try:
+            self.carts.change(user, move, context=cart.context, if_match=cart.etag)
+        except AtollError as error:
+            if error.code != "precondition_failed" or not restarts:
+                raise
+            # The cart has changed since the read. After a double click, it has this order.
+            return self.check_out(user, shown, cart.etag, restarts - 1)
         return True
 
 

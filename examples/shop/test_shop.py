@@ -13,7 +13,7 @@ from pathlib import Path
 
 import httpx
 import pytest
-from atoll import Client
+from atoll import AtollError, Client
 from cluster import PATIENCE, Cluster, until
 from store import GUEST, Store
 
@@ -201,14 +201,48 @@ def test_a_cart_that_starts_again_does_not_repeat_an_order_id(store):
     assert len(ids) == 3
 
 
-def test_what_is_added_during_a_checkout_stays(store, monkeypatch):
+def check_out_after(read, store, user, order):
+    """A checkout that others have overtaken since its first read."""
+    reads, real = [read], store.cart
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(store, "cart", lambda owner: reads.pop() if reads else real(owner))
+        return store.check_out(user, read.lines, order)
+
+
+def test_an_add_during_a_checkout_shows_the_cart_again(store):
     store.add("carol", "book", "first")
     read = store.cart("carol")
     store.add("carol", "book", "later")
-    with monkeypatch.context() as patch:
-        patch.setattr(store, "cart", lambda _: read)
-        assert store.check_out("carol", {"book": 1})
-    assert (cart(store, "carol"), orders(store, "carol")) == ({"book": 1}, [{"book": 1}])
+    assert not check_out_after(read, store, "carol", read.etag)
+    assert (cart(store, "carol"), orders(store, "carol")) == ({"book": 2}, [])
+
+
+def test_a_checkout_that_another_overtakes_orders_nothing_twice(store):
+    store.add("leo", "book", "first")
+    read = store.cart("leo")
+    store.add("leo", "pen", "later")
+    assert store.check_out("leo", {"book": 1, "pen": 1})
+    is_ordered = check_out_after(read, store, "leo", read.etag)
+    assert (is_ordered, orders(store, "leo")) == (False, [{"book": 1, "pen": 1}])
+
+
+@pytest.mark.parametrize("has_id", [False, True])
+def test_the_slower_half_of_a_double_click_succeeds(store, has_id):
+    user = f"double{has_id}"
+    store.add(user, "book", "click")
+    read = store.cart(user)
+    assert store.check_out(user, read.lines, read.etag)
+    assert check_out_after(read, store, user, read.etag if has_id else None)
+    assert (cart(store, user), orders(store, user)) == ({}, [{"book": 1}])
+
+
+def test_a_checkout_gives_up_if_its_reads_stay_stale(store, monkeypatch):
+    store.add("mia", "book", "first")
+    read = store.cart("mia")
+    store.add("mia", "book", "later")
+    monkeypatch.setattr(store, "cart", lambda _: read)
+    with pytest.raises(AtollError, match="precondition_failed"):
+        store.check_out("mia", read.lines, read.etag)
 
 
 def test_a_session_slides_and_ends_with_the_logout(tab, store):

@@ -19,9 +19,10 @@ History = list[tuple]
 Stored = dict[str, list[str]]
 
 
-def attempts(door: Door, method: str, path: str, change: dict | None = None, context: str | None = None) -> list[str]:
+def attempts(door: Door, method: str, path: str, change: dict | None = None, context: str | None = None, etag: str | None = None) -> list[str]:
     """The outcomes of all attempts at one named write, each through a random router, including the attempts of those routers."""
     name, outcomes = {"Idempotency-Key": str(uuid.uuid4())} | ({"X-Atoll-Context": context} if context else {}), list[str]()
+    name |= {"If-Match": etag} if etag else {}
     while len(outcomes) < ATTEMPTS and (OK not in outcomes or random.random() < LOST_RESPONSES):
         began = time.monotonic()
         outcome, _ = door.write(method, path, change and json.dumps(change), name)
@@ -168,7 +169,7 @@ class Checkouts(Workload):
             etag = read[1]["etag"].strip('"')
             order = [f"{etag} {quantity} {line}" for line, quantity in cart["lines"].items()]
             checkout = {"update": {"lines": {"drop": list(cart["lines"])}, "orders": {"add": order}}}
-            self.history.append((key, cart, overall(attempts(door, "POST", self.path(key), checkout, read[1]["x-atoll-context"]))))
+            self.history.append((key, cart, overall(attempts(door, "POST", self.path(key), checkout, read[1]["x-atoll-context"], read[1]["etag"]))))
 
     @staticmethod
     def places(cart: dict) -> tuple[int, int]:
