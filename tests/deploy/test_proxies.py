@@ -1,26 +1,27 @@
-"""The examples of docs/proxies.md as they stand, but for addresses. Each proxy passes on what is long, large or refused. Hosts are
-stopped and killed behind it, and no client notices. HAProxy also balances the Redis protocol."""
+"""The examples of docs/proxies.md as they stand, but for addresses and directories, in front of the TLS cluster of docs/install.md. Each proxy passes on
+what is long, large or refused. Hosts are stopped and killed behind it, and no client notices. HAProxy also balances the Redis protocol."""
 
 import concurrent.futures
 import contextlib
 import json
-import pathlib
 import re
-import subprocess
+import signal
+import ssl
 import time
-from typing import NamedTuple
 
 import pytest
 
 from tests.deploy.cluster import Door, Load, ask, lost
-from tests.deploy.devcluster import in_clear
-from tests.support.harness import free_ports, until
+from tests.deploy.prepared import BALANCER, Prepared, block
+from tests.support import proxies
+from tests.support.harness import until
 from tests.support.http import Response
 from tests.support.resp import OK, Connection, Reply
-from tests.support.tools import ROOT
 
-pytestmark = [pytest.mark.proxies, pytest.mark.needs("nginx", "haproxy")]
+pytestmark = [pytest.mark.proxies, pytest.mark.isolated, pytest.mark.needs("nginx", "haproxy", "openssl")]
 
+PAGE = "docs/proxies.md"
+REDIS = 7702
 HOSTS = 3
 # The limits of docs/api.md.
 BATCH_BYTES, BATCH_LINES, WAIT_MS = 16 * 2**20, 1000, 60_000
@@ -30,36 +31,33 @@ PATIENCE_S = 100
 EJECTION_S = 10
 
 
-class Proxied(NamedTuple):
-    """A cluster behind a proxy, and a bucket that no other proxy has used."""
+class Proxied:
+    """A cluster with the files and the configuration of its proxy. The clients verify certificates."""
 
-    atoll: pathlib.Path
-    data: pathlib.Path
-    base: int
-    door: Door
-    bucket: str
+    bucket, url = "proxied", f"https://{BALANCER}"
+
+    def __init__(self, name: str, hosts: Prepared) -> None:
+        self.name, self.hosts = name, hosts
+        hosts.shell(block(PAGE, "openssl req") + "cp atoll-cluster/ca.crt .")
+        assert not (hosts.desk / "proxy.pem").stat().st_mode & 0o077, "others can read the private key"
+        self.text = hosts.readdress("".join(proxies.examples(name))).replace("/etc/ssl/atoll", str(hosts.desk))
+        self.door = Door(hosts.desk / "ca.crt", (hosts.desk / "atoll-cluster/admin-key").read_text().strip(), {"proxy": (BALANCER, 443)})
 
     def ask(self, method: str, path: str, body: bytes | None = None, **headers: str) -> Response:
         return ask("proxy", method, path, body, PATIENCE_S, self.door, **headers)
 
-    def dev(self, *words: str) -> None:
-        subprocess.run([self.atoll, "dev", *words, "--data", self.data], check=True, capture_output=True, timeout=60)
+    def redis(self, *command: str, address: str = BALANCER) -> Reply:
+        with Connection(address, REDIS, self.door.tls) as link:
+            return link.pipeline([("AUTH", self.door.key), command])[-1]
 
-    @property
-    def url(self) -> str:
-        address, port = self.door.hosts["proxy"]
-        return f"http://{address}:{port}"
+    def pause(self, host: int) -> None:
+        self.hosts.signal(host, signal.SIGSTOP)
 
-    def start(self, host: str, how: str = "start") -> None:
+    def start(self, host: int) -> None:
         """Starts or resumes a host, and waits until all is well."""
-        self.dev(how, host)
-        health = [self.atoll, "--endpoint", self.url, "health", "--strict"]
-        until("it is back", 60, lambda: subprocess.run(health, check=False, capture_output=True).returncode == 0)
-
-    def redis_connections(self, host: int) -> int:
-        """Those of one router; hosts count from 0."""
-        metrics = ask("router", "GET", "/metrics", door=Door(hosts={"router": ("127.0.0.1", self.base + 100 * host + 1)})).body
-        return int(re.search(rb"^atoll_redis_connections (\d+)", metrics, re.MULTILINE)[1])
+        self.hosts.start(host)
+        self.hosts.signal(host, signal.SIGCONT)
+        until("it is back", 120, lambda: "healthy" in self.hosts.shell(f". atoll-cluster/client.env; atoll --endpoint {self.url} health --strict"))
 
     def serves(self) -> None:
         """Requests succeed at once, whichever host has its turn."""
@@ -67,46 +65,25 @@ class Proxied(NamedTuple):
         assert set(statuses) == {200}, f"other clients get {statuses}"
 
 
-def example(root: pathlib.Path, language: str, base: int, port: int) -> str:
-    """The blocks of that language, for a cluster of this machine."""
-    text = "".join(re.findall(rf"^```{language}\n(.*?)^```", (root / "docs/proxies.md").read_text(), re.MULTILINE | re.DOTALL))
-    for host in range(HOSTS):
-        router = base + 100 * host
-        for offset in (0, 2):
-            text = text.replace(f"10.0.0.{host + 1}:{7700 + offset} check port 7701", f"127.0.0.1:{router + offset} check port {router + 1}")
-            text = text.replace(f"10.0.0.{host + 1}:{7700 + offset}", f"127.0.0.1:{router + offset}")
-    assert "10.0.0" not in text, text
-    text = text.replace("bind :7702", f"bind 127.0.0.1:{port + 2}")
-    return text.replace("listen 80;", f"listen 127.0.0.1:{port};").replace("bind :80", f"bind 127.0.0.1:{port}")
+def check_verification(proxied: Proxied) -> None:
+    """A proxy that expects another CA or another name forwards nothing."""
+    proxied.hosts.shell(block("docs/install.md", "atoll prepare host-1").strip() + " --dir other")
+    for text in (proxied.text.replace("/ca.crt", "/other/ca.crt"), re.sub(r"(proxy_ssl_name |verifyhost |str\()atoll", r"\1other", proxied.text)):
+        with proxies.running(proxied.name, text, proxied.hosts.desk):
+            until("the proxy answers", 60, lambda: bool(proxied.ask("GET", "/v1/ring")))
+            answer = proxied.ask("GET", "/v1/ring")
+            assert answer.status in (502, 503) and b"<html>" in answer.body, answer
 
 
-def command(name: str, text: str, folder: pathlib.Path) -> list[str]:
-    """How the proxy is started with it."""
-    file = folder / f"{name}.conf"
-    if name == "haproxy":
-        file.write_text(text)
-        return ["haproxy", "-db", "-f", str(file)]
-    paths = " ".join(f"{kind}_temp_path {folder}/{kind};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
-    file.write_text(f"daemon off; pid {folder}/pid; error_log stderr;\nevents {{}}\nhttp {{ access_log off; {paths}\n{text}\n}}\n")
-    return ["nginx", "-c", str(file), "-e", "stderr"]
+def check_sentinel(proxied: Proxied) -> None:
+    """The alternative in docs/failover.md: each router advertises an address that its certificate has."""
+    for host in proxied.hosts.numbers():
+        reply = proxied.redis("SENTINEL", "get-master-addr-by-name", "atoll", address=proxied.hosts.readdress(f"10.0.0.{host}"))
+        address, port = (one.body.decode() for one in reply.body)
+        assert int(port) == REDIS and proxied.redis("PING", address=address) == Reply("+", b"PONG")
 
 
-@pytest.fixture(scope="module", params=["nginx", "haproxy"])
-def proxied(request, binary):
-    with in_clear(binary, HOSTS) as (base, folder):
-        # Workers of nginx have another user.
-        folder.chmod(0o755)
-        proxy, port = request.param, free_ports("127.0.0.1", (0, 2))
-        proxied = Proxied(binary, folder / "data", base, Door(hosts={"proxy": ("127.0.0.1", port)}), proxy)
-        with subprocess.Popen(command(proxy, example(ROOT, proxy, base, port), folder)) as process:
-            try:
-                until("the proxy answers", 20, lambda: proxied.ask("GET", "/v1/ring").status == 200)
-                yield proxied
-            finally:
-                process.terminate()
-
-
-def test_as_sent(proxied: Proxied) -> None:
+def check_as_sent(proxied: Proxied) -> None:
     """Keys, the most metadata, and the `Host` that a browser's `Origin` must match go through."""
     meta = {f"x-atoll-meta-{i:02}": "m" * 126 for i in range(32)}
     for key in ("a//b", "a%2Fb%20c", "%C3%A9"):
@@ -116,7 +93,7 @@ def test_as_sent(proxied: Proxied) -> None:
         assert got.body == key.encode() and meta.items() <= got.headers.items(), (key, got.status, got.body)
 
 
-def test_batch(proxied: Proxied) -> None:
+def check_batch(proxied: Proxied) -> None:
     """The largest batch is done, and a larger one is refused by Atoll."""
     def line(number: int, value: str) -> str:
         return json.dumps({"op": "put", "bucket": proxied.bucket, "key": f"{number:04}", "value": value}) + "\n"
@@ -131,7 +108,7 @@ def test_batch(proxied: Proxied) -> None:
     print(f"{len(body)} bytes")
 
 
-def test_watches(proxied: Proxied) -> None:
+def check_watches(proxied: Proxied) -> None:
     """Quiet watches of the default time and of the longest end with 304, two of each at every host."""
     path = f"/v1/kv/{proxied.bucket}/quiet"
     assert proxied.ask("PUT", f"{path}?w=all&timeout_ms={WAIT_MS}", b"v").status == 204
@@ -144,26 +121,28 @@ def test_watches(proxied: Proxied) -> None:
     print(f"{len(queries)} quiet watches")
 
 
-def test_refusal(proxied: Proxied) -> None:
+def check_refusal(proxied: Proxied) -> None:
     """A 503 that every router gives reaches its client as it is, and no other client."""
-    proxied.dev("stop", "3", "--service", "storage-node")
+    storage = proxied.hosts.processes[3, "storage-node"]
+    storage.terminate()
+    storage.wait()
     try:
         for _ in range(HOSTS):
             answer = proxied.ask("PUT", f"/v1/kv/{proxied.bucket}/refused?pw=all", b"v")
             assert answer.status == 503 and b"quorum_unavailable" in answer.body, (answer.status, answer.body[:200])
             proxied.serves()
     finally:
-        proxied.start("3")
+        proxied.start(3)
 
 
-def test_failover(proxied: Proxied) -> None:
+def check_failover(proxied: Proxied) -> None:
     """Stops a host in good order and kills another, under load."""
     with Load(4, proxied.door) as load:
         load.progress("all is well")
-        for words in (("stop", "2"), ("stop", "3", "--kill")):
-            proxied.dev(*words)
+        for fault, host in ((proxied.hosts.stop, 2), (proxied.hosts.kill, 3)):
+            fault(host)
             time.sleep(2)
-            proxied.start(words[1])
+            proxied.start(host)
         load.progress("all are back")
     assert not load.failures, load.failures[:5]
     missing = lost(load.acked, door=proxied.door)
@@ -171,33 +150,34 @@ def test_failover(proxied: Proxied) -> None:
     print(f"{load.count()} writes, none failed or lost, none twice")
 
 
-def test_frozen_host(proxied: Proxied) -> None:
+def check_frozen_host(proxied: Proxied) -> None:
     """While one request waits for a frozen host, later requests go to the other hosts."""
-    # Earlier tests have hosts ejected. nginx then uses the backup entries, whose connections it counts separately.
+    # Earlier checks have hosts ejected. nginx then uses the backup entries, whose connections it counts separately.
     time.sleep(EJECTION_S + 1)
     requests = []
     with concurrent.futures.ThreadPoolExecutor(4 * HOSTS) as pool:
-        proxied.dev("pause", "3")
+        proxied.pause(3)
         try:
             for _ in range(4 * HOSTS):
                 requests.append(pool.submit(proxied.ask, "GET", "/v1/ring"))
                 concurrent.futures.wait(requests[-1:], timeout=15)
             waiting = sum(not request.done() for request in requests)
         finally:
-            proxied.start("3", "resume")
+            proxied.start(3)
     assert waiting <= 1
     assert {request.result().status for request in requests} == {200}
 
 
-@pytest.mark.parametrize("proxied", ["haproxy"], indirect=True)
-def test_sessions(proxied: Proxied) -> None:
+def check_sessions(proxied: Proxied) -> None:
     """Over the Redis protocol: a host stops, dies or hangs. Its connections end, the others stay, and new ones find the session."""
-    address, port = proxied.door.hosts["proxy"]
+    hosts = proxied.hosts
+    hosts.shell(block(PAGE, "atoll prepare"))
+    hosts.unpack("-certificate.tar")
 
     def is_open(link: Connection) -> bool:
         # A connection that stays and hangs is a TimeoutError.
-        with contextlib.suppress(ConnectionError):
-            return link.ask("PING") == Reply("+", b"PONG")
+        with contextlib.suppress(ConnectionError, ssl.SSLEOFError):
+            return link.pipeline([("AUTH", proxied.door.key), ("PING",)]) == [OK, Reply("+", b"PONG")]
         return False
 
     def spread(stack: contextlib.ExitStack) -> list[Connection]:
@@ -205,38 +185,38 @@ def test_sessions(proxied: Proxied) -> None:
         links = []
 
         def one_more() -> bool:
-            links.append(stack.enter_context(Connection(address, port + 2)))
-            return is_open(links[-1]) and all(proxied.redis_connections(host) for host in range(HOSTS))
+            links.append(stack.enter_context(Connection(BALANCER, REDIS, proxied.door.tls)))
+            return is_open(links[-1]) and all(hosts.metric(host, "router", "atoll_redis_connections") for host in hosts.numbers())
 
         until("every router has a connection", 60, one_more)
         return links
 
-    for fault, remedy in ((("stop", "2"), "start"), (("stop", "3", "--kill"), "start"), (("pause", "1"), "resume")):
+    for fault, host in ((hosts.stop, 2), (hosts.kill, 3), (proxied.pause, 1)):
         with contextlib.ExitStack() as stack:
-            links, value = spread(stack), " ".join(fault)
-            until("a session is stored", 60, lambda value=value: proxied.door.redis("proxy", "SET", "session", value, "EX", "1800") == OK)
-            proxied.dev(*fault)
+            links, value = spread(stack), fault.__name__
+            until("a session is stored", 60, lambda value=value: proxied.redis("SET", "session", value, "EX", "1800") == OK)
+            fault(host)
             left = [link for link in links if is_open(link)]
             assert 0 < len(left) < len(links), f"{value}: {len(left)} of {len(links)} connections are left"
             for _ in range(2 * HOSTS):
-                reply = proxied.door.redis("proxy", "GET", "session")
+                reply = proxied.redis("GET", "session")
                 assert reply == Reply("$", value.encode()), f"{value}: {reply}"
-            proxied.dev(remedy, fault[1])
+            proxied.start(host)
 
 
 @contextlib.contextmanager
 def without_quorum(proxied: Proxied):
     """Kills two of the three storage nodes."""
-    for host in "23":
-        proxied.dev("stop", host, "--service", "storage-node", "--kill")
+    for host in (2, 3):
+        proxied.hosts.kill(host, "storage-node")
     try:
         yield
     finally:
-        proxied.dev("start", "2")
-        proxied.start("3")
+        proxied.hosts.start(2)
+        proxied.start(3)
 
 
-def test_outcome_covers_all_attempts(proxied: Proxied) -> None:
+def check_outcome_covers_all_attempts(proxied: Proxied) -> None:
     """The first attempt reaches one replica. The proxy's retries are rejected before they write anything."""
     # Nothing is stored if the failure is detected before the first write. The scenario is then repeated.
     for run in range(5):
@@ -248,7 +228,7 @@ def test_outcome_covers_all_attempts(proxied: Proxied) -> None:
     assert {outcomes[path] for path in stored} == {"unknown"}, (stored, outcomes)
 
 
-def test_region_failover(proxied: Proxied) -> None:
+def check_region_failover(proxied: Proxied) -> None:
     """A client with fallback endpoints receives the response that makes it fail over."""
     def put() -> Response:
         return proxied.ask("PUT", f"/v1/kv/{proxied.bucket}/elsewhere", b"v", X_Atoll_Require_Serving="region")
@@ -256,3 +236,23 @@ def test_region_failover(proxied: Proxied) -> None:
     until("the region serves", 30, lambda: put().status == 204)
     with without_quorum(proxied):
         until("the region reports the outage", 30, lambda: "x-atoll-not-serving" in (response := put()).headers and b'"not_applied"' in response.body)
+
+
+HTTP = [check_as_sent, check_batch, check_watches, check_refusal, check_failover, check_frozen_host, check_outcome_covers_all_attempts, check_region_failover]
+CHECKS = {"nginx": HTTP, "haproxy": [check_sentinel, check_sessions, *HTTP]}
+
+
+@pytest.mark.parametrize("addresses", ["ip", "dns"])
+@pytest.mark.parametrize("name", CHECKS)
+def test_proxy(binary, name, addresses, only=""):
+    """The checks share a cluster. `--set=only=batch` selects by name."""
+    settings = block(PAGE, "METRICS_LISTEN=") + block("docs/install.md", "ROUTER_OPTIONS=") if name == "haproxy" else ""
+    with Prepared(binary, addresses == "dns", settings) as hosts:
+        proxied = Proxied(name, hosts)
+        check_verification(proxied)
+        with proxies.running(name, proxied.text, hosts.desk):
+            until("the proxy forwards", 60, lambda: (answer := proxied.ask("GET", "/v1/ring")).status == 200 or answer)
+            for check in CHECKS[name]:
+                if only in check.__name__:
+                    print(check.__name__, flush=True)
+                    check(proxied)

@@ -17,6 +17,7 @@ import pytest
 from tests.sessions.apps import SOURCES, each, running
 from tests.sessions.install import install
 from tests.sessions.stories import DOCS, NEAR, REDIS, SETTINGS, User, haproxy, passed, server
+from tests.support import proxies
 from tests.support.harness import Dev, eventually, free_base, free_ports
 from tests.support.hosts import ROUTER, SUBNET, Hosts, sh
 from tests.support.http import request
@@ -58,20 +59,10 @@ def cut_off(hosts: Hosts, k: int) -> None:
 @contextlib.contextmanager
 def http_proxy(name: str, folder: Path) -> Iterator[str]:
     """The URL of a proxy with the first example for it in docs/proxies.md."""
-    address, file = f"127.0.0.1:{free_ports('127.0.0.1', [0])}", folder / f"{name}-http.conf"
-    text = re.search(rf"```{name}\n(.*?)```", (DOCS / "proxies.md").read_text(), re.DOTALL)[1]
-    text = text.replace("10.0.0.", f"{SUBNET}.").replace("bind :80", f"bind {address}").replace("listen 80", f"listen {address}")
-    command = ["haproxy", "-q", "-db", "-f", file]
-    if name == "nginx":
-        text = f"daemon off; pid {folder}/nginx.pid; events {{}} http {{ access_log off; {text} }}"
-        command = ["nginx", "-c", file, "-e", folder / "nginx.log"]
-    file.write_text(text)
-    with subprocess.Popen(command) as process:
-        try:
-            eventually(f"{name} responds", lambda: call(f"http://{address}/v1/ring")[0] == 200)
-            yield f"http://{address}"
-        finally:
-            process.terminate()
+    address = f"127.0.0.1:{free_ports('127.0.0.1', [0])}"
+    with proxies.running(name, proxies.without_tls(proxies.examples(name)[0], address).replace("10.0.0.", f"{SUBNET}."), folder):
+        eventually(f"{name} responds", lambda: call(f"http://{address}/v1/ring")[0] == 200)
+        yield f"http://{address}"
 
 
 def test_proxies(binary: Path, cache: Path) -> None:
