@@ -13,6 +13,7 @@ const CEILING: usize = 4096;
 /// Operations per millisecond.
 const CAPACITY: u64 = 4;
 const DURATION_MS: u64 = 20_000;
+const BURST_INTERVAL_MS: u64 = 4_000;
 
 /// Clients that behave alike.
 #[derive(Clone, Copy)]
@@ -21,6 +22,8 @@ struct Group {
     per_s: u64,
     /// Clients that each send their next operation when the last has ended.
     looping: usize,
+    /// Arrivals at one moment, every [`BURST_INTERVAL_MS`].
+    burst: u64,
     timeout_ms: u64,
     keys: u64,
     /// Time that an operation waits without using capacity, as for a disk. It varies up to twofold.
@@ -33,6 +36,7 @@ struct Group {
 const USUAL: Group = Group {
     per_s: 0,
     looping: 0,
+    burst: 0,
     timeout_ms: 300,
     keys: 1 << 20,
     delay_ms: 1,
@@ -165,7 +169,8 @@ impl World {
         for (index, group) in
             self.groups.iter().enumerate().filter(|(_, group)| group.from_ms <= self.now_ms)
         {
-            let open = (group.per_s + self.rng.below(1000)) / 1000;
+            let burst = group.burst * u64::from(self.now_ms.is_multiple_of(BURST_INTERVAL_MS));
+            let open = burst + (group.per_s + self.rng.below(1000)) / 1000;
             let returning = self.idle[index].min(50);
             self.idle[index] -= returning;
             arrivals.extend(std::iter::repeat_n(index, open as usize + returning));
@@ -297,6 +302,22 @@ fn slow_disks_are_not_taken_for_a_queue() {
         let sudden = Group { per_s: 1_000, looping, from_ms: 5_000, ..quiet };
         let sudden = if looping > 0 { Group { per_s: 0, ..sudden } } else { sudden };
         simulate([quiet, sudden], |groups| groups.iter().all(|all| all.unserved() == 0));
+    }
+}
+
+#[test]
+fn a_quiet_cluster_serves_a_burst_that_fits_its_timeout() {
+    for (delay_ms, timeout_ms, burst, keys) in [
+        (50, 500, 400, USUAL.keys),
+        (50, 500, 1_200, USUAL.keys),
+        (50, 500, 400, 1),
+        (50, 300, 400, USUAL.keys),
+        (150, 500, 400, USUAL.keys),
+        (200, 2_000, 4_000, USUAL.keys),
+    ] {
+        let quiet = Group { per_s: 20, delay_ms, timeout_ms, ..USUAL };
+        let sudden = Group { per_s: 0, burst, keys, from_ms: 1, ..quiet };
+        simulate([quiet, sudden], |[_, all]| all.in_time > 0 && all.unserved() == 0);
     }
 }
 

@@ -8,6 +8,7 @@
 //! Invariants:
 //! - An operation is refused only if the cluster is saturated, and it would not finish in time.
 //! - The target exceeds the latency without load, so a slow disk is not taken for a queue.
+//! - The measured rate counts as the capacity only while the cluster is busy.
 //! - A short timeout is spent in the cluster rather than in the queue. Only running operations share
 //!   messages and commits, so running too few lowers the rate, and with it the limit again.
 //! - An operation that `prefers_waiting` is never refused.
@@ -28,6 +29,10 @@ use crate::time::Mono;
 /// Operations that may run beyond the estimate. They find out whether the cluster can do more, and
 /// move routers toward equal shares.
 const EXTRA_RUNNING: f64 = 8.0;
+
+/// Operations per second that a cluster is assumed to finish until it is busy. The rate of a quiet
+/// one shows only how long a sync takes, and the writes of a burst share their syncs.
+const ASSUMED_RATE: f64 = 2_000.0;
 
 /// A key with so many operations is hot. It may not take the last half of [`EXTRA_RUNNING`], and that
 /// many operations of other keys may always run.
@@ -120,6 +125,7 @@ pub struct Ticket(u64);
 pub struct Running {
     key: u64,
     is_hot: bool,
+    target: Duration,
     since: Mono,
     lease: Lease,
 }
@@ -164,6 +170,8 @@ pub struct Lane<T> {
     last_id: u64,
     /// The last time at which operations waited although the latency had reached the target.
     saturated_at: Option<Mono>,
+    /// The last time at which many operations ran, and their latency had reached the target.
+    busy_at: Option<Mono>,
     prompt_refusals: Budget,
 }
 
@@ -181,6 +189,7 @@ impl<T> Lane<T> {
             running_not_hot: 0,
             last_id: 0,
             saturated_at: None,
+            busy_at: None,
             prompt_refusals: Budget::new(PROMPT_REFUSALS),
         }
     }
@@ -190,7 +199,7 @@ impl<T> Lane<T> {
         self.estimate.expire(now);
         self.shortest_timeout.observe(arrival.timeout, now);
         let target = self.target(&arrival, Duration::ZERO);
-        if self.queues.iter().all(BTreeMap::is_empty) && self.fits(&arrival, target) {
+        if self.queues.iter().all(BTreeMap::is_empty) && self.fits(&arrival, target, now) {
             return Decision::Start(self.start(&arrival, now));
         }
         let (queue, timeout) = (self.queue_of(&arrival), arrival.timeout);
@@ -221,7 +230,7 @@ impl<T> Lane<T> {
             firsts.clone().map(|(_, (_, next))| self.target(&next.arrival, now.since(next.since)));
         let target = targets.max()?;
         let (at, (&ticket, next)) =
-            firsts.find(|(_, (_, next))| self.fits(&next.arrival, target))?;
+            firsts.find(|(_, (_, next))| self.fits(&next.arrival, target, now))?;
         let arrival = next.arrival;
         self.turn = at + 1;
         Some((self.withdraw(ticket)?, self.start(&arrival, now)))
@@ -240,20 +249,26 @@ impl<T> Lane<T> {
         }
         self.estimate.expire(now);
         self.estimate.end(running.lease, end != End::Unsent, now);
+        if self.estimate.running() as f64 >= EXTRA_RUNNING
+            && self.estimate.latency() >= running.target
+        {
+            self.busy_at = Some(now);
+        }
         self.count(running.key, |of_key| of_key.running -= 1);
         self.running_not_hot -= usize::from(!running.is_hot);
     }
 
     fn start(&mut self, arrival: &Arrival, now: Mono) -> Running {
         self.last_id += 1;
-        let expires = now.plus(LEASE_TARGETS * self.target(arrival, Duration::ZERO));
+        let target = self.target(arrival, Duration::ZERO);
+        let expires = now.plus(LEASE_TARGETS * target);
         let lease = Lease { expires, id: self.last_id };
         self.estimate.start(lease, now);
         let is_hot = self.is_hot(arrival);
         self.running_not_hot += usize::from(!is_hot);
         self.count(arrival.key, |of_key| of_key.running += 1);
         (0..PROMPT_REFUSALS_PER_START).for_each(|_| self.prompt_refusals.earn());
-        Running { key: arrival.key, is_hot, since: now, lease }
+        Running { key: arrival.key, is_hot, target, since: now, lease }
     }
 
     fn count(&mut self, key: u64, change: impl FnOnce(&mut OfKey)) {
@@ -300,15 +315,18 @@ impl<T> Lane<T> {
     }
 
     /// The number of operations that may run.
-    fn limit(&self, latency: Duration) -> f64 {
-        let at_rate = |rate| rate * latency.as_secs_f64() + EXTRA_RUNNING;
+    fn limit(&self, latency: Duration, now: Mono) -> f64 {
+        let is_busy = self.busy_at.max(self.saturated_at).is_some_and(|at| now.since(at) < MEMORY);
+        let least = if is_busy { 0.0 } else { ASSUMED_RATE };
+        let at_rate = |rate: f64| rate.max(least) * latency.as_secs_f64() + EXTRA_RUNNING;
         self.estimate.rate().map_or(f64::INFINITY, at_rate)
     }
 
-    fn fits(&self, arrival: &Arrival, target: Duration) -> bool {
+    fn fits(&self, arrival: &Arrival, target: Duration, now: Mono) -> bool {
         let is_within_limit = (self.estimate.running() as f64)
-            < self.limit(self.with_batching(target))
-            && (self.of_key(arrival).running as f64) < self.limit(target) - EXTRA_RUNNING / 2.0;
+            < self.limit(self.with_batching(target), now)
+            && (self.of_key(arrival).running as f64)
+                < self.limit(target, now) - EXTRA_RUNNING / 2.0;
         is_within_limit || ((self.running_not_hot as f64) < EXTRA_RUNNING && !self.is_hot(arrival))
     }
 
