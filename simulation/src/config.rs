@@ -284,6 +284,17 @@ impl SimConfig {
         }
     }
 
+    /// The run of a seed in which a host loses its volume while others join and leave.
+    #[must_use]
+    pub fn rebuilding(seed: u64) -> Self {
+        Self { lost_volumes: 1, candidates: 3, changes: 4, ..Self::replacing(seed) }
+    }
+
+    /// The host of a node. The first candidates are the hosts that lose their volumes.
+    pub(crate) fn host_of(&self, node: usize) -> usize {
+        node.checked_sub(self.nodes).filter(|host| *host < self.lost_volumes).unwrap_or(node)
+    }
+
     /// The run of a seed in which keys are listed while the ring changes. Nothing is deleted or lost.
     #[must_use]
     pub fn listing(seed: u64) -> Self {

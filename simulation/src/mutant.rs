@@ -18,6 +18,8 @@ pub enum Mutant {
     DropHintBeforeAck,
     /// A hint is dropped although more was merged into it while it was on its way.
     DropChangedHint,
+    /// A hint for a former owner stays under its name until all present owners have taken it.
+    HintWaitsForAllOwners,
     /// The coordinator answers before the hint that makes its copy count is on disk.
     ResponseBeforeHint,
     /// A last-write-wins replica keeps what arrived last instead of what was written last.
@@ -103,13 +105,14 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 45] = [
+    pub const ALL: [Self; 46] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
         Self::AckBeforeStore,
         Self::DropHintBeforeAck,
         Self::DropChangedHint,
+        Self::HintWaitsForAllOwners,
         Self::ResponseBeforeHint,
         Self::LastArrivalWins,
         Self::IgnoredPartition,
@@ -191,6 +194,7 @@ impl Mutant {
             Self::GreaterSumWins | Self::JoinUnderOldDot => SimConfig::editing(seed),
             Self::TouchWithNewStamp => SimConfig::sessions(seed),
             Self::ReplacesUnconfirmed => SimConfig::replacing(seed),
+            Self::HintWaitsForAllOwners => SimConfig::rebuilding(seed),
             Self::LeavesUnreserved => {
                 SimConfig { nodes: 4, changes: 12, amnesiac: None, ..SimConfig::of(seed).settled() }
             }

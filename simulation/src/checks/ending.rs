@@ -23,11 +23,11 @@ use dynamo_core::versions::record::digest::RecordDigest;
 const SETTLE_MAX: Duration = Duration::from_millis(PEER_RECOVERY_GAP_MS + HINT_BACKOFF_MS_MAX);
 
 /// The same if the ring has changed: nodes keep released partitions for a while first.
-const SETTLE_MOVED_MAX: Duration =
+pub(super) const SETTLE_MOVED_MAX: Duration =
     Duration::from_millis(PEER_RECOVERY_GAP_MS + HINT_BACKOFF_MS_MAX + RELEASE_GRACE_MS);
 
 /// Interval at which the run checks if everything has settled.
-const LOOK: Duration = Duration::from_millis(200);
+pub(super) const LOOK: Duration = Duration::from_millis(200);
 
 /// Virtual time within which deleted and expired records must be removed. It covers the longest
 /// time that a recovered peer may be avoided and the grace period, with room.
@@ -78,6 +78,7 @@ impl World {
     fn settle(&mut self) {
         self.healed = true;
         self.network.heal();
+        self.recover_lost_volumes();
         (0..self.config.lost_volumes).for_each(|host| self.return_volume(host));
         self.detached.clear();
         for node in 0..self.nodes.len() {
@@ -141,14 +142,15 @@ impl World {
         };
         self.agreed_at.is_some()
             && (0..self.nodes.len()).all(|index| rests(&index))
-            && self.is_moved()
+            && self.unfinished_change().is_none()
             && self.is_equal()
             && self.agents_agree()
     }
 
-    fn what_is_left(&self) -> String {
+    pub(super) fn what_is_left(&self) -> String {
         let hints: usize = self.nodes.iter().map(|node| node.store.hints().count()).sum();
-        let (moved, equal, agree) = (self.is_moved(), self.is_equal(), self.agents_agree());
+        let (equal, agree) = (self.is_equal(), self.agents_agree());
+        let change = self.unfinished_change().unwrap_or_else(|| "no change is open".to_owned());
         let moves: Vec<_> = (0..self.nodes.len())
             .map(|at| {
                 let node = &self.nodes[at];
@@ -157,7 +159,7 @@ impl World {
                 (at, views.map(|v| (v.partition.0, v.state, v.peer, v.error)).collect::<Vec<_>>())
             })
             .collect();
-        format!("{hints} hints, moved {moved}, equal {equal}, agents agree {agree}, {moves:?}")
+        format!("{change}, {hints} hints, equal {equal}, agents agree {agree}, {moves:?}")
     }
 
     /// Checks that the history of each node has the founding and every committed change, and no
@@ -186,7 +188,7 @@ impl World {
     }
 
     /// True if every partition is on the nodes that the ring wants, and nothing is left elsewhere.
-    fn is_moved(&self) -> bool {
+    pub(super) fn is_moved(&self) -> bool {
         (0..self.nodes.len()).filter(|at| !self.is_given_up(*at)).all(|at| {
             let node = &self.nodes[at];
             let (Some(view), Some(inventory)) = (&node.agent.view, &node.inventory) else {

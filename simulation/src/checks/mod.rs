@@ -3,6 +3,7 @@
 //! | module | what |
 //! |---|---|
 //! | [`audit`], [`ring_audit`] | the rules that must hold after every step |
+//! | `liveness` | every membership change completes once faults stop |
 //! | `ending` | the quiet period, and the comparison of all replicas |
 //! | [`history`], [`invariants`], [`edits`] | the operations as clients saw them, and their checks |
 //! | [`known`] | the violations that are expected until they are fixed |
@@ -13,4 +14,5 @@ pub(crate) mod ending;
 pub mod history;
 pub mod invariants;
 pub mod known;
+mod liveness;
 pub mod ring_audit;

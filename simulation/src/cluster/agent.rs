@@ -117,7 +117,9 @@ impl World {
         if let Some(delta) = self.nodes[at].agent.membership.refresh(now) {
             self.learn(at, delta);
         }
-        let seeds = SEEDS.iter().map(|seed| address(*seed)).collect();
+        // A host that has lost its volume is still a seed.
+        let is_seed = |node: &usize| SEEDS.contains(&self.config.host_of(*node));
+        let seeds = (0..self.nodes.len()).filter(is_seed).map(address).collect();
         self.gossip_event(at, GossipEvent::Tick { seeds });
         let percent = 100 - JITTER_PERCENT + self.rng.below(2 * JITTER_PERCENT + 1);
         let slow = self.agreed_at.is_some() && self.config.gossip < GOSSIP_HEALED;

@@ -49,8 +49,13 @@ impl World {
     fn choose_change(&mut self, at: usize) -> Option<StagedChange> {
         let membership = &self.nodes[at].agent.membership;
         let with = |status| nodes_with(membership, status);
-        let (members, candidates) = (with(MemberStatus::Member), with(MemberStatus::Candidate));
+        let (mut members, mut candidates) =
+            (with(MemberStatus::Member), with(MemberStatus::Candidate));
         let spare = members.len() > usize::from(self.config.n);
+        // A host that loses its volume must recover without the administrator.
+        for nodes in [&mut members, &mut candidates] {
+            nodes.retain(|node| self.config.host_of(index_of(*node)) >= self.config.lost_volumes);
+        }
         let joining = pick(&candidates, &mut self.rng);
         let leaving = pick(&members, &mut self.rng).filter(|_| spare);
         let amnesiac = self.config.amnesiac.map(id_of).filter(|node| members.contains(node));

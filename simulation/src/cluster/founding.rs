@@ -181,8 +181,7 @@ pub(crate) fn zone(number: usize) -> String {
 
 fn state(index: usize, holds: Option<PartitionSet>, config: &SimConfig) -> NodeState {
     let membership = Some(address(index));
-    // In a run with lost volumes, each candidate is the host of a founder.
-    let host = (config.lost_volumes > 0).then_some(index % config.nodes);
+    let host = (config.lost_volumes > 0).then_some(config.host_of(index));
     let storage = host.map(|host| format!("host-{host}:7710"));
     NodeState {
         node: id_of(index),

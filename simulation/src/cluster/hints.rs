@@ -5,13 +5,14 @@ use crate::checks::audit::Audit;
 use crate::cluster::founding::object;
 use crate::cluster::network::Request;
 use crate::cluster::node::{Delivery, HintDelivery, Node, Purpose};
-use crate::cluster::store::Key;
+use crate::cluster::store::{Hint, Key};
 use crate::cluster::world::{World, index_of};
 use crate::mutant::Mutant;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::member::MemberStatus;
 use dynamo_core::params::Durability;
+use dynamo_core::repair::handoff::hint::{AfterDelivery, after_delivery};
 use dynamo_core::repair::handoff::{BatchEnd, HintWork, may_delete};
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
@@ -73,7 +74,8 @@ impl World {
             // Flushes keep their order: the hint is gone only after its record is here.
             return self.forget_hint(at, owed, key, to);
         }
-        let out = HintDelivery { sent, to: others.clone(), open: others.len(), failed: false };
+        let out =
+            HintDelivery { sent, to: others.clone(), open: others.len(), missing: Vec::new() };
         if let Some(delivery) = self.nodes[at].deliveries.get_mut(&owed) {
             delivery.insert(key, out);
         }
@@ -85,17 +87,63 @@ impl World {
         }
     }
 
-    /// Handles the response of one receiver of a hint: it has the hint on its disk, or refused it.
-    pub(crate) fn hint_answered(&mut self, at: usize, owed: NodeId, key: Key, taken: bool) {
+    /// Handles the response of one receiver of a hint. It has the hint on its disk, unless it is
+    /// `missing`.
+    pub(crate) fn hint_answered(
+        &mut self,
+        at: usize,
+        owed: NodeId,
+        key: Key,
+        missing: Option<NodeId>,
+    ) {
         let delivery = self.nodes[at].deliveries.get_mut(&owed);
         let Some(out) = delivery.and_then(|delivery| delivery.get_mut(&key)) else { return };
         out.open = out.open.saturating_sub(1);
-        out.failed |= !taken;
-        if out.open == 0 && !out.failed {
+        out.missing.extend(missing);
+        out.to.retain(|receiver| Some(*receiver) != missing);
+        if out.open == 0 {
             let (sent, to) = (out.sent, out.to.clone());
-            self.hint_taken(at, owed, key, sent, &to);
+            match after_delivery(owed, out.missing.clone()) {
+                AfterDelivery::Delete => self.hint_taken(at, owed, key, sent, &to),
+                AfterDelivery::Keep => {}
+                AfterDelivery::Redirect(_) if self.config.is(Mutant::HintWaitsForAllOwners) => {}
+                AfterDelivery::Redirect(targets) => {
+                    out.missing.clear();
+                    if self.copy_hint(at, (owed, key), sent, &targets) {
+                        // Flushes keep their order: it is gone only after its copies are stored.
+                        self.forget_hint(at, owed, key, &to);
+                    }
+                }
+            }
         }
         self.end_delivery(at, owed);
+    }
+
+    /// Keeps a hint for `targets` too. False if it has changed since it was `sent`.
+    fn copy_hint(
+        &mut self,
+        at: usize,
+        (owed, key): (NodeId, Key),
+        sent: RecordDigest,
+        targets: &[NodeId],
+    ) -> bool {
+        let store = &self.nodes[at].store;
+        let record = store.hinted(owed, key).unwrap_or_default();
+        if !may_delete(sent, Some(RecordDigest::of(&record))) {
+            return false;
+        }
+        let is_reference = matches!(store.hint(owed, key), Some(Hint::Reference));
+        self.covered("hint redirected");
+        for target in targets {
+            let node = &mut self.nodes[at];
+            if is_reference && !matches!(node.store.hint(*target, key), Some(Hint::Copy(_))) {
+                node.store.put_hint(*target, key, Hint::Reference);
+                node.schedule.noted(*target, self.now);
+            } else {
+                self.keep_copy(at, *target, key, &record, Durability::Fsync);
+            }
+        }
+        true
     }
 
     fn hint_taken(&mut self, at: usize, owed: NodeId, key: Key, sent: RecordDigest, to: &[NodeId]) {
@@ -167,7 +215,7 @@ impl World {
         if delivery.values().any(|out| out.open > 0) {
             return;
         }
-        let failed = delivery.values().any(|out| out.failed);
+        let failed = delivery.values().any(|out| !out.missing.is_empty());
         let left = self.nodes[at].store.hints().any(|(target, _)| target == owed);
         let end = match (failed, left) {
             (true, _) => BatchEnd::Failed,

@@ -129,7 +129,8 @@ pub(crate) struct HintDelivery {
     pub(crate) to: Vec<NodeId>,
     /// Number of receivers that have not responded yet.
     pub(crate) open: usize,
-    pub(crate) failed: bool,
+    /// The receivers for which the hint still waits, after their refusal or silence.
+    pub(crate) missing: Vec<NodeId>,
 }
 
 /// Hints of one target on their way.

@@ -84,7 +84,7 @@ impl World {
                 self.put_event(at, op, PutEvent::Acked { from, later });
             }
             (Purpose::Hint { owed, key }, Reply::Merged { .. }) => {
-                self.hint_answered(at, owed, key, true)
+                self.hint_answered(at, owed, key, None)
             }
             (Purpose::Work(job), Reply::Work(answer)) => self.worked(at, job, answer),
             (Purpose::Probe, _) => {
@@ -149,7 +149,7 @@ impl World {
             Purpose::Put(op) => self.put_event(at, op, PutEvent::Failed { from, failure }),
             Purpose::Repair | Purpose::Announcement => {}
             Purpose::Work(job) => self.worked(at, job, WorkResponse::Refused),
-            Purpose::Hint { owed, key } => self.hint_answered(at, owed, key, false),
+            Purpose::Hint { owed, key } => self.hint_answered(at, owed, key, Some(from)),
             Purpose::Probe => {
                 let (now, rng) = (self.now, &mut self.rng);
                 let change = self.nodes[at].view.on_probe(from, now, false, rng);

@@ -2,13 +2,14 @@
 //!
 //! Founder `k` is the old volume of a host, and candidate `k` the same host with an empty one: they
 //! have one name and one storage address. An old volume may return at any time, before or after its
-//! replacement, and all return at the end. Unlike in a pod, both nodes then run.
+//! replacement, and all return after the liveness check. Unlike in a pod, both nodes then run.
 
 use std::time::Duration;
 
 use dynamo_core::entropy::Entropy;
+use dynamo_core::id::NodeId;
 use dynamo_core::membership::auto_join::{self, Waiting};
-use dynamo_core::membership::cluster_view::MemberStatus;
+use dynamo_core::membership::cluster_view::{ClusterView, MemberStatus};
 use dynamo_core::operators::replacement::{self, Inventories, is_rebuilt, unready_reason};
 
 use crate::cluster::faults::Fault;
@@ -29,7 +30,7 @@ pub const REPLACING_MUST_COVER: &[&str] = &[
 
 impl World {
     /// The node that a host with a lost volume starts as.
-    fn successor(&self, host: usize) -> usize {
+    pub(crate) fn successor(&self, host: usize) -> usize {
         self.config.nodes + host
     }
 
@@ -72,19 +73,12 @@ impl World {
     /// One attempt of a successor, as the agent makes it twice a second.
     pub(crate) fn try_replacement(&mut self, at: usize) {
         let Some(view) = self.nodes[at].agent.view.clone() else { return };
-        let is_successor = self.config.lost_volumes > 0 && !self.healed;
+        let host = self.config.host_of(at);
+        let is_successor = host != at && (!self.healed || self.detached.contains(&host));
         let Some(old) = view.namesake(id_of(at)).filter(|_| is_successor).map(|old| old.id) else {
             return;
         };
-        let asked = replacement::witnesses(&view, old).map(|node| node.id).chain([old, id_of(at)]);
-        let inventories: Inventories = asked
-            .filter(|node| self.responds(at, index_of(*node)))
-            .filter_map(|node| Some((node, self.nodes[index_of(node)].document()?)))
-            .collect();
-        let targets = |node| self.nodes[index_of(node)].store.hints().map(|(target, _)| target);
-        let responded = inventories.keys().copied();
-        let handed_off = responded.filter(|node| replacement::has_handed_off(old, targets(*node)));
-        match replacement::check(&view, old, id_of(at), &inventories, &handed_off.collect()) {
+        match self.check_replacement(&view, old, at) {
             Ok(()) => {}
             Err(Waiting::OnlyCopy { .. } | Waiting::OtherSilent(_) | Waiting::Hints(_))
                 if self.config.is(Mutant::ReplacesUnconfirmed) => {}
@@ -111,6 +105,23 @@ impl World {
             }
             Err(error) => self.violate(format!("node {at} cannot replace itself: {error}")),
         }
+    }
+
+    pub(crate) fn check_replacement(
+        &self,
+        view: &ClusterView,
+        old: NodeId,
+        at: usize,
+    ) -> Result<(), Waiting> {
+        let asked = replacement::witnesses(view, old).map(|node| node.id).chain([old, id_of(at)]);
+        let inventories: Inventories = asked
+            .filter(|node| self.responds(at, index_of(*node)))
+            .filter_map(|node| Some((node, self.nodes[index_of(node)].document()?)))
+            .collect();
+        let targets = |node| self.nodes[index_of(node)].store.hints().map(|(target, _)| target);
+        let responded = inventories.keys().copied();
+        let handed_off = responded.filter(|node| replacement::has_handed_off(old, targets(*node)));
+        replacement::check(view, old, id_of(at), &inventories, &handed_off.collect())
     }
 
     /// True if a request of `from` reaches a running node `to`, and its response comes back.

@@ -1,7 +1,7 @@
 //! The known issues, and their page in the manual.
 
 use simulation::checks::known::KnownIssue;
-use simulation::{SimConfig, run};
+use simulation::{Mutant, SimConfig, run};
 
 const PAGE: &str = include_str!("../../../docs/known-issues.md");
 const UPGRADE: &str = include_str!("../../../docs/upgrade.md");
@@ -57,7 +57,9 @@ fn replaced_value_returns() {
 
 #[test]
 fn new_replica_keeps_duplicate() {
-    check_still_occurs(KnownIssue::NewReplicaKeepsDuplicate, SimConfig::copies, 303_309_889);
+    // One seed in thousands shows it. This one needs the timing of a mutant that only delays hints.
+    let of = |seed| SimConfig::copies(seed).with(Mutant::HintWaitsForAllOwners);
+    check_still_occurs(KnownIssue::NewReplicaKeepsDuplicate, of, 303_309_889);
 }
 
 #[test]

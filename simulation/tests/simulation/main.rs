@@ -112,6 +112,12 @@ const REPLACING: Kind = Kind {
     one_of: 6,
     must_cover: REPLACING_MUST_COVER,
 };
+const REBUILDING: Kind = Kind {
+    name: "rebuilding",
+    of: SimConfig::rebuilding,
+    one_of: 6,
+    must_cover: &["host replaced itself", "hint redirected", "node joined", "node left"],
+};
 const REAPING: Kind =
     Kind { name: "reaping", of: SimConfig::reaping, one_of: 6, must_cover: REAPING_MUST_COVER };
 const REPEATING: Kind = Kind {
@@ -283,6 +289,18 @@ fn invariants_hold_in_moving_runs() {
 #[test]
 fn invariants_hold_in_replacing_runs() {
     check_kind(&REPLACING);
+}
+
+#[test]
+fn invariants_hold_in_rebuilding_runs() {
+    check_kind(&REBUILDING);
+}
+
+#[test]
+fn liveness_check_finds_a_replacement_that_waits_for_hints() {
+    let violation = |seed| run(&Mutant::HintWaitsForAllOwners.run_of(seed)).violation;
+    let found = (0..SEEDS_MAX).find_map(violation).unwrap();
+    assert!(found.starts_with("liveness") && found.contains("Hints"), "{found}");
 }
 
 #[test]

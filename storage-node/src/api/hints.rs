@@ -90,11 +90,6 @@ async fn document(node: &Arc<Node>, id: Uuid) -> Result<SyncPointDocument, Probl
         .sync_points
         .get(id)
         .ok_or_else(|| Problem::new(ErrorCode::NotFound, "no such sync point"))?;
-    let counting = Arc::clone(node);
-    let counted = tokio::task::spawn_blocking(move || counting.hints.born_before(generation));
-    let hints = counted
-        .await
-        .map_err(|error| Problem::new(ErrorCode::Internal, error.to_string()))?
-        .map_err(store_problem)?;
+    let hints = node.hints.born_before(generation).await.map_err(store_problem)?;
     Ok(SyncPointDocument { id, hints, done: hints == 0 })
 }

@@ -1,5 +1,5 @@
 //! Delivers one batch of hints for one target. If the target has no part in a key any more, the
-//! hints go to the nodes that own the key now.
+//! hints go to the nodes that own the key now, and are kept for those that do not take them.
 
 use std::sync::Arc;
 
@@ -8,7 +8,9 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Durability;
 use dynamo_core::repair::admission::Kind;
-use dynamo_core::repair::handoff::hint::{BatchEnd, HintBatchBudget, HintWork};
+use dynamo_core::repair::handoff::hint::{
+    AfterDelivery, BatchEnd, HintBatchBudget, HintWork, after_delivery,
+};
 use dynamo_core::versions::apply::merge::reconciled;
 use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult};
 use dynamo_core::versions::record::Record;
@@ -18,7 +20,7 @@ use tokio::sync::oneshot;
 use crate::limits::{HINT_DELIVERY_TIMEOUT, HINT_SLICE_WAIT};
 use crate::node::Node;
 use crate::store::StoreError;
-use crate::store::hints::StoredHint;
+use crate::store::hints::{Redirect, StoredHint};
 use crate::store::preload::{Access, Urgency};
 
 /// Progress of one hint's delivery.
@@ -26,7 +28,7 @@ enum Delivery {
     /// Nothing has to be sent.
     Nothing,
     /// Sent, with the pending responses and the digest of the own record.
-    Sent(Vec<oneshot::Receiver<bool>>, Option<RecordDigest>),
+    Sent(Vec<(NodeId, oneshot::Receiver<bool>)>, Option<RecordDigest>),
     /// The record could not be read, or not be merged.
     Unreadable,
 }
@@ -45,11 +47,10 @@ pub async fn batch(node: &Arc<Node>, view: &ClusterView, work: HintWork) -> Batc
         Err(error) => return failed(node, target, &error.to_string()),
     };
     let mut budget = HintBatchBudget::new();
-    let mut more = page.next.is_some();
+    let more = page.next.is_some();
     let mut batch = Vec::with_capacity(page.hints.len());
     for hint in page.hints {
         if !budget.admit(usize::try_from(hint.bytes).unwrap_or(usize::MAX)) {
-            more = true;
             break;
         }
         batch.push(hint);
@@ -67,36 +68,51 @@ pub async fn batch(node: &Arc<Node>, view: &ClusterView, work: HintWork) -> Batc
         let delivery = deliver(node, &hint, &to).await;
         sent.push((hint, delivery));
     }
-    let (mut delivered, mut own) = (Vec::with_capacity(sent.len()), Vec::new());
-    let mut all = true;
+    match conclude(node, view, target, sent).await {
+        // Hints that changed meanwhile are still there, so only an empty page is the end.
+        Ok(true) => BatchEnd::More,
+        Ok(false) => failed(node, target, "some hints were refused"),
+        Err(error) => failed(node, target, &error.to_string()),
+    }
+}
+
+/// Waits for the responses, and deletes or redirects the hints. False if some stay with `target`.
+async fn conclude(
+    node: &Node,
+    view: &ClusterView,
+    target: NodeId,
+    sent: Vec<(StoredHint, Delivery)>,
+) -> Result<bool, StoreError> {
+    let (mut delivered, mut redirects, mut own) = (Vec::new(), Vec::new(), Vec::new());
+    let count = sent.len();
     for (hint, delivery) in sent {
-        let done = match delivery {
-            Delivery::Nothing => true,
-            Delivery::Unreadable => false,
-            Delivery::Sent(answers, of) => {
-                let mut done = true;
-                for answer in answers {
-                    done &= answer.await.unwrap_or(false);
-                }
-                own.extend(of.filter(|_| done).map(|digest| (hint.object.clone(), digest)));
-                done
-            }
+        let (responses, digest) = match delivery {
+            Delivery::Nothing => (Vec::new(), None),
+            Delivery::Sent(responses, digest) => (responses, digest),
+            Delivery::Unreadable => continue,
         };
-        all &= done;
-        if done {
-            delivered.push(hint);
+        let mut missing = Vec::new();
+        for (receiver, response) in responses {
+            if !response.await.unwrap_or(false) {
+                missing.push(receiver);
+            }
+        }
+        match after_delivery(target, missing) {
+            AfterDelivery::Keep => {}
+            AfterDelivery::Delete => {
+                own.extend(digest.map(|digest| (hint.object.clone(), digest)));
+                delivered.push(hint);
+            }
+            AfterDelivery::Redirect(to) => {
+                let reconciliation = node.reconciliation(hint.object.bucket());
+                redirects.push(Redirect { stored: hint, to, reconciliation });
+            }
         }
     }
-    match node.hints.remove_delivered(target, delivered).await {
-        Ok(removed) => node.metrics.hints.delivered.inc_by(removed),
-        Err(error) => return failed(node, target, &error.to_string()),
-    }
+    let acknowledged = delivered.len();
+    node.metrics.hints.delivered.inc_by(node.hints.remove_delivered(target, delivered).await?);
     clear_away(node, view, own).await;
-    match (all, more) {
-        (false, _) => failed(node, target, "some hints were refused"),
-        // Hints that changed meanwhile are still there, so only an empty page is the end.
-        (true, _) => BatchEnd::More,
-    }
+    Ok(acknowledged + node.hints.redirect(target, redirects).await? == count)
 }
 
 /// Removes own records that were kept only for a hint and do not belong to this node. If they
@@ -154,7 +170,7 @@ async fn deliver(node: &Arc<Node>, stored: &StoredHint, to: &[NodeId]) -> Delive
             }
             continue;
         }
-        answers.push(send(node, stored, &record, *target));
+        answers.push((*target, send(node, stored, &record, *target)));
     }
     Delivery::Sent(answers, digest)
 }
@@ -166,6 +182,10 @@ fn send(
     target: NodeId,
 ) -> oneshot::Receiver<bool> {
     let (acked, answer) = oneshot::channel();
+    if !node.health.with(|health| health.reachable(target)) {
+        // Counts as a refusal. Otherwise each batch would wait for the timeout.
+        return answer;
+    }
     let op = ReplicaOp::Merge {
         object: stored.object.clone(),
         record: record.clone(),

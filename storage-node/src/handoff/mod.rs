@@ -9,8 +9,8 @@
 //! | `running` | the running deliveries and their results |
 //! | [`sync_point`] | waits until the hints of a moment are delivered |
 //!
-//! Invariant: a hint is removed only after the target acknowledged it durably, and only in the
-//! generation that was sent. Any change of a hint gives it a new generation.
+//! Invariant: a hint is removed only if each receiver has acknowledged it durably or gets a hint
+//! of its own, and only in the generation that was sent. Any change gives it a new generation.
 
 pub mod deliver;
 pub mod schedule;

@@ -151,3 +151,26 @@ async fn a_stopping_node_hands_its_hints_over_first() {
         client.until_replica(cluster.address(dead), key, &[&value]).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hint_for_a_removed_node_is_kept_only_for_the_owner_that_is_down() {
+    let mut cluster = Cluster::start(4).await;
+    let client = Client::new(25);
+    let key = cluster.key_of(1);
+    let replicas = cluster.replicas(&key);
+    let (removed, down) = (replicas.owners[1], replicas.owners[2]);
+    cluster.kill(number(removed)).await;
+    client.put(cluster.address(1), &key, "v", w(3)).await.unwrap();
+    cluster.kill(number(down)).await;
+    cluster.agents.remove(removed);
+    let holder = cluster.address(number(replicas.fallbacks[0]));
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    loop {
+        let hints: HintsDocument = client.json(holder, "/v1/hints").await.unwrap();
+        if hints.targets.iter().map(|target| target.node).eq([down]) {
+            break;
+        }
+        assert!(tokio::time::Instant::now() < deadline, "{hints:?}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}

@@ -1,7 +1,8 @@
-//! The two jobs that change the hint file, on its writer thread.
+//! The jobs that keep and remove hints, on the writer thread of their file.
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::Durability;
@@ -20,7 +21,7 @@ use crate::engine::error::{EngineError, StoreError};
 use crate::engine::writer::WriteJob;
 
 /// A change of the accounts: target, bytes before, and bytes after.
-type Change = (NodeId, u64, u64);
+pub(super) type Change = (NodeId, u64, u64);
 
 /// Keeps hints.
 pub(crate) struct KeepJob {
@@ -53,27 +54,51 @@ impl KeepJob {
         tables: &mut dyn Tables,
     ) -> Result<Option<Change>, EngineError> {
         let key = hint_key(&request.object, request.target);
-        let index = index_key(&key);
-        // An unreadable hint is replaced. The replicas that acknowledged the write still have its
-        // data.
-        let known = tables.get(HINTS, &key)?.and_then(|stored| decode_hint(&key, stored).ok());
-        let entry = tables.get(BY_TARGET, &index)?.and_then(|stored| decode_entry(&stored).ok());
+        let (known, entry) = read(&key, tables)?;
         let known_bytes = entry.map_or(0, |entry| entry.bytes);
         let hint = joined(known, request, accounts);
-        let value = encode_hint(&key, &hint);
-        let bytes = (2 * key.len() + value.len()) as u64;
+        let rows = Rows::new(key, &hint, entry.map_or(hint.generation, |entry| entry.born));
+        let bytes = rows.entry.bytes;
         let total = accounts.total();
         let full = total.hints + staged.hints >= accounts.caps.hints && known_bytes == 0
             || total.bytes + staged.bytes + bytes > accounts.caps.bytes + known_bytes;
         if full {
             return Ok(None);
         }
-        let (kept_at, generation) = (hint.kept_at, hint.generation);
-        let born = entry.map_or(generation, |entry| entry.born);
-        let entry = HintEntry { kept_at, born, generation, bytes };
-        tables.put(HINTS, &key, &value)?;
-        tables.put(BY_TARGET, &index, &encode_entry(&entry))?;
+        rows.write(tables)?;
         Ok(Some((request.target, known_bytes, bytes)))
+    }
+}
+
+/// The hint with this key, and its index row. An unreadable one counts as absent, and is replaced:
+/// the replicas that acknowledged the write still have its data.
+pub(super) fn read(
+    key: &[u8],
+    tables: &mut dyn Tables,
+) -> Result<(Option<Hint>, Option<HintEntry>), EngineError> {
+    let hint = tables.get(HINTS, key)?.and_then(|stored| decode_hint(key, stored).ok());
+    let entry = tables.get(BY_TARGET, &index_key(key))?;
+    Ok((hint, entry.and_then(|stored| decode_entry(&stored).ok())))
+}
+
+/// The two rows of a hint.
+pub(super) struct Rows {
+    key: Vec<u8>,
+    value: Bytes,
+    pub(super) entry: HintEntry,
+}
+
+impl Rows {
+    pub(super) fn new(key: Vec<u8>, hint: &Hint, born: u64) -> Self {
+        let value = encode_hint(&key, hint);
+        let bytes = (2 * key.len() + value.len()) as u64;
+        let entry = HintEntry { kept_at: hint.kept_at, born, generation: hint.generation, bytes };
+        Self { key, value, entry }
+    }
+
+    pub(super) fn write(&self, tables: &mut dyn Tables) -> Result<(), EngineError> {
+        tables.put(HINTS, &self.key, &self.value)?;
+        tables.put(BY_TARGET, &index_key(&self.key), &encode_entry(&self.entry))
     }
 }
 

@@ -8,6 +8,7 @@
 mod accounts;
 pub mod form;
 mod jobs;
+mod redirect;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -15,6 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::HINT_BATCH_MAX;
@@ -22,11 +24,12 @@ use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::record::Record;
 use service_kit::time::Clock;
-use tokio::sync::oneshot;
+use tokio::sync::{RwLock, oneshot};
 
 use self::accounts::{Accounts, HintsSuccessor};
 use self::form::{Hint, HintEntry, decode_entry, decode_hint, from_index_key, parse_hint_key};
 use self::jobs::KeepJob;
+pub use self::redirect::Redirect;
 use super::merge::has_values;
 use super::{EngineKind, open_engine};
 use crate::engine::KeyRange;
@@ -173,6 +176,8 @@ pub struct HintStore {
     engine: Arc<dyn Engine>,
     writer: Writer,
     accounts: Arc<Accounts>,
+    /// Keeps hints from moving within the index while they are counted.
+    moving: RwLock<()>,
 }
 
 impl HintStore {
@@ -198,7 +203,7 @@ impl HintStore {
             commit_hook: Box::new(NoHook),
             replacement: Box::new(HintsSuccessor(Arc::clone(&accounts))),
         })?;
-        Ok(Self { engine, writer, accounts })
+        Ok(Self { engine, writer, accounts, moving: RwLock::default() })
     }
 
     pub(super) fn readers(&self) -> &Readers {
@@ -345,11 +350,7 @@ impl HintStore {
         before: WallMs,
         from: Option<Vec<u8>>,
     ) -> Result<(Option<Vec<u8>>, u64), StoreError> {
-        let from = from.map_or(Bound::Unbounded, Bound::Excluded);
-        let (engine, range) = (Arc::clone(&self.engine), (from, Bound::Unbounded));
-        let page = move || engine.page(BY_TARGET, range, SCAN_ROWS_MAX, SCAN_BYTES_MAX);
-        let rows = tokio::task::spawn_blocking(page).await.map_err(|_| StoreError::Closed)?;
-        let rows = rows.map_err(|error| self.unreadable(&error))?;
+        let rows = self.index_page(from.map_or(Bound::Unbounded, Bound::Excluded)).await?;
         let next = rows.last().map(|(key, _)| key.to_vec());
         let mut old: BTreeMap<NodeId, Vec<(ObjectKey, u64)>> = BTreeMap::new();
         for (index, entry) in rows {
@@ -414,23 +415,24 @@ impl HintStore {
         complete
     }
 
-    /// Number of hints that were first kept before `generation` and are still held. Walks the
-    /// index; not for the async runtime.
-    pub fn born_before(&self, generation: u64) -> Result<u64, StoreError> {
-        let mut count = 0;
-        let mut from = Bound::Unbounded;
+    /// Number of hints that were first kept before `generation` and are still held.
+    pub async fn born_before(&self, generation: u64) -> Result<u64, StoreError> {
+        let _still = self.moving.read().await;
+        let (mut count, mut from) = (0, Bound::Unbounded);
         loop {
-            let rows = self
-                .engine
-                .page(BY_TARGET, (from, Bound::Unbounded), SCAN_ROWS_MAX, SCAN_BYTES_MAX)
-                .map_err(|error| self.unreadable(&error))?;
+            let rows = self.index_page(from).await?;
             let Some((last, _)) = rows.last() else { return Ok(count) };
             from = Bound::Excluded(last.to_vec());
-            let old = |entry: &bytes::Bytes| {
-                decode_entry(entry).is_ok_and(|entry| entry.born < generation)
-            };
+            let old = |entry: &Bytes| decode_entry(entry).is_ok_and(|it| it.born < generation);
             count += rows.iter().filter(|(_, entry)| old(entry)).count() as u64;
         }
+    }
+
+    async fn index_page(&self, from: Bound<Vec<u8>>) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
+        let (engine, range) = (Arc::clone(&self.engine), (from, Bound::Unbounded));
+        let page = move || engine.page(BY_TARGET, range, SCAN_ROWS_MAX, SCAN_BYTES_MAX);
+        let rows = tokio::task::spawn_blocking(page).await.map_err(|_| StoreError::Closed)?;
+        rows.map_err(|error| self.unreadable(&error))
     }
 
     fn unreadable(&self, error: &EngineError) -> StoreError {

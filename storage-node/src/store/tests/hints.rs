@@ -21,7 +21,7 @@ use super::super::hints::form::{
     Hint, HintEntry, decode_entry, decode_hint, encode_entry, encode_hint, from_index_key,
     hint_key, index_key, parse_hint_key,
 };
-use super::super::hints::{HintCaps, HintFile, HintStore, KeepRequest, KeepWhat};
+use super::super::hints::{HintCaps, HintFile, HintStore, KeepRequest, KeepWhat, Redirect};
 use super::{block_on, command, no_home, object, texts};
 use crate::engine::Engine;
 use crate::engine::error::StoreError;
@@ -78,6 +78,30 @@ fn a_hint_is_removed_only_if_it_is_unchanged_since_it_was_read() {
 }
 
 #[test]
+fn a_redirected_hint_keeps_its_age_and_needs_no_room() {
+    let (store, _, hand) = start(Arc::new(MemoryEngine::new(2)), HintCaps { hints: 2, ..WIDE });
+    let first = |target| store.page(target, None).unwrap().hints.remove(0);
+    let redirect = |stored, to| {
+        let hint = Redirect { stored, to, reconciliation: Reconciliation::Siblings };
+        block_on(store.redirect(TARGET, vec![hint])).unwrap()
+    };
+    keep(&store, "k", TARGET, KeepWhat::Reference).unwrap();
+    let (outdated, sync_point) = (first(TARGET), store.generation());
+    hand.set_wall(WallMs(5_000_000));
+    keep_record(&store, "k", TARGET, 1).unwrap();
+    keep_record(&store, "k", OTHER, 2).unwrap();
+    assert_eq!(redirect(outdated.clone(), vec![OTHER]), 0, "it has changed");
+    assert_eq!(redirect(first(TARGET), vec![NodeId(6), NodeId(7)]), 0, "the file is full");
+    assert_eq!(redirect(first(TARGET), vec![OTHER]), 1);
+    let moved = first(OTHER);
+    assert_eq!(texts(moved.hint.record.as_ref().unwrap()), ["v1", "v2"]);
+    assert_eq!((moved.hint.reference, moved.hint.kept_at), (true, outdated.hint.kept_at));
+    assert_eq!(block_on(store.born_before(sync_point)), Ok(1));
+    let totals = store.totals().into_iter().map(|(target, it)| (target, it.hints, it.bytes));
+    assert_eq!(Vec::from_iter(totals), [(OTHER, 1, moved.bytes)]);
+}
+
+#[test]
 fn references_and_records_of_one_key_share_a_hint() {
     let (store, _, _) = start(Arc::new(MemoryEngine::new(2)), WIDE);
     keep(&store, "k", TARGET, KeepWhat::Reference).unwrap();
@@ -114,11 +138,15 @@ fn counts_and_generations_survive_reopening_and_age_is_bounded() {
     let (second, metrics, hand) = start(engine, WIDE);
     assert_eq!(second.totals(), totals);
     assert!(second.generation() >= generation);
-    assert_eq!(second.born_before(second.generation()), Ok(5));
+    assert_eq!(block_on(second.born_before(second.generation())), Ok(5));
     hand.set_wall(WallMs(5_000_000));
     keep_record(&second, "young", TARGET, 1).unwrap();
     keep_record(&second, "k0", TARGET, 2).unwrap();
-    assert_eq!(second.born_before(generation), Ok(5), "a hint that grew is as old as it was");
+    assert_eq!(
+        block_on(second.born_before(generation)),
+        Ok(5),
+        "a hint that grew is as old as it was"
+    );
     let (next, dropped) = block_on(second.expire(WallMs(2_000_000), None)).unwrap();
     assert_eq!(dropped, 5);
     assert_eq!(block_on(second.expire(WallMs(2_000_000), next)).unwrap(), (None, 0));

@@ -9,6 +9,9 @@
 //! hint is still the one that was sent. A newer put may have been merged into it meanwhile.
 //! Delivering twice is harmless, as merging is idempotent.
 //!
+//! Invariant: a hint waits only for the node under which it is stored ([`after_delivery`]). The
+//! schedule relies on that, and so does a replacement, which ignores the hints for the lost node.
+//!
 //! Not here: storing hints, and reading them in order.
 
 use std::collections::BTreeMap;
@@ -193,6 +196,26 @@ impl HintBatchBudget {
             self.bytes = self.bytes.saturating_sub(bytes);
         }
         fits
+    }
+}
+
+/// What becomes of a hint after an attempt to deliver it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AfterDelivery {
+    Delete,
+    Keep,
+    /// Store it for each of these nodes instead, in one transaction.
+    Redirect(Vec<NodeId>),
+}
+
+/// Decides on a hint for `target`. `missing` are its receivers that have not acknowledged it.
+pub fn after_delivery(target: NodeId, missing: Vec<NodeId>) -> AfterDelivery {
+    if missing.is_empty() {
+        AfterDelivery::Delete
+    } else if missing.contains(&target) {
+        AfterDelivery::Keep
+    } else {
+        AfterDelivery::Redirect(missing)
     }
 }
 
