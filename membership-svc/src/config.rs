@@ -33,7 +33,7 @@ const GOSSIP_INTERVAL_MS_MAX: u64 = 60_000;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AdvertiseConfig {
-    /// Client API.
+    /// Client API. Leave it empty on a host without a router: a silent one degrades the cluster.
     pub router: String,
     /// Storage node.
     pub storage: String,
@@ -89,8 +89,9 @@ pub struct JoinConfig {
     /// If a member with this node's name and storage address no longer responds, take its place and
     /// force-remove it, once all other hosts have confirmed their copies. Only with `join.auto`.
     pub replace: bool,
-    /// Join or bootstrap only once the new hosts respond at their advertised storage addresses. Turn
-    /// it off if a host cannot reach its own, as behind some NATs.
+    /// Join only once a member reaches this host at its advertised storage and membership addresses.
+    /// Bootstrap only once all founders respond at their storage addresses; turn it off if the first
+    /// founder cannot reach its own, as behind some NATs.
     pub check_address: bool,
 }
 

@@ -18,7 +18,7 @@ use service_kit::shutdown::Shutdown;
 use crate::agent::{Agent, ChangeError};
 use crate::commit::commit;
 use crate::config::Config;
-use crate::peers;
+use crate::{callback, peers};
 
 /// Pause between two attempts.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -85,6 +85,7 @@ impl Joiner {
                         Waiting::WasLeaving(_) => return,
                         Waiting::OnlyCopy { .. }
                         | Waiting::OtherSilent(_)
+                        | Waiting::Unreachable { .. }
                         | Waiting::Refused(_) => BLOCKED_INTERVAL,
                         _ => INTERVAL,
                     };
@@ -114,7 +115,7 @@ impl Joiner {
             }
             Some(old) if old.status == MemberStatus::Member => Disks::new(),
             _ => {
-                self.check_addresses(&[]).await?;
+                self.check_reachable(&cluster, me).await?;
                 peers::disks(&self.agent, &self.client).await
             }
         };
@@ -133,6 +134,16 @@ impl Joiner {
         let seeds = peers::seeds(&self.client, &config.seeds, &config.seed_dns).await;
         auto_join::check_seeds(&seeds).map_err(waiting)?;
         commit(&self.agent, &self.client, decide).await
+    }
+
+    async fn check_reachable(&self, cluster: &ClusterView, me: NodeId) -> Attempt {
+        if !self.config.join.check_address {
+            return Ok(());
+        }
+        match auto_join::check_callbacks(&callback::request(cluster, &self.client, me).await) {
+            Some(verdict) => verdict.map_err(waiting),
+            None => self.check_addresses(&[]).await,
+        }
     }
 
     async fn check_addresses(&self, others: &[String]) -> Attempt {

@@ -13,8 +13,8 @@
 //! | `gossip` | performs the effects of gossip, once a second |
 //! | [`host_time`] | the clocks of the other hosts, and the time that this host uses |
 //! | `join` | joins the ring or replaces a former self automatically, once, if configured |
-//! | `peers`, `reservation` | requests to other hosts before a change |
-//! | [`seeds`] | addresses of the seeds, from a list and from DNS |
+//! | `peers`, `callback`, `reservation` | requests to other hosts before a change |
+//! | [`seeds`] | addresses of the seeds, from a list and from DNS; their errors until the host has joined |
 //! | `removed` | tells if the node of a directory was removed, before any process starts |
 //! | [`api`] | routes |
 //! | [`metrics`] | metrics for Prometheus |
@@ -30,6 +30,7 @@ pub mod metrics;
 pub mod seeds;
 pub mod store;
 
+mod callback;
 mod commit;
 mod gossip;
 mod join;

@@ -14,7 +14,7 @@ use dynamo_core::operators::messages::hosts::{HINTS_PATH, HOST_PATH, HintsDocume
 use dynamo_core::operators::replacement::{Inventories, has_handed_off, witnesses};
 use dynamo_core::repair::messages::partition::PARTITIONS_PATH;
 use serde::de::DeserializeOwned;
-use service_kit::peer::{PeerClient, PeerRequest};
+use service_kit::peer::{PeerClient, PeerError, PeerRequest};
 use tokio::task::JoinSet;
 
 use crate::agent::Agent;
@@ -24,7 +24,7 @@ use crate::seeds::look_up;
 pub(crate) const PROMPT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Time for a response to a node that joins by itself.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The disks of the members and candidates that respond.
 pub(crate) async fn disks(agent: &Agent, client: &PeerClient) -> Disks {
@@ -88,28 +88,32 @@ pub(crate) async fn handed_off(
 
 /// Asks the `listed` seeds, and the current addresses of `name` unless it is empty, for their cluster.
 pub(crate) async fn seeds(client: &PeerClient, listed: &[String], name: &str) -> Vec<SeedResponse> {
-    let found = match name {
-        "" => Vec::new(),
-        // A name without addresses counts as a host that does not respond.
-        _ => match look_up(name).await {
-            Ok(found) if !found.is_empty() => found,
-            _ => {
-                let address = name.to_owned();
-                return vec![SeedResponse { address, exists: true, has_cluster: None }];
+    let (mut found, mut responses) = (Vec::new(), Vec::new());
+    if !name.is_empty() {
+        match look_up(name).await {
+            Ok(addresses) if !addresses.is_empty() => found = addresses,
+            // A name without addresses counts as a host that does not respond.
+            failed => {
+                let has_cluster = Err(failed.err().unwrap_or_else(|| "no addresses".to_owned()));
+                responses.push(SeedResponse {
+                    address: name.to_owned(),
+                    exists: true,
+                    has_cluster,
+                });
             }
-        },
-    };
+        }
+    }
     let listed = listed.iter().map(|address| (address.clone(), false));
     let mut asking = JoinSet::new();
     for (address, exists) in listed.chain(found.into_iter().map(|address| (address, true))) {
         let client = client.clone();
         asking.spawn(async move {
             let request = PeerRequest::get(&address, NODE_PATH, JOIN_TIMEOUT);
-            let node: Option<NodeView> = get(&client, request).await;
+            let node = get::<NodeView>(&client, request).await;
             SeedResponse { has_cluster: node.map(|node| node.cluster.is_some()), address, exists }
         });
     }
-    let mut responses = asking.join_all().await;
+    responses.extend(asking.join_all().await);
     responses.sort_by(|a, b| a.address.cmp(&b.address));
     responses
 }
@@ -125,13 +129,21 @@ async fn ask_stores<T: DeserializeOwned + Send + 'static>(
         let (client, node, address) = (client.clone(), info.id, info.addresses.storage.clone());
         asking.spawn(async move {
             let request = PeerRequest::get(address.as_deref()?, path, timeout).to(node);
-            Some((node, get(&client, request).await?))
+            Some((node, get(&client, request).await.ok()?))
         });
     }
     asking.join_all().await.into_iter().flatten().collect()
 }
 
-async fn get<T: DeserializeOwned>(client: &PeerClient, request: PeerRequest<'_>) -> Option<T> {
-    let response = client.call(request).await.ok()?.into_success().ok()?;
-    serde_json::from_slice(&response.body).ok()
+/// The document in the response, or the reason why there is none.
+pub(crate) async fn get<T: DeserializeOwned>(
+    client: &PeerClient,
+    request: PeerRequest<'_>,
+) -> Result<T, String> {
+    let response = client.call(request).await.map_err(|error| match error {
+        PeerError::NotSent(reason) => reason.to_string(),
+        error => error.to_string(),
+    })?;
+    let response = response.into_success().map_err(|problem| problem.to_string())?;
+    serde_json::from_slice(&response.body).map_err(|error| error.to_string())
 }

@@ -4,8 +4,18 @@
 
 use std::time::Duration;
 
+use dynamo_core::membership::auto_join::SeedResponse;
+use dynamo_core::membership::member::MemberStatus;
 use dynamo_core::time::Mono;
+use service_kit::peer::PeerClient;
 use service_kit::time::Clock;
+
+use crate::agent::Agent;
+use crate::config::Config;
+use crate::peers;
+
+/// Time between two checks of the seeds by a host that has not joined. Most have before the first.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Time between two look-ups of the DNS name.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
@@ -63,6 +73,38 @@ pub(crate) async fn look_up(name: &str) -> Result<Vec<String>, String> {
     let looked_up = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(name)).await;
     let addresses = looked_up.map_err(|_| "timeout")?.map_err(|error| error.to_string())?;
     Ok(addresses.take(LOOKUP_ADDRESSES_MAX).map(|address| address.to_string()).collect())
+}
+
+/// While this host cannot join, logs the state of each seed whenever that or the reason changes.
+pub(crate) async fn report(agent: &Agent, client: &PeerClient, config: &Config) {
+    let describe = |SeedResponse { address, has_cluster, .. }| match has_cluster {
+        Ok(true) => format!("{address}: has a cluster"),
+        Ok(false) => format!("{address}: has no cluster"),
+        Err(error) => format!("{address}: {error}"),
+    };
+    let mut logged = None;
+    while agent.node().status == MemberStatus::Candidate {
+        tokio::time::sleep(REPORT_INTERVAL).await;
+        let node = agent.node();
+        if node.cluster.is_some() && node.join_obstacle.is_none() {
+            continue;
+        }
+        let responses = peers::seeds(client, &config.seeds, &config.seed_dns).await;
+        // Without `join.auto`, a host that reaches its seeds only waits for the operator.
+        if !config.join.auto && responses.iter().all(|seed| seed.has_cluster.is_ok()) {
+            continue;
+        }
+        let seeds = Vec::from_iter(responses.into_iter().map(describe)).join("; ");
+        let state = Some((seeds.clone(), node.join_obstacle.clone()));
+        if logged != state {
+            tracing::warn!(
+                seeds,
+                reason = node.join_obstacle,
+                "this host has not joined a cluster"
+            );
+            logged = state;
+        }
+    }
 }
 
 #[cfg(test)]

@@ -143,10 +143,18 @@ pub async fn run(context: ServiceContext<Config>, listeners: Listeners) -> Resul
         let (agent, client, config) = (Arc::clone(&agent), client.clone(), Arc::clone(&config));
         tokio::spawn(Joiner { agent, client, config }.run(context.shutdown.clone()))
     });
+    let reporting = tokio::spawn({
+        let (agent, client, stop) = (Arc::clone(&agent), client.clone(), context.shutdown.clone());
+        async move {
+            stop.unless_requested(crate::seeds::report(&agent, &client, &config)).await;
+        }
+    });
     let routes = api::router(Arc::clone(&agent), client, &gate, &context)?;
     let served = context.serve_pair(listeners, routes, ServerLimits::peer()).await;
     context.shutdown.request();
-    for (task, name) in [(joining, "joining"), (Some(gossiping), "gossip")] {
+    for (task, name) in
+        [(joining, "joining"), (Some(reporting), "seeds"), (Some(gossiping), "gossip")]
+    {
         let Some(task) = task else { continue };
         if let Err(error) = task.await {
             tracing::error!(%error, name, "a task ended abnormally");

@@ -23,7 +23,7 @@ use crate::principal::{Principal, Shown, Signed, Who};
 /// The routes of the membership agent and of the worker; all are for hosts. The list is written by
 /// hand, so that a change of their tables is noticed. Storage nodes have such a list in their own
 /// tests.
-const ROUTES: [(Process, &str, &str); 42] = [
+const ROUTES: [(Process, &str, &str); 43] = [
     (Process::Membership, "POST", "/v1/gossip"),
     (Process::Membership, "GET", "/v1/ring"),
     (Process::Membership, "GET", "/v1/cluster"),
@@ -32,6 +32,7 @@ const ROUTES: [(Process, &str, &str); 42] = [
     (Process::Membership, "GET", "/v1/cluster/plan"),
     (Process::Membership, "POST", "/v1/cluster/commit"),
     (Process::Membership, "POST", "/v1/cluster/reservation"),
+    (Process::Membership, "POST", "/v1/cluster/callback"),
     (Process::Membership, "GET", "/v1/version"),
     (Process::Membership, "POST", "/v1/cluster/upgrade/finalize"),
     (Process::Membership, "GET", "/v1/admin/log-level"),

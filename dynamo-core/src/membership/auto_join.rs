@@ -18,6 +18,7 @@
 
 use super::capacity::Disks;
 use super::member::MemberStatus;
+use super::messages::membership::CallbackDocument;
 use super::plan::{self, CommitError, FoundingParams};
 use super::registers::StagedChange;
 use super::stage::{self, StageError};
@@ -43,9 +44,12 @@ pub enum Waiting {
     /// The storage node of this host, or of a founder, has not reported its store.
     #[error("the storage node of {0} has not reported its store yet")]
     Store(String),
-    /// There is no cluster, and this node does not found it.
-    #[error("there is no cluster yet, and another node must bootstrap it")]
-    Founding,
+    /// No cluster is known, and this node only joins one.
+    #[error("no seed has reported a cluster yet")]
+    NoCluster,
+    /// There is no cluster, and another node founds it.
+    #[error("there is no cluster yet, and founder {0} must bootstrap it")]
+    Founding(String),
     /// There is no cluster, and a founder is unknown or its name is ambiguous.
     #[error("there is no cluster yet, and founder {name} is not known: {error}")]
     Founder {
@@ -72,6 +76,14 @@ pub enum Waiting {
     /// The address of a new host is wrong, or that host is not up yet.
     #[error("{name} does not respond at its advertised address {address}: check its settings")]
     Address { name: String, address: String },
+    /// The callback of a member has failed.
+    #[error(
+        "a member cannot reach this host at its advertised address {address} ({error}): check its settings and its firewall"
+    )]
+    Unreachable { address: String, error: String },
+    /// No member has tried a callback.
+    #[error("no member has checked the addresses of this host yet")]
+    NoCallback,
     /// Another node that may have data does not respond.
     #[error("{0} does not respond either, and the two may have the only copy of some writes")]
     OtherSilent(String),
@@ -144,7 +156,7 @@ pub fn replace(
     wall: WallMs,
     now: Mono,
 ) -> Result<Delta, Waiting> {
-    let cluster = view.cluster().ok_or(Waiting::Founding)?;
+    let cluster = view.cluster().ok_or(Waiting::NoCluster)?;
     let changes = [
         StagedChange::Replace { node: old, with: view.me() },
         StagedChange::ForceRemove { node: old, accept_data_loss: false },
@@ -158,17 +170,46 @@ pub struct SeedResponse {
     pub address: String,
     /// True if it was found in DNS, so that a host exists there. A listed seed may be yet to come.
     pub exists: bool,
-    /// Whether it belongs to a cluster; `None` if it did not respond.
-    pub has_cluster: Option<bool>,
+    /// Whether it belongs to a cluster, or the error of the call.
+    pub has_cluster: Result<bool, String>,
 }
 
 /// Checks that no seed belongs to a cluster, and that every host that exists has said so.
 pub fn check_seeds(seeds: &[SeedResponse]) -> Result<(), Waiting> {
-    if let Some(seed) = seeds.iter().find(|seed| seed.has_cluster == Some(true)) {
+    if let Some(seed) = seeds.iter().find(|seed| seed.has_cluster == Ok(true)) {
         return Err(Waiting::SeedInCluster(seed.address.clone()));
     }
-    let silent = seeds.iter().find(|seed| seed.exists && seed.has_cluster.is_none());
+    let silent = seeds.iter().find(|seed| seed.exists && seed.has_cluster.is_err());
     silent.map_or(Ok(()), |seed| Err(Waiting::SeedSilent(seed.address.clone())))
+}
+
+/// The response of a member that was asked for a *callback*: a call to the new host's storage and
+/// membership ports.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Callback {
+    Tried(CallbackDocument),
+    /// Its release makes no callbacks.
+    Unsupported,
+    /// It did not respond.
+    Unavailable,
+}
+
+/// Checks that a member has reached the new host. `None` if only older members have responded: the
+/// host must then check its own address.
+pub fn check_callbacks(responses: &[Callback]) -> Option<Result<(), Waiting>> {
+    let tried = responses.iter().find_map(|response| match response {
+        Callback::Tried(document) => Some(document.clone()),
+        Callback::Unsupported | Callback::Unavailable => None,
+    });
+    match tried {
+        Some(CallbackDocument::Reached) => Some(Ok(())),
+        Some(CallbackDocument::Failed { address, error }) => {
+            Some(Err(Waiting::Unreachable { address, error }))
+        }
+        Some(CallbackDocument::UnknownNode) => Some(Err(Waiting::NoCallback)),
+        None if responses.contains(&Callback::Unsupported) => None,
+        None => Some(Err(Waiting::NoCallback)),
+    }
 }
 
 /// This node, if it can join the cluster.
@@ -188,8 +229,9 @@ fn joiner(view: &Membership) -> Result<Vec<NodeId>, Waiting> {
 /// All founders, if this node is the one that founds.
 fn founders_of(view: &Membership, founders: &[String]) -> Result<Vec<NodeId>, Waiting> {
     let me = view.my_state();
-    if founders.first() != Some(&me.name) {
-        return Err(Waiting::Founding);
+    let first = founders.first().ok_or(Waiting::NoCluster)?;
+    if *first != me.name {
+        return Err(Waiting::Founding(first.clone()));
     }
     // Gossip may bring states before the history that belongs to them.
     let has_held = |state: &&super::state::NodeState| {

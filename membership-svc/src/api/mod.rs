@@ -9,7 +9,7 @@
 //! | [`api_keys`] | `POST /v1/key-facts` |
 //! | [`regions`] | `/v1/regions` |
 //! | [`upgrade`] | `GET /v1/version`, `POST /v1/cluster/upgrade/finalize` |
-//! | [`node`] | `GET /v1/node`, `POST /v1/local/storage` |
+//! | [`node`] | `GET /v1/node`, `POST /v1/local/storage`, `POST /v1/cluster/callback` |
 //! | [`gossip`] | `POST /v1/gossip` |
 //!
 //! `/v1/admin/log-level` is the same in every process ([`service_kit::http::log_level`]).

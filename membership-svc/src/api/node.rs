@@ -1,10 +1,12 @@
-//! Identity of this node, and the reports of its storage node.
+//! Identity of this node, the reports of its storage node, and callbacks to new nodes.
 
 use std::net::SocketAddr;
 
 use axum::Json;
 use axum::extract::{ConnectInfo, RawQuery, State};
-use dynamo_core::membership::messages::membership::{NodeView, StorageReport};
+use dynamo_core::membership::messages::membership::{
+    CallbackDocument, CallbackRequest, NodeView, StorageReport,
+};
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::StrictJson;
 
@@ -19,6 +21,18 @@ pub async fn view(
 ) -> Result<Json<NodeView>, Problem> {
     no_query(query.as_deref())?;
     Ok(Json(state.agent.node()))
+}
+
+/// `POST /v1/cluster/callback`.
+///
+/// Fails with 400 for any query parameter.
+pub async fn call_back(
+    State(state): State<ApiState>,
+    RawQuery(query): RawQuery,
+    StrictJson(request): StrictJson<CallbackRequest>,
+) -> Result<Json<CallbackDocument>, Problem> {
+    no_query(query.as_deref())?;
+    Ok(Json(crate::callback::perform(&state.agent, &state.client, request.node).await))
 }
 
 /// `POST /v1/local/storage`: takes the storage node's report on its store. The agent gossips it

@@ -4,8 +4,8 @@
 use dynamo_core::membership::api_keys::KEY_FACTS_PATH;
 use dynamo_core::membership::messages::gossip::GOSSIP_PATH;
 use dynamo_core::membership::messages::membership::{
-    BUCKETS_PATH, CLUSTER_PATH, COMMIT_PATH, FINALIZE_PATH, LOCAL_STORAGE_PATH, NODE_PATH,
-    PLAN_PATH, RESERVATION_PATH, STAGE_PATH,
+    BUCKETS_PATH, CALLBACK_PATH, CLUSTER_PATH, COMMIT_PATH, FINALIZE_PATH, LOCAL_STORAGE_PATH,
+    NODE_PATH, PLAN_PATH, RESERVATION_PATH, STAGE_PATH,
 };
 use dynamo_core::membership::messages::ring::RING_PATH;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
@@ -43,6 +43,7 @@ pub fn table() -> Vec<Route> {
         route(PLAN_PATH, Admin).get(Host, cluster::plan),
         route(COMMIT_PATH, Admin).post(Host, cluster::commit),
         route(RESERVATION_PATH, Admin).post(Host, cluster::reserve),
+        route(CALLBACK_PATH, Admin).post(Host, node::call_back),
         route(FINALIZE_PATH, Admin).post(Host, upgrade::finalize),
         route(VERSION_PATH, Admin).get(Host, upgrade::version),
         route(LOG_LEVEL_PATH, Admin).get(Host, log_level::read).put(Host, log_level::change),

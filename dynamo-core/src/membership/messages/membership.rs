@@ -28,6 +28,8 @@ pub const PLAN_PATH: &str = "/v1/cluster/plan";
 pub const COMMIT_PATH: &str = "/v1/cluster/commit";
 /// `POST` of a [`ReservationRequest`] by another agent; returns a [`ReservationDocument`].
 pub const RESERVATION_PATH: &str = "/v1/cluster/reservation";
+/// `POST` of a [`CallbackRequest`] by a new host; returns a [`CallbackDocument`].
+pub const CALLBACK_PATH: &str = "/v1/cluster/callback";
 /// `GET`: a [`BucketsDocument`]; `GET`, `PUT`, `DELETE` below it: a [`BucketDocument`].
 pub const BUCKETS_PATH: &str = "/v1/buckets";
 /// `POST`; returns a [`FinalizeDocument`]. A router takes no body, checks all hosts, and sends its
@@ -115,6 +117,25 @@ pub struct NodeView {
     /// The reason why it has not joined the ring, if it is configured to join by itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub join_obstacle: Option<String>,
+}
+
+/// Asks a member to call the storage node and the agent of `node`, at the addresses that it gossips.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CallbackRequest {
+    pub node: NodeId,
+}
+
+/// The result of a [`CallbackRequest`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "result", rename_all = "snake_case")]
+pub enum CallbackDocument {
+    Reached,
+    Failed {
+        address: String,
+        error: String,
+    },
+    /// Gossip has not brought the node's addresses yet.
+    UnknownNode,
 }
 
 /// Reserves the next removal: see [`crate::membership::reservation`].

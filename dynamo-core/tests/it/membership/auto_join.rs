@@ -2,9 +2,12 @@
 //! alone.
 
 use dynamo_core::id::ClusterId;
-use dynamo_core::membership::auto_join::{AutoJoin, SeedResponse, Waiting, auto_join, check_seeds};
+use dynamo_core::membership::auto_join::{
+    AutoJoin, Callback, SeedResponse, Waiting, auto_join, check_callbacks, check_seeds,
+};
 use dynamo_core::membership::capacity::Disks;
 use dynamo_core::membership::member::MemberStatus;
+use dynamo_core::membership::messages::membership::{CallbackDocument, CallbackRequest};
 use dynamo_core::membership::plan;
 use dynamo_core::membership::registers::StagedChange;
 use dynamo_core::membership::stage::{self, StageError};
@@ -71,8 +74,8 @@ fn nobody_founds_too_early_or_twice() {
     let waits = |view: &Membership, reason: Waiting| {
         assert_eq!(look(view), AutoJoin::Waiting(reason));
     };
-    waits(&knowing(1, 4), Waiting::Founding);
-    waits(&knowing(3, 4), Waiting::Founding);
+    waits(&knowing(1, 4), Waiting::Founding("n0".into()));
+    waits(&knowing(3, 4), Waiting::Founding("n0".into()));
     let missing = Waiting::Founder { name: "n2".into(), error: StageError::Unknown };
     waits(&knowing(0, 2), missing);
     let mut view = knowing(0, 3);
@@ -150,7 +153,8 @@ fn a_taken_name_or_a_missing_store_keeps_a_node_out() {
 #[test]
 fn no_cluster_is_bootstrapped_beside_a_host_that_may_have_one() {
     let check = |exists, has_cluster| {
-        let empty = SeedResponse { address: "a:1".into(), exists: true, has_cluster: Some(false) };
+        let empty = SeedResponse { address: "a:1".into(), exists: true, has_cluster: Ok(false) };
+        let has_cluster = Option::ok_or(has_cluster, "timeout".to_owned());
         check_seeds(&[empty, SeedResponse { address: "b:1".into(), exists, has_cluster }])
     };
     for exists in [false, true] {
@@ -159,4 +163,27 @@ fn no_cluster_is_bootstrapped_beside_a_host_that_may_have_one() {
     }
     assert_eq!(check(true, None), Err(Waiting::SeedSilent("b:1".into())));
     assert_eq!(check(false, None), Ok(()), "a listed seed may be started later");
+}
+
+#[test]
+fn a_host_checks_itself_only_if_no_upgraded_member_responds() {
+    use Callback::{Tried, Unavailable, Unsupported};
+    let (address, error) = ("a:1".to_owned(), "timeout".to_owned());
+    let failed = Tried(CallbackDocument::Failed { address: address.clone(), error: error.clone() });
+    for (responses, expected) in [
+        ([Unavailable, Tried(CallbackDocument::Reached)], Some(Ok(()))),
+        ([Unsupported, failed], Some(Err(Waiting::Unreachable { address, error }))),
+        ([Unsupported, Tried(CallbackDocument::UnknownNode)], Some(Err(Waiting::NoCallback))),
+        ([Unavailable, Unavailable], Some(Err(Waiting::NoCallback))),
+        ([Unsupported, Unavailable], None),
+    ] {
+        assert_eq!(check_callbacks(&responses), expected, "{responses:?}");
+    }
+}
+
+#[test]
+fn callback_messages_keep_their_format() {
+    let golden = include_str!("../../../testdata/callback_v1.json").trim_end();
+    let all: (CallbackRequest, [CallbackDocument; 3]) = serde_json::from_str(golden).unwrap();
+    assert_eq!(serde_json::to_string(&all).unwrap(), golden);
 }
