@@ -11,7 +11,10 @@ fn a_host_leaves_and_its_replicas_are_elsewhere() {
     store_all_kinds(cluster);
     cluster.atoll_ok(&["leave", "host-4"]);
     // It keeps its data until no request can need it.
-    cluster.atoll_ok(&["decommission", "host-4", "--wait", "--timeout-s", "300"]);
+    let done = cluster.atoll(&["decommission", "host-4", "host3", "--wait", "--timeout-s", "300"]);
+    let said = String::from_utf8_lossy(&done.stderr);
+    assert!(done.status.success() && said.contains("warning: skipping host3"), "{said}");
+    assert!(said.ends_with("may be switched off: host-4\n"), "{said}");
     let refused = cluster.atoll(&["--endpoint", &cluster.router(4), "leave", "host-1"]);
     let said = String::from_utf8_lossy(&refused.stderr);
     assert!(said.contains("host-4 was removed from the cluster and cannot change it"), "{said}");

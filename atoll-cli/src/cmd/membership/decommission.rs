@@ -14,7 +14,7 @@ use super::commit_alone::{Wish, commit_alone};
 use super::settle::{Goal, wait_for};
 use super::{Apply, find};
 use crate::exit;
-use crate::output::{Done, Output};
+use crate::output::{Done, Output, complain};
 
 /// Number of ordinals whose pods are looked for. A larger scale-down has one among these.
 const ORDINALS_MAX: u64 = 16;
@@ -28,7 +28,7 @@ const ABSENT_TRIES: usize = 5;
 const ABSENT_PAUSE: Duration = Duration::from_secs(2);
 
 /// Removes several members at once, in one plan. May be repeated after an abort: it waits for nodes
-/// that are leaving, and skips nodes that have left or never joined.
+/// that are leaving, and skips nodes that have left or never joined, with a warning.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("which").required(true).args(["nodes", "prefix"])))]
 pub struct Decommission {
@@ -84,6 +84,14 @@ impl Decommission {
         }
         let cluster = client.cluster().status().await?;
         let named = self.named(&cluster);
+        let is_member = |name: &str| find(&cluster, name).is_some_and(|it| it.status.may_hold());
+        let skipped: Vec<&str> =
+            self.nodes.iter().map(String::as_str).filter(|name| !is_member(name)).collect();
+        for name in &skipped {
+            complain(format!(
+                "warning: skipping {name}, which is not a member; see `atoll status`"
+            ));
+        }
         let in_state = |state| {
             let of = named.iter().filter(move |member| member.status == state);
             of.map(|member| member.node).collect::<BTreeSet<NodeId>>()
@@ -95,14 +103,16 @@ impl Decommission {
         }
         let gone: BTreeSet<NodeId> = members.union(&leaving).copied().collect();
         if output.is_json() {
-            output.document(&json!({ "leaving": gone }))?;
+            output.document(&json!({ "leaving": gone, "skipped": skipped }))?;
         } else if gone.is_empty() {
             output.note("nothing to do: none of them is a member");
         }
         if self.apply.wait && !gone.is_empty() {
+            let left = named.iter().filter(|member| gone.contains(&member.node));
+            let names = Vec::from_iter(BTreeSet::from_iter(left.map(|it| it.name.as_str())));
             let goal = Goal { gone, ..Goal::default() };
             wait_for(client, &goal, self.apply.timeout(), output).await?;
-            output.note("all of them have left; they may be switched off");
+            output.note(format!("left the cluster, and may be switched off: {}", names.join(", ")));
         }
         Ok(exit::OK)
     }
