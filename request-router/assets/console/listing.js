@@ -67,7 +67,7 @@ async function describe(listed, page, wanted) {
     for (const run of page.runs) {
       await seen();
       if (!wanted()) return;
-      const { details = [] } = await askForKeys(listed, { start: run[0].name, limit: run.length, details: true });
+      const { details = [] } = await askForKeys(listed, { start: run[0].name, limit: run.length, details: true, notfound_ok: true });
       const byName = new Map(details.map((one) => [decode(one.key), one]));
       for (const entry of run) entry.details = byName.get(entry.name) ?? {};
       if (wanted()) draw();

@@ -203,3 +203,15 @@ fn a_plus_is_a_space_in_a_query_and_a_plus_in_a_path() {
     assert_eq!(keys(&cluster.get("/v1/kv/b?prefix=a+b")), ["a%20b/1"]);
     assert_eq!(keys(&cluster.get("/v1/kv/b?prefix=a%2Bb")), ["a%2Bb/2"]);
 }
+
+#[test]
+fn details_are_missing_only_from_a_page_that_is_not_complete() {
+    let cluster = Cluster::start(3);
+    put(&cluster, &["b/a", "b/b"]);
+    // These nodes list keys, but cannot read them.
+    cluster.set_all(&Mode::EarlierRelease);
+    assert_eq!(keys(&cluster.get("/v1/kv/b")), ["a", "b"]);
+    assert!(cluster.get("/v1/kv/b?details").status >= 500);
+    let partial = cluster.get("/v1/kv/b?details&notfound_ok");
+    assert_eq!((keys(&partial).len(), &partial.json()["complete"]), (2, &false.into()));
+}

@@ -91,7 +91,7 @@ impl Parser<'_> {
     pub(super) async fn items(&self, body: &Bytes) -> Result<Vec<Operation>, Problem> {
         let body = without_bom(body).trim_ascii_end();
         if body.is_empty() {
-            return Err(bad_request("the body is empty: send one JSON object a line"));
+            return Ok(Vec::new());
         }
         let ends = memchr::memchr_iter(b'\n', body).chain([body.len()]);
         let count = ends.clone().count().min(BATCH_ITEMS_MAX);

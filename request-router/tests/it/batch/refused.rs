@@ -98,13 +98,19 @@ fn a_wrong_line_refuses_the_batch_before_anything_is_done() {
 }
 
 #[test]
+fn an_empty_batch_succeeds_without_results() {
+    let cluster = Cluster::start(1);
+    for body in ["", "\n", "\r\n"] {
+        let reply = post(&cluster, &[], body.as_bytes());
+        assert_eq!((reply.status, reply.text()), (200, ""), "{body:?}");
+    }
+}
+
+#[test]
 fn bodies_that_are_no_lines_are_refused() {
     let cluster = Cluster::start(1);
     for (body, code, part) in [
-        (&b""[..], "bad_request", "the body is empty"),
-        (b"\n", "bad_request", "the body is empty"),
-        (b"\r\n", "bad_request", "the body is empty"),
-        (b"\n{}", "bad_request", "line 1: it is blank"),
+        (&b"\n{}"[..], "bad_request", "line 1: it is blank"),
         (b"\xff", "bad_json", "line 1: "),
         (b"{\n  \"op\": \"get\"\n}\n", "bad_json", "line 1: the JSON object does not end"),
     ] {

@@ -1,6 +1,6 @@
 //! Size, age, expiry and siblings of the keys of a page. Each key is read, without its value.
 
-use dynamo_core::key::ObjectKey;
+use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::requests::listing::page::Draft;
 use dynamo_core::versions::crdt::change::Kind;
 use dynamo_core::versions::messages::coordinate::{SiblingView, VersionsView};
@@ -10,11 +10,17 @@ use utoipa::ToSchema;
 
 use crate::answer::value::content_type;
 use crate::api::call::Call;
-use crate::listing::versions;
+use crate::listing::{self, versions};
+use crate::refused::Refused;
 use crate::request::list::ListParams;
 
-/// One key of a listing. The other fields come with `details`, unless the key could not be read in
-/// time.
+pub(super) struct Page {
+    pub(super) draft: Draft,
+    pub(super) details: Option<Vec<ListedKey>>,
+}
+
+/// One key of a listing. The other fields come with `details`. Only a page that is not `complete`
+/// can have keys without them.
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub(crate) struct ListedKey {
     /// The key, percent-encoded as in a path.
@@ -73,11 +79,37 @@ fn common<T: PartialEq>(mut items: impl Iterator<Item = T>) -> Option<T> {
     items.all(|item| item == first).then_some(first)
 }
 
-/// The keys of a page with their details. The reads have the time of one more page.
-pub(super) async fn read(call: &Call<'_>, params: &ListParams, page: &Draft) -> Vec<ListedKey> {
+/// A page, with the details of its keys if the request asks for them. Their reads have the time of
+/// one more page.
+///
+/// The page ends before a key that cannot be read, and fails if that is the first. With `notfound_ok`
+/// it keeps such keys, and is not complete.
+pub(super) async fn page(
+    call: &Call<'_>,
+    bucket: &Bucket,
+    params: &ListParams,
+) -> Result<Page, Refused> {
+    let mut draft = listing::page(call.app, call.origin(), bucket, params).await?;
+    if !params.details {
+        return Ok(Page { draft, details: None });
+    }
     let until = call.app.clock.mono().plus(params.timeout);
-    let objects: Vec<&ObjectKey> = page.candidates.iter().map(|key| &key.object).collect();
+    let objects: Vec<&ObjectKey> = draft.candidates.iter().map(|key| &key.object).collect();
     let found = versions(call.app, call.origin(), params, until, &objects).await;
-    let keys = objects.into_iter().zip(found);
-    keys.map(|(object, found)| ListedKey::new(object, found.as_ref().ok())).collect()
+    let (mut details, mut last) = (Vec::with_capacity(objects.len()), None);
+    for (object, found) in objects.into_iter().zip(found) {
+        match found {
+            Err(refused) if !params.notfound_ok => {
+                draft.end = Some(last.ok_or(refused)?);
+                break;
+            }
+            found => {
+                draft.complete &= found.is_ok();
+                details.push(ListedKey::new(object, found.as_ref().ok()));
+            }
+        }
+        last = Some(object.key().clone());
+    }
+    draft.candidates.truncate(details.len());
+    Ok(Page { draft, details: Some(details) })
 }

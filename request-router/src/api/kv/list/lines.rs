@@ -9,7 +9,6 @@ use axum::extract::Request;
 use axum::response::Response;
 use bytes::Bytes;
 use dynamo_core::key::Bucket;
-use dynamo_core::requests::listing::page::Draft;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use http::request::Parts;
 use http_body::Frame;
@@ -17,11 +16,11 @@ use service_kit::auth::scope::Scope;
 use service_kit::http::error::Problem;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
-use super::{LINES, details};
+use super::LINES;
+use super::details::{self, Page};
 use crate::answer::siblings::to_json;
 use crate::api::call::Call;
 use crate::limits::LIST_RETRY_PAUSE;
-use crate::listing;
 use crate::refused::Refused;
 use crate::request::list::ListParams;
 use crate::state::App;
@@ -32,7 +31,7 @@ pub(super) fn respond(
     parts: Parts,
     bucket: Bucket,
     params: ListParams,
-    first: Draft,
+    first: Page,
 ) -> Response {
     let (sender, pages) = channel(1);
     let app = app.clone();
@@ -52,32 +51,32 @@ async fn write(
     call: &Call<'_>,
     bucket: &Bucket,
     mut params: ListParams,
-    mut page: Draft,
+    mut page: Page,
     pages: Sender<Bytes>,
 ) -> Result<(), Problem> {
     let mut complete = true;
     loop {
-        complete &= page.complete;
+        complete &= page.draft.complete;
         let mut lines = Vec::new();
-        if params.details {
+        if let Some(details) = page.details {
             call.permit_again(Scope::Read, bucket)?;
-            for key in details::read(call, &params, &page).await {
+            for key in details {
                 lines.extend(to_json(&key)?);
                 lines.push(b'\n');
             }
         } else {
-            for key in &page.candidates {
+            for key in &page.draft.candidates {
                 // The text of a key has no character that JSON escapes.
                 for part in ["{\"key\":\"", &key.object.key_text(), "\"}\n"] {
                     lines.extend_from_slice(part.as_bytes());
                 }
             }
         }
-        if page.end.is_none() {
+        if page.draft.end.is_none() {
             lines.extend(if complete { "{\"done\":true}\n" } else { INCOMPLETE }.bytes());
         }
         let is_gone = !lines.is_empty() && pages.send(lines.into()).await.is_err();
-        let Some(end) = page.end.filter(|_| !is_gone) else { return Ok(()) };
+        let Some(end) = page.draft.end.filter(|_| !is_gone) else { return Ok(()) };
         params.range = params.range.after(&end);
         page = next(call, bucket, &params).await.map_err(|refused| refused.problem)?;
         call.permit_again(Scope::List, bucket)?;
@@ -89,10 +88,10 @@ const INCOMPLETE: &str = "{\"done\":true,\"complete\":false}\n";
 
 /// The next page. A client that has come this far does not want to begin again because a host has
 /// just stopped, so a refusal is final only after the time for a page.
-async fn next(call: &Call<'_>, bucket: &Bucket, params: &ListParams) -> Result<Draft, Refused> {
+async fn next(call: &Call<'_>, bucket: &Bucket, params: &ListParams) -> Result<Page, Refused> {
     let until = call.app.clock.mono().plus(params.timeout);
     loop {
-        let refused = match listing::page(call.app, call.origin(), bucket, params).await {
+        let refused = match details::page(call, bucket, params).await {
             Ok(page) => return Ok(page),
             Err(refused) => refused,
         };

@@ -14,18 +14,16 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use dynamo_core::key::Bucket;
 use dynamo_core::requests::listing::cursor;
-use dynamo_core::requests::listing::page::Draft;
 use http::HeaderMap;
 use http::request::Parts;
 use serde::Serialize;
 use service_kit::auth::scope::Scope;
 use utoipa::{IntoParams, ToSchema};
 
-use self::details::ListedKey;
+use self::details::{ListedKey, Page};
 use super::described::BucketPath;
 use crate::api::call::Call;
 use crate::api::fresh_json;
-use crate::listing;
 use crate::openapi::documents::ListingLine;
 use crate::openapi::headers::TimeoutHeader;
 use crate::refused::Refused;
@@ -79,12 +77,12 @@ pub struct KeysPage {
     /// Goes on behind this page. Only the last page has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     cursor: Option<String>,
-    /// False if keys may be missing, because too few replicas of some partition responded.
+    /// False if keys or their details may be missing, which needs `notfound_ok`.
     complete: bool,
 }
 
 impl KeysPage {
-    fn new(bucket: &Bucket, draft: &Draft, details: Option<Vec<ListedKey>>) -> Self {
+    fn new(bucket: &Bucket, Page { draft, details }: Page) -> Self {
         Self {
             bucket: bucket.to_string(),
             keys: draft.candidates.iter().map(|key| key.object.key_text()).collect(),
@@ -131,13 +129,11 @@ async fn answer(call: &Call<'_>, for_lines: Option<Parts>) -> Result<Response, R
     if for_lines.is_none() && !accept.takes(JSON) {
         return Err(not_acceptable(&format!("{JSON} or {LINES}")).into());
     }
-    let first = listing::page(call.app, call.origin(), &bucket, &params).await?;
+    let first = details::page(call, &bucket, &params).await?;
     if let Some(parts) = for_lines {
         return Ok(lines::respond(call.app, parts, bucket, params, first));
     }
-    let details =
-        if params.details { Some(details::read(call, &params, &first).await) } else { None };
-    Ok(fresh_json(KeysPage::new(&bucket, &first, details)))
+    Ok(fresh_json(KeysPage::new(&bucket, first)))
 }
 
 /// True if the client prefers lines. `*/*` alone does not ask for them.
