@@ -18,15 +18,18 @@ async fn main() -> Result<(), Error> {
         Change::update([("lines", Change::update([(line, Change::increment(quantity))]))])
     };
 
-    // The phone shows a book, and the laptop then adds pens.
     carts.change("erin", add("book", 1)).await?;
     let on_phone = carts.get("erin").await?;
-    carts.change("erin", add("pen", 3)).await?;
 
-    // Checkout on the phone turns only what the phone has shown into an order, named by the ETag.
-    let order = Change::add([format!("{} 1 book", on_phone.etag.unwrap_or_default())]);
-    let checkout = [("lines", Change::drop(["book"])), ("orders", order)];
-    carts.change("erin", Change::update(checkout)).context(on_phone.context).await?;
+    // Checkout turns what the phone shows into an order, named by the ETag. If the cart has changed,
+    // it fails with `precondition_failed`, and the shop reads it again.
+    let etag = on_phone.etag.unwrap_or_default();
+    let order = Change::add([format!("{etag} 1 book")]);
+    let checkout = Change::update([("lines", Change::drop(["book"])), ("orders", order)]);
+    carts.change("erin", checkout).context(on_phone.context).if_match(etag).await?;
+
+    // The laptop needs no read to add pens.
+    carts.change("erin", add("pen", 3)).await?;
     for cart in &carts.get("erin").await?.versions {
         println!("after checkout: {}", String::from_utf8_lossy(&cart.value));
     }

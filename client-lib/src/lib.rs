@@ -10,10 +10,11 @@
 //! let add = Change::update([("book", Change::increment(2))]);
 //! carts.change("alice", Change::update([("lines", add)])).await?;
 //! let read = carts.get("alice").await?;
-//! // Checkout turns only what was read into an order, named by the ETag.
-//! let order = Change::add([format!("{} 2 book", read.etag.unwrap_or_default())]);
+//! // Checkout turns the lines into an order, named by the ETag, unless the cart has changed.
+//! let etag = read.etag.unwrap_or_default();
+//! let order = Change::add([format!("{etag} 2 book")]);
 //! let checkout = [("lines", Change::drop(["book"])), ("orders", order)];
-//! carts.change("alice", Change::update(checkout)).context(read.context).await?;
+//! carts.change("alice", Change::update(checkout)).context(read.context).if_match(etag).await?;
 //! # Ok(()) }
 //! ```
 //!

@@ -11,7 +11,7 @@ import { Writer, expiryOf, propsOf, read, refusalWords } from './stored.js';
 const JSON_TYPE = /^application\/([^;]*\+)?json\s*(;|$)/i;
 
 // What a new object can be, with an example of its value.
-const EXAMPLES = { plain: '{"any": "JSON or text"}', counter: '0', set: '["a", "b"]', register: '{"any": "JSON"}', map: '{"shirt": {"quantity": 2, "size": "M"}, "coupon": "SPRING"}' };
+const EXAMPLES = { plain: '{"any": "JSON or text"}', counter: '0', set: '["a", "b"]', register: '{"any": "JSON"}', map: '{"display": {"theme": "dark"}, "visits": 2}' };
 
 const NEW_VERSION = { bytes: new Uint8Array(), text: '', tree: null, type: null, contentType: 'application/json', meta: [] };
 
