@@ -88,6 +88,17 @@ pub const FAN_OUT_PARALLEL_MAX: usize = 32;
 /// that does not respond by then counts as unreachable.
 pub const FAN_OUT_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// Time for a router or worker to respond to a probe. The survey of the storage nodes, which runs
+/// meanwhile, can take as long.
+pub const PROCESS_PROBE_TIMEOUT: Duration = Duration::from_millis(750);
+
+/// Time for which a stopping router looks for another one to take its Sentinel clients. It delays
+/// the stop.
+pub const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Time after which it also asks the next router, so that a frozen one does not take all of that.
+pub const HANDOVER_HEDGE_DELAY: Duration = Duration::from_millis(200);
+
 /// Time for one worker to respond within a fan-out. On a busy host background processes wait for
 /// the processor; it stays well below the default deadline of clients, who wait for the slowest.
 pub const WORKER_TIMEOUT: Duration = Duration::from_secs(1);

@@ -49,16 +49,22 @@ impl NodeReply {
 pub type Answers = Arc<Vec<NodeReply>>;
 
 /// The last round of one question to all nodes, and the time at which it began.
-#[derive(Debug, Default)]
-pub struct SharedRound {
-    last: Mutex<Option<(Mono, Answers)>>,
+#[derive(Debug)]
+pub struct SharedRound<T = NodeReply> {
+    last: Mutex<Option<(Mono, Arc<Vec<T>>)>>,
 }
 
-impl SharedRound {
+impl<T> Default for SharedRound<T> {
+    fn default() -> Self {
+        Self { last: Mutex::default() }
+    }
+}
+
+impl<T> SharedRound<T> {
     /// The responses of one round, which `ask` gets. Simultaneous callers share a round, so a crowd
     /// costs no more than one. A round that began before this call is not reused, so that the
     /// responses are never outdated.
-    pub async fn join(&self, clock: &Clock, ask: impl Future<Output = Vec<NodeReply>>) -> Answers {
+    pub async fn join(&self, clock: &Clock, ask: impl Future<Output = Vec<T>>) -> Arc<Vec<T>> {
         let asked_at = clock.mono();
         let mut last = self.last.lock().await;
         if let Some((began_at, answers)) = &*last

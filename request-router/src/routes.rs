@@ -29,6 +29,7 @@ use crate::api::{
     anti_entropy, api_keys, batch, buckets, bulk, cluster, compaction, health, hints, hosts, kv,
     load, log_level, regions, ring, top, transfers, upgrade, usage,
 };
+use crate::redis::switch::{HANDOVER_PATH, take_over};
 use crate::request::path::{BUCKET_ROUTE, OBJECT_ROUTE};
 use crate::state::App;
 use crate::{console, openapi};
@@ -49,7 +50,7 @@ pub enum Pool {
 /// The minimum that a method of a route needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Need {
-    /// No key: the route serves pages for people, without any data.
+    /// No key: the route neither shows nor changes data.
     Nothing,
     /// Any valid key: the responses show no stored data, and no buckets of others.
     Known,
@@ -183,6 +184,7 @@ fn of_cluster() -> Vec<Route> {
             .put(Operator, log_level::change),
         route("/v1/stats", Admin).get(Known, load::stats),
         route("/openapi.json", Admin).get(Known, openapi::document),
+        route(HANDOVER_PATH, Admin).post(Nothing, take_over),
         route("/", Admin).get(Nothing, console::root),
         route("/console", Admin).get(Nothing, console::redirect_to_console),
         route("/console/", Admin).get(Nothing, console::index),

@@ -39,7 +39,7 @@ use crate::limits::{
 use crate::metrics::RouterMetrics;
 use crate::node_reply::SharedRound;
 use crate::operations::{Admission, ResponseMemory};
-use crate::redis::Redis;
+use crate::redis::{Redis, switch};
 use crate::request::params::is_watch;
 use crate::ring_view::RingView;
 use crate::routes::{self, Pool};
@@ -84,9 +84,8 @@ impl Service for RequestRouter {
             until_shutdown(&app, serving::region::run(app.clone())),
         ];
         if let Some((address, redis)) = redis {
-            let redis = Arc::new(redis);
-            tasks.push(until_shutdown(&app, Arc::clone(&redis).announce_switches()));
-            listeners.add("redis", address, redis)?;
+            tasks.push(tokio::spawn(switch::run(app.clone())));
+            listeners.add("redis", address, Arc::new(redis))?;
         }
         let follower = tokio::spawn(follow_ring(app.clone(), context.readiness.clone()));
         let prober = tokio::spawn(probe::run(app.clone()));
@@ -181,6 +180,8 @@ fn assemble(context: &ServiceContext<RouterConfig>, http: HttpMetrics) -> Result
         requests: RecentRequests::new(http),
         hints: SharedRound::default(),
         hosts: SharedRound::default(),
+        processes: SharedRound::default(),
+        switches: Default::default(),
         shutdown: context.shutdown.clone(),
         changing_keys: Default::default(),
         tls: context.tls.clone(),

@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dynamo_core::id::NodeId;
+use dynamo_core::operators::hosts;
 use dynamo_core::requests::budget::Budget;
 use parking_lot::Mutex;
 use prometheus::Registry;
@@ -27,6 +29,7 @@ use crate::dispatch::balance::Balance;
 use crate::metrics::RouterMetrics;
 use crate::node_reply::SharedRound;
 use crate::operations::{Admission, ResponseMemory};
+use crate::redis::switch::Switches;
 use crate::ring_view::RingView;
 use crate::serving::Status;
 use crate::serving::region::RegionState;
@@ -124,6 +127,9 @@ pub struct Router {
     pub hints: SharedRound,
     /// The same about their hosts.
     pub hosts: SharedRound,
+    /// The routers and workers that have failed their last probe.
+    pub(crate) processes: SharedRound<(NodeId, hosts::Problem)>,
+    pub(crate) switches: Switches,
     /// Ends long polls when the process stops.
     pub shutdown: Shutdown,
 }

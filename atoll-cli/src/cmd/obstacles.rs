@@ -64,7 +64,15 @@ impl<'a> Obstacles<'a> {
         let (hosts, transfers) = tokio::join!(cluster.hosts(), cluster.transfers());
         let mut problems = hosts.map(|hosts| hosts.problems).unwrap_or_default();
         let is_unrelated = |found: &HostProblem| {
-            [Problem::NotMember, Problem::Removed].iter().any(|kind| kind.as_str() == found.problem)
+            // Workers are checked below, if the wait depends on them.
+            [
+                Problem::NotMember,
+                Problem::Removed,
+                Problem::RouterUnavailable,
+                Problem::WorkerUnresponsive,
+            ]
+            .iter()
+            .any(|kind| kind.as_str() == found.problem)
         };
         problems.retain(|found| !is_unrelated(found));
         let transfers = transfers.ok().filter(|_| self.needs_workers);

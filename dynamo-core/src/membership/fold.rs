@@ -42,6 +42,23 @@ pub struct Member {
     pub joined: EventId,
 }
 
+impl Member {
+    /// Its addresses while it advertises these. Absent ones come from the history, but a host can
+    /// withdraw the router that it has joined with.
+    pub(super) fn addresses_with(&self, advertised: &Addresses, history: &History) -> Addresses {
+        let sets_router = |change: &Change| {
+            matches!(change, Change::SetAddress { node, addresses }
+                if *node == self.node && addresses.router.is_some())
+        };
+        let mut all = advertised.clone().or(&self.addresses);
+        all.router.take_if(|_| {
+            advertised.router.is_none()
+                && !history.events().flat_map(|event| &event.changes).any(sets_router)
+        });
+        all
+    }
+}
+
 /// A node that is no member any more.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Former {

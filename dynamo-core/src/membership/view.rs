@@ -447,7 +447,7 @@ impl Membership {
         for member in members {
             let state = self.states.get(member.node);
             let addresses = match state {
-                Some(state) => state.addresses.clone().or(&member.addresses),
+                Some(state) => member.addresses_with(&state.addresses, self.history()),
                 None => member.addresses.clone(),
             };
             let status = self.status(member.node).unwrap_or(MemberStatus::Removed);

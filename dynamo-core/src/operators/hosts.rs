@@ -34,6 +34,10 @@ pub enum Problem {
     Removed,
     /// It and other hosts reject each other's contexts.
     SecretDiffers,
+    /// The router that it advertises does not respond, or cannot serve.
+    RouterUnavailable,
+    /// The worker that it advertises does not respond.
+    WorkerUnresponsive,
 }
 
 impl Problem {
@@ -61,6 +65,8 @@ impl Problem {
             Self::NotReplaced => "not_replaced",
             Self::Removed => "removed",
             Self::SecretDiffers => "secret_differs",
+            Self::RouterUnavailable => "router_unavailable",
+            Self::WorkerUnresponsive => "worker_unresponsive",
         }
     }
 
@@ -72,7 +78,9 @@ impl Problem {
             | Self::NotMember
             | Self::NotReplaced
             | Self::Removed
-            | Self::SecretDiffers => Availability::Up,
+            | Self::SecretDiffers
+            | Self::RouterUnavailable
+            | Self::WorkerUnresponsive => Availability::Up,
         }
     }
 }
@@ -172,6 +180,19 @@ impl<'a> Diagnosis<'a> {
         Self { view, found }
     }
 
+    /// Adds the problems of routers and workers. A host that is down is reported only as that.
+    #[must_use]
+    pub fn with_processes(mut self, failed: &[(NodeId, Problem)]) -> Self {
+        for &(id, problem) in failed {
+            let is_down =
+                self.found.iter().any(|it| it.node.id == id && it.problem == Problem::Down);
+            let node = self.view.node(id).filter(|node| node.status.may_hold() && !is_down);
+            self.found.extend(node.map(|node| Finding { node, problem, report: None }));
+        }
+        self.found.sort_by_key(|finding| &finding.node.name);
+        self
+    }
+
     /// The quorums that `node` counts for.
     pub fn availability(&self, node: NodeId) -> Availability {
         let own = self.found.iter().filter(|finding| finding.node.id == node);
@@ -199,7 +220,7 @@ impl<'a> Diagnosis<'a> {
             .take(REMOVED_NODES_ASKED_MAX)
     }
 
-    /// The problems by host name, each with its remedy.
+    /// The problems by host name, each with its remedy. The harmless step comes first.
     pub fn problems(&self) -> Vec<HostProblem> {
         let describe = |finding: &Finding<'_>| HostProblem {
             node: finding.node.id,
@@ -211,30 +232,38 @@ impl<'a> Diagnosis<'a> {
     }
 
     fn detail(&self, finding: &Finding<'_>) -> String {
-        let NodeInfo { id, name, status, .. } = finding.node;
+        let NodeInfo { id, name, status, addresses, .. } = finding.node;
         let obstacle = finding.join_obstacle().map(|why| format!(" ({why})")).unwrap_or_default();
         match finding.problem {
             Problem::Down if *status == MemberStatus::Leaving => format!(
                 "{name} is leaving but does not respond, so its data cannot be handed over and no \
-                 tombstone is removed: start it, or if it is lost, run `{}`",
+                 tombstone is removed: start it. Only if it is lost for good, run `{}`",
                 force_remove(*id)
             ),
             Problem::Down if self.has_successor(*id) => {
                 format!("the former node of {name} does not respond")
             }
             Problem::Down => format!(
-                "{name} does not respond: start it, or check its address and certificate; if its volume \
-                 is lost, delete its claim and \
-                 pod, or start it empty and run `atoll replace {name} --lost`; or remove it with \
-                 `{}`",
-                force_remove(*id)
+                "{name} does not respond: start it, and it catches up by itself. If it runs, check \
+                 its address, firewall and certificate. Only if it is lost for good, see \"Recover \
+                 from a lost host\" in the manual"
+            ),
+            Problem::RouterUnavailable => format!(
+                "the router of {name} does not serve at {}: see its log, and start it; if it runs, \
+                 check that the other hosts can reach it",
+                addresses.router.as_deref().unwrap_or_default()
+            ),
+            Problem::WorkerUnresponsive => format!(
+                "the anti-entropy worker of {name} does not respond at {}, so repair and \
+                 rebalancing wait: see its log, and start it",
+                addresses.worker.as_deref().unwrap_or_default()
             ),
             Problem::DiskStalled => {
                 format!("the disk of {name} is stalled, so it stores no writes: check its volume")
             }
             Problem::DiskFull => format!(
-                "the disk of {name} is full, so it stores no new values: enlarge it, delete data \
-                 or add a host"
+                "the disk of {name} is full, so it stores no new values: enlarge it, add a host or \
+                 delete data"
             ),
             Problem::StoreFailed => format!(
                 "the store of {name} has failed, so it stores no writes: see its log, and check \
@@ -248,9 +277,10 @@ impl<'a> Diagnosis<'a> {
                 "the membership agent of {name} does not respond, so the host misses changes of \
                  the ring and of buckets: see its log, and restart it"
             ),
-            Problem::NotMember => {
-                format!("{name} is not a member{obstacle}: add it with `atoll join {name}`")
-            }
+            Problem::NotMember => match finding.join_obstacle() {
+                Some(why) => format!("{name} is not a member, and keeps trying to join: {why}"),
+                None => format!("{name} is not a member: add it with `atoll join {name}`"),
+            },
             Problem::SecretDiffers => format!(
                 "{name} has a different cluster secret than other hosts, so writes with a context \
                  can fail: copy the secret from another host, and restart its storage node"

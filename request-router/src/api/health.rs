@@ -23,6 +23,7 @@ use crate::limits::FAN_OUT_TIMEOUT;
 use crate::request::bad_parameter;
 use crate::request::query::Query;
 use crate::serving::http::require_caught_up;
+use crate::serving::processes;
 use crate::state::App;
 
 /// The health of the cluster.
@@ -85,9 +86,13 @@ async fn check(call: &Call<'_>) -> Result<Health, Problem> {
     let ring = call.app.ring()?;
     require_caught_up(call.app, call.headers()).await?;
     let (app, view) = (call.app, &ring.view);
-    let (hosts, answers, links) =
-        tokio::join!(survey(app, view), app.ask_for_hints(&ring), links(call, view));
-    let diagnosis = Diagnosis::new(view, &hosts);
+    let (hosts, failed, answers, links) = tokio::join!(
+        survey(app, view),
+        processes::failed(app, view),
+        app.ask_for_hints(&ring),
+        links(call, view)
+    );
+    let diagnosis = Diagnosis::new(view, &hosts).with_processes(&failed);
     let health = PartitionHealth::of_cluster(view, |node| diagnosis.availability(node));
     let clocks = || answers.iter().filter_map(|answer| answer.number("clock_ms"));
     let is_degraded = diagnosis.is_degraded() || links.iter().any(RegionStatus::is_degraded);
@@ -167,9 +172,13 @@ async fn judge(call: &Call<'_>) -> Result<SafeToStop, Problem> {
     let ring = call.app.ring()?;
     let node = resolve(&ring.view, name)?;
     let (app, view) = (call.app, &ring.view);
-    let (hosts, answers, links) =
-        tokio::join!(survey(app, view), app.ask_for_hints(&ring), links(call, view));
-    let diagnosis = Diagnosis::new(view, &hosts);
+    let (hosts, failed, answers, links) = tokio::join!(
+        survey(app, view),
+        processes::failed(app, view),
+        app.ask_for_hints(&ring),
+        links(call, view)
+    );
+    let diagnosis = Diagnosis::new(view, &hosts).with_processes(&failed);
     let verdict = stopping(view, node, |node| diagnosis.availability(node));
     let nodes = view.nodes().map(|info| info.id);
     let silent = nodes.filter(|node| diagnosis.availability(*node) == Availability::Down);

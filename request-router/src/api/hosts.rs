@@ -16,6 +16,7 @@ use super::fresh_json;
 use crate::fan_out::{HostRequest, reports};
 use crate::limits::FAN_OUT_TIMEOUT;
 use crate::node_reply::{NodeReply, NodeResponse};
+use crate::serving::processes;
 use crate::state::App;
 
 /// The hosts
@@ -34,8 +35,9 @@ pub async fn hosts(State(app): State<App>, request: Request) -> Response {
 async fn list(call: &Call<'_>) -> Result<ClusterHosts, Problem> {
     call.no_parameters()?;
     let ring = call.app.ring()?;
-    let mut nodes = survey(call.app, &ring.view).await;
-    let problems = Diagnosis::new(&ring.view, &nodes).problems();
+    let (app, view) = (call.app, &ring.view);
+    let (mut nodes, failed) = tokio::join!(survey(app, view), processes::failed(app, view));
+    let problems = Diagnosis::new(view, &nodes).with_processes(&failed).problems();
     nodes.retain(|host| ring.view.node(host.node).is_some_and(|info| info.status.may_hold()));
     Ok(ClusterHosts { nodes, problems })
 }

@@ -117,7 +117,7 @@ mod tests {
             .iter()
             .flat_map(|route| {
                 let path = route.pattern.replace("{*", "{");
-                // The pages of the console are not part of the API.
+                // The pages of the console, and the handover between routers, are not part of the API.
                 let methods = route.methods.iter().filter(|(_, need)| *need != Need::Nothing);
                 methods.map(move |(method, _)| (path.clone(), (*method).to_owned()))
             })

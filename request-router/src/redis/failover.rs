@@ -1,8 +1,7 @@
-//! Moves Redis clients away from a router that cannot serve, and attracts those of a lost router.
+//! Moves Redis clients away from a router that cannot serve.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use bytes::BytesMut;
 use dynamo_core::time::Mono;
@@ -10,18 +9,14 @@ use parking_lot::Mutex;
 use service_kit::http::accept::Stream;
 use service_kit::limits::LAST_REQUEST_GRACE;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::Redis;
 use super::failure::{Cause, Failure};
 use super::reply::{Reply, Version};
 use super::table::is;
 use super::wire::{Input, Limits, Parser};
-use crate::limits::{
-    HEARTBEAT_TICK, REDIS_SMALL_COMMAND_BYTES, REDIS_STRANGER_COMMANDS_MAX, SENTINEL_CLIENTS_MAX,
-};
-use crate::serving::heartbeat::{Heartbeats, Target};
+use crate::limits::{REDIS_SMALL_COMMAND_BYTES, REDIS_STRANGER_COMMANDS_MAX, SENTINEL_CLIENTS_MAX};
 use crate::serving::{Outage, Status};
 
 #[derive(Debug, Default)]
@@ -29,8 +24,6 @@ pub(super) struct Failover {
     /// The addresses that have used Sentinel discovery, with the last time. Their clients know
     /// other routers.
     discoverers: Mutex<HashMap<IpAddr, Mono>>,
-    /// Changes when subscribers should switch to this router.
-    pub(super) switches: watch::Sender<()>,
 }
 
 impl Failover {
@@ -111,29 +104,5 @@ impl Redis {
         let mut statuses = self.app.serving.subscribe();
         let evicted = statuses.wait_for(|status| self.failover.eviction(status, source).is_some());
         self.app.shutdown.unless_requested(async { evicted.await.is_ok() }).await;
-    }
-
-    /// Offers this router to its subscribers whenever another one is lost. Jedis changes its
-    /// master only on such a message. Runs until it is dropped.
-    pub(crate) async fn announce_switches(self: Arc<Self>) {
-        let (app, switches) = (&self.app, &self.failover.switches);
-        // Without a CA, routers cannot connect to each other's TLS ports.
-        let is_closed = app.config.tls.cert_file.is_some() && app.config.tls.ca_file.is_none();
-        let target = if is_closed { Target::Storage } else { Target::Router };
-        loop {
-            while switches.is_closed() {
-                sleep(HEARTBEAT_TICK).await;
-            }
-            let mut heartbeats = Heartbeats::new(target, &app.peers);
-            let mut announced = BTreeSet::new();
-            while !switches.is_closed() {
-                heartbeats.advance(app.watch.current().as_deref()).await;
-                if app.serving.borrow().is_confirmed {
-                    let lost = heartbeats.reach().lost;
-                    switches.send_if_modified(|()| !lost.is_subset(&announced));
-                    announced = lost;
-                }
-            }
-        }
     }
 }

@@ -9,7 +9,7 @@
 //! | `session`, `transaction` | the key, database and `MULTI` of a connection |
 //! | `pipeline` | the order of commands and of their replies |
 //! | `run`, `strings`, `collections`, `scan`, `cursors`, `glob` | a command as operations |
-//! | `sentinel`, `failover` | discovery for Sentinel clients; when clients must change routers |
+//! | `sentinel`, `failover`, `switch` | discovery for Sentinel clients; when clients must change routers |
 //! | `reads` | the last reads of each key, in place of contexts |
 //! | `database` | the bucket behind a number |
 //!
@@ -34,6 +34,7 @@ mod scan;
 mod sentinel;
 mod session;
 mod strings;
+pub(crate) mod switch;
 mod table;
 mod transaction;
 mod unsupported;

@@ -159,7 +159,7 @@ impl<'r> Sentinel<'r> {
                  {SENTINEL_CHANNEL_BYTES_MAX} bytes each"
             )));
         }
-        self.switches.get_or_insert_with(|| self.redis.failover.switches.subscribe());
+        self.switches.get_or_insert_with(|| self.redis.app.switches.subscribe());
         let replies = channels.iter().map(|channel| {
             // A copy, so that the input buffer is not kept.
             self.subscriptions.insert((by, Bytes::copy_from_slice(channel)));

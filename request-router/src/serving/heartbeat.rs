@@ -183,20 +183,25 @@ pub(super) async fn serves_region(peers: PeerClient, node: NodeId, address: Stri
 
 /// The route at which one router asks another whether it can serve. The health port of another
 /// router is unknown, and this route of the client port needs no API key.
-const SERVING_PROBE_PATH: &str = "/console/";
+pub(super) const SERVING_PROBE_PATH: &str = "/console/";
 
-async fn serves(peers: &PeerClient, node: NodeId, address: &str, level: &'static str) -> bool {
+pub(super) fn serving_probe<'a>(
+    node: NodeId,
+    address: &'a str,
+    level: &'static str,
+) -> PeerRequest<'a> {
     let headers = HeaderMap::from_iter([(REQUIRE_SERVING, HeaderValue::from_static(level))]);
-    let request = PeerRequest {
+    PeerRequest {
         method: Method::HEAD,
         path: SERVING_PROBE_PATH,
         headers,
         ..request(node, address)
-    };
-    peers
-        .call(request)
-        .await
-        .is_ok_and(|response| response.status != StatusCode::SERVICE_UNAVAILABLE)
+    }
+}
+
+async fn serves(peers: &PeerClient, node: NodeId, address: &str, level: &'static str) -> bool {
+    let response = peers.call(serving_probe(node, address, level)).await;
+    response.is_ok_and(|response| response.status != StatusCode::SERVICE_UNAVAILABLE)
 }
 
 fn request(node: NodeId, address: &str) -> PeerRequest<'_> {

@@ -10,6 +10,7 @@ use service_kit::http::entrance::{Check, Shed};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::readiness::Readiness;
 
+use super::heartbeat::SERVING_PROBE_PATH;
 use super::{Reason, region};
 use crate::state::App;
 
@@ -18,7 +19,7 @@ use crate::state::App;
 pub(super) const REQUIRE_SERVING: HeaderName = HeaderName::from_static("x-atoll-require-serving");
 
 /// The reason of such a refusal.
-const NOT_SERVING: HeaderName = HeaderName::from_static("x-atoll-not-serving");
+pub(super) const NOT_SERVING: HeaderName = HeaderName::from_static("x-atoll-not-serving");
 
 /// The routes for the health port.
 pub(crate) fn routes(app: &App, readiness: &Readiness) -> Router {
@@ -101,6 +102,12 @@ impl Check for RequireServing {
 
     fn check(&self, request: Request) -> Result<(Request, ()), Problem> {
         match request.headers().get(REQUIRE_SERVING).map(HeaderValue::as_bytes) {
+            Some(b"true")
+                if request.uri().path() == SERVING_PROBE_PATH && self.0.shutdown.is_requested() =>
+            {
+                let reason = HeaderValue::from_static("stopping");
+                return Err(unavailable("stopping".to_owned()).header(NOT_SERVING, reason));
+            }
             Some(b"true") => require(&self.0, false)?,
             Some(b"region" | b"caught-up") => require_confirmed(&self.0)?,
             _ => {}

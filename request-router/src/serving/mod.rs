@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `heartbeat` | pings other hosts, also without traffic |
 //! | `monitor` | turns the responses into a status |
+//! | `processes` | probes routers and workers on demand |
 //! | `lease` | finds out through Kubernetes whether another router can serve |
 //! | `region` | finds out whether this region has caught up with the others |
 //! | `http` | `/servingz`, and the effects on the client port |
@@ -15,6 +16,7 @@ pub(crate) mod heartbeat;
 pub(crate) mod http;
 pub(crate) mod lease;
 pub(crate) mod monitor;
+pub(crate) mod processes;
 pub(crate) mod region;
 
 use std::fmt;

@@ -287,7 +287,13 @@ fn only_pages_of_the_console_need_no_key() {
         .collect();
     assert_eq!(
         needs_nothing,
-        [("GET", "/"), ("GET", "/console"), ("GET", "/console/"), ("GET", "/console/{file}")]
+        [
+            ("POST", "/v1/sentinel/handover"),
+            ("GET", "/"),
+            ("GET", "/console"),
+            ("GET", "/console/"),
+            ("GET", "/console/{file}")
+        ]
     );
     let browser = request(cluster.router, "GET", "/", &[("accept", "text/html,*/*;q=0.8")], b"");
     assert_eq!((browser.status, browser.header("location")), (307, Some("console/")));

@@ -74,3 +74,22 @@ fn clients_leave_a_router_without_quorums() {
     reports(cluster, 200, "ok");
     Client::new(cluster, 1).check(&[(DISCOVER, &format!("[{address}]")), ("SET k v", "+OK")]);
 }
+
+#[test]
+fn a_stopped_router_hands_over_its_sentinel_clients_and_degrades_the_cluster() {
+    let cluster = &scene(3);
+    let mut subscriber = Client::new(cluster, 1);
+    subscriber.check(&[("SUBSCRIBE +switch-master", "[subscribe +switch-master :1]")]);
+    cluster.dev("stop", 2, &["--service", Service::Router.name()]);
+    // The message precedes the stop, and so this reply.
+    assert!(subscriber.call("PING").starts_with("[message +switch-master"));
+
+    cluster.kill(2, Service::Worker);
+    eventually("health names both processes", TIMEOUT, || {
+        let health = cluster.http.get(&(cluster.router(1) + "/v1/cluster/health")).json();
+        let problems = health["host_problems"].as_array().into_iter().flatten();
+        health["status"] == "degraded"
+            && problems.map(|it| &it["problem"]).eq(["router_unavailable", "worker_unresponsive"])
+            && cluster.atoll(&["safe-to-stop", "host-2"]).status.success()
+    });
+}

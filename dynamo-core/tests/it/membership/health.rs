@@ -6,7 +6,7 @@ use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::view::Delta;
 use dynamo_core::operators::health::HealthStatus::{self, Degraded, Healthy, Unavailable};
 use dynamo_core::operators::health::PartitionHealth;
-use dynamo_core::operators::hosts::Diagnosis;
+use dynamo_core::operators::hosts::{Availability, Diagnosis, Problem};
 use dynamo_core::operators::messages::hosts::HostDocument;
 use dynamo_core::operators::messages::operations::NodeReport;
 use serde_json::{Value, json};
@@ -129,4 +129,17 @@ fn a_different_cluster_secret_is_named_but_a_rotation_is_not() {
     let named = (Degraded, vec!["n2 secret_differs".to_owned()]);
     assert_eq!(with([&["a"], &["a"], &["b"]]), named);
     assert_eq!(with([&["b", "a"], &["b", "a"], &["a"]]), named);
+}
+
+#[test]
+fn a_silent_router_or_worker_degrades_the_cluster_but_costs_no_quorum() {
+    let view = at_rest(on_host(0, 0), 3, &[]).cluster_view().unwrap();
+    let (all, two) = (healthy(&[0, 1, 2]), healthy(&[0, 1]));
+    for problem in [Problem::RouterUnavailable, Problem::WorkerUnresponsive] {
+        let of = |hosts| Diagnosis::new(&view, hosts).with_processes(&[(node(2), problem)]);
+        assert!(of(&all).is_degraded());
+        assert_eq!(of(&all).availability(node(2)), Availability::Up);
+        let [stopped] = &of(&two).problems()[..] else { panic!("a host is down only once") };
+        assert!(!stopped.detail.contains("force-remove"), "{stopped:?}");
+    }
 }
