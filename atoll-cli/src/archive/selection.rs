@@ -185,9 +185,14 @@ impl Selection {
             return Some(format!("the newest backup, {id}, is from the future ({time}){good}"));
         }
         // It was probably made after the loss.
-        let larger = all.iter().rfind(|it| self.before.is_none() && it.suggests_loss(*records))?;
-        let Summary { id: other, records: more, .. } = larger;
-        Some(format!("the newest backup, {id}, has {records} records, and {other} has {more}"))
+        let beside = |other: &Summary| match other.objects.and(backup.objects) {
+            Some(objects) => (objects, "objects"),
+            None => (*records, "records"),
+        };
+        let larger =
+            all.iter().rfind(|it| self.before.is_none() && it.suggests_loss(beside(it).0))?;
+        let ((size, unit), other, more) = (beside(larger), &larger.id, larger.size());
+        Some(format!("the newest backup, {id}, has {size} {unit}, and {other} has {more}"))
     }
 }
 
@@ -209,6 +214,7 @@ pub(super) mod tests {
             written_by: String::new(),
             partitions: 8,
             records: 0,
+            objects: None,
             bytes: 0,
             new_bytes: 0,
             hints: None,

@@ -55,6 +55,7 @@ impl Source {
         let summary = Summary {
             id: "legacy".to_owned(),
             records: old.records(),
+            objects: None,
             bytes: old.bytes(),
             new_bytes: old.bytes(),
             cluster: old.cluster,

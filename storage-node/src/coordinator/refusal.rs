@@ -167,9 +167,10 @@ fn edit_refused(refusal: &EditRefusal) -> Problem {
         EditRefusal::Unasked => ErrorCode::Internal,
         EditRefusal::Deleted => ErrorCode::KeyDeleted,
         EditRefusal::Absent => ErrorCode::NotFound,
-        EditRefusal::Overflow | EditRefusal::PartlySeen | EditRefusal::TooManyRemovals => {
-            ErrorCode::Conflict
-        }
+        EditRefusal::Overflow
+        | EditRefusal::PartlySeen
+        | EditRefusal::Restored
+        | EditRefusal::TooManyRemovals => ErrorCode::Conflict,
         EditRefusal::NotFinalized => ErrorCode::NotImplemented,
         EditRefusal::TooManyEntries | EditRefusal::TooLarge(_) => ErrorCode::PayloadTooLarge,
     };

@@ -12,10 +12,11 @@ use dynamo_core::operators::messages::backup::BackupReport;
 use futures_util::future::OptionFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
+use service_kit::time::Clock;
 
 use self::prune::{Prune, Retention};
 use self::shard::{Counts, Job};
-use super::repository::layer::{Layer, Total};
+use super::repository::layer::{Layer, ShardReader, Total};
 use super::repository::lock::Access;
 use super::repository::snapshot::{Buckets, READS_MAX, Snapshot, Summary};
 use super::repository::{Encryption, Location, Repository};
@@ -179,6 +180,8 @@ impl Backup {
         let (time, ended, partial) =
             (id_time(&began_at), SystemTime::now(), job.counts.partial.get());
         let follows = earlier.iter().filter(|backup| backup.ended() > ended);
+        let records = layers.iter().map(|layers| Total::of(layers).records).sum();
+        let objects = if partial { None } else { live_objects(job, &layers).await };
         let summary = Summary {
             id: format!("{time}-{:08x}", getrandom::u32().map_err(failed)?),
             cluster: job.id,
@@ -191,7 +194,8 @@ impl Backup {
             ended_at: rfc3339(ended),
             written_by: env!("CARGO_PKG_VERSION").to_owned(),
             partitions: job.partitions,
-            records: layers.iter().map(|layers| Total::of(layers).records).sum(),
+            records,
+            objects: objects.map(|objects| objects.min(records)),
             bytes: layers.iter().flatten().map(|layer| layer.bytes).sum(),
             new_bytes: job.counts.new_bytes.get(),
             hints,
@@ -232,6 +236,22 @@ async fn shards(job: &Job<'_>, made: &[Vec<Layer>]) -> Result<Vec<Vec<Layer>>, F
         shards.buffer_unordered(job.options.concurrency.into()).try_collect().await?;
     progress.finish_and_clear();
     Ok(shards.into_values().collect())
+}
+
+/// The cluster's own count, because an incremental backup does not see values expire. If the cluster
+/// has none, this reads the whole backup.
+async fn live_objects(job: &Job<'_>, shards: &[Vec<Layer>]) -> Option<u64> {
+    if let Some(buckets) = job.cluster.bucket_list().await.ok().filter(|list| list.complete) {
+        return Some(buckets.list.iter().map(|bucket| bucket.objects).sum());
+    }
+    let (now, mut objects) = (Clock::system().wall(), 0);
+    for layers in shards {
+        let mut reader = ShardReader::new(job.repository, layers);
+        while let Some((_, record)) = reader.next_record().await.ok()? {
+            objects += u64::from(!record.is_deleted(now));
+        }
+    }
+    Some(objects)
 }
 
 /// Commits the backup. It locks again and rechecks the layers, in case the first lock expired and a

@@ -54,11 +54,11 @@ impl Retention {
 fn protected(all: &[Summary], expired: &BTreeSet<String>) -> BTreeSet<String> {
     let (mut largest, mut protected) = (BTreeMap::new(), BTreeSet::new());
     for backup in all.iter().rev().filter(|backup| !backup.partial) {
-        let records = largest.entry(backup.cluster).or_insert(0);
+        let size = largest.entry(backup.cluster).or_insert(0);
         if !expired.contains(&backup.id) {
-            *records = backup.records.max(*records);
-        } else if backup.suggests_loss(*records) {
-            *records = backup.records;
+            *size = backup.size().max(*size);
+        } else if backup.suggests_loss(*size) {
+            *size = backup.size();
             protected.insert(backup.id.clone());
         }
     }
@@ -123,7 +123,7 @@ impl Prune {
         };
         for id in &pruned.protected {
             output.note(format!(
-                "kept {id}: the later backups have far fewer records. If no data was lost, delete \
+                "kept {id}: the later backups have far fewer objects. If no data was lost, delete \
                  it with `atoll backup prune {} --backup {id}`",
                 at.location
             ));
@@ -223,6 +223,15 @@ mod tests {
         assert_eq!(String::from_iter(keep_one.expired(&all, day(2))), "1");
         all[1].follows.insert("400".to_owned());
         assert_eq!(String::from_iter(keep_one.expired(&all, day(401))), "1");
+    }
+
+    #[test]
+    fn tombstones_do_not_hide_a_large_delete() {
+        for (before, after, expected) in [(Some(100), 0, "1"), (None, 0, "1"), (Some(10), 9, "")] {
+            let sized = |(at, objects)| Summary { records: 100, objects, ..backup((at, 1, false)) };
+            let all = [(1, before), (2, Some(after))].map(sized);
+            assert_eq!(String::from_iter(protected(&all, &["1".to_owned()].into())), expected);
+        }
     }
 
     #[test]

@@ -42,6 +42,9 @@ pub(crate) struct Summary {
     pub(crate) partitions: u32,
     /// Tombstones included.
     pub(crate) records: u64,
+    /// The live objects among them, approximately. Releases before 0.6.0 did not count them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) objects: Option<u64>,
     /// The size of all its layers.
     pub(crate) bytes: u64,
     /// The size of the layers that it added.
@@ -61,9 +64,14 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
-    /// True if a later backup with only this many records was probably made after a data loss.
-    pub(crate) fn suggests_loss(&self, later_records: u64) -> bool {
-        self.records > SHRINK_FACTOR_MAX * later_records
+    /// Its live objects, or its records if that is all that is known.
+    pub(crate) fn size(&self) -> u64 {
+        self.objects.unwrap_or(self.records)
+    }
+
+    /// True if a later backup of only this size was probably made after a data loss.
+    pub(crate) fn suggests_loss(&self, later_size: u64) -> bool {
+        self.size() > SHRINK_FACTOR_MAX * later_size
     }
 
     pub(crate) fn is_from_future(&self, now: SystemTime) -> bool {

@@ -204,7 +204,9 @@ impl<'a> Merge<'a> {
             ));
         }
         if expired > 0 {
-            output.note("expired values stay expired; --rollback and --into take --revive-expired");
+            output.note(
+                "expired values stay expired; to recover them, use --bucket B --revive-expired",
+            );
         }
         if refused > 0 {
             complain(format!(

@@ -8,6 +8,7 @@ mod journal;
 mod merge;
 mod pages;
 mod properties;
+mod revival;
 mod rollback;
 mod saved_keys;
 mod settled;
@@ -18,7 +19,7 @@ use std::time::SystemTime;
 
 use atoll_client::Client;
 use clap::builder::NonEmptyStringValueParser;
-use clap::{ArgGroup, Args, value_parser};
+use clap::{Args, value_parser};
 use dynamo_core::id::ClusterId;
 use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::membership::cluster_view::ClusterView;
@@ -42,7 +43,6 @@ use crate::text::Key;
 
 /// Restores a backup into the running cluster. May be interrupted and run again.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("rewrites").multiple(true).args(["rollback", "into"])))]
 pub struct Restore {
     #[command(flatten)]
     source: Selection,
@@ -66,9 +66,10 @@ pub struct Restore {
     /// Write the objects into this bucket instead. They replace objects with the same keys.
     #[arg(long, value_name = "BUCKET", requires = "bucket")]
     into: Option<Bucket>,
-    /// With --rollback or --into, also restore the values that have expired since the backup. They
-    /// get this time to live: seconds, or 5m, 12h, 7d. Without one, it is a day.
-    #[arg(long, value_name = "TIME", requires = "rewrites", num_args = 0..=1, require_equals = true,
+    /// Restore the values that have expired since the backup, with this time to live: seconds, or
+    /// 5m, 12h, 7d; a day by default. Without --rollback or --into, restore nothing else, and skip
+    /// the keys that are live or were deleted or changed.
+    #[arg(long, value_name = "TIME", requires = "bucket", num_args = 0..=1, require_equals = true,
           default_missing_value = "1d", value_parser = time_to_live)]
     revive_expired: Option<u64>,
     /// Restore what is left of a damaged backup, list the objects that it lacks, and exit with 1.
@@ -154,18 +155,25 @@ impl Restore {
         let (parts, target) = (self.parts(source)?, Buckets::of(ring));
         let (checked, clock) = (Checked::default(), Clock::of(&client.cluster()).await?);
         let mut job = Job { options: self, source, parts, client, target, checked, clock, output };
-        let rewritten = self.bucket.as_ref().filter(|_| self.rollback || self.into.is_some());
+        let rewritten = self
+            .bucket
+            .as_ref()
+            .filter(|_| self.rollback || self.into.is_some() || self.only_revives());
         if let Some(from) = rewritten {
             job.confirm(self.into.as_ref().unwrap_or(from), view.cluster()).await?;
         }
         job.checked = job.check(view.cluster_version()).await?;
-        if !self.no_buckets {
+        if !self.no_buckets && !self.only_revives() {
             job.restore_properties(view.members().count()).await?;
         }
         match rewritten {
             Some(from) => rollback::run(&job, from, &view).await,
             None => merge::run(&job, view.cluster()).await,
         }
+    }
+
+    fn only_revives(&self) -> bool {
+        self.revive_expired.is_some() && !self.rollback && self.into.is_none()
     }
 
     /// True if keys that the backup lacks are deleted.
@@ -222,7 +230,7 @@ impl Job<'_> {
         Ok(next_key(&mut self.client.bucket(bucket).keys()).await?.is_some())
     }
 
-    /// Asks before a bucket of `cluster` that has objects is overwritten.
+    /// Asks before a bucket of `cluster` that has objects is overwritten, and before a revival.
     async fn confirm(&self, bucket: &Bucket, cluster: ClusterId) -> Result<(), Failure> {
         let (options, backup) = (self.options, &self.source.summary);
         let (what, id) = (options.describe(bucket), &backup.id);
@@ -234,11 +242,17 @@ impl Job<'_> {
             }
             complain(why);
         }
-        if options.yes || options.dry_run || !self.has_objects(bucket.as_str()).await? {
+        if options.yes
+            || options.dry_run
+            || !(options.only_revives() || self.has_objects(bucket.as_str()).await?)
+        {
             return Ok(());
         }
         let also = if options.deletes() { ", and delete the keys that it lacks" } else { "" };
-        let action = format!("overwrite {what} with backup {id}{also}");
+        let action = match options.only_revives() {
+            true => format!("make the expired objects of {what} valid again, from backup {id}"),
+            false => format!("overwrite {what} with backup {id}{also}"),
+        };
         if !confirm::can_ask() {
             let message = format!("this would {action}: confirm with --yes, or see --dry-run");
             return Err(Failure::new(exit::USAGE, message));

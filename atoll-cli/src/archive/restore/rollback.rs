@@ -11,8 +11,10 @@ use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::limits::TREE_LEAF_BITS;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::repair::merkle::Leaf;
+use dynamo_core::repair::survey::restore::revival::Fate;
 use dynamo_core::repair::survey::restore::rollback::{Rollback, Step, has_taken_effect};
 use dynamo_core::repair::survey::restore::rollback_quorum;
+use dynamo_core::time::WallMs;
 use dynamo_core::versions::crdt::Format;
 use dynamo_core::versions::record::Record;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -25,6 +27,7 @@ use super::Job;
 use super::changes::{Changes, Present};
 use super::check::Damage;
 use super::pages::{Batch, bytes_of, send};
+use super::revival::{Revived, unsettled};
 use super::saved_keys::SavedKeys;
 use super::settled::settled_hosts;
 use crate::archive::{failed, fetch_first, is_old_router};
@@ -43,6 +46,8 @@ struct Counts {
     identical: u64,
     expired: u64,
     failed: u64,
+    #[serde(skip)]
+    revived: Revived,
 }
 
 /// An object of the target that may differ.
@@ -51,6 +56,8 @@ struct Item {
     saved: Record,
     /// `None` until it is read.
     present: Option<Record>,
+    /// Set by a revival, once it is read.
+    fate: Option<Fate>,
 }
 
 struct Run<'a> {
@@ -80,8 +87,12 @@ pub(super) async fn run(job: &Job<'_>, from: &Bucket, view: &ClusterView) -> Don
         keeps_new: options.keep_new,
         revival: options.revive_expired.map(Duration::from_secs),
     };
-    let hosts = if options.rollback { settled_hosts(job, view, into.as_str()).await } else { None };
+    let needs_all = options.rollback || options.only_revives();
+    let hosts = if needs_all { settled_hosts(job, view, into.as_str()).await } else { None };
     let is_settled = hosts.is_some();
+    if options.only_revives() && !is_settled {
+        return Err(unsettled());
+    }
     let cluster = job.client.cluster();
     if !options.dry_run {
         match with_retries(|| cluster.audit_rollback(into.as_str())).await {
@@ -92,8 +103,9 @@ pub(super) async fn run(job: &Job<'_>, from: &Bucket, view: &ClusterView) -> Don
     let cluster = if is_settled { cluster.reading_all_replicas() } else { cluster };
     let (partitions, counts) = (view.partitions().get(), RefCell::default());
     let is_complete = Cell::new(is_settled);
-    // Another bucket has other hashes. And the trees need the replicas of all buckets.
-    let uses_trees = is_settled && into == from;
+    // Another bucket has other hashes. And the trees need the replicas of all buckets. They show no
+    // expiry, which is all that a revival looks for.
+    let uses_trees = is_settled && into == from && !options.only_revives();
     let run = Run { job, cluster, partitions, into, rules, uses_trees, counts, is_complete };
     let progress = output.progress(Some(job.parts.len() as u64), "{bar:30} {elapsed} eta {eta}");
     // A dry run prints its lines in a stable order.
@@ -194,14 +206,14 @@ impl Run<'_> {
         let present = match present {
             Present::Saved => match self.rules.step(&saved, &saved, self.job.clock.now(), 0) {
                 Step::Restore(_) | Step::Delete(_) => None,
-                step => return self.count(&object, &step),
+                step => return self.count(&object, &step, None),
             },
             Present::Unread => None,
             Present::Read(record) => Some(record),
         };
         let bytes = present.iter().chain([&saved]).map(|record| bytes_of(&object, record)).sum();
         let object = ObjectKey::new(self.into.clone(), object.key().clone()).map_err(failed)?;
-        match batch.push(Item { object, saved, present }, bytes) {
+        match batch.push(Item { object, saved, present, fate: None }, bytes) {
             Some(full) => self.restore(full).await,
             None => Ok(()),
         }
@@ -215,12 +227,7 @@ impl Run<'_> {
             while !items.is_empty() {
                 let began = self.job.clock.now();
                 let read = self.read_first(&mut items).await?;
-                let steps = read.into_iter().map(|mut item| {
-                    let (present, random) = (item.present.take(), OsEntropy.next_u64());
-                    let step =
-                        self.rules.step(&present.unwrap_or_default(), &item.saved, began, random);
-                    (item, step)
-                });
+                let steps = read.into_iter().map(|item| self.plan(item, began));
                 again.extend(self.write(steps.collect()).await?);
             }
             if attempt == ATTEMPTS_MAX {
@@ -233,6 +240,17 @@ impl Run<'_> {
             (items, attempt) = (again, attempt + 1);
         }
         Ok(())
+    }
+
+    fn plan(&self, mut item: Item, read_at: WallMs) -> (Item, Step) {
+        let (present, rules) = (item.present.take().unwrap_or_default(), &self.rules);
+        item.fate =
+            self.job.options.only_revives().then(|| rules.fate(&present, &item.saved, read_at));
+        let step = match item.fate {
+            Some(fate) if !fate.is_revived() => Step::Absent,
+            _ => rules.step(&present, &item.saved, read_at, OsEntropy.next_u64()),
+        };
+        (item, step)
     }
 
     /// Takes some of the first items, and reads them if they have not been.
@@ -263,7 +281,7 @@ impl Run<'_> {
                 Step::Restore(record) | Step::Delete(record) if !self.job.options.dry_run => {
                     written.push((record.clone(), item, step));
                 }
-                _ => self.count(&item.object, &step)?,
+                _ => self.count(&item.object, &step, item.fate)?,
             }
         }
         let records = written.iter().map(|(record, item, _)| (item.object.clone(), record.clone()));
@@ -276,7 +294,7 @@ impl Run<'_> {
             };
             for ((record, item, step), later) in written.drain(..found.len()).zip(found) {
                 if later.is_none_or(|later| has_taken_effect(&record, &later)) {
-                    self.count(&item.object, &step)?;
+                    self.count(&item.object, &step, item.fate)?;
                 } else {
                     again.push(item);
                 }
@@ -285,12 +303,16 @@ impl Run<'_> {
         Ok(again)
     }
 
-    fn count(&self, object: &ObjectKey, step: &Step) -> Result<(), Failure> {
+    fn count(&self, object: &ObjectKey, step: &Step, fate: Option<Fate>) -> Result<(), Failure> {
         let (counts, output) = (&mut *self.counts.borrow_mut(), self.job.output);
+        fate.into_iter().for_each(|fate| counts.revived.count(fate));
         let (count, verb) = match step {
             Step::Absent => return Ok(()),
             Step::Identical => (&mut counts.identical, None),
             Step::Expired => (&mut counts.expired, None),
+            Step::Restore(_) if fate == Some(Fate::Reaped) => {
+                (&mut counts.restored, Some("restore-unverified"))
+            }
             Step::Restore(_) => (&mut counts.restored, Some("restore")),
             Step::Delete(_) => (&mut counts.deleted, Some("delete")),
         };
@@ -303,7 +325,10 @@ impl Run<'_> {
 
     fn report(&self) -> Done {
         let (counts, job) = (self.counts.take(), self.job);
-        let Counts { restored, deleted, identical, expired, failed } = counts;
+        let Counts { restored, deleted, identical, expired, failed, revived } = counts;
+        if job.options.only_revives() {
+            return revived.report(job, self.into, failed);
+        }
         let text = format!(
             "{}: {restored} restored, {deleted} deleted, {identical} identical, {expired} expired, \
              {failed} failed",

@@ -28,7 +28,7 @@ use crate::versions::crdt::EditRefusal;
 use crate::versions::record::{Content, Record, Sibling};
 
 /// The author of retired tombstones. No host has this id.
-const REAPER: NodeId = NodeId(u128::MAX - 1);
+pub(crate) const REAPER: NodeId = NodeId(u128::MAX - 1);
 
 /// The time of a retirement is rounded up to this, so that replicas nearly always make the same version.
 const RETIREMENT_MS: u64 = 60_000;

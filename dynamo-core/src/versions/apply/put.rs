@@ -12,7 +12,7 @@ use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::{Dvv, Run};
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::crdt::EditRefusal;
-use crate::versions::crdt::draft::{CrdtWrite, Draft, Operation};
+use crate::versions::crdt::draft::{CrdtWrite, Draft, OnRestored, Operation};
 use crate::versions::crdt::stored::{self, fingerprint, has_receipt, is_crdt, is_deleted_as_crdt};
 use crate::versions::idempotency::cache::{AppliedPut, NO_VERSION, PutsOf};
 use crate::versions::idempotency::{duplicate, retry};
@@ -212,6 +212,11 @@ fn crdt_write(command: &PutCommand) -> CrdtWrite<'_> {
         is_retry: command.attempt.is_retry,
         has_idempotency_key: command.attempt.has_idempotency_key,
         has_read: command.has_read,
+        on_restored: match command.deletes {
+            rule if rule.hints.is_partial => OnRestored::Keep,
+            rule if rule.wins => OnRestored::Remove,
+            _ => OnRestored::Refuse,
+        },
     }
 }
 

@@ -17,7 +17,7 @@ use super::life::Life;
 use super::receipts::{Attempt, Receipts};
 use super::removal::{Removal, Target};
 use super::stored::{crdts, is_crdt, joined};
-use super::{Crdt, EditRefusal, Event, Format, Mark};
+use super::{Crdt, EditRefusal, Event, Format, Mark, RESTORER};
 use crate::id::{ActorId, NodeId, PutId};
 use crate::limits::{
     CLOCK_TRUNCATE_AGE_MS, CRDT_PAST_KEPT_S, CRDT_REMOVALS_BYTES_MAX, CRDT_REMOVALS_MAX,
@@ -80,6 +80,16 @@ pub(crate) enum Operation<'a> {
     Delete,
 }
 
+/// What a removal does with entries that a restore has written, if its context is older.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnRestored {
+    Refuse,
+    /// Where deletes win, it may be a logout, which is never refused.
+    Remove,
+    /// It only deletes an object that its client has found empty.
+    Keep,
+}
+
 /// One attempt of a write to a CRDT, at its coordinator.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CrdtWrite<'a> {
@@ -94,6 +104,7 @@ pub(crate) struct CrdtWrite<'a> {
     pub(crate) has_idempotency_key: bool,
     /// True if the coordinator has merged the records of the replicas that respond.
     pub(crate) has_read: bool,
+    pub(crate) on_restored: OnRestored,
 }
 
 /// The next version of a key, before it has a dot.
@@ -288,12 +299,16 @@ impl<'a> Draft<'a> {
         let is_unsure = Cell::new(false);
         let has_seen = |dot: Dot| {
             shown.is_none_or(|shown| shown.covers(dot))
+                || (dot.actor.node == RESTORER && command.on_restored == OnRestored::Remove)
                 || known.as_ref().is_some_and(|(clock, all)| {
                     let is_unknown = all.is_retired(dot.actor) && clock.highest(dot.actor) == 0;
                     is_unsure.set(is_unsure.get() || is_unknown);
                     clock.covers(&dot)
                 })
         };
+        if command.on_restored == OnRestored::Refuse && shown.is_some() {
+            self.check_restored(&has_seen)?;
+        }
         let life = &mut self.state.life;
         match command.operation {
             Operation::Change(edit) => {
@@ -327,6 +342,20 @@ impl<'a> Draft<'a> {
         let may_renew = format == Format::Second || life.root.kind().is_some();
         if (asked.is_some() && may_renew) || matches!(command.operation, Operation::Touch(_)) {
             life.expiry = [Mark { stamp, dot, value: asked }].into();
+        }
+        Ok(())
+    }
+
+    /// Refuses a removal whose target would survive because a restore has given it a new dot.
+    fn check_restored(&self, has_seen: &dyn Fn(Dot) -> bool) -> Result<(), EditRefusal> {
+        let is_touch = matches!(self.command.operation, Operation::Touch(_));
+        if is_touch || self.state.last_restore().is_none() || !self.state.is_live(self.now) {
+            return Ok(());
+        }
+        let survives = |dot: Dot| dot.actor.node == RESTORER && !has_seen(dot);
+        let targets = Target::all_of(self.edit().map(|edit| &edit.change));
+        if targets.iter().any(|target| self.state.life.root.has_entry(target, &survives)) {
+            return Err(EditRefusal::Restored);
         }
         Ok(())
     }

@@ -132,6 +132,9 @@ pub enum EditRefusal {
          more than {SHARE_INCREMENTS_MAX} increments after each read, subtract the amount instead"
     )]
     PartlySeen,
+    /// A restore that the context has not seen has written what the removal is for.
+    #[error("the object was restored from a backup after this context was read; read again")]
+    Restored,
     /// The removal would have to wait, and too many others do.
     #[error(
         "this host has not received all writes that the context covers, and too many removals are \

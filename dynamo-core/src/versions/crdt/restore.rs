@@ -4,6 +4,9 @@
 //! join cannot take a part of a sum away ([`super::counter`]). So a counter that has a sum keeps its
 //! shares, and gets the difference to the saved value. A removal that would take the shares and leave the
 //! difference is refused ([`Field::forget`]).
+//!
+//! An older context does not cover the new dot, so a removal with it would leave its target in
+//! place. It must not succeed like that ([`Field::has_entry`]).
 
 use super::change::Kind;
 use super::codec::{self, CRDT_CONTENT_TYPE};
@@ -11,6 +14,7 @@ use super::counter::Counter;
 use super::draft::creation;
 use super::field::{Field, Shape};
 use super::life::Life;
+use super::removal::{Part, Target};
 use super::stored::fingerprint;
 use super::{Crdt, Event, Format, Mark, RESTORER, SeenDots};
 use crate::id::{ActorId, PutId};
@@ -143,6 +147,20 @@ impl Crdt {
 }
 
 impl Field {
+    /// True if `target` has an entry whose dot `matches`. An assignment replaces its number anyway.
+    pub(super) fn has_entry(&self, target: &Target, matches: &dyn Fn(Dot) -> bool) -> bool {
+        let field = target.path.iter().try_fold(self, |field, name| field.fields.get(name));
+        field.is_some_and(|field| match &target.part {
+            Part::Number => false,
+            Part::Member(name) => field.members.iter().any(|(it, dot)| it == name && matches(*dot)),
+            Part::All => field.any(&Self::default(), &|field, _| {
+                let marks = field.marks.iter().map(|mark| mark.dot);
+                let members = field.members.iter().map(|(_, dot)| *dot);
+                marks.chain(members).chain(field.counter.beginnings()).any(matches)
+            }),
+        })
+    }
+
     /// True if `test` holds for this field or one inside it, and its counterpart in `other`.
     fn any(&self, other: &Self, test: &dyn Fn(&Self, &Self) -> bool) -> bool {
         let none = Self::default();

@@ -11,12 +11,14 @@ use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::limits::SHARE_INCREMENTS_MAX;
 use dynamo_core::params::Reconciliation::{self, Lww, Siblings};
 use dynamo_core::repair::survey::restore::merge::{MergeEffect, MergePlan, plan_merge};
+use dynamo_core::repair::survey::restore::revival::Fate;
 use dynamo_core::repair::survey::restore::rollback::{Rollback, Step, has_taken_effect};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::{Action, PutCommand};
 use dynamo_core::versions::apply::delete_wins::DeleteRule;
 use dynamo_core::versions::apply::merge::merge;
 use dynamo_core::versions::apply::put::coordinate_put;
+use dynamo_core::versions::apply::shed::shed;
 use dynamo_core::versions::client_view::read_view;
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::crdt::action::ChangeAction;
@@ -280,7 +282,7 @@ fn a_removal_from_before_a_rollback_leaves_no_difference_behind() {
     cluster.roll_back(&saved, idle);
     let delete = PutCommand { context, ..PutCommand::new(PutId(1), Action::Delete) };
     let done = coordinate_put(&cluster.read(), &delete, &mut cluster.actors[0], cluster.now);
-    assert_eq!(done.unwrap_err(), EditRefusal::PartlySeen.into());
+    assert_eq!(done.unwrap_err(), EditRefusal::Restored.into());
     cluster.write(0, Action::Delete);
     assert!(cluster.values().is_empty());
 }
@@ -342,4 +344,81 @@ fn a_merge_keeps_saved_content_or_reports_it() {
     cluster.put("plain", None);
     assert!(cluster.merge(&saved).is_conflict);
     assert_eq!(cluster.values(), ["plain"]);
+}
+
+#[test]
+fn a_removal_from_before_a_rollback_takes_effect_or_is_refused() {
+    let saved_json = r#"{"update":{"book":{"increment":1},"tags":{"add":["gift"]}}}"#;
+    let removals = [
+        (r#"{"drop":["book"]}"#, "book", true),
+        (r#"{"drop":["tags"]}"#, "gift", true),
+        (r#"{"update":{"tags":{"remove":["gift"]}}}"#, "gift", true),
+        (r#"{"drop":["pen"]}"#, "pen", false),
+    ];
+    let buckets = [
+        (Siblings, false, Format::First),
+        (Siblings, false, Format::Second),
+        (Lww, true, Format::Second),
+    ];
+    for (rule, wins, format) in buckets {
+        for (json, target, is_restored) in removals {
+            let mut cluster = Cluster::new(1, rule, wins, format);
+            cluster.change(0, saved_json, None);
+            let saved = cluster.back_up();
+            cluster.change(0, r#"{"update":{"pen":{"increment":1}}}"#, None);
+            let stale = read_context(&cluster.read(), None);
+            cluster.roll_back(&saved, idle);
+            let record = cluster.read();
+            let contexts = [
+                (stale, is_restored && !wins),
+                (read_context(&record, None), false),
+                (None, false),
+            ];
+            for (context, is_refused) in contexts {
+                let change =
+                    ChangeAction::new(Change::parse(json.as_bytes()).unwrap(), json.into());
+                let deletes = DeleteRule { wins, ..DeleteRule::default() };
+                let removal = PutCommand { context, deletes, ..PutCommand::new(PutId(1), change) };
+                let done = coordinate_put(&record, &removal, &mut cluster.actors[0], cluster.now);
+                if is_refused {
+                    assert_eq!(done, Err(EditRefusal::Restored.into()), "{json}");
+                } else {
+                    cluster.records.fill(done.unwrap().record);
+                    assert!(!cluster.values()[0].contains(target), "{json}, {format:?}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_revival_selects_only_objects_that_expired_with_their_saved_content() {
+    type Write = fn(&mut Cluster, &str, u64);
+    let plain: Write = |it, text, ttl| it.put(text.repeat(200).leak(), Some(ttl));
+    let set: Write = |it, text, ttl| it.change(0, &format!(r#"{{"add":["{text}"]}}"#), Some(ttl));
+    type History = fn(&mut Cluster, Write);
+    let histories: [(History, Fate); 7] = [
+        (|_, _| {}, Fate::Expired),
+        (|it, write| write(it, "a", 2_000), Fate::Expired),
+        (|it, write| write(it, "a", 10), Fate::Changed),
+        (|it, write| write(it, "b", 2_000), Fate::Changed),
+        (|it, write| write(it, "b", 9_000), Fate::Live),
+        (|it, _| it.write(0, Action::Delete), Fate::Changed),
+        (|it, _| it.lose(), Fate::Reaped),
+    ];
+    for (rule, wins) in [(Siblings, false), (Lww, false), (Lww, true)] {
+        for (case, (history, expected)) in histories.into_iter().enumerate() {
+            for write in [plain, set] {
+                let mut cluster = Cluster::new(1, rule, wins, Format::Second);
+                write(&mut cluster, "a", 1_000);
+                let (saved, options) = (cluster.back_up().record, cluster.options);
+                history(&mut cluster, write);
+                assert!(!options.fate(&cluster.read(), &saved, cluster.now).is_revived());
+                cluster.now.0 += 5_000;
+                for present in [cluster.read(), shed(&cluster.read(), cluster.now)] {
+                    assert_eq!(options.fate(&present, &saved, cluster.now), expected, "{case}");
+                }
+            }
+        }
+    }
 }

@@ -8,8 +8,10 @@
 //! - No sequence of restores counts a saved increment twice. A merge that would is refused.
 //! - A merge reports saved content that it cannot show.
 //! - A value is valid beyond its saved expiry only if the application has extended it, or on request.
+//! - A revival writes no object that is live, or whose record shows a later delete or change.
 
 pub mod merge;
+pub mod revival;
 pub mod rollback;
 
 use crate::cluster_version::{ClusterVersion, Format};
