@@ -70,14 +70,21 @@ pub(crate) fn with_endpoints(global: &Global) -> Global {
 
 /// The router of this host, with its admin key if the user may read that.
 fn of_host() -> Option<Here> {
-    let text = std::fs::read_to_string(HOST_SETTINGS).ok()?;
-    let value =
-        |name| text.lines().find_map(|line| line.trim().strip_prefix(name)?.strip_prefix('='));
+    let text = std::fs::File::open(HOST_SETTINGS).and_then(read_text).ok()?;
+    let value = |name| variable(&text, name);
     Some(Here {
         endpoints: value("ATOLL_ENDPOINT")?.split(',').map(str::to_owned).collect(),
         api_key: value("ATOLL_API_KEY_FILE").and_then(|file| key_of("", Path::new(file)).ok()),
         ca: value("ATOLL_CA_FILE").map(Into::into),
     })
+}
+
+/// The last value that a file of shell variables gives to `name`, without its quotes.
+fn variable<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    let mut lines = text.lines().rev().map(|line| line.trim().trim_start_matches("export "));
+    let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix('='))?;
+    let within = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
+    Some(within('"').or_else(|| within('\'')).unwrap_or(value))
 }
 
 fn read_key(file: &Path) -> io::Result<String> {
@@ -110,4 +117,16 @@ pub(crate) fn client(global: &Global) -> Result<Client, Failure> {
         return Err(atoll_client::Error::Config(reason.to_owned()).into());
     }
     Ok(builder.build()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn variables_may_be_quoted_and_exported() {
+        for text in ["A=x", "A='x'\r\n", "export A=\"x\"", "A=old\nA=x\n#A=y\nAB=z"] {
+            assert_eq!(variable(text, "A"), Some("x"), "{text}");
+        }
+    }
 }

@@ -22,6 +22,8 @@ READ = {
     ("docs/install.md", ". atoll-cluster/client.env"): "bundles",
     ("docs/install.md", "atoll prepare host-4"): "bundles",
     ("docs/install.md", "atoll prepare --renew"): "bundles",
+    ("docs/install.md", "atoll prepare host-2"): "bundles",
+    ("docs/install.md", "KEY=$(atoll keys new admin-2"): "bundles",
     ("docs/install.md", "sudo /usr/share/atoll/make-secrets"): "package",
     ("docs/install.md", "ADDRESS="): "package",
     ("docs/install.md", "sudo systemctl"): "package",

@@ -36,12 +36,20 @@ pub struct BoundListener {
 }
 
 impl BoundListener {
-    /// Binds `address`; port 0 takes a free one. Must be called inside the runtime.
+    /// Binds `address`; port 0 takes a free one. `[::]` means all addresses of both IP versions,
+    /// also on a host that lacks one. Must be called inside the runtime.
     ///
     /// Fails if the address is in use or does not belong to this host.
     pub fn bind(address: SocketAddr) -> io::Result<Self> {
         let domain = socket2::Domain::for_address(address);
-        let socket = socket2::Socket::new(domain, socket2::Type::STREAM, None)?;
+        let is_dual_stack = address.is_ipv6() && address.ip().is_unspecified();
+        let socket = match socket2::Socket::new(domain, socket2::Type::STREAM, None) {
+            Err(_) if is_dual_stack => return Self::bind(([0; 4], address.port()).into()),
+            socket => socket?,
+        };
+        if is_dual_stack {
+            socket.set_only_v6(false)?;
+        }
         // A restarted process must get its port back while old connections are in TIME_WAIT.
         socket.set_reuse_address(true)?;
         socket.set_nonblocking(true)?;
@@ -165,6 +173,8 @@ impl Acceptor {
         while let Some(accepted) = shutdown.unless_requested(listener.listener.accept()).await {
             match accepted {
                 Ok((stream, client)) => {
+                    // A listener on `[::]` sees IPv4 clients at mapped addresses.
+                    let client = SocketAddr::new(client.ip().to_canonical(), client.port());
                     let slot = match self.slots.take(client.ip()) {
                         Ok(slot) => slot,
                         Err(exceeded) => {

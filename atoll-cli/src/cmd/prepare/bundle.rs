@@ -1,6 +1,7 @@
 //! The files of one host, as an archive for `/etc/atoll`.
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::Path;
 
 use service_kit::time::Clock;
@@ -86,15 +87,17 @@ pub(super) fn whole(
 fn settings(inventory: &Inventory, host: &Host) -> String {
     let Host { name, address, zone } = host;
     let zone = zone.as_deref().unwrap_or_default();
-    let has_ipv6 = inventory.hosts.iter().any(|host| host.address.contains(':'));
-    let listen = if has_ipv6 { "[::]" } else { "0.0.0.0" };
+    // A name may have addresses of either version.
+    let is_ipv4 = inventory.hosts.iter().all(|host| host.address.parse::<Ipv4Addr>().is_ok());
+    let listen = if is_ipv4 { "0.0.0.0" } else { "[::]" };
     let seeds = inventory.hosts.iter().rev().take(SEEDS_MAX).rev().map(|seed| seed.with_port(7720));
     let seeds = Vec::from_iter(seeds).join(",");
     let mut join = "--set join.auto=true --set join.check_address=true".to_owned();
-    if inventory.founders.contains(name) {
-        join += &format!(" --set join.founders={}", inventory.founders.join(","));
-        if inventory.founders.len() < REPLICAS {
-            join += &format!(" --set founding.spacing={}", inventory.founders.len());
+    let founders = inventory.founders();
+    if founders.contains(&name.as_str()) {
+        join += &format!(" --set join.founders={}", founders.join(","));
+        if founders.len() < REPLICAS {
+            join += &format!(" --set founding.spacing={}", founders.len());
         }
     }
     format!(
@@ -107,7 +110,7 @@ ZONE={zone}
 SEEDS={seeds}
 LISTEN={listen}
 
-# Metrics and health need no key. Open them for Prometheus and load balancers with 0.0.0.0.
+# Metrics and health need no key. Open them for Prometheus and load balancers with {listen}.
 METRICS_LISTEN=127.0.0.1
 
 ATOLL_PEER_AUTH__MODE=hmac
@@ -130,10 +133,22 @@ MEMBERSHIP_OPTIONS="{join}"
 pub(super) fn operator_settings(inventory: &Inventory, home: &Path) -> String {
     let urls =
         inventory.hosts.iter().take(SEEDS_MAX).map(|it| format!("https://{}", it.with_port(7700)));
+    let (urls, name) = (Vec::from_iter(urls).join(","), home.file_name().unwrap_or_default());
+    let (name, home) = (quoted(Path::new(name)), quoted(home));
     format!(
-        "export ATOLL_ENDPOINT='{}'\nexport ATOLL_CA_FILE={}\nexport ATOLL_API_KEY=\"$(cat {})\"\n",
-        Vec::from_iter(urls).join(","),
-        quoted(&home.join("ca.crt")),
-        quoted(&home.join("admin-key")),
+        r#"# This directory can be moved. Shells other than bash and zsh then find it only from its parent.
+atoll_dir=${{BASH_SOURCE:-${{ZSH_VERSION:+$0}}}}
+if [ -f "$atoll_dir" ] && [ -f "$(dirname -- "$atoll_dir")/ca.crt" ]; then
+    atoll_dir=$(CDPATH= cd -- "$(dirname -- "$atoll_dir")" > /dev/null && pwd)
+elif [ -d {home} ]; then
+    atoll_dir={home}
+else
+    atoll_dir=$PWD/{name}
+fi
+export ATOLL_ENDPOINT='{urls}'
+export ATOLL_CA_FILE="$atoll_dir/ca.crt"
+export ATOLL_API_KEY="$(cat "$atoll_dir/admin-key")"
+unset atoll_dir
+"#
     )
 }

@@ -62,8 +62,8 @@ impl FromStr for Host {
 #[serde(deny_unknown_fields)]
 pub(super) struct Inventory {
     format: u32,
-    /// The names of the hosts that bootstrap the cluster.
-    pub(super) founders: Vec<String>,
+    /// The names of the hosts that have bootstrapped the cluster.
+    founders: Vec<String>,
     pub(super) hosts: Vec<Host>,
     extra_names: Vec<String>,
 }
@@ -112,6 +112,17 @@ impl Inventory {
         Ok(())
     }
 
+    /// The hosts that bootstrap the cluster if all disks are empty. The oldest others take the places
+    /// of founders that were deleted from the file.
+    pub(super) fn founders(&self) -> Vec<&str> {
+        let mut names = Vec::from_iter(self.hosts.iter().map(|host| host.name.as_str()));
+        names.sort_by_key(|name| {
+            self.founders.iter().position(|it| it == name).unwrap_or(usize::MAX)
+        });
+        names.truncate(self.founders.len());
+        names
+    }
+
     /// The names in the certificate of `host`. Hosts ask each other for the first.
     pub(super) fn names_of<'a>(&'a self, host: &'a Host) -> Vec<&'a str> {
         let mut names = vec!["atoll", "localhost", "127.0.0.1", &host.address];
@@ -120,7 +131,8 @@ impl Inventory {
         names
     }
 
-    pub(super) fn warnings(&self, is_new: bool) -> Vec<String> {
+    /// The warnings about new bundles for the `prepared` hosts.
+    pub(super) fn warnings(&self, prepared: &[Host]) -> Vec<String> {
         let unset = self.hosts.iter().filter(|host| host.zone.is_none());
         let unset: Vec<&str> = unset.map(|host| host.name.as_str()).collect();
         let zones = (self.hosts.len() > 1 && !unset.is_empty()).then(|| {
@@ -129,13 +141,22 @@ impl Inventory {
                 unset.join(", ")
             )
         });
-        let copies = self.founders.len();
-        let few = (is_new && copies < REPLICAS).then(|| {
+        let mut others = self.founders();
+        let copies = others.len();
+        others.retain(|name| prepared.iter().all(|host| host.name != *name));
+        let awaited = (prepared.len() > 1 && !others.is_empty()).then(|| {
+            format!(
+                "these hosts can join the running cluster. A rebuild on empty disks also needs {}, \
+                 unless you delete retired hosts from cluster.json and run this again",
+                others.join(", ")
+            )
+        });
+        let few = (others.is_empty() && copies < REPLICAS).then(|| {
             format!(
                 "this cluster will keep {copies} of the usual {REPLICAS} copies of each key; start \
                  with three hosts to survive the loss of one"
             )
         });
-        zones.into_iter().chain(few).collect()
+        zones.into_iter().chain(awaited).chain(few).collect()
     }
 }

@@ -1,19 +1,20 @@
 //! `atoll prepare`: the secrets, the CA and one bundle per host, in a directory of the operator.
 //!
-//! Invariants: no bundle has the CA's key. A secret or CA that exists is never replaced.
+//! Invariants: no bundle has the CA's key. A secret or CA that exists is never replaced, but
+//! `keys.json` follows `admin-key`.
 
+mod admin_key;
 mod bundle;
 mod inventory;
 
-use std::fs::Permissions;
+use std::fs::{File, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use dynamo_core::entropy::Entropy;
-use service_kit::auth::api_key::{KeyDigest, KeyId, mint};
-use service_kit::auth::key_file::{KeyEntry, KeyFile, KeyVersion, Timestamp};
-use service_kit::auth::scope::Scope;
+use service_kit::auth::api_key::{KeyId, mint};
+use service_kit::auth::key_file::KeyFile;
 use service_kit::disk::datadir::{create_private_dir, write_atomic};
 use service_kit::rng::OsEntropy;
 use service_kit::time::Clock;
@@ -23,6 +24,7 @@ use time::Duration;
 use self::inventory::{Host, Inventory, RENEWAL_SUFFIX};
 use crate::exit;
 use crate::output::{Done, Failure, Output, complain};
+use crate::text::read_text;
 
 /// The hosts. It is written last, so a directory without it has no cluster.
 const INVENTORY_FILE: &str = "cluster.json";
@@ -90,26 +92,42 @@ impl Directory {
         std::fs::set_permissions(self.0.join("ca.crt"), Permissions::from_mode(0o644))?;
         self.write("cluster-secret", String::from_iter(random(4)) + "\n")?;
         self.write("peer-keys", String::from_iter(random(4)) + "\n")?;
-        let (key, file) = admin_key();
-        self.write("keys.json", file.to_json().map_err(|error| self.broken("keys.json", &error))?)?;
-        self.write("admin-key", key + "\n")
+        let id: KeyId = "admin".parse().expect("it is a valid id");
+        self.write("admin-key", mint(&id, &mut OsEntropy) + "\n")
     }
-}
 
-fn admin_key() -> (String, KeyFile) {
-    let id: KeyId = "admin".parse().expect("it is a valid id");
-    let text = mint(&id, &mut OsEntropy);
-    let (sha256, created_at) = (KeyDigest::of(&text), Timestamp(Clock::system().wall()));
-    let version = KeyVersion { version: 1, sha256, created_at, expires_at: None, revoked_at: None };
-    let entry = KeyEntry {
-        id,
-        scopes: vec![Scope::Read, Scope::Write, Scope::Delete, Scope::List, Scope::Admin],
-        buckets: vec!["*".parse().expect("a star is a pattern")],
-        requests_per_s: None,
-        requests_at_once: None,
-        versions: vec![version],
-    };
-    (text, KeyFile { keys: vec![entry], ..KeyFile::empty() })
+    /// A file that the operator may have saved with an editor.
+    fn read_edited(&self, name: &str) -> Result<String, Failure> {
+        File::open(self.0.join(name)).and_then(read_text).map_err(|error| self.broken(name, &error))
+    }
+
+    /// Makes `admin-key` the only admin key in `keys.json`.
+    fn update_key_file(&self, is_new: bool) -> Result<(), Failure> {
+        let invalid = |error| self.broken("keys.json", &error);
+        let before: KeyFile = match is_new {
+            true => KeyFile::empty(),
+            false => serde_json::from_str(&self.read_edited("keys.json")?).map_err(invalid)?,
+        };
+        let (key, now) = (self.read_edited("admin-key")?, Clock::system().wall());
+        let file = admin_key::with_only(before.clone(), key.trim(), now)
+            .map_err(|why| self.broken("admin-key", &why))?;
+        let json = file.to_json().map_err(invalid)?;
+        if !is_new && json != before.to_json().map_err(invalid)? {
+            complain(
+                "warning: new bundles accept only the admin key in admin-key. Older ones accept \
+                 others: destroy them and their copies",
+            );
+        }
+        for entry in file.keys.iter().filter(|entry| !admin_key::is_admin(entry)) {
+            if entry.versions.iter().any(|version| version.is_active(now)) {
+                let id = &entry.id;
+                complain(format!(
+                    "warning: keys.json has the key '{id}', which a rebuilt cluster accepts"
+                ));
+            }
+        }
+        self.write("keys.json", json)
+    }
 }
 
 impl Prepare {
@@ -127,7 +145,7 @@ impl Prepare {
         let mut inventory = if is_new {
             Inventory::new(&self.hosts)
         } else {
-            let text = directory.read(INVENTORY_FILE)?;
+            let text = directory.read_edited(INVENTORY_FILE)?;
             Inventory::parse(&text).map_err(|error| directory.broken(INVENTORY_FILE, &error))?
         };
         inventory
@@ -136,11 +154,12 @@ impl Prepare {
         if is_new {
             directory.create_secrets()?;
         }
+        directory.update_key_file(is_new)?;
         let bundles = self.write_bundles(&directory, &inventory)?;
         let home = std::path::absolute(&self.dir)?;
         directory.write("client.env", bundle::operator_settings(&inventory, &home))?;
         directory.write(INVENTORY_FILE, inventory.to_json())?;
-        for warning in inventory.warnings(is_new).into_iter().filter(|_| !self.renew) {
+        for warning in inventory.warnings(&self.hosts).into_iter().filter(|_| !self.renew) {
             complain(format!("warning: {warning}"));
         }
         if output.is_json() {

@@ -1,6 +1,8 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 
+use service_kit::auth::api_key::KeyDigest;
+
 use super::*;
 
 fn prepare(dir: &Path, hosts: &[&str]) -> Done {
@@ -80,4 +82,57 @@ fn mistakes_write_nothing() {
 fn the_first_format_of_the_inventory_is_read_and_written() {
     let golden = include_str!("cluster_v1.json");
     assert_eq!(Inventory::parse(golden).unwrap().to_json(), golden);
+}
+
+#[test]
+fn new_bundles_accept_only_the_current_admin_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = &dir.path().join("cluster");
+    prepare(dir, &["a=10.0.0.1"]).unwrap();
+    for id in ["admin", "root"] {
+        let key = mint(&id.parse().unwrap(), &mut OsEntropy);
+        std::fs::write(dir.join("admin-key"), format!("\u{feff}{key}\r\n")).unwrap();
+        prepare(dir, &[]).unwrap();
+        let file: KeyFile =
+            serde_json::from_str(&unpack(&dir.join("a.tar"))["secrets/keys.json"]).unwrap();
+        let accepted = file.keys.iter().flat_map(|key| &key.versions).map(|it| it.sha256.to_hex());
+        assert_eq!(Vec::from_iter(accepted), [KeyDigest::of(&key).to_hex()]);
+    }
+    std::fs::write(dir.join("admin-key"), "").unwrap();
+    assert!(prepare(dir, &[]).unwrap_err().message.contains("admin-key: is not an API key"));
+}
+
+#[test]
+fn another_host_takes_the_place_of_a_retired_founder() {
+    let hosts = ["a=a", "b=b", "c=c", "d=d", "e=e"].map(|host| host.parse::<Host>().unwrap());
+    let mut inventory = Inventory::new(&hosts[..3]);
+    inventory.add(&hosts, &[]).unwrap();
+    assert!(inventory.warnings(&hosts[1..]).concat().contains("also needs a,"));
+    inventory.hosts.remove(0);
+    assert_eq!(inventory.founders(), ["b", "c", "d"]);
+}
+
+#[test]
+fn hosts_with_dns_names_listen_on_both_ip_versions() {
+    for (host, listen) in [("a=10.0.0.1", "0.0.0.0"), ("a=db.example", "[::]")] {
+        let dir = tempfile::tempdir().unwrap();
+        prepare(&dir.path().join("c"), &[host]).unwrap();
+        let settings = &unpack(&dir.path().join("c/a.tar"))["atoll.env"];
+        assert!(settings.contains(&format!("\nLISTEN={listen}\n")), "{settings}");
+    }
+}
+
+#[test]
+fn client_settings_find_a_moved_directory() {
+    for (shell, name) in [("bash", "new name"), ("sh", "cluster")] {
+        let (old, new) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        prepare(&old.path().join("cluster"), &["a=10.0.0.1"]).unwrap();
+        std::fs::rename(old.path().join("cluster"), new.path().join(name)).unwrap();
+        let script = format!(
+            r#". './{name}/client.env'; cd /; test -f "$ATOLL_CA_FILE"; echo "$ATOLL_API_KEY""#
+        );
+        let mut command = std::process::Command::new(shell);
+        let done = command.args(["-euc", &script]).current_dir(new.path()).output().unwrap();
+        assert_eq!(done.stdout, std::fs::read(new.path().join(name).join("admin-key")).unwrap());
+    }
 }
