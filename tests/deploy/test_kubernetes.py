@@ -20,7 +20,7 @@ from tests.deploy.cluster import Load, lost
 from tests.deploy.devcluster import Prometheus
 from tests.deploy.kubernetes import HOSTS, MORE, RELEASE, Release, run
 from tests.deploy.partition import all_cut_off, all_restart, pod_cut_off
-from tests.deploy.volumes import founders_lost, held_rebuild, lost_volumes, old_volume
+from tests.deploy.volumes import founders_lost, grown_and_lost, held_rebuild, lost_volumes, old_volume
 from tests.support.harness import until
 from tests.support.tools import ROOT
 
@@ -37,7 +37,7 @@ LOOKS_BACK = {"AtollDiskFillsUp"}
 # What an operation is not planned to do: whoever is told of it is not misled.
 EXPECTED = {
     "node_dies": {"AtollPeerDown", "AtollProcessDown"}, "lost_volumes": {"AtollPeerDown"}, "held_rebuild": {"AtollPeerDown"},
-    "old_volume": {"AtollPeerDown", "AtollNodeRemoved"},
+    "old_volume": {"AtollPeerDown", "AtollNodeRemoved"}, "grown_and_lost": {"AtollPeerDown"},
 }
 # Without it in the cluster, `monitored` adds what it reads for as long as the test runs.
 OPERATOR = "github.com/prometheus-operator/prometheus-operator@v0.86.1"
@@ -207,6 +207,7 @@ def operations(release: Release, prometheus: Scraped) -> list[str]:
     """Runs them, a line each; what was wrong."""
     wrong, acked = [], {}
     steps = [helm_test, restart, upgrade, rollback, monitored, drains, lost_volumes, more_hosts, fewer_hosts, held_rebuild, old_volume]
+    steps += [grown_and_lost, fewer_hosts]
     steps += [node_dies] if release.options.kill else []
     steps += [tls_optional, tls_only]
     steps = [step for step in steps if step.__name__ in release.options.only or not release.options.only]

@@ -49,11 +49,18 @@ def is_evictable(release: Release, name: str) -> bool:
 
 def lost_volumes(release: Release) -> None:
     """Every pod loses its volume, as soon as the one before it is ready. Nobody runs `atoll`."""
-    for name in (f"{RELEASE}-{ordinal}" for ordinal in range(HOSTS)):
+    for name in (f"{RELEASE}-{ordinal}" for ordinal in range(len(release.pods()))):
         begun = time.monotonic()
         wipe(release, name)
         wait_ready(release, name)
         print(f"             {name} was ready after {time.monotonic() - begun:.0f} s", flush=True)
+
+
+def grown_and_lost(release: Release) -> None:
+    """The same at once after a scale-out, while hints for former owners are left."""
+    run("helm", "upgrade", RELEASE, release.chart, "-n", release.namespace, "--reset-then-reuse-values", "--set", f"replicaCount={MORE}")
+    until("all pods are ready", 900, lambda: len(ready(release)) == MORE)
+    lost_volumes(release)
 
 
 def held_rebuild(release: Release) -> None:
