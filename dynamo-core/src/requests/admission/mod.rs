@@ -8,7 +8,7 @@
 //! Invariants:
 //! - An operation is refused only if the cluster is saturated, and it would not finish in time.
 //! - The target exceeds the latency without load, so a slow disk is not taken for a queue.
-//! - The measured rate counts as the capacity only while the cluster is busy.
+//! - The measured rate counts as the capacity only while the cluster is busy or stalled.
 //! - A short timeout is spent in the cluster rather than in the queue. Only running operations share
 //!   messages and commits, so running too few lowers the rate, and with it the limit again.
 //! - An operation that `prefers_waiting` is never refused.
@@ -172,6 +172,8 @@ pub struct Lane<T> {
     saturated_at: Option<Mono>,
     /// The last time at which many operations ran, and their latency had reached the target.
     busy_at: Option<Mono>,
+    /// True if an operation has failed after its target, and none has succeeded since.
+    is_stalled: bool,
     prompt_refusals: Budget,
 }
 
@@ -190,6 +192,7 @@ impl<T> Lane<T> {
             last_id: 0,
             saturated_at: None,
             busy_at: None,
+            is_stalled: false,
             prompt_refusals: Budget::new(PROMPT_REFUSALS),
         }
     }
@@ -246,7 +249,9 @@ impl<T> Lane<T> {
     pub fn finish(&mut self, running: Running, end: End, now: Mono) {
         if end == End::Succeeded {
             self.fastest_success.observe(now.since(running.since), now);
+            self.is_stalled = false;
         }
+        self.is_stalled |= end == End::Failed && now.since(running.since) >= running.target;
         self.estimate.expire(now);
         self.estimate.end(running.lease, end != End::Unsent, now);
         if self.estimate.running() as f64 >= EXTRA_RUNNING
@@ -317,7 +322,7 @@ impl<T> Lane<T> {
     /// The number of operations that may run.
     fn limit(&self, latency: Duration, now: Mono) -> f64 {
         let is_busy = self.busy_at.max(self.saturated_at).is_some_and(|at| now.since(at) < MEMORY);
-        let least = if is_busy { 0.0 } else { ASSUMED_RATE };
+        let least = if is_busy || self.is_stalled { 0.0 } else { ASSUMED_RATE };
         let at_rate = |rate: f64| rate.max(least) * latency.as_secs_f64() + EXTRA_RUNNING;
         self.estimate.rate().map_or(f64::INFINITY, at_rate)
     }
