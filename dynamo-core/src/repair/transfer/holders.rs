@@ -5,6 +5,9 @@
 //! ring, decides. An unreachable holder is not waited for if most holders agree: it may never come
 //! back, and another node must be able to take its place. If it does come back, it gives the owners
 //! all data that only its store has, before it gives up its copy.
+//!
+//! Invariant: a transfer never waits for a lost volume alone if a majority write cannot be lost with
+//! it, because its replacement waits for the transfer ([`crate::operators::replacement`]).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -84,6 +87,9 @@ pub struct Holders {
     pub silent: Vec<NodeId>,
     /// Nodes that must be asked before the holders are known.
     pub unasked: Vec<NodeId>,
+    /// True if there are two replicas, and the host of the silent one has started with an empty
+    /// volume. The known one has every majority write.
+    pub is_last_of_two: bool,
 }
 
 impl Holders {
@@ -93,7 +99,9 @@ impl Holders {
     pub fn suffice(&self, n: u8, has_agreed: impl Fn(NodeId) -> bool) -> bool {
         let (known, silent) = (self.known.len(), self.silent.len());
         let is_majority = known > silent && (silent == 0 || known >= usize::from(n.div_ceil(2)));
-        is_majority && self.unasked.is_empty() && self.known.iter().copied().all(has_agreed)
+        (is_majority || self.is_last_of_two)
+            && self.unasked.is_empty()
+            && self.known.iter().copied().all(has_agreed)
     }
 
     /// True if no node holds it.
@@ -175,6 +183,10 @@ impl Offers {
                 }
                 (PartState::Holds(false) | PartState::Nothing | PartState::Unasked, _) => {}
             }
+        }
+        if let (2, [_], [silent]) = (part.n, &holders.known[..], &holders.silent[..]) {
+            let mut former = view.nodes().filter_map(|node| view.namesake(node.id));
+            holders.is_last_of_two = former.any(|old| old.id == *silent);
         }
         holders
     }

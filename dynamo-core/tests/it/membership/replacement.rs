@@ -9,6 +9,7 @@ use dynamo_core::operators::replacement::{
 };
 use dynamo_core::params::{BucketProps, Quorum, WriteQuorum};
 use dynamo_core::repair::transfer::Inventory;
+use dynamo_core::repair::transfer::holders::{Offers, Part};
 use dynamo_core::ring::RingVersion;
 
 use crate::membership::cluster::{NOW, at_rest, commit, inventory, on_host, with_n};
@@ -137,4 +138,18 @@ fn one_event_replaces_and_removes_and_the_host_is_ready_only_when_rebuilt() {
 fn a_spare_host_is_ready() {
     let view = at_rest(on_host(NEW, NEW), 3, &[]).cluster_view().unwrap();
     assert_eq!(unready_reason(&view, node(NEW), true), None);
+}
+
+#[test]
+fn a_transfer_of_two_replicas_does_not_wait_for_a_lost_volume() {
+    for (host, is_enough) in [(0, true), (NEW, false)] {
+        let view = at_rest(on_host(NEW, host), 4, &[("b", with_n(2))]).cluster_view().unwrap();
+        let mut offers = Offers::default();
+        (1..4).for_each(|at| offers.answered(node(at), Some(inventory(&view, at)), NOW));
+        let mut parts =
+            partitions().iter().map(|partition| Part { partition, bucket: "b".parse().ok(), n: 2 });
+        let part = parts.find(|part| part.owners(&view).contains(&node(0))).unwrap();
+        let holders = offers.holders(&view, node(8), &part, NOW, &|other| other != node(0));
+        assert_eq!(holders.suffice(2, |_| true), is_enough, "{holders:?}");
+    }
 }
