@@ -199,10 +199,10 @@ fn a_revival_touches_no_other_object_and_a_large_delete_keeps_its_backup() {
         let url = cluster.object(1, &format!("s/{key}"));
         cluster.http.call(method, &url, &[("x-atoll-timeout-ms", "30000")], body.as_bytes())
     };
-    for key in ["deleted", "live", "expired"] {
+    for key in ["deleted", "erased", "live", "expired"] {
         assert!(call("POST", &format!("{key}?ttl_s=25"), r#"{"add":["book"]}"#).status < 300);
     }
-    assert_eq!(document(cluster, "backup --out b")["objects"], 3);
+    assert_eq!(document(cluster, "backup --out b")["objects"], 4);
     assert!(call("POST", "live?ttl_s=600", r#"{"add":["pen"]}"#).status < 300);
     assert_eq!(call("DELETE", "deleted", "").status, 204);
     let revive = "restore b --bucket s --revive-expired --yes";
@@ -210,10 +210,11 @@ fn a_revival_touches_no_other_object_and_a_large_delete_keeps_its_backup() {
     assert!(check(cluster, revive, 75).contains("nothing was restored"));
     cluster.revive(3, Service::Storage);
     eventually("the cart expires", TIMEOUT, || call("GET", "expired?r=all", "").status == 404);
+    assert_eq!(call("DELETE", "erased", "").status, 204);
     let done = document(cluster, revive);
     assert_eq!(
         ["restored", "unverified", "live", "changed"].map(|count| &done[count]),
-        [1, 0, 1, 1].map(Value::from).each_ref()
+        [1, 0, 1, 2].map(Value::from).each_ref()
     );
     assert_eq!(call("GET", "expired", "").json(), json!(["book"]));
     assert_eq!(call("GET", "live", "").json(), json!(["book", "pen"]));

@@ -10,7 +10,7 @@ use clap::Args;
 use dynamo_core::id::ClusterId;
 
 use super::repository::lock::{Access, Lock};
-use super::repository::snapshot::{Snapshot, Summary};
+use super::repository::snapshot::{Snapshot, Summary, suggests_loss};
 use super::repository::{Encryption, Location, Repository};
 use super::source::Source;
 use super::{failed, id_time, seconds};
@@ -184,15 +184,11 @@ impl Selection {
             let time = seconds(ended_at);
             return Some(format!("the newest backup, {id}, is from the future ({time}){good}"));
         }
-        // It was probably made after the loss.
-        let beside = |other: &Summary| match other.objects.and(backup.objects) {
-            Some(objects) => (objects, "objects"),
-            None => (*records, "records"),
-        };
+        // It was probably made after the loss. Live objects would also shrink by ordinary expiry.
         let larger =
-            all.iter().rfind(|it| self.before.is_none() && it.suggests_loss(beside(it).0))?;
-        let ((size, unit), other, more) = (beside(larger), &larger.id, larger.size());
-        Some(format!("the newest backup, {id}, has {size} {unit}, and {other} has {more}"))
+            all.iter().rfind(|it| self.before.is_none() && suggests_loss(it.records, *records))?;
+        let Summary { id: other, records: more, .. } = larger;
+        Some(format!("the newest backup, {id}, has {records} records, and {other} has {more}"))
     }
 }
 

@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::archive::failed;
 use crate::archive::repository::Repository;
 use crate::archive::repository::lock::{Access, Lock};
-use crate::archive::repository::snapshot::{READS_MAX, Summary};
+use crate::archive::repository::snapshot::{READS_MAX, Summary, suggests_loss};
 use crate::output::{Failure, Output};
 use crate::{exit, human};
 
@@ -57,7 +57,7 @@ fn protected(all: &[Summary], expired: &BTreeSet<String>) -> BTreeSet<String> {
         let size = largest.entry(backup.cluster).or_insert(0);
         if !expired.contains(&backup.id) {
             *size = backup.size().max(*size);
-        } else if backup.suggests_loss(*size) {
+        } else if suggests_loss(backup.size(), *size) {
             *size = backup.size();
             protected.insert(backup.id.clone());
         }

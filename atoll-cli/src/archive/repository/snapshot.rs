@@ -63,15 +63,15 @@ pub(crate) struct Summary {
     pub(crate) follows: BTreeSet<String>,
 }
 
+/// True if the later of two backups with these sizes was probably made after a data loss.
+pub(crate) fn suggests_loss(earlier: u64, later: u64) -> bool {
+    earlier > SHRINK_FACTOR_MAX * later
+}
+
 impl Summary {
     /// Its live objects, or its records if that is all that is known.
     pub(crate) fn size(&self) -> u64 {
         self.objects.unwrap_or(self.records)
-    }
-
-    /// True if a later backup of only this size was probably made after a data loss.
-    pub(crate) fn suggests_loss(&self, later_size: u64) -> bool {
-        self.size() > SHRINK_FACTOR_MAX * later_size
     }
 
     pub(crate) fn is_from_future(&self, now: SystemTime) -> bool {

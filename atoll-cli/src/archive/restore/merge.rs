@@ -205,7 +205,8 @@ impl<'a> Merge<'a> {
         }
         if expired > 0 {
             output.note(
-                "expired values stay expired; to recover them, use --bucket B --revive-expired",
+                "expired values stay expired. --bucket B --revive-expired recovers them, including \
+                 those whose later delete or change this cluster has lost",
             );
         }
         if refused > 0 {

@@ -306,7 +306,7 @@ impl WriteOp {
     /// put then finds this outcome, stores nothing, and tells the other replicas.
     fn delete(&mut self, seen: &Record, own: &mut impl OwnReplica, now: Now) -> WriteEffect {
         let (key, id, local) = (self.plan.key, self.command.put_id, own.record());
-        let found = context_to_delete(seen, &local, now.wall);
+        let found = context_to_delete(seen, &local);
         let is_nothing = found.is_none() && self.plan.reconciliation == Reconciliation::Siblings;
         // Such a CRDT is deleted whole. Its context would spare what has arrived since the read.
         self.found = found.filter(|context| context.seen.is_none()).map(Box::new);

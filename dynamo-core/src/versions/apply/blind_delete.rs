@@ -10,8 +10,8 @@
 //!
 //! [`AppliedPut::nothing_to_delete`]: crate::versions::idempotency::cache::AppliedPut::nothing_to_delete
 
-use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
+use crate::versions::crdt::stored::is_delete;
 use crate::versions::crdt::visible::read_context;
 use crate::versions::record::Record;
 
@@ -29,8 +29,9 @@ pub fn replies_with_value(r: u8, w: u8, bucket_w: u8) -> u8 {
 /// The context of the tombstone after a read has found `seen`; `None` if no tombstone is needed.
 ///
 /// Without a tombstone the coordinator passes on `local`, its own record. If that is behind, a
-/// tombstone is needed although nothing is alive: too few replicas may have the earlier one.
-pub fn context_to_delete(seen: &Record, local: &Record, now: WallMs) -> Option<CausalContext> {
-    let is_needed = !seen.visible(now).is_empty() || !local.contains(seen);
+/// tombstone is needed although nothing is alive: too few replicas may have the earlier one. An
+/// expired value gets one too, so that a restore does not revive it.
+pub fn context_to_delete(seen: &Record, local: &Record) -> Option<CausalContext> {
+    let is_needed = !seen.siblings().all(is_delete) || !local.contains(seen);
     read_context(seen, None).filter(|_| is_needed)
 }

@@ -98,6 +98,6 @@ fn a_tombstone_is_written_unless_the_coordinator_has_the_key_as_dead() {
         (&dead, &alive, true),
     ];
     for (seen, local, is_written) in cases {
-        assert_eq!(context_to_delete(seen, local, START).is_some(), is_written);
+        assert_eq!(context_to_delete(seen, local).is_some(), is_written);
     }
 }

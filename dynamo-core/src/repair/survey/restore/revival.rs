@@ -34,11 +34,11 @@ impl Rollback {
     pub fn fate(&self, present: &Record, saved: &Record, now: WallMs) -> Fate {
         let present = reconciled(present.clone(), self.rule);
         let saved = reconciled(saved.clone(), self.saved_rule);
-        if saved.is_deleted(self.saved_at) {
+        if saved.visible(self.saved_at).is_empty() {
             Fate::NotSaved
-        } else if !present.is_deleted(now) {
+        } else if !present.visible(now).is_empty() {
             Fate::Live
-        } else if !saved.is_deleted(now) {
+        } else if !saved.visible(now).is_empty() {
             Fate::Changed
         } else if present.siblings().all(|version| version.dot.actor.node == REAPER) {
             Fate::Reaped
