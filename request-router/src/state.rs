@@ -146,7 +146,7 @@ impl Router {
     /// Fails with 503 `not_ready` if the router has not seen one yet.
     pub fn ring(&self) -> Result<Arc<RingView>, Problem> {
         self.watch.current().ok_or_else(|| {
-            let detail = "this router has not learned the ring yet";
+            let detail = "this router has not learned the ring yet; see its membership agent's log";
             Problem::new(ErrorCode::NotReady, detail).retry_after_s(1)
         })
     }

@@ -74,7 +74,9 @@ pub enum Waiting {
     #[error("this host does not respond at its advertised storage address yet")]
     OwnAddress,
     /// The address of a new host is wrong, or that host is not up yet.
-    #[error("{name} does not respond at its advertised address {address}: check its settings")]
+    #[error(
+        "{name} does not respond at its advertised address {address}: check its settings and its firewall"
+    )]
     Address { name: String, address: String },
     /// The callback of a member has failed.
     #[error(

@@ -245,8 +245,8 @@ impl<'a> Diagnosis<'a> {
             }
             Problem::Down => format!(
                 "{name} does not respond: start it, and it catches up by itself. If it runs, check \
-                 its address, firewall and certificate. Only if it is lost for good, see \"Recover \
-                 from a lost host\" in the manual"
+                 its load, address, firewall and certificate. Only if it is lost for good, see \
+                 \"Recover from a lost host\" in the manual"
             ),
             Problem::RouterUnavailable => format!(
                 "the router of {name} does not serve at {}: see its log, and start it; if it runs, \
@@ -255,7 +255,7 @@ impl<'a> Diagnosis<'a> {
             ),
             Problem::WorkerUnresponsive => format!(
                 "the anti-entropy worker of {name} does not respond at {}, so repair and \
-                 rebalancing wait: see its log, and start it",
+                 rebalancing wait: see its log, and start it; if it runs, check its firewall",
                 addresses.worker.as_deref().unwrap_or_default()
             ),
             Problem::DiskStalled => {

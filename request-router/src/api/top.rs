@@ -69,7 +69,7 @@ async fn include_others(call: &Call<'_>, path: String, top: &mut Top) -> Result<
     let answers = app.ask_each_as(key, hosts.map(|node| (node, question.clone()))).await;
     let unknown = [ErrorCode::UnknownRoute, ErrorCode::NotFound].map(ErrorCode::as_str);
     let mut seen = BTreeSet::new();
-    for NodeReport { name, refused, report, .. } in reports::<Top>(answers) {
+    for NodeReport { node, name, refused, report, .. } in reports::<Top>(answers) {
         let reason = match (report, refused) {
             (Some(report), _) if seen.insert(report.routers.clone()) => {
                 top.include(report);
@@ -78,6 +78,11 @@ async fn include_others(call: &Call<'_>, path: String, top: &mut Top) -> Result<
             (Some(_), _) => "it advertises the same router as another host".to_owned(),
             (None, Some(code)) if unknown.contains(&code.as_str()) => "earlier release".to_owned(),
             (None, Some(code)) => format!("refused with {code}"),
+            (None, None)
+                if ring.view.node(node).is_some_and(|it| it.addresses.router.is_none()) =>
+            {
+                "it advertises no router".to_owned()
+            }
             (None, None) => "no response".to_owned(),
         };
         top.missing.push(MissingRouter { name, reason });

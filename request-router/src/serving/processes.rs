@@ -6,7 +6,8 @@ use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::operators::hosts::Problem;
 use futures_util::future::join_all;
-use service_kit::peer::{PeerError, PeerRequest};
+use http::HeaderValue;
+use service_kit::peer::PeerRequest;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -58,22 +59,18 @@ pub(crate) fn can_call_routers(app: &App) -> bool {
     app.config.tls.cert_file.is_none() || app.config.tls.ca_file.is_some()
 }
 
-/// True if a router serves, or lacks only storage nodes: that is a problem of those.
+/// True if a router serves, or lacks storage nodes as this one does: that is a problem of those.
 pub(crate) async fn is_router_up(app: &App, node: NodeId, address: &str) -> bool {
-    let of_others = [Reason::NoQuorum, Reason::Minority].map(Reason::as_str);
+    let is_shared = |reason: &HeaderValue| {
+        [Reason::NoQuorum, Reason::Minority].iter().any(|it| reason == it.as_str())
+            && !app.serving.borrow().is_confirmed
+    };
     let probe = async {
-        if can_call_routers(app) {
-            match app.peers.call(serving_probe(node, address, "true")).await {
-                Ok(response) => {
-                    let reason = response.headers.get(NOT_SERVING);
-                    return reason.is_none_or(|reason| of_others.iter().any(|it| reason == it));
-                }
-                // It may have enabled TLS before this router.
-                Err(PeerError::Unknown(_)) => {}
-                Err(_) => return false,
-            }
+        if !can_call_routers(app) {
+            return TcpStream::connect(address).await.is_ok();
         }
-        TcpStream::connect(address).await.is_ok()
+        let response = app.peers.call(serving_probe(node, address, "true")).await;
+        response.is_ok_and(|response| response.headers.get(NOT_SERVING).is_none_or(is_shared))
     };
     timeout(PROCESS_PROBE_TIMEOUT, probe).await.unwrap_or(false)
 }
