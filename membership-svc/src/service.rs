@@ -11,7 +11,8 @@ use dynamo_core::membership::view::Membership;
 use service_kit::config::Override;
 use service_kit::http::server::ServerLimits;
 use service_kit::launch::{self, CommonFlags, Listeners, RunError, Service, ServiceContext};
-use service_kit::peer::{PeerIdentity, ProcessRole};
+use service_kit::peer::{PeerClient, PeerIdentity, ProcessRole};
+use tokio::task::JoinHandle;
 
 use crate::agent::{Agent, Parts};
 use crate::api;
@@ -132,36 +133,43 @@ pub async fn run(context: ServiceContext<Config>, listeners: Listeners) -> Resul
         metrics: Metrics::register(&context.registry)?,
         clock: context.clock.clone(),
     });
-    let gossiping = tokio::spawn(gossip::run(
-        Arc::clone(&agent),
-        client.clone(),
-        Seeds::new(config.seeds.clone(), &config.seed_dns),
-        Duration::from_millis(config.gossip_interval_ms),
-        context.shutdown.clone(),
-    ));
-    let joining = config.join.auto.then(|| {
-        let (agent, client, config) = (Arc::clone(&agent), client.clone(), Arc::clone(&config));
-        tokio::spawn(Joiner { agent, client, config }.run(context.shutdown.clone()))
-    });
-    let reporting = tokio::spawn({
-        let (agent, client, stop) = (Arc::clone(&agent), client.clone(), context.shutdown.clone());
-        async move {
-            stop.unless_requested(crate::seeds::report(&agent, &client, &config)).await;
-        }
-    });
+    let tasks = spawn_tasks(&context, &agent, &client);
     let routes = api::router(Arc::clone(&agent), client, &gate, &context)?;
     let served = context.serve_pair(listeners, routes, ServerLimits::peer()).await;
     context.shutdown.request();
-    for (task, name) in
-        [(joining, "joining"), (Some(reporting), "seeds"), (Some(gossiping), "gossip")]
-    {
-        let Some(task) = task else { continue };
+    for (name, task) in tasks {
         if let Err(error) = task.await {
             tracing::error!(%error, name, "a task ended abnormally");
         }
     }
     agent.close().await;
     served
+}
+
+/// Starts the background tasks, which run until the stop. Returns them with their names.
+fn spawn_tasks(
+    context: &ServiceContext<Config>,
+    agent: &Arc<Agent>,
+    client: &PeerClient,
+) -> Vec<(&'static str, JoinHandle<()>)> {
+    let parts = || {
+        (Arc::clone(agent), client.clone(), Arc::clone(&context.config), context.shutdown.clone())
+    };
+    let mut tasks = Vec::new();
+    if context.config.join.auto {
+        let (agent, client, config, stop) = parts();
+        tasks.push(("joining", tokio::spawn(Joiner { agent, client, config }.run(stop))));
+    }
+    let (agent, client, config, stop) = parts();
+    let reporting = async move {
+        stop.unless_requested(crate::seeds::report(&agent, &client, &config)).await;
+    };
+    tasks.push(("seeds", tokio::spawn(reporting)));
+    let (agent, client, config, stop) = parts();
+    let seeds = Seeds::new(config.seeds.clone(), &config.seed_dns);
+    let interval = Duration::from_millis(config.gossip_interval_ms);
+    tasks.push(("gossip", tokio::spawn(gossip::run(agent, client, seeds, interval, stop))));
+    tasks
 }
 
 /// The first state of this node in its new incarnation. Its state of the last incarnation, which is
