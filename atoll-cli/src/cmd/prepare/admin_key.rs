@@ -46,3 +46,14 @@ pub(super) fn with_only(mut file: KeyFile, key: &str, now: WallMs) -> Result<Key
     }
     Ok(file)
 }
+
+/// The names of the valid versions that `after` lacks.
+pub(super) fn dropped(before: &KeyFile, after: &KeyFile, now: WallMs) -> Vec<String> {
+    let names = |file: &KeyFile| {
+        let all = file.keys.iter().flat_map(|key| key.versions.iter().map(move |it| (key, it)));
+        let valid = all.filter(|(_, it)| it.is_active(now));
+        Vec::from_iter(valid.map(|(key, it)| format!("'{}' version {}", key.id, it.version)))
+    };
+    let kept = names(after);
+    names(before).into_iter().filter(|name| !kept.contains(name)).collect()
+}

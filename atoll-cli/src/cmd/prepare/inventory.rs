@@ -144,10 +144,10 @@ impl Inventory {
         let mut others = self.founders();
         let copies = others.len();
         others.retain(|name| prepared.iter().all(|host| host.name != *name));
-        let awaited = (prepared.len() > 1 && !others.is_empty()).then(|| {
+        let awaited = (prepared.len() > 1 && (1..copies).contains(&others.len())).then(|| {
             format!(
-                "these hosts can join the running cluster. A rebuild on empty disks also needs {}, \
-                 unless you delete retired hosts from cluster.json and run this again",
+                "if you are rebuilding the cluster on empty disks, it also needs {}, unless you \
+                 delete retired hosts from cluster.json and run this again",
                 others.join(", ")
             )
         });

@@ -108,15 +108,21 @@ impl Directory {
             true => KeyFile::empty(),
             false => serde_json::from_str(&self.read_edited("keys.json")?).map_err(invalid)?,
         };
-        let (key, now) = (self.read_edited("admin-key")?, Clock::system().wall());
+        let advise = |mut failure: Failure| {
+            failure.message += "; see \"Replace the admin key\" in the manual";
+            failure
+        };
+        let (key, now) = (self.read_edited("admin-key").map_err(advise)?, Clock::system().wall());
         let file = admin_key::with_only(before.clone(), key.trim(), now)
-            .map_err(|why| self.broken("admin-key", &why))?;
+            .map_err(|why| advise(self.broken("admin-key", &why)))?;
         let json = file.to_json().map_err(invalid)?;
-        if !is_new && json != before.to_json().map_err(invalid)? {
-            complain(
-                "warning: new bundles accept only the admin key in admin-key. Older ones accept \
-                 others: destroy them and their copies",
-            );
+        let dropped = admin_key::dropped(&before, &file, now).join(", ");
+        if !dropped.is_empty() {
+            complain(format!(
+                "warning: removed from keys.json, whose only admin key is now admin-key: {dropped}. \
+                 Hosts with older bundles accept them until you revoke them. Destroy those bundles, \
+                 and create further admin keys without --file"
+            ));
         }
         for entry in file.keys.iter().filter(|entry| !admin_key::is_admin(entry)) {
             if entry.versions.iter().any(|version| version.is_active(now)) {
@@ -140,7 +146,8 @@ impl Prepare {
         }
         if is_new && !output.is_json() {
             output
-                .note(format!("Preparing a new cluster, because {} has none.", self.dir.display()));
+                .note(format!("Preparing a new cluster, because {} has none. To add hosts to an existing one, name \
+                 its directory with --dir.", self.dir.display()));
         }
         let mut inventory = if is_new {
             Inventory::new(&self.hosts)
