@@ -254,6 +254,8 @@ def unpacked(lab: Lab) -> str:
     configure(lab, machine)
     settings = machine.file(SETTINGS).read_bytes()
     lab.follow(machine, "sudo systemctl")
+    until("the empty host is known", 60, lambda: "not_replaced" in lab.atoll("health", "--json"))
+    lab.atoll("replace", machine.name, "--lost", "--wait", "--yes")
     until("all services are ready", 60, lambda: machine.run("atoll", "health", "--local") is not None)
     unpack = lab.reader.text(INSTALL, "sudo tar").splitlines()[0]
     lab.reader.run(lab.machines, machine, f"{unpack} --exclude='*/etc'")
