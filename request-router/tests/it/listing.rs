@@ -4,7 +4,7 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::versions::record::{Content, Record, Sibling};
 use service_kit::http::error::{ErrorCode, Outcome};
 
-use crate::support::{Cluster, Mode, Reply, request};
+use crate::support::{Cluster, Mode, Reply, SLOW_KEY, request};
 
 fn put(cluster: &Cluster, keys: &[&str]) {
     for key in keys {
@@ -214,4 +214,16 @@ fn details_are_missing_only_from_a_page_that_is_not_complete() {
     assert!(cluster.get("/v1/kv/b?details").status >= 500);
     let partial = cluster.get("/v1/kv/b?details&notfound_ok");
     assert_eq!((keys(&partial).len(), &partial.json()["complete"]), (2, &false.into()));
+}
+
+#[test]
+fn a_page_with_details_ends_before_a_key_that_cannot_be_read() {
+    let cluster = Cluster::start(3);
+    put(&cluster, &["b/a", &format!("b/{SLOW_KEY}"), "b/z"]);
+    let first = cluster.get("/v1/kv/b?details&timeout_ms=8000");
+    assert_eq!(keys(&first), ["a"]);
+    let page = first.json();
+    assert_eq!(page["details"][0]["bytes"], 1);
+    let rest = cluster.get(&format!("/v1/kv/b?cursor={}", page["cursor"].as_str().unwrap()));
+    assert_eq!(keys(&rest), [SLOW_KEY, "z"]);
 }
