@@ -16,6 +16,7 @@
 //! | [`requests`] | one get or put over several replicas |
 //! | [`repair`] | hints, comparison of replicas, moves of partitions, tombstone reaping |
 //! | [`regions`] | clusters that merge each other's records |
+//! | [`replica`] | what one replica returns, accepts and reaps |
 //! | [`operators`] | status reports and safety checks |
 //!
 //! Rules, checked by tests and lints:
@@ -39,6 +40,7 @@ pub mod operators;
 pub mod params;
 pub mod regions;
 pub mod repair;
+pub mod replica;
 pub mod requests;
 pub mod ring;
 mod text;

@@ -104,6 +104,8 @@ pub struct SimConfig {
     pub conditions: bool,
     /// Syncs that fail, of 1,000.
     pub sync_fails: u64,
+    /// Disks are full for a while.
+    pub full_disks: bool,
     /// Zones of the nodes; 0 if no zone is known.
     pub zones: usize,
     /// Deleted and expired records are removed after this grace period. It is longer than any write
@@ -186,6 +188,7 @@ impl SimConfig {
             conditions: rng.chance(1, 2),
             sync_fails: one_of(&mut rng, &[0, 0, 20]),
             breaks: one_of(&mut rng, &[0, 20, 200]),
+            full_disks: false,
             zones: 0,
             reap: None,
             expiry: false,

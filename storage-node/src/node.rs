@@ -11,8 +11,8 @@ use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::operators::replacement::has_wrong_identity;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::regions::restore::DataStatus;
+use dynamo_core::replica::read::with_hints;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::apply::merge::{joined, reconciled};
 use dynamo_core::versions::clock::actor::Completeness;
 use dynamo_core::versions::clock::context::{CausalContext, ContextError};
 use dynamo_core::versions::record::Record;
@@ -148,23 +148,16 @@ impl Node {
         self.store.is_cold() || self.hints.is_cold()
     }
 
-    /// This node's own replica of `object`. It includes the hints that the node keeps for others:
-    /// they serve reads while their owners are down (paper section 4.6).
+    /// This node's own replica of `object`, with the hints that it keeps for others. It may be empty.
     ///
     /// An error means that the replica has failed, not that it is empty.
     pub fn read_replica(
         &self,
         object: &ObjectKey,
         reconciliation: Reconciliation,
-    ) -> Result<Option<Record>, StoreError> {
-        let stored = self.store.read_inline(object)?;
-        let hints = self.hints.for_object(object)?;
-        if hints.is_empty() {
-            return Ok(stored);
-        }
-        let join = |all: Record, hint: &Record| joined(&all, hint, reconciliation);
-        let all = hints.iter().fold(stored.unwrap_or_default(), join);
-        Ok(Some(reconciled(all, reconciliation)))
+    ) -> Result<Record, StoreError> {
+        let stored = self.store.read_inline(object)?.unwrap_or_default();
+        Ok(with_hints(stored, &self.hints.for_object(object)?, reconciliation))
     }
 
     /// Encodes a context as a token.

@@ -3,9 +3,11 @@
 
 use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::key::ObjectKey;
-use dynamo_core::membership::cluster_view::{ClusterView, MemberStatus};
+use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Durability;
-use dynamo_core::regions::recovery::must_wait;
+use dynamo_core::replica::accept::{Accepted, Receiver, Refusal};
+use dynamo_core::replica::read::reply;
+use dynamo_core::requests::quorum::ReplicaReply;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::crdt::downgrade::in_first_format;
@@ -78,12 +80,12 @@ impl Node {
         let view = self.view.load_full();
         let mut answered = 0usize;
         for (place, (op, result)) in ops.into_iter().zip(&mut results).enumerate() {
-            *result = match op {
+            match op {
                 ReplicaOp::Read { object, unless, token, put } => {
                     self.metrics.replica.reads.inc();
                     let wanted = Wanted { unless, token, put };
                     let found = self.read(view.as_deref(), &object, wanted, terms);
-                    Some(within_message(found, &mut answered))
+                    *result = Some(within_message(found, &mut answered));
                 }
                 ReplicaOp::Merge { object, record, hint_for, durability, puts } => {
                     self.metrics.replica.merges.inc();
@@ -91,22 +93,25 @@ impl Node {
                     if hint_for.is_some() || !puts.is_empty() {
                         self.store.learn_puts(&object, &record, &puts);
                     }
-                    let refusal = view
-                        .as_deref()
-                        .and_then(|v| self.refusal(v, &object, &record, hint_for, terms));
-                    // A delete that found nothing brings only its outcome.
-                    let merged = ReplicaResult::Merged { later: None };
-                    let result = refusal.or(record.is_empty().then_some(merged));
-                    if result.is_none() {
-                        self.sort(&mut sorted, place, object, record, hint_for, durability);
-                    }
-                    result
+                    let stored =
+                        || self.store.read_inline(&object).ok().flatten().unwrap_or_default();
+                    let receiver = self.receiver(view.as_deref(), &object, terms);
+                    let (record, hint_for) = match receiver.accept(&record, hint_for, stored) {
+                        Ok(Accepted::Merge) => (record, None),
+                        Ok(Accepted::Hint(target)) => (record, Some(target)),
+                        Ok(Accepted::Known) => (Record::default(), None),
+                        Ok(Accepted::Empty) => {
+                            *result = Some(ReplicaResult::Merged { later: None });
+                            continue;
+                        }
+                        Err(refusal) => {
+                            *result = Some(refused(refusal_code(refusal)));
+                            continue;
+                        }
+                    };
+                    self.sort(&mut sorted, place, object, record, hint_for, durability);
                 }
-            };
-        }
-        if self.store.state() == StoreState::Full || self.hints.state() == StoreState::Full {
-            sorted.merges.iter_mut().for_each(|merge| self.drop_if_known(merge));
-            refuse_values(&mut sorted, &mut results);
+            }
         }
         self.write(sorted, &mut results, terms.deadline).await;
         let results: Vec<ReplicaResult> = results
@@ -120,17 +125,6 @@ impl Node {
         results
     }
 
-    /// Empties a merge that brings nothing new, so that a full disk acknowledges it. The retry of a
-    /// delete sends the whole record, with the values that the delete has left.
-    fn drop_if_known(&self, merge: &mut MergeRequest) {
-        let is_known = |local: Record| local.contains(&merge.record);
-        if merge.adds_values()
-            && self.store.read_inline(&merge.object).ok().flatten().is_some_and(is_known)
-        {
-            merge.record = Record::default();
-        }
-    }
-
     async fn preload_reads(&self, ops: &[ReplicaOp], terms: Terms) {
         let mut objects = Vec::new();
         for op in ops {
@@ -142,28 +136,20 @@ impl Node {
         self.preload_replicas(urgency, &objects).await;
     }
 
-    /// The refusal if this node should not take a merge. A sender with a newer ring may know better
-    /// than this node. Other senders must not leave data on a node that readers will not ask.
-    fn refusal(
+    fn receiver<'v>(
         &self,
-        view: &ClusterView,
+        view: Option<&'v ClusterView>,
         object: &ObjectKey,
-        record: &Record,
-        hint_for: Option<NodeId>,
         terms: Terms,
-    ) -> Option<ReplicaResult> {
-        if let Some(target) = hint_for.filter(|target| *target != self.me) {
-            let gone = view.node(target).is_none_or(|n| n.status == MemberStatus::Removed);
-            return gone.then(|| refused(ErrorCode::Gone));
+    ) -> Receiver<'v> {
+        Receiver {
+            me: self.me,
+            view,
+            is_replica: view.is_some_and(|view| self.takes(view, object)),
+            is_behind: view.is_some_and(|v| v.is_behind(terms.senders_ring, terms.senders_buckets)),
+            is_fenced: view.is_some_and(|view| self.check_fence(view, object.bucket()).is_err()),
+            is_full: [self.store.state(), self.hints.state()].contains(&StoreState::Full),
         }
-        if self.check_fence(view, object.bucket()).is_err()
-            && let Ok(Some(local)) = self.store.read_inline(object)
-            && must_wait(&local, record)
-        {
-            return Some(refused(ErrorCode::NotReady));
-        }
-        let newer = view.is_behind(terms.senders_ring, terms.senders_buckets);
-        (!newer && !self.takes(view, object)).then(|| refused(ErrorCode::NotOwner))
     }
 
     /// True if a replica of `object` belongs here: the node should have it, or still has its
@@ -185,7 +171,7 @@ impl Node {
         durability: Durability,
     ) {
         let durable = durability == Durability::Fsync;
-        match hint_for.filter(|target| *target != self.me) {
+        match hint_for {
             Some(target) => {
                 let what = KeepWhat::Record(record);
                 let reconciliation = self.reconciliation(object.bucket());
@@ -261,30 +247,29 @@ impl Node {
             return refused(ErrorCode::NotReady);
         }
         let found = if terms.stored_only {
-            self.store.read_inline(object)
+            self.store.read_inline(object).map(Option::unwrap_or_default)
         } else {
             self.read_replica(object, self.reconciliation(object.bucket()))
         };
         // Checked after the read, see [`Node::holds`].
         let holds = self.holds(view, object);
-        let remembered = |record: &Record| self.store.applied_put(wanted.put?, object, record);
         let record = match found {
-            Ok(None) if remembered(&Record::default()).is_some() => Record::default(),
-            Ok(None) => return ReplicaResult::Absent { holds },
-            Ok(Some(record)) => record,
+            Ok(record) => record,
             // Background work replaces an unreadable record with the other node's copy.
             Err(StoreError::Corrupt) if terms.stored_only => {
                 return ReplicaResult::Absent { holds: false };
             }
             Err(error) => return refused(store_code(error)),
         };
-        let applied = remembered(&record);
-        if applied.is_none()
-            && wanted.unless.is_some_and(|digest| digest == RecordDigest::of(&record))
-        {
-            self.metrics.replica.reads_same.inc();
-            return ReplicaResult::Same { holds };
-        }
+        let applied = wanted.put.and_then(|put| self.store.applied_put(put, object, &record));
+        let record = match reply(record, holds, applied, wanted.unless) {
+            ReplicaReply::Record { record, .. } | ReplicaReply::Applied { record, .. } => record,
+            ReplicaReply::Absent { holds } => return ReplicaResult::Absent { holds },
+            ReplicaReply::Same { holds } => {
+                self.metrics.replica.reads_same.inc();
+                return ReplicaResult::Same { holds };
+            }
+        };
         if !wanted.token {
             return ReplicaResult::Record { record, token: None, applied, holds };
         }
@@ -304,27 +289,13 @@ impl Node {
     }
 }
 
-/// Refuses the operations that add values, because the disk is full. The rest of the message can
-/// then be done. Otherwise its commit would be refused as a whole.
-fn refuse_values(sorted: &mut Sorted, results: &mut [Option<ReplicaResult>]) {
-    fn part<T>(
-        items: &mut Vec<T>,
-        places: &mut Vec<usize>,
-        results: &mut [Option<ReplicaResult>],
-        adds_values: impl Fn(&T) -> bool,
-    ) {
-        let all = std::mem::take(items).into_iter().zip(std::mem::take(places));
-        for (item, place) in all {
-            if adds_values(&item) {
-                set(results, place, Err(StoreError::Full));
-            } else {
-                items.push(item);
-                places.push(place);
-            }
-        }
+fn refusal_code(refusal: Refusal) -> ErrorCode {
+    match refusal {
+        Refusal::TargetGone => ErrorCode::Gone,
+        Refusal::Fenced => ErrorCode::NotReady,
+        Refusal::NotOwner => ErrorCode::NotOwner,
+        Refusal::Full => ErrorCode::StoreFull,
     }
-    part(&mut sorted.merges, &mut sorted.merge_places, results, MergeRequest::adds_values);
-    part(&mut sorted.hints, &mut sorted.hint_places, results, KeepRequest::adds_values);
 }
 
 /// Refuses a record that would make the response too long for a message. The sender then asks for

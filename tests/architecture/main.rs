@@ -46,8 +46,17 @@ const CORE_DEPENDENCIES: &[&str] = &[
 ];
 
 /// Chapters of the core, the lowest first. The modules beside them are below all chapters.
-const CHAPTERS: &[&str] =
-    &["wire", "ring", "versions", "membership", "requests", "repair", "regions", "operators"];
+const CHAPTERS: &[&str] = &[
+    "wire",
+    "ring",
+    "versions",
+    "membership",
+    "requests",
+    "repair",
+    "regions",
+    "replica",
+    "operators",
+];
 
 /// Layers of the core's `versions`, the lowest first. A module imports only from lower layers.
 const VERSION_LAYERS: &[&str] = &[

@@ -112,7 +112,7 @@ impl World {
         while let Some(effect) = effects.pop_front() {
             match effect {
                 GetEffect::Read { node, .. } if node == me => {
-                    let event = match self.read(at, key) {
+                    let event = match self.read(at, key, None, None) {
                         Ok(reply) => GetEvent::Reply { from: me, reply },
                         Err(()) => {
                             let failure = ReplicaFailure::Refused("corrupt".to_owned());

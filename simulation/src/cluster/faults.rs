@@ -70,6 +70,10 @@ impl World {
         if self.config.blackouts && self.rng.chance(1, 2) {
             return self.power_loss();
         }
+        if self.config.full_disks && self.rng.chance(1, 2) {
+            self.nodes[node].full_until =
+                self.now.plus(Duration::from_millis(self.rng.below(4_000)));
+        }
         match self.rng.below(9) {
             0 | 1 if self.config.crashes => self.crash(node),
             2 if self.config.crashes && self.rng.chance(1, 3) => self.power_loss(),

@@ -158,6 +158,8 @@ pub(crate) struct Node {
     pub(crate) worker: Worker,
     pub(crate) store: Store,
     pub(crate) flush_at: Mono,
+    /// Until then, its disk takes no values from other nodes.
+    pub(crate) full_until: Mono,
     pub(crate) durable: Ticket,
     pub(crate) waiting: Vec<(Ticket, AfterCommit)>,
     pub(crate) view: FailureDetector,
@@ -203,6 +205,7 @@ impl Node {
             worker: Worker::new(id, [], 0),
             store: Store::default(),
             flush_at: Mono(0),
+            full_until: Mono(0),
             durable: 0,
             waiting: Vec::new(),
             view: FailureDetector::new(),

@@ -12,11 +12,10 @@ use crate::cluster::world::World;
 use crate::mutant::Mutant;
 use dynamo_core::id::{NodeId, PartitionId};
 use dynamo_core::key::ObjectKey;
-use dynamo_core::repair::messages::reap::{
-    ReapAction, ReapCheckResponse, ReapItem, ReapPresence, ReapResult,
-};
+use dynamo_core::repair::messages::reap::{ReapCheckResponse, ReapItem, ReapPresence, ReapResult};
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::repair::reap::{Candidate, ReapEffect, ReapEvent, ReapRound, stray};
+use dynamo_core::replica::reap::reap;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
@@ -210,15 +209,10 @@ impl World {
     fn reap_item(&mut self, at: usize, item: &ReapItem) -> ReapResult {
         let Some(key) = key_of(&item.object) else { return ReapResult::Absent };
         let Ok(record) = self.load(at, key) else { return ReapResult::Changed };
-        if record.is_empty() {
-            return ReapResult::Absent;
-        }
-        let now = self.wall(at);
-        let is_same = RecordDigest::of(&record) == item.digest && !self.owes(at, key);
-        // Clocks are not truncated in a run: none gets old enough.
-        if !is_same || item.action != ReapAction::Remove || !record.is_deleted(now) {
-            self.covered("dead record changed before it was reaped");
-            return ReapResult::Changed;
+        match reap(item, &record, self.owes(at, key), self.nodes[at].actor.id(), self.wall(at)) {
+            // Only the simulation of regions has old clocks, and reaps in session buckets.
+            Ok(reaped) => assert_eq!(reaped.left, None, "these runs only remove records"),
+            Err(result) => return result,
         }
         self.reap_record(at, key);
         self.reaped.insert(key);

@@ -5,7 +5,6 @@ use crate::cluster::store::Key;
 use crate::cluster::world::World;
 use crate::mutant::Mutant;
 use dynamo_core::id::{KeyHash, PutId};
-use dynamo_core::requests::quorum::ReplicaReply;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::crdt::stored::fingerprint;
 use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
@@ -17,27 +16,6 @@ impl World {
     pub(crate) fn cache(&mut self, at: usize) -> &mut DedupCache {
         self.nodes[at].memory.expire(self.now);
         &mut self.nodes[at].memory
-    }
-
-    /// Adds to the `reply` of a node what it remembers of `put`.
-    pub(crate) fn look_up(
-        &mut self,
-        at: usize,
-        key: Key,
-        put: Option<PutId>,
-        reply: ReplicaReply,
-    ) -> ReplicaReply {
-        let Some(put) = put else { return reply };
-        let (record, holds) = match &reply {
-            ReplicaReply::Record { record, holds } => (record.clone(), *holds),
-            _ => (Record::default(), false),
-        };
-        let Some(applied) = self.cache(at).of(object(key).position()).get(put, record.clock())
-        else {
-            return reply;
-        };
-        self.covered("put found elsewhere");
-        ReplicaReply::Applied { record, put: applied, holds }
     }
 
     pub(crate) fn write_journal(&mut self, at: usize) {

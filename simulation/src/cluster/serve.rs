@@ -7,9 +7,9 @@ use crate::checks::history::PutEnd;
 use crate::cluster::founding::object;
 use crate::cluster::network::{Answer, Body, ClientOp, Endpoint, Merge, Message, Reply, Request};
 use crate::cluster::node::{AfterCommit, Node, ProcessState, Purpose, Requester};
-use crate::cluster::store::{Flushed, Hint, Key, Ticket};
+use crate::cluster::store::{Hint, Key, Ticket};
 use crate::cluster::work::Work;
-use crate::cluster::world::{Event, World, id_of};
+use crate::cluster::world::{World, id_of};
 use crate::cluster::writing::{Terms, write_of};
 use crate::config::Workload;
 use crate::mutant::Mutant;
@@ -18,25 +18,22 @@ use crate::workloads::editing::{greater_sum, joined_under_old_dot};
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::limits::TIMEOUT_MS_DEFAULT;
-use dynamo_core::membership::member::MemberStatus;
 use dynamo_core::params::{Durability, Reconciliation};
-use dynamo_core::requests::quorum::{Outcome, PutEvent, ReplicaReply};
-use dynamo_core::versions::apply::merge::{merge_in, reconciled};
+use dynamo_core::replica::accept::{Accepted, Receiver, Refusal, add_to_hint};
+use dynamo_core::replica::read::{reply, with_hints};
+use dynamo_core::requests::quorum::{Outcome, ReplicaReply};
+use dynamo_core::versions::apply::merge::merge_in;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::messages::operations::Deadlines;
 use dynamo_core::versions::record::digest::RecordDigest;
 use dynamo_core::versions::record::{Content, Record, Sibling};
 
-/// Longest time that a buffered write stays in memory.
-const BUFFER_AGE_MAX: Duration = Duration::from_millis(50);
-
 /// The versions of a record by put, with the text of each (`None` for a tombstone).
 pub(crate) fn versions_of(record: &Record) -> Vec<(PutId, Option<String>)> {
     record.siblings().map(|sibling| (sibling.put_id, text_of(&sibling.content))).collect()
 }
 
-/// Requests.
 fn stays(sibling: &Sibling) -> bool {
     matches!(&sibling.content, Content::Value(value) if value.expires_at.is_none())
 }
@@ -90,16 +87,7 @@ impl World {
                 return self.reply(at, from, call, Reply::Pong);
             }
             Request::Read { key, unless, put } => {
-                let read = self.read(at, key);
-                let reply = match read.map(|reply| self.look_up(at, key, put, reply)) {
-                    Err(()) => Reply::Failed,
-                    Ok(ReplicaReply::Record { record, holds })
-                        if unless == Some(RecordDigest::of(&record)) =>
-                    {
-                        Reply::Read(ReplicaReply::Same { holds })
-                    }
-                    Ok(reply) => Reply::Read(reply),
-                };
+                let reply = self.read(at, key, put, unless).map_or(Reply::Failed, Reply::Read);
                 return self.reply(at, from, call, reply);
             }
             Request::Names(request) => {
@@ -109,22 +97,25 @@ impl World {
             Request::Work(work) => return self.serve_work(at, from, call, work),
             Request::Merge(merge) => merge,
         };
-        if self.refuses(at, &merge) {
-            return self.reply(at, from, call, Reply::Failed);
+        let (key, record, durability) = (merge.key, &merge.record, merge.durability);
+        let accepted = self.accept_record(at, &merge);
+        if accepted.is_ok() || merge.hint_for.is_some() || !merge.puts.is_empty() {
+            self.remember(at, key, record, &merge.puts);
         }
-        let Merge { key, record, hint_for, durability, puts, .. } = merge;
-        self.remember(at, key, &record, &puts);
-        if record.is_empty() {
-            return self.reply(at, from, call, Reply::Merged { later: None });
-        }
-        let others = hint_for.filter(|target| *target != self.nodes[at].id);
-        if others.is_some_and(|target| self.is_full_of_hints(at, target, key)) {
-            self.covered("hint refused at the cap");
-            return self.reply(at, from, call, Reply::Failed);
-        }
-        let (ticket, later) = match hint_for.filter(|target| *target != self.nodes[at].id) {
-            None => self.merge(at, key, &record, durability),
-            Some(target) => (self.keep_copy(at, target, key, &record, durability), None),
+        let (ticket, later) = match accepted {
+            Ok(Accepted::Merge) => self.merge(at, key, record, durability),
+            Ok(Accepted::Known) => (self.nodes[at].store.last_ticket(), None),
+            Ok(Accepted::Empty) => {
+                return self.reply(at, from, call, Reply::Merged { later: None });
+            }
+            Ok(Accepted::Hint(target)) if self.is_full_of_hints(at, target, key) => {
+                self.covered("hint refused at the cap");
+                return self.reply(at, from, call, Reply::Failed);
+            }
+            Ok(Accepted::Hint(target)) => {
+                (self.keep_copy(at, target, key, record, durability), None)
+            }
+            Err(_) => return self.reply(at, from, call, Reply::Failed),
         };
         let is_hint = matches!(
             self.nodes.get(from).and_then(|node| node.calls.get(&call)),
@@ -140,23 +131,27 @@ impl World {
         self.when_durable(at, ticket, AfterCommit::Acknowledge { to: from, call, later });
     }
 
-    /// True if this node must refuse a merge: the record belongs elsewhere, or its target was
-    /// removed.
-    fn refuses(&mut self, at: usize, merge: &Merge) -> bool {
+    pub(crate) fn accept_record(&mut self, at: usize, merge: &Merge) -> Result<Accepted, Refusal> {
         let node = &self.nodes[at];
-        let Some(view) = &node.agent.view else { return false };
-        if let Some(target) = merge.hint_for.filter(|target| *target != node.id) {
-            let gone = view.node(target).is_none_or(|info| info.status == MemberStatus::Removed);
-            if gone {
-                self.covered("hint for a removed node refused");
-            }
-            return gone;
+        let view = node.agent.view.as_deref();
+        let receiver = Receiver {
+            me: node.id,
+            view,
+            is_replica: node.accepts(merge.key),
+            is_behind: view.is_some_and(|v| v.is_behind(Some(merge.ring), merge.buckets_changed)),
+            is_fenced: false,
+            is_full: !self.healed && self.now < node.full_until,
+        };
+        let accepted =
+            receiver.accept(&merge.record, merge.hint_for, || node.store.peek(merge.key));
+        match accepted {
+            Err(Refusal::TargetGone) => self.covered("hint for a removed node refused"),
+            Err(Refusal::NotOwner) => self.covered("merge that belongs elsewhere refused"),
+            Err(Refusal::Full) => self.covered("full disk refused a value"),
+            Ok(Accepted::Known) => self.covered("full disk acknowledged a known value"),
+            _ => {}
         }
-        let refused = !self.takes(at, merge.key, merge.ring, merge.buckets_changed);
-        if refused {
-            self.covered("merge that belongs elsewhere refused");
-        }
-        refused
+        accepted
     }
 
     pub(crate) fn serve_ask(&mut self, at: usize, asker: Requester, ask: ClientOp) {
@@ -192,19 +187,23 @@ impl World {
         }
     }
 
-    /// The record of a key as this node knows it, hints for others included.
-    pub(crate) fn read(&mut self, at: usize, key: Key) -> Result<ReplicaReply, ()> {
-        let mut record = self.load(at, key)?;
-        for copy in self.nodes[at].store.copies(key) {
-            record = record.sync(copy);
+    /// The node's reply to a read, with what it remembers of `put`.
+    pub(crate) fn read(
+        &mut self,
+        at: usize,
+        key: Key,
+        put: Option<PutId>,
+        unless: Option<RecordDigest>,
+    ) -> Result<ReplicaReply, ()> {
+        let (stored, node) = (self.load(at, key)?, &self.nodes[at]);
+        let record = with_hints(stored, node.store.copies(key), self.config.reconciliation);
+        let holds = node.confirms(key) && !(record.is_empty() && node.store.is_missing(key));
+        let applied =
+            put.and_then(|put| self.cache(at).of(object(key).position()).get(put, record.clock()));
+        if applied.is_some() {
+            self.covered("put found elsewhere");
         }
-        record = reconciled(record, self.config.reconciliation);
-        let node = &self.nodes[at];
-        let holds = node.confirms(key);
-        if !record.is_empty() {
-            return Ok(ReplicaReply::Record { record, holds });
-        }
-        Ok(ReplicaReply::Absent { holds: holds && !node.store.is_missing(key) })
+        Ok(reply(record, holds, applied, unless))
     }
 
     /// Loads a record. A record found unreadable ends the epoch at once.
@@ -353,14 +352,9 @@ impl World {
         self.covered("hint kept");
         self.note(|| format!("node {at} key {key}: hint for {target}: {}", shown(record)));
         let rule = self.config.reconciliation;
-        let copy = match self.nodes[at].store.hint(target, key) {
-            Some(Hint::Copy(known)) => known.sync(record),
-            // The copy replaces the reference, so it includes the record that the reference stood
-            // for.
-            Some(Hint::Reference) => self.nodes[at].store.peek(key).sync(record),
-            None => record.clone(),
-        };
-        let copy = Hint::Copy(reconciled(copy, rule));
+        // The copy replaces a reference, so it includes the record that the reference stood for.
+        let known = self.nodes[at].store.hinted(target, key).unwrap_or_default();
+        let copy = Hint::Copy(add_to_hint(&known, record, rule));
         let ticket = self.nodes[at].store.put_hint(target, key, copy);
         self.nodes[at].schedule.noted(target, self.now);
         self.flush_soon(at, ticket, durability);
@@ -379,7 +373,7 @@ impl World {
         let node = &mut self.nodes[at];
         let ticket = match node.store.hint(target, key) {
             Some(Hint::Copy(known)) => {
-                let copy = reconciled(known.sync(&node.store.peek(key)), rule);
+                let copy = add_to_hint(known, &node.store.peek(key), rule);
                 node.store.put_hint(target, key, Hint::Copy(copy))
             }
             _ => node.store.put_hint(target, key, Hint::Reference),
@@ -387,91 +381,6 @@ impl World {
         node.schedule.noted(target, self.now);
         self.flush_soon(at, ticket, Durability::Fsync);
         ticket
-    }
-}
-
-/// Durability.
-impl World {
-    /// Flushes durable writes one after the other. Buffered writes are flushed with the next
-    /// durable write, or when they are old enough.
-    pub(crate) fn flush_soon(&mut self, at: usize, ticket: Ticket, durability: Durability) {
-        if durability == Durability::Buffered && !self.healed {
-            let age = u64::try_from(BUFFER_AGE_MAX.as_micros()).unwrap_or(u64::MAX);
-            let when = self.now.plus(Duration::from_micros(self.rng.below(age)));
-            let generation = self.nodes[at].generation;
-            return self.at(when, Event::Flushed { node: at, generation, ticket });
-        }
-        let most = if self.healed { 300 } else { self.config.flush_us };
-        let takes = Duration::from_micros(100 + self.rng.below(most));
-        let node = &mut self.nodes[at];
-        node.flush_at = node.flush_at.max(self.now.plus(takes));
-        let (when, generation) = (node.flush_at, node.generation);
-        self.at(when, Event::Flushed { node: at, generation, ticket });
-    }
-
-    /// Notes the records that have reached a disk that never loses data. A hint is dropped after its
-    /// delivery, so it is only as safe as the disk of its target. A stray copy is no replica: nothing
-    /// reads it, and it counts only once a hint refers to it.
-    pub(crate) fn note_durable(&mut self, at: usize, stored: &[Flushed]) {
-        if self.config.durability == Durability::Buffered && self.config.amnesiac != Some(at) {
-            for (key, record, target) in stored {
-                let is_safe = match target {
-                    None => !self.is_stray(at, *key, record),
-                    Some(_) => *target != self.config.amnesiac.map(id_of),
-                };
-                if is_safe {
-                    self.audit.stored(*key, record);
-                }
-            }
-        }
-    }
-
-    pub(crate) fn when_durable(&mut self, at: usize, ticket: Ticket, then: AfterCommit) {
-        if ticket <= self.nodes[at].durable {
-            self.then(at, then);
-        } else {
-            self.nodes[at].waiting.push((ticket, then));
-        }
-    }
-
-    pub(crate) fn flushed(&mut self, at: usize, ticket: Ticket) {
-        if !self.healed && self.rng.chance(self.config.sync_fails, 1_000) {
-            self.covered("failed sync");
-            if self.config.is(Mutant::CacheTrustedAfterFailedSync) {
-                self.nodes[at].store.forget_unflushed();
-            } else {
-                // The store reads the file as it is on disk, and writes everything in its log once
-                // more.
-                return self.flush_soon(at, ticket, Durability::Fsync);
-            }
-        }
-        let stored = self.nodes[at].store.flush(ticket);
-        self.note_durable(at, &stored);
-        let node = &mut self.nodes[at];
-        node.durable = node.durable.max(ticket);
-        let durable = node.durable;
-        let (due, rest) = std::mem::take(&mut node.waiting)
-            .into_iter()
-            .partition::<Vec<_>, _>(|(number, _)| *number <= durable);
-        node.waiting = rest;
-        for (_, then) in due {
-            self.then(at, then);
-        }
-    }
-
-    pub(crate) fn then(&mut self, at: usize, then: AfterCommit) {
-        match then {
-            AfterCommit::Wake(key) => self.wake(at, key),
-            AfterCommit::LocalDone(op) => self.put_event(at, op, PutEvent::LocalDone),
-            AfterCommit::Acknowledge { to, call, later } => {
-                self.reply(at, to, call, Reply::Merged { later });
-            }
-            AfterCommit::Answer { asker, answer } => self.answer(at, asker, answer),
-            AfterCommit::Reply { to, call, answer } => {
-                self.reply(at, to, call, Reply::Work(answer))
-            }
-            AfterCommit::Worked { job, answer } => self.worked(at, job, answer),
-        }
     }
 }
 

@@ -2,7 +2,7 @@
 //! the state of the partitions, for pages, digests, keys and records, and for merges.
 
 use crate::cluster::founding::{PARTITIONS, key_of, object, partition_of};
-use crate::cluster::network::{Endpoint, Reply};
+use crate::cluster::network::{Endpoint, Merge, Reply};
 use crate::cluster::node::{AfterCommit, Node};
 use crate::cluster::store::{Key, Ticket};
 use crate::cluster::world::World;
@@ -17,6 +17,7 @@ use dynamo_core::repair::messages::reap::{ReapCheckResponse, ReapItem, ReapResul
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::repair::transfer::{Inventory, Ticket as MoveTicket};
+use dynamo_core::replica::accept::Accepted;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::versions::messages::replica::RecentPuts;
 use dynamo_core::versions::record::Record;
@@ -261,30 +262,19 @@ impl World {
     ) -> Vec<MergeResponse> {
         let mut answers = Vec::with_capacity(records.len());
         for (object, record) in records {
-            let key = key_of(&object).filter(|key| self.takes(at, *key, ring, None));
-            answers.push(match key {
-                Some(key) => {
-                    self.note_missed_in_transfer(at, key, &record);
-                    self.merge(at, key, &record, Durability::Fsync);
-                    MergeResponse::Merged
-                }
-                None => MergeResponse::Refused,
-            });
+            let Some(key) = key_of(&object) else {
+                answers.push(MergeResponse::Refused);
+                continue;
+            };
+            let merge = self.merge_request(at, key, record, None, Durability::Fsync);
+            let merge = Merge { ring, buckets_changed: None, ..merge };
+            let accepted = self.accept_record(at, &merge);
+            if accepted == Ok(Accepted::Merge) {
+                self.note_missed_in_transfer(at, key, &merge.record);
+                self.merge(at, key, &merge.record, merge.durability);
+            }
+            answers.push(accepted.map_or(MergeResponse::Refused, |_| MergeResponse::Merged));
         }
         answers
-    }
-
-    /// True if this node should take a replica of `key`. A sender with a newer ring may know
-    /// better. Any other sender must not leave data on a node that no reader will ask.
-    pub(crate) fn takes(
-        &self,
-        at: usize,
-        key: Key,
-        ring: RingVersion,
-        buckets: Option<u64>,
-    ) -> bool {
-        let node = &self.nodes[at];
-        node.agent.view.as_ref().is_none_or(|view| view.is_behind(Some(ring), buckets))
-            || node.accepts(key)
     }
 }

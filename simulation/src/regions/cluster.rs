@@ -165,6 +165,10 @@ impl Region {
 
 /// Repair.
 impl Region {
+    fn accepts(&self, node: usize, record: (&ObjectKey, &Record)) -> bool {
+        self.nodes[node].accept(&self.view, record, None).is_ok()
+    }
+
     /// Merges a record of another region at the owners, apart from `skipped`. Returns true if a
     /// quorum has it.
     pub(super) fn merge_at_quorum(
@@ -175,7 +179,7 @@ impl Region {
     ) -> bool {
         let (mut owners, rule) = (self.owners(record.0), self.rule(record.0));
         owners.retain(|node| {
-            *node != skipped && self.is_behind_link(*node) && !self.nodes[*node].refuses(record)
+            *node != skipped && self.is_behind_link(*node) && self.accepts(*node, record)
         });
         for node in &owners {
             self.nodes[*node].merge(record, rule, now);
@@ -202,7 +206,7 @@ impl Region {
                     && digest(from) != digest(to)
                 {
                     let record = self.nodes[from].record(&object);
-                    if !self.nodes[to].refuses((&object, &record)) {
+                    if self.accepts(to, (&object, &record)) {
                         self.nodes[to].merge((&object, &record), rule, now);
                     }
                 }
@@ -214,6 +218,9 @@ impl Region {
         let hints = self.nodes[at].disk.hints.keys().filter(|(owed, _)| self.reaches(at, *owed));
         for key in hints.cloned().collect::<Vec<_>>() {
             let (record, (owed, object)) = (self.nodes[at].hinted(&key), &key);
+            if !self.accepts(*owed, (object, &record)) {
+                continue;
+            }
             let rule = self.rule(object);
             self.nodes[*owed].merge((object, &record), rule, now);
             self.nodes[at].disk.hints.remove(&key);

@@ -9,18 +9,19 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::regions::outbox::{Row, destinations};
-use dynamo_core::regions::recovery::{Horizon, Recovery, must_wait};
+use dynamo_core::regions::recovery::{Horizon, Recovery};
 use dynamo_core::regions::restore::{DataStatus, RestoreCheck};
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix, TreeDigest, entry_digest, scan_order};
 use dynamo_core::repair::messages::reap::{
-    HorizonResponse, ReapAction, ReapCheckResponse, ReapItem, ReapPresence, ReapResult,
+    HorizonResponse, ReapCheckResponse, ReapItem, ReapPresence, ReapResult,
 };
-use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::repair::reap::must_end_epoch;
+use dynamo_core::replica::accept::{Accepted, Receiver, Refusal, add_to_hint};
+use dynamo_core::replica::read::with_hints;
+use dynamo_core::replica::reap::{Reaped, reap};
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::apply::command::PutCommand;
-use dynamo_core::versions::apply::delete_wins::retired;
-use dynamo_core::versions::apply::merge::{joined, merge_in, reconciled};
+use dynamo_core::versions::apply::merge::merge_in;
 use dynamo_core::versions::apply::minting::{Epochs, apply_put};
 use dynamo_core::versions::apply::put::{Minted, PutRefusal};
 use dynamo_core::versions::clock::actor::Actor;
@@ -29,7 +30,6 @@ use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
-use dynamo_core::versions::record::truncate::{may_truncate, superseded_at, truncate};
 
 use crate::cluster::store::Hint;
 
@@ -119,8 +119,23 @@ impl Node {
         }
     }
 
-    pub(super) fn refuses(&self, (object, record): (&ObjectKey, &Record)) -> bool {
-        self.is_fenced() && must_wait(&self.record(object), record)
+    /// Decides on a record that another node sends. The ring of these runs never changes.
+    pub(super) fn accept(
+        &self,
+        view: &ClusterView,
+        (object, record): (&ObjectKey, &Record),
+        hint_for: Option<NodeId>,
+    ) -> Result<Accepted, Refusal> {
+        let partition = view.ring().partition_of(object.position());
+        let receiver = Receiver {
+            me: self.id(),
+            view: Some(view),
+            is_replica: view.needs(self.id(), partition, object.bucket()),
+            is_behind: false,
+            is_fenced: self.is_fenced(),
+            is_full: false,
+        };
+        receiver.accept(record, hint_for, || self.record(object))
     }
 
     /// The disk as a crash at `now` would leave it.
@@ -186,7 +201,7 @@ impl Node {
             Hint::Copy(copy) if of == object => Some(copy),
             _ => None,
         });
-        reconciled(copies.fold(self.record(object), |all, copy| joined(&all, copy, rule)), rule)
+        with_hints(self.record(object), copies, rule)
     }
 
     pub(crate) fn store(&mut self, object: &ObjectKey, record: Record, now: WallMs) {
@@ -256,8 +271,8 @@ impl Node {
         rule: Reconciliation,
     ) {
         let key = (owed, object.clone());
-        let all = joined(&self.hinted(&key), record, rule);
-        self.disk.hints.insert(key, Hint::Copy(reconciled(all, rule)));
+        let all = add_to_hint(&self.hinted(&key), record, rule);
+        self.disk.hints.insert(key, Hint::Copy(all));
     }
 
     /// Notes that the node `owed` lacks this node's record.
@@ -339,44 +354,21 @@ impl Node {
     }
 
     fn reap_one(&mut self, view: &ClusterView, item: &ReapItem, now: WallMs) -> ReapResult {
-        let Some(stored) = self.disk.records.get_mut(&item.object) else {
-            return ReapResult::Absent;
-        };
-        match &item.action {
-            _ if stored.digest != item.digest => return ReapResult::Changed,
-            ReapAction::Remove => {
-                let since = dead_since(&stored.record, now);
-                self.disk.horizon = self.disk.horizon.max(since);
-                self.disk.reaped_at = Some(now);
-                self.disk.recovery.note_removal(
-                    view,
-                    item.object.bucket(),
-                    Horizon { died: since.unwrap_or_default(), removed: now },
-                );
-                match retired(&stored.record, now) {
-                    Some(tombstone) => self.store(&item.object, tombstone, now),
-                    None => {
-                        self.actor.on_reaped(stored.record.clock());
-                        self.disk.records.remove(&item.object);
-                        self.cache.forget(item.object.position());
-                    }
-                }
-            }
-            ReapAction::Truncate(actors) => {
-                if !may_truncate(&stored.record, actors, self.actor.id()) {
-                    return ReapResult::Changed;
-                }
-                let since = superseded_at(&stored.record, actors);
-                self.disk.horizon = self.disk.horizon.max(since);
-                self.disk.reaped_at = Some(now);
-                self.disk.recovery.note_removal(
-                    view,
-                    item.object.bucket(),
-                    Horizon { died: since.unwrap_or_default(), removed: now },
-                );
-                truncate(&mut stored.record, actors);
-                stored.digest = RecordDigest::of(&stored.record);
-            }
+        let (object, record) = (&item.object, self.record(&item.object));
+        let Reaped { left, died } =
+            match reap(item, &record, self.owes(object), self.actor.id(), now) {
+                Ok(reaped) => reaped,
+                Err(result) => return result,
+            };
+        self.disk.horizon = self.disk.horizon.max(Some(died));
+        self.disk.reaped_at = Some(now);
+        self.disk.recovery.note_removal(view, object.bucket(), Horizon { died, removed: now });
+        if let Some(left) = left {
+            self.store(object, left, now);
+        } else {
+            self.actor.on_reaped(record.clock());
+            self.disk.records.remove(object);
+            self.cache.forget(object.position());
         }
         ReapResult::Done
     }

@@ -10,10 +10,12 @@ use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{HEDGE_DELAY_MS_MIN, TIMEOUT_MS_DEFAULT};
 use dynamo_core::params::BucketProps;
+use dynamo_core::replica::accept::Accepted;
+use dynamo_core::replica::read::reply;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::quorum::{
     GetEffect, GetEvent, GetFailure, GetOp, GetOutcome, GetPlan, LocalFailure, PutEffect, PutEvent,
-    PutFailure, PutLookup, PutOp, PutOutcome, PutPlan, ReplicaFailure, ReplicaReply, WriteGoal,
+    PutFailure, PutLookup, PutOp, PutOutcome, PutPlan, ReplicaFailure, WriteGoal,
 };
 use dynamo_core::requests::write::{
     Now, OwnReplica, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan,
@@ -215,12 +217,8 @@ impl Request<'_> {
         let puts =
             self.region.nodes[Region::index(from)].cache(self.now).of(self.object.position());
         let holds = self.sets.owners.contains(&from);
-        let reply = match lookup.and_then(|lookup| puts.get(lookup.put, record.clock())) {
-            Some(put) => ReplicaReply::Applied { record, put, holds },
-            None if record.is_empty() => ReplicaReply::Absent { holds },
-            None => ReplicaReply::Record { record, holds },
-        };
-        GetEvent::Reply { from, reply }
+        let applied = lookup.and_then(|lookup| puts.get(lookup.put, record.clock()));
+        GetEvent::Reply { from, reply: reply(record, holds, applied, None) }
     }
 
     fn put(&mut self, command: &PutCommand) -> Result<(PutOutcome, Arc<Minted>), PutFailure> {
@@ -288,13 +286,17 @@ impl Request<'_> {
         }
         let (node, delta) = (&mut self.region.nodes[Region::index(from)], &minted.delta);
         node.learn((self.object, delta), &minted.forwarded_ids(command.put_id), self.now);
-        match hint_for.filter(|owed| *owed != from) {
-            _ if delta.is_empty() => {}
-            Some(owed) => {
+        match node.accept(&self.region.view, (self.object, delta), hint_for) {
+            Ok(Accepted::Empty | Accepted::Known) => {}
+            Ok(Accepted::Hint(owed)) => {
                 let rule = self.props.reconciliation;
                 node.keep_copy(Region::index(owed), (self.object, delta), rule);
             }
-            None => return self.merge(from, delta),
+            Ok(Accepted::Merge) => return self.merge(from, delta),
+            Err(refusal) => {
+                let failure = ReplicaFailure::Refused(format!("{refusal:?}"));
+                return PutEvent::Failed { from, failure };
+            }
         }
         PutEvent::Acked { from, later: None }
     }

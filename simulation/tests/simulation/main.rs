@@ -105,6 +105,12 @@ const BUFFERED: Kind = Kind {
 };
 const MOVING: Kind =
     Kind { name: "moving", of: SimConfig::moving, one_of: 6, must_cover: &["zone set"] };
+const FULL_DISK: Kind = Kind {
+    name: "full_disk",
+    of: |seed| SimConfig { full_disks: true, ..SimConfig::of(seed) },
+    one_of: 20,
+    must_cover: &["full disk refused a value", "full disk acknowledged a known value"],
+};
 const REPLACING: Kind = Kind {
     name: "replacing",
     of: SimConfig::replacing,
@@ -283,6 +289,11 @@ fn invariants_hold_in_buffered_runs() {
 #[test]
 fn invariants_hold_in_moving_runs() {
     check_kind(&MOVING);
+}
+
+#[test]
+fn invariants_hold_in_full_disk_runs() {
+    check_kind(&FULL_DISK);
 }
 
 #[test]

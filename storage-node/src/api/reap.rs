@@ -1,6 +1,7 @@
 //! Tombstone reaping routes. A node reports what it stores for some objects, and the responses of
 //! all nodes determine which records are removed.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::Extension;
@@ -10,8 +11,8 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Durability;
 use dynamo_core::repair::messages::reap::{
-    HorizonResponse, ReapCheckRequest, ReapCheckResponse, ReapItem, ReapMessageError, ReapPresence,
-    ReapRequest, ReapResponse, ReapResult,
+    HorizonResponse, ReapCheckRequest, ReapCheckResponse, ReapMessageError, ReapPresence,
+    ReapRequest, ReapResponse,
 };
 use dynamo_core::repair::reap::stray;
 use http::HeaderMap;
@@ -102,39 +103,20 @@ pub async fn reap(
     let request: ReapRequest = parse_strict(held.bytes())?;
     api.node.same_ring(request.ring)?;
     let items = request.items().map_err(bad_message)?;
-    let slice = api.node.slices.admit(&headers, peer.deadline).await?;
-    let (allowed, mut results) = without_hints(&api.node, items).await?;
-    let places: Vec<usize> = allowed.iter().map(|(place, _)| *place).collect();
-    let items = allowed.into_iter().map(|(_, item)| item).collect();
-    let done = api.node.store.reap(items).await.map_err(store_problem)?;
-    drop(slice);
-    for (place, result) in places.into_iter().zip(done) {
-        if let Some(slot) = results.get_mut(place) {
-            *slot = result;
-        }
-    }
-    Ok(JsonResponse(ReapResponse { results }))
-}
-
-/// Returns the items to which no hint of this node refers, with their positions in the request.
-/// Also returns a result for every item, at first "changed".
-async fn without_hints(
-    node: &Arc<Node>,
-    items: Vec<ReapItem>,
-) -> Result<(Vec<(usize, ReapItem)>, Vec<ReapResult>), Problem> {
-    let results = vec![ReapResult::Changed; items.len()];
-    let node = Arc::clone(node);
-    let allowed = blocking(move || {
-        let mut allowed = Vec::with_capacity(items.len());
-        for (place, item) in items.into_iter().enumerate() {
-            if !node.hints.owes(&item.object)? {
-                allowed.push((place, item));
+    let _slice = api.node.slices.admit(&headers, peer.deadline).await?;
+    let node = Arc::clone(&api.node);
+    let looked_up = blocking(move || {
+        let mut hinted = BTreeSet::new();
+        for item in &items {
+            if node.hints.owes(&item.object)? {
+                hinted.insert(item.object.clone());
             }
         }
-        Ok::<_, StoreError>(allowed)
+        Ok((items, hinted))
     });
-    let allowed = allowed.await?.map_err(store_problem)?;
-    Ok((allowed, results))
+    let (items, hinted) = looked_up.await?.map_err(store_problem)?;
+    let results = api.node.store.reap(items, hinted).await.map_err(store_problem)?;
+    Ok(JsonResponse(ReapResponse { results }))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "used as the function of map_err")]

@@ -52,13 +52,13 @@ pub async fn read(State(api): State<Api>, uri: Uri) -> Result<Response, Problem>
     let node = &api.node;
     let view = node.ring()?;
     node.preload_replicas(Urgency::Request, &[&object]).await;
-    let stored =
+    let record =
         node.read_replica(&object, node.reconciliation(object.bucket())).map_err(store_problem)?;
     let holds = node.holds(&view, &object);
-    let Some(record) = stored else {
+    if record.is_empty() {
         let detail = if holds { "nothing is stored" } else { "nothing is stored here" };
         return Err(Problem::new(ErrorCode::NotFound, detail));
-    };
+    }
     let digest = Some(RecordDigest::of(&record));
     let (dto, values) = record_to_wire(&record);
     let values_base64 = values.iter().map(|value| STANDARD.encode(value)).collect();

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::params::Durability;
 use dynamo_core::repair::admission::Kind;
+use dynamo_core::replica;
 use dynamo_core::requests::quorum::{
     GetEffect, GetEvent, GetFailure, GetOp, GetOutcome, GetPlan, ReplicaFailure, ReplicaReply,
     asks_all,
@@ -250,8 +251,7 @@ fn own_reply(node: &Node, request: &Request) -> GetEvent {
     let found = node.read_replica(object, request.props.reconciliation);
     let holds = node.holds(&request.view, object);
     let reply = match found {
-        Ok(Some(record)) => ReplicaReply::Record { record, holds },
-        Ok(None) => ReplicaReply::Absent { holds },
+        Ok(record) => replica::read::reply(record, holds, None, None),
         Err(error) => {
             let code = store_code(error).as_str().to_owned();
             return GetEvent::Failed { from, failure: ReplicaFailure::Refused(code) };

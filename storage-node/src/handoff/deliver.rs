@@ -11,7 +11,7 @@ use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::handoff::hint::{
     AfterDelivery, BatchEnd, HintBatchBudget, HintWork, after_delivery,
 };
-use dynamo_core::versions::apply::merge::reconciled;
+use dynamo_core::replica::accept::add_to_hint;
 use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult};
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
@@ -148,7 +148,7 @@ async fn deliver(node: &Arc<Node>, stored: &StoredHint, to: &[NodeId]) -> Delive
         match node.store.read_inline(&stored.object) {
             Ok(own) => {
                 digest = own.as_ref().map(RecordDigest::of);
-                record = reconciled(record.sync(&own.unwrap_or_default()), reconciliation);
+                record = add_to_hint(&record, &own.unwrap_or_default(), reconciliation);
             }
             // If the own record is unreadable, the other replicas repair each other.
             Err(StoreError::Corrupt) => {}

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::{Durability, Reconciliation};
+use dynamo_core::replica::accept::has_values;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::merge::merge_in;
 use dynamo_core::versions::clock::actor::{Completeness, may_have_vanished};
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::crdt::stored::is_made_by_delete;
 use dynamo_core::versions::name_state::NameState;
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::codec::encode_record;
@@ -43,11 +43,6 @@ impl MergeRequest {
     pub(super) fn access(&self) -> (&ObjectKey, Access) {
         (&self.object, Access::Write(NameState::of(&self.record)))
     }
-}
-
-/// True if any sibling was not made by a delete.
-pub(super) fn has_values(record: &Record) -> bool {
-    record.siblings().any(|sibling| !is_made_by_delete(sibling))
 }
 
 /// Records of a job that lost against a later version: their index, and the stamp of that version

@@ -1,18 +1,16 @@
-//! Removes records that every owner has and nobody needs, and shortens long clocks. The worker
-//! proves that this is safe ([`dynamo_core::repair::reap`]). The store only checks that the record
-//! has not changed since, and that no live data would be removed.
+//! Removes records that every owner has and nobody needs, and shortens long clocks, as
+//! [`dynamo_core::replica::reap`] decides.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::TOMBSTONE_GRACE_MS_MIN;
 use dynamo_core::repair::messages::reap::{ReapAction, ReapItem, ReapPresence, ReapResult};
-use dynamo_core::repair::reap::candidate::dead_since;
-use dynamo_core::versions::apply::delete_wins::retired;
+use dynamo_core::replica::reap::{Reaped, reap};
 use dynamo_core::versions::record::codec::encode_record;
 use dynamo_core::versions::record::digest::RecordDigest;
-use dynamo_core::versions::record::truncate::{may_truncate, superseded_at, truncate};
 
 use super::Store;
 use super::preload::{Access, Urgency};
@@ -26,51 +24,44 @@ use crate::engine::writer::JobOptions;
 fn reap_one(
     shared: &StoreShared,
     item: &ReapItem,
+    has_hint: bool,
     tables: &mut dyn Tables,
 ) -> Result<ReapResult, EngineError> {
     let key = item.object.storage_key();
-    let Some(stored) = tables.get(RECORDS, &key)? else { return Ok(ReapResult::Absent) };
-    let Ok(record) = shared.decode(&key, stored) else { return Ok(ReapResult::Changed) };
-    if RecordDigest::of(&record) != item.digest {
+    let stored = tables.get(RECORDS, &key)?.map(|stored| shared.decode(&key, stored));
+    let Ok(record) = stored.transpose().map(Option::unwrap_or_default) else {
         return Ok(ReapResult::Changed);
-    }
-    let before = Some(Derived::of(&record));
-    let left = match &item.action {
-        ReapAction::Remove => {
-            let Some(since) = dead_since(&record, shared.clock.wall()) else {
-                return Ok(ReapResult::Changed);
-            };
-            shared.note_removal(tables, item.object.bucket(), since)?;
-            let Some(tombstone) = retired(&record, shared.clock.wall()) else {
-                shared.epochs.on_reaped(&record);
-                shared.remove_row(&item.object, before, tables)?;
-                shared.metrics.partitions.reaped.inc();
-                return Ok(ReapResult::Done);
-            };
-            tombstone
-        }
-        ReapAction::Truncate(actors) => {
-            if !may_truncate(&record, actors, shared.epochs.actor()) {
-                return Ok(ReapResult::Changed);
-            }
-            let superseded = superseded_at(&record, actors).unwrap_or_default();
-            shared.note_removal(tables, item.object.bucket(), superseded)?;
-            let mut shorter = record;
-            truncate(&mut shorter, actors);
-            shared.metrics.partitions.truncated.inc();
-            shorter
-        }
     };
+    let (actor, now) = (shared.epochs.actor(), shared.clock.wall());
+    let Reaped { left, died } = match reap(item, &record, has_hint, actor, now) {
+        Ok(reaped) => reaped,
+        Err(result) => return Ok(result),
+    };
+    shared.note_removal(tables, item.object.bucket(), died)?;
+    let before = Some(Derived::of(&record));
+    let Some(left) = left else {
+        shared.epochs.on_reaped(&record);
+        shared.remove_row(&item.object, before, tables)?;
+        shared.metrics.partitions.reaped.inc();
+        return Ok(ReapResult::Done);
+    };
+    if item.action != ReapAction::Remove {
+        shared.metrics.partitions.truncated.inc();
+    }
     tables.put(RECORDS, &key, &encode_record(&key, &left))?;
     shared.record_changed(&item.object, &key, before, Some(Derived::of(&left)), tables)?;
     Ok(ReapResult::Done)
 }
 
 impl Store {
-    /// Durably reaps the items, each only if the record still has the given digest.
+    /// Durably reaps the items. `hinted` are the objects for which this node keeps a hint.
     ///
     /// On error, nothing was changed, unless the commit itself failed.
-    pub async fn reap(&self, items: Vec<ReapItem>) -> Result<Vec<ReapResult>, StoreError> {
+    pub async fn reap(
+        &self,
+        items: Vec<ReapItem>,
+        hinted: BTreeSet<ObjectKey>,
+    ) -> Result<Vec<ReapResult>, StoreError> {
         let objects: Vec<_> = items.iter().map(|item| (&item.object, Access::Remove)).collect();
         self.preload(Urgency::Background, objects).await;
         let shared = Arc::clone(&self.shared);
@@ -78,7 +69,7 @@ impl Store {
         let reaped = self.writer.run(JobOptions { bytes, ..JobOptions::DURABLE }, move |tables| {
             let mut results = Vec::with_capacity(items.len());
             for item in &items {
-                let result = reap_one(&shared, item, tables)?;
+                let result = reap_one(&shared, item, hinted.contains(&item.object), tables)?;
                 if result == ReapResult::Changed {
                     shared.metrics.partitions.reap_changed.inc();
                 }

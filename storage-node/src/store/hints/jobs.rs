@@ -6,8 +6,8 @@ use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::Durability;
+use dynamo_core::replica::accept::add_to_hint;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::apply::merge::reconciled;
 use dynamo_core::versions::record::Record;
 use tokio::sync::oneshot;
 
@@ -115,7 +115,7 @@ fn joined(known: Option<Hint>, request: &KeepRequest, accounts: &Accounts) -> Hi
         KeepWhat::Reference => hint.reference = true,
         KeepWhat::Record(record) => {
             let known = hint.record.take().unwrap_or_default();
-            hint.record = Some(reconciled(known.sync(record), request.reconciliation));
+            hint.record = Some(add_to_hint(&known, record, request.reconciliation));
         }
     }
     hint

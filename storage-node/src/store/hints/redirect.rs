@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use dynamo_core::id::NodeId;
 use dynamo_core::params::Reconciliation;
-use dynamo_core::versions::apply::merge::reconciled;
+use dynamo_core::replica::accept::add_to_hint;
 
 use super::accounts::Accounts;
 use super::form::{Hint, hint_key};
@@ -88,7 +88,7 @@ impl Redirect {
             let mut hint = Hint { generation: accounts.next_generation(), ..hint.clone() };
             if let Some(known) = known {
                 let records = hint.record.into_iter().chain(known.record);
-                hint.record = records.reduce(|a, b| reconciled(a.sync(&b), self.reconciliation));
+                hint.record = records.reduce(|a, b| add_to_hint(&a, &b, self.reconciliation));
                 hint.reference |= known.reference;
                 hint.kept_at = hint.kept_at.min(known.kept_at);
             }

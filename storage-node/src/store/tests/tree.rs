@@ -175,7 +175,7 @@ pub(super) fn reap(store: &Store, name: &str, id: u128) {
     assert_ne!(alive, Some(RecordDigest::of(&dead.record)));
     let item = |digest| ReapItem { object: object(name), digest, action: ReapAction::Remove };
     let items = vec![item(RecordDigest(1)), item(RecordDigest::of(&dead.record))];
-    let results = block_on(store.reap(items)).unwrap();
+    let results = block_on(store.reap(items, [].into())).unwrap();
     assert_eq!(results, [ReapResult::Changed, ReapResult::Done]);
     assert_eq!(store.presence(&object(name)).map(|found| found.digest), Ok(None));
 }
@@ -432,9 +432,9 @@ fn only_actors_that_nothing_needs_are_removed_from_a_clock() {
         action: ReapAction::Truncate(vec![actor]),
     };
     let mine = vec![order(minted.dot.actor, &minted.record)];
-    assert_eq!(block_on(store.reap(mine)).unwrap(), [ReapResult::Changed], "a live dot");
+    assert_eq!(block_on(store.reap(mine, [].into())).unwrap(), [ReapResult::Changed], "a live dot");
     let theirs = vec![order(stranger.id(), &minted.record)];
-    assert_eq!(block_on(store.reap(theirs)).unwrap(), [ReapResult::Done]);
+    assert_eq!(block_on(store.reap(theirs, [].into())).unwrap(), [ReapResult::Done]);
     let shorter = store.read(&object("k")).unwrap().unwrap();
     assert_eq!(shorter.clock().vector().count(), 1);
     assert_eq!(super::texts(&shorter), ["new"]);

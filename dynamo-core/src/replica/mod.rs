@@ -1,0 +1,14 @@
+//! The rules of one replica. The storage node and both simulators look up the facts, call these
+//! functions, and store or send the result.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`read`] | its reply to a read, with the hints that it keeps |
+//! | [`accept`] | whether it stores a record, keeps it as a hint, or refuses it |
+//! | [`reap`] | whether it removes a record, or truncates its clock |
+//!
+//! Not here: how two records are merged ([`crate::versions::apply::merge`]).
+
+pub mod accept;
+pub mod read;
+pub mod reap;

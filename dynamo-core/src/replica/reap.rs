@@ -1,0 +1,48 @@
+//! What a replica does when it is told to reap a record. The worker has proven that this is safe
+//! ([`crate::repair::reap`]). The replica checks that nothing has changed since, and that no live data
+//! would be removed.
+
+use crate::id::ActorId;
+use crate::repair::messages::reap::{ReapAction, ReapItem, ReapResult};
+use crate::repair::reap::candidate::dead_since;
+use crate::time::WallMs;
+use crate::versions::apply::delete_wins::retired;
+use crate::versions::record::Record;
+use crate::versions::record::digest::RecordDigest;
+use crate::versions::record::truncate::{may_truncate, superseded_at, truncate};
+
+/// The change of a store that reaps a record.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Reaped {
+    /// The record that replaces it. `None` if it is removed, of which the node's actor must learn.
+    pub left: Option<Record>,
+    /// The time at which the forgotten versions died. The store's horizon must reach it.
+    pub died: WallMs,
+}
+
+/// Applies `item` to the `stored` record, which may be empty. `has_hint` is true if the node keeps a
+/// hint for the key. An error is the response of a store that stays unchanged.
+pub fn reap(
+    item: &ReapItem,
+    stored: &Record,
+    has_hint: bool,
+    me: ActorId,
+    now: WallMs,
+) -> Result<Reaped, ReapResult> {
+    match &item.action {
+        _ if has_hint => Err(ReapResult::Changed),
+        _ if stored.is_empty() => Err(ReapResult::Absent),
+        _ if RecordDigest::of(stored) != item.digest => Err(ReapResult::Changed),
+        ReapAction::Remove => {
+            let died = dead_since(stored, now).ok_or(ReapResult::Changed)?;
+            Ok(Reaped { left: retired(stored, now), died })
+        }
+        ReapAction::Truncate(actors) if may_truncate(stored, actors, me) => {
+            let mut shorter = stored.clone();
+            truncate(&mut shorter, actors);
+            let died = superseded_at(stored, actors).unwrap_or_default();
+            Ok(Reaped { left: Some(shorter), died })
+        }
+        ReapAction::Truncate(_) => Err(ReapResult::Changed),
+    }
+}
