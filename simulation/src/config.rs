@@ -293,6 +293,26 @@ impl SimConfig {
         Self { lost_volumes: 1, candidates: 3, changes: 4, ..Self::replacing(seed) }
     }
 
+    /// The run of a seed with strict majorities, while rings spread slowly and volumes are lost.
+    #[must_use]
+    pub fn strict(seed: u64) -> Self {
+        let run = if seed.is_multiple_of(4) { Self::rebuilding(seed) } else { Self::moving(seed) };
+        Self {
+            strict: true,
+            r: 2,
+            w: 2,
+            durability: Durability::Fsync,
+            amnesiac: None,
+            gossip: Duration::from_secs(1),
+            loss: run.loss.min(50),
+            flush_us: 300,
+            cuts: true,
+            clients: 6,
+            requests: 60,
+            ..run
+        }
+    }
+
     /// The host of a node. The first candidates are the hosts that lose their volumes.
     pub(crate) fn host_of(&self, node: usize) -> usize {
         node.checked_sub(self.nodes).filter(|host| *host < self.lost_volumes).unwrap_or(node)
@@ -442,18 +462,16 @@ impl SimConfig {
     /// The quorums of writes overlap as well then.
     #[must_use]
     pub fn orders_its_writes(&self) -> bool {
-        self.reads_its_writes() && 2 * self.w > self.n
+        self.reads_its_writes() && 2 * self.w > self.n && self.changes + self.lost_volumes == 0
     }
 
     /// True if a strict read must show every strict write that was acknowledged before it:
-    /// the two quorums overlap, all look at the same ring, and nobody loses what was flushed.
+    /// the two quorums overlap, and no member loses what it has acknowledged.
     #[must_use]
     pub fn reads_its_writes(&self) -> bool {
         self.strict
-            && self.r + self.w > self.n
+            && (self.copies || self.r + self.w > self.n)
             && self.durability == Durability::Fsync
             && self.amnesiac.is_none()
-            && self.changes == 0
-            && self.lost_volumes == 0
     }
 }

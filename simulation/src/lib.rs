@@ -56,7 +56,7 @@
 //! - no key is absent once every node that must answer for it has it on its disk;
 //! - no key is deleted if each of these nodes has a value that the delete has not seen;
 //! - reads that all replicas answer never go backwards;
-//! - strict reads show strict writes under one ring.
+//! - strict reads show strict writes, also while the ring changes and after a lost volume.
 //!
 //! One seed is one run: the same events in the same order, which the trace hash proves.
 

@@ -44,6 +44,10 @@ pub enum Mutant {
     ReleasesOnAdvertisement,
     /// A get asks only the first N holders.
     ReadersAloneConfirm,
+    /// A get relies on a new owner that is still copying the partition.
+    NewOwnerReadsEarly,
+    /// A strict request counts a replica although that knows other owners.
+    OtherRingsIgnored,
     /// A node deletes the data that it no longer owns as soon as it receives the ring.
     DropBeforeConfirmed,
     /// A node keeps its epoch after it has removed a record that it wrote, or is to get keys again
@@ -105,7 +109,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 46] = [
+    pub const ALL: [Self; 48] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -125,6 +129,8 @@ impl Mutant {
         Self::LoweredCopiesStay,
         Self::ReleasesOnAdvertisement,
         Self::ReadersAloneConfirm,
+        Self::NewOwnerReadsEarly,
+        Self::OtherRingsIgnored,
         Self::DropBeforeConfirmed,
         Self::KeepsEpochOnRemoval,
         Self::ReapForgetsCounters,
@@ -174,6 +180,7 @@ impl Mutant {
             Self::ReapWithoutEvidence | Self::ReapForgetsCounters | Self::ShedsByOwnClock => {
                 SimConfig::reaping(seed)
             }
+            Self::NewOwnerReadsEarly | Self::OtherRingsIgnored => SimConfig::strict(seed),
             Self::LostLastWriteAcknowledged => SimConfig::last_write(seed),
             Self::LossReportedOnce => {
                 SimConfig { breaks: 900, keys: 24, ..SimConfig::last_write(seed) }

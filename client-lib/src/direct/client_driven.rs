@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 
 use super::Direct;
 use super::coordinated::versions_of;
-use super::replica_call::Replicas;
+use super::replica_call::{ReplicaRead, Replicas};
 use super::view::RingView;
 use crate::context::Context;
 use crate::error::{Error, Outcome, Problem, ReplicaResult};
@@ -135,6 +135,7 @@ impl ReadDriver {
                 sender: direct.sender,
                 view: Arc::clone(&view),
                 object: operation.object.clone(),
+                is_strict: pr > 0,
             },
             peers: Arc::clone(&self.peers),
             origin: self.started,
@@ -164,7 +165,7 @@ fn mono(origin: Instant) -> Mono {
     Mono::default().plus(origin.elapsed())
 }
 
-type Read = (NodeId, Duration, Result<(ReplicaReply, Option<String>), ReplicaFailure>);
+type Read = (NodeId, Duration, Result<ReplicaRead, ReplicaFailure>);
 
 /// One get in progress.
 struct Drive {
@@ -215,7 +216,10 @@ impl Drive {
     fn heard(&mut self, (from, took, result): Read) -> GetEvent {
         match result {
             Err(failure) => GetEvent::Failed { from, failure },
-            Ok((reply, token)) => {
+            Ok(ReplicaRead { reply, token, owners }) => {
+                if let Some(report) = owners {
+                    self.op.on_event(GetEvent::Owners(report), |_| false, mono(self.origin));
+                }
                 // The endpoints record reachability. Only the response time is recorded here.
                 self.peers.lock().on_success(from, mono(self.origin), took);
                 if let (ReplicaReply::Record { record, .. }, Some(token)) = (&reply, token) {

@@ -9,10 +9,10 @@ use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Quorum;
-use dynamo_core::requests::quorum::{ReplicaFailure, ReplicaReply};
+use dynamo_core::requests::quorum::{OwnersReport, ReplicaFailure, ReplicaReply};
 use dynamo_core::versions::messages::coordinate::{COORDINATE_GET_PATH, GetMessage};
 use dynamo_core::versions::messages::replica::{
-    REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response, encode_request,
+    REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response_with_owners, encode_request,
 };
 use dynamo_core::versions::record::digest::RecordDigest;
 use dynamo_core::wire::frame::{FrameError, encode_frame};
@@ -31,18 +31,31 @@ pub(super) struct Replicas {
     pub(super) sender: Sender,
     pub(super) view: Arc<ClusterView>,
     pub(super) object: ObjectKey,
+    pub(super) is_strict: bool,
+}
+
+/// The response of a replica to a read.
+pub(super) struct ReplicaRead {
+    pub(super) reply: ReplicaReply,
+    /// The context of its record.
+    pub(super) token: Option<String>,
+    pub(super) owners: Option<OwnersReport>,
 }
 
 impl Replicas {
-    /// Reads the replica of `node`. A record comes with the token of its context.
+    /// Reads the replica of `node`.
     pub(super) async fn read(
         &self,
         node: NodeId,
         unless: Option<RecordDigest>,
         remaining: Duration,
-    ) -> Result<(ReplicaReply, Option<String>), ReplicaFailure> {
+    ) -> Result<ReplicaRead, ReplicaFailure> {
         let op = ReplicaOp::Read { object: self.object.clone(), unless, token: true, put: None };
-        match self.send(node, &op, remaining).await? {
+        let frame = encode_request([&op]).map_err(frame_failed)?;
+        let answer = self.exchange(node, REPLICA_BATCH_PATH, frame, remaining).await?;
+        let (mut results, mut owners) =
+            decode_response_with_owners(answer.body, 1).map_err(frame_failed)?;
+        let (reply, token) = match results.pop().ok_or(FrameError::Body).map_err(frame_failed)? {
             // Without its context, the reader would overwrite this record blindly.
             ReplicaResult::Record { token: None, .. } => {
                 Err(ReplicaFailure::Refused("no_context".to_owned()))
@@ -54,7 +67,9 @@ impl Replicas {
             ReplicaResult::Absent { holds } => Ok((ReplicaReply::Absent { holds }, None)),
             ReplicaResult::Refused { code } => Err(refused(code)),
             ReplicaResult::Merged { .. } => Err(ReplicaFailure::Refused("bad_frame".to_owned())),
-        }
+        }?;
+        let owners = owners.pop().map(|owners| OwnersReport::new(node, owners, &self.view));
+        Ok(ReplicaRead { reply, token, owners })
     }
 
     /// Asks `node`, whose replica is stale, to read the object as its coordinator. The node then
@@ -89,18 +104,6 @@ impl Replicas {
         end
     }
 
-    async fn send(
-        &self,
-        node: NodeId,
-        op: &ReplicaOp,
-        remaining: Duration,
-    ) -> Result<ReplicaResult, ReplicaFailure> {
-        let frame = encode_request([op]).map_err(frame_failed)?;
-        let answer = self.exchange(node, REPLICA_BATCH_PATH, frame, remaining).await?;
-        let results = decode_response(answer.body, 1).map_err(frame_failed)?;
-        results.into_iter().next().ok_or(ReplicaFailure::Refused("bad_frame".to_owned()))
-    }
-
     /// The response of `node` to a frame, if it is a success.
     async fn exchange(
         &self,
@@ -116,6 +119,9 @@ impl Replicas {
             .request(path, &self.view, Kind::Read)
             .and_then(|mut request| {
                 request.header(headers::RECEIVER, &node.to_string())?;
+                if self.is_strict {
+                    request.header(headers::REPORT_OWNERS, "1")?;
+                }
                 Ok(request)
             })
             .map_err(|_| ReplicaFailure::Refused("bad_header".to_owned()))?;

@@ -56,6 +56,8 @@ pub const DEADLINE_MS: &str = "x-atoll-deadline-ms";
 pub const RING_VERSION: &str = "x-atoll-ring";
 /// Between storage nodes: the time of the latest change of a bucket that the sender knows.
 pub const BUCKETS_CHANGED: &str = "x-atoll-buckets";
+/// To a replica: asks for the owners of each key in its ring, which strict requests need.
+pub const REPORT_OWNERS: &str = "x-atoll-report-owners";
 /// The time that the cluster goes by, in milliseconds. An agent sends it with the ring to the
 /// processes of its host. If it has read enough clocks, it also sends it with its gossip.
 pub const TIME: &str = "x-atoll-time";

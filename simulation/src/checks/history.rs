@@ -97,6 +97,8 @@ pub struct GetEntry {
     pub began: Mono,
     /// Every version with its put and its bytes (`None` for a tombstone).
     pub versions: Vec<(PutId, Option<String>)>,
+    /// The puts that the clock of its record covers, and those in records that were reaped before.
+    pub known: BTreeSet<PutId>,
     /// True if all N primaries answered it.
     pub complete: bool,
 }
@@ -123,9 +125,6 @@ pub struct History {
     pub backwards: (u64, u64),
     /// Reads that missed the reader's own acknowledged write, and the number that were compared.
     pub own_write_missed: (u64, u64),
-    /// Strict reads that missed a strict write acknowledged before, and the number that were
-    /// compared.
-    pub strict_missed: (u64, u64),
 }
 
 impl History {
@@ -156,23 +155,5 @@ impl History {
         let has_version = |put: &PutEntry| put.body.is_some() || put.minted > 0;
         let acknowledged = self.puts.iter().filter(|(_, put)| put.end == Some(PutEnd::Ok));
         acknowledged.filter(move |(_, put)| has_version(put) && !put.volatile)
-    }
-
-    /// Acknowledged writes of a key that ended before the read began and that the read missed. A
-    /// read may leave out a write that another write supersedes. In a last-write-wins bucket it may
-    /// also show a later write instead.
-    pub fn missed<'a>(
-        &'a self,
-        get: &'a GetEntry,
-        last_write_wins: bool,
-    ) -> impl Iterator<Item = PutId> + 'a {
-        let shown = |put: &PutId| get.versions.iter().any(|(id, _)| id == put);
-        let latest = self.latest(get.versions.iter().map(|(id, _)| id));
-        let over = self.promised().filter(|(_, put)| put.key == get.key && put.ended <= get.began);
-        over.filter(move |(id, put)| {
-            let later = last_write_wins && latest >= put.stamps.0;
-            !shown(id) && !later && !self.is_superseded(**id)
-        })
-        .map(|(id, _)| *id)
     }
 }

@@ -73,7 +73,7 @@ impl World {
             let node = &self.nodes[at];
             let has_hint = self.owes(at, key);
             // The removal after a delivery may not be flushed yet.
-            let is_hint = !node.accepts(key) && (has_hint || node.store.peek(key).is_empty());
+            let is_hint = (!node.accepts(key) && has_hint) || node.store.peek(key).is_empty();
             Stored { key, side, record: node.store.on_disk(key), is_hint }
         };
         keys.flat_map(both).map(copy).collect()

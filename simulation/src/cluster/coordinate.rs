@@ -112,13 +112,7 @@ impl World {
         while let Some(effect) = effects.pop_front() {
             match effect {
                 GetEffect::Read { node, .. } if node == me => {
-                    let event = match self.read(at, key, None, None) {
-                        Ok(reply) => GetEvent::Reply { from: me, reply },
-                        Err(()) => {
-                            let failure = ReplicaFailure::Refused("corrupt".to_owned());
-                            GetEvent::Failed { from: me, failure }
-                        }
-                    };
+                    let event = self.read_local(at, &mut run);
                     effects.extend(run.op.on_event(event, self.nodes[at].may_bypass(now), now));
                 }
                 GetEffect::Read { node, unless } => {
@@ -177,6 +171,17 @@ impl World {
         self.nodes[at].gets.insert(id, run);
     }
 
+    fn read_local(&mut self, at: usize, run: &mut GetRun) -> GetEvent {
+        if let Some(report) = self.own_owners(at, run.key) {
+            run.op.on_event(GetEvent::Owners(report), |_| false, self.now);
+        }
+        let (from, failure) = (self.nodes[at].id, ReplicaFailure::Refused("corrupt".to_owned()));
+        match self.read(at, run.key, None, None) {
+            Ok(reply) => GetEvent::Reply { from, reply },
+            Err(()) => GetEvent::Failed { from, failure },
+        }
+    }
+
     fn get_failed(
         &mut self,
         at: usize,
@@ -231,11 +236,14 @@ impl World {
         } else {
             self.versions_written(&outcome.record)
         };
+        let mut known = self.audit.puts_within(run.key, outcome.record.clock());
+        known.extend(self.reaped.get(&run.key).into_iter().flatten());
         let answer = Answer::Got {
             versions,
             etag: version_set_etag(&outcome.record, self.wall(at)),
             context: read_context(&outcome.record, outcome.fastest),
             primaries: outcome.primaries,
+            known,
             began: run.began,
         };
         self.answer(at, run.asker, answer);
@@ -299,6 +307,11 @@ impl World {
     }
 
     fn advance_put(&mut self, at: usize, run: &mut PutRun, event: PutEvent) -> Vec<PutEffect> {
+        if event == PutEvent::LocalDone
+            && let Some(report) = self.own_owners(at, run.key)
+        {
+            run.op.on_event(PutEvent::Owners(report), |_| false, self.now);
+        }
         run.op.on_event(event, self.nodes[at].may_bypass(self.now), self.now)
     }
 
@@ -423,7 +436,7 @@ impl World {
         if self.config.edits() {
             self.note_version(key, command, &local, &minted);
         }
-        if local.is_empty() && self.reaped.contains(&key) {
+        if local.is_empty() && self.reaped.contains_key(&key) {
             self.covered("put made anew after the reap");
         }
         let context = command.context.as_ref();

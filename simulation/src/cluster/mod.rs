@@ -5,7 +5,7 @@
 //! | `world`, `event`, `faults`, `changes` | the event loop, the faults, the membership changes |
 //! | `network`, `store`, `node`, `router` | the simulated parts |
 //! | `agent`, `founding` | the membership agent beside each storage node |
-//! | `serve`, `peers`, `hints`, `coordinate`, `writing`, `repeats` | the driver of a storage node |
+//! | `serve`, `flushing`, `peers`, `hints`, `coordinate`, `writing`, `repeats` | the driver of a storage node |
 //! | `worker`, `compare`, `reaping`, `work` | the background worker of each storage node |
 //! | `volumes` | hosts that lose their volume and replace themselves |
 //! | `shedding` | expired values that release their space |
@@ -18,7 +18,7 @@ pub(crate) mod compare;
 pub(crate) mod coordinate;
 pub(crate) mod event;
 pub(crate) mod faults;
-mod flushing;
+pub(crate) mod flushing;
 pub(crate) mod founding;
 pub(crate) mod hints;
 pub(crate) mod network;

@@ -1,6 +1,7 @@
 //! The simulated network: its messages, its links, and their delays, losses and duplicates.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::cluster::store::Key;
@@ -9,6 +10,7 @@ use crate::config::SimConfig;
 use dynamo_core::cluster_time::Reading;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::{NodeId, PutId};
+use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::gossip::RoundId;
 use dynamo_core::membership::messages::gossip::GossipMessage;
 use dynamo_core::params::Durability;
@@ -45,6 +47,8 @@ pub(crate) enum Body {
     Reply {
         call: u64,
         reply: Reply,
+        /// The view of the node when it replied. It stands for the owners that a replica reports.
+        view: Option<Arc<ClusterView>>,
     },
     /// Nobody listens at the other end.
     Refused {
@@ -148,6 +152,7 @@ pub(crate) enum Answer {
         context: Option<CausalContext>,
         etag: Option<Etag>,
         primaries: u8,
+        known: BTreeSet<PutId>,
         began: Mono,
     },
     Stored {

@@ -2,15 +2,20 @@
 
 use std::time::Duration;
 
+use crate::cluster::founding::object;
 use crate::cluster::network::{Answer, Body, Endpoint, Reply, Request};
 use crate::cluster::node::{Call, Purpose, Requester};
+use crate::cluster::store::Key;
 use crate::cluster::work::WorkResponse;
 use crate::cluster::world::{Event, World, id_of, index_of};
 use crate::mutant::Mutant;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::NodeId;
+use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::requests::failure_detector::{FailureKind, PeerChange};
-use dynamo_core::requests::quorum::{GetEvent, PutEvent, ReplicaFailure};
+use dynamo_core::requests::quorum::{
+    GetEvent, OwnersReport, PutEvent, ReplicaFailure, reported_owners,
+};
 
 /// Time that a node waits for a peer's response.
 const CALL_TIMEOUT: Duration = Duration::from_millis(600);
@@ -63,12 +68,46 @@ impl World {
     }
 
     pub(crate) fn reply(&mut self, at: usize, to: Endpoint, call: u64, reply: Reply) {
-        self.send(at, to, Body::Reply { call, reply });
+        let view = self.nodes[at].agent.view.clone();
+        self.send(at, to, Body::Reply { call, reply, view });
     }
 
     pub(crate) fn answer(&mut self, at: usize, asker: Requester, answer: Answer) {
         self.nodes[at].watches.remove(&asker);
         self.send(at, asker.client, Body::Answer { request: asker.request, answer });
+    }
+
+    /// The report that node `at` gets from a replica with `view`, unless the run has no use for it.
+    pub(crate) fn owners_report(
+        &self,
+        at: usize,
+        key: Key,
+        from: usize,
+        view: Option<&ClusterView>,
+    ) -> Option<OwnersReport> {
+        let own = self.nodes[at].agent.view.as_deref()?;
+        let is_asked = self.config.strict && !self.config.is(Mutant::OtherRingsIgnored);
+        is_asked.then(|| OwnersReport::new(id_of(from), reported_owners(view, object(key)), own))
+    }
+
+    pub(crate) fn own_owners(&self, at: usize, key: Key) -> Option<OwnersReport> {
+        self.owners_report(at, key, at, self.nodes[at].agent.view.as_deref())
+    }
+
+    /// Passes on the owners in the reply to `call`.
+    pub(crate) fn report_owners(&mut self, at: usize, call: u64, view: Option<&ClusterView>) {
+        let node = &self.nodes[at];
+        let Some(Call { to, purpose, .. }) = node.calls.get(&call) else { return };
+        let report = |key| self.owners_report(at, key, *to, view);
+        if let Purpose::Get(op) = *purpose
+            && let Some(report) = node.gets.get(&op).and_then(|run| report(run.key))
+        {
+            self.get_event(at, op, GetEvent::Owners(report));
+        } else if let Purpose::Put(op) = *purpose
+            && let Some(report) = node.puts.get(&op).and_then(|run| report(run.key))
+        {
+            self.put_event(at, op, PutEvent::Owners(report));
+        }
     }
 
     pub(crate) fn peer_replied(&mut self, at: usize, call: u64, reply: Reply) {

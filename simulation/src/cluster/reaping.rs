@@ -215,7 +215,7 @@ impl World {
             Err(result) => return result,
         }
         self.reap_record(at, key);
-        self.reaped.insert(key);
+        self.reaped.entry(key).or_default().extend(self.audit.puts_within(key, record.clock()));
         ReapResult::Done
     }
 }

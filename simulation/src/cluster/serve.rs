@@ -60,7 +60,10 @@ impl World {
                 self.serve_ask(at, Requester { client: from, request }, *ask)
             }
             Body::Request { call, request } => self.serve_peer(at, from, call, request),
-            Body::Reply { call, reply } => self.peer_replied(at, call, reply),
+            Body::Reply { call, reply, view } => {
+                self.report_owners(at, call, view.as_deref());
+                self.peer_replied(at, call, reply);
+            }
             Body::Refused { call } => self.peer_refused(at, call),
             Body::Answer { .. } => {}
             Body::Gossip { round, message } => self.gossip_asked(at, from, round, *message),
@@ -197,7 +200,9 @@ impl World {
     ) -> Result<ReplicaReply, ()> {
         let (stored, node) = (self.load(at, key)?, &self.nodes[at]);
         let record = with_hints(stored, node.store.copies(key), self.config.reconciliation);
-        let holds = node.confirms(key) && !(record.is_empty() && node.store.is_missing(key));
+        let is_early = self.config.is(Mutant::NewOwnerReadsEarly) && node.accepts(key);
+        let holds =
+            (node.confirms(key) || is_early) && !(record.is_empty() && node.store.is_missing(key));
         let applied =
             put.and_then(|put| self.cache(at).of(object(key).position()).get(put, record.clock()));
         if applied.is_some() {

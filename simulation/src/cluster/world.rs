@@ -22,7 +22,7 @@ use crate::workloads::editing::Version;
 use crate::workloads::listing::Lister;
 use crate::workloads::watching::Watcher;
 use dynamo_core::entropy::{Entropy, SplitMix};
-use dynamo_core::id::{NodeId, PartitionId, StoreId};
+use dynamo_core::id::{NodeId, PartitionId, PutId, StoreId};
 use dynamo_core::repair::merkle::exchange::ExchangeEvent;
 use dynamo_core::ring::ReplicaSets;
 use dynamo_core::time::Mono;
@@ -77,8 +77,8 @@ pub(crate) struct World {
     pub(crate) settled_in: Duration,
     /// Records that exchanges have moved from one node to another.
     pub(crate) moved: u64,
-    /// Keys whose records were removed because they were dead.
-    pub(crate) reaped: BTreeSet<Key>,
+    /// The puts in the records that were reaped.
+    pub(crate) reaped: BTreeMap<Key, BTreeSet<PutId>>,
     /// Versions that retries made after their write was acknowledged.
     pub(crate) duplicates: BTreeSet<(Key, Dot)>,
     /// Stores that were found equal to a holder of a partition.
@@ -131,7 +131,7 @@ impl World {
             agreed_at: None,
             settled_in: Duration::ZERO,
             moved: 0,
-            reaped: BTreeSet::new(),
+            reaped: BTreeMap::new(),
             duplicates: BTreeSet::new(),
             agreed: BTreeSet::new(),
         }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::checks::history::{GetEntry, PutEnd, PutEntry};
+use crate::checks::invariants::check_strict_read;
 use crate::cluster::network::Answer;
 use crate::cluster::router::Router;
 use crate::cluster::store::Key;
@@ -171,10 +172,10 @@ impl World {
             | Answer::Refused(Outcome::NotApplied)
             | Answer::NotOwner(_)
             | Answer::Unreachable => self.finish(client, PutEnd::Fail),
-            Answer::Got { versions, context, etag, primaries, began } => {
+            Answer::Got { versions, context, etag, primaries, known, began } => {
                 let key = current.key;
                 let complete = !self.config.copies && primaries >= self.config.n;
-                let get = GetEntry { client, key, began, versions, complete };
+                let get = GetEntry { client, key, began, versions, known, complete };
                 self.note_read(get, context, etag);
                 self.finish(client, PutEnd::Ok);
             }
@@ -229,16 +230,11 @@ impl World {
                 "monotonic reads: reads of key {key} by client {client} went backwards"
             ));
         }
-        if self.config.strict
-            && !self.config.edits()
-            && self.config.r + self.config.w > self.config.n
-        {
-            let lww = self.config.reconciliation == Reconciliation::Lww;
-            let missed = self.history.missed(&get, lww).next().is_some();
-            self.history.strict_missed.1 += 1;
-            self.history.strict_missed.0 += u64::from(missed);
-        }
         self.note(|| format!("client {}: read of key {}: {:?}", get.client, get.key, get.versions));
+        if self.config.reads_its_writes() {
+            self.covered("strict read checked");
+            self.demand(check_strict_read(&self.history, &get, self.config.reconciliation));
+        }
         self.history.gets.push(get);
     }
 

@@ -99,6 +99,9 @@ impl World {
     /// The nodes that a get asks.
     pub(crate) fn read_sets(&self, at: usize, key: Key) -> ReplicaSets {
         let sets = self.sets(at, key).clone();
+        if self.config.is(Mutant::NewOwnerReadsEarly) {
+            return ReplicaSets { pending: Vec::new(), holders: sets.owners.clone(), ..sets };
+        }
         if !self.config.is(Mutant::ReadersAloneConfirm) || sets.holders.len() < sets.owners.len() {
             return sets;
         }

@@ -120,7 +120,7 @@ impl World {
 
     pub(crate) fn lister_receives(&mut self, lister: usize, message: Message) {
         let (call, reply) = match message.body {
-            Body::Reply { call, reply } => (call, reply),
+            Body::Reply { call, reply, .. } => (call, reply),
             Body::Refused { call } => (call, Reply::Failed),
             _ => return,
         };

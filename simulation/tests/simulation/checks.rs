@@ -41,7 +41,14 @@ fn good() -> History {
         ended: Mono(10),
     };
     let version = |id: u128, body: &str| (PutId(id), Some(body.to_owned()));
-    let get = |versions| GetEntry { client: 0, key: 0, began: Mono(5), versions, complete: true };
+    let get = |versions| GetEntry {
+        client: 0,
+        key: 0,
+        began: Mono(5),
+        versions,
+        known: [].into(),
+        complete: true,
+    };
     let last = vec![version(2, "two"), version(3, "three")];
     History {
         puts: BTreeMap::from([
@@ -59,7 +66,7 @@ fn good() -> History {
 type Spoil = fn(&mut History);
 
 /// Changes that spoil the good history, each with the text of the violation that it must cause.
-fn bad() -> [(&'static str, &'static str, Spoil); 14] {
+fn bad() -> [(&'static str, &'static str, Spoil); 13] {
     [
         ("lost everywhere", "lost write", |h| {
             h.gets.clear();
@@ -103,10 +110,6 @@ fn bad() -> [(&'static str, &'static str, Spoil); 14] {
         ("replicas differ", "convergence", |h| {
             h.last.get_mut(&0).expect("key")[1].pop();
         }),
-        ("missed by a later read", "fresh reads", |h| {
-            h.gets[0].began = Mono(20);
-            h.gets[0].versions.clear();
-        }),
         ("lost from memory, and something else with it", "lost write", |h| {
             h.puts.get_mut(&PutId(2)).expect("put").volatile = true;
             h.gets.clear();
@@ -144,6 +147,22 @@ fn the_checks_notice_bad_histories() {
         one.push(version(5, "five"));
     });
     assert_eq!(invariants::check(&history, ALL), Ok(Findings::new()));
+}
+
+#[test]
+fn strict_read_must_know_every_earlier_acknowledged_write() {
+    let mut history = good();
+    history.puts.get_mut(&PutId(2)).expect("put").ended = Mono(30);
+    history.puts.get_mut(&PutId(2)).expect("put").stamps = (Hlc(5), Hlc(5));
+    let passes = |began, known: &[u128], rule| {
+        let known = known.iter().copied().map(PutId).collect();
+        let get = GetEntry { began: Mono(began), known, ..history.gets[0].clone() };
+        invariants::check_strict_read(&history, &get, rule).is_ok()
+    };
+    assert!(passes(5, &[], Reconciliation::Siblings) && passes(20, &[1], Reconciliation::Siblings));
+    assert!(!passes(20, &[], Reconciliation::Siblings), "a later overwrite is no excuse");
+    assert!(!passes(40, &[2], Reconciliation::Siblings));
+    assert!(passes(40, &[2], Reconciliation::Lww) && !passes(40, &[1], Reconciliation::Lww));
 }
 
 /// The last write is found by the order of acknowledgements, not by stamps.

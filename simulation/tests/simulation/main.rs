@@ -105,6 +105,12 @@ const BUFFERED: Kind = Kind {
 };
 const MOVING: Kind =
     Kind { name: "moving", of: SimConfig::moving, one_of: 6, must_cover: &["zone set"] };
+const STRICT: Kind = Kind {
+    name: "strict",
+    of: SimConfig::strict,
+    one_of: 6,
+    must_cover: &["strict read checked", "host replaced itself", "read with a pending owner"],
+};
 const FULL_DISK: Kind = Kind {
     name: "full_disk",
     of: |seed| SimConfig { full_disks: true, ..SimConfig::of(seed) },
@@ -176,7 +182,6 @@ struct Batch {
     acked: usize,
     backwards: (u64, u64),
     own_missed: (u64, u64),
-    strict_missed: (u64, u64),
 }
 
 impl Batch {
@@ -189,13 +194,12 @@ impl Batch {
             *self.coverage.entry(what).or_insert(0) += count;
         }
         let sum = |a: &mut (u64, u64), b: (u64, u64)| *a = (a.0 + b.0, a.1 + b.1);
-        let History { puts, backwards, own_write_missed, strict_missed, .. } = report.history;
+        let History { puts, backwards, own_write_missed, .. } = report.history;
         self.events += report.events;
         self.settled_in = self.settled_in.max(report.settled_in);
         self.acked += puts.values().filter(|put| put.end == Some(PutEnd::Ok)).count();
         sum(&mut self.backwards, backwards);
         sum(&mut self.own_missed, own_write_missed);
-        sum(&mut self.strict_missed, strict_missed);
     }
 
     /// A behaviour that the runs must reach and have not reached.
@@ -210,7 +214,6 @@ impl Batch {
         println!("convergence: all settled within {:?} of the last fault", self.settled_in);
         println!("monotonic reads: {} reads went backwards", of(self.backwards));
         println!("fresh reads: {} reads missed the reader's own write", of(self.own_missed));
-        println!("fresh reads: {} strict reads missed a strict write", of(self.strict_missed));
         println!("{:#?}", self.coverage);
     }
 }
@@ -297,6 +300,20 @@ fn invariants_hold_in_full_disk_runs() {
 }
 
 #[test]
+fn invariants_hold_in_strict_runs() {
+    check_kind(&STRICT);
+}
+
+#[test]
+fn strict_read_check_catches_its_mutants() {
+    for mutant in [Mutant::NewOwnerReadsEarly, Mutant::OtherRingsIgnored] {
+        let found = violations(mutant).find(|(_, what)| what.starts_with("strict reads"));
+        println!("{mutant:?}: {found:?}");
+        assert!(found.is_some(), "{mutant:?}");
+    }
+}
+
+#[test]
 fn invariants_hold_in_replacing_runs() {
     check_kind(&REPLACING);
 }
@@ -308,8 +325,7 @@ fn invariants_hold_in_rebuilding_runs() {
 
 #[test]
 fn liveness_check_finds_a_replacement_that_waits_for_hints() {
-    let violation = |seed| run(&Mutant::HintWaitsForAllOwners.run_of(seed)).violation;
-    let found = (0..SEEDS_MAX).find_map(violation).unwrap();
+    let (_, found) = violations(Mutant::HintWaitsForAllOwners).next().unwrap();
     assert!(found.starts_with("liveness") && found.contains("Hints"), "{found}");
 }
 
@@ -370,14 +386,19 @@ fn the_same_seed_is_the_same_run() {
     assert_eq!(traces.len(), 20, "different seeds are different runs");
 }
 
+/// The seeds that notice a mutant, with their violations.
+fn violations(mutant: Mutant) -> impl Iterator<Item = (u64, String)> {
+    let known = NOTICED_AT.iter().filter(move |(of, _)| *of == mutant).map(|(_, seed)| *seed);
+    known
+        .chain(0..SEEDS_MAX)
+        .filter_map(move |seed| Some((seed, run(&mutant.run_of(seed)).violation?)))
+}
+
 /// A simulation that does not notice these bugs checks nothing.
 #[test]
 fn every_mutant_is_noticed() {
     for mutant in Mutant::ALL {
-        let known = NOTICED_AT.iter().filter(|(of, _)| *of == mutant).map(|(_, seed)| *seed);
-        let noticed = known
-            .chain(0..SEEDS_MAX)
-            .find_map(|seed| Some((seed, run(&mutant.run_of(seed)).violation?)));
+        let noticed = violations(mutant).next();
         let (seed, violation) =
             noticed.unwrap_or_else(|| panic!("{mutant:?} survived {SEEDS_MAX} seeds"));
         println!("{mutant:?}: seed {seed}: {violation}");

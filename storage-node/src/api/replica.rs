@@ -6,9 +6,12 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
 use dynamo_core::cluster_version::{ClusterVersion, Format};
-use dynamo_core::versions::messages::replica::{ReplicaOp, decode_request, encode_response};
+use dynamo_core::requests::quorum::reported_owners;
+use dynamo_core::versions::messages::replica::{
+    ReplicaOp, decode_request, encode_response_with_owners,
+};
 use dynamo_core::wire::frame::FrameError;
-use dynamo_core::wire::headers::{BACKGROUND, BUCKETS_CHANGED, SUPPORTS, number};
+use dynamo_core::wire::headers::{BACKGROUND, BUCKETS_CHANGED, REPORT_OWNERS, SUPPORTS, number};
 use http::request::Parts;
 use service_kit::auth::scope::Scope;
 use service_kit::header_name;
@@ -69,8 +72,17 @@ pub async fn batch(
         stored_only: slice.is_some(),
         reads_second_crdt: supports.is_some_and(|n| ClusterVersion(n).allows(Format::SecondCrdt)),
     };
+    let mut reported = Vec::new();
+    if headers.contains_key(header_name!(REPORT_OWNERS)) {
+        for ReplicaOp::Read { object, .. } | ReplicaOp::Merge { object, .. } in &ops {
+            reported.push(object.clone());
+        }
+    }
     let results = api.node.apply(ops, terms).await;
-    let frame = encode_response(&results).map_err(|error| {
+    // Loaded last: a transfer under any later ring finds these writes.
+    let view = api.node.view.load();
+    let owners = reported.iter().map(|object| reported_owners(view.as_deref(), object)).collect();
+    let frame = encode_response_with_owners(&results, owners).map_err(|error| {
         if results.len() > 1 && matches!(error, FrameError::HeaderTooLong) {
             return Problem::new(ErrorCode::PayloadTooLarge, "request fewer records at once");
         }

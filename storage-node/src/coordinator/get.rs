@@ -135,7 +135,8 @@ pub async fn gather(
         .with(|h| GetOp::start(&plan, |peer| h.state(peer), |peer| h.hedge_delay(peer), now))?;
     let replied = all.then(|| Answers::of(request.props.n));
     let put = needs.lookup.map(|lookup| lookup.put);
-    let get = Get { request: Arc::clone(request), op, put, begun: now, replied };
+    let get =
+        Get { request: Arc::clone(request), op, is_strict: needs.pr > 0, put, begun: now, replied };
     let outcome = drive(node, &request.group, get, effects).await?;
     // There is nothing to settle, so do not wait for the lock.
     if outcome.record.sibling_count() < 2 {
@@ -149,6 +150,7 @@ pub async fn gather(
 struct Get {
     request: Arc<Request>,
     op: GetOp,
+    is_strict: bool,
     /// The put that the other replicas are asked about.
     put: Option<PutId>,
     begun: Mono,
@@ -169,6 +171,9 @@ impl Operation for Get {
         let now = node.clock.mono();
         if let (GetEvent::Reply { from, .. }, Some(replied)) = (&event, &mut self.replied) {
             replied.note(*from, now);
+        }
+        if self.is_strict && matches!(event, GetEvent::Reply { from, .. } if from == node.me) {
+            self.op.on_event(GetEvent::Owners(self.request.own_owners(node)), |_| false, now);
         }
         self.op.on_event(event, |late| node.health.may_bypass(late, now), now)
     }
@@ -201,7 +206,9 @@ impl Get {
         let object = self.request.object.clone();
         let op = ReplicaOp::Read { object, unless, token: false, put: self.put };
         let reply = Box::new(run.listener(move |result| event_of(from, result)));
-        run.node().peers.send(from, op, self.request.deadline, reply);
+        let on_owners =
+            self.is_strict.then(|| self.request.on_owners(from, run.listener(GetEvent::Owners)));
+        run.node().peers.send(from, op, self.request.deadline, on_owners, reply);
     }
 
     /// Reads the replica of this node. If that may take long, the get goes on meanwhile.
@@ -242,7 +249,7 @@ impl Get {
         let op = ReplicaOp::Merge { object, record, hint_for: None, durability, puts: Vec::new() };
         let deadline = node.clock.deadline(BACKGROUND_WRITE_TIMEOUT);
         let reply = Box::new(move |_| drop(slice));
-        node.peers.send(to, op, deadline, reply);
+        node.peers.send(to, op, deadline, None, reply);
     }
 }
 

@@ -52,6 +52,7 @@ pub async fn write(
         id: command.put_id,
         command: Some(command),
         op,
+        is_strict: plan.pw > 0,
         minted: None,
         answered_at: None,
         stored_by: Answers::of(request.props.n),
@@ -67,6 +68,7 @@ struct Put {
     /// Taken by the local write.
     command: Option<PutCommand>,
     op: PutOp,
+    is_strict: bool,
     minted: Option<Arc<Minted>>,
     answered_at: Option<Mono>,
     /// Owners that have the put, for the replication lag and the freshness of reads.
@@ -97,6 +99,9 @@ impl Operation for Put {
         };
         self.note_stored(&event, node);
         let now = node.clock.mono();
+        if self.is_strict && event == PutEvent::LocalDone {
+            self.op.on_event(PutEvent::Owners(self.request.own_owners(node)), |_| false, now);
+        }
         self.op.on_event(event, |late| node.health.may_bypass(late, now), now)
     }
 
@@ -183,7 +188,9 @@ impl Put {
         let puts = minted.forwarded_ids(self.id);
         let op = ReplicaOp::Merge { object, record, hint_for, durability, puts };
         let reply = Box::new(run.listener(move |result| Event::Op(event_of(to, result))));
-        run.node().peers.send(to, op, self.op.replication_deadline(), reply);
+        let event = |report| Event::Op(PutEvent::Owners(report));
+        let on_owners = self.is_strict.then(|| self.request.on_owners(to, run.listener(event)));
+        run.node().peers.send(to, op, self.op.replication_deadline(), on_owners, reply);
     }
 
     /// Notes which owners have the put, for a metric only. The state machine decides on the quorum.

@@ -4,16 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynamo_core::id::NodeId;
 use dynamo_core::key::{NameError, ObjectKey};
 use dynamo_core::limits::TIMEOUT_MS_DEFAULT;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::{BucketProps, ParamError, Quorum, WriteQuorum};
+use dynamo_core::requests::quorum::{OwnersReport, reported_owners};
 use dynamo_core::ring::{ReplicaSets, RingVersion};
 use dynamo_core::time::Mono;
 use service_kit::http::error::{ErrorCode, Problem};
 
 use super::group::Group;
 use crate::node::Node;
+use crate::peers::sender::OnOwners;
 
 /// A client request at its coordinator.
 #[derive(Debug, Clone)]
@@ -62,6 +65,22 @@ impl Request {
     /// True if the sender used the ring that this node uses.
     pub fn is_same_ring(&self) -> bool {
         self.senders_ring == Some(self.view.version())
+    }
+
+    /// The report of the local replica. The node's ring may have changed since the request began.
+    pub fn own_owners(&self, node: &Node) -> OwnersReport {
+        let owners = reported_owners(node.view.load().as_deref(), &self.object);
+        OwnersReport::new(node.me, owners, &self.view)
+    }
+
+    /// Passes the owners that `from` reports to `listener`.
+    pub fn on_owners(
+        &self,
+        from: NodeId,
+        listener: impl Fn(OwnersReport) + Send + 'static,
+    ) -> OnOwners {
+        let view = Arc::clone(&self.view);
+        Box::new(move |owners| listener(OwnersReport::new(from, owners, &view)))
     }
 
     /// Number of replies that a get waits for.

@@ -199,6 +199,6 @@ fn send(
         // The receiver is gone if the process stops. The hint stays and is delivered later.
         acked.send(matches!(result, Ok(ReplicaResult::Merged { .. }))).ok();
     });
-    node.peers.send(target, op, deadline, reply);
+    node.peers.send(target, op, deadline, None, reply);
     answer
 }

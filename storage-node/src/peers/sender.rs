@@ -20,10 +20,11 @@ use dynamo_core::requests::quorum::ReplicaFailure;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::messages::replica::{
-    REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response, encode_request,
+    OwnerLists, REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response_with_owners,
+    encode_request,
 };
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError};
-use dynamo_core::wire::headers::{BUCKETS_CHANGED, RING_VERSION};
+use dynamo_core::wire::headers::{BUCKETS_CHANGED, REPORT_OWNERS, RING_VERSION};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use parking_lot::{Mutex, MutexGuard, RwLock};
@@ -43,6 +44,9 @@ use crate::metrics::PeerMetricsSet;
 /// Callback for the end of one operation. Must not block.
 pub type Reply = Box<dyn FnOnce(Result<ReplicaResult, ReplicaFailure>) + Send>;
 
+/// Callback for the key's owners in the peer's ring. It runs before the [`Reply`], if at all.
+pub type OnOwners = Box<dyn FnOnce(Vec<NodeId>) + Send>;
+
 /// The header with the version of the ring that a message was made with.
 const X_ATOLL_RING: HeaderName = HeaderName::from_static(RING_VERSION);
 
@@ -50,6 +54,7 @@ struct Pending {
     op: ReplicaOp,
     deadline: Mono,
     reply: Reply,
+    on_owners: Option<OnOwners>,
     /// The span of the operation in its request's trace, if that is recorded.
     span: Option<Span>,
 }
@@ -174,7 +179,14 @@ impl Peers {
     }
 
     /// Queues an operation for `node`. `reply` is called by `deadline` or soon after.
-    pub fn send(&self, node: NodeId, op: ReplicaOp, deadline: Mono, reply: Reply) {
+    pub fn send(
+        &self,
+        node: NodeId,
+        op: ReplicaOp,
+        deadline: Mono,
+        on_owners: Option<OnOwners>,
+        reply: Reply,
+    ) {
         let kind = match op {
             ReplicaOp::Read { .. } => LaneKind::Reads,
             ReplicaOp::Merge { .. } => LaneKind::Writes,
@@ -189,7 +201,7 @@ impl Peers {
         }
         let span = trace::message_span(kind.as_str(), node);
         lane.bytes = lane.bytes.saturating_add(payload_bytes(&op));
-        lane.pending.push_back(Pending { op, deadline, reply, span });
+        lane.pending.push_back(Pending { op, deadline, reply, on_owners, span });
         if !lane.is_due(lane.in_flight) {
             return;
         }
@@ -245,16 +257,22 @@ impl Inner {
         // A message belongs to only one trace, so it uses the trace of its first recorded
         // operation.
         let span = batch.iter().find_map(|pending| pending.span.clone());
-        match self.exchange(node, body, batch.len(), deadline, span).await {
-            Ok(results) => {
+        let is_strict = batch.iter().any(|pending| pending.on_owners.is_some());
+        match self.exchange(node, body, batch.len(), is_strict, deadline, span).await {
+            Ok((results, owners)) => {
                 let latency = self.clock.mono().since(sent);
                 self.health.on_success(node, self.clock.mono(), latency);
                 let alone = batch.len() == 1;
-                for (pending, result) in batch.into_iter().zip(results) {
+                let mut owners = owners.into_iter();
+                for (mut pending, result) in batch.into_iter().zip(results) {
+                    let owners = owners.next();
                     if !alone && is_too_large(&result) {
                         // The responses to the other operations left no room for this one.
                         Box::pin(self.deliver(node, vec![pending])).await;
                     } else {
+                        if let Some((report, owners)) = pending.on_owners.take().zip(owners) {
+                            report(owners);
+                        }
                         pending.end(Ok(result));
                     }
                 }
@@ -280,9 +298,10 @@ impl Inner {
         node: NodeId,
         body: Result<Bytes, FrameError>,
         ops: usize,
+        is_strict: bool,
         deadline: Mono,
         span: Option<Span>,
-    ) -> Result<Vec<ReplicaResult>, ReplicaFailure> {
+    ) -> Result<(Vec<ReplicaResult>, OwnerLists), ReplicaFailure> {
         let refused = |code: ErrorCode| ReplicaFailure::Refused(code.as_str().to_owned());
         let body = body.map_err(|error| {
             if ops > 1 && matches!(error, FrameError::HeaderTooLong) {
@@ -293,10 +312,10 @@ impl Inner {
         })?;
         let started = self.clock.mono();
         let timeout = self.clock.remaining(deadline);
-        let answer = self.post(node, body, timeout, span).await;
+        let answer = self.post(node, body, is_strict, timeout, span).await;
         let waited = self.clock.mono().since(started);
         let answer = answer.map_err(|error| self.judge(node, &error, waited))?;
-        decode_response(answer, ops).map_err(|error| {
+        decode_response_with_owners(answer, ops).map_err(|error| {
             tracing::warn!(%error, %node, "a peer's response does not match the request");
             refused(ErrorCode::BadFrame)
         })
@@ -306,6 +325,7 @@ impl Inner {
         &self,
         node: NodeId,
         body: Bytes,
+        is_strict: bool,
         timeout: Duration,
         span: Option<Span>,
     ) -> Result<Bytes, SendError> {
@@ -319,6 +339,9 @@ impl Inner {
         headers.insert(X_ATOLL_RING, self.ring.of(view.version()));
         if let Some(changed) = view.buckets_changed() {
             headers.insert(header_name!(BUCKETS_CHANGED), changed.into());
+        }
+        if is_strict {
+            headers.insert(header_name!(REPORT_OWNERS), const { HeaderValue::from_static("1") });
         }
         if let Some(span) = &span {
             trace::position(span, &mut headers);
@@ -399,7 +422,13 @@ mod tests {
         let object = ObjectKey::parse("b", "k").unwrap();
         let op = ReplicaOp::Read { object, unless: None, token: false, put: None };
         lane.bytes += payload_bytes(&op);
-        lane.pending.push_back(Pending { op, deadline, reply: Box::new(|_| {}), span: None });
+        lane.pending.push_back(Pending {
+            op,
+            deadline,
+            reply: Box::new(|_| {}),
+            on_owners: None,
+            span: None,
+        });
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! | [`tally`] | the replies and acknowledgements that make a quorum, in every active set |
 //! | [`get_op`] | one get: nodes to ask, time to respond, proof of absence, replicas to repair |
 //! | [`put_op`] | one put: nodes to send to, fallbacks, hints, time to respond |
+//! | [`other_rings`] | strict quorums while nodes use different rings |
 //! | [`report`] | the result of each replica, for responses and refusals |
 //!
 //! Replies are counted by *place*. A place is a node that should have the replica, or a fallback
@@ -22,6 +23,7 @@
 
 pub mod get_op;
 mod invariants;
+pub mod other_rings;
 mod participants;
 pub mod put_op;
 pub mod report;
@@ -31,6 +33,7 @@ pub use get_op::{
     GetEffect, GetEvent, GetFailure, GetFailureKind, GetOp, GetOutcome, GetPlan, PutLookup,
     ReplicaReply, asks_all,
 };
+pub use other_rings::{OwnersReport, reported_owners};
 pub use put_op::{
     LocalFailure, Outcome, PutEffect, PutEvent, PutFailure, PutFailureKind, PutOp, PutOutcome,
     PutPlan,

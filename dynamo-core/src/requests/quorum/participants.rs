@@ -120,6 +120,17 @@ impl<T> Participants<T> {
         Self { places: plan.places, ..participants }
     }
 
+    /// Plans to ask the owners of another ring too. They get no place, so no fallback and no hint.
+    pub(super) fn add_owners(&mut self, owners: Vec<NodeId>) {
+        for node in owners {
+            if !self.places.contains(&node) && self.place_of(node).is_none() {
+                self.drop_stand_in(node);
+                self.suspects.retain(|(other, _)| *other != node);
+                self.plan(node, node, Duration::MAX);
+            }
+        }
+    }
+
     /// Makes `node` the first of the fallbacks.
     pub(super) fn prefer_stand_in(&mut self, node: NodeId) {
         self.drop_stand_in(node);

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{ActorId, NodeId, PutId};
 use crate::key::ObjectKey;
-use crate::limits::{FORWARDED_IDS_MAX, REPLICA_BATCH_MAX};
+use crate::limits::{FORWARDED_IDS_MAX, REPLICA_BATCH_MAX, REPLICAS_MAX};
 use crate::params::Durability;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
@@ -22,6 +22,10 @@ use crate::wire::frame::{FrameError, decode_frame, encode_frame};
 
 /// `POST` of a frame of operations ([`encode_request`]); returns a frame of results.
 pub const REPLICA_BATCH_PATH: &str = "/v1/replica/batch";
+
+/// The owners of each operation's key, if the request has
+/// [`REPORT_OWNERS`](crate::wire::headers::REPORT_OWNERS). Release 0.5.0 sends none.
+pub type OwnerLists = Vec<Vec<NodeId>>;
 
 /// One operation on a replica.
 #[derive(Debug, Clone, PartialEq)]
@@ -259,6 +263,8 @@ fn alias_of(put: AppliedPut) -> Option<RecordDigest> {
 #[derive(Serialize, Deserialize)]
 struct ResponseDto {
     results: Vec<ResultDto>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    owners: OwnerLists,
 }
 
 /// Encodes up to [`REPLICA_BATCH_MAX`] operations as one frame.
@@ -304,6 +310,14 @@ pub fn decode_request(message: Bytes) -> Result<Vec<ReplicaOp>, FrameError> {
 pub fn encode_response<'a>(
     results: impl IntoIterator<Item = &'a ReplicaResult>,
 ) -> Result<Bytes, FrameError> {
+    encode_response_with_owners(results, Vec::new())
+}
+
+/// As [`encode_response`], with the owners of each key.
+pub fn encode_response_with_owners<'a>(
+    results: impl IntoIterator<Item = &'a ReplicaResult>,
+    owners: OwnerLists,
+) -> Result<Bytes, FrameError> {
     let mut parts = Vec::new();
     let results = results
         .into_iter()
@@ -337,13 +351,25 @@ pub fn encode_response<'a>(
             }
         })
         .collect();
-    encode_frame(&ResponseDto { results }, &parts)
+    encode_frame(&ResponseDto { results, owners }, &parts)
 }
 
 /// Decodes a frame of results.
 pub fn decode_response(message: Bytes, expected: usize) -> Result<Vec<ReplicaResult>, FrameError> {
-    let (ResponseDto { results }, mut parts) = decode_frame(message)?;
-    if results.len() != expected {
+    Ok(decode_response_with_owners(message, expected)?.0)
+}
+
+/// As [`decode_response`], with the owners of each key.
+pub fn decode_response_with_owners(
+    message: Bytes,
+    expected: usize,
+) -> Result<(Vec<ReplicaResult>, OwnerLists), FrameError> {
+    let (ResponseDto { results, owners }, mut parts) = decode_frame(message)?;
+    let is_too_long = |list: &Vec<NodeId>| list.len() > REPLICAS_MAX.into();
+    if results.len() != expected
+        || ![0, expected].contains(&owners.len())
+        || owners.iter().any(is_too_long)
+    {
         return Err(FrameError::Body);
     }
     let mut decoded = Vec::with_capacity(results.len());
@@ -367,7 +393,7 @@ pub fn decode_response(message: Bytes, expected: usize) -> Result<Vec<ReplicaRes
         });
     }
     parts.finish()?;
-    Ok(decoded)
+    Ok((decoded, owners))
 }
 
 fn op_to_wire(op: &ReplicaOp, parts: &mut Vec<Bytes>) -> OpDto {

@@ -13,7 +13,9 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::idempotency::cache::AppliedPut;
 
 use crate::quorum::record_text;
-use crate::quorum::script::{Operation, Plan, check, failure, node, reports_text, timer_text};
+use crate::quorum::script::{
+    Operation, Plan, check, failure, node, owners, reports_text, timer_text,
+};
 
 #[test]
 fn gets_answer_refuse_and_repair_as_scripted() {
@@ -77,6 +79,9 @@ impl Operation for GetOp {
 fn event_of(text: &str) -> GetEvent {
     if text == "timer" {
         return GetEvent::Timer;
+    }
+    if let Some(report) = owners(text) {
+        return GetEvent::Owners(report);
     }
     if let Some((from, failure)) = failure(text) {
         return GetEvent::Failed { from, failure };

@@ -11,7 +11,7 @@ use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::put::PutRefusal;
 
 use crate::quorum::script::{
-    Operation, Plan, at_ms, check, failure, node, reports_text, timer_text,
+    Operation, Plan, at_ms, check, failure, node, owners, reports_text, timer_text,
 };
 
 #[test]
@@ -80,6 +80,9 @@ fn event_of(text: &str) -> PutEvent {
     }
     if let Some(code) = text.strip_prefix("local! ") {
         return PutEvent::LocalFailed(LocalFailure::Store { code: code.to_owned() });
+    }
+    if let Some(report) = owners(text) {
+        return PutEvent::Owners(report);
     }
     if let Some((from, failure)) = failure(text) {
         return PutEvent::Failed { from, failure };

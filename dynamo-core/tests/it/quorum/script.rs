@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use dynamo_core::id::NodeId;
 use dynamo_core::requests::failure_detector::PeerState;
-use dynamo_core::requests::quorum::{ReplicaFailure, ReplicaReport};
+use dynamo_core::requests::quorum::{OwnersReport, ReplicaFailure, ReplicaReport};
 use dynamo_core::ring::{ReplicaSets, Role};
 use dynamo_core::time::Mono;
 
@@ -165,4 +165,11 @@ pub(crate) fn reports_text(reports: &[ReplicaReport]) -> String {
         format!("{}{role} {}", report.node.0, report.result_text())
     };
     format!("[{}]", reports.iter().map(one).collect::<Vec<_>>().join(", "))
+}
+
+/// `2 reports 1,2,4`: the owners in the ring of node 2. Node 8 was removed.
+pub(crate) fn owners(text: &str) -> Option<OwnersReport> {
+    let (from, owners) = text.split_once(" reports ")?;
+    let owners = owners.split(',').map(node).collect();
+    Some(OwnersReport { from: node(from), owners, gone: vec![NodeId(8)] })
 }

@@ -23,7 +23,8 @@ use dynamo_core::versions::messages::coordinate::{
     SiblingView, VersionsView,
 };
 use dynamo_core::versions::messages::replica::{
-    ReplicaOp, ReplicaResult, decode_request, decode_response, encode_request, encode_response,
+    ReplicaOp, ReplicaResult, decode_request, decode_response, decode_response_with_owners,
+    encode_request, encode_response, encode_response_with_owners,
 };
 use dynamo_core::versions::record::codec::{decode_record, encode_record};
 use dynamo_core::versions::record::digest::{Etag, RecordDigest};
@@ -214,6 +215,19 @@ fn replies_of_an_incomplete_replica_v1() {
 fn questions_about_a_put_v1() {
     check_questions("put", Fingerprint::exact(0xabc));
     check_questions("alias", Fingerprint { exact: 0xabc, canonical: 0xdef });
+}
+
+#[test]
+fn replica_response_with_owners_matches_its_file() {
+    let (name, results) =
+        ("replica_owners_response_v1.hex", vec![ReplicaResult::Merged { later: None }]);
+    let encoded = |owners| encode_response_with_owners(&results, owners).expect("short");
+    check_bytes(name, &encoded(vec![vec![A, B]]));
+    let read = decode_response_with_owners(stored(name), 1).expect("a response");
+    assert_eq!(read, (results.clone(), vec![vec![A, B]]));
+    for owners in [vec![vec![A], vec![B]], vec![vec![A; 256]]] {
+        assert!(decode_response_with_owners(encoded(owners), 1).is_err());
+    }
 }
 
 fn check_questions(name: &str, content: Fingerprint) {

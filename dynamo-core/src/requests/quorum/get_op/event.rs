@@ -2,6 +2,7 @@
 
 use crate::id::NodeId;
 use crate::requests::quorum::get_op::outcome::{GetFailure, GetOutcome};
+use crate::requests::quorum::other_rings::OwnersReport;
 use crate::requests::quorum::report::ReplicaFailure;
 use crate::time::Mono;
 use crate::versions::idempotency::cache::AppliedPut;
@@ -48,6 +49,8 @@ pub enum GetEvent {
         /// The kind of failure.
         failure: ReplicaFailure,
     },
+    /// A replica of a strict request reports its ring. It may be the local one. No effects follow.
+    Owners(OwnersReport),
     /// The time that was set has come.
     Timer,
 }

@@ -48,6 +48,7 @@ use crate::limits::{LOOKUP_WAIT_MS, READ_REPAIR_WAIT_MS};
 use crate::params::Reconciliation;
 use crate::requests::failure_detector::PeerState;
 use crate::requests::quorum::invariants::{are_distinct, ends_in_order};
+use crate::requests::quorum::other_rings::OtherRings;
 use crate::requests::quorum::participants::{MayBypass, Participants, ParticipantsPlan};
 use crate::requests::quorum::report::{ReplicaFailure, ReplicaReport, Reported};
 use crate::requests::quorum::tally::{FilledBy, Open, Tally};
@@ -98,6 +99,7 @@ pub struct GetOp {
     deadline: Mono,
     replicas: ReplicaSets,
     participants: Participants<Answer>,
+    other_rings: OtherRings,
     /// Places filled by records and confirmed absence.
     tally: Tally,
     /// Places in `tally` that their own holders have filled.
@@ -169,6 +171,7 @@ impl GetOp {
             asks_others: !participants.places().contains(&plan.me),
             enough: enough.then_some(plan.r.max(plan.pr)),
             participants,
+            other_rings: OtherRings::new(&plan.replicas.owners, plan.pr),
             local: None,
             asked_unless: Vec::new(),
             merged: Record::default(),
@@ -195,6 +198,15 @@ impl GetOp {
         match event {
             GetEvent::Reply { from, reply } => self.on_reply(from, reply),
             GetEvent::Failed { from, failure } => self.on_failure(from, failure),
+            GetEvent::Owners(report) => {
+                if self.phase == Phase::Open
+                    && let Some(owners) = self.other_rings.note(report)
+                {
+                    self.enough = None;
+                    self.participants.add_owners(owners);
+                }
+                return Vec::new();
+            }
             GetEvent::Timer => {}
         }
         let mut effects = Vec::new();
@@ -459,9 +471,10 @@ impl GetOp {
     }
 
     fn failure(&self, kind: GetFailureKind) -> GetFailure {
-        let (required, got) = self.counted().prospects(|_| Open::default());
+        let counted = self.discounted(self.counted()).unwrap_or_else(|| self.counted().clone());
+        let (required, got) = counted.prospects(|_| Open::default());
         // If enough replies count, another one was missing.
-        let required = if self.counted().is_reached() { got + 1 } else { required };
+        let required = if counted.is_reached() { got + 1 } else { required };
         GetFailure { kind, required, got, replicas: self.reports() }
     }
 

@@ -12,6 +12,30 @@ pub(super) enum GetDecision {
 
 impl GetOp {
     pub(super) fn verdict(&self, now: Mono) -> Option<GetDecision> {
+        let decision = self.verdict_in_own_ring(now)?;
+        let is_short = |tally: Tally| tally.primaries() < self.pr;
+        match decision {
+            GetDecision::Answer if self.discounted(&self.confirmed).is_some_and(is_short) => {
+                if now >= self.deadline {
+                    return Some(GetDecision::Fail(GetFailureKind::Deadline));
+                }
+                let failure = GetDecision::Fail(GetFailureKind::QuorumUnavailable);
+                (!self.participants.is_waiting()).then_some(failure)
+            }
+            decision => Some(decision),
+        }
+    }
+
+    /// `tally` without the primaries whose own rings lack a quorum, if there are any.
+    pub(super) fn discounted(&self, tally: &Tally) -> Option<Tally> {
+        self.other_rings.discount(tally, |node| self.has_replied(node))
+    }
+
+    fn has_replied(&self, node: NodeId) -> bool {
+        self.participants.answers().any(|(from, _, _)| from == node)
+    }
+
+    fn verdict_in_own_ring(&self, now: Mono) -> Option<GetDecision> {
         let late = now >= self.deadline;
         let waits_for_all = (self.explain && self.participants.is_waiting_patiently())
             || (self.lookup_until.is_some() && self.participants.is_waiting());
@@ -56,8 +80,7 @@ impl GetOp {
     /// The verdict once enough replies count. While the partition moves, a write may be only on
     /// nodes whose replies do not.
     fn verdict_of_quorum(&self, late: bool) -> Option<GetDecision> {
-        let has_replied = |node| self.participants.answers().any(|(from, _, _)| from == node);
-        let is_heard = |r| self.replicas.is_heard(r, has_replied);
+        let is_heard = |r| self.replicas.is_heard(r, |node| self.has_replied(node));
         if self.replicas.is_at_rest() || is_heard(self.r.max(self.pr)) {
             return Some(GetDecision::Answer);
         }

@@ -3,6 +3,7 @@
 use super::{LocalFailure, PutFailure, PutOutcome};
 use crate::id::NodeId;
 use crate::params::Durability;
+use crate::requests::quorum::other_rings::OwnersReport;
 use crate::requests::quorum::report::ReplicaFailure;
 use crate::requests::quorum::tally::WriteGoal;
 use crate::ring::ReplicaSets;
@@ -55,6 +56,8 @@ pub enum PutEvent {
         /// The kind of failure.
         failure: ReplicaFailure,
     },
+    /// A replica of a strict request reports its ring. It may be the local one. No effects follow.
+    Owners(OwnersReport),
     /// The time that was set has come.
     Timer,
 }

@@ -34,6 +34,7 @@ use crate::limits::REPLICATION_MS_MIN;
 use crate::params::Durability;
 use crate::requests::failure_detector::PeerState;
 use crate::requests::quorum::invariants::{are_distinct, ends_in_order};
+use crate::requests::quorum::other_rings::OtherRings;
 use crate::requests::quorum::participants::{MayBypass, Participants, ParticipantsPlan};
 use crate::requests::quorum::report::{ReplicaFailure, ReplicaReport, Reported};
 use crate::requests::quorum::tally::{FilledBy, Open, Tally, WriteGoal};
@@ -60,6 +61,7 @@ pub struct PutOp {
     holders: Vec<NodeId>,
     participants: Participants<()>,
     tally: Tally,
+    other_rings: OtherRings,
     local: Local,
     minted: bool,
     /// Places that need a fallback when none was left.
@@ -111,6 +113,7 @@ impl PutOp {
             holders: plan.replicas.holders.clone(),
             tally: Tally::of_write(plan.replicas, plan.w, plan.pw),
             participants,
+            other_rings: OtherRings::new(&plan.replicas.owners, plan.pw),
             local: Local::Writing,
             minted: false,
             lacking: Vec::new(),
@@ -149,6 +152,14 @@ impl PutOp {
                 self.on_ack(from);
             }
             PutEvent::Failed { from, failure } => self.on_failure(from, failure),
+            PutEvent::Owners(report) => {
+                if !self.concluded
+                    && let Some(owners) = self.other_rings.note(report)
+                {
+                    self.participants.add_owners(owners);
+                }
+                return effects;
+            }
             PutEvent::Timer => {}
         }
         if !self.done {
@@ -218,7 +229,8 @@ impl PutOp {
 
     fn on_failure(&mut self, from: NodeId, failure: ReplicaFailure) {
         let Some(place) = self.participants.fail(from, failure) else { return };
-        if !self.tally.is_filled(place) && !self.participants.is_place_open(place) {
+        let is_wanted = self.participants.is_backed(place) && !self.tally.is_filled(place);
+        if is_wanted && !self.participants.is_place_open(place) {
             self.stand_in(place);
         }
     }
@@ -336,11 +348,12 @@ impl PutOp {
         if self.concluded {
             return;
         }
-        let kind = if self.minted && self.tally.is_reached() {
+        let is_short = self.discounted().is_some_and(|tally| !tally.is_reached());
+        let kind = if self.minted && self.tally.is_reached() && !is_short {
             effects.push(PutEffect::Answer(self.outcome()));
             self.concluded = true;
             return;
-        } else if !self.is_possible() {
+        } else if !self.is_possible() || (is_short && !self.participants.is_waiting()) {
             PutFailureKind::QuorumUnavailable
         } else if now >= self.deadline {
             PutFailureKind::Deadline
@@ -350,6 +363,11 @@ impl PutOp {
         self.concluded = true;
         // The local write was started, so it may happen even if it was not reported yet.
         effects.push(PutEffect::Fail(self.failure(kind, Outcome::Unknown)));
+    }
+
+    /// The tally without the primaries whose own rings lack a quorum, if there are any.
+    fn discounted(&self) -> Option<Tally> {
+        self.other_rings.discount(&self.tally, |node| self.tally.by_itself(node))
     }
 
     fn is_possible(&self) -> bool {
@@ -409,7 +427,8 @@ impl PutOp {
     }
 
     fn failure(&self, kind: PutFailureKind, outcome: Outcome) -> PutFailure {
-        let (required, got) = self.tally.prospects(|_| Open::default());
+        let tally = self.discounted().unwrap_or_else(|| self.tally.clone());
+        let (required, got) = tally.prospects(|_| Open::default());
         PutFailure { kind, outcome, required, got, replicas: self.reports() }
     }
 

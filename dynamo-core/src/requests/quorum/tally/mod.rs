@@ -159,6 +159,16 @@ impl Tally {
         }
     }
 
+    /// The same tally, in which `nodes` count like fallbacks.
+    #[must_use]
+    pub fn without_primaries(&self, nodes: &[NodeId]) -> Self {
+        let mut tally = self.clone();
+        for place in tally.places.iter_mut().filter(|place| nodes.contains(&place.node)) {
+            place.by_stand_in |= std::mem::take(&mut place.by_itself);
+        }
+        tally
+    }
+
     /// Counts a copy that fills no place; only a put with [`WriteGoal::Any`] is satisfied by it.
     pub fn fill_none(&mut self) {
         self.extra = true;
