@@ -20,6 +20,9 @@ use serde::{Deserialize, Serialize};
 /// The release of this build.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
+/// The oldest release that can share a cluster with this build, at any cluster version.
+pub const OLDEST_PEER_RELEASE: &str = "0.5.0";
+
 /// The version of a cluster. A message or file that states none has [`Self::FIRST`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -73,14 +76,13 @@ pub enum Unsupported {
          {supports}: upgrade the sender to Atoll {RELEASE}"
     )]
     Sender { version: ClusterVersion, supports: ClusterVersion },
+    /// The sender of a message is too old for any cluster with this build.
+    #[error(
+        "the sender runs a release before {OLDEST_PEER_RELEASE}, which cannot share a cluster with \
+         Atoll {RELEASE}: upgrade all hosts to {OLDEST_PEER_RELEASE} first"
+    )]
+    TooOld,
 }
-
-/// A host whose release is older than the oldest one that can share a cluster with this build.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{0} runs a release older than build 0ca4924, the minimum for Atoll {RELEASE}: upgrade that host"
-)]
-pub struct TooOld<'a>(pub &'a str);
 
 impl ClusterVersion {
     /// All releases before 0.4.0.
@@ -91,6 +93,9 @@ impl ClusterVersion {
     pub const V0_5: Self = Self(3);
     /// The highest version that this build supports.
     pub const LATEST: Self = Self::V0_5;
+    /// The highest version that [`OLDEST_PEER_RELEASE`] supports. Messages between hosts state at least
+    /// this one, so older processes refuse them, as [`Self::admit`] refuses theirs.
+    pub const OLDEST_PEER: Self = Self::V0_5;
 
     /// The lowest version that reads all records of a cluster at this one.
     #[must_use]
@@ -120,7 +125,10 @@ impl ClusterVersion {
 
     /// Checks that a process that `supports` versions up to this one can take part in the cluster.
     pub fn admit(self, supports: Self) -> Result<(), Unsupported> {
-        if supports >= self { Ok(()) } else { Err(Unsupported::Sender { version: self, supports }) }
+        if supports < self {
+            return Err(Unsupported::Sender { version: self, supports });
+        }
+        if supports < Self::OLDEST_PEER { Err(Unsupported::TooOld) } else { Ok(()) }
     }
 }
 

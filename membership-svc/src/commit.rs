@@ -11,7 +11,7 @@ use dynamo_core::membership::reservation::{Ballot, is_needed};
 use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::operators::messages::upgrade::VERSION_PATH;
 use dynamo_core::operators::upgrade::{Reply, admit_founders, co_founders};
-use http::{Method, StatusCode};
+use http::Method;
 use service_kit::peer::{PeerClient, PeerRequest};
 use service_kit::rng::OsEntropy;
 use tokio::task::JoinSet;
@@ -77,13 +77,6 @@ pub(crate) async fn commit<E>(
 async fn ask(client: PeerClient, address: String) -> Reply {
     let timeout = Duration::from_millis(GOSSIP_TIMEOUT_MS);
     match client.call(PeerRequest::idempotent(Method::GET, &address, VERSION_PATH, timeout)).await {
-        Ok(response) if response.status == StatusCode::NOT_FOUND => {
-            tracing::warn!(
-                peer = address,
-                "a founder runs an older release: upgrade it, then run `atoll upgrade finalize`"
-            );
-            Reply::Older
-        }
         Ok(response) => {
             serde_json::from_slice(&response.body).map_or(Reply::Unreachable, Reply::Version)
         }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_core::cluster_time::Reading;
-use dynamo_core::cluster_version::TooOld;
 use dynamo_core::id::Incarnation;
 use dynamo_core::limits::GOSSIP_TIMEOUT_MS;
 use dynamo_core::membership::gossip::{GossipEffect, GossipEvent, Peer, RoundId, audience};
@@ -208,13 +207,6 @@ async fn after(
                 %error,
                 "a peer does not accept this host's credentials: all hosts need the same peer keys (peer_auth.keys_file)"
             );
-        }
-        // Every supported release reads the gossip of a cluster at the first version.
-        RoundError::Refused { problem, .. }
-            if problem.code() == ErrorCode::ProtocolVersion
-                && agent.view().cluster_version().is_first() =>
-        {
-            tracing::warn!(%error, "{}", TooOld(&peer.address));
         }
         // The peer is down or restarting, which is ordinary, or this node reached itself through a
         // seed address.

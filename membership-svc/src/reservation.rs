@@ -5,7 +5,7 @@ use dynamo_core::membership::messages::membership::{
     RESERVATION_PATH, ReservationDocument, ReservationRequest,
 };
 use dynamo_core::membership::reservation::Ballot;
-use http::{Method, StatusCode};
+use http::Method;
 use service_kit::peer::{PeerClient, PeerRequest};
 use tokio::task::JoinSet;
 
@@ -55,8 +55,6 @@ async fn ask(client: &PeerClient, member: NodeId, address: &str, body: Reservati
     let body = serde_json::to_vec(&body).expect("IDs and a flag are always JSON");
     let request = PeerRequest::idempotent(Method::POST, address, RESERVATION_PATH, PROMPT_TIMEOUT);
     match client.call(request.to(member).json(body.into())).await {
-        // An older release keeps no reservations, and must not block removals.
-        Ok(response) if response.status == StatusCode::NOT_FOUND => true,
         Ok(response) => serde_json::from_slice(&response.body)
             .is_ok_and(|document: ReservationDocument| document.granted),
         Err(_) => false,

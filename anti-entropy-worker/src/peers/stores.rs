@@ -73,10 +73,7 @@ impl Stores {
         node: NodeId,
         update: RecoveryUpdate,
     ) -> Result<StoreReport, CallError> {
-        match self.in_foreground().post(node, RECOVERY_PATH, &update).await {
-            Err(error) if is_of_earlier_release(&error) => Ok(StoreReport::default()),
-            other => other,
-        }
+        self.in_foreground().post(node, RECOVERY_PATH, &update).await
     }
 
     /// Asks a region if it has sent everything. With `start` it first begins a comparison.

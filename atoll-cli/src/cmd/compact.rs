@@ -105,7 +105,6 @@ async fn compact(
 fn absence(files: &Files) -> String {
     match files.refused.as_deref() {
         None => "it does not respond".to_owned(),
-        Some("unknown_route") => "it runs an earlier release".to_owned(),
         Some(code) => format!("request rejected with {code}"),
     }
 }

@@ -71,12 +71,6 @@ impl Health {
                 rows.add_row(vec!["clock skew".into(), clocks_apart(ms)]);
             }
             output.table(&rows)?;
-            let outdated = health.more.get("outdated").and_then(serde_json::Value::as_array);
-            for name in outdated.into_iter().flatten().filter_map(serde_json::Value::as_str) {
-                output.note(format!(
-                    "{name} runs a release that cannot read counters, sets and maps: upgrade it"
-                ));
-            }
             host_problems(&health).into_iter().for_each(|problem| output.note(problem.detail));
             note_warnings(&health, output);
             if health.more.get("upgrade_unfinalized").is_some_and(|flag| *flag == true) {

@@ -291,18 +291,6 @@ impl ClusterView {
         self.nodes().filter(|node| node.status == MemberStatus::Member)
     }
 
-    /// A node that is not known to read states ([`crate::versions::crdt`]); none may be written
-    /// while there is one.
-    pub fn node_without_states(&self) -> Option<&NodeInfo> {
-        self.nodes().find(|node| node.status.may_hold() && !node.reads_states)
-    }
-
-    /// The nodes that hold data and run a release that cannot read states. As coordinators they
-    /// return counters, sets and maps as opaque bytes.
-    pub fn outdated_nodes(&self) -> impl Iterator<Item = &NodeInfo> {
-        self.nodes().filter(|node| node.holds.is_some() && !node.reads_states)
-    }
-
     /// The node with this id or name. If several nodes have the name, the one nearest to the ring
     /// is returned (member before leaving before candidate); `None` if two are equally near.
     pub fn resolve(&self, name_or_id: &str) -> Option<NodeId> {

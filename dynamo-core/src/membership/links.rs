@@ -58,8 +58,6 @@ impl Link {
 pub enum LinkError {
     #[error("the cluster has not been founded")]
     NotFounded,
-    #[error("regions need all hosts upgraded and started; {0} is not")]
-    NotUpgraded(String),
     #[error(
         "this cluster writes formats that the other region does not read; upgrade that region, and \
          run `atoll upgrade finalize` there"
@@ -145,15 +143,6 @@ pub(super) fn links(registers: &Registers) -> Vec<Link> {
     links
 }
 
-/// Checks that all hosts support regions. An earlier release would reap tombstones without
-/// consulting other regions.
-pub fn check_hosts(view: &Membership) -> Result<(), LinkError> {
-    let cluster = view.cluster_view().ok_or(LinkError::NotFounded)?;
-    cluster
-        .node_without_states()
-        .map_or(Ok(()), |node| Err(LinkError::NotUpgraded(node.name.clone())))
-}
-
 /// True if a cluster at the version `here` notes that a region at the version `there` reads CRDTs in
 /// their second format.
 pub fn notes_second_crdt(here: ClusterVersion, there: ClusterVersion) -> bool {
@@ -189,7 +178,7 @@ pub fn link(
     if active().count() >= LINKS_MAX || known.len() >= LINKS_KNOWN_MAX {
         return Err(LinkError::TooMany);
     }
-    check_hosts(view)?;
+    view.cluster().ok_or(LinkError::NotFounded)?;
     if view.cluster_version().allows(Format::SecondCrdt) && !is_noted {
         return Err(LinkError::RegionNotFinalized);
     }

@@ -95,16 +95,15 @@ pub(super) fn compare(view: &Membership, theirs: &Digest, shared: bool) -> (Delt
         want.states.sort_unstable();
         want.states.dedup();
     }
-    want.with_buckets = !want.states.is_empty();
     (parcel.delta, want)
 }
 
-/// The other nodes whose holdings of buckets are unknown. Their states have come from the disk or
-/// through an older agent, or the nodes are of an older release.
+/// The other nodes whose holdings of buckets are unknown. Their states have come from the disk of
+/// an earlier release.
 fn lacking_buckets(view: &Membership) -> impl Iterator<Item = NodeId> + '_ {
     let lacks = |state: &&NodeState| {
         let holds = state.store.as_ref().is_some_and(|store| store.holds.is_some());
-        // Those of a candidate show that it may join a cluster with regions.
+        // Those of a candidate show release 0.5.0 that it may join a cluster with regions.
         let matters = |status: MemberStatus| status.may_hold() || status == MemberStatus::Candidate;
         let matters = || view.status(state.node).is_some_and(matters);
         holds && !state.has_buckets() && state.node != view.me() && matters()

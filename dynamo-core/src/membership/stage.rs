@@ -1,10 +1,8 @@
 //! Staging: a change that an administrator asks for is checked against the view and added to the
 //! staged changes. Nothing moves until a plan of all staged changes is committed.
 
-use super::links::links;
 use super::member::MemberStatus;
 use super::registers::{StagedChange, StagedEntry};
-use super::state::NodeState;
 use super::view::{Delta, Membership};
 use crate::id::NodeId;
 use crate::limits::CHANGES_MAX;
@@ -22,11 +20,6 @@ pub enum StageError {
     /// Only a node that never was a member can join.
     #[error("node {0} is {1}: only a candidate can join or replace")]
     NotCandidate(NodeId, MemberStatus),
-    /// An earlier release would remove deleted or expired records without asking the other regions.
-    #[error(
-        "the cluster has other regions, so node {0} must be upgraded and started before it joins"
-    )]
-    NotUpgraded(NodeId),
     /// Only a member can leave or be changed.
     #[error("node {0} is {1}: only a member can leave, be replaced or be changed")]
     NotMember(NodeId, MemberStatus),
@@ -112,10 +105,7 @@ pub fn drop_staged(view: &Membership, wall: WallMs) -> Option<Delta> {
 /// Checks the nodes of a change against their status.
 pub(super) fn check(view: &Membership, change: &StagedChange) -> Result<(), StageError> {
     let status = |node: NodeId| view.status(node).ok_or(StageError::Unknown);
-    let is_linked = links(view.registers()).iter().any(|link| !link.forgotten);
-    let is_new = |node| view.states().get(node).is_some_and(NodeState::has_buckets);
     let candidate = |node: NodeId| match status(node)? {
-        MemberStatus::Candidate if is_linked && !is_new(node) => Err(StageError::NotUpgraded(node)),
         MemberStatus::Candidate => Ok(()),
         other => Err(StageError::NotCandidate(node, other)),
     };

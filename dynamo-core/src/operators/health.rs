@@ -22,8 +22,6 @@ pub struct PartitionHealth {
     pub quorum_ok: u32,
     /// Members that still have to get or to give up a copy, summed over the partitions.
     pub pending_moves: u32,
-    /// True if there are [outdated nodes](ClusterView::outdated_nodes).
-    pub has_outdated: bool,
 }
 
 /// The health of the cluster in one word.
@@ -31,7 +29,7 @@ pub struct PartitionHealth {
 pub enum HealthStatus {
     /// Every replica is on its node, and reachable.
     Healthy,
-    /// Some replica is missing or on an outdated node, but every partition has its quorum.
+    /// Some replica is missing, but every partition has its quorum.
     Degraded,
     /// Some partition has lost its quorum of primaries (fallbacks may still take writes).
     Unavailable,
@@ -68,7 +66,6 @@ impl PartitionHealth {
             all_ok: resting.all_ok,
             quorum_ok: resting.quorum_ok + moving.quorum_ok,
             pending_moves: u32::try_from(moves.len()).unwrap_or(u32::MAX),
-            has_outdated: view.outdated_nodes().next().is_some(),
         }
     }
 
@@ -96,7 +93,7 @@ impl PartitionHealth {
     pub fn status(&self) -> HealthStatus {
         if self.partitions == 0 || self.quorum_ok < self.partitions {
             HealthStatus::Unavailable
-        } else if self.all_ok < self.partitions || self.has_outdated {
+        } else if self.all_ok < self.partitions {
             HealthStatus::Degraded
         } else {
             HealthStatus::Healthy

@@ -101,7 +101,7 @@ impl Availability {
 }
 
 /// The problems of a node that runs. Without a `view`, it knows no cluster yet. `report` is `None`
-/// if it has not sent one, as older releases do not.
+/// if it has not sent one.
 pub fn diagnose(
     view: Option<&ClusterView>,
     node: NodeId,

@@ -58,8 +58,7 @@ pub fn co_founders(delta: &Delta) -> impl Iterator<Item = &str> {
 pub fn admit_founders(delta: Delta, replies: &[Reply]) -> Delta {
     let supported = replies.iter().filter_map(|reply| match reply {
         Reply::Version(version) => Some(version.supports),
-        Reply::Older => Some(ClusterVersion::FIRST),
-        Reply::Unreachable => None,
+        Reply::Older | Reply::Unreachable => None,
     });
     let lowest = delta.cluster_version.map(|own| supported.fold(own, Ord::min));
     Delta { cluster_version: lowest.filter(|version| !version.is_first()), ..delta }
@@ -157,6 +156,8 @@ mod tests {
             admit_founders(delta, replies).cluster_version
         };
         assert_eq!(version(&[Reply::Unreachable]), latest);
-        assert_eq!(version(&[Reply::Unreachable, Reply::Older]), None);
+        let supports = ClusterVersion(ClusterVersion::LATEST.0 - 1);
+        let older = Reply::Version(ProcessVersion { supports, ..ProcessVersion::new(supports) });
+        assert_eq!(version(&[Reply::Unreachable, older]), Some(supports));
     }
 }

@@ -61,9 +61,6 @@ pub const REPORT_OWNERS: &str = "x-atoll-report-owners";
 /// The time that the cluster goes by, in milliseconds. An agent sends it with the ring to the
 /// processes of its host. If it has read enough clocks, it also sends it with its gossip.
 pub const TIME: &str = "x-atoll-time";
-/// The latest version of gossip that an agent reads. It sends it with its responses, as release
-/// 0ca4924 otherwise omits the holdings of buckets.
-pub const GOSSIP_READS: &str = "x-atoll-gossip";
 /// The time on the clock of a host, in milliseconds. Agents send it to each other with their
 /// gossip.
 pub const HOST_CLOCK: &str = "x-atoll-clock";

@@ -6,7 +6,6 @@ use axum::Json;
 use axum::extract::{Path, RawQuery, State};
 use dynamo_core::key::{Bucket, NameError};
 use dynamo_core::membership::buckets::{self, BucketError};
-use dynamo_core::membership::links::check_hosts;
 use dynamo_core::membership::messages::membership::{BucketDocument, BucketsDocument};
 use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::params::BucketProps;
@@ -89,14 +88,13 @@ pub async fn delete(
 
 /// `PUT /v1/buckets/{bucket}/regions`.
 ///
-/// Fails with 400 for an invalid name, 501 if a host runs an earlier release.
+/// Fails with 400 for an invalid name.
 pub async fn put_regions(
     State(state): State<ApiState>,
     Path(name): Path<String>,
     StrictJson(BucketRegions { regions }): StrictJson<BucketRegions>,
 ) -> Result<Json<BucketDocument>, Problem> {
     let (agent, bucket) = (&state.agent, parse(&name)?);
-    check_hosts(&agent.view()).map_err(|error| super::regions::refused(&error))?;
     let wall = agent.clock.wall();
     let setting = agent.change(|view| buckets::set_regions(view, &bucket, regions, wall));
     if setting.await.map_err(|error| problem(error, |error| refused(&error)))? {

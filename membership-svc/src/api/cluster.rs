@@ -176,7 +176,6 @@ fn refused_stage(error: &StageError) -> Problem {
         StageError::Ambiguous
         | StageError::NotCandidate(..)
         | StageError::NotMember(..)
-        | StageError::NotUpgraded(_)
         | StageError::TooMany => ErrorCode::Conflict,
     };
     Problem::new(code, error.to_string())

@@ -19,7 +19,7 @@ use super::{ApiState, problem};
 /// `PUT /v1/regions/{name}`.
 ///
 /// # Errors
-/// 409 if the name or the cluster is taken or forgotten, 501 if a host runs an earlier release.
+/// 409 if the name or the cluster is taken or forgotten, 501 if an upgrade is not finalized.
 pub async fn link(
     State(state): State<ApiState>,
     Path(name): Path<String>,
@@ -133,9 +133,7 @@ async fn change(
 pub(super) fn refused(error: &LinkError) -> Problem {
     let code = match error {
         LinkError::NotFounded => ErrorCode::NotReady,
-        LinkError::NotUpgraded(_) | LinkError::RegionNotFinalized | LinkError::NotFinalized => {
-            ErrorCode::NotImplemented
-        }
+        LinkError::RegionNotFinalized | LinkError::NotFinalized => ErrorCode::NotImplemented,
         LinkError::Name | LinkError::Itself | LinkError::TooLarge => ErrorCode::Unprocessable,
         LinkError::Unknown => ErrorCode::NotFound,
         LinkError::Forgotten(_)

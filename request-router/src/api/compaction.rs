@@ -38,7 +38,6 @@ pub async fn status(State(app): State<App>, request: Request) -> Response {
     request_body(content = Object, description = "node: its name or id"),
     responses((status = 200, description = "The compaction runs; the state of that node", body = Object),
               (status = 422, description = "There is no such node"),
-              (status = 501, description = "The node runs an earlier release"),
               (status = 503, description = "The node does not respond, or its disk has too little free space")))]
 pub async fn start(State(app): State<App>, request: Request) -> Response {
     let (call, body) = Call::begin(&app, request);
@@ -55,9 +54,6 @@ async fn start_one(call: &Call<'_>, body: Body) -> Result<ClusterCompaction, Pro
     let answers = call.app.ask_each(asked.into_iter()).await;
     match answers.first().map(|answer| &answer.said) {
         Some(NodeResponse::Ok(_)) => Ok(ClusterCompaction { nodes: reports(answers) }),
-        Some(NodeResponse::Error(problem)) if problem.code() == ErrorCode::UnknownRoute => {
-            Err(Problem::new(ErrorCode::NotImplemented, "the node runs an earlier release"))
-        }
         Some(NodeResponse::Error(problem)) => Err(problem.clone()),
         Some(NodeResponse::Unreachable) | None => {
             let problem = Problem::new(ErrorCode::NotReady, "the storage node does not respond");

@@ -52,10 +52,6 @@ pub struct Health {
     cluster_version: u32,
     /// True while this router supports a higher cluster version. It does not affect `status`.
     upgrade_unfinalized: bool,
-    /// Names of the nodes whose release cannot read counters, sets and maps. They make the cluster
-    /// `degraded`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    outdated: Vec<String>,
     /// Hosts that cannot do their job: `node`, `name`, `problem` and `detail`. A member makes the
     /// cluster `degraded`, and so does a host that fails to join.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -111,7 +107,6 @@ async fn check(call: &Call<'_>) -> Result<Health, Problem> {
         clocks_apart_ms: clocks().max().zip(clocks().min()).map(|(last, first)| last - first),
         cluster_version: ring.view.cluster_version().0,
         upgrade_unfinalized: !ring.view.cluster_version().is_finalized(),
-        outdated: ring.view.outdated_nodes().map(|node| node.name.clone()).collect(),
         host_problems: diagnosis.problems(),
         expiry_warnings: expiry_warnings(call, &hosts),
         regions: ring.view.links().map(|link| link.name.clone()).collect(),

@@ -14,7 +14,7 @@ use dynamo_core::operators::messages::top::{
 };
 use http::Method;
 use http::header::AUTHORIZATION;
-use service_kit::http::error::{ErrorCode, Problem};
+use service_kit::http::error::Problem;
 
 use super::call::Call;
 use super::fresh_json;
@@ -67,7 +67,6 @@ async fn include_others(call: &Call<'_>, path: String, top: &mut Top) -> Result<
         HostRequest { process: Process::Router, ..HostRequest::workers(Method::GET, path) };
     let hosts = ring.view.nodes().filter(|node| node.status.may_hold());
     let answers = app.ask_each_as(key, hosts.map(|node| (node, question.clone()))).await;
-    let unknown = [ErrorCode::UnknownRoute, ErrorCode::NotFound].map(ErrorCode::as_str);
     let mut seen = BTreeSet::new();
     for NodeReport { node, name, refused, report, .. } in reports::<Top>(answers) {
         let reason = match (report, refused) {
@@ -76,7 +75,6 @@ async fn include_others(call: &Call<'_>, path: String, top: &mut Top) -> Result<
                 continue;
             }
             (Some(_), _) => "it advertises the same router as another host".to_owned(),
-            (None, Some(code)) if unknown.contains(&code.as_str()) => "earlier release".to_owned(),
             (None, Some(code)) => format!("refused with {code}"),
             (None, None)
                 if ring.view.node(node).is_some_and(|it| it.addresses.router.is_none()) =>

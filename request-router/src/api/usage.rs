@@ -50,11 +50,12 @@ async fn list(call: &Call<'_>) -> Result<BucketList, Refused> {
         Err(_) => Default::default(),
     };
     let mut list = BucketList::new(props, &estimate, |bucket| call.sees(bucket));
-    let unknown = [ErrorCode::UnknownRoute, ErrorCode::NotFound].map(ErrorCode::as_str);
     for NodeReport { name, refused, report, .. } in nodes {
         match (report, refused) {
             (Some(report), _) => list.counting.extend(report.counting.then_some(name)),
-            (None, Some(code)) if unknown.contains(&code.as_str()) => list.outdated.push(name),
+            (None, Some(code)) if code == ErrorCode::ProtocolVersion.as_str() => {
+                list.outdated.push(name)
+            }
             (None, _) => list.silent.push(name),
         }
     }

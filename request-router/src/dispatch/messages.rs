@@ -21,7 +21,6 @@ use dynamo_core::wire::frame::FrameError;
 use http::{HeaderValue, StatusCode};
 use parking_lot::Mutex;
 use prometheus::Histogram;
-use service_kit::http::error::ErrorCode;
 use service_kit::limits::PIPE_BODY_BYTES_MAX;
 use service_kit::peer::{BodySink, NotSentReason, PeerClient, PeerError, PeerResponse};
 use service_kit::telemetry::trace::{NOT_RECORDED, TRACEPARENT};
@@ -29,7 +28,6 @@ use service_kit::time::Clock;
 use tokio::sync::oneshot;
 
 use super::{Answer, Reply, request};
-use crate::operations::too_old;
 use crate::ring_view::RingView;
 
 /// Room for a line before its buffer has to grow.
@@ -182,12 +180,6 @@ impl Messages {
         let mut waiting = answers.0.lock();
         match end {
             Ok(response) if response.status.is_success() => waiting.replies.clear(),
-            // The host lacks the route. With `not_ready` the next coordinator is tried.
-            Ok(response) if response.status == StatusCode::NOT_FOUND => {
-                let (problem, is_resent) =
-                    (too_old(ErrorCode::NotReady, "a replica"), response.is_resent);
-                waiting.end_all(|| Reply::Refused { refusal: problem.clone().into(), is_resent });
-            }
             Ok(response) => waiting.end_all(|| Reply::refused(response.clone())),
             Err(error) => waiting.end_all(|| Reply::Failed(error.clone())),
         }

@@ -17,7 +17,7 @@ use dynamo_core::versions::messages::watch::{
     COORDINATE_WATCH_PATH, WATCH_ANSWER_MS, WatchMessage, WatchResponse,
 };
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError, decode_frame, encode_frame};
-use http::{HeaderValue, StatusCode};
+use http::HeaderValue;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::request_id::X_REQUEST_ID;
 use service_kit::peer::{PeerError, PeerResponse};
@@ -27,7 +27,7 @@ use super::{Answer, Forward, note_failure, request};
 use crate::answer::{Coordinated, Trip};
 use crate::limits::{RING_REFRESH_WAIT, WATCH_CHECK};
 use crate::metrics::OperationKind;
-use crate::operations::{Get, Origin, too_old};
+use crate::operations::{Get, Origin};
 use crate::refused::Refused;
 use crate::ring_view::RingView;
 use crate::state::Router;
@@ -154,11 +154,6 @@ impl Router {
         };
         if response.status.is_success() {
             return AfterAttempt::Answer(response);
-        }
-        if response.status == StatusCode::NOT_FOUND {
-            // A host of an earlier release has no such route. An absent key is no refusal.
-            let problem = too_old(ErrorCode::NotImplemented, "a replica");
-            return AfterAttempt::Next(Some(problem.into()));
         }
         let refused = Refused::by_peer(response);
         if refused.problem.code() == ErrorCode::NotOwner {

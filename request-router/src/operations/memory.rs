@@ -107,8 +107,8 @@ impl ResponseMemory {
         Some(Room { bytes, reservation: Some(wait.await.ok()?) })
     }
 
-    /// Gives `found` the part of `room` that its values take. An earlier release ignores the room,
-    /// and so does a write: what exceeds it is counted if it fits.
+    /// Gives `found` the part of `room` that its values take. A write ignores the room:
+    /// what exceeds it is counted if it fits.
     pub(crate) fn settle(&self, room: Room, found: &mut Coordinated, is_write: bool) {
         let bytes: usize = found.values.iter().map(Bytes::len).sum();
         let recent = if is_write { &self.written_bytes } else { &self.read_bytes };

@@ -10,19 +10,17 @@ mod write;
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use dynamo_core::cluster_version::TooOld;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::Quorum;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::crdt::CRDT_CONTENT_TYPE;
 use dynamo_core::versions::messages::coordinate::GetMessage;
 use dynamo_core::versions::messages::operations::OperationMessage;
 use http::HeaderValue;
 use service_kit::auth::api_key::KeyId;
 use service_kit::auth::scope::Scope;
 use service_kit::bulk_deletes::Requester;
-use service_kit::http::error::{ErrorCode, Outcome, Problem};
+use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::request_id::RequestId;
 use service_kit::shutdown::Shutdown;
 
@@ -191,7 +189,6 @@ impl Router {
         let bytes = found.as_ref().map_or(0, |found| found.values.iter().map(Bytes::len).sum());
         self.busiest.count(&get.object, self.hit(origin, OperationKind::Get, bytes));
         let found = found?;
-        self.check_decoded(&found)?;
         self.metrics.siblings.observe(found.versions.sibling_count as f64);
         self.metrics.value_bytes_out.observe(bytes as f64);
         Ok(found)
@@ -242,21 +239,4 @@ impl Router {
     pub(crate) fn hit<'a>(&self, origin: Origin<'a>, kind: OperationKind, bytes: usize) -> Hit<'a> {
         Hit { at: self.clock.mono(), api_key: origin.api_key, kind, bytes }
     }
-
-    /// Refuses the result of a coordinator whose release cannot read counters, sets and maps: it
-    /// returns their stored bytes as if they were a plain value.
-    pub(crate) fn check_decoded(&self, found: &Coordinated) -> Result<(), Problem> {
-        let mut siblings = found.versions.siblings.iter();
-        if !siblings.any(|sibling| sibling.content_type.as_deref() == Some(CRDT_CONTENT_TYPE)) {
-            return Ok(());
-        }
-        let ring = self.ring()?;
-        let outdated = ring.view.outdated_nodes().find(|node| node.id == found.trip.coordinator);
-        outdated.map_or(Ok(()), |node| Err(too_old(ErrorCode::NotImplemented, &node.name)))
-    }
-}
-
-/// The error for an operation that needs `host`, whose release is no longer supported.
-pub(crate) fn too_old(code: ErrorCode, host: &str) -> Problem {
-    Problem::new(code, TooOld(host).to_string()).outcome(Outcome::NotApplied)
 }

@@ -12,7 +12,7 @@ use dynamo_core::versions::record::expiry::expiry_to_ask;
 use service_kit::http::error::ErrorCode;
 use service_kit::rng::OsEntropy;
 
-use super::{Origin, Room, too_old};
+use super::{Origin, Room};
 use crate::answer::Coordinated;
 use crate::dispatch::Forward;
 use crate::metrics::OperationKind;
@@ -167,9 +167,6 @@ impl Router {
         let mut may_be_retry = false;
         if let OperationMessage::Put(put) = &message {
             may_be_retry = write.name.is_some() && put.is_harmful_twice(props.reconciliation);
-        } else if let Some(node) = ring.view.outdated_nodes().next() {
-            // As a replica it could drop concurrent changes.
-            return Err(too_old(ErrorCode::NotImplemented, &node.name).into());
         }
         let forward = Forward::write(write, ring, origin, may_be_retry).until(turn.deadline);
         let mut found = self.forward(forward, &message, &bytes).await?;

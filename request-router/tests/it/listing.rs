@@ -209,7 +209,7 @@ fn details_are_missing_only_from_a_page_that_is_not_complete() {
     let cluster = Cluster::start(3);
     put(&cluster, &["b/a", "b/b"]);
     // These nodes list keys, but cannot read them.
-    cluster.set_all(&Mode::EarlierRelease);
+    cluster.set_all(&Mode::ListsOnly);
     assert_eq!(keys(&cluster.get("/v1/kv/b")), ["a", "b"]);
     assert!(cluster.get("/v1/kv/b?details").status >= 500);
     let partial = cluster.get("/v1/kv/b?details&notfound_ok");

@@ -34,8 +34,6 @@ enum Act {
     /// The time is over without a change.
     Nothing,
     Refuse(ErrorCode),
-    /// It does not know the route.
-    Old,
     /// It answers nothing any more, as if its host was cut off.
     Frozen,
 }
@@ -100,7 +98,6 @@ async fn coordinate_watch(State(node): State<Arc<Node>>, body: Bytes) -> Respons
     let mut values = Vec::new();
     match act {
         Act::Refuse(code) => return Problem::new(code, "no").into_response(),
-        Act::Old => return Problem::new(ErrorCode::UnknownRoute, "no").into_response(),
         Act::Deletion => {
             versions = VersionsView { context: Some("Dg".into()), deleted: true, ..versions };
         }
@@ -282,17 +279,6 @@ fn a_watch_leaves_a_node_that_fell_silent() {
         node.act.send_replace(Act::News);
     }
     assert_eq!(asking.join().unwrap().status, 200);
-}
-
-#[test]
-fn nodes_of_an_earlier_release_cannot_watch() {
-    let scene = Scene::start();
-    scene.act(Act::Old);
-    let refused = scene.cluster.get("/v1/kv/b/k?watch");
-    assert_eq!((refused.status, &refused.json()["code"]), (501, &"not_implemented".into()));
-    // One upgraded replica is enough.
-    scene.nodes[1].act.send_replace(Act::News);
-    assert_eq!(scene.cluster.get("/v1/kv/b/k?watch").status, 200);
 }
 
 #[test]

@@ -142,7 +142,8 @@ impl PeerGate {
                 // An older router passes this code on as 503, so that its clients try another one.
                 let is_router = role == ProcessRole::Router;
                 let code = if is_router { ErrorCode::NotReady } else { ErrorCode::ProtocolVersion };
-                Problem::new(code, error.to_string()).versions(version.0, PROTOCOL_MAX)
+                Problem::new(code, error.to_string())
+                    .versions(version.max(ClusterVersion::OLDEST_PEER).0, PROTOCOL_MAX)
             })?;
         }
         let sender = PeerSender { node: line.node, role, incarnation: line.incarnation, supports };
@@ -402,12 +403,15 @@ mod tests {
     }
 
     #[test]
-    fn a_finalized_process_refuses_older_processes_but_no_client() {
+    fn older_processes_are_refused_at_any_cluster_version_but_no_client() {
         let gate = gate();
-        let unfinalized = stamped(&identity(Some(1), 3));
+        let mut unfinalized = stamped(&identity(Some(1), 3));
+        assert!(unfinalized[X_ATOLL_SENDER].as_bytes().starts_with(b"3 "), "0.4.0 refuses it");
+        reword(&mut unfinalized, 0, "1");
+        assert!(gate.check_headers(&unfinalized).is_ok(), "as 0.5.0 sends it");
         let mut older = unfinalized.clone();
-        older.remove(X_ATOLL_SUPPORTS);
-        assert!(gate.check_headers(&older).is_ok());
+        older.insert(X_ATOLL_SUPPORTS, 2.into());
+        assert_eq!(gate.check_headers(&older).unwrap_err().code(), ErrorCode::ProtocolVersion);
 
         gate.identity.set_cluster(ClusterId(1), ClusterVersion::LATEST);
         gate.identity.set_cluster(ClusterId(1), ClusterVersion::FIRST);

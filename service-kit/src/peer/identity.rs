@@ -29,7 +29,8 @@ pub const X_ATOLL_DEADLINE_MS: HeaderName = HeaderName::from_static(DEADLINE_MS)
 
 /// Lowest supported protocol version of a message.
 pub const PROTOCOL_MIN: u32 = ClusterVersion::FIRST.0;
-/// Highest supported protocol version of a message. A process sends the cluster version it knows.
+/// Highest supported protocol version of a message. A process sends the cluster version it knows,
+/// but at least [`ClusterVersion::OLDEST_PEER`].
 pub const PROTOCOL_MAX: u32 = ClusterVersion::LATEST.0;
 
 /// The processes of a host. Each has incarnations of its own.
@@ -90,7 +91,7 @@ impl Current {
         cluster: Option<ClusterId>,
         version: ClusterVersion,
     ) -> Self {
-        let (protocol, role) = (version.0, role.as_str());
+        let (protocol, role) = (version.max(ClusterVersion::OLDEST_PEER).0, role.as_str());
         let header = text(&SenderLine { protocol, cluster, node, role, incarnation });
         Self { cluster, version, header }
     }

@@ -11,7 +11,6 @@ use dynamo_core::regions::restore::{DataStatus, RestoreCheck, UseTimes};
 use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
 use dynamo_core::repair::reap::age::is_note_due;
 use dynamo_core::time::WallMs;
-use http::StatusCode;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::peer::{PeerClient, PeerRequest};
 use tokio::task::JoinSet;
@@ -145,7 +144,7 @@ impl AgeKeeper {
     }
 }
 
-/// The horizon of a node; `None` if it does not respond. An earlier release knows none.
+/// The horizon of a node; `None` if it does not respond.
 pub(crate) async fn horizon_of(
     client: PeerClient,
     peer: NodeId,
@@ -153,9 +152,6 @@ pub(crate) async fn horizon_of(
 ) -> Option<(NodeId, HorizonResponse)> {
     let request = PeerRequest::get(address.as_deref()?, REAP_HORIZON_PATH, PROBE_TIMEOUT).to(peer);
     let answer = client.call(request).await.ok()?;
-    if answer.status == StatusCode::NOT_FOUND {
-        return Some((peer, HorizonResponse::default()));
-    }
     let answer: HorizonResponse = serde_json::from_slice(&answer.into_success().ok()?.body).ok()?;
     Some((peer, answer))
 }

@@ -30,9 +30,7 @@ use crate::ring::RingVersion;
 /// `POST` of a [`GossipMessage`], answered by one.
 pub const GOSSIP_PATH: &str = "/v1/gossip";
 
-/// The first version. Probes and digests are written in it, so that a host that is
-/// [too old](crate::cluster_version::TooOld) still reports its state, and is detected. Release 0ca4924
-/// also writes deltas in versions 1 and 2.
+/// The first version. A cluster that was never finalized writes its probes and digests in it.
 pub const GOSSIP_PROTOCOL: u32 = 1;
 
 /// The version in which deltas are written. It has region-local buckets,
@@ -107,7 +105,7 @@ pub struct Want {
     /// The staged changes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub staged: bool,
-    /// Without this flag, release 0ca4924 omits the holdings of buckets from the states.
+    /// Ignored, but release 0.5.0 sends it, and the checksum covers it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub with_buckets: bool,
     /// All API keys.

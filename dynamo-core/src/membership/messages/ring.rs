@@ -56,7 +56,7 @@ pub struct NodeInfo {
     /// The partitions that it holds of each bucket; absent if it has not reported them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub buckets: Option<ByBucket<PartitionSet>>,
-    /// True if it is known to run a release that reads states.
+    /// True once its store has reported. A router of release 0.5.0 refuses CRDTs without it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reads_states: bool,
     /// Its present store; absent while unknown.

@@ -18,16 +18,16 @@ use crate::membership::support::{WALL, founded, node, partitions, state, store};
 const NOW: Mono = Mono(1);
 const US: ClusterId = ClusterId(77);
 
-/// A cluster of one host, whose storage node is of this release or of an earlier one.
-fn agent(is_upgraded: bool) -> Membership {
-    agent_of(founded(1).events().map(|event| (**event).clone()).collect(), is_upgraded)
+/// A cluster of one host.
+fn agent() -> Membership {
+    agent_of(founded(1).events().map(|event| (**event).clone()).collect())
 }
 
-pub(super) fn agent_of(events: Vec<Event>, is_upgraded: bool) -> Membership {
+pub(super) fn agent_of(events: Vec<Event>) -> Membership {
     let mut view = Membership::new(state(0), NOW);
     view.apply(Delta { events, ..Delta::default() }, NOW).unwrap();
     let mut store = store(0, Some(PartitionSet::full(partitions())));
-    store.buckets = is_upgraded.then(|| ByBucket::all(PartitionSet::full(partitions())));
+    store.buckets = Some(ByBucket::all(PartitionSet::full(partitions())));
     view.apply(view.describe(|state| state.store = Some(store)).unwrap(), NOW).unwrap();
     view
 }
@@ -54,7 +54,7 @@ fn names(view: &Membership) -> Vec<String> {
 
 #[test]
 fn a_forgotten_cluster_stays_forgotten_and_frees_its_name() {
-    let (mut one, mut other) = (agent(true), agent(true));
+    let (mut one, mut other) = (agent(), agent());
     linked(&mut one, "us", US, WALL);
     assert_eq!(link(&one, "us", US, WALL), Ok(None));
     assert_eq!(link(&one, "eu", US, WALL), Err(LinkError::OtherName("us".to_owned())));
@@ -72,8 +72,7 @@ fn a_forgotten_cluster_stays_forgotten_and_frees_its_name() {
 
 #[test]
 fn links_are_refused_with_their_reason() {
-    let mut view = agent(true);
-    assert!(matches!(link(&agent(false), "us", US, WALL), Err(LinkError::NotUpgraded(_))));
+    let mut view = agent();
     assert_eq!(link(&view, "u.s", US, WALL), Err(LinkError::Name));
     assert_eq!(link(&view, "us", view.cluster().unwrap(), WALL), Err(LinkError::Itself));
     assert_eq!(forget(&view, "us", WALL), Err(LinkError::Unknown));
@@ -87,7 +86,7 @@ fn links_are_refused_with_their_reason() {
 fn the_second_format_of_crdts_waits_for_all_regions() {
     let allows = |view: &Membership| view.cluster_view().unwrap().allows_second_crdt();
     let handshake = |view: &Membership| links::link(view, "us", US, ClusterVersion::LATEST, WALL);
-    let mut view = agent(true);
+    let mut view = agent();
     linked(&mut view, "us", US, WALL);
     assert_eq!(handshake(&view), Ok(None), "earlier releases would refuse the fact");
 
@@ -102,7 +101,7 @@ fn the_second_format_of_crdts_waits_for_all_regions() {
 
 #[test]
 fn a_link_is_gossiped_in_a_version_that_earlier_releases_refuse() {
-    let mut view = agent(true);
+    let mut view = agent();
     let delta = linked(&mut view, "us", US, WALL);
     let names: Vec<&String> = delta.buckets.keys().collect();
     assert_eq!(names, [&format!("_linked.{}4d.us", "0".repeat(30))]);

@@ -2,7 +2,6 @@
 
 use dynamo_core::id::ClusterId;
 use dynamo_core::membership::capacity::Disks;
-use dynamo_core::membership::links;
 use dynamo_core::membership::member::MemberStatus;
 use dynamo_core::membership::messages::membership::{ClusterDocument, PlanDocument, StageRequest};
 use dynamo_core::membership::plan::{self, CommitError, Plan};
@@ -13,9 +12,7 @@ use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::ring::PartitionSet;
 use dynamo_core::time::Mono;
 
-use crate::membership::support::{
-    WALL, founding, node, partitions, state, state_with_buckets, store,
-};
+use crate::membership::support::{WALL, founding, node, partitions, state, store};
 
 const NOW: Mono = Mono(1);
 
@@ -219,21 +216,6 @@ fn impossible_changes_are_refused_when_staged_or_planned() {
     assert!(commit(&mut view).is_err());
     stage(&mut view, join(3));
     assert_eq!(codes(&forced(&view)), ["impossible"], "changes apply in their order");
-}
-
-#[test]
-fn an_earlier_release_cannot_join_a_cluster_with_regions() {
-    let mut view = Membership::new(state_with_buckets(0), NOW);
-    let states = vec![state(1), state_with_buckets(2)];
-    view.apply(Delta { states, ..Delta::default() }, NOW).unwrap();
-    stage(&mut view, join(0));
-    commit(&mut view).unwrap();
-    assert!(stage::stage(&view, join(1), WALL).is_ok());
-    let link =
-        links::link(&view, "us", ClusterId(2), view.cluster_version(), WALL).unwrap().unwrap();
-    view.apply(link, NOW).unwrap();
-    assert_eq!(stage::stage(&view, join(1), WALL).unwrap_err(), StageError::NotUpgraded(node(1)));
-    assert!(stage::stage(&view, join(2), WALL).is_ok());
 }
 
 #[test]

@@ -27,10 +27,7 @@ fn region(id: ClusterId) -> Membership {
     if let Change::Init { cluster, .. } = &mut first {
         *cluster = id;
     }
-    agent_of(
-        vec![event(&History::new(), node(0), vec![first, Change::Join { joiner: joiner(0) }])],
-        true,
-    )
+    agent_of(vec![event(&History::new(), node(0), vec![first, Change::Join { joiner: joiner(0) }])])
 }
 
 /// Applies a change as a peer would get it.

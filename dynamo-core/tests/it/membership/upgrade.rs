@@ -11,14 +11,12 @@ use dynamo_core::membership::messages::gossip::{
 use dynamo_core::membership::messages::membership::FinalizeRequest;
 use dynamo_core::membership::registers::StagedChange;
 use dynamo_core::membership::view::{Delta, Membership};
-use dynamo_core::operators::health::{HealthStatus, PartitionHealth};
-use dynamo_core::operators::hosts::Availability;
 use dynamo_core::operators::messages::log_level::ProcessName;
 use dynamo_core::operators::messages::upgrade::ProcessVersion;
 use dynamo_core::operators::upgrade::{Reply, status};
 use dynamo_core::regions::far::hello;
 use dynamo_core::regions::messages::HandshakeResponse;
-use dynamo_core::ring::{PartitionSet, RingVersion};
+use dynamo_core::ring::RingVersion;
 
 use crate::membership::gossip::{cluster, unfinalized_cluster};
 use crate::membership::support::{Sim, node, partitions, state};
@@ -151,21 +149,4 @@ fn each_obstacle_names_its_host() {
     let done = Reply::Version(ProcessVersion::new(LATEST));
     let late = status(&view, |asked, _| if asked == node(0) { Reply::Older } else { done.clone() });
     assert!(late.finalized && late.obstacles.len() == 1 && late.finalize_request().is_some());
-}
-
-/// Regression: a host went back to a release without counters, sets and maps, and the cluster
-/// stayed healthy while that host returned them as opaque bytes.
-#[test]
-fn a_host_that_cannot_read_states_degrades_the_cluster() {
-    let mut ring = unfinalized_cluster(3, 3, 9).agents[0].view.snapshot().unwrap();
-    for node in &mut ring.nodes {
-        (node.holds, node.reads_states) = (Some(PartitionSet::full(partitions())), true);
-    }
-    let health = |ring: &RingSnapshot| {
-        let view = ClusterView::from_snapshot(ring.clone()).unwrap();
-        PartitionHealth::of_cluster(&view, |_| Availability::Up).status()
-    };
-    assert_eq!(health(&ring), HealthStatus::Healthy);
-    ring.nodes[0].reads_states = false;
-    assert_eq!(health(&ring), HealthStatus::Degraded);
 }

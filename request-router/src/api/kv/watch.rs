@@ -92,10 +92,7 @@ pub(super) async fn watch(
         Some(Ok(Some(found))) => {
             let condition = condition.as_ref();
             let wish = answer::read::Wish { params, accept: &accept, condition };
-            let decoded = call.app.check_decoded(&found).map_err(Refused::from);
-            decoded
-                .and_then(|()| answer::read::respond(&found, wish))
-                .map(|response| holding(response, &found))
+            answer::read::respond(&found, wish).map(|response| holding(response, &found))
         }
         Some(Err(refused)) => Err(refused),
         Some(Ok(None)) => Ok(unchanged(message.context.as_deref())),

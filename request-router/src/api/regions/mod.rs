@@ -85,7 +85,7 @@ pub async fn forget(
     tag = "regions", params(("bucket" = String, Path, description = "1 to 64 of a-z 0-9 . _ -")),
     request_body(content = Object, description = "{\"regions\":\"none\"} or {\"regions\":\"all\"}"),
     responses((status = 200, description = "The properties of the bucket", body = Object),
-              (status = 501, description = "Some host runs an earlier release")))]
+              (status = 501, description = "An upgrade is not finalized")))]
 pub async fn of_bucket(State(app): State<App>, request: Request) -> Response {
     let (call, body) = Call::begin(&app, request);
     let result = set_regions(&call, body).await;

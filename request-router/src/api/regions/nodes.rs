@@ -252,11 +252,9 @@ impl Nodes<'_> {
             self.app.compare_regions(&self.ring, Some(self.caller)).await;
         }
         let survey = self.app.survey_regions(&self.ring, WORKER_TIMEOUT).await;
-        // A node of an earlier release refuses the question, and has no horizon.
-        let may_refuse = self.ring.view.cluster_version().is_first();
         let has_responded = |node| {
             let store = survey.stores.iter().find(|store| store.node == node);
-            store.is_some_and(|store| store.report.is_some() || (may_refuse && store.reachable))
+            store.is_some_and(|store| store.report.is_some())
         };
         let health = PartitionHealth::of_cluster(&self.ring.view, |node| {
             Availability::of(has_responded(node))

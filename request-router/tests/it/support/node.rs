@@ -64,8 +64,8 @@ pub(crate) enum Mode {
     AfterRefusal,
     /// It is dead, and a proxy answers in its place.
     DeadBehindProxy,
-    /// It is older than 0ca4924, and lacks the route for operations.
-    EarlierRelease,
+    /// It lists keys, and refuses all operations.
+    ListsOnly,
     /// It breaks the connection of one message without a word, and then refuses as overloaded.
     HangUpThenRefuse,
 }
@@ -182,7 +182,7 @@ impl Node {
             Mode::Work
             | Mode::RefusePings(_)
             | Mode::LoseResponse
-            | Mode::EarlierRelease
+            | Mode::ListsOnly
             | Mode::HangUpThenRefuse => None,
             Mode::DeadBehindProxy => Some(().into_response()),
             Mode::Frozen | Mode::Waits => {
