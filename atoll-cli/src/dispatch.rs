@@ -1,6 +1,7 @@
 //! Runs the command that was parsed.
 
 use std::future::Future;
+use std::pin::Pin;
 use std::process::ExitCode;
 
 use atoll_client::Client;
@@ -126,6 +127,8 @@ async fn run_with_client(command: Command, global: &Global, output: Output) -> D
 }
 
 fn block_on(work: impl Future<Output = Done>) -> Done {
+    // Tokio would compile the future once for each way in which it can run it.
+    let work: Pin<Box<dyn Future<Output = Done>>> = Box::pin(work);
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()

@@ -12,6 +12,7 @@ pub use listeners::{BaseSettings, Listeners, RuntimeConfig};
 
 pub use crate::run_error::RunError;
 
+use std::pin::Pin;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -199,12 +200,14 @@ pub fn run<S: Service>(flags: &CommonFlags, extra: Vec<Override>) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return refuse(S::NAME, &error, 1),
     };
-    let ended = runtime.block_on(async {
+    // Tokio would compile the future once for each way in which it can run it.
+    let service: Pin<Box<dyn Future<Output = _>>> = Box::pin(async {
         let shutdown = Shutdown::new();
         shutdown.listen_to_signals().map_err(|e| RunError::io("signal handlers", e))?;
         tokio::spawn(watchdog::run());
         S::run(ServiceContext::new(S::NAME, config, shutdown)?).await
     });
+    let ended = runtime.block_on(service);
     runtime.shutdown_timeout(RUNTIME_STOP);
     // Must happen outside the runtime, because the exporter's client blocks.
     drop(guard);
