@@ -104,6 +104,8 @@ pub struct SimConfig {
     pub conditions: bool,
     /// Syncs that fail, of 1,000.
     pub sync_fails: u64,
+    /// The agent of a node often hears no gossip for a while from the start of a membership change.
+    pub stalled_agents: bool,
     /// Disks are full for a while.
     pub full_disks: bool,
     /// Zones of the nodes; 0 if no zone is known.
@@ -188,6 +190,7 @@ impl SimConfig {
             conditions: rng.chance(1, 2),
             sync_fails: one_of(&mut rng, &[0, 0, 20]),
             breaks: one_of(&mut rng, &[0, 20, 200]),
+            stalled_agents: false,
             full_disks: false,
             zones: 0,
             reap: None,
@@ -293,22 +296,30 @@ impl SimConfig {
         Self { lost_volumes: 1, candidates: 3, changes: 4, ..Self::replacing(seed) }
     }
 
-    /// The run of a seed with strict majorities, while rings spread slowly and volumes are lost.
+    /// The run of a seed with strict quorums, while agents miss ring changes and volumes are lost.
     #[must_use]
     pub fn strict(seed: u64) -> Self {
         let run = if seed.is_multiple_of(4) { Self::rebuilding(seed) } else { Self::moving(seed) };
+        let (r, w) = match seed % 8 {
+            1 => (1, 3),
+            3 => (3, 1),
+            _ => (2, 2),
+        };
         Self {
             strict: true,
-            r: 2,
-            w: 2,
+            r,
+            w,
             durability: Durability::Fsync,
             amnesiac: None,
-            gossip: Duration::from_secs(1),
-            loss: run.loss.min(50),
+            gossip: Duration::from_millis(150),
+            stalled_agents: true,
+            loss: if seed % 8 == 7 { 150 } else { run.loss.min(50) },
+            delay_us: 500,
             flush_us: 300,
             cuts: true,
-            clients: 6,
-            requests: 60,
+            clients: 5,
+            requests: 50,
+            pause_ms: 300,
             ..run
         }
     }

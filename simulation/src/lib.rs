@@ -25,6 +25,7 @@
 //! | [`checks`] | what a run must satisfy |
 //! | [`regions`] | several clusters with their links, in a simulation of their own |
 //! | [`aged`] | years of a shop on such clusters, in accelerated time |
+//! | [`scripted`] | steps that random runs take too rarely |
 //! | [`values`], [`strategy`], [`model`] | small values, random values and a naive model, for all tests |
 //!
 //! Every node uses the ring that its own agent computes from the history. So nodes and routers see
@@ -69,6 +70,7 @@ pub mod config;
 pub mod model;
 pub mod mutant;
 pub mod regions;
+pub mod scripted;
 pub mod strategy;
 pub mod values;
 mod workloads;

@@ -97,8 +97,6 @@ pub struct GetEntry {
     pub began: Mono,
     /// Every version with its put and its bytes (`None` for a tombstone).
     pub versions: Vec<(PutId, Option<String>)>,
-    /// The puts that the clock of its record covers, and those in records that were reaped before.
-    pub known: BTreeSet<PutId>,
     /// True if all N primaries answered it.
     pub complete: bool,
 }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::checks::history::{GetEntry, History, PutEnd, PutEntry, Versions};
+use crate::checks::history::{History, PutEnd, PutEntry, Versions};
 use crate::checks::known::{Findings, KnownIssue};
 use dynamo_core::id::PutId;
 use dynamo_core::params::Reconciliation;
@@ -185,29 +185,6 @@ pub fn check_shown_stay(history: &History) -> Result<(), String> {
                     get.key
                 ));
             }
-        }
-    }
-    Ok(())
-}
-
-/// Checks that a strict read knows every write that was acknowledged before it began. In a
-/// last-write-wins bucket it may know a later one instead. [`crate::checks::audit`] checks that a
-/// record shows the writes that it knows.
-///
-/// # Errors
-/// A write that the read missed.
-pub fn check_strict_read(
-    history: &History,
-    get: &GetEntry,
-    rule: Reconciliation,
-) -> Result<(), String> {
-    let (GetEntry { key, began, .. }, latest) = (get, history.latest(get.known.iter()));
-    for (id, put) in history.promised().filter(|(_, put)| put.key == *key && put.ended <= *began) {
-        let is_overwritten = rule == Reconciliation::Lww && latest >= put.stamps.0;
-        if !get.known.contains(id) && !is_overwritten {
-            return Err(format!(
-                "strict reads: the read of key {key} at {began:?} missed put {id}"
-            ));
         }
     }
     Ok(())

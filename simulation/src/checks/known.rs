@@ -72,6 +72,8 @@ known_issues! {
     WrongExpiryAfterStart = "wrong-expiry-after-start",
     /// An old snapshot passes its check at a peer that knows of no removed tombstones.
     SnapshotServesDeletedValues = "snapshot-serves-deleted-values",
+    /// A strict quorum below a majority consists of former owners that a transfer has not waited for.
+    SmallQuorumMissesMove = "small-quorum-misses-move",
     /// A force-removed node that still coordinates acknowledges writes that the cluster refuses.
     RemovedHostAcknowledgesWrites = "removed-host-acknowledges-writes",
     /// A force-removed node that does not know it yet sends deleted values to another region.

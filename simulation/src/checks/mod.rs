@@ -3,6 +3,7 @@
 //! | module | what |
 //! |---|---|
 //! | [`audit`], [`ring_audit`] | the rules that must hold after every step |
+//! | [`strict`] | strict reads see every acknowledged write |
 //! | `liveness` | every membership change completes once faults stop |
 //! | `ending` | the quiet period, and the comparison of all replicas |
 //! | [`history`], [`invariants`], [`edits`] | the operations as clients saw them, and their checks |
@@ -16,3 +17,4 @@ pub mod invariants;
 pub mod known;
 mod liveness;
 pub mod ring_audit;
+pub mod strict;

@@ -42,8 +42,19 @@ impl World {
             return self.change_n(at);
         }
         if let Some(change) = self.choose_change(at) {
+            if self.config.stalled_agents {
+                let any = self.rng.below(self.nodes.len() as u64) as usize;
+                let is_join = matches!(change, StagedChange::Join { .. });
+                let node = if is_join { any } else { index_of(change.node()) };
+                let stall = Duration::from_millis(self.rng.below(15_000));
+                self.nodes[node].stalled_until = self.now.plus(stall);
+            }
             self.commit(at, change);
         }
+    }
+
+    pub(crate) fn is_agent_stalled(&self, at: usize) -> bool {
+        !self.healed && self.now < self.nodes[at].stalled_until
     }
 
     fn choose_change(&mut self, at: usize) -> Option<StagedChange> {
@@ -153,7 +164,9 @@ impl World {
     /// Exchanges the history with every member that responds, at once.
     fn announce(&mut self, at: usize) {
         let mut peers = audience(&self.nodes[at].agent.membership);
-        peers.retain(|peer| self.responds(at, index_of(*peer)));
+        peers.retain(|peer| {
+            self.responds(at, index_of(*peer)) && !self.is_agent_stalled(index_of(*peer))
+        });
         let pulls = peers.iter().map(|peer| (index_of(*peer), at));
         for (from, to) in pulls.chain(peers.iter().map(|peer| (at, index_of(*peer)))) {
             let events = self.nodes[from].agent.membership.everything().events;

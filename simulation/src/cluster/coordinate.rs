@@ -80,8 +80,18 @@ impl World {
                     self.covered("read with a pending owner");
                 }
                 let (id, began) = (self.number(), self.now);
-                let run =
-                    GetRun { op, key, asker, timer: None, began, is_everywhere, living, write };
+                let stranded = self.stranded_puts(at, key);
+                let run = GetRun {
+                    op,
+                    key,
+                    asker,
+                    timer: None,
+                    began,
+                    is_everywhere,
+                    living,
+                    stranded,
+                    write,
+                };
                 self.drive_get(at, id, run, effects);
             }
         }
@@ -236,14 +246,12 @@ impl World {
         } else {
             self.versions_written(&outcome.record)
         };
-        let mut known = self.audit.puts_within(run.key, outcome.record.clock());
-        known.extend(self.reaped.get(&run.key).into_iter().flatten());
+        self.check_strict_read(run, &outcome.record);
         let answer = Answer::Got {
             versions,
             etag: version_set_etag(&outcome.record, self.wall(at)),
             context: read_context(&outcome.record, outcome.fastest),
             primaries: outcome.primaries,
-            known,
             began: run.began,
         };
         self.answer(at, run.asker, answer);

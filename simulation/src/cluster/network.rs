@@ -152,7 +152,6 @@ pub(crate) enum Answer {
         context: Option<CausalContext>,
         etag: Option<Etag>,
         primaries: u8,
-        known: BTreeSet<PutId>,
         began: Mono,
     },
     Stored {

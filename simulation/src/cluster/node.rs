@@ -12,7 +12,7 @@ use crate::cluster::worker::Worker;
 use crate::cluster::world::Event;
 use crate::cluster::writing::WriteRun;
 use crate::workloads::watching::Watch;
-use dynamo_core::id::{Incarnation, NodeId, PartitionId, StoreId};
+use dynamo_core::id::{Incarnation, NodeId, PartitionId, PutId, StoreId};
 use dynamo_core::repair::handoff::HintSchedule;
 use dynamo_core::repair::transfer::{Inventory, Progress};
 use dynamo_core::requests::failure_detector::FailureDetector;
@@ -78,6 +78,8 @@ pub(crate) struct GetRun {
     pub(crate) is_everywhere: bool,
     /// See `World::living`.
     pub(crate) living: Vec<Dot>,
+    /// The puts that it may miss, by the limit of small strict quorums.
+    pub(crate) stranded: BTreeSet<PutId>,
     /// The number of the write that this read is for, and its requirements.
     pub(crate) write: Option<(u64, ReadNeeds)>,
 }
@@ -160,6 +162,8 @@ pub(crate) struct Node {
     pub(crate) flush_at: Mono,
     /// Until then, its disk takes no values from other nodes.
     pub(crate) full_until: Mono,
+    /// Until then, its agent hears no gossip.
+    pub(crate) stalled_until: Mono,
     pub(crate) durable: Ticket,
     pub(crate) waiting: Vec<(Ticket, AfterCommit)>,
     pub(crate) view: FailureDetector,
@@ -206,6 +210,7 @@ impl Node {
             store: Store::default(),
             flush_at: Mono(0),
             full_until: Mono(0),
+            stalled_until: Mono(0),
             durable: 0,
             waiting: Vec::new(),
             view: FailureDetector::new(),

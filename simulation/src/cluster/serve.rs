@@ -66,6 +66,7 @@ impl World {
             }
             Body::Refused { call } => self.peer_refused(at, call),
             Body::Answer { .. } => {}
+            Body::Gossip { .. } | Body::GossipResponse { .. } if self.is_agent_stalled(at) => {}
             Body::Gossip { round, message } => self.gossip_asked(at, from, round, *message),
             Body::GossipResponse { round, message, clock } => {
                 self.gossip_answered(at, round, message, clock);

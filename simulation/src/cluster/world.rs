@@ -158,7 +158,7 @@ impl World {
         }
     }
 
-    fn start_all(&mut self) {
+    pub(crate) fn start_all(&mut self) {
         for node in 0..self.nodes.len() {
             if self.config.late == Some(node) {
                 self.covered("late founder");

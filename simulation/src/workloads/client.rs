@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::checks::history::{GetEntry, PutEnd, PutEntry};
-use crate::checks::invariants::check_strict_read;
 use crate::cluster::network::Answer;
 use crate::cluster::router::Router;
 use crate::cluster::store::Key;
@@ -172,10 +171,10 @@ impl World {
             | Answer::Refused(Outcome::NotApplied)
             | Answer::NotOwner(_)
             | Answer::Unreachable => self.finish(client, PutEnd::Fail),
-            Answer::Got { versions, context, etag, primaries, known, began } => {
+            Answer::Got { versions, context, etag, primaries, began } => {
                 let key = current.key;
                 let complete = !self.config.copies && primaries >= self.config.n;
-                let get = GetEntry { client, key, began, versions, known, complete };
+                let get = GetEntry { client, key, began, versions, complete };
                 self.note_read(get, context, etag);
                 self.finish(client, PutEnd::Ok);
             }
@@ -231,10 +230,6 @@ impl World {
             ));
         }
         self.note(|| format!("client {}: read of key {}: {:?}", get.client, get.key, get.versions));
-        if self.config.reads_its_writes() {
-            self.covered("strict read checked");
-            self.demand(check_strict_read(&self.history, &get, self.config.reconciliation));
-        }
         self.history.gets.push(get);
     }
 

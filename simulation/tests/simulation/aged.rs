@@ -16,10 +16,10 @@ use super::setting;
 const ONE_OF: u64 = 500;
 const SEEDS_MIN: u64 = 4;
 
-const COUNTERS: u64 = 24;
+pub(super) const COUNTERS: u64 = 24;
 
 /// The length of a run. `just nightly` runs three years.
-const DAYS: u64 = 120;
+pub(super) const DAYS: u64 = 120;
 
 /// The faults of CRDTs in their first format.
 const UNTIL_FINALIZED: &[KnownIssue] = &[

@@ -14,6 +14,7 @@ use simulation::checks::audit::Audit;
 use simulation::checks::history::{GetEntry, History, PutEnd, PutEntry};
 use simulation::checks::invariants::{self, Promises};
 use simulation::checks::known::{Findings, KnownIssue};
+use simulation::checks::strict;
 use simulation::values::{context_of, node, put};
 
 /// All promises that a run with siblings can make.
@@ -41,14 +42,7 @@ fn good() -> History {
         ended: Mono(10),
     };
     let version = |id: u128, body: &str| (PutId(id), Some(body.to_owned()));
-    let get = |versions| GetEntry {
-        client: 0,
-        key: 0,
-        began: Mono(5),
-        versions,
-        known: [].into(),
-        complete: true,
-    };
+    let get = |versions| GetEntry { client: 0, key: 0, began: Mono(5), versions, complete: true };
     let last = vec![version(2, "two"), version(3, "three")];
     History {
         puts: BTreeMap::from([
@@ -156,8 +150,7 @@ fn strict_read_must_know_every_earlier_acknowledged_write() {
     history.puts.get_mut(&PutId(2)).expect("put").stamps = (Hlc(5), Hlc(5));
     let passes = |began, known: &[u128], rule| {
         let known = known.iter().copied().map(PutId).collect();
-        let get = GetEntry { began: Mono(began), known, ..history.gets[0].clone() };
-        invariants::check_strict_read(&history, &get, rule).is_ok()
+        strict::missed(&history, 0, Mono(began), &known, rule).is_empty()
     };
     assert!(passes(5, &[], Reconciliation::Siblings) && passes(20, &[1], Reconciliation::Siblings));
     assert!(!passes(20, &[], Reconciliation::Siblings), "a later overwrite is no excuse");

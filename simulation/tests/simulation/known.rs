@@ -1,7 +1,7 @@
 //! The known issues, and their page in the manual.
 
 use simulation::checks::known::KnownIssue;
-use simulation::{Mutant, SimConfig, run};
+use simulation::{SimConfig, run, scripted};
 
 const PAGE: &str = include_str!("../../../docs/known-issues.md");
 const UPGRADE: &str = include_str!("../../../docs/upgrade.md");
@@ -58,9 +58,17 @@ fn replaced_value_returns() {
 
 #[test]
 fn new_replica_keeps_duplicate() {
-    // One seed in thousands shows it. This one needs the timing of a mutant that only delays hints.
-    let of = |seed| SimConfig::copies(seed).with(Mutant::HintWaitsForAllOwners);
-    check_still_occurs(KnownIssue::NewReplicaKeepsDuplicate, of, 303_309_889);
+    let siblings = scripted::duplicate_after_anti_entropy();
+    assert_eq!(siblings, [1, 2], "if it no longer occurs, delete its variant, section and test");
+}
+
+#[test]
+fn small_quorum_misses_move() {
+    check_still_occurs(
+        KnownIssue::SmallQuorumMissesMove,
+        |seed| SimConfig::strict(8 * seed + 1),
+        12,
+    );
 }
 
 #[test]

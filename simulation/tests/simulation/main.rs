@@ -15,6 +15,7 @@ mod edit_checks;
 mod known;
 mod overload;
 mod regions;
+mod search;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -51,11 +52,16 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
     (Mutant::LossReportedOnce, 216),
     (Mutant::LostLastWriteAcknowledged, 125),
     (Mutant::NewDiskOldEpoch, 85),
+    (Mutant::NewOwnerReadsEarly, 15),
     (Mutant::NoNewEpoch, 107),
-    (Mutant::ReadersAloneConfirm, 271),
+    (Mutant::OtherRingsIgnored, 23),
+    (Mutant::ReadersAloneConfirm, 278),
+    (Mutant::PendingOwnerLists, 14),
     (Mutant::ReapForgetsCounters, 279),
+    (Mutant::RefusalForgetsFirstCopy, 39),
     (Mutant::ReplacesUnconfirmed, 64),
     (Mutant::TouchWithNewStamp, 14),
+    (Mutant::WatchBeginsAfterRead, 24),
 ];
 
 /// Seeds of a kind that reach a rare behaviour, or once showed a bug.
@@ -108,7 +114,7 @@ const MOVING: Kind =
 const STRICT: Kind = Kind {
     name: "strict",
     of: SimConfig::strict,
-    one_of: 6,
+    one_of: 10,
     must_cover: &["strict read checked", "host replaced itself", "read with a pending owner"],
 };
 const FULL_DISK: Kind = Kind {
@@ -162,6 +168,11 @@ const WATCHING: Kind =
 
 const EDITING: Kind =
     Kind { name: "editing", of: SimConfig::editing, one_of: 6, must_cover: EDITING_MUST_COVER };
+
+const KINDS: &[Kind] = &[
+    RANDOM, HARSH, DELETING, BUFFERED, MOVING, STRICT, FULL_DISK, REPLACING, REBUILDING, REAPING,
+    REPEATING, RETRYING, LARGE, LAST_WRITE, LISTING, COPIES, WATCHING, EDITING,
+];
 
 #[expect(clippy::disallowed_methods, reason = "switches of the test, not inputs of the core")]
 fn setting(name: &str) -> Option<u64> {

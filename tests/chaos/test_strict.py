@@ -1,0 +1,45 @@
+"""Strict quorums at a host that has missed a ring change."""
+
+import signal
+
+import pytest
+
+from tests.support.harness import eventually
+from tests.support.hosts import Hosts
+from tests.support.http import fetch, get_json, request
+
+pytestmark = [pytest.mark.ci, pytest.mark.chaos, pytest.mark.isolated]
+
+
+def test_outdated_ring_forms_no_second_quorum(binary):
+    """Host 4 leaves while its agent is frozen. With host 3, it then has a majority of some keys' former owners."""
+    with Hosts(binary, 4) as hosts:
+
+        def url(k, key, quorum):
+            return f"{hosts.url(k)}/v1/kv/carts/{key}?{quorum}=2"
+
+        def owners(key):
+            return {node["name"] for node in get_json(f"{hosts.url(1)}/v1/ring/preference?bucket=carts&key={key}")["list"][:3]}
+
+        def has_moved(k):
+            nodes = get_json(f"{hosts.url(k)}/v1/ring")["nodes"]
+            return len({node["holds"] for node in nodes if node["status"] == "member"}) == 1
+
+        keys = [key for key in range(100) if owners(key) >= {"host-3", "host-4"}][:3]
+        assert keys
+        hosts.processes[4, "membership"].send_signal(signal.SIGSTOP)
+        hosts.atoll("stage", "leave", "host-4")
+        hosts.atoll("commit", get_json(f"{hosts.url(1)}/v1/cluster/plan")["plan"])
+        eventually("the other hosts hold everything", lambda: all(map(has_moved, (1, 2, 3))), 120)
+
+        hosts.cut([1, 2], [3, 4])
+        for key in keys:
+            eventually("the majority takes the write", lambda key=key: fetch("PUT", url(1, key, "pw"), "book", {"Idempotency-Key": "book"}))
+            # The router of host 4 finds the unreachable hosts, and tries several coordinators.
+            for _ in range(3):
+                assert request("GET", url(4, key, "pr")).status in (503, 504)
+            assert request("PUT", url(4, key, "pw"), "pen").status in (503, 504)
+
+        hosts.heal()
+        for key in keys:
+            assert "book" in eventually("host 4 serves again", lambda key=key: (read := request("GET", url(4, key, "pr"))).status < 500 and read.text)
