@@ -4,7 +4,7 @@ import collections
 import itertools
 import json
 import random
-import time
+import re
 import uuid
 
 from tests.chaos.workloads import OK, REFUSED, UNKNOWN, Door, Verdict, Workload
@@ -12,8 +12,6 @@ from tests.chaos.workloads import OK, REFUSED, UNKNOWN, Door, Verdict, Workload
 ATTEMPTS = 3
 # So many acknowledged requests are repeated too, as if the response had been lost.
 LOST_RESPONSES = 0.1
-# A change that takes this long has waited for a coordinator that is down, and may have been applied there before its router asked another.
-ROUTER_RETRY_S = 1.5
 
 History = list[tuple]
 Stored = dict[str, list[str]]
@@ -24,10 +22,9 @@ def attempts(door: Door, method: str, path: str, change: dict | None = None, con
     name, outcomes = {"Idempotency-Key": str(uuid.uuid4())} | ({"X-Atoll-Context": context} if context else {}), list[str]()
     name |= {"If-Match": etag} if etag else {}
     while len(outcomes) < ATTEMPTS and (OK not in outcomes or random.random() < LOST_RESPONSES):
-        began = time.monotonic()
-        outcome, _ = door.write(method, path, change and json.dumps(change), name)
-        if change and outcome == OK and time.monotonic() - began > ROUTER_RETRY_S:
-            outcomes.append(UNKNOWN)
+        outcome, headers = door.write(method, path, change and json.dumps(change), name)
+        if change and outcome == OK and (asked := re.search(r"attempts;desc=(\d+)", headers["server-timing"])):
+            outcomes += [UNKNOWN] * (int(asked[1]) - 1)
         outcomes.append(outcome)
     return outcomes
 

@@ -121,7 +121,11 @@ fn timing(headers: &mut HeaderMap, trip: Trip) {
         let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         write!(text, "{name};dur={}.{:03}", us / 1000, us % 1000)
     };
-    let written = part("coordinator", trip.coordination).and_then(|()| part(", total", trip.total));
+    let mut written =
+        part("coordinator", trip.coordination).and_then(|()| part(", total", trip.total));
+    if trip.attempts > 1 {
+        written = written.and_then(|()| write!(text, ", attempts;desc={}", trip.attempts));
+    }
     if let (Ok(()), Ok(value)) = (written, HeaderValue::try_from(text)) {
         headers.insert(SERVER_TIMING, value);
     }

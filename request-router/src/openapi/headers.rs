@@ -86,7 +86,10 @@ const EVIDENCE: Headers = &[
     (HINTED, "Replicas that fallbacks keep for nodes that were not reached."),
     (COORDINATOR, "The node that coordinated the request."),
     (DURABILITY, "Durability of the acknowledged copies: `fsync` or `buffered`."),
-    ("server-timing", "Milliseconds at the coordinator, and in total."),
+    (
+        "server-timing",
+        "Milliseconds at the coordinator, and in total; `attempts` if several coordinators were asked.",
+    ),
 ];
 
 /// Responses with stored bytes.

@@ -9,7 +9,6 @@ use dynamo_core::versions::apply::delete_wins::SessionHints;
 use dynamo_core::versions::messages::coordinate::{Condition, ContentDto, EditMessage, PutMessage};
 use dynamo_core::versions::messages::operations::OperationMessage;
 use dynamo_core::versions::record::expiry::expiry_to_ask;
-use service_kit::http::error::ErrorCode;
 use service_kit::rng::OsEntropy;
 
 use super::{Origin, Room};
