@@ -3,3 +3,4 @@
 #![allow(clippy::unwrap_used, reason = "a test fails where its setup does")]
 
 pub mod agent;
+pub mod wait;

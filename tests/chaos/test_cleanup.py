@@ -1,5 +1,6 @@
 """Clock truncation and tombstone removal over days, in the two regions of `aging.py`."""
 
+import contextlib
 import itertools
 import json
 import threading
@@ -27,7 +28,9 @@ def test_a_key_that_was_busy_during_the_daily_scan_is_truncated(binary, tmp_path
 
         def keep_busy(k):
             while not stop.is_set():
-                increment(k)
+                # A jump of the clock times out the connections that are open.
+                with contextlib.suppress(ConnectionError):
+                    increment(k)
 
         for k in itertools.islice(itertools.cycle(us.numbers()), 60):
             if len(regions.record(name)[0]) > ACTORS_MAX + 3:

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use service_kit::http::error::ErrorCode;
+use test_support::wait;
 
 use crate::support::{Cluster, Mode, dead_address, request, snapshot};
 
@@ -103,7 +104,9 @@ fn health_counts_the_nodes_that_answer() {
     members[0].1 = dead_address();
     cluster.agent.publish(&snapshot(2, &members));
     let mut health = health;
+    let deadline = wait::Deadline::start();
     while health["nodes_reachable"] != 2 {
+        deadline.check();
         health = cluster.get("/v1/cluster/health").json();
     }
     assert_eq!(health["status"], "degraded");
@@ -174,7 +177,9 @@ fn a_router_without_a_ring_is_not_ready() {
         service_kit::launch::ServiceContext::new("router", config, shutdown.clone()).unwrap();
     use service_kit::launch::Service;
     let running = runtime.spawn(request_router::RequestRouter::run(context));
+    let deadline = wait::Deadline::start();
     let ports: serde_json::Value = loop {
+        deadline.check();
         match std::fs::read(&ports) {
             Ok(text) => break serde_json::from_slice(&text).unwrap(),
             Err(_) => std::thread::yield_now(),

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use service_kit::auth::config::{AuthConfig, AuthMode};
 use service_kit::auth::scope::Scope;
+use test_support::wait;
 
 use crate::permissions::{Who, ask, save};
 use crate::support::Cluster;
@@ -34,9 +35,7 @@ fn a_change_that_is_refused_for_overload_is_logged() {
     let mut held = TcpStream::connect(cluster.router).unwrap();
     held.write_all(b"PUT /v1/buckets/b HTTP/1.1\r\nhost: a\r\ncontent-type: application/json\r\ncontent-length: 9\r\n\r\n")
         .unwrap();
-    while cluster.metric("atoll_admission_in_flight{pool=\"admin\"}") < 1.0 {
-        std::thread::yield_now();
-    }
+    wait::until(|| cluster.metric("atoll_admission_in_flight{pool=\"admin\"}") >= 1.0);
     assert_eq!(cluster.ask("DELETE", "/v1/cluster/stage", &[]).status, 429);
     let shed: Vec<String> = entries(&audit)
         .into_iter()

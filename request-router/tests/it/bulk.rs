@@ -15,6 +15,7 @@ use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::crdt::CRDT_CONTENT_TYPE;
 use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 use service_kit::http::error::{ErrorCode, Outcome};
+use test_support::wait;
 
 use crate::support::{Cluster, Mode, Reply, dead_address, request, snapshot};
 
@@ -175,7 +176,9 @@ fn records_are_merged_at_every_replica() {
         members[dead].1 = dead_address();
         cluster.agent.publish(&snapshot(10 - dead as u64, &members));
         let mut told = merge(&body).json();
+        let deadline = wait::Deadline::start();
         while told[expected] != 160 {
+            deadline.check();
             told = merge(&body).json();
         }
         assert_eq!(

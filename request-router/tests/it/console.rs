@@ -2,6 +2,7 @@
 
 use dynamo_core::limits::{LOAD_WINDOWS_S, PEER_SIGHT_MESSAGES_MIN, PEER_SIGHT_WINDOW_S};
 use dynamo_core::operators::messages::peers::{PeerMark, PeerSight};
+use test_support::wait;
 
 use crate::support::{Cluster, Mode, Reply};
 
@@ -101,9 +102,7 @@ fn unchanged_files_are_not_sent_again() {
 fn rates_cover_the_last_seconds() {
     let cluster = Cluster::start(3);
     let stats = || cluster.get("/v1/stats").json();
-    while stats()["window_s"] == 0 {
-        std::thread::yield_now();
-    }
+    wait::until(|| stats()["window_s"] != 0);
     cluster.put("/v1/kv/carts/alice", &[], b"1");
     cluster.get("/v1/kv/carts/alice");
     cluster.get("/v1/kv/carts/bob");
@@ -112,11 +111,9 @@ fn rates_cover_the_last_seconds() {
         let one = all.as_array().unwrap().iter().find(|one| one["operation"] == name).cloned();
         one.unwrap()
     };
-    while (count("get")["requests"].as_u64(), count("put")["requests"].as_u64())
-        != (Some(2), Some(1))
-    {
-        std::thread::yield_now();
-    }
+    wait::until(|| {
+        (count("get")["requests"].as_u64(), count("put")["requests"].as_u64()) == (Some(2), Some(1))
+    });
     let get = count("get");
     assert!(
         get["per_s"].as_f64().unwrap() > 0.0 && get["p999_ms"].as_f64() >= get["p50_ms"].as_f64(),

@@ -3,6 +3,7 @@
 
 use dynamo_core::id::PartitionId;
 use dynamo_core::repair::messages::worker::{RepairState, TransferState};
+use test_support::wait;
 
 use crate::support::{Cluster, Mode, Reply, dead_address, request, snapshot};
 
@@ -126,9 +127,7 @@ fn safe_to_stop_gives_reasons_and_warnings() {
     let mut members: Vec<_> = cluster.nodes.iter().map(|n| (n.id, n.address)).collect();
     members[2].1 = dead_address();
     cluster.agent.publish(&snapshot(2, &members));
-    while cluster.get("/v1/cluster/health").json()["nodes_reachable"] != 2 {
-        std::thread::yield_now();
-    }
+    wait::until(|| cluster.get("/v1/cluster/health").json()["nodes_reachable"] == 2);
     let risky = stop("host-1");
     assert_eq!((&risky["safe"], &risky["partitions_at_risk"]), (&false.into(), &8.into()));
     let reason = &risky["reasons"][0];
@@ -146,7 +145,9 @@ fn partitions_that_a_node_does_not_hold_yet_are_pending_moves() {
     newer.nodes[1].holds = None;
     cluster.agent.publish(&newer);
     let mut health = cluster.get("/v1/cluster/health").json();
+    let deadline = wait::Deadline::start();
     while health["pending_moves"] == 0 {
+        deadline.check();
         health = cluster.get("/v1/cluster/health").json();
     }
     assert_eq!((&health["pending_moves"], &health["status"]), (&8.into(), &"degraded".into()));

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use service_kit::http::error::{ErrorCode, Outcome};
+use test_support::wait;
 
 use crate::support::{Cluster, Mode};
 
@@ -46,7 +47,9 @@ fn unreachable_nodes_are_answered_as_quorum_unavailable() {
     let dead: Vec<_> =
         cluster.nodes.iter().map(|node| (node.id, crate::support::dead_address())).collect();
     cluster.agent.publish(&crate::support::snapshot(2, &dead));
+    let deadline = wait::Deadline::start();
     let reply = loop {
+        deadline.check();
         let reply = cluster.put("/v1/kv/b/k", &[], b"v");
         if reply.status != 204 {
             break reply;
@@ -67,7 +70,9 @@ fn refusal_waits_for_the_attempts_that_run() {
     cluster.set_all(&refuse);
     cluster.nodes[0].set(Mode::AfterRefusal);
     let mut waited = 0;
+    let deadline = wait::Deadline::start();
     while waited < 3 {
+        deadline.check();
         cluster.shared.refused.store(0, Ordering::Relaxed);
         let before = (cluster.nodes[0].seen(), cluster.coordinated());
         let reply = cluster.put("/v1/kv/b/k", &[], b"v");
@@ -84,7 +89,9 @@ fn outcome_is_unknown_if_another_attempt_never_answers() {
     let cluster = Cluster::start(3);
     cluster.set_all(&Mode::Refuse(ErrorCode::PreconditionFailed, Outcome::NotApplied));
     cluster.nodes[0].set(Mode::Waits);
+    let deadline = wait::Deadline::start();
     loop {
+        deadline.check();
         let before = cluster.nodes[0].seen();
         let reply = cluster.put("/v1/kv/b/k?timeout_ms=900", &[], b"v");
         if cluster.nodes[0].seen() > before {
@@ -116,9 +123,7 @@ fn overload_is_refused_with_retry_after() {
     let slow = std::thread::spawn(move || {
         crate::support::request(router, "GET", "/v1/kv/b/k?timeout_ms=1500", &[], b"").status
     });
-    while cluster.coordinated() == 0 {
-        std::thread::yield_now();
-    }
+    wait::until(|| cluster.coordinated() != 0);
     let refused = cluster.get("/v1/kv/b/k");
     assert_eq!((refused.status, refused.json()["code"].as_str()), (429, Some("overloaded")));
     assert!(refused.header("retry-after").is_some());

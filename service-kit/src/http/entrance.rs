@@ -369,7 +369,9 @@ mod tests {
             let router = router.clone();
             async move { ask(&router, "/slow", None).await }
         });
+        let started = std::time::Instant::now();
         while pool.in_flight() == 0 {
+            assert!(started.elapsed().as_secs() < 90, "still waiting");
             tokio::task::yield_now().await;
         }
         assert_eq!(ask(&router, "/fast", Some("me")).await.status(), 403, "the check comes first");

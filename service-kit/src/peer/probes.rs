@@ -70,7 +70,9 @@ mod tests {
         probes.start(NodeId(1), async { panic!("a bug") });
         probes.start(NodeId(1), ready(()));
         assert_eq!(probes.tasks.len(), 1, "one probe for each node");
+        let started = std::time::Instant::now();
         while !probes.tasks.is_empty() {
+            assert!(started.elapsed().as_secs() < 90, "still waiting");
             task::yield_now().await;
             probes.forget_ended();
         }

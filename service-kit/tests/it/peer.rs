@@ -25,6 +25,7 @@ use service_kit::peer::{
 };
 use service_kit::time::Clock;
 use service_kit::tls::Tls;
+use test_support::wait;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -165,7 +166,9 @@ async fn a_call_that_waits_for_a_full_pool_is_not_sent() {
     let (client, _) = client_with(PeerConfig { connections_max: 1, ..PeerConfig::default() });
     let (holder, held_address) = (client.clone(), address.clone());
     let held = tokio::spawn(async move { holder.call(request(&held_address, "/never")).await });
+    let deadline = wait::Deadline::start();
     while metric(&server.registry, "atoll_http_connections{") != "1" {
+        deadline.check();
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     let short = PeerRequest { timeout: Duration::from_millis(50), ..request(&address, "/echo") };

@@ -13,6 +13,7 @@ use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::server::{DrainReport, ServerLimits};
 use service_kit::limits::PIPE_REQUESTS_MAX;
 use service_kit::peer::{BodySink, PeerClient, PeerConfig, PeerError, PeerRequest};
+use test_support::wait;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -177,7 +178,9 @@ async fn a_server_that_stops_answers_what_it_was_sent() {
             })
         })
         .collect();
+    let deadline = wait::Deadline::start();
     while served.load(Ordering::Relaxed) < 200 {
+        deadline.check();
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     server.shutdown.request();

@@ -19,6 +19,7 @@ use service_kit::peer::{PeerClient, PeerConfig, PeerIdentity, PeerMetrics, Proce
 use service_kit::ring_watch::{RingWatch, RingWatchConfig, RingWatchDeps, RingWatchMetrics};
 use service_kit::shutdown::Shutdown;
 use service_kit::time::Clock;
+use test_support::wait;
 use tokio::sync::watch;
 
 use crate::harness::{TIMEOUT, metric, serve};
@@ -104,12 +105,16 @@ async fn changes_arrive_and_survive_a_restart_without_the_publisher() {
     assert_eq!(metric(&first.registry, "atoll_ring_watch_version"), "4");
 
     publish.send_replace("not a number".to_owned());
+    let deadline = wait::Deadline::start();
     while metric(&first.registry, "atoll_ring_watch_polls_total{result=\"failed\"}") == "absent" {
+        deadline.check();
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert_eq!(first.watch.current().as_deref(), Some(&4), "a bad snapshot replaces nothing");
     first.shutdown.request();
+    let deadline = wait::Deadline::start();
     while !first.watch.is_finished() {
+        deadline.check();
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     server.shutdown.request();

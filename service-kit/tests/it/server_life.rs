@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::routing::get;
 use service_kit::http::server::{DrainReport, ServerLimits};
+use test_support::wait;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -60,7 +61,9 @@ async fn a_connection_ends_after_its_last_request_or_its_lifetime() {
     let server = serve(routes(), limits);
     let mut stream = TcpStream::connect(server.address).await.unwrap();
     // The connection ends with an answer and not in between, because a request may be on its way.
+    let deadline = wait::Deadline::start();
     loop {
+        deadline.check();
         stream.write_all(HELLO).await.unwrap();
         let answer = read_one(&mut stream).await;
         assert!(answer.ends_with("hello"), "{answer}");

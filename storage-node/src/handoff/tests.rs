@@ -13,6 +13,7 @@ use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::record::{Content, Record};
 use prometheus::Registry;
 use service_kit::time::Clock;
+use test_support::wait;
 
 use super::running::Running;
 use super::schedule::Handoff;
@@ -62,7 +63,9 @@ async fn a_hint_whose_sender_gave_up_is_taken_up() {
         drop(polled.await);
     }
     tokio::time::timeout(Duration::from_secs(30), async {
+        let deadline = wait::Deadline::start();
         while hints.totals().is_empty() {
+            deadline.check();
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     })

@@ -10,6 +10,7 @@ use redb::ReadableTable;
 use storage_node::config::StorageConfig;
 use storage_node::node_file::read_node_file;
 use storage_node::store::RECORDS_FILE;
+use test_support::wait;
 
 use crate::client::{Ask, Client, w};
 use crate::cluster::{Cluster, node, until};
@@ -59,7 +60,9 @@ async fn node_with_a_damaged_file_continues_with_an_empty_one() {
     }
     // The node takes writes again, as replica and as coordinator.
     tokio::time::timeout(Duration::from_secs(20), async {
+        let deadline = wait::Deadline::start();
         while client.put(cluster.address(2), "new", "v", w(3)).await.is_err() {
+            deadline.check();
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     })

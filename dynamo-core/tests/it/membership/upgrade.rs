@@ -19,7 +19,7 @@ use dynamo_core::regions::messages::HandshakeResponse;
 use dynamo_core::ring::RingVersion;
 
 use crate::membership::gossip::{cluster, unfinalized_cluster};
-use crate::membership::support::{Sim, node, partitions, state};
+use crate::membership::support::{Sim, node, state};
 
 const FIRST: ClusterVersion = ClusterVersion::FIRST;
 const LATEST: ClusterVersion = ClusterVersion::LATEST;

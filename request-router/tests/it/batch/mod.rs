@@ -7,11 +7,12 @@ mod stalled;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use dynamo_core::key::ObjectKey;
 use serde_json::{Value, json};
 use service_kit::http::error::{ErrorCode, Outcome};
+use test_support::wait;
 
 use crate::bad_input::http::message;
 use crate::support::{Cluster, Mode, Reply, request};
@@ -196,9 +197,7 @@ fn items_are_retried_and_refused_like_single_requests() {
 #[test]
 fn items_count_as_requests_for_objects() {
     let cluster = Cluster::start(3);
-    while cluster.get("/v1/stats").json()["window_s"] == 0 {
-        std::thread::yield_now();
-    }
+    wait::until(|| cluster.get("/v1/stats").json()["window_s"] != 0);
     batch(&cluster, &[put("a", "1"), get("b"), get("c")]);
     assert_eq!(cluster.metric("atoll_router_forwards_total") as u64, 3);
     assert_eq!(cluster.metric("atoll_router_batch_items_sum") as u64, 3);
@@ -210,11 +209,7 @@ fn items_count_as_requests_for_objects() {
         let all = stats["operations"].as_array().unwrap().iter();
         all.map(|one| one["requests"].as_u64().unwrap()).collect()
     };
-    let started = Instant::now();
-    while requests() != [2, 1, 0] {
-        assert!(started.elapsed() < Duration::from_secs(10), "{:?}", requests());
-        std::thread::yield_now();
-    }
+    wait::until(|| requests() == [2, 1, 0]);
 }
 
 /// A long answer is sent in pieces. While the client does not read it, no further item begins.
@@ -240,7 +235,9 @@ fn a_long_answer_waits_for_its_client() {
         .write_all(&message("POST", "/v1/batch?timeout_ms=60000", &head, body.as_bytes()))
         .unwrap();
     let mut seen = 0;
+    let deadline = wait::Deadline::start();
     loop {
+        deadline.check();
         std::thread::sleep(Duration::from_millis(300));
         let now = begun();
         if now == seen && now > 0 {
@@ -266,16 +263,10 @@ fn a_batch_ends_with_its_connection() {
     let mut stream = TcpStream::connect(cluster.router).unwrap();
     stream.write_all(&message("POST", "/v1/batch?timeout_ms=60000", &[], body.as_bytes())).unwrap();
     let running = "atoll_admission_in_flight{pool=\"objects\"}";
-    while cluster.coordinated() < 32 {
-        std::thread::yield_now();
-    }
+    wait::until(|| cluster.coordinated() >= 32);
     assert_eq!(cluster.metric(running) as u64, 32, "each running item counts");
     drop(stream);
-    let started = Instant::now();
-    while cluster.metric(running) > 0.0 {
-        assert!(started.elapsed() < Duration::from_secs(10), "it is still there");
-        std::thread::yield_now();
-    }
+    wait::until(|| cluster.metric(running) <= 0.0);
     cluster.set_all(&Mode::Work);
     std::thread::sleep(Duration::from_millis(100));
     let hedged = cluster.metric("atoll_router_hedges_total") as usize;

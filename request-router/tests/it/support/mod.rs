@@ -133,7 +133,7 @@ impl Cluster {
         let context = ServiceContext::new(RequestRouter::NAME, config, shutdown.clone()).unwrap();
         let readiness = context.readiness.clone();
         runtime.spawn(async move { RequestRouter::run(context).await.unwrap() });
-        runtime.block_on(readiness.ready());
+        test_support::wait::until(|| readiness.is_ready());
         let ports: serde_json::Value =
             serde_json::from_slice(&std::fs::read(ports).unwrap()).unwrap();
         let address = |name: &str| ports[name].as_str().unwrap().parse().unwrap();
@@ -186,6 +186,11 @@ impl Cluster {
     /// Requests that any storage node has seen.
     pub(crate) fn coordinated(&self) -> usize {
         self.nodes.iter().map(|node| node.seen()).sum()
+    }
+
+    /// Second attempts of the router. Any stall of the machine causes some.
+    pub(crate) fn hedges(&self) -> usize {
+        self.metric("atoll_router_hedges_total") as usize
     }
 
     pub(crate) fn set_all(&self, mode: &Mode) {

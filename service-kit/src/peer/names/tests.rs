@@ -81,9 +81,11 @@ async fn a_process_without_name_service_uses_the_stored_addresses() {
         let found = process(answer).resolve("h2:7710").await.ok();
         assert_eq!(found, leads.map(|last| vec![SocketAddr::new(ip(last), 7710)]), "{answer:?}");
         // The address is stored in the background.
+        let started = std::time::Instant::now();
         while NamesFile::open(dir.path()).1.get("h2").and_then(|ips| ips.last().copied())
             != leads.map(ip)
         {
+            assert!(started.elapsed().as_secs() < 90, "still waiting");
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
@@ -101,7 +103,9 @@ async fn the_next_process_knows_the_addresses_of_hosts() {
     assert_eq!(names.known("h2:7710"), None, "the name may lead elsewhere");
     names.found("h2", ip(2));
     assert_eq!(names.known("h2:7710"), at(2));
+    let started = std::time::Instant::now();
     while NamesFile::open(dir.path()).1.get("h2") != Some(&vec![ip(2), ip(1)]) {
+        assert!(started.elapsed().as_secs() < 90, "still waiting");
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     let next = process();

@@ -18,6 +18,7 @@ use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::name_state::NameState;
 use dynamo_core::versions::record::{Content, Value};
 use simulation::strategy::count;
+use test_support::wait;
 
 use super::super::Store;
 use super::super::seal::{Seal, seal_open, write_seal_of};
@@ -68,7 +69,9 @@ pub(in crate::store) fn check(store: &Store) {
 
 /// Builds the index to its end.
 pub(in crate::store) fn build(store: &Store) {
+    let deadline = wait::Deadline::start();
     while !store.has_names() {
+        deadline.check();
         match store.build_names() {
             // The file is being opened anew.
             Err(StoreError::Unavailable) => std::thread::sleep(Duration::from_millis(5)),

@@ -9,6 +9,7 @@ use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::clock::actor::{Actor, Completeness};
 use dynamo_core::versions::record::{Content, Record};
 use tempfile::TempDir;
+use test_support::wait;
 
 use super::{ME, block_on, command, context, object, put, store};
 use crate::engine::slow_reads::SlowReads;
@@ -69,7 +70,9 @@ fn a_key_in_use_is_read_while_a_bounded_number_of_others_wait_for_the_disk() {
         let mut waiting: Vec<_> = (1..READERS_MAX / 2).map(fetch).collect();
         assert!(fetch(0).await.unwrap().unwrap().is_some());
         waiting.extend((READERS_MAX / 2..KEYS).map(fetch));
+        let deadline = wait::Deadline::start();
         while reads.most_at_once() < READERS_MAX {
+            deadline.check();
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         drop(stalled);
