@@ -12,9 +12,11 @@ from pathlib import Path
 import pytest
 
 from tests.support.isolation import run_isolated
-from tests.support.tools import ROOT, build, build_release, require
+from tests.support.tools import ROOT, build, build_fuzzers, build_release, require
 
-LAST_RELEASE = "f652c848"
+LAST_RELEASE = "c1785aed"
+# The last one with cluster version 1.
+EARLY_RELEASE = "0ca4924"
 
 
 def parameter(text: str) -> tuple[str, object]:
@@ -29,9 +31,10 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     add = parser.getgroup("atoll").addoption
     add("--bin", type=os.path.abspath, metavar="DIR", help="use the binaries in DIR instead of building them")
     add("--release", action="store_true", help="build with the release profile")
-    add("--old", type=os.path.abspath, metavar="FILE", help="use this binary of the earlier release instead of building it")
+    add("--old", type=os.path.abspath, metavar="FILE", help="use this binary of the last release instead of building it")
     add("--seed", type=int, help="replay a randomized test")
     add("--set", type=parameter, action="append", default=[], metavar="NAME=VALUE", help="override a parameter of the test functions")
+    add("--prepare", action="store_true", help="only install Debian packages, and build the earlier releases and fuzzers that the tests need")
     add("--kubernetes", action="store_true", help="allow tests to use the cluster that kubectl points to, and to drain its nodes")
 
 
@@ -45,6 +48,23 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     known = {name for item in session.items if isinstance(item, pytest.Function) for name in inspect.signature(item.obj).parameters}
     if unknown := dict(session.config.option.set).keys() - known:
         raise pytest.UsageError(f"--set: no selected test has the parameter {', '.join(unknown)}")
+
+
+def install_programs(items: list[pytest.Item]) -> None:
+    require(*(name for item in items for marker in item.iter_markers("needs") for name in marker.args))
+
+
+def pytest_runtestloop(session: pytest.Session) -> bool | None:
+    if not session.config.option.prepare or session.testsfailed:
+        return None
+    install_programs(session.items)
+    fixtures = {name for item in session.items if isinstance(item, pytest.Function) for name in item.fixturenames}
+    for fixture, commit in (("old_binary", LAST_RELEASE), ("early_binary", EARLY_RELEASE)):
+        if fixture in fixtures:
+            build_release(commit)
+    if "fuzzer" in fixtures:
+        build_fuzzers()
+    return True
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
@@ -68,7 +88,7 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool:
 @pytest.fixture(scope="session", autouse=True)
 def programs(request: pytest.FixtureRequest) -> None:
     """Installs what the selected tests need before any of them starts: the package test boots from this machine's root file system."""
-    require(*(name for item in request.session.items for marker in item.iter_markers("needs") for name in marker.args))
+    install_programs(request.session.items)
 
 
 @pytest.fixture(scope="session")
@@ -83,10 +103,16 @@ def workload_binary(pytestconfig: pytest.Config) -> Path:
     return Path(pytestconfig.option.bin or build("atoll-cli", "tests"), "atoll-workload")
 
 
-@pytest.fixture
-def old_binary(request: pytest.FixtureRequest) -> Path:
-    """The `atoll` of the last release, or of the commit given as an indirect parameter."""
-    return Path(request.config.option.old or build_release(getattr(request, "param", LAST_RELEASE)))
+@pytest.fixture(scope="session")
+def old_binary(pytestconfig: pytest.Config) -> Path:
+    """The `atoll` of the last release, the oldest peer."""
+    return Path(pytestconfig.option.old or build_release(LAST_RELEASE))
+
+
+@pytest.fixture(scope="session")
+def early_binary() -> Path:
+    """The `atoll` of a release that is no peer any more. Its clients, backups, regions and unfinalized clusters must still work."""
+    return build_release(EARLY_RELEASE)
 
 
 @pytest.fixture(scope="session")

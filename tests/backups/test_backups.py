@@ -356,10 +356,9 @@ def test_unseen(binary):
 
 
 @pytest.mark.upgrade
-@pytest.mark.parametrize("old_binary", ["0ca4924"], indirect=True)
-def test_earlier(binary, old_binary):
-    """The hosts and the backups of the last release."""
-    with cluster(old_binary) as live:
+def test_earlier(binary, early_binary):
+    """The hosts and the backups of an early release."""
+    with cluster(early_binary) as live:
         old, new, saved = live.folder / "old", live.folder / "new", prepare(live, 200, ["plain"])["plain"]
         live.run("backup", "--out", old)
         live.binary = binary

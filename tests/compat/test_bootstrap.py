@@ -20,15 +20,14 @@ class AutoJoining(Hosts):
 
 
 @pytest.mark.parametrize("kind", [Hosts, AutoJoining])
-@pytest.mark.parametrize("old_binary", ["0ca4924"], indirect=True)
 def test_older_founder_is_admitted(binary, old_binary, kind):
-    """The cluster starts unfinalized, so the older host stores data and can be upgraded later."""
+    """The cluster starts at the version of the older host, which stores data and can be upgraded later."""
     hosts = kind(binary, 3)
     hosts.binaries[2] = str(old_binary)
     with hosts:
         cart, upgrade = f"{hosts.url(2)}/v1/kv/carts/bob", f"{hosts.url(1)}/v1/cluster/upgrade"
         eventually("all replicas acknowledge", lambda: request("POST", f"{cart}?w=3&pw=3", '{"add":["book"]}').status == 204)
-        assert get_json(upgrade)["cluster_version"] == 1
+        assert get_json(upgrade)["cluster_version"] == 3
         hosts.stop(2)
         del hosts.binaries[2]
         hosts.start(2)

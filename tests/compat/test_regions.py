@@ -1,4 +1,4 @@
-"""An upgraded region that is linked with a region on the last release."""
+"""An upgraded region that is linked with a region on an early release."""
 
 import secrets
 
@@ -11,19 +11,17 @@ from tests.support.http import request
 pytestmark = [pytest.mark.upgrade, pytest.mark.isolated]
 
 
-@pytest.mark.parametrize("old_binary", ["0ca4924"], indirect=True)
-def test_sync_is_not_confirmed(binary, old_binary):
+def test_sync_is_not_confirmed(binary, early_binary):
     """Writes replicate in both directions, but the older region cannot report whether it has sent them all."""
     shared = {"storage-node": {"cluster_secret": secrets.token_hex(32)}}
-    with Hosts(old_binary, 3, settings=shared) as eu, Hosts(old_binary, 3, settings=shared, beside=eu) as us:
+    with Hosts(early_binary, 3, settings=shared) as eu, Hosts(early_binary, 3, settings=shared, beside=eu) as us:
         eu.binary = str(binary)
         links = ((eu, "us", us), (us, "eu", eu))
         for here, name, there in links:
             here.settings = shared | {"anti-entropy-worker": {f"regions.{name}.routers": [there.url(1)]}}
-            for k in here.numbers():
-                here.kill(k)
-                here.start(k)
-                here.ready(k)
+            for step in (here.kill, here.start, here.ready):
+                for k in here.numbers():
+                    step(k)
         eventually("the link is up", lambda: [link["reachable"] for link in request("GET", f"{eu.url(1)}/v1/regions").json()] == [True], 60)
         for here, name, there in links:
             assert request("PUT", f"{here.url(1)}/v1/kv/carts/{name}", "book").status == 204

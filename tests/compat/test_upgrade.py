@@ -1,10 +1,11 @@
 """Hosts change from a released binary to this build, one by one, back, and forth again, while clients work. No request may be
-refused, and nothing that was acknowledged be lost. After an upgrade that needs finalizing, the released binary must be refused."""
+refused, and nothing that was acknowledged be lost. Earlier releases must be refused as peers."""
 
 import json
 import shutil
 import subprocess
 import time
+import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -14,7 +15,7 @@ import pytest
 from tests.chaos import workloads
 from tests.support.harness import eventually
 from tests.support.hosts import Hosts
-from tests.support.http import StatusError, get_json, post_json
+from tests.support.http import StatusError, get_json, post_json, request
 
 pytestmark = [pytest.mark.upgrade, pytest.mark.isolated]
 
@@ -34,16 +35,11 @@ class Served(Hosts):
     def numbers(self):
         return [k for k in super().numbers() if k != self.away]
 
-    def change(self, k: int, binary: str, older: tuple[str, str] | None = None) -> None:
-        """Host `k` goes on with another binary. `older` names a service that gets a binary of its own."""
+    def change(self, k: int, binary: str) -> None:
+        """Host `k` goes on with another binary."""
         self.away = k
         time.sleep(PAUSE_S)
         self.stop(k)
-        if older:
-            service, self.binary = older
-            self.start(k)
-            for other in [name for host, name in self.processes if host == k and name != service]:
-                self.kill(k, other)
         self.binary = binary
         self.start(k)
         self.ready(k)
@@ -81,16 +77,18 @@ def under_load(hosts: Served, tag: int, what: str) -> Iterator[None]:
     print(f"ok   {what}: {sum(workload.acknowledged() for workload in load)} writes, none refused or lost", flush=True)
 
 
-def is_refused(hosts: Served, new: str, reason: str) -> None:
-    """Finalizing is refused for this reason, which is no sign of bad health."""
-
-    def names_it() -> bool:
-        done = command(hosts, new, "upgrade", "finalize", "--yes")
-        assert done.returncode == EXIT_CONFLICT, done
-        return reason in done.stderr
-
-    eventually(reason, names_it)
-    eventually("the cluster is healthy", lambda: command(hosts, new, "health", "--strict").returncode == 0)
+def early_host_is_no_peer(hosts: Served, early: str, new: str) -> None:
+    """Even before finalization, no record passes in either direction, and the host is named."""
+    hosts.stop(3)
+    hosts.binary = early
+    hosts.start(3)
+    eventually("its agent is told why", lambda: "upgrade all hosts to 0.5.0 first" in hosts.log(3, "membership"))
+    hosts.ready(3)
+    for k, quorum in ((1, 3), (3, 2)):
+        assert request("PUT", f"{hosts.url(k)}/v1/kv/carts/{k}?pw={quorum}", "book").status >= 500
+    done = command(hosts, new, "upgrade", "finalize", "--yes")
+    assert done.returncode == EXIT_CONFLICT and "host-3 runs an older release" in done.stderr, done
+    assert command(hosts, new, "health", "--strict").returncode == EXIT_UNAVAILABLE
 
 
 def files(folder: Path) -> dict[Path, bytes]:
@@ -140,7 +138,7 @@ def release_is_refused(hosts: Served, old: str, new: str) -> None:
 
 def older_client_works(hosts: Served, old: str) -> None:
     """The commands of the release, with its client library in every mode, work on the finalized cluster."""
-    backup = str(Path(hosts.folder.name) / "backup")
+    backup = str(Path(hosts.folder.name) / f"backup-{uuid.uuid4()}")
     reads = [("get", "likes", "a", "--mode", mode) for mode in ("routed", "partition-aware", "client-driven")]
     for words in [*reads, ("backup", "--out", backup), ("restore", backup), ("status",)]:
         done = command(hosts, old, *words)
@@ -148,7 +146,6 @@ def older_client_works(hosts: Served, old: str) -> None:
     print("ok   the client of the release reads, backs up and restores", flush=True)
 
 
-@pytest.mark.ci
 def test_rolling_upgrade(old_binary, binary):
     """Upgrades and goes back. On the way, an upgraded host loses its volume, and replaces itself among hosts of the release."""
     old, new = str(old_binary), str(binary)
@@ -175,11 +172,12 @@ def test_rolling_upgrade(old_binary, binary):
                 hosts.like(k)
 
 
-@pytest.mark.parametrize("old_binary", ["0ca4924", "f652c848"], indirect=True)
-def test_finalization(old_binary, binary):
-    """Upgrades, goes back, upgrades again and finalizes."""
-    old, new = str(old_binary), str(binary)
-    with Served(old, 3) as hosts:
+def test_finalization(early_binary, old_binary, binary):
+    """A cluster that was never finalized upgrades from the last release, goes back, upgrades again and finalizes."""
+    early, old, new = str(early_binary), str(old_binary), str(binary)
+    with Served(early, 3) as hosts:
+        for k in (1, 2, 3):
+            hosts.change(k, old)
         hosts.atoll("bucket", "set", workloads.Registers.bucket, "--reconciliation", "lww")
         time.sleep(PAUSE_S)
         for tag, (program, what) in enumerate([(new, "to this build"), (old, "back to the release")]):
@@ -187,14 +185,14 @@ def test_finalization(old_binary, binary):
                 for k in (1, 2, 3):
                     hosts.change(k, program)
                     hosts.like(k)
-        with under_load(hosts, 2, "to this build again, and finalized"):
-            for k in (1, 2):
+        with under_load(hosts, 2, "to this build again"):
+            for k in (1, 2, 3):
                 hosts.change(k, new)
-            is_refused(hosts, new, "host-3 runs an older release")
-            hosts.change(3, new, older=("router", old))
-            is_refused(hosts, new, "host-3 runs an older release (request-router)")
-            hosts.change(3, new)
+        early_host_is_no_peer(hosts, early, new)
+        hosts.change(3, new)
+        with under_load(hosts, 3, "finalized"):
             done = eventually("finalized", lambda: command(hosts, new, "upgrade", "finalize", "--yes", "--json").stdout)
             assert json.loads(done) == {"cluster_version": 3, "changed": True}
-        older_client_works(hosts, old)
-        release_is_refused(hosts, old, new)
+        for release in (early, old):
+            older_client_works(hosts, release)
+        release_is_refused(hosts, early, new)

@@ -98,6 +98,14 @@ def build_release(commit: str) -> Path:
         return cached(f"releases/{commit}", script) / "atoll"
 
 
+def build_fuzzers(*target: str) -> Path:
+    """Builds one fuzzer or all, and returns their directory. No sanitizer: Atoll has no unsafe code. Debug assertions and overflow checks are on."""
+    host = subprocess.check_output(["rustc", "--print", "host-tuple"], text=True).strip()
+    options = ["--target-dir", str(TARGET / "fuzz"), "--target", host, "--sanitizer", "none", "--codegen-units", "16"]
+    subprocess.run(["cargo", "fuzz", "build", "--fuzz-dir", ROOT / "tests/fuzz", *options, *target], check=True)
+    return TARGET / "fuzz" / host / "release"
+
+
 def faketime_library() -> str:
     """The path of libfaketime, for LD_PRELOAD."""
     libraries = list(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
