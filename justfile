@@ -40,12 +40,12 @@ quick *COMMIT:
 # The first seed of the simulations: a new one for each run. The commands print it.
 sim_base := env("ATOLL_SIM_BASE", choose("9", "123456789"))
 
-# Runs the protocol simulation with COUNT new seeds.
-sim COUNT="2000":
-    ATOLL_SIM_BASE={{sim_base}} ATOLL_SIM_SEEDS={{COUNT}} cargo test --release --locked -p simulation -- --nocapture
+# Runs the simulations with new seeds for SECONDS.
+sim SECONDS="600":
+    ATOLL_SIM_BASE={{sim_base}} ATOLL_SIM_SECONDS={{SECONDS}} cargo test --workspace --locked --test simulation -- --ignored --nocapture
 
 # Fuzzes the given parsers, or all of them, for SECONDS of CPU time each.
-fuzz SECONDS="600" *TARGETS: (_suite "fuzz" "--set" "seconds=" + SECONDS "-k" replace(TARGETS, " ", " or "))
+fuzz SECONDS="600" *TARGETS: (test "--verbose" "--capture=no" "-m" "fuzz" "--set" "seconds=" + SECONDS "-k" replace(TARGETS, " ", " or "))
 
 # Runs a benchmark, for example `just cost ATOLL --beside OTHER --peers etcd,cassandra,valkey`. Without arguments, lists the others.
 cost *ARGS:
@@ -83,56 +83,10 @@ profile:
 dev:
     cargo run -- dev
 
-# Runs the given nightly suites, or all of them, and continues after a failure. Needs root, and takes hours.
+# Runs the nightly suites that have no result for this commit, or the given ones. `--help` lists them. Needs root.
 nightly *SUITES:
-    #!/usr/bin/env bash
-    set -euo pipefail
-    suites={{quote(SUITES)}}
-    [[ -n "$suites" ]] || suites="$({{quote(just_executable())}} suites)"
-    failed=
-    for suite in $suites; do
-        {{quote(just_executable())}} "nightly-$suite" || failed+=" $suite"
-    done
-    [[ -z "$failed" ]] || { echo "failed suites:$failed" >&2; exit 1; }
+    @exec python3 -m tests.nightly nightly "$@"
 
-# Lists the nightly suites. Every recipe named nightly-SUITE is one, and gets its own job in the nightly workflow.
-suites:
-    @{{quote(just_executable())}} --summary --unsorted | tr ' ' '\n' | sed -n 's/^nightly-//p'
-
-nightly-sim: (sim "20000")
-
-nightly-cluster: (test-rust "--test" "integration" "--" "--ignored" "--test-threads=2")
-
-nightly-properties:
-    CASES_FACTOR=20 PROPTEST_CASES=5000 cargo test --release --locked --workspace
-
-nightly-aged-sim:
-    ATOLL_SIM_BASE={{sim_base}} ATOLL_SIM_DAYS=1095 ATOLL_SIM_COUNTERS=250 cargo test --release --locked -p simulation aged_runs
-
-nightly-generated-clients:
-    cargo build --locked -p atoll-cli
-    ATOLL_BINARY=target/debug/atoll examples/generated-clients/check
-
-_suite MARKER *ARGS:
-    @.ci/venv pytest --verbose --capture=no -m "$@"
-
-nightly-fuzz: (_suite "fuzz")
-nightly-console: (_suite "console")
-nightly-monitoring: (_suite "monitoring" "--release")
-nightly-sessions: (_suite "sessions")
-nightly-chaos: (_suite "chaos")
-nightly-regions: (_suite "regions")
-nightly-backups: (_suite "backups" "--release" "--set=objects=1000000")
-nightly-aged: (_suite "aged" "--release")
-nightly-scale: (_suite "scale" "--release")
-nightly-reliability: (_suite "reliability" "--release")
-nightly-upgrade: (_suite "upgrade")
-nightly-key-index: (_suite "key_index")
-nightly-package: (_suite "package")
-nightly-dockerfile: (_suite "dockerfile")
-nightly-compose: (_suite "compose")
-nightly-pods: (_suite "pods")
-nightly-crates: (_suite "crates")
-nightly-openapi: (_suite "openapi")
-nightly-proxies: (_suite "proxies")
-nightly-performance: (_suite "performance")
+# Runs the heaviest suites in the same way, before a release. Takes hours.
+release-check *SUITES:
+    @exec python3 -m tests.nightly release-check "$@"

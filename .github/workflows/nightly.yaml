@@ -4,6 +4,11 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
+    inputs:
+      recipe:
+        description: The suites to run
+        type: choice
+        options: [nightly, release-check]
 
 permissions:
   contents: read
@@ -20,35 +25,15 @@ jobs:
       - uses: ./.github/actions/setup
       - run: just advisories
 
-  list:
+  suites:
     runs-on: ubuntu-24.04
-    timeout-minutes: 15
-    container: rust:1.95-bookworm
-    outputs:
-      suites: ${{ steps.list.outputs.suites }}
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          persist-credentials: false
-      - uses: ./.github/actions/setup
-      - id: list
-        run: echo "suites=$(just suites | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
-
-  suite:
-    name: ${{ matrix.suite }}
-    needs: list
-    strategy:
-      fail-fast: false
-      matrix:
-        suite: ${{ fromJSON(needs.list.outputs.suites) }}
-    runs-on: ubuntu-24.04
-    timeout-minutes: 300
+    timeout-minutes: 360
     # The tests need Debian, namespaces and mounts, and a /tmp that is not on overlayfs.
     container:
       image: rust:1.95-bookworm
       options: --privileged --init --volume /tmp
     env:
-      SUITE: ${{ matrix.suite }}
+      RECIPE: ${{ inputs.recipe || 'nightly' }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -58,7 +43,7 @@ jobs:
       - uses: ./.github/actions/setup
       # With cgroup v2, a group can pass its controllers on only if it has no processes. Nested containers need them for their limits.
       - name: Delegate cgroup controllers
-        if: matrix.suite == 'compose' || matrix.suite == 'pods' || matrix.suite == 'dockerfile'
+        if: inputs.recipe == 'release-check'
         shell: bash
         run: |
           cd /sys/fs/cgroup
@@ -66,12 +51,15 @@ jobs:
           mapfile -t pids <cgroup.procs
           for pid in "${pids[@]}"; do echo "$pid" >job/cgroup.procs || true; done
           echo "+cpu +memory +pids" >cgroup.subtree_control
-      - run: just "nightly-$SUITE"
-      - if: failure()
+      - run: just "$RECIPE"
+      - name: Report bugs that new seeds have found
+        run: if grep 'found a bug' target/nightly/*/results.ndjson; then exit 1; fi
+      - if: always()
         uses: actions/upload-artifact@v6
         with:
-          name: ${{ matrix.suite }}
+          name: results
           if-no-files-found: ignore
           path: |
+            target/nightly
             target/console-screenshots
             target/fuzz/findings

@@ -14,7 +14,7 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  # Together, these jobs run all of `just check`, and the slow Rust tests that it leaves to the nightly run.
+  # Together, these jobs run all of `just check`, and the slow Rust tests and the rolling upgrade that it leaves to the nightly run.
   check:
     name: ${{ matrix.name }}
     strategy:
@@ -24,9 +24,11 @@ jobs:
           - name: lint
             command: just workflows lint site
           - name: rust
-            command: just test-rust && just nightly-cluster
+            command: just test-rust && just test-rust --test integration -- --ignored --test-threads=2
           - name: system
             command: just test -m ci --timeout=600
+          - name: upgrade
+            command: just test --timeout=3000 tests/compat/test_upgrade.py::test_rolling_upgrade
           - name: clients
             command: cargo build --locked && just test-clients "$PWD/target/debug/atoll"
     runs-on: ubuntu-24.04

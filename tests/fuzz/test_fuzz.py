@@ -9,8 +9,8 @@ import tomllib
 import pytest
 
 from tests.fuzz.seeds import SEEDS
-from tests.support.hosts import cpu_seconds, run
-from tests.support.tools import ROOT, TARGET
+from tests.support.hosts import cpu_seconds
+from tests.support.tools import ROOT, TARGET, build_fuzzers
 
 pytestmark = [pytest.mark.fuzz, pytest.mark.needs("c++")]
 
@@ -22,10 +22,7 @@ GRACE_S = 30
 
 @pytest.fixture(params=[target["name"] for target in tomllib.loads((HERE / "Cargo.toml").read_text())["bin"]])
 def fuzzer(request):
-    """No sanitizer: Atoll has no unsafe code. Debug assertions and overflow checks are on."""
-    host = run(["rustc", "--print", "host-tuple"]).strip()
-    run(["cargo", "fuzz", "build", "--fuzz-dir", HERE, "--target-dir", WORK, "--target", host, "--sanitizer", "none", "--codegen-units", "16", request.param])
-    return WORK / host / "release" / request.param
+    return build_fuzzers(request.param) / request.param
 
 
 def test_parser(fuzzer, seconds=60):

@@ -1,5 +1,7 @@
 """What the Python tests of all folders share: waiting, free ports, and a cluster of `atoll dev`."""
 
+import collections
+import contextlib
 import random
 import socket
 import subprocess
@@ -42,8 +44,27 @@ def until(what: str, seconds: float, condition: Callable[[], object]) -> None:
     eventually(what, check, seconds, None, (OSError, RuntimeError, KeyError, ValueError))
 
 
+# Those of the last four calls, which is as many as one test makes.
+RESERVATIONS = collections.deque[list[socket.socket]](maxlen=4)
+
+
+def reserve(blocks: set[int]) -> bool:
+    """Reserves blocks of ports in this network namespace, by abstract sockets. False if one is reserved already."""
+    with contextlib.ExitStack() as stack, contextlib.suppress(OSError):
+        held = [stack.enter_context(socket.socket(socket.AF_UNIX)) for _ in blocks]
+        for name, block in zip(held, blocks, strict=True):
+            name.bind(f"\0atoll-test-ports-{block}")
+        stack.pop_all()
+        if len(RESERVATIONS) == RESERVATIONS.maxlen:
+            for name in RESERVATIONS.popleft():
+                name.close()
+        RESERVATIONS.append(held)
+        return True
+    return False
+
+
 def free_ports(address: str, offsets: Iterable[int]) -> int:
-    """A port from which on all these offsets are free."""
+    """A port from which on all these offsets are free. Other test runs avoid them, also before a server listens or while it restarts."""
     wanted = list(offsets)
 
     def is_taken(port: int) -> bool:
@@ -51,7 +72,7 @@ def free_ports(address: str, offsets: Iterable[int]) -> int:
             return probe.connect_ex((address, port)) == 0
 
     for base in random.sample(range(20_000, 30_000, PORTS_PER_HOST), 100):
-        if not any(is_taken(base + offset) for offset in wanted):
+        if not any(is_taken(base + offset) for offset in wanted) and reserve({(base + offset) // PORTS_PER_HOST for offset in wanted}):
             return base
     raise RuntimeError("no free ports")
 

@@ -1,0 +1,81 @@
+"""The suites of `just nightly` and `just release-check`. A timeout is about three times the usual duration on two cores."""
+
+import re
+import secrets
+import shlex
+import subprocess
+
+from tests.nightly.runner import Suite
+from tests.support.tools import ROOT, TARGET
+
+BIN = shlex.quote(str(TARGET / "release"))
+PYTEST = ".ci/venv pytest --verbose --capture=no --durations=10 --seed=1"
+# The build of CI, with debug assertions and an optimized core.
+CARGO_TEST = "cargo test --workspace --locked"
+# These only compute, so they take the CPU time that the others leave.
+SIMULATION = f"nice -n 19 {CARGO_TEST} --test simulation --"
+
+
+def system(marker: str, minutes: float, options: str = "") -> Suite:
+    return Suite(marker, f"{PYTEST} --bin={BIN} -m {marker} {options}", minutes)
+
+
+def self_building(marker: str, minutes: float) -> Suite:
+    return Suite(marker, f"{PYTEST} -m {marker}", minutes)
+
+
+def property_tests() -> str:
+    """The names of the tests that use proptest, or whose number of cases follows CASES_FACTOR."""
+    names: set[str] = set()
+    for file in subprocess.check_output(["git", "grep", "-lE", "proptest|strategy::", "*.rs"], cwd=ROOT, text=True).split():
+        tests = re.findall(r"(?ms)^( *)#\[test\]\n *fn (\w+)\((.*?)^\1}", (ROOT / file).read_text())
+        names.update(name for _, name, rest in tests if not rest.startswith(")") or re.search(r"proptest!|TestRunner|\bcount\(\w", rest))
+    return " ".join(sorted(names))
+
+
+def builds(suites: list[Suite]) -> list[str]:
+    """The commands that build and install what these suites need, before any of them is timed."""
+    commands, steps = " ".join(suite.command for suite in suites), []
+    if BIN in commands:
+        steps.append("cargo build --release --locked -p atoll-cli -p tests --bin atoll --bin atoll-workload")
+    if CARGO_TEST in commands:
+        steps += ["python3 -m tests.support.tools ip unshare", f"{CARGO_TEST} --no-run"]
+    if markers := re.findall(r" -m (\w+)", commands):
+        steps.append(f".ci/venv pytest --quiet --prepare -m '{' or '.join(markers)}'")
+    return steps
+
+
+# Most suites wait more than they compute, so four lanes share two cores.
+NIGHTLY = [
+    [
+        # With a loopback of its own, because these tests ignore the port reservations of the others.
+        Suite("cluster", f"unshare --net sh -c 'ip link set lo up && {CARGO_TEST} --test integration -- --ignored --test-threads=2'", 25),
+        system("backups", 45, "-k 'not test_earlier'"),
+        system("monitoring", 20),
+        system("openapi", 20),
+        Suite("generated-clients", f"ATOLL_BINARY={BIN}/atoll examples/generated-clients/check", 20),
+        system("upgrade", 25),
+    ],
+    [system("sessions", 75), system("proxies", 30), system("console", 25)],
+    [system("regions", 50), system("chaos", 30), system("reliability", 30), system("package", 15), system("aged", 45)],
+    [
+        Suite("sim", f"ATOLL_SIM_SEEDS=1000 {SIMULATION} invariants regions", 60),
+        Suite("aged-sim", f"ATOLL_SIM_DAYS=1095 ATOLL_SIM_COUNTERS=250 {SIMULATION} aged_runs", 60),
+        Suite("properties", f"PROPTEST_RNG_SEED=1 PROPTEST_CASES=5000 CASES_FACTOR=20 nice -n 19 {CARGO_TEST} --tests -- {property_tests()}", 60),
+        Suite("fuzz", f"nice -n 19 {PYTEST} -m fuzz --set=seconds=30", 30, is_search=True),
+        Suite("search", f"ATOLL_SIM_BASE={secrets.randbelow(10**9)} ATOLL_SIM_SECONDS=300 {SIMULATION} --ignored --nocapture", 15, is_search=True),
+    ],
+]
+
+# Each needs the whole machine, or a build of its own.
+RELEASE_CHECK = [
+    [
+        system("scale", 60),
+        Suite("large-backups", f"{PYTEST} --bin={BIN} -m backups -k 'test_scale or test_rollback_cost' --set=objects=1000000", 90),
+        self_building("compose", 60),
+        self_building("pods", 60),
+        self_building("dockerfile", 90),
+        self_building("crates", 60),
+        self_building("performance", 240),
+    ]
+]
