@@ -119,7 +119,9 @@ fn obstacle(view: &ClusterView, host: &[ProcessUpgrade]) -> Option<String> {
         (!names.is_empty()).then(|| names.join(", "))
     };
     if let Some(which) = those(ProcessState::Older) {
-        return Some(format!("{name} runs an older release ({which}): upgrade it to {RELEASE}"));
+        return Some(format!(
+            "{name} runs an older release ({which}): upgrade it to {RELEASE}, one release at a time"
+        ));
     }
     if let Some(which) = those(ProcessState::Unreachable) {
         let otherwise = if view.node(*node)?.status == MemberStatus::Candidate {

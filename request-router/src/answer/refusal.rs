@@ -26,10 +26,9 @@ const KEPT: [HeaderName; 12] = [
 ];
 
 /// Codes with which one of our processes refuses another. A client neither causes nor can fix them.
-const BETWEEN_PROCESSES: [ErrorCode; 11] = [
+const BETWEEN_PROCESSES: [ErrorCode; 10] = [
     ErrorCode::WrongCluster,
     ErrorCode::StaleIncarnation,
-    ErrorCode::ProtocolVersion,
     ErrorCode::BadFrame,
     ErrorCode::BadHeader,
     ErrorCode::BadHost,
@@ -60,6 +59,11 @@ fn for_client(problem: Problem) -> Problem {
     if problem.code() == ErrorCode::NotOwner {
         let detail = "the ring is changing, and no replica of the key took the request";
         return Problem::new(ErrorCode::QuorumUnavailable, detail).outcome(outcome);
+    }
+    if problem.code() == ErrorCode::ProtocolVersion {
+        let detail =
+            "a host runs a release that this one does not support; see `atoll upgrade status`";
+        return Problem::new(ErrorCode::NotReady, detail).outcome(outcome);
     }
     if BETWEEN_PROCESSES.contains(&problem.code()) || problem.code() == ErrorCode::Internal {
         let (code, detail) = (problem.code().as_str(), problem.detail());

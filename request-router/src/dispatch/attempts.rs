@@ -191,6 +191,11 @@ impl<'a> Attempts<'a> {
             ErrorCode::Overloaded | ErrorCode::NotReady => {
                 balance.failed(node, now, FailureKind::Overloaded);
             }
+            // A host of an unsupported release is like one that is down.
+            ErrorCode::ProtocolVersion => {
+                balance.failed(node, now, FailureKind::Refused);
+                return AttemptEnd::NotSent;
+            }
             ErrorCode::StoreUnavailable | ErrorCode::StoreFull => balance.unwritable(node),
             _ => balance.answered(node, now, now.since(sent)),
         }

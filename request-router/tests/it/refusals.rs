@@ -61,6 +61,16 @@ fn unreachable_nodes_are_answered_as_quorum_unavailable() {
     assert_eq!((&problem["required"], &problem["got"]), (&2.into(), &0.into()));
 }
 
+#[test]
+fn hosts_of_an_unsupported_release_are_unavailable() {
+    let cluster = Cluster::start(3);
+    cluster.set_all(&Mode::Refuse(ErrorCode::ProtocolVersion, Outcome::NotApplied));
+    for method in ["GET", "DELETE"] {
+        let reply = cluster.ask(method, "/v1/kv/b/k?timeout_ms=60000", &[]);
+        assert_eq!((reply.status, &reply.json()["outcome"]), (503, &"not_applied".into()));
+    }
+}
+
 /// A second coordinator refuses the put while the first one still works on it. The result of the
 /// first one decides the answer.
 #[test]
