@@ -33,6 +33,7 @@ impl Watchers {
                     let headers = [("x-atoll-context", context.as_str())];
                     let headers = if context.is_empty() { &[][..] } else { &headers[..] };
                     match send(&client, "GET", &url, headers, b"").await {
+                        Ok(answer) if answer.status == 304 => {}
                         Ok(answer) if answer.status < 500 && answer.status != 429 => {
                             answers += 1;
                             context = answer.context();
