@@ -1,4 +1,4 @@
-"""Strict quorums at a host that has missed a ring change."""
+"""Strict quorums at a host that has missed a change of the ring or of n."""
 
 import signal
 
@@ -43,3 +43,15 @@ def test_outdated_ring_forms_no_second_quorum(binary):
         hosts.heal()
         for key in keys:
             assert "book" in eventually("host 4 serves again", lambda key=key: (read := request("GET", url(4, key, "pr"))).status < 500 and read.text)
+
+
+def test_lowered_n_forms_no_second_quorum(binary):
+    with Hosts(binary, 3) as hosts:
+        keys = (key for key in range(100) if get_json(f"{hosts.url(1)}/v1/ring/preference?bucket=carts&key={key}")["list"][0]["name"] == "host-1")
+        url = f"{hosts.url(1)}/v1/kv/carts/{next(keys)}"
+        hosts.cut([1], [2, 3])
+        hosts.atoll("bucket", "set", "carts", "--n", "1", "--r", "1", "--w", "1")
+        eventually("host 1 uses the new n", lambda: fetch("PUT", url, "book").headers["x-atoll-primaries"] == "1/1")
+        assert request("PUT", f"{url}?pw=1", "pen").status in (503, 504)
+        hosts.heal()
+        eventually("strict writes work again", lambda: fetch("PUT", f"{url}?pw=1", "pen"))

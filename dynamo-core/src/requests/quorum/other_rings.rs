@@ -9,7 +9,8 @@
 //!
 //! That is enough for majorities. A new owner holds a partition only after most holders have agreed
 //! under the new ring ([`crate::repair::transfer::holders`]), so one node of any former quorum reports it.
-//! No node needs to know which of two rings is newer.
+//! No node needs to know which of two rings is newer. [`Tally::of_write`] covers a lowered N, which has
+//! no new owner.
 
 use crate::id::NodeId;
 use crate::key::ObjectKey;

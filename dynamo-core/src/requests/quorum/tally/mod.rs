@@ -1,7 +1,7 @@
 //! Quorum counting: which places are filled, and whether they form a quorum in every active set.
 //!
 //! While a partition moves, a request must reach its quorum among the owners *and* among the
-//! current holders. So there may be two sets, and a place can be a member of both. Each place
+//! current holders. So there may be several sets, and a place can be a member of each. Each place
 //! counts once per set, whichever nodes filled it and however often (see the module doc of
 //! [`crate::requests::quorum`]).
 //!
@@ -89,7 +89,7 @@ pub struct Open {
 /// The count of one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tally {
-    sets: [Option<QuorumSet>; 2],
+    sets: [Option<QuorumSet>; 3],
     places: Vec<Place>,
     /// True if a copy fills no place, because it is on a coordinator that substitutes for no
     /// primary.
@@ -112,6 +112,9 @@ impl Tally {
     ///
     /// If no holder is known, `pw` cannot be met. Holders may exist all the same, and a strict read
     /// could rely on them alone after the next ring change.
+    ///
+    /// A lowered N needs no transfer, so no former holder need have heard of it. A majority `pw`
+    /// therefore also needs half of all holders. The rest are no majority of the former N.
     pub fn of_write(replicas: &ReplicaSets, goal: WriteGoal, pw: u8) -> Self {
         let mut tally = Self::without_sets(goal == WriteGoal::Any);
         for (index, members) in replicas.write_sets().iter().enumerate() {
@@ -125,17 +128,21 @@ impl Tally {
         if replicas.holders.is_empty() && pw > 0 {
             tally.add_set(&[], 0, pw.into());
         }
+        let (owners, holders) = (replicas.owners.len(), &replicas.holders);
+        if holders.len() > owners && 2 * usize::from(pw) > owners {
+            tally.add_set(holders, 0, holders.len().div_ceil(2));
+        }
         tally
     }
 
     fn without_sets(any: bool) -> Self {
-        Self { sets: [None; 2], places: Vec::new(), extra: false, any }
+        Self { sets: [None; 3], places: Vec::new(), extra: false, any }
     }
 
     fn add_set(&mut self, members: &[NodeId], needed: usize, primaries_needed: usize) {
         let index = self.sets().count();
         let (free, bit) = (self.sets.get_mut(index), 1 << index);
-        *free.expect("there are only owners and holders") =
+        *free.expect("there are only owners, readers and holders") =
             Some(QuorumSet { bit, needed, primaries_needed });
         for member in members {
             self.place(*member).sets |= bit;

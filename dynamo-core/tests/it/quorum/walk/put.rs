@@ -199,6 +199,12 @@ impl<'a> PutLog<'a> {
         if self.plan.pw > 0 && self.plan.replicas.holders.is_empty() {
             return false;
         }
+        let (owners, holders) = (self.plan.replicas.owners.len(), &self.plan.replicas.holders);
+        let is_majority = 2 * usize::from(self.plan.pw) > owners;
+        let (_, with_put) = recount(holders, reports, &counts, |_| true);
+        if is_majority && holders.len() > owners && 2 * with_put < holders.len() {
+            return false;
+        }
         let sets = self.plan.replicas.write_sets();
         sets.iter().enumerate().all(|(index, set)| {
             let (any, own) = recount(set, reports, &counts, |_| true);
