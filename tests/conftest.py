@@ -54,9 +54,9 @@ def install_programs(items: list[pytest.Item]) -> None:
     require(*(name for item in items for marker in item.iter_markers("needs") for name in marker.args))
 
 
-def pytest_runtestloop(session: pytest.Session) -> bool | None:
+def pytest_runtestloop(session: pytest.Session) -> None:
     if not session.config.option.prepare or session.testsfailed:
-        return None
+        return
     install_programs(session.items)
     fixtures = {name for item in session.items if isinstance(item, pytest.Function) for name in item.fixturenames}
     for fixture, commit in (("old_binary", LAST_RELEASE), ("early_binary", EARLY_RELEASE)):
@@ -64,7 +64,7 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
             build_release(commit)
     if "fuzzer" in fixtures:
         build_fuzzers()
-    return True
+    pytest.exit(f"prepared {len(session.items)} tests", returncode=0)
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

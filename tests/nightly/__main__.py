@@ -1,4 +1,4 @@
-"""Runs the suites that have no result for this commit yet, or the named ones again. Needs root."""
+"""Runs the suites that have no result for this commit yet, or the named ones again. Needs root. Logs go to target/nightly; tests/README.md describes the suites."""
 
 import argparse
 import fcntl

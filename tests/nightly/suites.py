@@ -14,6 +14,7 @@ PYTEST = ".ci/venv pytest --verbose --capture=no --durations=10 --seed=1"
 CARGO_TEST = "cargo test --workspace --locked"
 # These only compute, so they take the CPU time that the others leave.
 SIMULATION = f"nice -n 19 {CARGO_TEST} --test simulation --"
+THREE_YEARS = f"ATOLL_SIM_DAYS=1095 ATOLL_SIM_COUNTERS=250 {SIMULATION}"
 
 
 def system(marker: str, minutes: float, options: str = "") -> Suite:
@@ -56,11 +57,11 @@ NIGHTLY = [
         Suite("generated-clients", f"ATOLL_BINARY={BIN}/atoll examples/generated-clients/check", 20),
         system("upgrade", 25),
     ],
-    [system("sessions", 75), system("proxies", 30), system("console", 25)],
-    [system("regions", 50), system("chaos", 30), system("reliability", 30), system("package", 15), system("aged", 45)],
+    [system("sessions", 75), system("proxies", 30), system("console", 25), system("package", 15), system("reliability", 30)],
+    [system("aged", 45), system("regions", 50), system("chaos", 30)],
     [
         Suite("sim", f"ATOLL_SIM_SEEDS=1000 {SIMULATION} invariants regions", 60),
-        Suite("aged-sim", f"ATOLL_SIM_DAYS=1095 ATOLL_SIM_COUNTERS=250 {SIMULATION} aged_runs", 60),
+        Suite("aged-sim", f"ATOLL_SIM_SEED=0 {THREE_YEARS} aged_runs_show", 60),
         Suite("properties", f"PROPTEST_RNG_SEED=1 PROPTEST_CASES=5000 CASES_FACTOR=20 nice -n 19 {CARGO_TEST} --tests -- {property_tests()}", 60),
         Suite("fuzz", f"nice -n 19 {PYTEST} -m fuzz --set=seconds=30", 30, is_search=True),
         Suite("search", f"ATOLL_SIM_BASE={secrets.randbelow(10**9)} ATOLL_SIM_SECONDS=300 {SIMULATION} --ignored --nocapture", 15, is_search=True),
@@ -72,6 +73,7 @@ RELEASE_CHECK = [
     [
         system("scale", 60),
         Suite("large-backups", f"{PYTEST} --bin={BIN} -m backups -k 'test_scale or test_rollback_cost' --set=objects=1000000", 90),
+        Suite("all-aged-sims", f"{THREE_YEARS} aged_runs", 60),
         self_building("compose", 60),
         self_building("pods", 60),
         self_building("dockerfile", 90),

@@ -46,6 +46,7 @@ def run_isolated(function: Callable[[], object]) -> str | None:
     def work() -> int:
         # pytest's hook would keep these exceptions for a report that this process never writes.
         threading.excepthook = threading.__excepthook__
+        tempfile.tempdir = scratch
         subprocess.run(["sh", "-ec", SETUP], check=True)
         try:
             function()
@@ -53,7 +54,9 @@ def run_isolated(function: Callable[[], object]) -> str | None:
             sys.stdout.flush()
         return 0
 
-    with tempfile.TemporaryFile(buffering=0) as report:
+    # A killed function cannot remove its temporary files.
+    with tempfile.TemporaryFile(buffering=0) as report, tempfile.TemporaryDirectory(prefix="", ignore_cleanup_errors=True) as scratch:
+        os.chmod(scratch, 0o1777)
         child = fork(unshare)
         try:
             code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
