@@ -8,6 +8,7 @@ import re
 import signal
 import ssl
 import time
+from pathlib import Path
 
 import pytest
 
@@ -52,6 +53,9 @@ class Proxied:
 
     def pause(self, host: int) -> None:
         self.hosts.signal(host, signal.SIGSTOP)
+        # The signal takes effect later, and a thread can still respond until then.
+        tasks = Path(f"/proc/{self.hosts.processes[host, 'router'].pid}/task")
+        until("its router is stopped", 60, lambda: all("T (stopped)" in status.read_text() for status in tasks.glob("*/status")))
 
     def start(self, host: int) -> None:
         """Starts or resumes a host, and waits until all is well."""
@@ -182,6 +186,7 @@ def check_sessions(proxied: Proxied) -> None:
 
     def spread(stack: contextlib.ExitStack) -> list[Connection]:
         """Connects until every router has a connection."""
+        until("earlier connections are closed", 60, lambda: not any(hosts.metric(host, "router", "atoll_redis_connections") for host in hosts.numbers()))
         links = []
 
         def one_more() -> bool:

@@ -261,6 +261,8 @@ def test_regions(binary: Path, cache: Path, names: list[str]) -> None:
             each(apps, log_out_often)
             passed("a logout holds against requests that save the session in the other region", apps)
             users = each(apps, lambda app: traveller(app, "ann"))
+            # A login can be several writes, and the key exists after the first.
+            each(users, lambda user: user.is_known(FAR))
             run("dev", "cut", "--data", folder / "data")
             each(users, lambda user: user.log_out(NEAR, asks[NEAR]))
             each(users, lambda user: user.write(FAR, "late"))
