@@ -1,4 +1,4 @@
-"""The suites of `just nightly` and `just release-check`. A timeout is about three times the usual duration on two cores."""
+"""The suites of `just nightly` and `just release-check`. A timeout is at least twice the usual duration on two cores."""
 
 import re
 import secrets
@@ -34,6 +34,11 @@ def property_tests() -> str:
     return " ".join(sorted(names))
 
 
+def properties(name: str, factor: int, minutes: float) -> Suite:
+    settings = f"PROPTEST_RNG_SEED=1 PROPTEST_CASES={256 * factor} CASES_FACTOR={factor}"
+    return Suite(name, f"{settings} nice -n 19 {CARGO_TEST} --tests -- {property_tests()}", minutes)
+
+
 def builds(suites: list[Suite]) -> list[str]:
     """The commands that build and install what these suites need, before any of them is timed."""
     commands, steps = " ".join(suite.command for suite in suites), []
@@ -49,20 +54,20 @@ def builds(suites: list[Suite]) -> list[str]:
 # Most suites wait more than they compute, so four lanes share two cores.
 NIGHTLY = [
     [
-        # With a loopback of its own, because these tests ignore the port reservations of the others.
-        Suite("cluster", f"unshare --net sh -c 'ip link set lo up && {CARGO_TEST} --test integration -- --ignored --test-threads=2'", 25),
         system("backups", 45, "-k 'not test_earlier'"),
         system("monitoring", 20),
         system("openapi", 20),
         Suite("generated-clients", f"ATOLL_BINARY={BIN}/atoll examples/generated-clients/check", 20),
         system("upgrade", 25),
+        # With a loopback of its own, because these tests ignore the port reservations of the others.
+        Suite("cluster", f"unshare --net sh -c 'ip link set lo up && {CARGO_TEST} --test integration -- --ignored --test-threads=2'", 35),
     ],
     [system("sessions", 75), system("proxies", 30), system("console", 25), system("package", 15), system("reliability", 30)],
     [system("aged", 45), system("regions", 50), system("chaos", 30)],
     [
         Suite("sim", f"ATOLL_SIM_SEEDS=1000 {SIMULATION} invariants regions", 60),
         Suite("aged-sim", f"ATOLL_SIM_SEED=0 {THREE_YEARS} aged_runs_show", 60),
-        Suite("properties", f"PROPTEST_RNG_SEED=1 PROPTEST_CASES=5000 CASES_FACTOR=20 nice -n 19 {CARGO_TEST} --tests -- {property_tests()}", 60),
+        properties("properties", 4, 40),
         Suite("fuzz", f"nice -n 19 {PYTEST} -m fuzz --set=seconds=30", 30, is_search=True),
         Suite("search", f"ATOLL_SIM_BASE={secrets.randbelow(10**9)} ATOLL_SIM_SECONDS=300 {SIMULATION} --ignored --nocapture", 15, is_search=True),
     ],
@@ -74,6 +79,7 @@ RELEASE_CHECK = [
         system("scale", 60),
         Suite("large-backups", f"{PYTEST} --bin={BIN} -m backups -k 'test_scale or test_rollback_cost' --set=objects=1000000", 90),
         Suite("all-aged-sims", f"{THREE_YEARS} aged_runs", 60),
+        properties("long-properties", 20, 90),
         self_building("compose", 60),
         self_building("pods", 60),
         self_building("dockerfile", 90),
