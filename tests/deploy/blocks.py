@@ -55,10 +55,10 @@ READ = {
 }
 # Blocks that a test runs in its own words, with the sum of the text that it had in mind.
 TOLD = {
-    ("docker/README.md", "docker/supply_chain.py"): ("dockerfile", "d728e64d"),
+    ("docker/README.md", "docker/supply_chain.py"): ("dockerfile", "b72cfe4d"),
     ("docker/README.md", "sudo docker/make-secrets"): ("compose", "4205c630"),
     ("docker/README.md", "docker compose"): ("compose", "395ecd2e"),
-    ("docker/README.md", "docker run"): ("compose", "74bfbc1a"),
+    ("docker/README.md", "docker run"): ("compose", "335918e4"),
     ("docs/redis.md", "atoll import"): ("migration", "2b780131"),
     ("helm/atoll/README.md", "helm install"): ("kubernetes", "44c7a552"),
     ("helm/atoll/README.md", "helm upgrade"): ("kubernetes", "bdc0b2d1"),
