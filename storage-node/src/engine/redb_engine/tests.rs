@@ -109,7 +109,11 @@ fn no_read_fails_while_a_file_is_packed_and_replaced_by_its_copy() {
             while !cursor.is_done() {
                 engine.pack_step(&mut cursor).unwrap();
             }
-            assert!(engine.usage(true, true).unwrap().used < before.used);
+            // A read that the machine has stalled keeps the old pages in use until a commit after its end.
+            test_support::wait::until(|| {
+                write(&engine, 0..1, value);
+                engine.usage(true, true).unwrap().used < before.used
+            });
             let mut cursor = engine.cursor().unwrap();
             engine.begin_copy(&cursor).unwrap();
             while !cursor.is_done() {
