@@ -1,4 +1,4 @@
-"""The suites of `just nightly` and `just release-check`. A timeout is at least twice the usual duration on two cores."""
+"""The suites of `just nightly` and `just release-check`."""
 
 import re
 import secrets
