@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynamo_core::id::ClusterId;
 use dynamo_core::key::{Bucket as BucketName, ObjectKey};
+use dynamo_core::membership::buckets::BucketOptions;
 use dynamo_core::membership::messages::membership::{
     BUCKETS_PATH, BucketDocument, BucketsDocument, CLUSTER_PATH, COMMIT_PATH, ClusterDocument,
     CommitDocument, FINALIZE_PATH, FinalizeDocument, PLAN_PATH, PlanDocument, STAGE_PATH,
@@ -266,9 +267,23 @@ impl Cluster {
         props: &BucketProps,
         delete_wins: Option<bool>,
     ) -> Result<BucketDocument, Error> {
+        let options = BucketOptions { delete_wins, ..BucketOptions::default() };
+        self.set_bucket_with(bucket, props, options).await
+    }
+
+    /// As [`Self::set_bucket_props`], and also changes the `options` that are `Some`.
+    ///
+    /// # Errors
+    /// As [`Self::set_bucket`]. A touch interval also gets 501 until the upgrade is finalized.
+    pub async fn set_bucket_with(
+        &self,
+        bucket: &str,
+        props: &BucketProps,
+        options: BucketOptions,
+    ) -> Result<BucketDocument, Error> {
         let mut body = serde_json::json!(props);
-        if let Some(wins) = delete_wins {
-            body["delete_wins"] = wins.into();
+        for (name, value) in serde_json::json!(options).as_object().into_iter().flatten() {
+            body[name] = value.clone();
         }
         let mut request = Request::new(Method::PUT, bucket_path(bucket)?, Kind::NamedWrite);
         json_body(&mut request, &body)?;

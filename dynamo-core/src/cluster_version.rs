@@ -44,6 +44,8 @@ pub enum Format {
     ManagedLinks,
     /// API keys and revocations in gossip.
     ClusterKeys,
+    /// The bucket property `touch_interval_s`.
+    TouchInterval,
 }
 
 impl Format {
@@ -56,6 +58,7 @@ impl Format {
             | Self::ManagedLinks
             | Self::Generations => ClusterVersion::V0_4,
             Self::ClusterKeys => ClusterVersion::V0_5,
+            Self::TouchInterval => ClusterVersion::V0_6,
         }
     }
 }
@@ -91,8 +94,10 @@ impl ClusterVersion {
     pub const V0_4: Self = Self(2);
     /// Release 0.5.0.
     pub const V0_5: Self = Self(3);
+    /// Release 0.6.0.
+    pub const V0_6: Self = Self(4);
     /// The highest version that this build supports.
-    pub const LATEST: Self = Self::V0_5;
+    pub const LATEST: Self = Self::V0_6;
     /// The highest version that [`OLDEST_PEER_RELEASE`] supports. Messages between hosts state at least
     /// this one, so older processes refuse them, as [`Self::admit`] refuses theirs.
     pub const OLDEST_PEER: Self = Self::V0_5;

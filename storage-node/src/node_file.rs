@@ -263,7 +263,7 @@ mod tests {
     fn foreign_files_are_refused_and_damaged_ones_are_reported_as_damaged() {
         let checked = |json: &serde_json::Value| checked_json::encode(json).unwrap();
         let newer = checked(&serde_json::json!({ "format": 4, "something": "else" }));
-        let finalized = checked(&serde_json::json!({ "format": 4, "cluster_version": 4 }));
+        let finalized = checked(&serde_json::json!({ "format": 4, "cluster_version": 99 }));
         let foreign = checked(&serde_json::json!({ "format": 2, "surprise": 1 }));
         let unchecked = br#"{"format":3,"something":"else"}"#.to_vec();
         let extra = br#"{"format":1,"node_id":"00000000000000000000000000000001","x":1}"#.to_vec();

@@ -32,5 +32,5 @@ def test_older_founder_is_admitted(binary, old_binary, kind):
         del hosts.binaries[2]
         hosts.start(2)
         hosts.ready(2)
-        assert eventually("the upgrade is finalized", lambda: post_json(f"{upgrade}/finalize", {}))["cluster_version"] == 3
+        assert eventually("the upgrade is finalized", lambda: post_json(f"{upgrade}/finalize", {}))["cluster_version"] == 4
         assert get_json(cart) == ["book"]

@@ -76,12 +76,11 @@ def finalize(cluster: Cluster, identity_format: int) -> None:
 def stays_finalized(cluster: Cluster) -> None:
     """A restart keeps the version, and finalizing again changes nothing."""
     assert not json.loads(cluster.atoll("status", "--json"))["upgrade_unfinalized"]
-    assert json.loads(cluster.atoll("upgrade", "finalize", "--json")) == {"cluster_version": 3, "changed": False}
+    assert json.loads(cluster.atoll("upgrade", "finalize", "--json")) == {"cluster_version": 4, "changed": False}
     assert formats(cluster) == [3] * 2 * len(HOSTS)
 
 
 FIRST_CLUSTER_VERSION = {"e23218d.tar.xz", "5987fbf.tar.xz", "0ca4924.tar.xz"}
-LATEST_CLUSTER_VERSION = {"c1785aed.tar.xz"}
 ARCHIVES = sorted((Path(__file__).parent / "data").glob("*.tar.xz"))
 assert ARCHIVES, "no data of an earlier release"
 
@@ -110,8 +109,7 @@ def test_data_of_a_release(binary, tmp_path, archive, monkeypatch):
     monkeypatch.setenv("FAKETIME_DONT_FAKE_MONOTONIC", "1")
     monkeypatch.setenv("NO_FAKE_STAT", "1")
     identity_format = 2 if archive.name in FIRST_CLUSTER_VERSION else 3
-    first = stays_finalized if archive.name in LATEST_CLUSTER_VERSION else lambda cluster: finalize(cluster, identity_format)
-    for upgrade in (first, stays_finalized):
+    for upgrade in (lambda cluster: finalize(cluster, identity_format), stays_finalized):
         with Cluster(binary, tmp_path / "data") as cluster:
             check(cluster, want)
             upgrade(cluster)

@@ -134,7 +134,7 @@ impl Regions {
             view.cluster_version().min(hello.cluster_version).allows(Format::ManagedLinks);
         let is_due = are_finalized && here.buckets != there.buckets;
         let conflicts =
-            if is_due { self.offer_buckets(region, caller).await? } else { BTreeSet::new() };
+            if is_due { self.offer_buckets(region, caller, hello).await? } else { BTreeSet::new() };
         region.progress.lock().conflicts = conflicts;
         accepted
     }
@@ -163,8 +163,10 @@ impl Regions {
         &self,
         region: &Region,
         caller: Caller,
+        hello: &HandshakeResponse,
     ) -> Result<BTreeSet<String>, String> {
         let offer: Offer = self.ask_agent((Method::GET, LINKS_BUCKETS_PATH), &()).await?;
+        let offer = offer.for_version(hello.cluster_version);
         let mut conflicts = BTreeSet::new();
         for part in Vec::from_iter(offer.buckets).chunks(BUCKET_OFFER_MAX) {
             let part = Offer { buckets: part.iter().cloned().collect(), ..offer };

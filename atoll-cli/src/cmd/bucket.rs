@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use atoll_client::{
-    BucketDocument, BucketProps, Client, Durability, Quorum, Reconciliation, Regions, WriteQuorum,
+    BucketDocument, BucketOptions, BucketProps, Client, Durability, Quorum, Reconciliation,
+    Regions, WriteQuorum,
 };
 use clap::{Args, Subcommand};
 use dynamo_core::key::Bucket;
@@ -164,6 +165,10 @@ pub struct Set {
     /// Time until a new value expires: seconds, or 5m, 12h, 7d; 0 for never.
     #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     pub ttl_s: Option<u64>,
+    /// For sessions: a touch that would extend the expiry by less than this, and less than a tenth of
+    /// its TTL, writes nothing. Seconds, or 10m; 0 for off.
+    #[arg(long, value_name = "TIME", value_parser = interval)]
+    pub touch_interval_s: Option<u32>,
     /// Allow a "not found" response without confirmation by enough primaries: true or false.
     #[arg(long)]
     pub notfound_ok: Option<bool>,
@@ -180,6 +185,11 @@ fn reconciliation(text: &str) -> Result<Reconciliation, String> {
         "lww" => Ok(Reconciliation::Lww),
         _ => Err("expected siblings or lww".to_owned()),
     }
+}
+
+fn interval(text: &str) -> Result<u32, String> {
+    let seconds = parse_seconds(text).map_err(|error| error.to_string())?;
+    u32::try_from(seconds).map_err(|_| "the time is too long".to_owned())
 }
 
 fn regions(text: &str) -> Result<Regions, String> {
@@ -221,8 +231,10 @@ impl BucketCommand {
                 if let Some(regions) = set.regions {
                     cluster.set_bucket_regions(&set.bucket, regions).await?;
                 }
-                let bucket = cluster.set_bucket(&set.bucket, &props, set.delete_wins).await?;
-                let is_changed = props != before || set.delete_wins.is_some();
+                let Set { delete_wins, touch_interval_s, .. } = set;
+                let options = BucketOptions { delete_wins, touch_interval_s };
+                let bucket = cluster.set_bucket_with(&set.bucket, &props, options).await?;
+                let is_changed = props != before || options != BucketOptions::default();
                 if is_changed || set.regions.is_some() {
                     note_warnings(client, output).await;
                 }
@@ -285,6 +297,7 @@ async fn defaults(client: &Client, regions: Option<Regions>, yes: bool, output: 
         props: ring.defaults,
         regions: regions.unwrap_or(before),
         delete_wins: false,
+        touch_interval_s: None,
         warnings: Vec::new(),
     };
     print(&document, output).map(|()| exit::OK)
@@ -311,6 +324,9 @@ fn print(document: &BucketDocument, output: Output) -> Result<(), Failure> {
     }
     if document.delete_wins {
         rows.add_row(vec!["delete_wins", "true"]);
+    }
+    if let Some(seconds) = document.touch_interval_s {
+        rows.add_row(vec!["touch_interval_s", &seconds.to_string()]);
     }
     rows.add_row(vec!["regions", if document.regions.is_all() { "all" } else { "none" }]);
     output.table(&rows)?;

@@ -22,6 +22,9 @@ pub(super) async fn run(client: &Client, output: Output) -> Done {
         if ring.delete_wins.contains(&entry.bucket) {
             row[1].push_str(" delete_wins");
         }
+        if let Some(seconds) = ring.touch_interval_s.get(&entry.bucket) {
+            row[1].push_str(&format!(" touch_interval_s={seconds}"));
+        }
         row
     };
     let mut rows = table(vec!["BUCKET", "PROPERTIES", "OBJECTS", "SIZE"]);

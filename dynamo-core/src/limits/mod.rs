@@ -237,6 +237,10 @@ pub const DEDUP_JOURNAL_PENDING_MAX: usize = 60_000;
 /// replicas first. Attempts that are repeated earlier find the first one there.
 pub const LATE_PUT_MS: u64 = 500;
 
+/// A touch is skipped only if it would add less than this part of its time to live. So one touch
+/// interval suits short and long sessions.
+pub const TOUCH_SKIP_PART_OF_TTL: u32 = 10;
+
 /// Bytes of one message between processes, unless it carries records. Larger ones are refused before
 /// they are read.
 pub const PEER_MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;

@@ -1,6 +1,8 @@
 //! Properties of buckets, as an administrator sets them. They are checked against the cluster,
 //! stamped, and then gossiped with the membership.
 
+use serde::Serialize;
+
 use super::links::{LinkError, is_fact};
 use super::registers::BucketEntry;
 use super::shared_buckets::next_version;
@@ -13,6 +15,18 @@ use crate::time::WallMs;
 
 /// The register with the regions of buckets without properties. No bucket can have this name.
 pub const DEFAULTS: &str = "*";
+
+/// Changes of the properties that are not in [`BucketProps`], where released clients refuse new
+/// fields. `None` keeps the present value: clients that do not know a property must not turn it off.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+pub struct BucketOptions {
+    /// True if a delete wins over every write that has not seen it. It needs `lww`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delete_wins: Option<bool>,
+    /// A touch that would extend the expiry by fewer seconds writes nothing. 0 turns that off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub touch_interval_s: Option<u32>,
+}
 
 /// Why properties are refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -36,8 +50,8 @@ pub enum BucketError {
     TooMany,
     #[error("delete_wins needs reconciliation=lww")]
     DeleteWinsSiblings,
-    #[error("delete_wins needs `atoll upgrade finalize`")]
-    NotFinalized,
+    #[error("{0} needs `atoll upgrade finalize`")]
+    NotFinalized(&'static str),
 }
 
 /// Sets the properties of a bucket, or with `None` returns it to the defaults. Returns `None` if
@@ -52,33 +66,38 @@ pub fn set(
     props: Option<BucketProps>,
     wall: WallMs,
 ) -> Result<Option<Delta>, BucketError> {
-    set_with(view, bucket, props, None, wall)
+    set_with(view, bucket, props, BucketOptions::default(), wall)
 }
 
-/// As [`set`], and also sets `delete_wins`. With `None`, a last-write-wins bucket keeps its value:
-/// clients that do not know the property must not turn it off.
+/// As [`set`], and also changes the `options`.
 pub fn set_with(
     view: &Membership,
     bucket: &Bucket,
     props: Option<BucketProps>,
-    delete_wins: Option<bool>,
+    options: BucketOptions,
     wall: WallMs,
 ) -> Result<Option<Delta>, BucketError> {
     let fold = view.fold().ok_or(BucketError::NotFounded)?;
     let is_lww = props.is_some_and(|props| props.reconciliation == Reconciliation::Lww);
-    check_props(view, props, delete_wins == Some(true))?;
-    let known = view.registers().buckets.get(bucket.as_str());
-    let regions = view.registers().regions(bucket.as_str());
-    let has_own = known.is_some_and(|entry| entry.props.is_some());
-    let keeps_regions = !regions.is_all() || !view.registers().default_regions().is_all();
-    let props = props.or((has_own && keeps_regions).then_some(fold.defaults));
-    let has_won = known.is_some_and(|entry| entry.delete_wins);
-    let delete_wins = delete_wins.unwrap_or(has_won && is_lww);
-    if known.and_then(|entry| entry.props) == props && has_won == delete_wins {
+    check_props(view, props, options.delete_wins == Some(true))?;
+    let touch_interval_s = props.map_or(Some(0), |_| options.touch_interval_s);
+    if touch_interval_s > Some(0) && !view.cluster_version().allows(Format::TouchInterval) {
+        return Err(BucketError::NotFinalized("touch_interval_s"));
+    }
+    let known = current(view, bucket.as_str(), wall);
+    let keeps_regions = !known.regions.is_all() || !view.registers().default_regions().is_all();
+    let interval = known.touch_interval;
+    let entry = BucketEntry {
+        props: props.or((known.props.is_some() && keeps_regions).then_some(fold.defaults)),
+        delete_wins: options.delete_wins.unwrap_or(known.delete_wins && is_lww),
+        touch_interval: touch_interval_s.map_or(interval, |seconds| interval.set_to(seconds, wall)),
+        ..known.clone()
+    };
+    if entry == known {
         return Ok(None);
     }
     check_room(view, bucket)?;
-    Ok(Some(write(view, bucket.as_str(), props, regions, delete_wins, wall)))
+    Ok(Some(write(view, bucket.as_str(), entry)))
 }
 
 /// Checks that properties fit together and fit this cluster.
@@ -92,7 +111,7 @@ pub(super) fn check_props(
         return Err(BucketError::DeleteWinsSiblings);
     }
     if delete_wins && !view.cluster_version().allows(Format::Generations) {
-        return Err(BucketError::NotFinalized);
+        return Err(BucketError::NotFinalized("delete_wins"));
     }
     if let Some(props) = props {
         props.validated().map_err(|(name, error)| BucketError::Props(name, error))?;
@@ -104,17 +123,15 @@ pub(super) fn check_props(
     Ok(())
 }
 
-fn write(
-    view: &Membership,
-    name: &str,
-    props: Option<BucketProps>,
-    regions: Regions,
-    delete_wins: bool,
-    wall: WallMs,
-) -> Delta {
-    let stamp = view.stamp(wall);
-    let version = next_version(view, name, stamp.at);
-    let entry = BucketEntry { stamp, props, regions, delete_wins, version, credential: None };
+/// The register `name` as it applies now, with the stamp of a write at `wall`.
+fn current(view: &Membership, name: &str, wall: WallMs) -> BucketEntry {
+    let (registers, stamp) = (view.registers(), view.stamp(wall));
+    let known = registers.buckets.get(name).cloned().unwrap_or_else(|| BucketEntry::empty(stamp));
+    BucketEntry { stamp, regions: registers.regions(name), ..known }
+}
+
+fn write(view: &Membership, name: &str, entry: BucketEntry) -> Delta {
+    let entry = BucketEntry { version: next_version(view, name, entry.stamp.at), ..entry };
     Delta { buckets: [(name.to_owned(), entry)].into(), ..Delta::default() }
 }
 
@@ -125,13 +142,13 @@ pub fn propose(
     view: &Membership,
     bucket: &Bucket,
     props: BucketProps,
-    delete_wins: Option<bool>,
+    options: BucketOptions,
 ) -> Result<Option<Delta>, BucketError> {
     let known = view.registers().buckets.get(bucket.as_str());
     if known.is_some_and(|entry| entry.props.is_some()) {
         return Ok(None);
     }
-    set_with(view, bucket, Some(props), delete_wins, WallMs::default())
+    set_with(view, bucket, Some(props), options, WallMs::default())
 }
 
 /// Sets the regions that get the objects of a bucket, which has its own properties from then on.
@@ -150,8 +167,8 @@ pub fn set_regions(
         return Ok(None);
     }
     check_room(view, bucket)?;
-    let delete_wins = known.is_some_and(|entry| entry.delete_wins);
-    Ok(Some(write(view, bucket.as_str(), props, regions, delete_wins, wall)))
+    let entry = BucketEntry { props, regions, ..current(view, bucket.as_str(), wall) };
+    Ok(Some(write(view, bucket.as_str(), entry)))
 }
 
 /// Sets the regions of all buckets without properties. Returns `None` if nothing changes.
@@ -165,7 +182,8 @@ pub fn set_default_regions(
         return Err(LinkError::NotFinalized);
     }
     let is_change = view.registers().default_regions() != regions;
-    Ok(is_change.then(|| write(view, DEFAULTS, None, regions, false, wall)))
+    let entry = BucketEntry { regions, ..BucketEntry::empty(view.stamp(wall)) };
+    Ok(is_change.then(|| write(view, DEFAULTS, entry)))
 }
 
 fn check_room(view: &Membership, bucket: &Bucket) -> Result<(), BucketError> {

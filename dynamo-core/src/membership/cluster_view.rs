@@ -80,6 +80,7 @@ pub struct ClusterView {
     default_class: Class,
     links_revision: Option<u64>,
     delete_wins: BTreeSet<String>,
+    touch_interval_s: BTreeMap<String, u32>,
     /// The other regions, forgotten ones included.
     links: Vec<Link>,
     /// Every N in use, including the default, in ascending order.
@@ -160,6 +161,7 @@ impl ClusterView {
             default_class,
             links_revision: snapshot.links_revision,
             delete_wins: snapshot.delete_wins,
+            touch_interval_s: snapshot.touch_interval_s,
             links: snapshot.links,
             copies: copies.into_iter().collect(),
             classes: classes.into_iter().collect(),
@@ -192,6 +194,7 @@ impl ClusterView {
             buckets_changed: self.buckets_changed,
             local_buckets: self.local.iter().map(Bucket::to_string).collect(),
             delete_wins: self.delete_wins.clone(),
+            touch_interval_s: self.touch_interval_s.clone(),
             links: self.links.clone(),
             local_by_default: self.default_class.is_local(),
             links_revision: self.links_revision,
@@ -217,6 +220,11 @@ impl ClusterView {
     /// regions read generations from the same cluster version on as the second format of CRDTs.
     pub fn delete_wins(&self, bucket: &Bucket) -> bool {
         self.delete_wins.contains(bucket.as_str()) && self.allows_second_crdt()
+    }
+
+    /// The bucket's `touch_interval_s`; 0 if every touch writes.
+    pub fn touch_interval_s(&self, bucket: &Bucket) -> u32 {
+        self.touch_interval_s.get(bucket.as_str()).copied().unwrap_or(0)
     }
 
     /// The other regions.

@@ -142,7 +142,7 @@ impl Membership {
             let fits = credential.is_none_or(|of| of.is_valid() && Slot::parse(&name).is_some());
             if !valid || !fits || !shared_buckets::is_valid(&entry.version) {
                 judged.refused.push(Refusal::Bucket);
-            } else if !entry.stamp.at.is_valid() {
+            } else if !entry.stamp.at.is_valid() || !entry.touch_interval.at.is_valid() {
                 judged.refused.push(Refusal::Stamp);
             } else if !self.registers.bucket_is_news(&name, &entry) {
                 judged.known += 1;

@@ -16,6 +16,7 @@ use super::shared_buckets::Version;
 use crate::id::{ClusterId, NodeId};
 use crate::limits::CHANGES_MAX;
 use crate::params::{BucketProps, Regions};
+use crate::time::WallMs;
 use crate::versions::clock::hlc::Hlc;
 
 /// Time and author of a write to a register.
@@ -26,6 +27,28 @@ pub struct WriteStamp {
     pub at: Hlc,
     /// The node that wrote. It decides between equal times.
     pub by: NodeId,
+}
+
+/// The bucket property `touch_interval_s`. The greater one wins between regions. It has a time of its
+/// own, because older regions change and pass on the other properties without it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TouchInterval {
+    /// The time of its last change.
+    pub at: Hlc,
+    pub seconds: u32,
+}
+
+impl TouchInterval {
+    /// True if it was never set. It is then not written, because earlier releases would refuse it.
+    pub fn is_unset(&self) -> bool {
+        *self == Self::default()
+    }
+
+    #[must_use]
+    pub(super) fn set_to(self, seconds: u32, wall: WallMs) -> Self {
+        if seconds == self.seconds { self } else { Self { at: Hlc::after(self.at, wall), seconds } }
+    }
 }
 
 /// The properties of one bucket, or the fact that they were deleted.
@@ -43,6 +66,8 @@ pub struct BucketEntry {
     /// See [`crate::versions::apply::delete_wins`]. Released clients refuse new fields in the properties.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub delete_wins: bool,
+    #[serde(default, skip_serializing_if = "TouchInterval::is_unset")]
+    pub touch_interval: TouchInterval,
     /// Orders the properties among regions. If it is empty, only this region has written them.
     #[serde(default, skip_serializing_if = "Version::is_empty")]
     pub version: Version,
@@ -54,8 +79,15 @@ pub struct BucketEntry {
 impl BucketEntry {
     /// An entry without properties.
     pub fn empty(stamp: WriteStamp) -> Self {
-        let (regions, version) = (Regions::All, Version::new());
-        Self { stamp, props: None, regions, delete_wins: false, version, credential: None }
+        Self {
+            stamp,
+            props: None,
+            regions: Regions::All,
+            delete_wins: false,
+            touch_interval: TouchInterval::default(),
+            version: Version::new(),
+            credential: None,
+        }
     }
 }
 
@@ -201,6 +233,12 @@ impl Registers {
             .filter(|(_, entry)| entry.props.is_some() && matches(entry))
             .map(|(name, _)| name.clone())
             .collect()
+    }
+
+    /// The `touch_interval_s` of the buckets that have one.
+    pub(super) fn touch_intervals(&self) -> BTreeMap<String, u32> {
+        let set = self.buckets.iter().filter(|(_, entry)| entry.touch_interval.seconds > 0);
+        set.map(|(name, entry)| (name.clone(), entry.touch_interval.seconds)).collect()
     }
 
     /// The regions that get the objects of buckets without properties.

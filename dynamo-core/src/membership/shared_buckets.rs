@@ -5,6 +5,8 @@
 //! from an old snapshot revert nothing. Concurrent properties that differ are a conflict: either
 //! choice could drop siblings, expire objects or publish a region-local bucket. Both regions keep
 //! theirs until an operator makes them equal.
+//!
+//! The [`TouchInterval`] causes no conflict. The later one is adopted with the other properties.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,9 +15,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::buckets::{DEFAULTS, check_props};
 use super::links::{LinkError, is_fact, links};
-use super::registers::BucketEntry;
+use super::registers::{BucketEntry, TouchInterval};
 use super::view::{Delta, Membership};
-use crate::cluster_version::Format;
+use crate::cluster_version::{ClusterVersion, Format};
 use crate::id::ClusterId;
 use crate::key::Bucket;
 use crate::limits::{BUCKETS_MAX, LINKS_KNOWN_MAX};
@@ -34,6 +36,8 @@ pub struct Shared {
     pub props: Option<BucketProps>,
     pub regions: Regions,
     pub delete_wins: bool,
+    #[serde(default, skip_serializing_if = "TouchInterval::is_unset")]
+    pub touch_interval: TouchInterval,
 }
 
 impl Shared {
@@ -42,7 +46,17 @@ impl Shared {
         if version.is_empty() {
             version.insert(cluster, entry.stamp.at);
         }
-        Self { version, props: entry.props, regions: entry.regions, delete_wins: entry.delete_wins }
+        let BucketEntry { props, regions, delete_wins, touch_interval, .. } = *entry;
+        Self { version, props, regions, delete_wins, touch_interval }
+    }
+
+    /// The touch interval after a cluster at this version has adopted `theirs`.
+    fn interval_with(&self, theirs: &Self, here: ClusterVersion) -> TouchInterval {
+        let is_usable = here.allows(Format::TouchInterval) && theirs.touch_interval.at.is_valid();
+        let offered = if is_usable { theirs.touch_interval } else { TouchInterval::default() };
+        let later = self.touch_interval.max(offered);
+        // An older region resets a bucket without knowing its interval.
+        if theirs.props.is_none() { later.set_to(0, WallMs(0)) } else { later }
     }
 
     fn content(&self) -> (Option<BucketProps>, Regions, bool) {
@@ -64,6 +78,15 @@ pub struct Offer {
 }
 
 impl Offer {
+    /// The offer without what a region at this version does not know.
+    #[must_use]
+    pub fn for_version(mut self, there: ClusterVersion) -> Self {
+        if !there.allows(Format::TouchInterval) {
+            self.buckets.values_mut().for_each(|it| it.touch_interval = TouchInterval::default());
+        }
+        self
+    }
+
     /// Equal in two regions if they have nothing to exchange.
     pub fn digest(&self) -> u64 {
         xxh3_64(&serde_json::to_vec(&self.buckets).expect("properties are always JSON"))
@@ -138,15 +161,24 @@ pub fn adopt(
         }
         let is_equal = mine.content() == theirs.content();
         let is_older = mine.descends_from(theirs) && !theirs.descends_from(&mine);
-        if is_older || (is_equal && version == mine.version) {
+        let touch_interval = mine.interval_with(theirs, view.cluster_version());
+        let is_unchanged = is_equal && touch_interval == mine.touch_interval;
+        if is_older || (is_unchanged && version == mine.version) {
             continue;
         }
         let fits = needs_room <= room && is_valid(&version) && judge.is_valid(name, theirs);
         if fits && (is_equal || judge.may_replace(name, &mine, theirs)) {
             room -= needs_room;
-            adoption.adopted.extend((!is_equal).then(|| name.clone()));
+            adoption.adopted.extend((!is_unchanged).then(|| name.clone()));
             let Shared { props, regions, delete_wins, .. } = *theirs;
-            let entry = BucketEntry { props, regions, delete_wins, version, ..empty.clone() };
+            let entry = BucketEntry {
+                props,
+                regions,
+                delete_wins,
+                touch_interval,
+                version,
+                ..empty.clone()
+            };
             delta.buckets.insert(name.clone(), entry);
         } else if !is_equal && (theirs.regions.is_all() || registers.regions(name).is_all()) {
             adoption.conflicts.push(name.clone());

@@ -432,6 +432,7 @@ impl Membership {
                 .map(|(_, entry)| entry.stamp.at.0)
                 .max(),
             delete_wins: self.registers.buckets_where(|entry| entry.delete_wins),
+            touch_interval_s: self.registers.touch_intervals(),
             local_buckets: self.registers.buckets_where(|entry| !entry.regions.is_all()),
             local_by_default: !self.registers.default_regions().is_all(),
             links_revision: credentials::revision(&self.registers),

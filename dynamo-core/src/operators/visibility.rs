@@ -14,6 +14,7 @@ pub fn restricted_ring(view: &ClusterView, visible: impl Fn(&str) -> bool) -> Op
     }
     snapshot.buckets.retain(|name, _| visible(name));
     snapshot.delete_wins.retain(|name| visible(name));
+    snapshot.touch_interval_s.retain(|name, _| visible(name));
     snapshot.local_buckets.retain(|name| visible(name));
     for held in snapshot.nodes.iter_mut().filter_map(|node| node.buckets.as_mut()) {
         let names = held.names().filter(|name| visible(name.as_str()));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use axum::Json;
 use axum::extract::{Path, RawQuery, State};
 use dynamo_core::key::{Bucket, NameError};
-use dynamo_core::membership::buckets::{self, BucketError};
+use dynamo_core::membership::buckets::{self, BucketError, BucketOptions};
 use dynamo_core::membership::messages::membership::{BucketDocument, BucketsDocument};
 use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::params::BucketProps;
@@ -45,7 +45,7 @@ pub async fn get(
 }
 
 /// `PUT /v1/buckets/{bucket}`: replaces all properties. Absent ones get their documented default.
-/// With `?unless_set` they are only [proposed](buckets::propose). `?delete_wins=` sets that too.
+/// With `?unless_set` they are only [proposed](buckets::propose). The query also has the options.
 ///
 /// Fails with 400 for an invalid name, 422 for properties that do not fit together or the cluster.
 pub async fn put(
@@ -54,19 +54,21 @@ pub async fn put(
     RawQuery(query): RawQuery,
     StrictJson(props): StrictJson<BucketProps>,
 ) -> Result<Json<BucketDocument>, Problem> {
-    let (mut is_proposal, mut delete_wins) = (false, None);
+    let (mut is_proposal, mut options) = (false, BucketOptions::default());
     for parameter in query.iter().flat_map(|query| query.split('&')) {
+        let interval = parameter.strip_prefix("touch_interval_s=").and_then(|it| it.parse().ok());
         match parameter {
             "unless_set" => is_proposal = true,
-            "delete_wins=true" => delete_wins = Some(true),
-            "delete_wins=false" => delete_wins = Some(false),
+            "delete_wins=true" => options.delete_wins = Some(true),
+            "delete_wins=false" => options.delete_wins = Some(false),
+            _ if interval.is_some() => options.touch_interval_s = interval,
             other => no_query(Some(other))?,
         }
     }
     let (bucket, wall) = (parse(&name)?, state.agent.clock.wall());
     let decide = |view: &Membership| match is_proposal {
-        true => buckets::propose(view, &bucket, props, delete_wins),
-        false => buckets::set_with(view, &bucket, Some(props), delete_wins, wall),
+        true => buckets::propose(view, &bucket, props, options),
+        false => buckets::set_with(view, &bucket, Some(props), options, wall),
     };
     set(&state, &bucket, true, decide).await?;
     document(&state, &bucket).map(Json)
@@ -133,6 +135,7 @@ fn document(state: &ApiState, bucket: &Bucket) -> Result<BucketDocument, Problem
         props,
         regions: view.registers().regions(bucket.as_str()),
         delete_wins,
+        touch_interval_s: entry.map(|entry| entry.touch_interval.seconds).filter(|it| *it > 0),
         warnings,
     })
 }
@@ -154,7 +157,7 @@ fn not_founded() -> Problem {
 fn refused(error: &BucketError) -> Problem {
     let code = match error {
         BucketError::NotFounded => ErrorCode::NotReady,
-        BucketError::NotFinalized => ErrorCode::NotImplemented,
+        BucketError::NotFinalized(_) => ErrorCode::NotImplemented,
         BucketError::DeleteWinsSiblings | BucketError::Props(..) | BucketError::Members { .. } => {
             ErrorCode::Unprocessable
         }

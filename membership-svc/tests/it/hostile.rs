@@ -63,6 +63,7 @@ async fn forged_gossip_changes_nothing() {
         props: Some(BucketProps { n: 1, ..BucketProps::default() }),
         regions: Regions::All,
         delete_wins: false,
+        touch_interval: Default::default(),
         version: [].into(),
         credential: None,
     };

@@ -15,6 +15,7 @@ const FIELDS = [
   { name: 'conflicts', label: 'Concurrent writes', options: { siblings: 'Keep siblings', lww: 'Last write wins', delete_wins: 'Last write wins, deletes win' } },
   { name: 'durability', label: 'Durability', options: { fsync: 'On disk (fsync)', buffered: 'Buffered' } },
   { name: 'notfound_ok', label: 'Unconfirmed absence (notfound_ok)', options: { false: 'Is an error', true: 'Counts as not found' } },
+  { name: 'touch_interval_s', label: 'Touch interval', hint: 'Smaller extensions are not written; 0 for off' },
   { name: 'regions', label: 'Regions', options: { all: 'All regions', none: 'This region only' } },
 ];
 
@@ -22,8 +23,8 @@ const pathOf = (bucket) => `v1/buckets/${encodeURIComponent(bucket)}`;
 const read = async (bucket) => valuesOf(await askJson(pathOf(bucket), { quiet: true }));
 
 // The texts of the fields for a bucket's document.
-function valuesOf({ props, delete_wins: deleteWins, regions = 'all' }) {
-  const all = { ...props, conflicts: deleteWins ? 'delete_wins' : props.reconciliation, regions };
+function valuesOf({ props, delete_wins: deleteWins, touch_interval_s: interval = 0, regions = 'all' }) {
+  const all = { ...props, conflicts: deleteWins ? 'delete_wins' : props.reconciliation, touch_interval_s: interval, regions };
   return Object.fromEntries(FIELDS.map(({ name }) => [name, String(all[name])]));
 }
 
@@ -51,12 +52,13 @@ function field({ name, label, hint, min, options }, value) {
   return h('label', {}, label, control, hint && h('span', {}, hint));
 }
 
-function consequences(before, { n, conflicts, ttl_s: ttl, durability, regions }) {
+function consequences(before, { n, conflicts, ttl_s: ttl, touch_interval_s: interval, durability, regions }) {
   return [
     n && (Number(n) < Number(before.n) ? 'Surplus replicas of every object are removed.' : 'Every object is copied to more hosts, in the background.'),
     conflicts && before.conflicts === 'siblings' && 'Only the latest concurrent version is kept. The others are lost.',
     conflicts && before.conflicts === 'delete_wins' && 'A concurrent write can undo a delete, such as a logout.',
     ttl && 'The time to live applies to new writes. Stored values keep their expiry.',
+    interval && interval !== '0' && 'A renewed value can expire early by this time, or by a tenth of its time to live if that is less.',
     durability === 'buffered' && 'A power failure can lose acknowledged writes.',
     regions === 'none' && 'Objects are no longer replicated to or from other regions.',
     regions === 'all' && 'If this bucket was replicated before, deleted objects can come back.',

@@ -6,7 +6,9 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use dynamo_core::cluster_version::Format;
 use dynamo_core::key::Bucket;
+use dynamo_core::membership::buckets::BucketOptions;
 use dynamo_core::params::BucketProps;
 use http::{Method, StatusCode};
 use serde_json::{Map, Value, json};
@@ -86,12 +88,13 @@ async fn ask(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
         && let Some(DatabaseSetup { props, delete_wins }) =
             DatabaseSetup::after_reset(call.app, &bucket)?
     {
-        send(call, Method::PUT, &bucket, (to_json(&props)?.into(), delete_wins.then_some(true)))
-            .await?;
+        let options =
+            BucketOptions { delete_wins: delete_wins.then_some(true), touch_interval_s: Some(0) };
+        send(call, Method::PUT, &bucket, (to_json(&props)?.into(), options)).await?;
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
     let given =
-        if method == Method::PUT { properties(call, body).await? } else { (Bytes::new(), None) };
+        if method == Method::PUT { properties(call, body).await? } else { Default::default() };
     send(call, method, &bucket, given).await
 }
 
@@ -99,19 +102,32 @@ async fn send(
     call: &Call<'_>,
     method: Method,
     bucket: &Bucket,
-    (body, delete_wins): (Bytes, Option<bool>),
+    (body, options): (Bytes, BucketOptions),
 ) -> Result<Response, Refused> {
     if !method.is_safe() {
         call.app.check_properties_current().await?;
     }
-    let query = delete_wins.map(|wins| format!("?delete_wins={wins}")).unwrap_or_default();
+    // An agent of 0.5.0 refuses the parameter, and has no interval to turn off.
+    let is_needed = |seconds: &u32| {
+        *seconds > 0
+            || call
+                .app
+                .ring()
+                .is_ok_and(|it| it.view.cluster_version().allows(Format::TouchInterval))
+    };
+    let parameters = [
+        options.delete_wins.map(|wins| format!("delete_wins={wins}")),
+        options.touch_interval_s.filter(is_needed).map(|it| format!("touch_interval_s={it}")),
+    ];
+    let query = parameters.into_iter().flatten().collect::<Vec<_>>().join("&");
+    let query = if query.is_empty() { query } else { format!("?{query}") };
     let path = format!("{}{bucket}{query}", path::BUCKETS_PREFIX);
     let ask = AgentRequest { method, path: &path, body, if_match: None, id: call.id() };
     call.app.ask_agent(ask).await
 }
 
-/// The checked properties in a body, with `ttl_s` in seconds, and `delete_wins` apart from them.
-async fn properties(call: &Call<'_>, body: Body) -> Result<(Bytes, Option<bool>), Problem> {
+/// The checked properties in a body, with `ttl_s` in seconds, and the options apart from them.
+async fn properties(call: &Call<'_>, body: Body) -> Result<(Bytes, BucketOptions), Problem> {
     let wrong = |name: &str, error: &dyn Display| {
         Problem::new(ErrorCode::Unprocessable, format!("property '{name}': {error}"))
     };
@@ -125,13 +141,20 @@ async fn properties(call: &Call<'_>, body: Body) -> Result<(Bytes, Option<bool>)
         value.as_bool().ok_or_else(|| wrong("delete_wins", &"expected true or false"))
     };
     let delete_wins = given.remove("delete_wins").map(flag).transpose()?;
-    if let Some(wins) = delete_wins {
-        if wins {
-            given.entry("reconciliation").or_insert_with(|| "lww".into());
-        }
+    if delete_wins == Some(true) {
+        given.entry("reconciliation").or_insert_with(|| "lww".into());
+    }
+    let seconds = |value: Value| {
+        let seconds = ttl::seconds(value.to_string().trim_matches('"'), 0)?;
+        u32::try_from(seconds).map_err(|error| error.to_string())
+    };
+    let interval = given.remove("touch_interval_s").map(seconds).transpose();
+    let touch_interval_s = interval.map_err(|error| wrong("touch_interval_s", &error))?;
+    let options = BucketOptions { delete_wins, touch_interval_s };
+    if options != BucketOptions::default() {
         bytes = to_json(&given)?.into();
     }
     let props: BucketProps = parse_strict(&bytes)?;
     props.validated().map_err(|(name, error)| wrong(name, &error))?;
-    Ok((bytes, delete_wins))
+    Ok((bytes, options))
 }

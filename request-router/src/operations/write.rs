@@ -51,6 +51,8 @@ pub enum Action {
     /// Sets the expiry, or takes it away.
     Touch {
         expires_at: Option<WallMs>,
+        /// True if the client has given a time to live, not a deadline.
+        is_relative: bool,
     },
 }
 
@@ -158,8 +160,12 @@ impl Router {
                 let edit = EditMessage { convert, ..write.edit(Some(&json), expires_at) };
                 (OperationMessage::Edit(edit), json)
             }
-            Action::Touch { expires_at } => {
-                (OperationMessage::Edit(write.edit(None, expires_at)), Bytes::new())
+            Action::Touch { expires_at, is_relative } => {
+                let mut touch = write.edit(None, expires_at);
+                // A skipped touch syncs nothing.
+                touch.write.session.is_renewal =
+                    is_relative && write.durability != Some(Durability::Fsync);
+                (OperationMessage::Edit(touch), Bytes::new())
             }
         };
         self.busiest.count(&write.object, self.hit(origin, kind, bytes.len()));

@@ -91,10 +91,14 @@ pub(super) enum Verb {
     /// With `only_first`, a key that has an expiry keeps it.
     Expire {
         at: WallMs,
+        is_relative: bool,
         only_first: bool,
     },
     Persist,
-    GetEx(Option<WallMs>),
+    GetEx {
+        at: Option<WallMs>,
+        is_relative: bool,
+    },
     ReadHash(HashRead),
     ReadSet(SetRead),
     /// With the expiry that a transaction gives the key.
@@ -171,7 +175,7 @@ impl Command {
     /// True if its client learns from it whether its keys exist.
     pub(super) fn observes(&self) -> bool {
         match self {
-            Self::Key(_, Verb::GetEx(_) | Verb::SetNew { .. })
+            Self::Key(_, Verb::GetEx { .. } | Verb::SetNew { .. })
             | Self::MGet(_)
             | Self::Exists(_) => true,
             Self::Key(..) => self.kind() == OperationKind::Get,

@@ -236,7 +236,7 @@ impl<'a> Run<'a> {
             alive_at = alive_at.map(|at| WallMs(at.0.saturating_sub(overlap)));
         }
         let overlap_ms = alive_at.and(has_regions.then(|| overlap.try_into().unwrap_or(u16::MAX)));
-        let session = SessionHints { alive_at, overlap_ms, is_partial, unless_deleted: false };
+        let session = SessionHints { alive_at, overlap_ms, is_partial, ..SessionHints::default() };
         let write = Write { context, return_body, session, ..Write::new(object, deadline) };
         let written = self.app().write(&write, action, origin).await.map_err(|e| self.problem(e));
         match &written {
@@ -303,7 +303,12 @@ impl<'a> Run<'a> {
     }
 
     /// Sets the expiry. False if the key has no value.
-    async fn touch(&self, key: &Bytes, expires_at: Option<WallMs>) -> Result<bool, Failure> {
+    async fn touch(
+        &self,
+        key: &Bytes,
+        expires_at: Option<WallMs>,
+        is_relative: bool,
+    ) -> Result<bool, Failure> {
         if self.is_past(expires_at) {
             self.permit(&[Scope::Delete])?;
             return self.delete(key).await;
@@ -311,7 +316,7 @@ impl<'a> Run<'a> {
         if self.object(key).is_err() {
             return Ok(false);
         }
-        match self.write(key, Action::Touch { expires_at }, None, false).await? {
+        match self.write(key, Action::Touch { expires_at, is_relative }, None, false).await? {
             Ok(_) => Ok(true),
             Err(problem)
                 if matches!(problem.code(), ErrorCode::NotFound | ErrorCode::KeyDeleted) =>
@@ -362,18 +367,18 @@ impl<'a> Run<'a> {
             Verb::SetExisting { value, expires_at } => {
                 self.set_existing(key, value, *expires_at).await?
             }
-            Verb::Expire { at, only_first } => {
+            Verb::Expire { at, is_relative, only_first } => {
                 let is_due = !only_first || self.expiry(key).await? == Some(None);
-                Reply::flag(is_due && self.touch(key, Some(*at)).await?)
+                Reply::flag(is_due && self.touch(key, Some(*at), *is_relative).await?)
             }
             Verb::Persist => {
                 let has_expiry = self.expiry(key).await?.flatten().is_some();
-                Reply::flag(has_expiry && self.touch(key, None).await?)
+                Reply::flag(has_expiry && self.touch(key, None, false).await?)
             }
-            Verb::GetEx(at) => match self.find(key, true).await? {
+            Verb::GetEx { at, is_relative } => match self.find(key, true).await? {
                 Some(found) => {
                     let value = found.into_string()?;
-                    Reply::optional(self.touch(key, *at).await?.then_some(value))
+                    Reply::optional(self.touch(key, *at, *is_relative).await?.then_some(value))
                 }
                 None => Reply::Nil,
             },

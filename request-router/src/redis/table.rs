@@ -283,7 +283,10 @@ fn set_for(arguments: &Arguments<'_>, unit: Unit) -> Result<Request, Failure> {
 fn get_ex(arguments: &Arguments<'_>) -> Result<Request, Failure> {
     arguments.on_key(match expiry_and_flag(arguments, &arguments.all[1..], &["persist"])? {
         (None, None) => Verb::Get,
-        (expires_at, _) => Verb::GetEx(expires_at),
+        (at, _) => {
+            let unit = Unit::of_option(&arguments.all[1]);
+            Verb::GetEx { at, is_relative: unit.is_some_and(|unit| !unit.is_absolute) }
+        }
     })
 }
 
@@ -293,7 +296,11 @@ fn expire(arguments: &Arguments<'_>, unit: Unit) -> Result<Request, Failure> {
         return Err(unsupported::option_of_expire(option));
     }
     let at = arguments.time(&arguments.all[1], unit, i64::MIN)?;
-    arguments.on_key(Verb::Expire { at, only_first: !options.is_empty() })
+    arguments.on_key(Verb::Expire {
+        at,
+        is_relative: !unit.is_absolute,
+        only_first: !options.is_empty(),
+    })
 }
 
 fn set_fields(arguments: &Arguments<'_>, replies_number: bool) -> Result<Request, Failure> {
@@ -355,17 +362,20 @@ pub(super) mod tests {
     #[test]
     fn expiries_become_times() {
         let set = |at| Verb::Set { value: "v".into(), expires_at: Some(WallMs(at)) };
-        let expire = |at| Verb::Expire { at: WallMs(at), only_first: false };
+        let expire =
+            |at, is_relative| Verb::Expire { at: WallMs(at), is_relative, only_first: false };
         let cases = [
             ("SET k v EX 2", set(1_002_000)),
             ("set k v px 1 PX 2", set(1_000_002)),
             ("SET k v EXAT 2", set(2_000)),
             ("PSETEX k 2 v", set(1_000_002)),
             ("SET k v EX 9999999999", set(NOW.0 + TTL_S_MAX * 1000)),
-            ("EXPIRE k -5000", expire(0)),
-            ("PEXPIREAT k 7", expire(7)),
+            ("EXPIRE k -5000", expire(0, true)),
+            ("PEXPIREAT k 7", expire(7, false)),
             ("GETEX k", Verb::Get),
-            ("GETEX k PERSIST", Verb::GetEx(None)),
+            ("GETEX k PERSIST", Verb::GetEx { at: None, is_relative: false }),
+            ("GETEX k PX 2", Verb::GetEx { at: Some(WallMs(1_000_002)), is_relative: true }),
+            ("GETEX k PXAT 2", Verb::GetEx { at: Some(WallMs(2)), is_relative: false }),
         ];
         for (line, verb) in cases {
             assert_eq!(read(line), Ok(Request::Data(Command::Key("k".into(), verb))), "{line}");

@@ -143,7 +143,7 @@ fn absorb(first: &mut Verb, next: Verb, now: WallMs) -> Option<Reply> {
         (Verb::Add(..), Verb::Expire { at, .. }) if at <= now => None,
         (
             Verb::Set { expires_at, .. } | Verb::Add(_, expires_at),
-            Verb::Expire { at, only_first: false },
+            Verb::Expire { at, only_first: false, .. },
         ) => {
             *expires_at = Some(at);
             Some(Reply::flag(true))

@@ -377,7 +377,7 @@ mod tests {
             (|h| drop(h.insert(X_ATOLL_RECEIVER, "x".parse().unwrap())), ErrorCode::BadHeader),
             // The other words of such a message do not matter.
             (
-                |h| drop(h.insert(X_ATOLL_SENDER, "4 x".parse().unwrap())),
+                |h| drop(h.insert(X_ATOLL_SENDER, "99 x".parse().unwrap())),
                 ErrorCode::ProtocolVersion,
             ),
             (|h| reword(h, 0, "+1"), ErrorCode::BadHeader),
@@ -416,7 +416,8 @@ mod tests {
         gate.identity.set_cluster(ClusterId(1), ClusterVersion::LATEST);
         gate.identity.set_cluster(ClusterId(1), ClusterVersion::FIRST);
         let finalized = stamped(&gate.identity);
-        assert!(finalized[X_ATOLL_SENDER].as_bytes().starts_with(b"3 ") && finalized.len() == 1);
+        assert!(finalized[X_ATOLL_SENDER].as_bytes().starts_with(b"4 ") && finalized.len() == 1);
+        older.insert(X_ATOLL_SUPPORTS, ClusterVersion::OLDEST_PEER.0.into());
         assert!(gate.check_headers(&unfinalized).is_ok());
         assert_eq!(gate.check_headers(&older).unwrap_err().code(), ErrorCode::ProtocolVersion);
         reword(&mut older, 3, "router");
@@ -449,7 +450,7 @@ mod tests {
         let cases: [(Edit, ErrorCode); 4] = [
             (|h| drop(h.insert(X_ATOLL_RECEIVER, text(&NodeId(8)))), ErrorCode::WrongNode),
             (|h| reword(h, 1, &"2".repeat(32)), ErrorCode::WrongCluster),
-            (|h| reword(h, 0, "4"), ErrorCode::ProtocolVersion),
+            (|h| reword(h, 0, "99"), ErrorCode::ProtocolVersion),
             (|h| drop(h.insert(X_ATOLL_DEADLINE_MS, "-1".parse().unwrap())), ErrorCode::BadHeader),
         ];
         for (edit, code) in cases {

@@ -70,6 +70,7 @@ pub const MUST_COVER: &[&str] = &[
     "region back from old snapshots",
     "region restored",
     "retry replayed",
+    "touch skipped",
     "rolling upgrade",
     "session saved after its logout",
     "snapshot restored",

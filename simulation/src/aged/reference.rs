@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use dynamo_core::time::WallMs;
 
+use crate::regions::cluster::TOUCH_INTERVAL_S;
+
 /// The names of items.
 pub type Items = BTreeSet<String>;
 
@@ -132,7 +134,11 @@ impl Reference {
     /// True if a write has set an expiry that lies between `now` and `span` later.
     pub fn may_expire_within(&self, now: WallMs, span: Duration) -> bool {
         let expiries = self.operations.iter().rev().filter_map(|operation| operation.expires_at);
-        expiries.take_while(|at| *at >= now).any(|at| at <= now.plus(span))
+        // A skipped touch reports an earlier expiry than the writes before it may have set.
+        let interval = Duration::from_secs(TOUCH_INTERVAL_S.into());
+        expiries
+            .take_while(|at| at.plus(interval) >= now)
+            .any(|at| (now..=now.plus(span)).contains(&at))
     }
 
     /// The items that a read at `now` must show.

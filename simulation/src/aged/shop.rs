@@ -14,6 +14,7 @@ use dynamo_core::versions::apply::delete_wins::SessionHints;
 use dynamo_core::versions::client_view::news::context_at;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::crdt::stored::{is_crdt, joined};
+use dynamo_core::versions::record::expired::written_expiry;
 use dynamo_core::versions::record::{Record, Value};
 use serde_json::{Value as Json, json};
 
@@ -200,7 +201,11 @@ impl Object {
         let (put, delete) = (Action::Put(value), Intent::new(Action::Delete, None));
         let intent = match (self.kind, draw, chosen) {
             (Kind::Cart | Kind::Session, 10..15, _) => {
-                Intent::new(Action::Touch { expires_at }, None)
+                // Before finalization no bucket has a touch interval.
+                let is_renewal =
+                    world.regions.iter().all(|it| it.view.cluster_version().is_finalized());
+                let session = SessionHints { is_renewal, ..SessionHints::default() };
+                Intent { session, ..Intent::new(Action::Touch { expires_at }, None) }
             }
             (Kind::Cart, 0..2, Some(_)) | (Kind::Note, 0..5, Some(_)) => {
                 delete.removing(page.items.clone(), page)
@@ -332,6 +337,11 @@ impl Object {
                 Ok(written) if !is_lost => {
                     operation.response = Response::Acknowledged;
                     operation.returned = self.kind.shown(&written.minted.record, now).items;
+                    if written.is_skipped {
+                        world.covered.insert("touch skipped");
+                        let mut versions = written.minted.record.siblings();
+                        operation.expires_at = versions.find_map(|it| written_expiry(&it.content));
+                    }
                 }
                 Err(failure) if failure.outcome() == Outcome::NotApplied => {}
                 Ok(_) | Err(_) => operation.response = Response::Unknown,

@@ -104,6 +104,7 @@ impl World {
             pw: if self.config.strict { w } else { 0 },
             bucket_w: w.max(1),
             format: self.format(),
+            touch_interval_s: 0,
             delete_wins: self.config.delete_wins(key) && self.format() == Format::Second,
             quorums_overlap: quorums_overlap(
                 node.id,

@@ -20,6 +20,9 @@ use dynamo_core::versions::record::Record;
 
 use super::node::{Disk, Node, mono};
 
+/// The touch interval of the last-write-wins bucket.
+pub(crate) const TOUCH_INTERVAL_S: u32 = 2 * 3_600;
+
 /// The bucket in which the last write wins. All others keep siblings.
 pub(crate) const LWW_BUCKET: &str = "sessions";
 
@@ -93,6 +96,7 @@ impl Region {
             owners: partitions.iter().map(|p| Some(p.0 % hosts as u32)).collect(),
             buckets: [LWW_BUCKET, LOGIN_BUCKET].map(|name| (name.to_owned(), lww)).into(),
             delete_wins: [LOGIN_BUCKET.to_owned()].into(),
+            touch_interval_s: [(LWW_BUCKET.to_owned(), TOUCH_INTERVAL_S)].into(),
             links: (0..count).filter(|other| *other != index).map(link).collect(),
             ..RingSnapshot::empty(
                 cluster_id(index),

@@ -118,6 +118,7 @@ impl Request<'_> {
             bucket_w: w,
             format,
             delete_wins: self.region.view.delete_wins(self.object.bucket()),
+            touch_interval_s: self.region.view.touch_interval_s(self.object.bucket()),
             quorums_overlap: quorums_overlap(self.me(), &self.sets, w, w, |node| self.state(node)),
         };
         let now = Now { mono: mono(self.now), wall: self.region.nodes[self.at].wall(self.now) };

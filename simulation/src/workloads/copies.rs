@@ -44,6 +44,7 @@ pub(crate) fn first_entries(config: &SimConfig) -> BTreeMap<String, BucketEntry>
         props: Some(props(n)),
         regions: Regions::default(),
         delete_wins: false,
+        touch_interval: Default::default(),
         version: [].into(),
         credential: None,
     };

@@ -40,6 +40,7 @@ pub(super) async fn run(
         bucket_w,
         pw: put_plan.pw,
         delete_wins: request.view.delete_wins(request.object.bucket()),
+        touch_interval_s: request.view.touch_interval_s(request.object.bucket()),
         quorums_overlap,
         format: Format::allowed(request.view.allows_second_crdt()),
     };

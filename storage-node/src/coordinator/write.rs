@@ -84,10 +84,13 @@ async fn answer(
         session: message.session,
     };
     let written = steps::run(node, request, &plan, write).await;
-    let Written { outcome, minted, context, checked } =
+    let Written { outcome, minted, context, checked, is_skipped } =
         written.map_err(|failure| write_problem(node, request, &failure))?;
     let metrics = &node.metrics.coordinator;
     metrics.acks.observe(f64::from(outcome.acks));
+    if is_skipped {
+        metrics.touches_skipped.inc();
+    }
     if outcome.hinted > 0 {
         metrics.fallbacks_used.inc();
     }

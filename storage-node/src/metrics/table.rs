@@ -197,6 +197,8 @@ metrics! {
              count as puts.", by(&["kind", "outcome"]);
         pub changes: RequestMetrics<IntCounter> => RequestMetrics::new(&edits, "change");
         pub touches: RequestMetrics<IntCounter> => RequestMetrics::new(&edits, "touch");
+        pub touches_skipped: IntCounter = "atoll_touches_skipped_total",
+            "Touches that wrote nothing, because of the bucket's touch interval.";
         pub acks: Histogram = "atoll_coordinator_acks",
             "Replica replies or acknowledgements received when the response was sent.",
             buckets(&COUNT_BUCKETS);

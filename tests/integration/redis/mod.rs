@@ -10,6 +10,7 @@ mod guards;
 mod import_race;
 mod known;
 mod overload;
+mod renewals;
 mod traffic;
 
 use tests::harness::{Cluster, Service, eventually};

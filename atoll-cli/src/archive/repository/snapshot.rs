@@ -98,6 +98,8 @@ pub(crate) struct Buckets {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) local_by_default: bool,
     pub(crate) delete_wins: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) touch_interval_s: BTreeMap<String, u32>,
 }
 
 impl Buckets {
@@ -109,6 +111,7 @@ impl Buckets {
             local,
             local_by_default: ring.local_by_default,
             delete_wins: ring.delete_wins,
+            touch_interval_s: ring.touch_interval_s,
         }
     }
 

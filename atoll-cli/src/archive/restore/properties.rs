@@ -1,21 +1,24 @@
 //! Restores the properties of buckets.
 
-use atoll_client::Regions;
+use atoll_client::{BucketOptions, Regions};
+use dynamo_core::cluster_version::Format;
 use dynamo_core::key::Bucket;
 use dynamo_core::params::BucketProps;
 use dynamo_core::repair::survey::restore::fitted;
 use serde_json::json;
 
 use super::Job;
+use crate::archive::repository::snapshot::Buckets;
 use crate::exit;
 use crate::output::{Failure, complain};
 use crate::retry::with_retries;
 
 /// The options of `atoll bucket set` that turn `present` into `saved`.
-fn differences(present: (BucketProps, bool), saved: (BucketProps, bool)) -> Vec<String> {
-    let [present, saved] = [present, saved].map(|(props, delete_wins)| {
-        let mut all = json!(props);
-        all["delete_wins"] = json!(delete_wins);
+fn differences(present: (&Buckets, &str), saved: (&Buckets, &str), hosts: usize) -> Vec<String> {
+    let [present, saved] = [present, saved].map(|(buckets, name)| {
+        let mut all = json!(fitted(buckets.props(name), hosts));
+        all["delete_wins"] = json!(buckets.delete_wins.contains(name));
+        all["touch_interval_s"] = json!(buckets.touch_interval_s.get(name).unwrap_or(&0));
         all
     });
     let differing = saved.as_object().into_iter().flatten().filter(|(it, to)| present[it] != **to);
@@ -43,13 +46,7 @@ impl Job<'_> {
             only.map_or_else(|| saved.own.keys().map(String::as_str).collect(), |it| vec![it])
         {
             let bucket = options.target_of(from).unwrap_or(from);
-            let options = differences(
-                (
-                    fitted(self.target.props(bucket), hosts),
-                    self.target.delete_wins.contains(bucket),
-                ),
-                (fitted(saved.props(from), hosts), saved.delete_wins.contains(from)),
-            );
+            let options = differences((&self.target, bucket), (saved, from), hosts);
             if !options.is_empty() {
                 complain(format!(
                     "bucket {bucket} keeps its current properties; for those of the backup, run: \
@@ -119,6 +116,7 @@ impl Job<'_> {
     async fn restore_missing(&mut self, hosts: usize) -> Result<(), Failure> {
         let Self { options, output, .. } = *self;
         let (cluster, saved) = (self.client.cluster(), &self.source.buckets);
+        let version = with_retries(|| cluster.ring()).await?.cluster_version;
         for (from, original) in &saved.own {
             let Some(bucket) = options.target_of(from) else { continue };
             if self.target.own.contains_key(bucket) {
@@ -137,9 +135,13 @@ impl Job<'_> {
                 let (n, was) = (props.n, original.n);
                 output.note(format!("bucket {bucket} gets n={n} instead of {was}: {why}"));
             }
+            let interval = saved.touch_interval_s.get(from).copied();
+            let touch_interval_s = interval.filter(|_| version.allows(Format::TouchInterval));
             if !options.dry_run {
-                cluster.set_bucket(bucket, &props, wins.then_some(true)).await?;
+                let more = BucketOptions { delete_wins: wins.then_some(true), touch_interval_s };
+                cluster.set_bucket_with(bucket, &props, more).await?;
             }
+            self.target.touch_interval_s.extend(touch_interval_s.map(|it| (bucket.to_owned(), it)));
             self.target.own.insert(bucket.to_owned(), props);
             self.target.delete_wins.extend(wins.then(|| bucket.to_owned()));
         }

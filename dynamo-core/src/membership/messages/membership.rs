@@ -382,6 +382,9 @@ pub struct BucketDocument {
     /// True if a delete wins over every write that has not seen it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub delete_wins: bool,
+    /// A touch that would extend the expiry by fewer seconds writes nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub touch_interval_s: Option<u32>,
     /// Warnings about properties that are legal but may surprise.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,

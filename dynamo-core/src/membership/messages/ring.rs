@@ -129,6 +129,9 @@ pub struct RingSnapshot {
     /// Buckets in which a delete wins over every write that has not seen it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub delete_wins: BTreeSet<String>,
+    /// The touch interval of each bucket that has one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub touch_interval_s: BTreeMap<String, u32>,
     /// The nodes that were removed without handing over their data.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub force_removed: BTreeSet<NodeId>,
@@ -158,6 +161,7 @@ impl RingSnapshot {
             local_by_default: false,
             links_revision: None,
             delete_wins: BTreeSet::new(),
+            touch_interval_s: BTreeMap::new(),
             force_removed: BTreeSet::new(),
             links: Vec::new(),
             buckets_changed: None,

@@ -7,7 +7,7 @@
 //!
 //! A write reads once and puts once. The read ([`super::quorum::GetOp`]) also asks the replicas
 //! whether they remember another attempt; `needs.rs` says which writes read, and how much. If the
-//! read fails, the write is not applied.
+//! read fails, the write is not applied. A touch may end after its read (`renewal.rs`).
 //!
 //! Invariant: a write that has read its quorum outranks every write that an overlapping quorum has
 //! acknowledged, whatever the clocks show. So it is never made again.
@@ -23,6 +23,7 @@
 
 mod needs;
 mod op;
+mod renewal;
 
 use std::sync::Arc;
 
@@ -74,6 +75,8 @@ pub struct WritePlan {
     pub format: Format,
     /// The bucket's `delete_wins`.
     pub delete_wins: bool,
+    /// The bucket's `touch_interval_s`.
+    pub touch_interval_s: u32,
     /// See [`quorums_overlap`].
     pub quorums_overlap: bool,
 }
@@ -163,6 +166,8 @@ pub struct Written {
     pub context: Option<CausalContext>,
     /// The versions for which the condition held.
     pub checked: Option<Box<Record>>,
+    /// True for a touch that has written nothing. `minted` is then the stored version.
+    pub is_skipped: bool,
 }
 
 /// The reason why a write is refused. Only after [`Self::Put`] may it have been applied.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::needs::{Need, is_late};
+use super::renewal::skip_touch;
 use super::{
     Now, OwnReplica, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WritePlan, Written,
 };
@@ -211,6 +212,10 @@ impl WriteOp {
         if let Some(failure) = self.refusal(&read, now).filter(|_| !is_replay) {
             return self.fail(failure);
         }
+        if !is_replay && let Some(skipped) = skip_touch(&self.command, &self.plan, &read, now.wall)
+        {
+            return WriteEffect::Respond(Ok(skipped));
+        }
         self.command.has_read = true;
         self.is_refusal_final = self.need == Need::Value || needs == self.ask_all(id);
         if self.need == Need::Quorum && self.is_last_write_put() {
@@ -368,7 +373,7 @@ impl WriteOp {
 
     fn acknowledge(&mut self, outcome: PutOutcome, minted: Arc<Minted>) -> WriteEffect {
         let (context, checked) = (self.command.context.take(), self.checked.take());
-        WriteEffect::Respond(Ok(Written { outcome, minted, context, checked }))
+        WriteEffect::Respond(Ok(Written { outcome, minted, context, checked, is_skipped: false }))
     }
 
     fn on_refused(&mut self, mut failure: PutFailure, own: &mut impl OwnReplica) -> WriteEffect {

@@ -54,6 +54,9 @@ pub struct SessionHints {
     /// True for a write that has seen no delete, whenever that was made: an import.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub unless_deleted: bool,
+    /// True for a touch whose client has given a time to live, not a deadline.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_renewal: bool,
 }
 
 impl SessionHints {

@@ -129,7 +129,7 @@ pub struct PutMessage {
     /// Condition on the current version set, as far as the coordinator's read quorum knows it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub condition: Option<Condition>,
-    /// Counts only in a bucket with `delete_wins`.
+    /// Counts only in a bucket with `delete_wins` or a touch interval.
     #[serde(default, skip_serializing_if = "SessionHints::is_empty")]
     pub session: SessionHints,
 }

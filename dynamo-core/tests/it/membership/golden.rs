@@ -107,6 +107,7 @@ fn delta() -> Delta {
                     props: Some(props()),
                     regions: Regions::All,
                     delete_wins: false,
+                    touch_interval: Default::default(),
                     version: [].into(),
                     credential: None,
                 },
@@ -118,6 +119,7 @@ fn delta() -> Delta {
                     props: None,
                     regions: Regions::All,
                     delete_wins: false,
+                    touch_interval: Default::default(),
                     version: [].into(),
                     credential: None,
                 },
@@ -166,6 +168,7 @@ fn messages(protocol: u32) -> Vec<GossipMessage> {
         props: Some(props()),
         regions: Regions::None,
         delete_wins: false,
+        touch_interval: Default::default(),
         version: [].into(),
         credential: None,
     };

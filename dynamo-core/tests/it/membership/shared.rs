@@ -3,10 +3,11 @@
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::ClusterId;
 use dynamo_core::limits::LINK_KEYS_MAX;
-use dynamo_core::membership::buckets;
+use dynamo_core::membership::buckets::{self, BucketError, BucketOptions};
 use dynamo_core::membership::credentials::{self, Credential, Slot, Update};
 use dynamo_core::membership::history::{Change, History};
 use dynamo_core::membership::links::{self, LinkError};
+use dynamo_core::membership::registers::TouchInterval;
 use dynamo_core::membership::shared_buckets::{adopt, offer};
 use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::params::{BucketProps, Regions};
@@ -15,6 +16,7 @@ use dynamo_core::regions::linking::{
 };
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::clock::context::ContextKey;
+use dynamo_core::versions::clock::hlc::Hlc;
 
 use super::links::agent_of;
 use super::support::{WALL, event, init, joiner, node};
@@ -124,6 +126,59 @@ fn regions_adopt_only_properties_that_descend_from_their_own() {
         cases.map(|(steps, _)| (steps, outcome(steps))),
         cases.map(|(steps, end)| (steps, end.to_owned()))
     );
+}
+
+#[test]
+fn the_touch_interval_reaches_a_region_once_that_is_finalized() {
+    let (mut sites, bucket) = (IDS.map(region), "b".parse().unwrap());
+    let upgrade = |site: &mut Membership| {
+        let cluster_version = Some(ClusterVersion::V0_6);
+        site.apply(Delta { cluster_version, ..Delta::default() }, Mono(1)).unwrap();
+    };
+    let set = |site: &Membership, ttl_s, touch_interval_s| {
+        let props = BucketProps { ttl_s, ..Default::default() };
+        let options = BucketOptions { touch_interval_s, ..Default::default() };
+        buckets::set_with(site, &bucket, Some(props), options, WALL)
+    };
+    let sync = |sites: &mut [Membership; 2]| {
+        for at in [0, 1, 0] {
+            let version = sites[at].cluster_version();
+            let theirs = offer(&sites[1 - at]).unwrap().for_version(version);
+            assert!(version == ClusterVersion::V0_6 || !line("offer", &theirs).contains("touch"));
+            let (delta, adoption) = adopt(&sites[at], &theirs, None).unwrap();
+            assert!(adoption.conflicts.is_empty());
+            change(&mut sites[at], |_| Some(delta));
+        }
+        let views = sites.each_ref().map(|site| site.cluster_view().unwrap());
+        views.map(|view| (view.bucket(&bucket).ttl_s, view.touch_interval_s(&bucket)))
+    };
+    for (at, site) in sites.iter_mut().enumerate() {
+        finalize(site);
+        change(site, |v| links::link(v, "x", IDS[1 - at], v.cluster_version(), WALL).unwrap());
+    }
+    assert_eq!(set(&sites[0], 5, Some(60)), Err(BucketError::NotFinalized("touch_interval_s")));
+    upgrade(&mut sites[0]);
+    change(&mut sites[0], |v| set(v, 5, Some(60)).unwrap());
+    assert_eq!(sync(&mut sites), [(5, 60), (5, 0)]);
+    change(&mut sites[1], |v| set(v, 7, None).unwrap());
+    assert_eq!(sync(&mut sites), [(7, 60), (7, 0)]);
+    change(&mut sites[1], |v| buckets::set(v, &bucket, None, WALL).unwrap());
+    assert_eq!(sync(&mut sites), [(0, 0); 2]);
+    change(&mut sites[0], |v| set(v, 5, Some(90)).unwrap());
+    change(&mut sites[0], |v| set(v, 6, None).unwrap());
+    assert_eq!(sync(&mut sites), [(6, 90), (6, 0)]);
+    upgrade(&mut sites[1]);
+    assert_eq!(sync(&mut sites), [(6, 90); 2]);
+    change(&mut sites[1], |v| set(v, 6, Some(0)).unwrap());
+    assert_eq!(sync(&mut sites), [(6, 0); 2]);
+    assert_eq!(offer(&sites[0]).unwrap().digest(), offer(&sites[1]).unwrap().digest());
+}
+
+#[test]
+fn the_touch_interval_has_the_golden_form() {
+    let golden = r#"{"at":7,"seconds":600}"#;
+    let interval = TouchInterval { at: Hlc(7), seconds: 600 };
+    assert_eq!(line("", &interval).trim(), golden);
 }
 
 fn update(view: &mut Membership, update: Update) {

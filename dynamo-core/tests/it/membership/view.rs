@@ -38,6 +38,7 @@ fn entry(at: Hlc, by: usize, n: Option<u8>) -> BucketEntry {
         props,
         regions: Regions::All,
         delete_wins: false,
+        touch_interval: Default::default(),
         version: [].into(),
         credential: None,
     }
@@ -233,13 +234,13 @@ fn proposed_properties_lose_against_those_of_an_administrator() {
     let (mut view, bucket) = (cluster(3), "redis-0".parse().unwrap());
     let props = |n| BucketProps { n, ..BucketProps::default() };
     let chosen = buckets::set(&view, &bucket, Some(props(2)), WALL).unwrap().unwrap();
-    let proposed = buckets::propose(&view, &bucket, props(1), None).unwrap().unwrap();
+    let proposed = buckets::propose(&view, &bucket, props(1), Default::default()).unwrap().unwrap();
     view.apply(proposed.clone(), NOW).unwrap();
     assert_eq!(view.bucket(&bucket), Some(props(1)));
     assert!(view.registers().bucket_is_news("redis-0", &chosen.buckets["redis-0"]));
     view.apply(chosen, NOW).unwrap();
     assert!(!view.registers().bucket_is_news("redis-0", &proposed.buckets["redis-0"]));
-    assert_eq!(buckets::propose(&view, &bucket, props(1), None), Ok(None));
+    assert_eq!(buckets::propose(&view, &bucket, props(1), Default::default()), Ok(None));
 }
 
 #[test]

@@ -78,6 +78,7 @@ fn delta() -> Delta {
                 props: None,
                 regions: Regions::All,
                 delete_wins: false,
+                touch_interval: Default::default(),
                 version: [].into(),
                 credential: None,
             },
@@ -149,8 +150,8 @@ fn foreign_directories_are_refused_and_left_alone() {
     };
     let checked = |json| checked_json::encode(&json).unwrap();
     check(checked(serde_json::json!({ "format": 4, "other": true })), "format 4");
-    let finalized = serde_json::json!({ "format": 4, "cluster_version": 4 });
-    check(checked(finalized), "finalized at cluster version 4");
+    let finalized = serde_json::json!({ "format": 4, "cluster_version": 99 });
+    check(checked(finalized), "finalized at cluster version 99");
     let foreign = serde_json::json!({ "format": 2, "store_id": 1 });
     check(checked(foreign), "does not belong to a membership agent");
     let other = r#"{"format":1,"node_id":"00000000000000000000000000000009","incarnation":1}"#;

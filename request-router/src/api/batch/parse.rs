@@ -163,7 +163,7 @@ impl Parser<'_> {
         let change = line.change.as_ref().map(|json| Bytes::from(json.get().to_owned()));
         refuse_fields_of_puts(&Line { ttl_s: None, ..line })?;
         let Some(json) = change.map(|json| self.within_limit(json)).transpose()? else {
-            return Ok(Operation::Write(write, Action::Touch { expires_at }));
+            return Ok(Operation::Write(write, Action::Touch { expires_at, is_relative: true }));
         };
         check_change(&json)?;
         Ok(Operation::Write(write, Action::Change { json, expires_at, convert: false }))

@@ -40,7 +40,8 @@ pub(super) async fn touch(call: &Call<'_>, body: Body) -> Result<Response, Refus
         let detail = "PATCH sets the expiry and has no body; a change is sent with POST";
         return Err(Problem::new(ErrorCode::BadRequest, detail).into());
     }
-    let touch = Action::Touch { expires_at: params.expires_at(call.app.clock.wall()) };
+    let expires_at = params.expires_at(call.app.clock.wall());
+    let touch = Action::Touch { expires_at, is_relative: true };
     respond(&write, &call.app.write(&write, touch, call.origin()).await?, &accept)
 }
 

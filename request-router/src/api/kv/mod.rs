@@ -132,6 +132,8 @@ pub async fn change(State(app): State<App>, request: Request) -> Response {
 ///
 /// The value stays as it is. A touch never undoes a delete or a newer write. It is for counters, sets,
 /// registers and maps, and for plain values in `lww` buckets.
+///
+/// In a bucket with `touch_interval_s`, a small extension succeeds without changing the expiry.
 #[utoipa::path(patch, operation_id = "touch_object", path = "/v1/kv/{bucket}/{key}", tag = "objects",
     params(ObjectPath, WriteQuery, TouchQuery, KeyHeaders, WriteHeaders, TimeoutHeader, RepeatedHeader),
     responses(

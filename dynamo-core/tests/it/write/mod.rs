@@ -1,5 +1,7 @@
 //! The steps of one write, as scripts: each line is an effect, and the event that it gets.
 
+mod renewal;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -40,6 +42,7 @@ struct Own {
     cache: DedupCache,
     is_dropping_partition: bool,
     delete_wins: bool,
+    touch_interval_s: u32,
 }
 
 impl OwnReplica for Own {
@@ -149,6 +152,7 @@ impl Run {
             pw: 0,
             bucket_w: 2,
             delete_wins: own.delete_wins,
+            touch_interval_s: own.touch_interval_s,
             quorums_overlap: w == 2,
             format: dynamo_core::versions::crdt::Format::Second,
         };
