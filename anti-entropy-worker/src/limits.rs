@@ -81,13 +81,12 @@ pub const STALL_WARN_AFTER: Duration = Duration::from_secs(60);
 /// has ended meanwhile.
 pub const REAP_TICK: Duration = Duration::from_secs(5);
 
-/// Longest pause between two scans of a partition for deleted or expired records. A scan lists all
-/// keys, for which the store must read all records.
+/// Longest pause between two scans of a partition for deleted or expired records. Each round syncs
+/// at every replica, so it should find many.
 pub const DEAD_INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
 
-/// Pause between two scans of a partition for long clocks. A scan reads all its records. A clock
-/// grows by about one entry per restart of a node, and no entry may be removed before it is a day
-/// old.
+/// Pause between two scans of a partition for long clocks. A clock grows by about one entry per
+/// restart of a node, and no entry may be removed before it is a day old.
 pub const CLOCKS_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Keys that wait for another attempt to truncate their clocks, with up to 1 KiB each. Further keys

@@ -2,10 +2,9 @@
 //! [`dynamo_core::repair::reap`] for the partitions of which this node is the first owner. It takes
 //! one partition at a time, after comparisons have found its owners equal.
 //!
-//! A partition is scanned regularly. The scan for deleted or expired records reads only the keys of
-//! its leaves. The scan for long clocks reads all records, which is more work, so it is rare. An
-//! interrupted scan starts again from the beginning. Clocks that a scan could not truncate are
-//! retried one by one.
+//! A partition is scanned regularly. A scan asks the index of the local store, so it reads only the
+//! records that are due. An interrupted scan starts again from the beginning. Clocks that a scan
+//! could not truncate are retried one by one.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -14,13 +13,13 @@ use std::time::Duration;
 
 use dynamo_core::id::PartitionId;
 use dynamo_core::key::ObjectKey;
-use dynamo_core::limits::{REAP_KEYS_MAX, TREE_LEAVES_MAX};
+use dynamo_core::limits::REAP_KEYS_MAX;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::repair::merkle::exchange::{ReadResponse, RecordRead};
-use dynamo_core::repair::merkle::{Leaf, Prefix, led};
+use dynamo_core::repair::merkle::led;
+use dynamo_core::repair::messages::reap::{CandidateKind, CandidatesRequest};
 use dynamo_core::repair::reap::{Candidate, NotNow, ReapEffect, ReapEvent, ReapRound};
-use dynamo_core::time::Mono;
-use dynamo_core::versions::record::Record;
+use dynamo_core::time::{Mono, WallMs};
 use parking_lot::Mutex;
 use service_kit::rng::{OsEntropy, jittered};
 use service_kit::shutdown::Shutdown;
@@ -164,16 +163,23 @@ impl Reaper {
         view: &Arc<ClusterView>,
         object: &ObjectKey,
     ) -> Result<usize, Interrupted> {
-        let (stores, now) = (&self.runner.stores, self.runner.clock.wall());
-        let read = vec![RecordRead { object: object.clone(), unless: None }];
-        let Some(ReadResponse::Record(record)) =
-            stores.read(stores.caller().me(), read).await?.pop()
-        else {
-            return Ok(0);
-        };
-        let due = Candidate::of_record(object, &record, now, self.grace)
+        let now = self.runner.clock.wall();
+        let due = self
+            .read_candidate(object)
+            .await?
             .filter(|candidate| candidate.is_truncatable(&BTreeSet::new(), now));
         self.reap(view, view.partitions().of(object.position()), due.into_iter().collect()).await
+    }
+
+    async fn read_candidate(&self, object: &ObjectKey) -> Result<Option<Candidate>, CallError> {
+        let (stores, now) = (&self.runner.stores, self.runner.clock.wall());
+        let read = vec![RecordRead { object: object.clone(), unless: None }];
+        Ok(match stores.read(stores.caller().me(), read).await?.pop() {
+            Some(ReadResponse::Record(record)) => {
+                Candidate::of_record(object, &record, now, self.grace)
+            }
+            _ => None,
+        })
     }
 
     /// False while paused, or while a node that may hold data is unreachable: a round needs a
@@ -222,7 +228,7 @@ impl Reaper {
         let me = self.runner.stores.caller().me();
         let now = self.runner.clock.wall();
         let fresh = u64::try_from(self.fresh.as_millis()).unwrap_or(u64::MAX);
-        let since = dynamo_core::time::WallMs(now.0.saturating_sub(fresh));
+        let since = WallMs(now.0.saturating_sub(fresh));
         let agreement = self.rounds.agreement();
         view.classes().iter().all(|class| {
             let part = (*class, partition);
@@ -248,7 +254,6 @@ impl Reaper {
         let blocked_since =
             (has_left_dead || looked.is_err()).then(|| visit.blocked_since.unwrap_or(visit.dead));
         let visit = match looked {
-            // The scan for long clocks also finds deleted or expired records.
             Ok(()) => Visit {
                 dead: next(self.dead_interval()),
                 clocks: if clocks { next(CLOCKS_INTERVAL) } else { visit.clocks },
@@ -279,11 +284,13 @@ impl Reaper {
         clocks: bool,
     ) -> Result<(), Interrupted> {
         let mut scan = std::pin::pin!(async {
+            let grace = u64::try_from(self.grace.as_millis()).unwrap_or(u64::MAX);
+            let before = WallMs(self.runner.clock.wall().0.saturating_sub(grace));
+            self.reap_all(view, partition, CandidateKind::DeadBefore(before)).await?;
             if clocks {
-                self.look_at_records(view, partition).await
-            } else {
-                self.look_at_keys(view, partition).await
+                self.reap_all(view, partition, CandidateKind::LongClock).await?;
             }
+            Ok(())
         });
         loop {
             self.update_gauges();
@@ -293,77 +300,36 @@ impl Reaper {
         }
     }
 
-    /// Looks for deleted or expired records by the keys of the leaves.
-    async fn look_at_keys(
+    /// Reaps the candidates of one kind, in rounds that are as full as possible.
+    async fn reap_all(
         &self,
         view: &Arc<ClusterView>,
         partition: PartitionId,
+        kind: CandidateKind,
     ) -> Result<(), Interrupted> {
-        let stores = &self.runner.stores;
-        let me = stores.caller().me();
-        let prefix = Prefix::of_partition(view.partitions(), partition);
-        let leaves: Vec<Leaf> = prefix.leaves().map(Leaf).collect();
-        let mut found = Vec::new();
-        for class in view.classes() {
-            for leaves in leaves.chunks(TREE_LEAVES_MAX) {
-                let mut after = None;
-                loop {
-                    self.runner.pause.passes().await;
-                    let (keys, next) = stores.keys(me, *class, leaves, after.as_ref()).await?;
-                    let now = self.runner.clock.wall();
-                    let dead = keys.iter();
-                    found.extend(dead.filter_map(|e| Candidate::of_entry(e, now, self.grace)));
-                    self.reap_full(view, partition, &mut found).await?;
-                    if next.is_none() {
-                        break;
-                    }
-                    after = next;
-                }
-            }
-        }
-        self.reap(view, partition, found).await.map(drop)
-    }
-
-    /// Reads all records, and looks for deleted or expired records and for long clocks.
-    async fn look_at_records(
-        &self,
-        view: &Arc<ClusterView>,
-        partition: PartitionId,
-    ) -> Result<(), Interrupted> {
-        let stores = &self.runner.stores;
-        let me = stores.caller().me();
-        let mut found = Vec::new();
-        let mut after = None;
+        let (mut request, mut found) =
+            (CandidatesRequest { partition, kind, cursor: None }, Vec::new());
         loop {
             self.runner.pause.passes().await;
-            let page = stores.page(me, partition, me, after.as_ref()).await?;
-            let now = self.runner.clock.wall();
-            let candidate = |(object, record): &(ObjectKey, Record)| {
-                Candidate::of_record(object, record, now, self.grace)
-            };
-            found.extend(page.records.iter().filter_map(candidate));
-            self.reap_full(view, partition, &mut found).await?;
-            if page.next.is_none() {
-                break;
+            let (keys, cursor) = self.runner.stores.candidates(&request).await?;
+            for entry in keys {
+                found.extend(match kind {
+                    CandidateKind::DeadBefore(_) => {
+                        Candidate::of_entry(&entry, self.runner.clock.wall(), self.grace)
+                    }
+                    CandidateKind::LongClock => {
+                        self.read_candidate(&entry.object).await?.filter(|it| !it.is_dead())
+                    }
+                });
+                if found.len() == REAP_KEYS_MAX {
+                    self.reap(view, partition, std::mem::take(&mut found)).await?;
+                }
             }
-            after = page.next;
+            if cursor.is_none() {
+                return self.reap(view, partition, found).await.map(drop);
+            }
+            request.cursor = cursor;
         }
-        self.reap(view, partition, found).await.map(drop)
-    }
-
-    /// Performs full rounds while there are enough candidates, and leaves the rest in `found`.
-    async fn reap_full(
-        &self,
-        view: &Arc<ClusterView>,
-        partition: PartitionId,
-        found: &mut Vec<Candidate>,
-    ) -> Result<(), Interrupted> {
-        while found.len() >= REAP_KEYS_MAX {
-            let rest = found.split_off(REAP_KEYS_MAX);
-            let full = std::mem::replace(found, rest);
-            self.reap(view, partition, full).await?;
-        }
-        Ok(())
     }
 
     /// Runs one round for region-local candidates, and one for replicated candidates. Returns the

@@ -383,6 +383,13 @@ pub const NAMES_BUILD_ROWS: usize = 256;
 /// Bytes of records after which such a step ends, so that large values do not make it longer.
 pub const NAMES_BUILD_BYTES: usize = 256 * 1024;
 
+/// Pause for each timer that the build of the expiry index adds. They come in random order, so each
+/// may cost a page: up to 200 writes a second.
+pub const EXPIRY_BUILD_PAUSE: Duration = Duration::from_millis(5);
+
+/// Rows of that index up to which no such pause is needed. All its pages are then about one checkpoint.
+pub const EXPIRY_BUILD_UNPACED_ROWS: u64 = 500_000;
+
 /// Gets that wait for a change at once; more are refused with `overloaded`. Each has a connection, and
 /// half of those that a listener takes are left for other requests.
 pub const WATCHES_MAX: usize = service_kit::limits::CONNECTIONS_MAX / 2;

@@ -20,8 +20,8 @@ use dynamo_core::repair::messages::partition::{
     page_path,
 };
 use dynamo_core::repair::messages::reap::{
-    REAP_CHECK_PATH, REAP_PATH, ReapCheckRequest, ReapCheckResponse, ReapItem, ReapRequest,
-    ReapResponse, ReapResult,
+    CandidatesRequest, CandidatesResponse, REAP_CANDIDATES_PATH, REAP_CHECK_PATH, REAP_PATH,
+    ReapCheckRequest, ReapCheckResponse, ReapItem, ReapRequest, ReapResponse, ReapResult,
 };
 use dynamo_core::repair::messages::tree::{
     DigestsRequest, DigestsResponse, KeysRequest, KeysResponse, TREE_DIGESTS_PATH, TREE_KEYS_PATH,
@@ -234,6 +234,16 @@ impl Stores {
         request: &DropRequest,
     ) -> Result<DropResponse, CallError> {
         self.post(node, PARTITIONS_DROP_PATH, request).await
+    }
+
+    /// A page of the candidates for reaping in the store of this host, and the next cursor.
+    pub async fn candidates(
+        &self,
+        request: &CandidatesRequest,
+    ) -> Result<(Vec<KeyEntry>, Option<Vec<u8>>), CallError> {
+        let page: CandidatesResponse =
+            self.post(self.caller.me(), REAP_CANDIDATES_PATH, request).await?;
+        Ok((page.found.parse().map_err(CallError::bad)?.0, page.cursor))
     }
 
     /// The data that a node has of each object, hints included.

@@ -12,14 +12,14 @@ use axum::response::{IntoResponse, Response};
 use dynamo_core::class::Class;
 use dynamo_core::id::{NodeId, PartitionId, StoreId};
 use dynamo_core::key::ObjectKey;
-use dynamo_core::repair::merkle::{KeyEntry, Leaf, Tree};
+use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix, Tree};
 use dynamo_core::repair::messages::partition::{
     DropResponse, Page, PageRequest, PartitionInfo, PartitionsDocument, PartitionsRequest,
     encode_page,
 };
 use dynamo_core::repair::messages::reap::{
-    ReapAction, ReapCheckRequest, ReapCheckResponse, ReapPresence, ReapRequest, ReapResponse,
-    ReapResult,
+    CandidatesRequest, CandidatesResponse, ReapAction, ReapCheckRequest, ReapCheckResponse,
+    ReapPresence, ReapRequest, ReapResponse, ReapResult,
 };
 use dynamo_core::repair::messages::tree::{
     DigestsRequest, DigestsResponse, KeysRequest, KeysResponse, TreeState,
@@ -139,6 +139,10 @@ impl Store {
 
     fn keys(&self, request: &KeysRequest) -> KeysResponse {
         let (leaves, after) = request.parse().unwrap();
+        self.keys_of(&leaves, after)
+    }
+
+    fn keys_of(&self, leaves: &[Leaf], after: Option<ObjectKey>) -> KeysResponse {
         let after = after.map(|object| object.storage_key()).unwrap_or_default();
         let content = self.content();
         let here = content.records.iter().filter(|(key, (object, _))| {
@@ -153,6 +157,13 @@ impl Store {
             })
             .collect();
         KeysResponse::new(&entries, None)
+    }
+
+    /// All keys of the partition: the worker must not rely on the index.
+    fn candidates(&self, request: &CandidatesRequest) -> CandidatesResponse {
+        let leaves: Vec<_> =
+            Prefix::of_partition(partitions(), request.partition).leaves().map(Leaf).collect();
+        CandidatesResponse { found: self.keys_of(&leaves, None), cursor: None }
     }
 
     fn batch(&self, message: Bytes) -> Bytes {
@@ -321,6 +332,7 @@ async fn serve(State(store): State<Store>, request: Request) -> Response {
             json(&())
         }
         "/v1/partitions/drop" => json(&DropResponse { done: true, dropped: 0, spared: false }),
+        "/v1/reap/candidates" => json(&store.candidates(&read(&body))),
         "/v1/reap/check" => json(&store.reap_check(&read(&body))),
         "/v1/reap" => json(&store.reap(read(&body))),
         _ => Problem::new(ErrorCode::NotFound, path).into_response(),

@@ -11,9 +11,10 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Durability;
 use dynamo_core::repair::messages::reap::{
-    HorizonResponse, ReapCheckRequest, ReapCheckResponse, ReapMessageError, ReapPresence,
-    ReapRequest, ReapResponse,
+    CandidatesRequest, CandidatesResponse, HorizonResponse, ReapCheckRequest, ReapCheckResponse,
+    ReapMessageError, ReapPresence, ReapRequest, ReapResponse,
 };
+use dynamo_core::repair::messages::tree::KeysResponse;
 use dynamo_core::repair::reap::stray;
 use http::HeaderMap;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
@@ -24,6 +25,30 @@ use super::{Api, blocking, only_nodes};
 use crate::node::{Node, store_problem};
 use crate::store::StoreError;
 use crate::store::hints::{KeepRequest, KeepWhat};
+
+/// `POST /v1/reap/candidates`.
+pub async fn candidates(
+    State(api): State<Api>,
+    Extension(peer): Extension<PeerContext>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<JsonResponse<CandidatesResponse>, Problem> {
+    require_json(&headers)?;
+    only_nodes(&peer)?;
+    let held = api.bodies.read(&headers, body).await?;
+    let CandidatesRequest { partition, kind, cursor } = parse_strict(held.bytes())?;
+    let (node, partitions) = (Arc::clone(&api.node), api.node.ring()?.partitions());
+    if !partitions.contains(partition) {
+        return Err(Problem::new(ErrorCode::NotFound, "there is no such partition"));
+    }
+    let slice = node.slices.admit(&headers, peer.deadline).await?;
+    let page = blocking(move || {
+        let _slice = slice;
+        node.store.candidates(kind, partitions.range(partition), cursor)
+    });
+    let (keys, cursor) = page.await?.map_err(store_problem)?;
+    Ok(JsonResponse(CandidatesResponse { found: KeysResponse::new(&keys, None), cursor }))
+}
 
 /// `POST /v1/reap/check`.
 pub async fn check(

@@ -16,7 +16,9 @@ use dynamo_core::repair::messages::partition::{
     PARTITION_PAGE_PATH, PARTITIONS_DROP_PATH, PARTITIONS_HOLD_PATH, PARTITIONS_PATH,
     PARTITIONS_RELEASE_PATH,
 };
-use dynamo_core::repair::messages::reap::{REAP_CHECK_PATH, REAP_HORIZON_PATH, REAP_PATH};
+use dynamo_core::repair::messages::reap::{
+    REAP_CANDIDATES_PATH, REAP_CHECK_PATH, REAP_HORIZON_PATH, REAP_PATH,
+};
 use dynamo_core::repair::messages::tree::{TREE_DIGESTS_PATH, TREE_KEYS_PATH};
 use dynamo_core::requests::listing::message::NAMES_PAGE_PATH;
 use dynamo_core::versions::messages::coordinate::{COORDINATE_GET_PATH, COORDINATE_PUT_PATH};
@@ -100,6 +102,7 @@ pub fn table() -> Vec<Route> {
         route(PARTITIONS_HOLD_PATH, Background).post(Host, partitions::hold),
         route(PARTITIONS_RELEASE_PATH, Background).post(Host, partitions::release),
         route(PARTITIONS_DROP_PATH, Background).post(Host, partitions::drop_page),
+        route(REAP_CANDIDATES_PATH, Background).post(Host, reap::candidates),
         route(REAP_CHECK_PATH, Background).post(Host, reap::check),
         route(REAP_PATH, Background).post(Host, reap::reap),
         route(REAP_HORIZON_PATH, Admin).get(Host, reap::horizon),

@@ -7,7 +7,7 @@
 //! | [`control`] | feeds the controller once a second |
 //! | [`load`] | number of recent operations |
 //! | [`scrub`] | compares tree and records, at a steady pace |
-//! | [`shed`] | replaces expired values with markers |
+//! | [`shed`] | builds the expiry index, and handles its timers |
 //!
 //! This module only does the waiting. A permit is a value, and dropping it admits the next work.
 //!

@@ -1,8 +1,8 @@
-//! Replaces expired values with markers, holding a background permit for each step. While nothing
-//! has expired, it only polls one row of the expiry index.
+//! Builds the expiry index and handles its due timers, holding a background permit for each step.
+//! While nothing has expired, it only polls one row.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use dynamo_core::entropy::Entropy;
 use dynamo_core::repair::admission::Kind;
@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 /// Hosts that a pass asks for their clocks. Two outvote an own clock that is behind.
 const CLOCKS_ASKED: usize = 2;
 
-/// Reclaims the space of expired values until shutdown.
+/// Runs until shutdown.
 pub async fn run(node: Arc<Node>, client: PeerClient, shutdown: Shutdown) {
     let passes = async {
         loop {
@@ -33,7 +33,27 @@ pub async fn run(node: Arc<Node>, client: PeerClient, shutdown: Shutdown) {
             }
         }
     };
-    shutdown.unless_requested(passes).await;
+    shutdown.unless_requested(async { tokio::join!(passes, build(&node)) }).await;
+}
+
+/// Completes the index. The walk reads for at most half of the time.
+async fn build(node: &Arc<Node>) {
+    loop {
+        let pause = build_step(node).await.unwrap_or_else(|error| {
+            tracing::debug!(%error, "building the expiry index is postponed");
+            Some(PAUSE)
+        });
+        let Some(pause) = pause else { return node.metrics.store.expiries_built.set(1) };
+        tokio::time::sleep(pause).await;
+    }
+}
+
+async fn build_step(node: &Arc<Node>) -> Result<Option<Duration>, Box<dyn std::error::Error>> {
+    node.store.yield_to_requests().await;
+    let _permit = node.slices.take(Kind::Scrub, SLICE_WAIT_MAX).await?;
+    let (building, begun) = (Arc::clone(node), Instant::now());
+    let pause = spawn_blocking(move || building.store.build_expiries()).await??;
+    Ok(pause.map(|pause| pause.max(begun.elapsed())))
 }
 
 async fn pass(node: &Arc<Node>, client: &PeerClient) -> Result<(), Box<dyn std::error::Error>> {

@@ -95,6 +95,8 @@ metrics! {
             "Stored records that failed their checksum.";
         pub shed_bytes: IntCounter = "atoll_store_expired_bytes_total",
             "Bytes reclaimed from expired values.";
+        pub expiries_built: IntGauge = "atoll_expiry_index_built",
+            "1 if the expiry index is complete. Until then, older tombstones may stay.";
         pub outbox_overflows: IntCounter = "atoll_store_outbox_overflows_total",
             "Writes not queued because the outbox was full. Anti-entropy replicates them to the \
              other regions.";

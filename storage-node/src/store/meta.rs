@@ -16,6 +16,7 @@
 //! | `in_use`, `served`, `horizon` | see [`super::age`] |
 //! | `recovery` | see [`super::recovery`] |
 //! | `names` | incarnation of the node in which the key index was complete, see [`super::names`] |
+//! | `expiries` | progress of building the expiry index, see [`super::expiries`] |
 //! | `held` | text form of a set of partitions held, in files of earlier builds |
 //!
 //! Format 2 has a [`tree`](super::tree). A file of format 1 is accepted and gets one.
@@ -60,7 +61,8 @@ pub fn stamp(engine: &dyn Engine, node: &NodeFile) -> Result<(), EngineError> {
         write_format(tables)?;
         tables.put(META, STORE_KEY, node.store_id.to_string().as_bytes())?;
         write_node(tables, node)?;
-        write_seal(tables, Seal::new(node.store_id, node.incarnation, false))
+        write_seal(tables, Seal::new(node.store_id, node.incarnation, false))?;
+        super::expiries::write_complete(tables)
     })
 }
 

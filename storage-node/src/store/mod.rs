@@ -10,7 +10,7 @@
 //! | [`tree`], [`keys`] | the Merkle tree over the records, and the keys of its leaves |
 //! | [`names`] | the key index, for listings |
 //! | [`usage`] | the number of objects and bytes of each bucket |
-//! | [`expiries`] | the expiry index, by which expired values release their space |
+//! | [`expiries`] | the expiry index, which finds expired values, tombstones and long clocks |
 //! | [`outbox`] | the keys that wait to be sent to other regions |
 //! | [`scrub`] | comparison of tree and records |
 //! | `corrupt`, `replacement` | records that failed their checksum; the file that replaces a damaged one |

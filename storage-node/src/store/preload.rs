@@ -6,16 +6,17 @@ use std::sync::atomic::Ordering;
 
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
+use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::Action;
-use dynamo_core::versions::apply::shed::next_shed;
 use dynamo_core::versions::name_state::NameState;
 use dynamo_core::versions::record::codec::decode_record;
 
+use super::Store;
+use super::expiries::Schedule;
 use super::hints::form::{hint_key, index_key};
 use super::hints::{BY_TARGET, HINTS, HintStore, hints_of};
 use super::names::row_key;
 use super::tables::{EXPIRIES, NAMES, RECORDS, TREE};
-use super::{Store, expiries};
 use crate::engine::Engine;
 pub use crate::engine::readers::Urgency;
 use crate::limits::{SCAN_BYTES_MAX, SCAN_ROWS_MAX, TREE_LOG_ENTRIES_MAX, TREE_PRELOAD_ENTRIES};
@@ -145,8 +146,10 @@ fn record(engine: &dyn Engine, (object, access): &(ObjectKey, Access)) {
         return;
     }
     engine.get(NAMES, &row_key(object.bucket(), object.key())).ok();
-    if let Some(at) = next_shed(&record) {
-        engine.get(EXPIRIES, &expiries::row_key(at, &key)).ok();
+    // Its rows before and after its death.
+    let schedule = Schedule::of(&record);
+    for row in schedule.rows(&key, WallMs(0)).chain(schedule.candidates(&key, WallMs(u64::MAX))) {
+        engine.get(EXPIRIES, &row).ok();
     }
 }
 

@@ -1,6 +1,7 @@
 //! The scrub compares the tree with the records. A tree that only adds and subtracts never notices
 //! a vanished record, and a record that nobody reads is never verified. So the scrub slowly reads
-//! all records again and verifies every checksum.
+//! all records again and verifies every checksum. It also restores candidates that the expiry index has
+//! lost through damage.
 //!
 //! One step reads the records and sums of some leaves in one snapshot. A job on the writer then
 //! corrects wrong sums. This is right even if the leaf changed meanwhile (see [`super::tree`]). If
@@ -16,9 +17,11 @@ use dynamo_core::class::Class;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::repair::merkle::{Leaf, entry_digest};
 use dynamo_core::repair::messages::tree::TreeState;
+use dynamo_core::time::WallMs;
 use dynamo_core::versions::record::digest::RecordDigest;
 
 use super::Store;
+use super::expiries::{Schedule, missing};
 use super::tables::RECORDS;
 use super::tree::disk::{TreeReadError, read_head, read_sums};
 use super::tree::form::{Head, LEAVES, Pass};
@@ -68,6 +71,8 @@ struct LeafContent {
     truth: BTreeMap<(Class, Leaf), u128>,
     /// Keys of records that cannot be read.
     unreadable: Vec<(Vec<u8>, String)>,
+    /// Rows that the expiry index lacks.
+    unindexed: Vec<Vec<u8>>,
     records: u64,
     bytes: u64,
 }
@@ -174,7 +179,7 @@ impl Store {
             self.shared.tree.metrics.passes.inc();
             tracing::info!(was_built = found.head.built, "a full scrub pass completed");
         }
-        Ok(report)
+        self.correct_expiries(&found.unindexed).map(|()| report)
     }
 
     /// Removes rows with invalid keys. Their records are repaired under the right key, and nothing
@@ -239,7 +244,7 @@ impl Store {
     fn compare(&self, first: Leaf, last: Leaf) -> Result<LeafContent, StoreError> {
         let mut found = Err(TreeReadError::NoHead);
         let looked = self.engine.snapshot(&mut |snapshot| {
-            found = look(snapshot, first, last);
+            found = look(snapshot, first, last, self.shared.clock.wall());
             Ok(())
         });
         match looked.map_err(TreeReadError::from).and(found) {
@@ -281,7 +286,12 @@ impl Store {
 
 /// Reads records and sums of the leaves from `first`, up to `last` or until the step has read
 /// enough bytes.
-fn look(snapshot: &dyn Snapshot, first: Leaf, last: Leaf) -> Result<LeafContent, TreeReadError> {
+fn look(
+    snapshot: &dyn Snapshot,
+    first: Leaf,
+    last: Leaf,
+    now: WallMs,
+) -> Result<LeafContent, TreeReadError> {
     let head = read_head(snapshot)?.ok_or(TreeReadError::NoHead)?;
     let mut found = LeafContent {
         head,
@@ -289,11 +299,12 @@ fn look(snapshot: &dyn Snapshot, first: Leaf, last: Leaf) -> Result<LeafContent,
         sums: BTreeMap::new(),
         truth: BTreeMap::new(),
         unreadable: Vec::new(),
+        unindexed: Vec::new(),
         records: 0,
         bytes: 0,
     };
     for leaf in (first.0..=last.0).map(Leaf) {
-        add_leaf(snapshot, leaf, &mut found)?;
+        add_leaf(snapshot, leaf, now, &mut found)?;
         found.last = leaf;
         if found.bytes >= SCRUB_STEP_BYTES {
             break;
@@ -306,6 +317,7 @@ fn look(snapshot: &dyn Snapshot, first: Leaf, last: Leaf) -> Result<LeafContent,
 fn add_leaf(
     snapshot: &dyn Snapshot,
     leaf: Leaf,
+    now: WallMs,
     found: &mut LeafContent,
 ) -> Result<(), EngineError> {
     let (mut from, to) = records_of(leaf, leaf);
@@ -319,10 +331,11 @@ fn add_leaf(
             found.bytes += (key.len() + stored.len()) as u64;
             let read = ObjectKey::from_storage_key(&key).and_then(|object| {
                 let record = dynamo_core::versions::record::codec::decode_record(&key, stored)?;
-                Ok((object, RecordDigest::of(&record)))
+                Ok((object, RecordDigest::of(&record), Schedule::of(&record)))
             });
             match read {
-                Ok((object, digest)) => {
+                Ok((object, digest, schedule)) => {
+                    found.unindexed.extend(missing(schedule.candidates(&key, now), snapshot)?);
                     let class = found.head.classes.of(object.bucket().as_str());
                     let sum = found.truth.entry((class, leaf)).or_default();
                     *sum = sum.wrapping_add(entry_digest(&key, digest));

@@ -76,7 +76,7 @@ pub fn seal_open(engine: &dyn Engine, node: &NodeFile) -> Result<(), EngineError
         meta::write_node(tables, node)?;
         usage::saved::carry_over(tables, node.incarnation.0)?;
         let seal = Seal::new(node.store_id, node.incarnation, false);
-        age::keep_in_use(tables, |tables| names::keep_complete(tables, |t| write_seal(t, seal)))
+        age::keep_in_use(tables, |tables| renew(tables, seal))
     })
 }
 
@@ -88,7 +88,14 @@ pub(crate) fn write_seal_of(engine: &dyn Engine, seal: Seal) -> Result<(), Engin
 /// Writes the seal of a store that is being closed: its last commit.
 pub(super) fn seal_closed(tables: &mut dyn Tables, node: &NodeFile) -> Result<(), EngineError> {
     let seal = Seal::new(node.store_id, node.incarnation, true);
-    names::keep_complete(tables, |tables| write_seal(tables, seal))
+    renew(tables, seal)
+}
+
+/// Writes `seal`. The indexes stay as complete as they were under the last one.
+fn renew(tables: &mut dyn Tables, seal: Seal) -> Result<(), EngineError> {
+    super::expiries::keep_progress(tables, |tables| {
+        names::keep_complete(tables, |t| write_seal(t, seal))
+    })
 }
 
 #[cfg(test)]

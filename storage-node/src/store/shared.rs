@@ -8,9 +8,7 @@ use dynamo_core::id::KeyHash;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::operators::usage::tally::Footprint;
 use dynamo_core::regions::recovery::Gap;
-use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::lost_writes::LostWrites;
-use dynamo_core::versions::apply::shed::next_shed;
 use dynamo_core::versions::idempotency::cache::DedupCache;
 use dynamo_core::versions::name_state::NameState;
 use dynamo_core::versions::record::Record;
@@ -20,7 +18,7 @@ use parking_lot::Mutex;
 use service_kit::time::Clock;
 
 use super::corrupt::CorruptKeys;
-use super::expiries;
+use super::expiries::{self, Schedule};
 use super::names::NamesKeeper;
 use super::outbox::Outbox;
 use super::tree::{Suspicion, TreeKeeper, leaf_of};
@@ -67,7 +65,7 @@ pub(super) struct Derived {
     /// For the key index.
     pub(super) name: NameState,
     /// For the expiry index.
-    pub(super) shed_at: Option<WallMs>,
+    pub(super) schedule: Schedule,
     /// For the counts of the buckets.
     pub(super) footprint: Option<Footprint>,
 }
@@ -77,7 +75,7 @@ impl Derived {
         Self {
             digest: RecordDigest::of(record),
             name: NameState::of(record),
-            shed_at: next_shed(record),
+            schedule: Schedule::of(record),
             footprint: Footprint::of(record),
         }
     }
@@ -97,8 +95,8 @@ impl StoreShared {
     ) -> Result<(), EngineError> {
         let digest = |derived: Option<Derived>| derived.map(|derived| derived.digest);
         self.tree.change(key, object.bucket().as_str(), digest(before), digest(after));
-        let shed_at = |derived: Option<Derived>| derived.and_then(|derived| derived.shed_at);
-        expiries::change(key, shed_at(before), shed_at(after), tables)?;
+        let schedule = |derived: Option<Derived>| derived.map(|it| it.schedule).unwrap_or_default();
+        expiries::change(key, (schedule(before), schedule(after)), self.clock.wall(), tables)?;
         let footprint = |derived: Option<Derived>| derived?.footprint;
         self.usage.change(object, key, footprint(before), footprint(after), tables)?;
         let name = |derived: Option<Derived>| derived.map(|derived| derived.name);

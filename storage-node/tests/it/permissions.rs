@@ -52,7 +52,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use crate::cluster::{Cluster, node};
 
 /// The need of each route. Written by hand, so that a change of the node's table is noticed.
-const ROUTES: [(&str, &str, Need); 36] = [
+const ROUTES: [(&str, &str, Need); 37] = [
     ("POST", "/v1/coordinate/get", Need::Permitted),
     ("POST", "/v1/coordinate/put", Need::Permitted),
     ("POST", "/v1/coordinate/operations", Need::Host),
@@ -82,6 +82,7 @@ const ROUTES: [(&str, &str, Need); 36] = [
     ("POST", "/v1/partitions/hold", Need::Host),
     ("POST", "/v1/partitions/release", Need::Host),
     ("POST", "/v1/partitions/drop", Need::Host),
+    ("POST", "/v1/reap/candidates", Need::Host),
     ("POST", "/v1/reap/check", Need::Host),
     ("POST", "/v1/reap", Need::Host),
     ("GET", "/v1/reap/horizon", Need::Host),

@@ -5,13 +5,16 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::id::{ActorId, NodeId, StoreId};
+use crate::id::{ActorId, NodeId, PartitionId, StoreId};
 use crate::key::{NameError, ObjectKey};
 use crate::limits::{CLOCK_ENTRIES_MAX, REAP_KEYS_MAX};
-use crate::repair::messages::tree::ObjectDto;
+use crate::repair::messages::tree::{KeysResponse, ObjectDto};
 use crate::ring::RingVersion;
 use crate::time::WallMs;
 use crate::versions::record::digest::RecordDigest;
+
+/// `POST` of a [`CandidatesRequest`]; returns a [`CandidatesResponse`].
+pub const REAP_CANDIDATES_PATH: &str = "/v1/reap/candidates";
 
 /// `POST` of a [`ReapCheckRequest`]; returns a [`ReapCheckResponse`].
 pub const REAP_CHECK_PATH: &str = "/v1/reap/check";
@@ -21,6 +24,32 @@ pub const REAP_PATH: &str = "/v1/reap";
 
 /// `GET`; returns a [`HorizonResponse`], also before the node knows a ring.
 pub const REAP_HORIZON_PATH: &str = "/v1/reap/horizon";
+
+/// The records that a worker looks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CandidateKind {
+    /// Those that were deleted or expired before this time.
+    DeadBefore(WallMs),
+    LongClock,
+}
+
+/// Asks the worker's own store for a page of its index.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CandidatesRequest {
+    pub partition: PartitionId,
+    pub kind: CandidateKind,
+    /// That of the previous page.
+    pub cursor: Option<Vec<u8>>,
+}
+
+/// At most [`REAP_KEYS_MAX`] keys. A page may be empty although more follow.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CandidatesResponse {
+    pub found: KeysResponse,
+    /// `None` after the last page.
+    pub cursor: Option<Vec<u8>>,
+}
 
 /// See [`crate::repair::reap::age`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -53,9 +53,7 @@ impl Candidate {
     ) -> Option<Self> {
         let reason = match dead_since(record, now) {
             Some(since) if now.since(since) > grace => Reason::Dead,
-            _ if record.clock().vector().count() > CLOCK_ACTORS_THRESHOLD => {
-                Reason::LongClock(Box::new(record.clone()), grace)
-            }
+            _ if has_long_clock(record) => Reason::LongClock(Box::new(record.clone()), grace),
             _ => return None,
         };
         Some(Self { object: object.clone(), digest: RecordDigest::of(record), reason })
@@ -99,6 +97,16 @@ impl Candidate {
             }
         }
     }
+}
+
+/// True if the clock of `record` has more than [`CLOCK_ACTORS_THRESHOLD`] actors.
+pub fn has_long_clock(record: &Record) -> bool {
+    record.clock().vector().count() > CLOCK_ACTORS_THRESHOLD
+}
+
+/// The [`dead_since`] that `record` has or will have; `None` if a value in it never expires.
+pub fn dead_at(record: &Record) -> Option<WallMs> {
+    dead_since(record, WallMs(u64::MAX))
 }
 
 /// The latest time at which a version in `record` was written or expired. `None` if a version is

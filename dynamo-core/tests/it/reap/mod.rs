@@ -238,6 +238,28 @@ fn rounds_begin_only_if_all_copies_are_in_place() {
 }
 
 #[test]
+fn candidate_messages_have_the_golden_form() {
+    use dynamo_core::id::PartitionId;
+    use dynamo_core::repair::messages::reap::{
+        CandidateKind, CandidatesRequest, CandidatesResponse,
+    };
+    use dynamo_core::repair::messages::tree::KeysResponse;
+
+    use crate::regions::line;
+
+    let request = |kind, cursor| CandidatesRequest { partition: PartitionId(3), kind, cursor };
+    let lines = [
+        line("dead", &request(CandidateKind::DeadBefore(WallMs(5)), None)),
+        line("clocks", &request(CandidateKind::LongClock, Some(vec![1]))),
+        line(
+            "page",
+            &CandidatesResponse { found: KeysResponse::new([], None), cursor: Some(vec![1]) },
+        ),
+    ];
+    assert_eq!(lines.concat(), include_str!("../../../testdata/golden/reap_candidates_v1.txt"));
+}
+
+#[test]
 fn only_old_dead_records_are_candidates() {
     let record = tombstone();
     let of = |record: &Record, at| Candidate::of_record(&object(), record, at, GRACE).is_some();

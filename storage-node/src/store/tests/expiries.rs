@@ -1,11 +1,13 @@
 //! Expired values give up their bytes, and the index that finds them follows the records.
 
+use std::ops::Bound;
+
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::record::digest::RecordDigest;
 
 use super::*;
 use crate::engine::memory::MemoryEngine;
-use crate::store::expiries::row_key;
+use crate::store::expiries::timer_key;
 use crate::store::tables::EXPIRIES;
 
 const LARGE: usize = 200;
@@ -20,7 +22,7 @@ fn write(store: &Store, key: &str, id: u128, at: Option<u64>) {
     put(store, key, command, Durability::Fsync).unwrap();
 }
 
-fn shed_all(store: &Store, until: u64) {
+pub(super) fn shed_all(store: &Store, until: u64) {
     let mut cursor = None;
     while let Some(next) = store.shed(WallMs(until), cursor.as_ref()).unwrap() {
         cursor = Some(next);
@@ -28,9 +30,9 @@ fn shed_all(store: &Store, until: u64) {
     assert!(!store.has_expired(WallMs(until)).unwrap());
 }
 
-#[test]
-fn the_row_is_the_golden_one() {
-    assert_eq!(row_key(WallMs(0x0102), b"key"), b"\0\0\0\0\0\0\x01\x02key");
+fn timers(engine: &MemoryEngine) -> u64 {
+    let range = (Bound::Unbounded, Bound::Excluded(timer_key(WallMs(u64::MAX), &[])));
+    engine.page(EXPIRIES, range, usize::MAX, usize::MAX).unwrap().len() as u64
 }
 
 #[test]
@@ -50,7 +52,7 @@ fn a_value_is_shed_at_the_expiry_of_its_last_write() {
         let engine = Arc::new(MemoryEngine::new(MAIN_TABLES.len()));
         let (store, _) = store(engine.clone(), dir.path(), Actor::resumed(ME, 1));
         (1..).zip(writes).for_each(|(id, at)| write(&store, "k", id, *at));
-        assert_eq!(engine.rows(EXPIRIES), Ok(rows), "{writes:?}");
+        assert_eq!(timers(&engine), rows, "{writes:?}");
         let read = || store.read(&object("k")).unwrap().unwrap();
         let digest = RecordDigest::of(&read());
         let bytes = [100, 200, 300].map(|until| {
@@ -58,7 +60,7 @@ fn a_value_is_shed_at_the_expiry_of_its_last_write() {
             read().payload_bytes()
         });
         assert_eq!(bytes, expected, "{writes:?}");
-        assert_eq!((RecordDigest::of(&read()), engine.rows(EXPIRIES)), (digest, Ok(0)));
+        assert_eq!((RecordDigest::of(&read()), timers(&engine)), (digest, 0));
     }
 }
 
@@ -68,11 +70,11 @@ fn a_pass_takes_many_steps_and_drops_rows_without_a_record() {
     let engine = Arc::new(MemoryEngine::new(MAIN_TABLES.len()));
     let (store, metrics) = store(engine.clone(), dir.path(), Actor::resumed(ME, 1));
     (0..300).for_each(|id| write(&store, &id.to_string(), id, Some(100)));
-    for stray in [vec![0], row_key(WallMs(5), &object("gone").storage_key())] {
+    for stray in [vec![0], timer_key(WallMs(5), &object("gone").storage_key())] {
         let mut add = |tables: &mut dyn crate::engine::Tables| tables.put(EXPIRIES, &stray, &[1]);
         engine.transact(crate::engine::Commit::Durable, &mut add).unwrap();
     }
     shed_all(&store, 100);
     assert_eq!(metrics.store.shed_bytes.get(), 300 * (LARGE - MARK) as u64);
-    assert_eq!(engine.rows(EXPIRIES), Ok(0));
+    assert_eq!(timers(&engine), 0);
 }

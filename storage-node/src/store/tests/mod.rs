@@ -1,5 +1,6 @@
 //! Tests of the whole store: against a model, with crashes, failing disks and flipped bits.
 
+mod candidates;
 mod cold;
 mod crash;
 mod expiries;

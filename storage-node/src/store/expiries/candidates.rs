@@ -1,0 +1,88 @@
+//! The dead records and long clocks of a partition, for the reaper.
+
+use std::ops::Bound;
+
+use dynamo_core::id::KeyHash;
+use dynamo_core::key::ObjectKey;
+use dynamo_core::limits::REAP_KEYS_MAX;
+use dynamo_core::repair::merkle::KeyEntry;
+use dynamo_core::repair::messages::reap::CandidateKind;
+use dynamo_core::repair::reap::candidate::dead_since;
+use dynamo_core::time::WallMs;
+use dynamo_core::versions::record::digest::RecordDigest;
+
+use super::{DEAD, LONG_CLOCK, STEP_BYTES, STEP_ROWS, Schedule, candidate_prefix, record_key};
+use crate::engine::Rows;
+use crate::engine::error::StoreError;
+use crate::engine::readers::read_ahead;
+use crate::limits::{BACKGROUND_READERS_MAX, SCAN_BYTES_MAX};
+use crate::store::Store;
+use crate::store::tables::{EXPIRIES, RECORDS};
+
+/// Keys, and the cursor of the next page.
+type Page = (Vec<KeyEntry>, Option<Vec<u8>>);
+
+impl Store {
+    /// A page of the candidates with positions from `first` to `last`. While the index is being built,
+    /// it lacks some. Blocks; not for the async runtime.
+    pub fn candidates(
+        &self,
+        kind: CandidateKind,
+        (first, last): (KeyHash, KeyHash),
+        cursor: Option<Vec<u8>>,
+    ) -> Result<Page, StoreError> {
+        let (kind, before) = match kind {
+            CandidateKind::DeadBefore(time) => (DEAD, time),
+            CandidateKind::LongClock => (LONG_CLOCK, WallMs(1)),
+        };
+        let (first, last) = (first.0.to_be_bytes(), last.0.to_be_bytes());
+        for position in first[0]..=last[0] {
+            let from = vec![kind, position].max(cursor.clone().unwrap_or_default());
+            let to = candidate_prefix(kind, position, before);
+            if from >= to {
+                continue;
+            }
+            let range = (Bound::Excluded(from), Bound::Excluded(to));
+            let rows = self.engine.page(EXPIRIES, range, REAP_KEYS_MAX, STEP_BYTES);
+            let mut rows = rows.map_err(|error| self.read_failed(&error))?;
+            let Some(end) = rows.last().map(|(row, _)| row.to_vec()) else { continue };
+            rows.retain(|(row, _)| {
+                record_key(row).first_chunk().is_none_or(|at| (first..=last).contains(at))
+            });
+            let (keys, cursor) = self.read_candidates(&rows)?;
+            return Ok((keys, cursor.or(Some(end))));
+        }
+        Ok(Page::default())
+    }
+
+    /// Reads the records of `rows`, and removes stale rows. Returns a cursor if it has ended early.
+    fn read_candidates(&self, rows: &Rows) -> Result<Page, StoreError> {
+        if self.is_cold() {
+            let records: Vec<_> =
+                rows.iter().take(STEP_ROWS).map(|(row, _)| (RECORDS, record_key(row))).collect();
+            read_ahead(self.engine.as_ref(), &records, BACKGROUND_READERS_MAX);
+        }
+        let (mut keys, mut stale, mut cursor, mut bytes) = (Vec::new(), Vec::new(), None, 0);
+        for (row, _) in rows {
+            let object = ObjectKey::from_storage_key(record_key(row)).ok();
+            let record = match object.as_ref().map_or(Ok(None), |object| self.read(object)) {
+                Err(StoreError::Corrupt) => continue,
+                read => read?,
+            };
+            match object.zip(record.filter(|record| Schedule::of(record).has_candidate(row))) {
+                Some((object, record)) => {
+                    bytes += record.payload_bytes();
+                    let dead_since = dead_since(&record, self.shared.clock.wall());
+                    keys.push(KeyEntry { object, digest: RecordDigest::of(&record), dead_since });
+                }
+                None => stale.push(row.to_vec()),
+            }
+            if bytes >= SCAN_BYTES_MAX || keys.len() + stale.len() == STEP_ROWS {
+                cursor = Some(row.to_vec());
+                break;
+            }
+        }
+        self.correct_expiries(&stale)?;
+        Ok((keys, cursor))
+    }
+}
