@@ -26,27 +26,38 @@ pub(super) struct DiskFile {
     copy: PathBuf,
     /// The writes that a failed sync may have lost: of the file, and of its copy.
     unsynced: Mutex<(Unsynced, Unsynced)>,
+    is_paced: bool,
 }
 
 impl DiskFile {
     pub(super) fn new(path: PathBuf) -> Self {
         let mut copy = path.clone().into_os_string();
         copy.push(COPY);
-        Self { path, copy: copy.into(), unsynced: Mutex::default() }
+        Self { path, copy: copy.into(), unsynced: Mutex::default(), is_paced: false }
     }
-}
 
-fn open(path: &Path, unsynced: &Unsynced) -> Result<OpenFile, DatabaseError> {
-    let (file, volume) = (unsynced.open_paged(path)?, DirVolume::of_file(path));
-    let backend = Box::new(ReservedFile { file, volume });
-    // A handle of its own, for which the system reads ahead.
-    let blocks = Box::new(OpenOptions::new().read(true).write(true).open(path)?);
-    Ok(OpenFile { backend, blocks })
+    /// A file behind a commit log. No request waits for its syncs.
+    pub(super) fn paced(path: PathBuf) -> Self {
+        Self { is_paced: true, ..Self::new(path) }
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    fn open_at(&self, path: &Path, unsynced: &Unsynced) -> Result<OpenFile, DatabaseError> {
+        let (file, volume) = (unsynced.open_paged(path)?, DirVolume::of_file(path));
+        let backend = Box::new(ReservedFile { file, volume });
+        // A handle of its own, for which the system reads ahead.
+        let blocks = Box::new(OpenOptions::new().read(true).write(true).open(path)?);
+        let file = OpenFile { backend, blocks };
+        Ok(if self.is_paced { file.paced() } else { file })
+    }
 }
 
 impl DataFile for DiskFile {
     fn open(&self) -> Result<OpenFile, DatabaseError> {
-        let file = open(&self.path, &self.unsynced.lock().0)?;
+        let file = self.open_at(&self.path, &self.unsynced.lock().0)?;
         // After a crash redb reads all pages of a small file, one by one. Now they are in the cache.
         let length = self.length();
         if length < QUICK_REPAIR_FILE_BYTES {
@@ -71,7 +82,7 @@ impl DataFile for DiskFile {
 
     fn create_copy(&self) -> Result<OpenFile, DatabaseError> {
         self.remove_copy()?;
-        open(&self.copy, &self.unsynced.lock().1)
+        self.open_at(&self.copy, &self.unsynced.lock().1)
     }
 
     fn adopt_copy(&self) -> io::Result<()> {

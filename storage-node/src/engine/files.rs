@@ -54,19 +54,19 @@ pub(crate) fn open_engine(
     Ok(match kind {
         EngineKind::Memory => Arc::new(MemoryEngine::new(tables.len())),
         EngineKind::Logged | EngineKind::Redb => {
-            Arc::new(open_redb(path, cache_bytes, tables, None)?)
+            Arc::new(open_redb(DiskFile::new(path), cache_bytes, tables, None)?)
         }
     })
 }
 
 fn open_redb(
-    path: PathBuf,
+    file: DiskFile,
     cache_bytes: usize,
     tables: &'static [&'static str],
     checked: Option<&Gauge>,
 ) -> Result<RedbEngine, EngineError> {
-    let mark = Some(Mark::of(&path));
-    RedbEngine::open(Box::new(DiskFile::new(path)), cache_bytes, tables, mark, checked.cloned())
+    let mark = Some(Mark::of(file.path()));
+    RedbEngine::open(Box::new(file), cache_bytes, tables, mark, checked.cloned())
 }
 
 /// Opens the main file of a data directory. `checked` shows the finished fraction of its checks.
@@ -88,7 +88,7 @@ pub fn open_records(
         EngineKind::Redb => {}
         EngineKind::Memory => return open_engine(kind, path, cache_bytes, TABLES),
     }
-    Ok(Arc::new(open_redb(path, cache_bytes, TABLES, checked)?))
+    Ok(Arc::new(open_redb(DiskFile::new(path), cache_bytes, TABLES, checked)?))
 }
 
 /// Opens the main file of a data directory at `path` with its commit log.
@@ -98,7 +98,7 @@ fn open_logged(
     cache_bytes: usize,
     checked: Option<&Gauge>,
 ) -> Result<LoggedEngine, EngineError> {
-    let base = open_redb(path, cache_bytes, LOGGED_TABLES, checked)?;
+    let base = open_redb(DiskFile::paced(path), cache_bytes, LOGGED_TABLES, checked)?;
     let (directory, unsynced) = (data_dir.to_owned(), <[Unsynced; SEGMENTS]>::default());
     let open: OpenSegment = Box::new(move |segment| {
         let path = log_path(&directory, segment);

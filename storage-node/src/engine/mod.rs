@@ -7,6 +7,7 @@
 //! | `logged` | redb behind a commit log; the engine of records |
 //! | `redb_engine`, `memory` | redb alone; tables in memory |
 //! | `files`, `disk_file` | opening the files of a data directory; a redb file on a real disk |
+//! | `paced` | syncing the main file in slices, between which the log gets the disk |
 //! | [`writer`], `queue` | one writer for each file, group commit, behaviour after failures |
 //! | `readers` | threads that wait for the disk in place of requests and the writer |
 //! | [`state`], [`space`] | the state of a file; free space on the disk |
@@ -33,6 +34,7 @@ mod disk_file;
 pub(crate) mod files;
 pub(crate) mod logged;
 pub(crate) mod memory;
+mod paced;
 mod queue;
 pub(crate) mod readers;
 mod redb_engine;

@@ -187,6 +187,7 @@ pub(super) struct Running {
     /// The finished fraction after each commit, and the last one that was received.
     progress: mpsc::Receiver<f64>,
     done: f64,
+    begun: Instant,
     /// Can be upgraded until the thread ends.
     pub(super) alive: Weak<()>,
 }
@@ -200,10 +201,10 @@ impl Running {
         let (rests, hurry) = mpsc::channel();
         let (report, progress) = mpsc::channel();
         let builder = std::thread::Builder::new().name("store-checkpoint".to_owned());
-        let life = Arc::new(());
+        let (life, begun) = (Arc::new(()), Instant::now());
         let alive = Arc::downgrade(&life);
         let thread = builder.spawn(move || {
-            let (begun, _life) = (Instant::now(), life);
+            let _life = life;
             work.run(|part| {
                 // Fails if no caller waits for this checkpoint any more.
                 report.send(part).ok();
@@ -213,7 +214,7 @@ impl Running {
                 is_late || ended == mpsc::RecvTimeoutError::Disconnected
             })
         })?;
-        Ok(Self { thread, rests: Some(rests), progress, done: 0.0, alive })
+        Ok(Self { thread, rests: Some(rests), progress, done: 0.0, begun, alive })
     }
 
     /// Makes it continue without pauses.
@@ -229,6 +230,12 @@ impl Running {
         {
             self.done = done;
         }
+    }
+
+    /// The time that it may still take. The progress says too much before a large durable commit.
+    pub(super) fn time_left(&mut self) -> Duration {
+        self.done = self.progress.try_iter().last().unwrap_or(self.done);
+        self.begun.elapsed().mul_f64((1.0 / self.done - 1.0).clamp(0.25, 16.0))
     }
 
     /// True if [`Self::end`] returns at once.

@@ -321,7 +321,7 @@ impl Engine for LoggedEngine {
             memtable.apply(changes, rows);
         }
         if is_due {
-            self.checkpoint_if_due(journal);
+            self.checkpoint_if_due(journal, length as u64);
         }
         Ok(())
     }

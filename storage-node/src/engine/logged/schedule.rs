@@ -5,12 +5,20 @@ use std::time::{Duration, Instant};
 
 use super::super::error::EngineError;
 use super::checkpoint::{Checkpoint, Position, Running};
+use super::frame::BLOCK;
 use super::memtable::{Changes, Memtable};
 use super::{Journal, LoggedEngine};
 use crate::limits::{
-    CHECKPOINT_BYTES, CHECKPOINT_PART_OF_TIME, CHECKPOINT_TIME_MAX, CHECKPOINT_WAIT_MAX,
+    CHECKPOINT_BYTES, CHECKPOINT_PART_OF_TIME, CHECKPOINT_TIME_MAX, CHECKPOINT_WAIT,
     LOG_FILE_BYTES_MAX, LOG_PART_FOR_REQUESTS, LOG_PART_OF_FILE, UPKEEP_PAUSE,
 };
+
+/// The longest wait of a commit of `bytes`. At this pace, the `room` in the log outlasts the time that
+/// is `left` of the checkpoint, however slow the disk is.
+fn wait_of_commit(bytes: u64, room: u64, left: Duration) -> Duration {
+    let bytes = bytes.next_multiple_of(BLOCK as u64) as f64;
+    left.mul_f64(1.5 * bytes / (bytes + room as f64).max(1.0)).max(CHECKPOINT_WAIT)
+}
 
 impl LoggedEngine {
     /// A checkpoint that ends durably.
@@ -39,18 +47,20 @@ impl LoggedEngine {
     }
 
     /// Slows writes down if the previous checkpoint still runs, and the log is `excess` bytes beyond
-    /// its size. Many short waits let the checkpoint end at one and a half times that size. Only at
-    /// twice the size does a write wait for all the rest.
-    fn yield_to_checkpoint(&self, journal: &mut Journal, excess: u64) {
+    /// its size after a commit of `bytes`. Many short waits let the checkpoint end at one and a half
+    /// times that size. Only at twice the size does a write wait for all the rest.
+    fn yield_to_checkpoint(&self, journal: &mut Journal, excess: u64, bytes: u64) {
         let Some(running) = &mut journal.checkpoint else { return };
-        let begun = Instant::now();
-        running.wait_for(2.0 * excess as f64 / self.log_bytes as f64, CHECKPOINT_WAIT_MAX);
+        let (begun, room) = (Instant::now(), self.log_bytes.saturating_sub(excess));
+        let wait = wait_of_commit(bytes, room, running.time_left());
+        running.wait_for(2.0 * excess as f64 / self.log_bytes as f64, wait);
         self.end_checkpoint(journal, excess >= self.log_bytes);
         journal.waited = Some(begun.elapsed());
     }
 
-    /// Starts a checkpoint if the log is large enough. All changes must be in the log.
-    pub(super) fn checkpoint_if_due(&self, journal: &mut Journal) {
+    /// Starts a checkpoint if the log is large enough after a commit of `bytes`. All changes must be in
+    /// the log.
+    pub(super) fn checkpoint_if_due(&self, journal: &mut Journal, bytes: u64) {
         let unmarked = journal.unmarked();
         if let Some(running) = &mut journal.checkpoint
             && unmarked >= self.log_bytes - self.log_bytes / LOG_PART_FOR_REQUESTS
@@ -61,7 +71,7 @@ impl LoggedEngine {
         if unmarked < self.log_bytes {
             return;
         }
-        self.yield_to_checkpoint(journal, unmarked - self.log_bytes);
+        self.yield_to_checkpoint(journal, unmarked - self.log_bytes, bytes);
         let Ok(log) = &journal.log else { return };
         let time = (log.age() / CHECKPOINT_PART_OF_TIME).min(CHECKPOINT_TIME_MAX);
         self.begin_checkpoint(journal, time);
@@ -133,9 +143,23 @@ impl LoggedEngine {
 #[cfg(test)]
 mod tests {
     use std::sync::Barrier;
+    use std::time::Duration;
 
+    use super::{CHECKPOINT_WAIT, wait_of_commit};
     use crate::engine::test_disk::FaultyDisk;
     use crate::engine::{Commit, Engine, TableId};
+
+    #[test]
+    fn short_waits_let_the_log_outlast_a_checkpoint_of_a_minute() {
+        let (mut left, mut room, commit) = (Duration::from_secs(60), 24 << 20, 128 << 10);
+        while left > CHECKPOINT_WAIT {
+            assert!(room > commit, "a write waits for the last {left:?}");
+            room -= commit;
+            let wait = wait_of_commit(commit, room, left);
+            assert!(wait < Duration::from_millis(500), "{wait:?}");
+            left = left.saturating_sub(wait);
+        }
+    }
 
     #[test]
     fn a_checkpoint_is_reported_as_behind_before_a_write_waits_for_it() {

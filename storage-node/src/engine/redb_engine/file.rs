@@ -5,6 +5,8 @@ use std::ops::Range;
 
 use redb::{DatabaseError, StorageBackend};
 
+use crate::engine::paced::PacedFile;
+
 /// A redb file, and the copy that a compaction makes of it.
 pub(crate) trait DataFile: Send + Sync {
     /// Opens the file, or creates it: at the start, and again after a failure.
@@ -34,6 +36,13 @@ pub(crate) struct OpenFile {
     /// The handle for redb.
     pub(crate) backend: Box<dyn StorageBackend>,
     pub(crate) blocks: Box<dyn Blocks>,
+}
+
+impl OpenFile {
+    /// The same file for an engine behind a commit log.
+    pub(crate) fn paced(self) -> Self {
+        Self { backend: Box::new(PacedFile::new(self.backend)), ..self }
+    }
 }
 
 /// An open file as the file system has it.

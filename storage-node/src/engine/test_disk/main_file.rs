@@ -32,7 +32,7 @@ impl TestFile {
     fn open_slot(&self, slot: usize, unsynced: &Unsynced) -> Result<OpenFile, DatabaseError> {
         let file = unsynced.guard(self.disk.session(slot))?;
         let backend = Box::new(ReservedFile { file, volume: self.disk.clone() });
-        Ok(OpenFile { backend, blocks: Box::new(self.disk.session(slot)) })
+        Ok(OpenFile { backend, blocks: Box::new(self.disk.session(slot)) }.paced())
     }
 
     fn main(&self) -> usize {
