@@ -68,6 +68,7 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
 const ALSO_RUN: &[(&str, u64)] = &[
     ("random", 303_307_926),
     ("moving", 971),
+    ("rebuilding", 368_902_582),
     ("reaping", 10_169),
     ("reaping", 303_307_955),
     ("buffered", 12_562),

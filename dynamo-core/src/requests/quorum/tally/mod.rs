@@ -10,6 +10,7 @@
 use std::cmp::Reverse;
 
 use crate::id::NodeId;
+use crate::limits::QUORUM_SURVIVES_FROM;
 use crate::params::{ParamError, WriteQuorum};
 use crate::ring::ReplicaSets;
 
@@ -89,7 +90,7 @@ pub struct Open {
 /// The count of one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tally {
-    sets: [Option<QuorumSet>; 3],
+    sets: [Option<QuorumSet>; 4],
     places: Vec<Place>,
     /// True if a copy fills no place, because it is on a coordinator that substitutes for no
     /// primary.
@@ -115,6 +116,11 @@ impl Tally {
     ///
     /// A lowered N needs no transfer, so no former holder need have heard of it. A majority `pw`
     /// therefore also needs half of all holders. The rest are no majority of the former N.
+    ///
+    /// Invariant: after the loss of one volume, every majority of the remaining owners and holders has
+    /// each write with a majority `pw`. So it needs a majority of all these nodes: a former holder takes
+    /// the place of a lost owner in reads and transfers. With fewer than three owners, that could wait
+    /// for a single dead host.
     pub fn of_write(replicas: &ReplicaSets, goal: WriteGoal, pw: u8) -> Self {
         let mut tally = Self::without_sets(goal == WriteGoal::Any);
         for (index, members) in replicas.write_sets().iter().enumerate() {
@@ -129,20 +135,27 @@ impl Tally {
             tally.add_set(&[], 0, pw.into());
         }
         let (owners, holders) = (replicas.owners.len(), &replicas.holders);
-        if holders.len() > owners && 2 * usize::from(pw) > owners {
+        if replicas.is_at_rest() || 2 * usize::from(pw) <= owners {
+            return tally;
+        }
+        if holders.len() > owners {
             tally.add_set(holders, 0, holders.len().div_ceil(2));
+        }
+        let all = replicas.write_targets();
+        if all.len() > owners && owners >= QUORUM_SURVIVES_FROM.into() {
+            tally.add_set(&all, 0, all.len() / 2 + 1);
         }
         tally
     }
 
     fn without_sets(any: bool) -> Self {
-        Self { sets: [None; 3], places: Vec::new(), extra: false, any }
+        Self { sets: [None; 4], places: Vec::new(), extra: false, any }
     }
 
     fn add_set(&mut self, members: &[NodeId], needed: usize, primaries_needed: usize) {
         let index = self.sets().count();
         let (free, bit) = (self.sets.get_mut(index), 1 << index);
-        *free.expect("there are only owners, readers and holders") =
+        *free.expect("there are only owners, readers, holders and their union") =
             Some(QuorumSet { bit, needed, primaries_needed });
         for member in members {
             self.place(*member).sets |= bit;

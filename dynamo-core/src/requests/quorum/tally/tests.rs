@@ -75,6 +75,19 @@ fn a_strict_write_needs_a_known_holder() {
 }
 
 #[test]
+fn a_strict_write_during_a_move_needs_any_three_of_four_nodes() {
+    for moving in [replicas(&[1, 2, 3], &[1, 2, 3, 4]), replicas(&[1, 2, 3], &[1, 2, 4])] {
+        for stored in 0..16_u8 {
+            let mut tally = write(&moving, 2, 2);
+            for node in (1..=4).filter(|node| stored >> (node - 1) & 1 == 1) {
+                tally.fill(NodeId(node), FilledBy::Itself);
+            }
+            assert_eq!(tally.is_reached(), stored.count_ones() >= 3, "{stored:b} {moving:?}");
+        }
+    }
+}
+
+#[test]
 fn any_copy_satisfies_any() {
     let settled = replicas(&[1, 2, 3], &[1, 2, 3]);
     check(Tally::of_write(&settled, WriteGoal::Any, 0), &[-3], &[(1, true)]);
