@@ -147,6 +147,15 @@ pub type Work<'a> = dyn FnMut(&mut dyn Tables) -> Result<(), EngineError> + 'a;
 /// A function that reads a snapshot.
 pub type Look<'a> = dyn FnMut(&dyn Snapshot) -> Result<(), EngineError> + 'a;
 
+/// The writes that an engine takes while a checkpoint runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Headroom {
+    /// Bytes that are committed without waiting for the checkpoint.
+    pub free: u64,
+    /// The rate at which a larger commit is accepted.
+    pub bytes_per_s: u64,
+}
+
 /// One open file.
 pub trait Engine: Debug + Send + Sync {
     /// The committed value under `key`.
@@ -205,6 +214,14 @@ pub trait Engine: Debug + Send + Sync {
     fn checkpoint_wait(&self) -> Option<Duration> {
         None
     }
+
+    /// `None` if no commit would wait for a checkpoint.
+    fn headroom(&self) -> Option<Headroom> {
+        None
+    }
+
+    /// Notes that `bytes` of the next write to the log have already waited for the checkpoint.
+    fn note_waited(&self, _bytes: u64) {}
 
     /// True if writes will soon have to wait for a checkpoint. It does not block.
     fn is_checkpoint_behind(&self) -> bool {

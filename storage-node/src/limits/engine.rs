@@ -110,6 +110,13 @@ pub const CHECKPOINT_TIME_MAX: Duration = Duration::from_secs(5);
 /// commit of the checkpoint. Longer waits are proportional to a commit's size.
 pub const CHECKPOINT_WAIT: Duration = Duration::from_millis(25);
 
+/// A commit takes only as many values as make it wait this long for a checkpoint, because all later
+/// writes wait with it.
+pub const COMMIT_WAIT_MAX: Duration = Duration::from_millis(250);
+
+/// Bytes of the values that wait aside meanwhile. Beyond it the largest are refused with `overloaded`.
+pub const DELAYED_BYTES_MAX: usize = STORE_QUEUE_BYTES_MAX;
+
 /// Time that the disk should need for one slice of the main file. A sync of the log may wait that
 /// long. Each slice costs a sync of its own, so shorter ones leave less throughput.
 pub const SYNC_SLICE_TIME: Duration = Duration::from_millis(40);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use dynamo_core::id::KeyHash;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::replica::accept::has_values;
@@ -137,6 +138,10 @@ impl WriteJob for MergeJob {
 
     fn adds_values(&self) -> bool {
         !self.precedes_delete && self.merges.iter().any(MergeRequest::adds_values)
+    }
+
+    fn keys(&self) -> Vec<KeyHash> {
+        self.merges.iter().map(|merge| merge.object.position()).collect()
     }
 
     fn deadline(&self) -> Option<Mono> {

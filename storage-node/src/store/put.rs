@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use dynamo_core::id::KeyHash;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::SIBLINGS_WARN;
 use dynamo_core::params::Durability;
@@ -133,6 +134,10 @@ impl WriteJob for PutJob {
 
     fn adds_values(&self) -> bool {
         self.request.command.action != Action::Delete
+    }
+
+    fn keys(&self) -> Vec<KeyHash> {
+        vec![self.request.object.position()]
     }
 
     fn deadline(&self) -> Option<Mono> {

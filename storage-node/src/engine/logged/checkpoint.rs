@@ -232,10 +232,15 @@ impl Running {
         }
     }
 
+    /// The finished fraction.
+    pub(super) fn done(&mut self) -> f64 {
+        self.done = self.progress.try_iter().last().unwrap_or(self.done);
+        self.done
+    }
+
     /// The time that it may still take. The progress says too much before a large durable commit.
     pub(super) fn time_left(&mut self) -> Duration {
-        self.done = self.progress.try_iter().last().unwrap_or(self.done);
-        self.begun.elapsed().mul_f64((1.0 / self.done - 1.0).clamp(0.25, 16.0))
+        self.begun.elapsed().mul_f64((1.0 / self.done() - 1.0).clamp(0.25, 16.0))
     }
 
     /// True if [`Self::end`] returns at once.

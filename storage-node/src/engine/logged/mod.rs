@@ -51,7 +51,9 @@ use self::memtable::{Changes, Memtable, Over, Row, RowKey, change, page};
 use self::transaction::Transaction;
 use super::error::EngineError;
 use super::redb_engine::RedbEngine;
-use crate::engine::{Commit, Engine, KeyRange, Look, Newest, Rows, Snapshot, TableId, Work};
+use crate::engine::{
+    Commit, Engine, Headroom, KeyRange, Look, Newest, Rows, Snapshot, TableId, Work,
+};
 use crate::limits::{COMMIT_BYTES_MAX, COMPACTION_ROOM_BYTES};
 
 /// A redb file behind a commit log.
@@ -83,6 +85,8 @@ struct Journal {
     checkpoint: Option<Running>,
     /// See [`Engine::checkpoint_wait`].
     waited: Option<Duration>,
+    /// See [`Engine::note_waited`].
+    waited_bytes: u64,
 }
 
 impl Journal {
@@ -112,6 +116,7 @@ impl LoggedEngine {
             frame: FrameBuffer::new(),
             checkpoint: None,
             waited: None,
+            waited_bytes: 0,
         };
         let engine = Self {
             base: Arc::new(base),
@@ -321,7 +326,8 @@ impl Engine for LoggedEngine {
             memtable.apply(changes, rows);
         }
         if is_due {
-            self.checkpoint_if_due(journal, length as u64);
+            let bytes = (length as u64).saturating_sub(std::mem::take(&mut journal.waited_bytes));
+            self.checkpoint_if_due(journal, bytes);
         }
         Ok(())
     }
@@ -361,6 +367,14 @@ impl Engine for LoggedEngine {
 
     fn checkpoint_wait(&self) -> Option<Duration> {
         self.journal().waited
+    }
+
+    fn headroom(&self) -> Option<Headroom> {
+        self.headroom_of(&mut self.journal())
+    }
+
+    fn note_waited(&self, bytes: u64) {
+        self.journal().waited_bytes += bytes;
     }
 
     fn is_checkpoint_behind(&self) -> bool {

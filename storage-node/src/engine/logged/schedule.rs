@@ -8,16 +8,22 @@ use super::checkpoint::{Checkpoint, Position, Running};
 use super::frame::BLOCK;
 use super::memtable::{Changes, Memtable};
 use super::{Journal, LoggedEngine};
+use crate::engine::Headroom;
 use crate::limits::{
     CHECKPOINT_BYTES, CHECKPOINT_PART_OF_TIME, CHECKPOINT_TIME_MAX, CHECKPOINT_WAIT,
-    LOG_FILE_BYTES_MAX, LOG_PART_FOR_REQUESTS, LOG_PART_OF_FILE, UPKEEP_PAUSE,
+    COMMIT_BYTES_MAX, LOG_FILE_BYTES_MAX, LOG_PART_FOR_REQUESTS, LOG_PART_OF_FILE, UPKEEP_PAUSE,
 };
 
-/// The longest wait of a commit of `bytes`. At this pace, the `room` in the log outlasts the time that
-/// is `left` of the checkpoint, however slow the disk is.
+/// The bytes per second at which the `room` in the log outlasts the time that is `left` of the
+/// checkpoint, however slow the disk is.
+fn rate(room: u64, left: Duration) -> u64 {
+    ((room as f64 / (1.5 * left.as_secs_f64())) as u64).max(1)
+}
+
+/// The longest wait of a commit of `bytes` that has left this `room`.
 fn wait_of_commit(bytes: u64, room: u64, left: Duration) -> Duration {
-    let bytes = bytes.next_multiple_of(BLOCK as u64) as f64;
-    left.mul_f64(1.5 * bytes / (bytes + room as f64).max(1.0)).max(CHECKPOINT_WAIT)
+    let bytes = bytes.next_multiple_of(BLOCK as u64);
+    Duration::from_secs_f64(bytes as f64 / rate(bytes + room, left) as f64).max(CHECKPOINT_WAIT)
 }
 
 impl LoggedEngine {
@@ -56,6 +62,17 @@ impl LoggedEngine {
         running.wait_for(2.0 * excess as f64 / self.log_bytes as f64, wait);
         self.end_checkpoint(journal, excess >= self.log_bytes);
         journal.waited = Some(begun.elapsed());
+    }
+
+    /// The writes that [`Self::yield_to_checkpoint`] would let pass.
+    pub(super) fn headroom_of(&self, journal: &mut Journal) -> Option<Headroom> {
+        let used = journal.unmarked() + journal.frame.len() as u64;
+        let running = journal.checkpoint.as_mut().filter(|running| !running.is_finished())?;
+        let allowed = self.log_bytes as f64 * (1.0 + running.done() / 2.0);
+        let room = (2 * self.log_bytes).saturating_sub(used);
+        let free = (allowed as u64).saturating_sub(used);
+        (free < COMMIT_BYTES_MAX as u64)
+            .then(|| Headroom { free, bytes_per_s: rate(room, running.time_left()) })
     }
 
     /// Starts a checkpoint if the log is large enough after a commit of `bytes`. All changes must be in

@@ -10,12 +10,13 @@ use super::super::error::{EngineError, StoreError};
 use super::super::queue::{Gather, Taken};
 use super::super::space::{Claim, Metered};
 use super::admission::apply_within;
+use super::delayed::Delayed;
 use super::recovery::Recovery;
 use super::{CommitHook, OnFailure, ReplacementPolicy, WriteJob, WriterParts, WriterState};
-use crate::engine::{Commit, Engine};
+use crate::engine::{Commit, Engine, Headroom};
 use crate::limits::{
     BUFFER_AGE_MAX, BUFFER_JOBS_MAX, COMMIT_BYTES_MAX, COMMIT_GATHER_TIME, COMMIT_JOBS_MAX,
-    SPACE_CHECK_INTERVAL,
+    SPACE_CHECK_INTERVAL, UPKEEP_PAUSE,
 };
 
 /// The writer thread.
@@ -33,6 +34,7 @@ pub(super) struct Loop {
     pub(super) claim: Claim,
     /// Jobs that are committed before the queued ones.
     pub(super) first: Vec<Box<dyn WriteJob>>,
+    delayed: Delayed,
     /// Expected size of the next batch.
     expected: usize,
     /// Jobs that are committed to memory only.
@@ -54,6 +56,7 @@ impl Loop {
             broken: None,
             recovery: Recovery::default(),
             first: Vec::new(),
+            delayed: Delayed::default(),
             expected: 0,
             unsynced: 0,
             unsynced_since: None,
@@ -63,6 +66,7 @@ impl Loop {
     pub(super) fn run(mut self) {
         loop {
             if let Some(error) = self.broken.take() {
+                self.refuse_delayed(StoreError::Unavailable);
                 if !self.recover(&error) {
                     return;
                 }
@@ -88,21 +92,43 @@ impl Loop {
                 self.commit(Vec::new());
                 continue;
             }
-            let gather = self.gather();
-            match self.shared.queue.take(COMMIT_JOBS_MAX, COMMIT_BYTES_MAX, Some(wait), gather) {
-                Taken::Items(jobs) => {
-                    let durable = jobs.iter().any(|job| job.is_durable());
-                    self.expected = expected(self.expected, jobs.len(), durable);
-                    self.commit(jobs);
-                }
-                // Time to sync, or to look at the disk.
-                Taken::Nothing => {}
+            let (gather, wait) =
+                (self.gather(), if self.delayed.len() > 0 { wait.min(UPKEEP_PAUSE) } else { wait });
+            let headroom = self.engine.headroom();
+            // Small values may be queued behind many large ones.
+            let bytes = if headroom.is_some() { usize::MAX } else { COMMIT_BYTES_MAX };
+            match self.shared.queue.take(COMMIT_JOBS_MAX, bytes, Some(wait), gather) {
+                Taken::Items(jobs) => self.commit_within(headroom, jobs),
+                // Time to sync, to look at the disk, or to commit delayed values.
+                Taken::Nothing => self.commit_within(headroom, Vec::new()),
                 Taken::Closed => break,
             }
         }
+        self.refuse_delayed(StoreError::Closed);
         if self.unsynced > 0 {
             self.commit(Vec::new());
         }
+    }
+
+    /// Commits those of the `new` and the delayed jobs that fit into `headroom`.
+    fn commit_within(&mut self, headroom: Option<Headroom>, new: Vec<Box<dyn WriteJob>>) {
+        let (jobs, waited) = self.delayed.batch(new, headroom, self.clock.mono());
+        for job in self.delayed.take_excess() {
+            self.shared.metrics.rejected.inc();
+            job.finish(Err(StoreError::Overloaded));
+        }
+        if waited > 0 {
+            self.engine.note_waited(waited);
+        }
+        if !jobs.is_empty() {
+            let durable = jobs.iter().any(|job| job.is_durable());
+            self.expected = expected(self.expected, jobs.len(), durable);
+            self.commit(jobs);
+        }
+    }
+
+    fn refuse_delayed(&mut self, error: StoreError) {
+        self.delayed.take_all().into_iter().for_each(|job| job.finish(Err(error)));
     }
 
     /// The number of jobs to wait for before the next batch, and the time limit; `None` if jobs
@@ -114,7 +140,8 @@ impl Loop {
 
     /// Commits one batch and answers it. An empty batch syncs the buffered writes.
     fn commit(&mut self, jobs: Vec<Box<dyn WriteJob>>) {
-        let queued = i64::try_from(self.shared.queue.len()).unwrap_or(i64::MAX);
+        let queued =
+            i64::try_from(self.shared.queue.len() + self.delayed.len()).unwrap_or(i64::MAX);
         self.shared.metrics.queue_depth.set(queued);
         let now = self.clock.mono();
         self.shared.taken(now);

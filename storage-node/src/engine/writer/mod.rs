@@ -8,6 +8,7 @@
 //! | `admission` | room on the disk for the jobs of a batch |
 //! | `closure` | jobs made of closures |
 //! | `commits` | the thread: batches and commits |
+//! | `delayed` | values that wait for a checkpoint without blocking smaller ones |
 //! | `recovery` | recovery after a failure |
 //! | `renewal` | replacing a damaged file by an empty one |
 //!
@@ -24,6 +25,7 @@
 mod admission;
 mod closure;
 mod commits;
+mod delayed;
 mod recovery;
 mod renewal;
 #[cfg(test)]
@@ -33,6 +35,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
+use dynamo_core::id::KeyHash;
 use dynamo_core::time::Mono;
 use parking_lot::Mutex;
 use service_kit::time::Clock;
@@ -65,6 +68,11 @@ pub(crate) trait WriteJob: Send {
     /// True if it adds values. A full disk refuses such jobs.
     fn adds_values(&self) -> bool {
         false
+    }
+
+    /// The keys that it writes. It never overtakes a job with one of them.
+    fn keys(&self) -> Vec<KeyHash> {
+        Vec::new()
     }
 
     /// The time after which no caller waits for the response.
