@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.upgrade, pytest.mark.isolated]
 LOAD = (workloads.Sets, workloads.Registers, workloads.Deletes, workloads.Expiry)
 PAUSE_S = 2
 EXIT_CONFLICT, EXIT_UNAVAILABLE, EXIT_CONFIG = 4, 75, 78
-REFUSAL = "the cluster was finalized at cluster version 3"
+REFUSAL = "the cluster was finalized at cluster version 4"
 
 
 class Served(Hosts):
@@ -35,11 +35,16 @@ class Served(Hosts):
     def numbers(self):
         return [k for k in super().numbers() if k != self.away]
 
-    def change(self, k: int, binary: str) -> None:
-        """Host `k` goes on with another binary."""
+    def change(self, k: int, binary: str, older: tuple[str, str] | None = None) -> None:
+        """Host `k` goes on with another binary. `older` names a service that gets a binary of its own."""
         self.away = k
         time.sleep(PAUSE_S)
         self.stop(k)
+        if older:
+            service, self.binary = older
+            self.start(k)
+            for other in [name for host, name in self.processes if host == k and name != service]:
+                self.kill(k, other)
         self.binary = binary
         self.start(k)
         self.ready(k)
@@ -91,6 +96,18 @@ def early_host_is_no_peer(hosts: Served, early: str, new: str) -> None:
     assert command(hosts, new, "health", "--strict").returncode == EXIT_UNAVAILABLE
 
 
+def is_refused(hosts: Served, new: str, reason: str) -> None:
+    """Finalizing is refused for this reason, which is no sign of bad health."""
+
+    def names_it() -> bool:
+        done = command(hosts, new, "upgrade", "finalize", "--yes")
+        assert done.returncode == EXIT_CONFLICT, done
+        return reason in done.stderr
+
+    eventually(reason, names_it)
+    eventually("the cluster is healthy", lambda: command(hosts, new, "health", "--strict").returncode == 0)
+
+
 def files(folder: Path) -> dict[Path, bytes]:
     """The content of a data directory."""
     return {file: file.read_bytes() for file in folder.rglob("*") if file.is_file()}
@@ -113,7 +130,7 @@ def release_is_refused(hosts: Served, old: str, new: str) -> None:
     hosts.start(3)
     for service, content in before.items():
         assert hosts.processes[3, service].wait(60) == EXIT_CONFIG, service
-        assert any(reason in hosts.log(3, service) for reason in ("has format 3", REFUSAL)), service
+        assert REFUSAL in hosts.log(3, service), service
         assert files(hosts.data_dir(3, service)) == content, f"the release has changed the data of {service}"
     assert not eventually("the older router responds", lambda: [serves(hosts, 3)])[0], "it serves from its cached ring"
     assert command(hosts, new, "health", "--strict").returncode == EXIT_UNAVAILABLE
@@ -186,13 +203,35 @@ def test_finalization(early_binary, old_binary, binary):
                     hosts.change(k, program)
                     hosts.like(k)
         with under_load(hosts, 2, "to this build again"):
-            for k in (1, 2, 3):
+            for k in (1, 2):
                 hosts.change(k, new)
+            is_refused(hosts, new, "host-3 runs an older release")
+            hosts.change(3, new, older=("router", old))
+            is_refused(hosts, new, "host-3 runs an older release (request-router)")
+            hosts.change(3, new)
+        assert "upgrade finalize" in command(hosts, new, "bucket", "set", "web", "--touch-interval-s", "10m").stderr
         early_host_is_no_peer(hosts, early, new)
         hosts.change(3, new)
         with under_load(hosts, 3, "finalized"):
             done = eventually("finalized", lambda: command(hosts, new, "upgrade", "finalize", "--yes", "--json").stdout)
-            assert json.loads(done) == {"cluster_version": 3, "changed": True}
+            assert json.loads(done) == {"cluster_version": 4, "changed": True}
+        hosts.atoll("bucket", "set", "web", "--touch-interval-s", "10m")
         for release in (early, old):
             older_client_works(hosts, release)
-        release_is_refused(hosts, early, new)
+        release_is_refused(hosts, old, new)
+
+
+def test_tombstones_of_the_release_are_removed(old_binary, binary):
+    """The release writes no index rows for its tombstones and small expiring values, also after a downgrade."""
+    old, new = str(old_binary), str(binary)
+    with Served(old, 3) as hosts:
+        hosts.settings = {"anti-entropy-worker": {"tombstone_grace_s": 90, "exchange_interval_s": 10}}
+        for turn, following in enumerate((new, old, new)):
+            for n in range(20):
+                url = f"{hosts.url(1)}/v1/kv/gone/{turn}-{n}?w=all&timeout_ms=20000"
+                assert request("PUT", url + "&ttl_s=1" * (n % 2), "x").status == 204
+                assert n % 2 or request("DELETE", url).status == 204
+            for k in (1, 2, 3):
+                hosts.change(k, following)
+        eventually("the tombstones are stored", lambda: all(hosts.metric(k, "storage-node", "atoll_names_rows") >= 20 for k in (1, 2, 3)))
+        eventually("all are removed", lambda: not any(hosts.metric(k, "storage-node", "atoll_names_rows") for k in (1, 2, 3)), 400, 2)
