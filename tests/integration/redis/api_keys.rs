@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tests::harness::{Cluster, Service, eventually};
 
-use super::client::{Client, TIMEOUT};
+use super::client::{Client, TIMEOUT, encoded};
 use crate::scene::secure_scene;
 
 /// The documented time for a revocation.
@@ -48,7 +48,9 @@ fn a_revocation_reaches_every_host_and_connection() {
     let is_refused =
         |host| [&of_file, &of_cluster].map(|key| status(cluster, host, key)) == [401; 2];
     eventually("the others refuse it", REVOCATION, || is_refused(1) && is_refused(2));
-    assert!(redis.call("GET k").starts_with("-NOAUTH"));
+    // The router's periodic check may have closed the connection already.
+    redis.stream().write_all(&encoded(&[b"GET", b"k"])).unwrap();
+    assert!(redis.reply().is_none_or(|reply| reply.starts_with("-NOAUTH")));
 
     SERVICES.into_iter().rev().for_each(|service| cluster.revive(3, service));
     eventually("the third refuses it", TIMEOUT, || is_refused(3));

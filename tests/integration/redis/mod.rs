@@ -192,7 +192,7 @@ fn a_pipeline_keeps_the_order_of_each_key(redis: &mut Client) {
 
 fn a_scan_continues_at_another_router(cluster: &Cluster, redis: &mut Client) {
     let keys: Vec<String> = (0..1005).map(|number| format!("scan:{number:04}")).collect();
-    for keys in keys.chunks(100) {
+    for keys in keys.chunks(20) {
         redis.sure_pipeline(&keys.iter().map(|key| format!("SET {key} v")).collect::<Vec<_>>());
     }
     let (mut cursor, mut found, mut pages) = ("0".to_owned(), Vec::new(), 0);
