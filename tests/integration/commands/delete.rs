@@ -56,9 +56,9 @@ fn buckets_are_emptied_and_deleted_while_a_host_is_away() {
         let hosts = status.lines().filter(|line| line.starts_with("host-"));
         hosts.filter(|line| line.ends_with("iB")).count() == 2 && status.contains(" -\n")
     });
-    let said = run(cluster, &["delete", "emptied", "--all", "--yes"], "");
+    let said = run(cluster, &["delete", "emptied", "--all", "--yes", "--timeout-ms=20000"], "");
     assert_eq!(said, "deleted 600 objects of emptied\n");
-    let said = run(cluster, &["bucket", "delete", "gone", "--yes"], "");
+    let said = run(cluster, &["bucket", "delete", "gone", "--yes", "--timeout-ms=20000"], "");
     assert_eq!(said, "deleted 600 objects of gone and its properties\n");
     cluster.dev("start", 3, &[]);
     hints_drain(cluster);

@@ -264,8 +264,12 @@ fn a_stop_answers_what_it_has_taken(cluster: &Cluster, other: &mut Client) {
     let commands = (0..20).flat_map(|n| encoded(&[b"SET", b"stop", n.to_string().as_bytes()]));
     busy.stream().write_all(&commands.collect::<Vec<u8>>()).unwrap();
     let mut replies = vec![busy.reply().unwrap()];
-    cluster.dev("stop", 1, &["--service", Service::Router.name()]);
-    replies.extend(std::iter::from_fn(|| busy.reply()));
+    std::thread::scope(|scope| {
+        scope.spawn(|| cluster.dev("stop", 1, &["--service", Service::Router.name()]));
+        replies.extend(std::iter::from_fn(|| busy.reply()));
+        // After its last reply, the router waits for the client to close the connection.
+        drop(busy);
+    });
     assert_eq!(idle.reply(), None);
     // Only a stall of the machine lets a write fail, or the stop run out of time.
     if replies.len() == 20 && replies[19] == "+OK" {
