@@ -4,7 +4,7 @@ import json
 import pathlib
 import subprocess
 
-from bench.cost.system import KEYS, PEERS, VALUE_BYTES, Row, Seen, System
+from bench.cost.system import PEERS, VALUE_BYTES, Row, Seen, System
 from tests.support.harness import eventually, free_ports
 from tests.support.tools import cached, require
 
@@ -84,7 +84,7 @@ class Cassandra(System):
             "clients": row.clients,
             "pause": f"{row.pause_ms}ms",
             "duration": f"{seconds}s",
-            "keys": KEYS,
+            "keys": row.keys,
             "bytes": VALUE_BYTES,
         }
         command = [self.client, *(f"-{name}={value}" for name, value in options.items())]

@@ -40,7 +40,7 @@ class Row:
     query: str = ""
     # Pause of a client before each request.
     pause_ms: int = 0
-    # Only Atoll has other values for these.
+    # Only Atoll has other sizes, and etcd no other number of keys.
     value_bytes: int = VALUE_BYTES
     keys: int = KEYS
     # Items of a batch; 0 for single requests.
@@ -76,7 +76,7 @@ class System(abc.ABC):
         """One load."""
 
     def __enter__(self) -> Self:
-        self.folder.mkdir(parents=True)
+        self.folder.mkdir(parents=True, exist_ok=True)
         try:
             self.start()
         except BaseException:

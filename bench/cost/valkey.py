@@ -6,7 +6,7 @@ import pathlib
 import re
 import subprocess
 
-from bench.cost.system import KEYS, VALUE_BYTES, Row, Seen, System
+from bench.cost.system import VALUE_BYTES, Row, Seen, System
 from tests.support.harness import eventually, free_ports
 
 REPLICAS = (1, 2)
@@ -26,7 +26,7 @@ class Valkey(System):
         self.port = free_ports("127.0.0.1", (0, *REPLICAS))
         for place in (0, *REPLICAS):
             folder = self.folder / str(place)
-            folder.mkdir()
+            folder.mkdir(exist_ok=True)
             follows = ["--replicaof", "127.0.0.1", self.port] if place else []
             settings = ["--bind", "127.0.0.1", "--dir", folder, "--save", "", "--appendonly", "yes", "--appendfsync", "always"]
             self.spawn(self.programs / "valkey-server", "--port", self.port + place, *settings, *follows)
@@ -50,7 +50,7 @@ class Valkey(System):
         """One load."""
         words = ["GET", "key__rand_int__"] if row.operation == "get" else PUT
         pace = ["--rps", row.clients * 1000 // row.pause_ms * (1 + words.count(";"))] if row.pause_ms else []
-        keys = NEW_KEYS if row.operation == "new" else KEYS
+        keys = NEW_KEYS if row.operation == "new" else row.keys
         options = ["-p", self.port, "-c", row.clients, "-d", VALUE_BYTES, "-r", keys, "--duration", max(1, round(seconds)), *pace]
         before = self.count(words[0].lower())
         text = subprocess.run([self.programs / "valkey-benchmark", *map(str, options), "--", *words], check=True, capture_output=True, text=True).stdout
