@@ -106,6 +106,14 @@ pub const CHECKPOINT_PART_OF_TIME: u32 = 2;
 /// memory, and a start after a crash reads them.
 pub const CHECKPOINT_TIME_MAX: Duration = Duration::from_secs(5);
 
+/// Bounds of a checkpoint's estimated remaining time, as multiples of its elapsed time. Its progress
+/// is zero at the start, and too high before a large durable commit.
+pub const CHECKPOINT_TIME_LEFT: RangeInclusive<f64> = 0.25..=16.0;
+
+/// Writes are slowed so that the log outlasts this multiple of that estimate. If it fills up, one
+/// write waits for all the rest.
+pub const CHECKPOINT_TIME_MARGIN: f64 = 1.5;
+
 /// Time for which any commit may wait for a checkpoint that is behind. On a fast disk it is about one
 /// commit of the checkpoint. Longer waits are proportional to a commit's size.
 pub const CHECKPOINT_WAIT: Duration = Duration::from_millis(25);

@@ -35,7 +35,7 @@ use super::window::window;
 use crate::engine::{Commit, Engine, TableId, Tables};
 use crate::limits::{
     CHECKPOINT_AHEAD_ROWS, CHECKPOINT_CALM_BYTES, CHECKPOINT_CALM_TIME, CHECKPOINT_HURRY_BYTES,
-    CHECKPOINT_READERS, SPACE_RESERVE_BYTES,
+    CHECKPOINT_READERS, CHECKPOINT_TIME_LEFT, SPACE_RESERVE_BYTES,
 };
 
 /// The version of the form of a [`Position`].
@@ -238,9 +238,10 @@ impl Running {
         self.done
     }
 
-    /// The time that it may still take. The progress says too much before a large durable commit.
+    /// The time that it may still take.
     pub(super) fn time_left(&mut self) -> Duration {
-        self.begun.elapsed().mul_f64((1.0 / self.done() - 1.0).clamp(0.25, 16.0))
+        let (least, most) = CHECKPOINT_TIME_LEFT.into_inner();
+        self.begun.elapsed().mul_f64((1.0 / self.done() - 1.0).clamp(least, most))
     }
 
     /// True if [`Self::end`] returns at once.

@@ -10,14 +10,15 @@ use super::memtable::{Changes, Memtable};
 use super::{Journal, LoggedEngine};
 use crate::engine::Headroom;
 use crate::limits::{
-    CHECKPOINT_BYTES, CHECKPOINT_PART_OF_TIME, CHECKPOINT_TIME_MAX, CHECKPOINT_WAIT,
-    COMMIT_BYTES_MAX, LOG_FILE_BYTES_MAX, LOG_PART_FOR_REQUESTS, LOG_PART_OF_FILE, UPKEEP_PAUSE,
+    CHECKPOINT_BYTES, CHECKPOINT_PART_OF_TIME, CHECKPOINT_TIME_MARGIN, CHECKPOINT_TIME_MAX,
+    CHECKPOINT_WAIT, COMMIT_BYTES_MAX, LOG_FILE_BYTES_MAX, LOG_PART_FOR_REQUESTS, LOG_PART_OF_FILE,
+    UPKEEP_PAUSE,
 };
 
 /// The bytes per second at which the `room` in the log outlasts the time that is `left` of the
 /// checkpoint, however slow the disk is.
 fn rate(room: u64, left: Duration) -> u64 {
-    ((room as f64 / (1.5 * left.as_secs_f64())) as u64).max(1)
+    ((room as f64 / (CHECKPOINT_TIME_MARGIN * left.as_secs_f64())) as u64).max(1)
 }
 
 /// The longest wait of a commit of `bytes` that has left this `room`.

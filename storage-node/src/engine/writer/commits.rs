@@ -10,7 +10,7 @@ use super::super::error::{EngineError, StoreError};
 use super::super::queue::{Gather, Taken};
 use super::super::space::{Claim, Metered};
 use super::admission::apply_within;
-use super::delayed::Delayed;
+use super::delayed::{Batch, Delayed};
 use super::recovery::Recovery;
 use super::{CommitHook, OnFailure, ReplacementPolicy, WriteJob, WriterParts, WriterState};
 use crate::engine::{Commit, Engine, Headroom};
@@ -112,13 +112,17 @@ impl Loop {
 
     /// Commits those of the `new` and the delayed jobs that fit into `headroom`.
     fn commit_within(&mut self, headroom: Option<Headroom>, new: Vec<Box<dyn WriteJob>>) {
-        let (jobs, waited) = self.delayed.batch(new, headroom, self.clock.mono());
+        let Batch { jobs, waited_bytes, delay } =
+            self.delayed.batch(new, headroom, self.clock.mono());
         for job in self.delayed.take_excess() {
             self.shared.metrics.rejected.inc();
             job.finish(Err(StoreError::Overloaded));
         }
-        if waited > 0 {
-            self.engine.note_waited(waited);
+        if !delay.is_zero() {
+            self.shared.metrics.checkpoint_wait_seconds.observe(delay.as_secs_f64());
+        }
+        if waited_bytes > 0 {
+            self.engine.note_waited(waited_bytes);
         }
         if !jobs.is_empty() {
             let durable = jobs.iter().any(|job| job.is_durable());

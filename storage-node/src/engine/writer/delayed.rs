@@ -19,10 +19,29 @@ use crate::limits::{
 
 type Jobs = Vec<Box<dyn WriteJob>>;
 
+/// The jobs of one commit.
+#[derive(Default)]
+pub(super) struct Batch {
+    pub(super) jobs: Jobs,
+    /// Their bytes that have already waited.
+    pub(super) waited_bytes: u64,
+    /// The longest time for which one of them was delayed.
+    pub(super) delay: Duration,
+}
+
+impl Batch {
+    fn add(&mut self, (jobs, arrival): (Jobs, Option<Mono>), now: Mono) {
+        self.jobs.extend(jobs);
+        self.delay = self.delay.max(now.since(arrival.unwrap_or(now)));
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Delayed {
     /// The oldest first.
     jobs: Jobs,
+    /// The arrival time of each job.
+    arrivals: Vec<Mono>,
     /// The start of the oldest job's wait. It outlasts a job that expires, so that its retry gets through.
     since: Option<Mono>,
 }
@@ -40,35 +59,31 @@ impl Delayed {
     pub(super) fn take_excess(&mut self) -> Jobs {
         let mut is_kept = vec![false; self.jobs.len()];
         self.mark_smallest(&mut is_kept, STORE_QUEUE_MAX, DELAYED_BYTES_MAX as u64);
-        let kept = self.take(is_kept);
-        std::mem::replace(&mut self.jobs, kept)
+        self.take(&is_kept.iter().map(|is_kept| !is_kept).collect::<Vec<_>>()).0
     }
 
-    /// Adds `new` jobs. Returns the next batch, and its bytes that have already waited.
-    pub(super) fn batch(
-        &mut self,
-        new: Jobs,
-        headroom: Option<Headroom>,
-        now: Mono,
-    ) -> (Jobs, u64) {
+    /// Adds `new` jobs. Returns the next batch.
+    pub(super) fn batch(&mut self, new: Jobs, headroom: Option<Headroom>, now: Mono) -> Batch {
         if headroom.is_none() && self.jobs.is_empty() {
             self.since = None;
-            return (new, 0);
+            return Batch { jobs: new, ..Batch::default() };
         }
         self.jobs.extend(new);
+        self.arrivals.resize(self.jobs.len(), now);
         let Headroom { free, bytes_per_s } =
             headroom.unwrap_or(Headroom { free: u64::MAX, bytes_per_s: 0 });
         let bytes_in = |time: Duration| free.max((time.as_secs_f64() * bytes_per_s as f64) as u64);
-        let is_expired = |job: &dyn WriteJob| job.deadline().is_some_and(|at| at <= now);
-        let mut batch: Jobs = self.jobs.extract_if(.., |job| is_expired(job.as_ref())).collect();
+        let is_expired = self.jobs.iter().map(|job| job.deadline().is_some_and(|at| at <= now));
+        let (is_expired, mut batch): (Vec<_>, _) = (is_expired.collect(), Batch::default());
+        batch.add(self.take(&is_expired), now);
         let mut is_taken: Vec<_> = self.jobs.iter().map(|job| !job.adds_values()).collect();
-        let (mut budget, mut waited) = (bytes_in(COMMIT_WAIT_MAX).min(COMMIT_BYTES_MAX as u64), 0);
+        let mut budget = bytes_in(COMMIT_WAIT_MAX).min(COMMIT_BYTES_MAX as u64);
         if let Some(oldest) = is_taken.iter().position(|is_taken| !is_taken) {
             let bytes = self.jobs[oldest].bytes() as u64;
             if bytes <= budget / 2 || bytes <= free {
                 (is_taken[oldest], budget) = (true, budget.saturating_sub(bytes));
             } else if bytes <= bytes_in(now.since(*self.since.get_or_insert(now))) {
-                (is_taken[oldest], self.since, waited) = (true, Some(now), bytes);
+                (is_taken[oldest], self.since, batch.waited_bytes) = (true, Some(now), bytes);
                 budget = budget.min((COMMIT_BYTES_MAX as u64).saturating_sub(bytes));
             }
         }
@@ -76,8 +91,8 @@ impl Delayed {
         if is_taken.contains(&false) && is_taken.contains(&true) {
             self.mark_earlier_writes(&mut is_taken);
         }
-        batch.extend(self.take(is_taken));
-        (batch, waited)
+        batch.add(self.take(&is_taken), now);
+        batch
     }
 
     /// Marks the smallest of the other jobs, up to `count` and `bytes`.
@@ -105,10 +120,15 @@ impl Delayed {
         }
     }
 
-    fn take(&mut self, marks: Vec<bool>) -> Jobs {
-        let mut marks = marks.into_iter();
-        self.jobs.extract_if(.., |_| marks.next() == Some(true)).collect()
+    /// The marked jobs, and the arrival time of the oldest.
+    fn take(&mut self, marks: &[bool]) -> (Jobs, Option<Mono>) {
+        (extract(&mut self.jobs, marks), extract(&mut self.arrivals, marks).first().copied())
     }
+}
+
+fn extract<T>(items: &mut Vec<T>, marks: &[bool]) -> Vec<T> {
+    let mut marks = marks.iter();
+    items.extract_if(.., |_| marks.next() == Some(&true)).collect()
 }
 
 #[cfg(test)]
@@ -157,8 +177,8 @@ mod tests {
     ) -> (Vec<usize>, u64) {
         let value = |&bytes| Box::new(Write(bytes)) as Box<dyn WriteJob>;
         let now = Mono(0).plus(Duration::from_secs(at_s));
-        let (jobs, waited) = delayed.batch(sizes.iter().map(value).collect(), room, now);
-        (jobs.iter().map(|job| job.bytes()).collect(), waited)
+        let batch = delayed.batch(sizes.iter().map(value).collect(), room, now);
+        (batch.jobs.iter().map(|job| job.bytes()).collect(), batch.waited_bytes)
     }
 
     #[test]
@@ -169,6 +189,14 @@ mod tests {
         assert_eq!(batch(delayed, &[3], SLOW, 2), (vec![800, 3], 800));
         assert_eq!(batch(delayed, &[], SLOW, 3), (vec![], 0));
         assert_eq!(batch(delayed, &[700], None, 3), (vec![900, 700], 0));
+    }
+
+    #[test]
+    fn a_batch_reports_the_delay_of_its_oldest_value() {
+        let (delayed, time) = (&mut Delayed::default(), Duration::from_secs(3));
+        batch(delayed, &[1, 800], SLOW, 0);
+        batch(delayed, &[900], SLOW, 1);
+        assert_eq!(delayed.batch(Vec::new(), None, Mono(0).plus(time)).delay, time);
     }
 
     #[test]

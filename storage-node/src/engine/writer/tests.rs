@@ -8,12 +8,12 @@ use prometheus::Registry;
 
 use super::*;
 use crate::engine::test_disk::Boundless;
-use crate::engine::{Commit, KeyRange, Look, Rows, TableId, Work};
+use crate::engine::{Commit, Headroom, KeyRange, Look, Rows, TableId, Work};
 use crate::limits::DAMAGES_MAX;
 use crate::metrics::Metrics;
 
 /// A file that opens and passes every check. Every commit finds a damaged page until the file is
-/// set aside.
+/// set aside. Its checkpoint is far behind.
 #[derive(Debug, Default)]
 struct DamagedPage {
     /// Number of attempts to set it aside that will fail.
@@ -39,6 +39,10 @@ impl Engine for DamagedPage {
             return Ok(());
         }
         Err(EngineError::Damaged("page".to_owned()))
+    }
+
+    fn headroom(&self) -> Option<Headroom> {
+        Some(Headroom { free: 0, bytes_per_s: 1 })
     }
 
     fn reopen(&self) -> Result<(), EngineError> {
@@ -136,4 +140,20 @@ fn a_file_that_cannot_be_set_aside_stays_out_of_use() {
     writer.check();
     assert_eq!(metrics.records_file.quarantines.get(), 1);
     assert!(!writer.stop(), "not everything is known to be on disk");
+}
+
+#[test]
+fn delayed_values_are_refused_at_a_failure_and_at_a_stop() {
+    for error in [StoreError::Unavailable, StoreError::Closed] {
+        let (writer, _metrics) = start(Arc::default());
+        let (sender, result) = std::sync::mpsc::channel();
+        let value = JobOptions { bytes: 1 << 20, adds_values: true, ..JobOptions::DURABLE };
+        writer.submit(job(value, |_| Ok(()), move |result| sender.send(result).unwrap()));
+        if error == StoreError::Closed {
+            assert!(writer.stop());
+        } else {
+            writer.check();
+        }
+        assert_eq!(result.recv_timeout(Duration::from_secs(30)), Ok(Err(error)));
+    }
 }
