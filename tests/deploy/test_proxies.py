@@ -168,8 +168,10 @@ def check_frozen_host(proxied: Proxied) -> None:
             waiting = sum(not request.done() for request in requests)
         finally:
             proxied.start(3)
-    assert waiting <= 1
-    assert {request.result().status for request in requests} == {200}
+    # With `shutdown-sessions`, HAProxy ends that wait by closing the connection.
+    closed = [request for request in requests if "shutdown-sessions" in proxied.text and isinstance(request.exception(), ConnectionError)]
+    assert waiting + len(closed) <= 1
+    assert {request.result().status for request in requests if request not in closed} == {200}
 
 
 def check_sessions(proxied: Proxied) -> None:
