@@ -24,12 +24,12 @@ def entries(text: str, heading: str) -> list[tuple[str, str]]:
     return re.findall(r"^ +(?:-\w, )?(\S.*?)  +(\S.*)$", section[1] if section else "", re.MULTILINE)
 
 
-def commands(atoll: Path, *command: str) -> Iterator[tuple[str, str]]:
-    """All commands below this one, at any depth."""
-    for name, description in entries(help_of(atoll, *command), "Commands"):
+def commands(atoll: Path, listed: list[tuple[str, str]], *parent: str) -> Iterator[tuple[str, str]]:
+    """The listed commands, and all below them."""
+    for name, description in listed:
         if name != "help":
-            yield " ".join(["atoll", *command, name]), description
-            yield from commands(atoll, *command, name)
+            yield " ".join(["atoll", *parent, name]), description
+            yield from commands(atoll, entries(help_of(atoll, *parent, name), "Commands"), *parent, name)
 
 
 def table(title: str, column: str, rows: list[tuple[str, str]]) -> str:
@@ -41,5 +41,7 @@ def table(title: str, column: str, rows: list[tuple[str, str]]) -> str:
 def page(atoll: Path) -> str:
     text = help_of(atoll)
     options = [entry for entry in entries(text, "Connection") + entries(text, "Options") if entry[0] not in ("--help", "--version")]
-    tables = ("All commands", "command", list(commands(atoll))), ("Global options", "option", options), ("Exit codes", "code", entries(text, "Exit codes"))
+    groups = re.findall(r"^(\w.*):$", text.partition("\nOptions:")[0], re.MULTILINE)
+    tables = [(group, "command", list(commands(atoll, entries(text, group)))) for group in groups]
+    tables += [("Global options", "option", options), ("Exit codes", "code", entries(text, "Exit codes"))]
     return INTRO + "".join(table(*one) for one in tables)

@@ -131,9 +131,10 @@ pub enum Command {
     /// Show the busiest keys, buckets and API keys
     ///
     /// Rates cover the last 15 to 30 seconds, are summed over all routers, and include batches and
-    /// Redis commands. Requires the admin scope.
+    /// Redis commands. The second line counts requests as clients sent them, with the shares that
+    /// failed or were abandoned. Requires the admin scope.
     Top(cmd::top::TopArgs),
-    /// Show each node's latency as measured by its peers, to find a slow node
+    /// Find a slow node by the latency that its peers measure
     Peers,
     /// Show and finalize an upgrade
     #[command(subcommand)]
@@ -147,17 +148,17 @@ pub enum Command {
     Compact(cmd::compact::Compact),
     /// Read all replicas and report differences
     Verify(verify::Verify),
-    /// Back up to object storage or a directory; list, verify and prune backups
+    /// Back up to object storage or a directory; list, verify and prune
     Backup(backup::Backup),
     /// Merge a backup into the cluster, or roll a bucket back to it
     Restore(restore::Restore),
     /// Check whether a node can be stopped safely
     SafeToStop(cmd::safe_to_stop::SafeToStop),
-    /// Add a running node to the cluster: stage, plan and commit in one step
+    /// Add a running node: stage, plan and commit in one step
     Join(membership::join::Join),
-    /// Remove a member from the cluster: stage, plan and commit in one step
+    /// Remove a member: stage, plan and commit in one step
     Leave(membership::leave::Leave),
-    /// Replace a member with another node: stage, plan and commit in one step
+    /// Replace a member: stage, plan and commit in one step
     Replace(membership::replace::Replace),
     /// Remove several members at once
     Decommission(membership::decommission::Decommission),
@@ -199,7 +200,7 @@ pub enum Command {
     /// Run an anti-entropy worker
     AntiEntropyWorker(cmd::service::AntiEntropyWorker),
 
-    /// Archive a removed node's data, so that the machine can rejoin with a new node ID
+    /// Archive a removed node's data, so that its machine can rejoin
     SetAside(cmd::set_aside::SetAside),
     /// Write the zone of a Kubernetes node to a file, for the membership agent of its pod
     KubeZone(cmd::kube_zone::KubeZone),

@@ -3,7 +3,7 @@
 //!
 //! | module | noun |
 //! |---|---|
-//! | [`args`], [`dispatch`] | the list of commands, and the call of the chosen one |
+//! | [`args`], `help`, [`dispatch`] | the commands, their groups, and the call of the chosen one |
 //! | [`global`] | the options that every command has |
 //! | [`exit`] | exit codes |
 //! | [`output`] | tables for people, JSON for programs |
@@ -24,6 +24,7 @@ pub mod dev;
 mod dispatch;
 pub mod exit;
 pub mod global;
+mod help;
 mod human;
 pub mod load;
 mod output;
@@ -35,11 +36,12 @@ pub mod verify;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::FromArgMatches;
 
 /// Parses the command line and runs it.
 pub fn main() -> ExitCode {
-    let cli = match args::Cli::try_parse() {
+    let matches = help::grouped().try_get_matches();
+    let cli = match matches.and_then(|matches| args::Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => {
             // Help and version go to stdout with code 0, errors to stderr with code 2. If neither

@@ -24,7 +24,7 @@ def commands(root: pathlib.Path, atoll: pathlib.Path) -> Iterator[str]:
 
     def help_of(words: tuple[str, ...]) -> str:
         if words not in helps:
-            helps[words] = subprocess.run([atoll, *words, "--help"], capture_output=True, text=True, check=False).stdout
+            helps[words] = subprocess.run([atoll, "help", *words], capture_output=True, text=True, check=False).stdout
         return helps[words]
 
     for path, text in pages(root):
