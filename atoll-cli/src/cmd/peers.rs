@@ -2,8 +2,8 @@
 
 use atoll_client::{Client, NodeSight};
 
-use crate::exit;
 use crate::output::{Done, Output, table};
+use crate::{exit, human};
 
 /// Prints the response times of every node as its peers see them, to find a slow host.
 pub(crate) async fn run(client: &Client, output: Output) -> Done {
@@ -26,8 +26,7 @@ pub(crate) async fn run(client: &Client, output: Output) -> Done {
     }
     output.table(&rows)?;
     if peers.silent > 0 {
-        output
-            .note(format!("{} nodes do not respond; their measurements are missing", peers.silent));
+        output.note(format!("no response from {}", human::counted(peers.silent as u64, "node")));
     }
     Ok(exit::OK)
 }

@@ -93,7 +93,7 @@ export function reach(node) {
 }
 
 const slowWords = ({ p99_us: p99, slow_for: slow, observers }) =>
-  `The p99 latency of replica requests is ${latency(p99 / 1000)} even from the fastest peer; right now ${number(slow)} of ${plural(observers, 'peer')} report it as slow`;
+  `${number(slow)} of ${plural(observers, 'peer')} report it as slow right now${p99 === undefined ? '' : `; its p99 latency is ${latency(p99 / 1000)} even from the fastest peer`}`;
 
 // The lowest latency that any peer measured. The node's own figures would not reveal a slow network.
 function answers(sight) {

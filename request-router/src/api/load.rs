@@ -50,7 +50,7 @@ async fn compare(call: &Call<'_>) -> Result<ClusterLoad, Problem> {
 ///
 /// Measurements of every node by its peers over half a minute. They count the peers that find the
 /// node slow or do not reach it. The latency is that of the peer that sees the node best. `slow` is
-/// true if this latency stands out against the other nodes.
+/// true if this latency stands out against the other nodes, or if most peers avoid the node.
 #[utoipa::path(get, path = "/v1/cluster/peers", tag = "cluster",
     responses((status = 200, description = "The view of each member that responds", body = Object)))]
 pub async fn peers(State(app): State<App>, request: Request) -> Response {

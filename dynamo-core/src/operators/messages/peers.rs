@@ -4,13 +4,16 @@
 //! A slow node finds all its peers slow, as it measures its own pauses, too. So a node is judged by
 //! the best measurement that any peer has of it, and compared with the other nodes. If only some
 //! peers find a node slow, the cause is a network link; the number of these peers shows that.
+//! A node that its peers avoid gets too few messages for a p99, so their verdict and the median count too.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use crate::id::NodeId;
-use crate::limits::{HEDGE_DELAY_MS_MAX, PEER_SIGHT_MESSAGES_MIN, PEER_SLOW_FACTOR};
+use crate::limits::{
+    HEDGE_DELAY_MS_MAX, PEER_SIGHT_MESSAGES_MIN, PEER_SLOW_FACTOR, PEER_SLOW_STRIKES,
+};
 use crate::operators::messages::operations::NodeReport;
 use crate::requests::failure_detector::{FailureDetector, PeerState};
 
@@ -92,7 +95,7 @@ pub struct NodeSight {
     /// lowest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub p99_us: Option<u64>,
-    /// True if it is much slower than the other nodes.
+    /// True if it is much slower than the other nodes, or if most peers avoid it.
     pub slow: bool,
     /// The state of its store: `healthy`, or the reason why it takes no values. Absent if it does
     /// not respond.
@@ -124,9 +127,10 @@ impl ClusterPeers {
         let mut nodes: Vec<NodeSight> =
             reports.iter().map(|report| NodeSight::of(report, of_node(report.node))).collect();
         nodes.sort_by_key(|node| node.node);
-        let known: Vec<Option<u64>> = nodes.iter().map(|node| node.p99_us).collect();
+        let (p50, p99): (Vec<_>, Vec<_>) = nodes.iter().map(|it| (it.p50_us, it.p99_us)).unzip();
         for (index, node) in nodes.iter_mut().enumerate() {
-            node.slow = stands_out(&known, index);
+            let is_avoided = 2 * node.slow_for > node.observers;
+            node.slow = is_avoided || stands_out(&p50, index) || stands_out(&p99, index);
         }
         let window_s =
             NodeReport::reports(reports).map(|document| document.window_s).max().unwrap_or(0);
@@ -138,7 +142,7 @@ impl NodeSight {
     fn of(report: &NodeReport<PeersDocument>, sights: &[&PeerSight]) -> Self {
         let marked =
             |marks: &[PeerMark]| sights.iter().filter(|sight| marks.contains(&sight.state)).count();
-        let enough = || sights.iter().filter(|sight| sight.messages >= PEER_SIGHT_MESSAGES_MIN);
+        let enough = |least: u64| sights.iter().filter(move |sight| sight.messages >= least);
         Self {
             node: report.node,
             name: report.name.clone(),
@@ -146,8 +150,8 @@ impl NodeSight {
             slow_for: marked(&[PeerMark::Slow]),
             away_for: marked(&[PeerMark::Suspect, PeerMark::Down]),
             messages: sights.iter().map(|sight| sight.messages).sum(),
-            p50_us: enough().filter_map(|sight| sight.p50_us).min(),
-            p99_us: enough().filter_map(|sight| sight.p99_us).min(),
+            p50_us: enough(PEER_SLOW_STRIKES.into()).filter_map(|sight| sight.p50_us).min(),
+            p99_us: enough(PEER_SIGHT_MESSAGES_MIN).filter_map(|sight| sight.p99_us).min(),
             slow: false,
             store: report.report.as_ref().map(|document| document.store.clone()),
         }
@@ -220,6 +224,21 @@ mod tests {
         assert_eq!(peers.silent, case.said.iter().filter(|said| said.is_none()).count());
         let json = serde_json::to_string(&peers).unwrap();
         assert_eq!(serde_json::from_str::<ClusterPeers>(&json).unwrap(), peers, "{}", case.why);
+    }
+
+    #[test]
+    fn an_avoided_node_is_slow_without_a_p99() {
+        use PeerMark::{Slow, Up};
+        check(&Case {
+            why: "both peers avoid node 2",
+            said: [Some(&[(2, Slow, 3, 400)]), Some(&[]), Some(&[(2, Slow, 9, 400)])],
+            nodes: [(None, 0, 0), (None, 2, 0), (None, 0, 0)],
+            slow: &[2],
+        });
+        let mut reports = [report(1, Some(&[(2, Up, 9, 400)])), report(2, Some(&[(1, Up, 9, 1)]))];
+        reports[0].report.as_mut().unwrap().peers[0].p50_us = Some(400_000);
+        let slow: Vec<_> = ClusterPeers::of(&reports).nodes.iter().map(|node| node.slow).collect();
+        assert_eq!(slow, [false, true], "its peer is giving it another try");
     }
 
     #[test]
