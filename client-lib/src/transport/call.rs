@@ -6,6 +6,7 @@
 //!
 //! Dropping a call closes its open attempts and frees their connection slots.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::future::{Future, pending, poll_fn};
 use std::pin::Pin;
@@ -13,6 +14,8 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
+use dynamo_core::wire::headers::HEDGE;
+use reqwest::header::HeaderValue;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 use crate::error::{Error, Outcome};
@@ -253,13 +256,15 @@ impl Call<'_> {
         self.launched_at = Some(now);
         self.hedge_at = policy::hedge_delay(request, self.timeout).map(|delay| now + delay);
         let (to, remaining) = (Arc::clone(&base), self.deadline - now);
-        let required = self.route.prefers_serving.then(|| {
-            let mut required = request.clone();
-            required.require_serving("region");
-            required
-        });
+        let mut request = Cow::Borrowed(request);
+        if self.route.prefers_serving {
+            request.to_mut().require_serving("region");
+        }
+        if !self.flights.0.is_empty() {
+            request.to_mut().headers.insert(HEDGE, HeaderValue::from_static("true"));
+        }
         let exchange = async move {
-            let request = required.as_ref().unwrap_or(request);
+            let request = &*request;
             let (_slot, in_flight) = (slot, caller.endpoints.send(&to));
             let result = caller.http.exchange(Arc::clone(&to), request, repeated, remaining).await;
             match &result {

@@ -95,6 +95,9 @@ async fn run(case: &Case, steps: &BTreeMap<String, Step>, timeout_ms: u64) -> Re
                     .collect(),
                 "repeated" if expected == "all_but_one" && repeated + 1 == seen.len() => continue,
                 "repeated" => json!(repeated),
+                "hedges" => {
+                    json!(seen.iter().filter(|one| header(one, "x-atoll-hedge") == "true").count())
+                }
                 "requests_max" => json!(expected.as_u64().max(Some(seen.len() as u64))),
                 "batch_sizes" => seen.iter().map(|one| lines(one).len()).collect(),
                 "min_gap_ms" => {

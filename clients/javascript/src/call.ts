@@ -29,7 +29,7 @@ export interface CallPlan {
   signal: AbortSignal | undefined;
   attempt(
     endpoint: string,
-    options: { remainingMs: number; isRepeated: boolean; requiresServing: boolean },
+    options: { remainingMs: number; isRepeated: boolean; isHedge: boolean; requiresServing: boolean },
     signal: AbortSignal,
   ): Promise<Attempt>;
 }
@@ -216,7 +216,7 @@ export class Call {
     const requiresServing = this.#prefersServing || this.#target?.requiresServing === true;
     const flight: Flight = { endpoint, ticket, requiresServing, sentAt, silentAt, controller: new AbortController() };
     const remainingMs = Math.max(1, Math.floor(Math.min(this.#deadline - sentAt, ticket.turnMs)));
-    const options = { remainingMs, isRepeated: this.#inDoubt(), requiresServing };
+    const options = { remainingMs, isRepeated: this.#inDoubt(), isHedge: this.#flights.size > 0, requiresServing };
     void this.#plan.attempt(endpoint, options, flight.controller.signal).then((result) => {
       flight.result = result;
       ticket.release('failure' in result && result.isConnectionLimit ? 'refused' : 'used');

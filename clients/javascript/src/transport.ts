@@ -67,9 +67,10 @@ export class Transport {
     const target = withQuery(request.path, request.query);
     const common = encodeHeaders({ ...request.headers, ...this.#authorization, 'idempotency-key': idempotencyKey });
     const send = await this.#fetch();
-    const attempt: CallPlan['attempt'] = (endpoint, { remainingMs, isRepeated, requiresServing }, signal) => {
+    const attempt: CallPlan['attempt'] = (endpoint, { remainingMs, isRepeated, isHedge, requiresServing }, signal) => {
       const headers: Record<string, string> = { ...common, 'x-atoll-timeout-ms': String(remainingMs) };
       if (requiresServing) headers[REQUIRE_SERVING] = 'region';
+      if (isHedge) headers['x-atoll-hedge'] = 'true';
       // The coordinator then asks the other replicas if they have the write.
       if (idempotencyKey !== undefined && (isRepeated || request.isRepeated)) headers['x-atoll-repeated'] = 'true';
       return exchange(send, endpoint + target, { method, headers, body, signal });

@@ -62,6 +62,7 @@ async function check(t, one, timeoutMs) {
     requests: counts,
     requests_max,
     repeated,
+    hedges,
     batch_sizes,
     min_gap_ms,
     on_fallback,
@@ -79,6 +80,9 @@ async function check(t, one, timeoutMs) {
   const seen = [...first, ...fallback].map((server, n) => (counts?.[n] === null ? null : server.requests.length));
   if (counts) assert.deepEqual(seen, counts);
   if (requests_max) assert.ok(requests.length <= requests_max, `${requests.length} requests`);
+  if (hedges !== undefined) {
+    assert.equal(requests.filter(({ headers }) => headers['x-atoll-hedge'] === 'true').length, hedges);
+  }
   if (repeated !== undefined) {
     const marked = requests.filter(({ headers }) => headers['x-atoll-repeated'] === 'true');
     assert.equal(marked.length, repeated === 'all_but_one' ? requests.length - 1 : repeated);

@@ -15,7 +15,7 @@ from scripted import Scene
 
 CONTRACT = json.loads((Path(__file__).parents[2] / "retry-cases.json").read_text())
 CASES = {case["name"]: case for case in CONTRACT["cases"]}
-EXPECTATIONS = {"result", "error", "lines", "requests", "requests_max", "repeated", "batch_sizes", "min_gap_ms", "on_fallback", "later_on_fallback"}
+EXPECTATIONS = {"result", "error", "lines", "requests", "requests_max", "repeated", "hedges", "batch_sizes", "min_gap_ms", "on_fallback", "later_on_fallback"}
 
 
 def facts(error):
@@ -50,6 +50,8 @@ def check_requests(scene, case):
     if "requests" in expected:
         assert [None if count is None else len(got) for count, got in zip(expected["requests"], scene.requests_by_server, strict=True)] == expected["requests"]
     assert len(requests) <= expected.get("requests_max", len(requests))
+    if "hedges" in expected:
+        assert sum(request.headers.get("x-atoll-hedge") == "true" for request in requests) == expected["hedges"]
     if "repeated" in expected:
         repeated = sum(request.headers.get("x-atoll-repeated") == "true" for request in requests)
         assert repeated == (len(requests) - 1 if expected["repeated"] == "all_but_one" else expected["repeated"])

@@ -33,6 +33,9 @@ pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// have reached another coordinator. Also set on a first attempt that may be a client's own retry
 /// ([`crate::versions::messages::coordinate::PutMessage::is_harmful_twice`]).
 pub const REPEATED: &str = "x-atoll-repeated";
+
+/// Marks an attempt that a client sends while another one is open. Only metrics use it.
+pub const HEDGE: &str = "x-atoll-hedge";
 /// Makes a write without a context lose against every delete in a bucket with `delete_wins`.
 pub const UNLESS_DELETED: &str = "x-atoll-unless-deleted";
 /// Makes a read for a backup or restore fail unless all replicas respond.

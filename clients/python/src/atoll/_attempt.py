@@ -12,6 +12,7 @@ from ._steps import Done, Lane, NoResponse, Response, Send
 
 T = TypeVar("T")
 
+HEDGE = "x-atoll-hedge"
 REPEATED = "x-atoll-repeated"
 REQUIRE_SERVING = "x-atoll-require-serving"
 

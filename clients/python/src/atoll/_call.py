@@ -12,7 +12,7 @@ from functools import partial
 from typing import Generic, TypeVar
 
 from . import _limits as limits
-from ._attempt import REPEATED, REQUIRE_SERVING, Call, Failure, Source, judge, may_be_outage
+from ._attempt import HEDGE, REPEATED, REQUIRE_SERVING, Call, Failure, Source, judge, may_be_outage
 from ._budget import RetryBudget
 from ._encoding import encode_headers, encode_query
 from ._endpoints import Endpoint
@@ -137,6 +137,8 @@ class _Attempts(Generic[T]):
         call = self._call
         # With this header the coordinator first asks the replicas whether they have the write.
         headers = {**self._headers, REPEATED: "true"} if call.is_write and (call.maybe_applied or self._open) else self._headers
+        if self._open:
+            headers = {**headers, HEDGE: "true"}
         if self._target.requires_serving or self._prefers_serving:
             headers = {**headers, REQUIRE_SERVING: "region"}
         self._last = Send(self._route[0], call.lane, call.method, call.path + encode_query(call.query), headers, call.body, self._deadline)
