@@ -12,6 +12,7 @@ use service_kit::disk::state_file::StateFileError;
 use service_kit::peer::{PeerClient, PeerIdentity, PeerRequest};
 use service_kit::readiness::Readiness;
 use service_kit::shutdown::Shutdown;
+use service_kit::telemetry::hosts::learn_names;
 use tokio::sync::{Notify, watch};
 
 use crate::limits::{AGENT_RETRY, AGENT_TIMEOUT};
@@ -87,6 +88,7 @@ impl Follower {
                     joined = Some(view.cluster());
                 }
                 self.identity.set_cluster(view.cluster(), view.cluster_version());
+                learn_names(&view);
                 self.reach.retain(|node| view.is_present(node));
                 self.view.store(Some(view));
                 self.readiness.set(RING_READY);

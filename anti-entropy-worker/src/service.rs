@@ -17,6 +17,7 @@ use service_kit::launch::{Listeners, RunError, Service, ServiceContext};
 use service_kit::peer::{PeerClient, PeerIdentity, ProcessRole};
 use service_kit::ring_watch::{RingWatch, RingWatchConfig, RingWatchDeps, RingWatchMetrics};
 use service_kit::shutdown::Shutdown;
+use service_kit::telemetry::hosts::DownPeers;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
@@ -93,7 +94,8 @@ impl Parts {
         let client = context.peer_client(identity.clone());
         let view: Arc<ArcSwapOption<ClusterView>> = Arc::default();
         let wake = Arc::new(Notify::new());
-        let reach = Arc::new(Reach::new(Arc::clone(&wake)));
+        let reach =
+            Arc::new(Reach::new(Arc::clone(&wake), DownPeers::register(&context.registry)?));
         let caller = Caller::new(
             me,
             &config.storage,

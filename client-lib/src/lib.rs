@@ -78,7 +78,9 @@ pub use dynamo_core::operators::messages::operations::{
     RootRequest, SafeToStop, StopReasonView,
 };
 pub use dynamo_core::operators::messages::peers::{ClusterPeers, NodeSight};
-pub use dynamo_core::operators::messages::top::{MissingRouter, Top, TopRow, Traffic};
+pub use dynamo_core::operators::messages::top::{
+    MissingRouter, RequestRates, Top, TopRow, Traffic,
+};
 pub use dynamo_core::operators::messages::upgrade::{ProcessState, ProcessUpgrade, UpgradeStatus};
 pub use dynamo_core::operators::messages::usage::{BucketEntry, BucketList};
 pub use dynamo_core::params::Regions;

@@ -15,6 +15,7 @@ use http::{HeaderMap, HeaderValue, Method};
 use serde::de::DeserializeOwned;
 use service_kit::http::error::ErrorCode;
 use service_kit::peer::PeerRequest;
+use service_kit::telemetry::hosts::host_name;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -89,7 +90,7 @@ pub fn reports<T: DeserializeOwned>(answers: Vec<NodeReply>) -> Vec<NodeReport<T
                 NodeResponse::Ok(json) => match serde_json::from_value(json) {
                     Ok(report) => (None, Some(report)),
                     Err(error) => {
-                        tracing::warn!(%node, %error, "a response is not the expected document");
+                        tracing::warn!(host = host_name(node), %node, %error, "a response is not the expected document");
                         (Some(ErrorCode::ProtocolVersion.as_str().to_owned()), None)
                     }
                 },

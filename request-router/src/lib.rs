@@ -17,7 +17,7 @@
 //! | [`console`] | the web console |
 //! | [`agent`], [`fan_out`], [`node_reply`], [`merge`] | the membership agent, all nodes at once, records put back |
 //! | `serving` | whether this router reaches quorums, for load balancers and Sentinel clients |
-//! | [`stats`], `top` | what clients experienced lately; the busiest keys, buckets and API keys |
+//! | `outcomes`, [`stats`], `top` | what clients get, and got lately; the busiest keys, buckets and API keys |
 //! | [`ring_view`], [`state`], [`service`], [`config`] | what requests share, and how it starts |
 //!
 //! Architecture invariants:
@@ -44,6 +44,7 @@ pub mod metrics;
 pub mod node_reply;
 pub mod openapi;
 pub mod operations;
+mod outcomes;
 pub mod redis;
 pub mod refused;
 mod regions;

@@ -324,6 +324,9 @@ pub const REDIS_MEMORY_TIMEOUT: Duration = Duration::from_secs(2);
 /// that only closes its output, as `nc` does, still expects replies.
 pub const REDIS_DEPARTURE_GRACE: Duration = Duration::from_millis(500);
 
+/// A client that ends its input this long after a command has given up on it. `nc` ends it at once.
+pub const REDIS_ABANDON_WAIT_MIN: Duration = Duration::from_millis(20);
+
 /// Bytes of the largest response that takes its memory from the part that is kept for such responses.
 /// A few clients that stall on much larger ones cannot use that part up.
 pub const MEDIUM_RESPONSE_BYTES: usize = 256 * 1024;

@@ -19,6 +19,7 @@ use dynamo_core::versions::messages::replica::{
 use dynamo_core::versions::record::Record;
 use dynamo_core::wire::frame::FrameError;
 use service_kit::http::error::ErrorCode;
+use service_kit::telemetry::hosts::host_name;
 use tokio::task::JoinSet;
 
 use crate::ring_view::RingView;
@@ -140,7 +141,7 @@ async fn merge_at(
         let (body, length) = match encode_batch(records, puts, rest) {
             Ok(encoded) => encoded,
             Err(error) => {
-                tracing::error!(%node, %error, "a record could not be encoded");
+                tracing::error!(host = host_name(node), %node, %error, "a record could not be encoded");
                 taken.failed += rest.len() as u64;
                 taken.error.get_or_insert_with(|| ErrorCode::Internal.as_str().to_owned());
                 break;

@@ -12,6 +12,15 @@ use service_kit::metrics::{COUNT_BUCKETS, SIZE_BUCKETS};
 
 metrics! {
     pub struct RouterMetrics {
+        pub client_requests: IntCounterVec = "atoll_client_requests_total",
+            "HTTP object requests, batch items and Redis data commands, by result: ok (client errors \
+             included), failed, or abandoned by the client.", by(&["protocol", "operation", "result"]);
+        pub client_hedges: IntCounterVec = "atoll_client_hedges_completed_total",
+            "Hedged requests of clients that were ok. Each explains one abandoned request.",
+            by(&["protocol", "operation"]);
+        pub client_seconds: HistogramVec = "atoll_client_request_seconds",
+            "Latency of HTTP object requests, batch items and Redis data commands. Includes \
+             abandoned ones, but no watches.", by(&["operation"]);
         pub forwards: IntCounter = "atoll_router_forwards_total",
             "Object requests that were forwarded to a coordinator; retries are not counted.";
         pub retries: IntCounter = "atoll_router_retries_total",
@@ -134,7 +143,7 @@ pub enum OperationKind {
 }
 
 impl OperationKind {
-    const ALL: [Self; 3] = [Self::Get, Self::Put, Self::Delete];
+    pub(crate) const ALL: [Self; 3] = [Self::Get, Self::Put, Self::Delete];
 
     /// Its name in a batch, in metrics and in statistics.
     pub fn as_str(self) -> &'static str {
@@ -168,7 +177,7 @@ impl OperationMetrics {
     }
 
     /// The durations and the errors of this operation.
-    pub fn of(&self, operation: OperationKind) -> &(Histogram, IntCounter) {
+    fn of(&self, operation: OperationKind) -> &(Histogram, IntCounter) {
         let [get, put, delete] = &self.0;
         match operation {
             OperationKind::Get => get,

@@ -19,6 +19,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::peer::PeerRequest;
+use service_kit::telemetry::hosts::host_name;
 
 use crate::dispatch::note_failure;
 use crate::limits::{BULK_TIMEOUT, FAN_OUT_PARALLEL_MAX, LINK_MERGE_TIMEOUT};
@@ -71,7 +72,7 @@ pub(crate) fn too_few(got: usize, quorum: usize, problem: Option<Problem>) -> Pr
 }
 
 pub(crate) fn unreadable(node: NodeId, error: impl Display) -> Problem {
-    tracing::warn!(%node, %error, "a storage node sent an unreadable response");
+    tracing::warn!(host = host_name(node), %node, %error, "a storage node sent an unreadable response");
     Problem::new(ErrorCode::Internal, "a storage node sent an unreadable response")
 }
 
@@ -152,7 +153,7 @@ impl App {
             .with(headers, body);
         let began = self.clock.mono();
         let response = self.peers.call(request).await.map_err(|error| {
-            tracing::warn!(%node, %error, "a storage node did not respond to a bulk request");
+            tracing::warn!(host = host_name(node), %node, %error, "a storage node did not respond to a bulk request");
             note_failure(
                 &self.balance,
                 node,

@@ -23,8 +23,11 @@ use service_kit::launch::{RunError, Service, ServiceContext};
 use service_kit::metrics::HttpMetrics;
 use service_kit::peer::{PeerIdentity, ProcessRole};
 use service_kit::ring_watch::{RingWatch, RingWatchConfig, RingWatchDeps, RingWatchMetrics};
+use service_kit::telemetry::hosts::learn_names;
+use service_kit::telemetry::slow::SlowLog;
 use tokio::sync::watch::Sender;
 use tokio::task::JoinHandle;
+use tower::layer::layer_fn;
 use tower::util::MapResponseLayer;
 
 use crate::audit::{Changes, enter_changes};
@@ -39,6 +42,7 @@ use crate::limits::{
 use crate::metrics::RouterMetrics;
 use crate::node_reply::SharedRound;
 use crate::operations::{Admission, ResponseMemory};
+use crate::outcomes::{Measured, Outcomes};
 use crate::redis::{Redis, switch};
 use crate::request::params::is_watch;
 use crate::ring_view::RingView;
@@ -97,7 +101,7 @@ impl Service for RequestRouter {
         });
         let counter = tokio::spawn({
             let app = app.clone();
-            async move { stats::run(&app.requests, &app.metrics, &app.shutdown).await }
+            async move { stats::run(&app.requests, &app.outcomes, &app.shutdown).await }
         });
         let limits = ServerLimits {
             connections_per_ip_max: context.config.limits.connections_per_address,
@@ -118,6 +122,12 @@ impl Service for RequestRouter {
 fn until_shutdown(app: &App, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     let shutdown = app.shutdown.clone();
     tokio::spawn(async move { shutdown.unless_requested(work).await.unwrap_or_default() })
+}
+
+fn open_audit_log(context: &ServiceContext<RouterConfig>) -> Result<AuditLog, Invalid> {
+    let Some(file) = &context.config.audit_file else { return Ok(AuditLog::off()) };
+    AuditLog::open(file, context.clock.clone())
+        .map_err(|error| Invalid::new("audit_file", error.to_string()))
 }
 
 /// The shared state, with the ring watch running.
@@ -144,17 +154,14 @@ fn assemble(context: &ServiceContext<RouterConfig>, http: HttpMetrics) -> Result
         shutdown: context.shutdown.clone(),
     };
     let version = |ring: &RingView| ring.view.version().number;
-    let audit = match &config.audit_file {
-        Some(file) => AuditLog::open(file, clock.clone())
-            .map_err(|error| RunError::Config(Invalid::new("audit_file", error.to_string())))?,
-        None => AuditLog::off(),
-    };
+    let audit = open_audit_log(context)?;
     let reloads = context.reload_metrics.clone();
     let keys =
         ApiKeys::of_config(&config.auth, clock.clone(), &context.registry, reloads, audit.clone())?;
     let parse = with_keys(keys.clone(), RingView::parse);
     let watch = RingWatch::start(watched, peers.clone(), deps, parse, version);
     let metrics = RouterMetrics::register(&context.registry)?;
+    let outcomes = Outcomes::new(&metrics, &clock);
     Ok(App(Arc::new(Router {
         budget: ByteBudget::new(config.limits.body_bytes),
         read_ahead: ByteBudget::new(config.limits.body_bytes / BATCH_READ_AHEAD_DIVISOR),
@@ -177,7 +184,9 @@ fn assemble(context: &ServiceContext<RouterConfig>, http: HttpMetrics) -> Result
         watches: Watches::register(&config.limits, &peers, &context.registry)?,
         messages: Messages::new(peers.clone(), clock.clone(), metrics.message_operations.clone()),
         metrics,
-        requests: RecentRequests::new(http),
+        requests: RecentRequests::new(http, &outcomes),
+        outcomes,
+        slow_log: SlowLog::new(&config.telemetry),
         hints: SharedRound::default(),
         hosts: SharedRound::default(),
         processes: SharedRound::default(),
@@ -223,15 +232,23 @@ fn entrances(
         // The workers of earlier releases try another router only after a 5xx.
         let entrance =
             if pool == Pool::Regions { entrance.clone() } else { entrance.for_clients() };
-        router = router.merge(if app.audit.is_on() {
+        let (routes, entrance) = if app.audit.is_on() {
             // Write the audit entry first, so that requests refused for overload are logged too.
             let changes = Changes::new(app.audit.clone());
-            routes
+            let routes = routes
                 .route_layer(from_fn_with_state(admission, hold_slot))
-                .route_layer(from_fn_with_state(changes, enter_changes))
-                .route_layer((release.clone(), entrance))
+                .route_layer(from_fn_with_state(changes, enter_changes));
+            (routes, entrance)
         } else {
-            routes.route_layer((release.clone(), entrance.counted_in(admission)))
+            (routes, entrance.counted_in(admission))
+        };
+        router = router.merge(if pool == Pool::Objects {
+            let outcomes = Arc::clone(&app.outcomes);
+            let measure =
+                layer_fn(move |route| Measured { outcomes: Arc::clone(&outcomes), route });
+            routes.route_layer((release.clone(), measure, entrance))
+        } else {
+            routes.route_layer((release.clone(), entrance))
         });
     }
     let redis = match app.config.redis_address()? {
@@ -248,6 +265,7 @@ async fn follow_ring(app: App, readiness: service_kit::readiness::Readiness) {
     loop {
         if let Some(ring) = changes.borrow_and_update().clone() {
             app.peers.identity().set_cluster(ring.view.cluster(), ring.view.cluster_version());
+            learn_names(&ring.view);
             app.balance.retain(|node| ring.view.is_present(node));
             readiness.set(RING);
         }

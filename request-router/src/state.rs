@@ -19,6 +19,7 @@ use service_kit::metrics::MetricsError;
 use service_kit::peer::PeerClient;
 use service_kit::ring_watch::RingWatch;
 use service_kit::shutdown::Shutdown;
+use service_kit::telemetry::slow::SlowLog;
 use service_kit::time::Clock;
 use service_kit::tls::Tls;
 use tokio::sync::watch;
@@ -29,6 +30,7 @@ use crate::dispatch::balance::Balance;
 use crate::metrics::RouterMetrics;
 use crate::node_reply::SharedRound;
 use crate::operations::{Admission, ResponseMemory};
+use crate::outcomes::Outcomes;
 use crate::redis::switch::Switches;
 use crate::ring_view::RingView;
 use crate::serving::Status;
@@ -121,6 +123,8 @@ pub struct Router {
     /// Bytes of large values that batches have read before their turn.
     pub read_ahead: ByteBudget,
     pub metrics: RouterMetrics,
+    pub(crate) outcomes: Arc<Outcomes>,
+    pub(crate) slow_log: SlowLog,
     /// Recent rates and latencies of client requests.
     pub requests: RecentRequests,
     /// The last responses of all storage nodes about their hints.

@@ -3,33 +3,18 @@
 
 use std::time::Duration;
 
+use dynamo_core::operators::messages::top::RequestRates;
 use parking_lot::Mutex;
-use prometheus::IntCounter;
 use service_kit::metrics::HttpMetrics;
 use service_kit::shutdown::Shutdown;
 use service_kit::window::{Growth, Window};
 
 use crate::limits::STATS_WINDOW_S;
-use crate::metrics::{OperationKind, OperationMetrics, RouterMetrics};
-use crate::request::path::{BUCKET_ROUTE, OBJECT_ROUTE};
+use crate::metrics::OperationKind;
+use crate::outcomes::{Outcome, Outcomes};
 
 /// Pause between two looks at the metrics.
 const TICK: Duration = Duration::from_secs(1);
-
-/// Operations, and the routes and methods that make them up, besides batches and Redis commands.
-const OPERATIONS: [(OperationKind, &[(&str, &str)]); 3] = [
-    (OperationKind::Get, &[(OBJECT_ROUTE, "GET"), (OBJECT_ROUTE, "HEAD")]),
-    (
-        OperationKind::Put,
-        &[
-            (OBJECT_ROUTE, "PUT"),
-            (OBJECT_ROUTE, "POST"),
-            (OBJECT_ROUTE, "PATCH"),
-            (BUCKET_ROUTE, "POST"),
-        ],
-    ),
-    (OperationKind::Delete, &[(OBJECT_ROUTE, "DELETE")]),
-];
 
 /// Recent rates and latencies of client requests at this router.
 #[derive(Debug, serde::Serialize, utoipa::ToSchema)]
@@ -38,7 +23,7 @@ pub struct Stats {
     window_s: u64,
     /// Requests of all kinds that are being answered.
     in_flight: i64,
-    /// By operation: `get` (HEAD included), `put` (POST and PATCH included), `delete`. Each item of a
+    /// By operation: `get` (HEAD and listings included), `put` (POST and PATCH included), `delete`. Each item of a
     /// batch counts, and each Redis command.
     operations: Vec<OperationStats>,
 }
@@ -52,6 +37,8 @@ pub struct OperationStats {
     requests: u64,
     /// Of those: answered with 5xx, or refused as `overloaded`.
     errors: u64,
+    /// Of those: abandoned by their client.
+    abandoned: u64,
     /// Requests per second.
     per_s: f64,
     /// Half of them took at most this long, from the head of the request to that of the response,
@@ -71,35 +58,46 @@ pub struct RecentRequests {
 
 struct Recent {
     operation: OperationKind,
-    routes: &'static [(&'static str, &'static str)],
-    /// Errors among the items of batches and the Redis commands.
-    item_errors: Vec<IntCounter>,
     seconds: Window,
-    errors: Growth,
+    ok: Growth,
+    failed: Growth,
+    abandoned: Growth,
 }
 
 impl RecentRequests {
-    /// Statistics of the requests that `http` measures.
-    pub fn new(http: HttpMetrics) -> Self {
-        let operations = OPERATIONS.map(|entry| Recent::new(entry, &http, &[]));
+    pub(crate) fn new(http: HttpMetrics, outcomes: &Outcomes) -> Self {
+        let operations = OperationKind::ALL.map(|operation| Recent {
+            operation,
+            seconds: Window::new(vec![outcomes.seconds(operation)], STATS_WINDOW_S),
+            ok: Growth::new(STATS_WINDOW_S),
+            failed: Growth::new(STATS_WINDOW_S),
+            abandoned: Growth::new(STATS_WINDOW_S),
+        });
         Self { http, operations: Mutex::new(operations.into()) }
     }
 
-    /// Counts the items of batches and the Redis commands, too. What was counted before is forgotten.
-    fn add_items(&self, metrics: &RouterMetrics) {
-        let items = [&metrics.batch.operations, &metrics.redis.operations];
-        let operations = OPERATIONS.map(|entry| Recent::new(entry, &self.http, &items));
-        *self.operations.lock() = operations.into();
-    }
-
     /// Takes a snapshot of the metrics. It is called once per second.
-    fn tick(&self) {
+    fn tick(&self, outcomes: &Outcomes) {
         for recent in &mut *self.operations.lock() {
             recent.seconds.tick();
-            let errors = recent.routes.iter();
-            let errors = errors.map(|(route, method)| self.http.server_errors(route, method));
-            let of_items: u64 = recent.item_errors.iter().map(IntCounter::get).sum();
-            recent.errors.tick(errors.sum::<u64>() + of_items);
+            recent.ok.tick(outcomes.count(recent.operation, Outcome::Ok));
+            recent.failed.tick(outcomes.count(recent.operation, Outcome::Failed));
+            recent.abandoned.tick(outcomes.count(recent.operation, Outcome::Abandoned));
+        }
+    }
+
+    /// The rates of all operations together.
+    pub(crate) fn rates(&self) -> RequestRates {
+        let Stats { window_s, operations, .. } = self.stats();
+        let rate = |count: fn(&OperationStats) -> u64| {
+            operations.iter().map(count).sum::<u64>() as f64 / window_s.max(1) as f64
+        };
+        RequestRates {
+            routers: 1,
+            window_s,
+            per_s: rate(|one| one.requests),
+            failed_per_s: rate(|one| one.errors),
+            abandoned_per_s: rate(|one| one.abandoned),
         }
     }
 
@@ -116,25 +114,10 @@ impl RecentRequests {
 }
 
 impl Recent {
-    fn new(
-        (operation, routes): (OperationKind, &'static [(&'static str, &'static str)]),
-        http: &HttpMetrics,
-        items: &[&OperationMetrics],
-    ) -> Self {
-        let items = items.iter().map(|items| items.of(operation).clone());
-        let (of_items, failed): (Vec<_>, _) = items.unzip();
-        let sources = routes.iter().map(|(route, method)| http.seconds(route, method));
-        Self {
-            operation,
-            routes,
-            item_errors: failed,
-            seconds: Window::new(sources.chain(of_items).collect(), STATS_WINDOW_S),
-            errors: Growth::new(STATS_WINDOW_S),
-        }
-    }
-
     fn stats(&self, window_s: u64) -> OperationStats {
-        let requests = self.seconds.observations();
+        let [ok, errors, abandoned] =
+            [&self.ok, &self.failed, &self.abandoned].map(|count| count.over(STATS_WINDOW_S).0);
+        let requests = ok + errors + abandoned;
         let ms = |milli| {
             let micros = self.seconds.quantile(milli)?.as_micros();
             Some(micros as f64 / 1000.0)
@@ -142,7 +125,8 @@ impl Recent {
         OperationStats {
             operation: self.operation.as_str(),
             requests,
-            errors: self.errors.over(STATS_WINDOW_S).0,
+            errors,
+            abandoned,
             per_s: requests as f64 / window_s.max(1) as f64,
             p50_ms: ms(500),
             p99_ms: ms(990),
@@ -152,10 +136,9 @@ impl Recent {
 }
 
 /// Takes snapshots until the process stops.
-pub async fn run(requests: &RecentRequests, metrics: &RouterMetrics, shutdown: &Shutdown) {
-    requests.add_items(metrics);
+pub(crate) async fn run(requests: &RecentRequests, outcomes: &Outcomes, shutdown: &Shutdown) {
     loop {
-        requests.tick();
+        requests.tick(outcomes);
         if shutdown.unless_requested(tokio::time::sleep(TICK)).await.is_none() {
             return;
         }

@@ -218,6 +218,7 @@ impl Busiest {
 mod tests {
     use dynamo_core::id::NodeId;
     use dynamo_core::limits::KEY_BYTES_MAX;
+    use dynamo_core::operators::messages::top::RequestRates;
 
     use super::*;
 
@@ -275,12 +276,21 @@ mod tests {
         let top = Busiest::new(at(0));
         read(&top, 0, "b", "a/\u{e9}");
         let mut sum = Top::default();
+        let requests = RequestRates {
+            routers: 1,
+            window_s: 10,
+            per_s: 4.0,
+            failed_per_s: 1.0,
+            abandoned_per_s: 0.5,
+        };
         for router in [1, 2, 1] {
-            sum.include(Top { routers: vec![NodeId(router)], ..top.report(at(2), None) });
+            sum.include(Top { routers: vec![NodeId(router)], requests, ..top.report(at(2), None) });
         }
-        let (sum, golden) = (sum.ranked(9), include_str!("../testdata/top_v1.json"));
+        let (sum, golden) = (sum.ranked(9), include_str!("../testdata/top_v2.json"));
         assert_eq!(serde_json::to_string(&sum).unwrap(), golden.trim());
         assert_eq!(serde_json::from_str::<Top>(golden).unwrap(), sum);
+        let older: Top = serde_json::from_str(include_str!("../testdata/top_v1.json")).unwrap();
+        assert_eq!(Top { requests: sum.requests, ..older }, sum);
         assert_eq!(top.report(at(2), Some(&"other".parse().unwrap())).keys, []);
     }
 }

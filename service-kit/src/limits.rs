@@ -226,6 +226,16 @@ pub const SECRET_FILE_BYTES_MAX: u64 = 64 * 1024;
 /// Time for one batch of spans to reach the collector; after it the batch is dropped.
 pub const TELEMETRY_SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Default of `telemetry.slow_operation_ms`: just below the latency that raises an alert.
+pub const SLOW_OPERATION_MS: u64 = 250;
+
+/// Lines of the slow-operation log that a process may write at once.
+pub const SLOW_LOG_BURST: u32 = 20;
+
+/// Time between its further lines. A bad night then takes about 4 MB, and Kubernetes rotates a log at
+/// 10 MiB.
+pub const SLOW_LOG_INTERVAL: Duration = Duration::from_secs(5);
+
 /// Time for the trace exporter to send the remaining spans when the process stops.
 pub const TELEMETRY_FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 

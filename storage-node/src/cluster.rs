@@ -17,6 +17,7 @@ use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::peer::{PeerClient, PeerIdentity, PeerRequest, PeerResponse};
 use service_kit::readiness::Readiness;
 use service_kit::shutdown::Shutdown;
+use service_kit::telemetry::hosts::learn_names;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -117,6 +118,7 @@ pub async fn follow(
     loop {
         let view = rings.borrow_and_update().clone();
         if let Some(view) = view {
+            learn_names(&view);
             node.epochs.join_cluster(view.cluster())?;
             node.epochs.raise_version(view.cluster_version());
             identity.set_cluster(view.cluster(), view.cluster_version());

@@ -19,6 +19,7 @@ use dynamo_core::versions::record::Record;
 use parking_lot::Mutex;
 use service_kit::bulk_deletes::BulkDeletes;
 use service_kit::http::error::{ErrorCode, Problem};
+use service_kit::telemetry::slow::SlowLog;
 use service_kit::time::Clock;
 use service_kit::tls::Tls;
 use tokio_util::task::TaskTracker;
@@ -88,6 +89,7 @@ pub struct Node {
     pub value_bytes_max: usize,
     /// The time of the last log line about an object near a size limit.
     pub size_warned_at: Mutex<Option<Mono>>,
+    pub slow_log: SlowLog,
     /// Permits for background work.
     pub slices: Arc<Permits>,
     /// Number of recent operations.

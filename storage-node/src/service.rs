@@ -19,6 +19,7 @@ use service_kit::launch::{Listeners, RunError, Service, ServiceContext};
 use service_kit::peer::{PeerClient, PeerIdentity, ProcessRole};
 use service_kit::ring_watch::{RingWatch, RingWatchConfig, RingWatchDeps, RingWatchMetrics};
 use service_kit::shutdown::Shutdown;
+use service_kit::telemetry::slow::SlowLog;
 use tokio::task::JoinSet;
 use tokio_util::task::TaskTracker;
 
@@ -183,14 +184,10 @@ impl Parts {
         }
         let client = context.peer_client(identity.clone());
         let view: Arc<ArcSwapOption<ClusterView>> = Arc::default();
-        let health = Arc::new(PeerHealth::new(metrics.peers.clone()));
-        let peers = Peers::new(
-            client.clone(),
-            clock.clone(),
-            Arc::clone(&view),
-            Arc::clone(&health),
-            metrics.peers.clone(),
-        );
+        let health = Arc::new(PeerHealth::register(metrics.peers.clone(), &context.registry)?);
+        let (ring, detector) = (Arc::clone(&view), Arc::clone(&health));
+        let peers =
+            Peers::new(client.clone(), clock.clone(), ring, detector, metrics.peers.clone());
         let (slices, max) = (config.background.slices(), config.background.slices_max);
         let slices = Arc::new(Permits::new(slices, max, clock.clone(), metrics.slices.clone()));
         let node = Arc::new(Node {
@@ -218,6 +215,7 @@ impl Parts {
             metrics,
             value_bytes_max: config.limits.value_bytes,
             size_warned_at: None.into(),
+            slow_log: SlowLog::new(&config.telemetry),
             slices,
             load: RecentLoad::default(),
             background: TaskTracker::new(),

@@ -5,6 +5,8 @@
 #![allow(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::net::TcpStream;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -50,7 +52,10 @@ async fn collect(State(shared): State<SharedSpans>, headers: HeaderMap, body: By
                 let of = resource.resource.unwrap_or_default();
                 let service = text(&of.attributes, "service.name");
                 let spans = resource.scope_spans.into_iter().flat_map(|scope| scope.spans);
-                all.spans.extend(spans.map(|span| (service.clone(), span)));
+                for mut span in spans {
+                    span.attributes.extend(of.attributes.clone());
+                    all.spans.push((service.clone(), span));
+                }
             }
         }
         decoded => all.wrong.push(format!("{kind:?}: {decoded:?}")),
@@ -90,10 +95,8 @@ fn shape(span: &(String, Span)) -> (&str, &str, SpanKind) {
     (&span.0, &span.1.name, span.1.kind())
 }
 
-#[test]
-fn one_request_is_one_trace_over_all_processes_without_its_key() {
-    const TRACE: [u8; 16] = [0x0a; 16];
-    const PARENT: [u8; 8] = [0x0b; 8];
+/// A collector, its spans, and the variables of a cluster that exports to it.
+fn collector() -> (tokio::runtime::Runtime, SharedSpans, Vec<(&'static str, String)>) {
     let shared = SharedSpans::default();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
@@ -105,6 +108,57 @@ fn one_request_is_one_trace_over_all_processes_without_its_key() {
         ("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint),
         ("OTEL_BSP_SCHEDULE_DELAY", "200".to_owned()),
     ];
+    (runtime, shared, env)
+}
+
+#[test]
+fn redis_commands_start_traces_and_internal_traffic_does_not() {
+    let (_runtime, shared, mut env) = collector();
+    env.push(("OTEL_SERVICE_NAME", "sessions".to_owned()));
+    let cluster = &scene_in(3, env);
+    let mut redis = TcpStream::connect(cluster.url(1, 2).split_once("//").unwrap().1).unwrap();
+    let roots = || -> Vec<_> {
+        let all = shared.lock().unwrap();
+        let is_root =
+            |span: &Span| span.parent_span_id.is_empty() && !span.name.contains("/v1/kv/");
+        all.spans.iter().filter(|(_, span)| is_root(span)).cloned().collect()
+    };
+    eventually("some commands are sampled", Duration::from_secs(90), || {
+        redis.write_all(&b"GET k\r\n".repeat(50)).unwrap();
+        roots().len() >= 5
+    });
+    for root in roots() {
+        assert_eq!(shape(&root), ("sessions", "GET", SpanKind::Server));
+        assert_eq!(text(&root.1.attributes, "atoll.bucket"), "redis-0");
+        assert_eq!(text(&root.1.attributes, "host.name"), "host-1");
+    }
+}
+
+#[test]
+fn a_slow_write_is_logged_with_the_slow_host_and_without_its_key() {
+    let cluster = &scene(3);
+    let url = cluster.object(1, "wishlists/secret-token?w=all&timeout_ms=1500");
+    let traceparent = format!("00-{}-{}-01", "0c".repeat(16), "0b".repeat(8));
+    let facts = [r#"bucket="wishlists""#, "bytes=5", &traceparent[3..35]];
+    let has_line = |host, service, fact: &str| {
+        let log = cluster.log_of(host, service);
+        assert!(!log.contains("secret-token"), "{log}");
+        log.lines().any(|line| line.contains(fact) && facts.iter().all(|it| line.contains(it)))
+    };
+    cluster.dev("pause", 2, &["--service", "storage-node"]);
+    cluster.http.call("PUT", &url, &[("traceparent", &traceparent)], b"value");
+    eventually("both processes log it", Duration::from_secs(30), || {
+        let names_host = |host| has_line(host, Service::Storage, r#"slowest_host="host-2""#);
+        has_line(1, Service::Router, "queue_ms=") && (names_host(1) || names_host(3))
+    });
+    cluster.dev("resume", 2, &["--service", "storage-node"]);
+}
+
+#[test]
+fn one_request_is_one_trace_over_all_processes_without_its_key() {
+    const TRACE: [u8; 16] = [0x0a; 16];
+    const PARENT: [u8; 8] = [0x0b; 8];
+    let (_runtime, shared, env) = collector();
     let cluster = &scene_in(3, env);
     let traceparent = format!("00-{}-{}-01", "0a".repeat(16), "0b".repeat(8));
     let url = cluster.object(1, "secrets/the-name-of-the-object?w=all");
@@ -123,6 +177,8 @@ fn one_request_is_one_trace_over_all_processes_without_its_key() {
     assert_eq!(shape(router), ("request-router", route, SpanKind::Server));
     assert_eq!(text(&router.1.attributes, "http.response.status_code"), "204");
     assert_eq!(text(&router.1.attributes, "request_id"), "the-request");
+    assert_eq!(text(&router.1.attributes, "atoll.bucket"), "secrets");
+    assert_eq!(text(&router.1.attributes, "atoll.bytes"), "23");
     let route = "coordinate put";
     // A second coordinator first asks the replicas for their records. One of them does nothing but
     // merge.
@@ -197,6 +253,7 @@ fn a_missing_host_is_logged_once_by_each_process_that_needs_it() {
         eventually(&format!("{shown} tells it"), Duration::from_secs(20), || !told().is_empty());
         let told = told();
         assert!(told.values().all(|times| *times == 1), "{shown}: {told:?}");
+        assert!(told.keys().any(|line| line.contains("host-2")), "{shown}: {told:?}");
     }
 }
 

@@ -12,6 +12,7 @@ use dynamo_core::repair::messages::worker::{RepairDocument, RepairRequest, Repai
 use dynamo_core::time::WallMs;
 use parking_lot::{Mutex, MutexGuard};
 use service_kit::shutdown::Shutdown;
+use service_kit::telemetry::hosts::host_name;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
@@ -97,7 +98,7 @@ impl Repairs {
         for (node, common) in partners(&view, me) {
             let scope = within(&view, &common, &repair.scope);
             if let Err(error) = self.repair_with(rounds, runner, &repair.id, node, &scope).await {
-                failures.push(format!("{node}: {error}"));
+                failures.push(format!("{}: {error}", host_name(node)));
             }
         }
         if failures.is_empty() { Ok(()) } else { Err(failures.join("; ")) }

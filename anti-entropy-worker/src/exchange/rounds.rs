@@ -18,6 +18,7 @@ use dynamo_core::time::WallMs;
 use parking_lot::{Mutex, MutexGuard};
 use service_kit::rng::OsEntropy;
 use service_kit::shutdown::Shutdown;
+use service_kit::telemetry::hosts::host_name;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::{Id, JoinSet};
 
@@ -287,6 +288,7 @@ fn report(node: NodeId, result: &ExchangeResult) {
     let counts = &result.counts;
     if has_repaired(counts) {
         tracing::info!(
+            host = host_name(node),
             %node,
             pulled = counts.pulled,
             pushed = counts.pushed,
@@ -297,14 +299,14 @@ fn report(node: NodeId, result: &ExchangeResult) {
     }
     match &result.end {
         ExchangeEnd::Failed { side, failure: failure @ ExchangeFailure::Malformed(_) } => {
-            tracing::warn!(%node, ?side, %failure, "a comparison failed");
+            tracing::warn!(host = host_name(node), %node, ?side, %failure, "a comparison failed");
         }
         ExchangeEnd::Failed { side, failure } => {
             tracing::debug!(%node, ?side, %failure, "a comparison failed");
         }
         ExchangeEnd::DifferencesLeft if counts.refused > 0 => {
             let refused = counts.refused;
-            tracing::warn!(%node, refused, "some keys differ and could not be repaired");
+            tracing::warn!(host = host_name(node), %node, refused, "some keys differ and could not be repaired");
         }
         ExchangeEnd::Agreed | ExchangeEnd::DifferencesLeft => {}
     }

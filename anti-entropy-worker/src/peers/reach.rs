@@ -11,20 +11,22 @@ use dynamo_core::requests::failure_detector::{FailureDetector, FailureKind, Peer
 use dynamo_core::time::Mono;
 use parking_lot::{Mutex, MutexGuard};
 use service_kit::rng::OsEntropy;
+use service_kit::telemetry::hosts::{DownPeers, host_name};
 use tokio::sync::Notify;
 
 /// The failure detector.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Reach {
     view: Mutex<FailureDetector>,
     recovered: Mutex<BTreeSet<NodeId>>,
     wake: Arc<Notify>,
+    down: DownPeers,
 }
 
 impl Reach {
     /// Starts with all nodes reachable. `wake` is notified when a node is reachable again.
-    pub fn new(wake: Arc<Notify>) -> Self {
-        Self { wake, ..Self::default() }
+    pub fn new(wake: Arc<Notify>, down: DownPeers) -> Self {
+        Self { wake, down, view: Mutex::default(), recovered: Mutex::default() }
     }
 
     /// True if `node` is considered reachable.
@@ -57,7 +59,8 @@ impl Reach {
 
     /// Forgets nodes that are not part of the ring any more.
     pub fn retain(&self, keep: impl Fn(NodeId) -> bool) {
-        self.view().retain(keep);
+        self.view().retain(&keep);
+        self.down.retain(keep);
     }
 
     /// The nodes that became reachable again since the last call.
@@ -67,12 +70,13 @@ impl Reach {
 
     fn note(&self, change: Option<PeerChange>) {
         let Some(PeerChange { node, up }) = change else { return };
+        self.down.update(node, &self.view());
         if up {
-            tracing::info!(%node, "a storage node is reachable again");
+            tracing::info!(host = host_name(node), %node, "a storage node is reachable again");
             self.recovered.lock().insert(node);
             self.wake.notify_waiters();
         } else {
-            tracing::warn!(%node, "a storage node is not reachable");
+            tracing::warn!(host = host_name(node), %node, "a storage node is not reachable");
         }
     }
 

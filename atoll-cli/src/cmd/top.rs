@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use atoll_client::{Client, MissingRouter, Top};
+use atoll_client::{Client, MissingRouter, RequestRates, Top};
 use clap::Args;
 use dynamo_core::operators::messages::top::{TOP_ROWS_DEFAULT, TOP_ROWS_MAX};
 use tokio::task::JoinSet;
@@ -104,6 +104,7 @@ fn tables(top: &Top) -> String {
     let routers = human::counted(routers, "router");
     let mut parts =
         vec![format!("{} operations/s at {routers} in the last {} s", rate(total), top.window_s)];
+    parts.extend((top.requests.per_s > 0.0).then(|| outcomes(top.requests)));
     for (title, list) in [("KEY", &top.keys), ("BUCKET", &top.buckets), ("API KEY", &top.api_keys)]
     {
         // The name comes last: a key may be wider than the terminal.
@@ -124,6 +125,17 @@ fn tables(top: &Top) -> String {
         parts.extend((!list.is_empty()).then(|| trimmed(&rows)));
     }
     parts.join("\n\n")
+}
+
+fn outcomes(requests: RequestRates) -> String {
+    format!(
+        "{} client requests/s at {} in the last {} s: {:.2}% failed, {:.2}% abandoned",
+        rate(requests.per_s),
+        human::counted(requests.routers, "router"),
+        requests.window_s,
+        100.0 * requests.failed_per_s / requests.per_s,
+        100.0 * requests.abandoned_per_s / requests.per_s,
+    )
 }
 
 fn rate(per_s: f64) -> String {

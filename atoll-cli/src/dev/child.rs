@@ -16,10 +16,12 @@ use tokio::time::Instant;
 
 use crate::cmd::service::EXIT_ON_STDIN_EOF;
 use crate::dev::cluster_file::ClusterFile;
-use crate::dev::layout::Place;
+use crate::dev::layout::{Place, node_name};
 
 /// Time that a process has to end after SIGTERM. Then it is killed.
 const STOP_GRACE: Duration = Duration::from_secs(6);
+
+const SPAN_ATTRIBUTES: &str = "OTEL_RESOURCE_ATTRIBUTES";
 
 /// Maximum orders that may wait for one process.
 const ORDERS_MAX: usize = 8;
@@ -93,6 +95,9 @@ pub(crate) fn start(
             command.env_remove(name);
         }
     }
+    // All hosts share this machine's name, which their spans would otherwise have.
+    let attributes = std::env::var(SPAN_ATTRIBUTES).unwrap_or_default();
+    command.env(SPAN_ATTRIBUTES, format!("host.name={},{attributes}", node_name(place.host)));
     let child = command.spawn()?;
     let pid = child.id().ok_or_else(|| io::Error::other("the process exited immediately"))?;
     let (orders, inbox) = mpsc::channel(ORDERS_MAX);

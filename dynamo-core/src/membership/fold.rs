@@ -124,6 +124,12 @@ pub struct Fold {
 }
 
 impl Fold {
+    /// The name of a present or former member; the ID of any other node.
+    pub fn name(&self, node: NodeId) -> String {
+        let member = self.members.get(&node).or_else(|| Some(&self.former.get(&node)?.member));
+        member.map_or_else(|| node.to_string(), |member| member.name.clone())
+    }
+
     /// The state at the start of a founding event: no members.
     fn founded(event: &Event) -> Option<Self> {
         let Some(Change::Init { cluster, partitions, spacing, defaults }) = event.changes.first()

@@ -377,13 +377,14 @@ fn warnings(view: &Membership, after: &Fold, diff: &RingDiff) -> Vec<Note> {
             ClaimViolation::WeightCapped { node, owned, share } => notes.push(Note::new(
                 "weight_capped",
                 format!(
-                    "{node} gets {owned} partitions instead of {share}: zones or spacing \
-                     allow no more"
+                    "{} gets {owned} partitions instead of {share}: zones or spacing \
+                     allow no more",
+                    after.name(*node)
                 ),
             )),
             ClaimViolation::Imbalance { node, owned, share } => notes.push(Note::new(
                 "imbalance",
-                format!("{node} gets {owned} partitions instead of {share}"),
+                format!("{} gets {owned} partitions instead of {share}", after.name(*node)),
             )),
         }
     }

@@ -438,11 +438,12 @@ fn log_event(event: &Event, fold: Option<&Fold>, ring: dynamo_core::ring::RingVe
     };
     for (index, change) in event.changes.iter().enumerate() {
         let (kind, node) = describe(change);
+        let host = fold.zip(node.parse().ok()).map(|(fold, node)| fold.name(node));
         let issuer = event.id.issuer;
         match skipped(index) {
-            None => tracing::info!(kind, node, %issuer, %ring, "membership changed"),
+            None => tracing::info!(kind, host, node, %issuer, %ring, "membership changed"),
             Some(skip) => {
-                tracing::warn!(kind, node, %issuer, %ring, reason = %skip.reason, "change skipped");
+                tracing::warn!(kind, host, node, %issuer, %ring, reason = %skip.reason, "change skipped");
             }
         }
     }

@@ -25,7 +25,8 @@ use crate::state::App;
 /// The busiest keys, buckets and API keys
 ///
 /// Rates over the last 15 to 30 seconds, summed over this router and those of all hosts. Items of
-/// batches and Redis commands are included. `missing` names the routers that are not.
+/// batches and Redis commands are included. `missing` names the routers that are not. `requests`
+/// sums the rates of their `/v1/stats`.
 #[utoipa::path(get, operation_id = "get_top", path = "/v1/admin/top", tag = "admin",
     params(("limit" = Option<u16>, Query, minimum = 1, maximum = 100, description = "rows of each list; default 10"),
         ("bucket" = Option<String>, Query, description = "list only the keys of this bucket"),
@@ -43,6 +44,7 @@ async fn rank(call: &Call<'_>) -> Result<Top, Problem> {
     let limit = limit.and_then(|rows| u16::try_from(rows).ok()).unwrap_or(TOP_ROWS_DEFAULT);
     let bucket = query.parsed::<Bucket>("bucket")?;
     let mut top = call.app.busiest.report(call.app.clock.mono(), bucket.as_ref());
+    top.requests = call.app.requests.rates();
     top.routers.push(call.app.peers.identity().node());
     if query.switch("local")? != Some(true) {
         // More rows than were asked for: the leader of the sum need not lead at any one router.

@@ -23,6 +23,7 @@ use service_kit::peer::{NotSentReason, PeerError};
 use super::{Answer, Forward, Reply, note_failure};
 use crate::answer::{Coordinated, Trip};
 use crate::limits::RING_REFRESH_WAIT;
+use crate::operations::FirstAttempt;
 use crate::refused::Refused;
 use crate::state::Router;
 
@@ -39,6 +40,7 @@ struct Attempts<'a> {
     forward: Forward<'a>,
     message: &'a OperationMessage,
     value: &'a Bytes,
+    first: &'a FirstAttempt,
     /// Time at which a write began. The coordinators compare it with their own clocks.
     began: Option<WallMs>,
     running: Vec<Running<'a>>,
@@ -56,6 +58,7 @@ impl Router {
         forward: Forward<'a>,
         message: &'a OperationMessage,
         value: &'a Bytes,
+        first: &'a FirstAttempt,
     ) -> impl Future<Output = Result<Coordinated, Refused>> {
         let kind = match message {
             OperationMessage::Get(_) => RaceKind::Read,
@@ -66,7 +69,7 @@ impl Router {
         let running = Vec::with_capacity(1);
         self.metrics.forwards.inc();
         let mut attempts =
-            Attempts { router: self, forward, message, value, began, running, answer: None };
+            Attempts { router: self, forward, message, value, first, began, running, answer: None };
         async move { attempts.run(kind).await }
     }
 }
@@ -131,6 +134,7 @@ impl<'a> Attempts<'a> {
     fn ask(&mut self, node: NodeId, is_retry: bool, now: Mono) {
         let Self { router, message, value, began, .. } = *self;
         let Forward { origin, deadline, may_be_retry, .. } = self.forward;
+        self.first.get_or_init(|| (node, now));
         let is_retry = is_retry || origin.is_retry;
         let ring = Arc::clone(&self.forward.ring);
         let line = OperationLine {

@@ -18,6 +18,7 @@ use dynamo_core::ring::ReplicaSets;
 use dynamo_core::time::Mono;
 use parking_lot::Mutex;
 use service_kit::rng::OsEntropy;
+use service_kit::telemetry::hosts::host_name;
 
 use crate::limits::{HEDGES, UNWRITABLE_CHECK, WATCH_CHECK};
 
@@ -293,8 +294,12 @@ impl Drop for Watching<'_> {
 /// Logs that a node went down or came back.
 fn report(change: Option<dynamo_core::requests::failure_detector::PeerChange>) {
     match change {
-        Some(change) if change.up => tracing::info!(node = %change.node, "storage node is back"),
-        Some(change) => tracing::warn!(node = %change.node, "storage node does not respond"),
+        Some(change) if change.up => {
+            tracing::info!(host = host_name(change.node), node = %change.node, "storage node is back")
+        }
+        Some(change) => {
+            tracing::warn!(host = host_name(change.node), node = %change.node, "storage node does not respond")
+        }
         None => {}
     }
 }

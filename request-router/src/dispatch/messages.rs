@@ -23,7 +23,6 @@ use parking_lot::Mutex;
 use prometheus::Histogram;
 use service_kit::limits::PIPE_BODY_BYTES_MAX;
 use service_kit::peer::{BodySink, NotSentReason, PeerClient, PeerError, PeerResponse};
-use service_kit::telemetry::trace::{NOT_RECORDED, TRACEPARENT};
 use service_kit::time::Clock;
 use tokio::sync::oneshot;
 
@@ -158,10 +157,7 @@ impl Messages {
         let address = ring.view.node(node).and_then(|info| info.addresses.storage.as_deref());
         let (address, timeout) = (address.unwrap_or_default(), self.clock.remaining(deadline));
         let body = (const { HeaderValue::from_static(OPERATIONS_CONTENT_TYPE) }, body.into());
-        let mut request =
-            request((node, address), COORDINATE_OPERATIONS_PATH, &ring, body, timeout);
-        // Each operation has its own place in a trace.
-        request.headers.insert(TRACEPARENT, NOT_RECORDED);
+        let request = request((node, address), COORDINATE_OPERATIONS_PATH, &ring, body, timeout);
         let replies = replies.into_iter().map(Some).collect();
         let answers =
             Arc::new(Answers(Mutex::new(Waiting { replies, reader: None, is_resent: false })));

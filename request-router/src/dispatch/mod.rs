@@ -37,6 +37,7 @@ use dynamo_core::wire::headers::RING_VERSION;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method};
 use service_kit::peer::{NotSentReason, PeerError, PeerRequest, PeerResponse};
+use service_kit::telemetry::hosts::host_name;
 
 pub use self::messages::Messages;
 use crate::answer::{Coordinated, Trip};
@@ -167,14 +168,14 @@ pub(crate) fn note_failure(
         PeerError::NotSent(NotSentReason::ConnectTimeout) => FailureKind::Timeout { waited },
         PeerError::NotSent(NotSentReason::Deadline) => FailureKind::Overloaded,
         PeerError::NotSent(NotSentReason::Invalid(text)) => {
-            tracing::warn!(%node, reason = text, "a coordinator cannot be contacted");
+            tracing::warn!(host = host_name(node), %node, reason = text, "a coordinator cannot be contacted");
             return;
         }
         PeerError::Unknown(_) => FailureKind::ConnectionLost,
         // It may wait for replicas that are down, see `Balance::overdue`.
         PeerError::Deadline => return,
         PeerError::TooLarge { .. } | PeerError::BadResponse(_) => {
-            tracing::warn!(%node, %error, "invalid response from a coordinator");
+            tracing::warn!(host = host_name(node), %node, %error, "invalid response from a coordinator");
             return;
         }
     };

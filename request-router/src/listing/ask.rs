@@ -12,6 +12,7 @@ use service_kit::http::body::ByteReservation;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::request_id::X_REQUEST_ID;
 use service_kit::peer::{PeerRequest, PeerResponse};
+use service_kit::telemetry::hosts::host_name;
 use service_kit::telemetry::trace::TRACEPARENT;
 use tokio::task::JoinSet;
 
@@ -121,7 +122,7 @@ async fn ask(
     let PeerResponse { body, .. } = response.into_success().map_err(|problem| refusal(&problem))?;
     let reservation = app.budget.reserve(body.len()).map_err(|_| NoPage::Overloaded)?;
     let page = NamesPage::decode(body).map_err(|error| {
-        tracing::warn!(%node, %error, "a page of names cannot be read");
+        tracing::warn!(host = host_name(node), %node, %error, "a page of names cannot be read");
         NoPage::Silent
     })?;
     Ok((page, reservation))

@@ -18,7 +18,7 @@ use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use self::ask::Asked;
 use crate::limits::{LIST_READS_MAX, RING_REFRESH_WAIT};
 use crate::metrics::OperationKind;
-use crate::operations::{Get, Origin};
+use crate::operations::{Get, Origin, Report};
 use crate::refused::Refused;
 use crate::request::list::ListParams;
 use crate::state::App;
@@ -32,12 +32,14 @@ pub(crate) async fn page(
 ) -> Result<Draft, Refused> {
     let (clock, metrics) = (&app.clock, &app.metrics.list);
     app.busiest.count_in_bucket(bucket, app.hit(origin, OperationKind::Get, 0));
+    let report = Report::of_listing(app, &origin, bucket);
     let began = clock.mono();
     let until = began.plus(params.timeout);
     let result = match ask_holders(app, origin, bucket, params, until).await {
         Ok(draft) => read_doubtful(app, origin, params, until, draft).await,
         Err(problem) => Err(problem.into()),
     };
+    report.end(&result);
     metrics.seconds.observe(clock.mono().since(began).as_secs_f64());
     let word = match &result {
         Ok(page) if page.complete => "complete",

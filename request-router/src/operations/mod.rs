@@ -5,6 +5,7 @@
 
 mod admission;
 mod memory;
+mod report;
 mod write;
 
 use std::net::IpAddr;
@@ -26,6 +27,7 @@ use service_kit::shutdown::Shutdown;
 
 pub(crate) use self::admission::Admission;
 pub(crate) use self::memory::{ResponseMemory, Room, holding};
+pub(crate) use self::report::{FirstAttempt, Report};
 pub use self::write::{Action, Value, Write};
 use crate::answer::Coordinated;
 use crate::dispatch::Forward;
@@ -185,7 +187,9 @@ impl Router {
 
     /// Reads an object. An absent one is a result without siblings.
     pub async fn get(&self, get: &Get, origin: Origin<'_>) -> Result<Coordinated, Refused> {
-        let found = self.read(get, origin).await;
+        let report = Report::of_object(self, &origin, OperationKind::Get, &get.object);
+        let found = self.read(get, origin, &report.first_attempt).await;
+        report.end_coordinated(&found);
         let bytes = found.as_ref().map_or(0, |found| found.values.iter().map(Bytes::len).sum());
         self.busiest.count(&get.object, self.hit(origin, OperationKind::Get, bytes));
         let found = found?;
@@ -194,7 +198,12 @@ impl Router {
         Ok(found)
     }
 
-    async fn read(&self, get: &Get, origin: Origin<'_>) -> Result<Coordinated, Refused> {
+    async fn read(
+        &self,
+        get: &Get,
+        origin: Origin<'_>,
+        first_attempt: &FirstAttempt,
+    ) -> Result<Coordinated, Refused> {
         let turn = self.admission.turn(OperationKind::Get, &get.object, get.deadline, origin);
         let mut turn = Some(turn.await?);
         let mut deadline = turn.as_ref().map_or(get.deadline, |turn| turn.deadline);
@@ -202,7 +211,7 @@ impl Router {
         loop {
             let forward = Forward::read(get, self.ring()?, origin).until(deadline);
             let message = OperationMessage::Get(get.message(&room));
-            let mut found = self.forward(forward, &message, &Bytes::new()).await?;
+            let mut found = self.forward(forward, &message, &Bytes::new(), first_attempt).await?;
             // Memory bounds the further attempts.
             if let Some(turn) = turn.take() {
                 turn.succeed();

@@ -11,7 +11,7 @@ use dynamo_core::versions::messages::operations::OperationMessage;
 use dynamo_core::versions::record::expiry::expiry_to_ask;
 use service_kit::rng::OsEntropy;
 
-use super::{Origin, Room};
+use super::{FirstAttempt, Origin, Report, Room};
 use crate::answer::Coordinated;
 use crate::dispatch::Forward;
 use crate::metrics::OperationKind;
@@ -133,6 +133,22 @@ impl Router {
         action: Action,
         origin: Origin<'_>,
     ) -> Result<Coordinated, Refused> {
+        let mut report = Report::of_object(self, &origin, action.kind(), &write.object);
+        if let Action::Put(Value { bytes, .. }) | Action::Change { json: bytes, .. } = &action {
+            report.bytes = bytes.len();
+        }
+        let written = self.send_write(write, action, origin, &report.first_attempt).await;
+        report.end_coordinated(&written);
+        written
+    }
+
+    async fn send_write(
+        &self,
+        write: &Write,
+        action: Action,
+        origin: Origin<'_>,
+        first_attempt: &FirstAttempt,
+    ) -> Result<Coordinated, Refused> {
         let kind = action.kind();
         let (room, deadline) = if write.return_body {
             let bytes = self.responses.written_bytes();
@@ -174,7 +190,7 @@ impl Router {
             may_be_retry = write.name.is_some() && put.is_harmful_twice(props.reconciliation);
         }
         let forward = Forward::write(write, ring, origin, may_be_retry).until(turn.deadline);
-        let mut found = self.forward(forward, &message, &bytes).await?;
+        let mut found = self.forward(forward, &message, &bytes, first_attempt).await?;
         turn.succeed();
         if write.return_body {
             self.responses.settle(room, &mut found, true);

@@ -97,17 +97,12 @@ pub(super) async fn serve(
                 connection.output_since = None;
                 if let Err(error) = written {
                     tracing::debug!(%error, "a Redis client has left before its replies");
+                    connection.pipeline.note_departure();
                     connection.output.give_up();
                 }
             }
             // After the writer, so that the backlog grows only while a write is blocked.
-            read = read, if wants_input || reads_ahead => {
-                *is_reading = matches!(read, Ok(1..));
-                if matches!(read, Ok(REDIS_SMALL_COMMAND_BYTES..)) {
-                    // The client is still sending its pipeline, and has not stalled.
-                    connection.output_since = None;
-                }
-            }
+            read = read, if wants_input || reads_ahead => connection.note_read(read.unwrap_or(0)),
         }
     }
     close(reader.unsplit(writer)).await;
@@ -161,6 +156,17 @@ impl<'r> Connection<'r> {
             opened: redis.app.clock.mono(),
             input_since: None,
             output_since: None,
+        }
+    }
+
+    /// Notes the result of a read: 0 at the end of the input, or after an error.
+    fn note_read(&mut self, bytes: usize) {
+        if bytes == 0 {
+            self.is_reading = false;
+            self.pipeline.note_departure();
+        } else if bytes >= REDIS_SMALL_COMMAND_BYTES {
+            // The client is still sending its pipeline, and has not stalled.
+            self.output_since = None;
         }
     }
 

@@ -54,6 +54,11 @@ impl Failure {
         Self { cause: Cause::Denied, ..Self::of_kind(kind, reason) }
     }
 
+    /// True if the cluster is at fault.
+    pub(super) fn is_server_error(&self) -> bool {
+        matches!(self.cause, Cause::Unavailable | Cause::Unknown)
+    }
+
     pub(super) fn syntax() -> Self {
         Self::refused("syntax error")
     }

@@ -10,6 +10,7 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use service_kit::http::body::ByteReservation;
+use service_kit::telemetry::trace;
 
 use super::Redis;
 use super::failure::Failure;
@@ -18,9 +19,11 @@ use super::run::{self, Permit};
 use super::session::{Job, Task};
 use super::table::Name;
 use crate::limits::{
-    REDIS_PARALLEL_MAX, REDIS_PIPELINE_BYTES_MAX, REDIS_PIPELINE_MAX, REDIS_SMALL_REPLY_BYTES,
+    REDIS_ABANDON_WAIT_MIN, REDIS_PARALLEL_MAX, REDIS_PIPELINE_BYTES_MAX, REDIS_PIPELINE_MAX,
+    REDIS_SMALL_REPLY_BYTES,
 };
 use crate::metrics::OperationKind;
+use crate::outcomes::{Measurement, Protocol};
 
 /// A command that has run, with its number in the connection.
 pub(super) type Ended<'r> = (usize, Job<'r>, Result<Reply, Failure>);
@@ -40,6 +43,8 @@ struct Entry<'r> {
     /// Hashes of its first and last key; `None` if it runs alone.
     keys: Option<[u64; 2]>,
     stage: Stage<'r>,
+    /// `None` once it is recorded, and for a command that needs no data.
+    measurement: Option<Measurement>,
 }
 
 enum Stage<'r> {
@@ -90,18 +95,33 @@ impl<'r> Pipeline<'r> {
 
     pub(super) fn push(&mut self, arrival: Arrival, task: Result<Task<'r>, Failure>) {
         self.command_bytes += arrival.bytes;
+        let measure = |kind| self.redis.app.outcomes.begin(Protocol::Redis, kind);
         let result = match task {
             Ok(Task::Run(job)) => {
                 self.waiting += 1;
                 let keys = key_hashes(&job);
-                self.entries.push_back(Entry { arrival, keys, stage: Stage::Waiting(job) });
+                let measurement = Some(measure(job.command.kind()));
+                let stage = Stage::Waiting(job);
+                self.entries.push_back(Entry { arrival, keys, stage, measurement });
                 return;
             }
             Ok(Task::Reply(reply)) => Ok(reply),
             Err(failure) => Err(failure),
         };
-        self.entries.push_back(Entry { arrival, keys: None, stage: Stage::Running });
+        // Without memory for its value, a command fails before it is parsed.
+        let has_failed = result.as_ref().is_err_and(Failure::is_server_error);
+        let measurement = has_failed.then(|| measure(OperationKind::Put));
+        self.entries.push_back(Entry { arrival, keys: None, stage: Stage::Running, measurement });
         self.conclude(self.entries.len() - 1, result);
+    }
+
+    /// Counts the open commands as abandoned, if the client has waited before it ended its input.
+    pub(super) fn note_departure(&mut self) {
+        let oldest = self.entries.iter().find_map(|entry| entry.measurement.as_ref()?.began);
+        let now = self.redis.app.clock.mono();
+        if oldest.is_some_and(|began| now.since(began) >= REDIS_ABANDON_WAIT_MIN) {
+            self.entries.iter_mut().for_each(|entry| entry.measurement = None);
+        }
     }
 
     /// Begins the commands that may run now.
@@ -148,10 +168,18 @@ impl<'r> Pipeline<'r> {
         self.waiting -= 1;
         match permit {
             Ok(permit) => {
-                let number = self.first + index;
+                let (number, Arrival { name, bytes, .. }) = (self.first + index, &entry.arrival);
+                let ((span, parent), bytes) = (trace::command_span(name.as_str()).unzip(), *bytes);
                 self.running.push(Box::pin(async move {
-                    let result = run::run(redis, &job, &permit).await;
+                    let result = run::run(redis, &job, &permit, parent.as_ref()).await;
                     drop(permit);
+                    if let Some(span) = span {
+                        let bytes = bytes.max(result.as_ref().map_or(0, Reply::size));
+                        trace::describe(&span, job.database.bucket.as_str(), bytes);
+                        if result.as_ref().is_err_and(Failure::is_server_error) {
+                            trace::fail(&span);
+                        }
+                    }
                     (number, job, result)
                 }));
             }
@@ -192,6 +220,9 @@ impl<'r> Pipeline<'r> {
 
     fn conclude(&mut self, index: usize, result: Result<Reply, Failure>) {
         let entry = &mut self.entries[index];
+        if let Some(measurement) = entry.measurement.take() {
+            measurement.end(result.as_ref().is_err_and(Failure::is_server_error));
+        }
         let reply = self.redis.conclude(entry.arrival.name, result);
         self.reply_bytes += reply.size();
         entry.stage = Stage::Done(reply);

@@ -12,6 +12,7 @@ use dynamo_core::versions::apply::delete_wins::SessionHints;
 use dynamo_core::versions::crdt::change::Kind;
 use dynamo_core::versions::messages::coordinate::SiblingView;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use http::HeaderValue;
 use service_kit::auth::api_keys::{Admitted, ApiKeys, Principal};
 use service_kit::auth::scope::Scope;
 use service_kit::http::body::ByteReservation;
@@ -19,7 +20,7 @@ use service_kit::http::error::{ErrorCode, Outcome, Problem};
 
 use super::Redis;
 use super::command::{Command, Verb};
-use super::failure::{Cause, Failure};
+use super::failure::Failure;
 use super::reply::Reply;
 use super::session::Job;
 use super::strings::range;
@@ -45,7 +46,7 @@ impl Permit {
         job: &Job<'_>,
         may_wait: bool,
     ) -> Result<Option<Self>, Failure> {
-        let run = Run { redis, job, caller: None };
+        let run = Run { redis, job, caller: None, trace: None };
         let caller = run.permit(job.command.scopes())?;
         let of_key = match &caller {
             Some((keys, who)) => match keys.slot(who) {
@@ -73,9 +74,14 @@ impl Permit {
 }
 
 /// Runs an admitted command.
-pub(super) async fn run(redis: &Redis, job: &Job<'_>, permit: &Permit) -> Result<Reply, Failure> {
+pub(super) async fn run(
+    redis: &Redis,
+    job: &Job<'_>,
+    permit: &Permit,
+    trace: Option<&HeaderValue>,
+) -> Result<Reply, Failure> {
     let caller = permit.caller.as_deref();
-    let (run, app, kind) = (Run { redis, job, caller }, &redis.app, job.command.kind());
+    let (run, app, kind) = (Run { redis, job, caller, trace }, &redis.app, job.command.kind());
     let began = app.clock.mono();
     let result = async {
         let _slot = app.admission.slot(run.origin()).await?;
@@ -96,8 +102,7 @@ pub(super) async fn run(redis: &Redis, job: &Job<'_>, permit: &Permit) -> Result
         }
     };
     let result = result.await;
-    let cause = result.as_ref().err().map(|failure| failure.cause);
-    let has_failed = matches!(cause, Some(Cause::Unavailable | Cause::Unknown));
+    let has_failed = result.as_ref().is_err_and(Failure::is_server_error);
     app.metrics.redis.operations.observe(kind, app.clock.mono().since(began), has_failed);
     result
 }
@@ -128,6 +133,7 @@ pub(super) struct Run<'a> {
     pub(super) redis: &'a Redis,
     pub(super) job: &'a Job<'a>,
     caller: Option<&'a Principal>,
+    trace: Option<&'a HeaderValue>,
 }
 
 impl<'a> Run<'a> {
@@ -143,8 +149,8 @@ impl<'a> Run<'a> {
     /// The origin of an operation that begins now.
     pub(super) fn origin(&self) -> Origin<'a> {
         let (api_key, source) = (self.caller.map(Principal::id), Some(self.job.source));
-        let client_gone = Some(&self.job.client_gone);
-        Origin { api_key, source, client_gone, ..Origin::internal(self.app().clock.mono()) }
+        let (client_gone, trace) = (Some(&self.job.client_gone), self.trace);
+        Origin { api_key, source, client_gone, trace, ..Origin::internal(self.app().clock.mono()) }
     }
 
     /// Checks that the API key is valid now, and has `scopes`. `None` if this router asks for none.

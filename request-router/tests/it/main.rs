@@ -17,6 +17,7 @@ mod messages;
 mod openapi;
 mod operations;
 mod origins;
+mod outcomes;
 mod permissions;
 mod properties;
 mod refusals;

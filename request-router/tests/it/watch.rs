@@ -1,5 +1,6 @@
 //! GETs that wait for a change. The storage nodes here decide themselves when they answer.
 
+use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -243,6 +244,20 @@ fn the_wait_counts_for_no_latency() {
     assert_eq!(metric(&format!("atoll_http_requests_total{{{route},status=\"2xx\"}}")), 1.0);
     assert_eq!(metric("atoll_router_coordination_seconds_count"), 0.0);
     assert_eq!(metric("atoll_router_hedges_total"), 0.0);
+}
+
+#[test]
+fn a_cancelled_watch_is_not_an_abandoned_request() {
+    let scene = Scene::start();
+    let mut client = std::net::TcpStream::connect(scene.cluster.router).unwrap();
+    client.write_all(b"GET /v1/kv/b/k?watch HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
+    wait("it waits", || scene.waiting() > 0);
+    drop(client);
+    let metric = |name| scene.cluster.metric(name);
+    wait("it ends", || metric(r#"atoll_http_requests_in_flight{listener="api"}"#) == 0.0);
+    let name = r#"atoll_client_requests_total{operation="get",protocol="http",result="abandoned"}"#;
+    assert_eq!(metric(name), 0.0);
+    assert_eq!(metric(r#"atoll_client_request_seconds_count{operation="get"}"#), 0.0);
 }
 
 /// A node that stops says so. A node that was killed loses the connection.

@@ -236,6 +236,11 @@ impl<C: Check> Visit<C> {
     }
 }
 
+/// True if the client left while it was sending its body, so nobody reads `response`.
+pub fn is_truncated(response: &Response) -> bool {
+    ResponseProblem::of(response).is_some_and(|problem| problem.code() == ErrorCode::TruncatedBody)
+}
+
 /// Gives a refusal for overload its status for clients. True if that is 429.
 pub fn shed(response: &mut Response) -> bool {
     if ResponseProblem::of(response).is_none_or(|problem| problem.code() != ErrorCode::Overloaded) {

@@ -120,7 +120,7 @@ where
     Router::new().fallback(unknown_path).layer(entrance)
 }
 
-pub(super) type Responding = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
+pub type Responding = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
 
 /// A route of the table that is called without axum's search and layers, see [`Entrance::direct`].
 pub struct DirectRoute {

@@ -143,7 +143,7 @@ impl Way {
         body: Body,
         id: &RequestId,
     ) -> impl Future<Output = Response> {
-        let span = trace::request_span(&parts.method, &mut parts.headers);
+        let span = trace::request_span(&parts.method, parts.uri.path(), &mut parts.headers);
         parts.extensions.insert(id.clone());
         parts.extensions.insert(ConnectInfo(self.client));
         if let Some(peer) = &self.peer {

@@ -14,8 +14,8 @@ use prometheus::{Histogram, IntCounter, IntGauge, Opts, Registry, TextEncoder};
 pub use self::declare::{Metric, Spec};
 use self::table::RouteFamilies;
 pub(crate) use self::table::{
-    AddressRateMetrics, AdmissionMetrics, ApiKeyMetrics, CertificateMetrics, HandshakeMetrics,
-    PeerAuthMetrics, PeerGateMetrics,
+    AddressRateMetrics, AdmissionMetrics, ApiKeyMetrics, CertificateMetrics, DownPeerMetrics,
+    HandshakeMetrics, PeerAuthMetrics, PeerGateMetrics,
 };
 pub use self::table::{PeerMetrics, ReloadMetrics, RingWatchMetrics, ServerMetrics};
 use crate::process::ProcessCollector;
@@ -99,17 +99,6 @@ impl HttpMetrics {
         clock: Clock,
     ) -> Result<Self, MetricsError> {
         Ok(Self { families: RouteFamilies::register(registry, listener)?, clock })
-    }
-
-    /// The durations of the requests of one declared route and method.
-    pub fn seconds(&self, route: &str, method: &str) -> Histogram {
-        self.families.seconds.with_label_values(&[route, method])
-    }
-
-    /// Number of requests of one route and method that got a 5xx, or 429 `overloaded`.
-    pub fn server_errors(&self, route: &str, method: &str) -> u64 {
-        self.families.requests.with_label_values(&[route, method, "5xx"]).get()
-            + self.families.overloaded.with_label_values(&[route, method]).get()
     }
 
     /// Number of requests that are being answered.

@@ -102,6 +102,11 @@ metrics! {
             "DNS lookups for peers, by result.", by(&["result"]), values(["found", "absent", "unanswered"]);
     }
 
+    pub(crate) struct DownPeerMetrics {
+        pub(crate) down: IntGaugeVec = "atoll_peer_down",
+            "1 for each storage node that this process cannot reach.", by(&["peer_name"]);
+    }
+
     pub(crate) struct PeerGateMetrics {
         pub(crate) refused: IntCounterVec = "atoll_peer_refused_total",
             "Messages of peers that were refused.", by(&["code"]);

@@ -33,6 +33,7 @@ use crate::http::entrance::Check;
 use crate::http::error::{ErrorCode, Problem, escape_echo};
 use crate::limits::GATE_SENDERS_MAX;
 use crate::metrics::{MetricsError, PeerGateMetrics};
+use crate::telemetry::hosts::host_name;
 use crate::time::Clock;
 use crate::tls::{PeerCertificate, Tls};
 
@@ -318,6 +319,7 @@ impl PeerCertificate {
             return Ok(());
         }
         tracing::warn!(
+            host = host_name(node),
             %node,
             "a message was refused: its certificate is not valid for the node that it names"
         );

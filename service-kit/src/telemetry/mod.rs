@@ -3,7 +3,9 @@
 //! | module | contents |
 //! |---|---|
 //! | `delivery` | counter of undelivered traces |
+//! | [`hosts`] | the names of hosts |
 //! | [`level`] | the log level, which may be changed while the process runs |
+//! | [`slow`] | the rate limit of the slow-operation log |
 //! | [`trace`] | the spans of a request |
 //!
 //! The level applies only to logs: a process that logs little is traced like any other. Without an
@@ -12,14 +14,18 @@
 //! requires. Therefore it is built and shut down outside the runtime.
 
 mod delivery;
+pub mod hosts;
 pub mod level;
+pub mod slow;
 pub mod trace;
 
 use std::sync::atomic::Ordering;
 
+use opentelemetry::KeyValue;
 use opentelemetry::trace::TracerProvider as _;
 use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig, WithHttpConfig};
 use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::resource::{EnvResourceDetector, TelemetryResourceDetector};
 use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider};
 use serde::{Deserialize, Serialize};
 use tracing_subscriber::filter::filter_fn;
@@ -28,7 +34,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
 use crate::config::{Invalid, Validate};
-use crate::limits::{TELEMETRY_FLUSH_TIMEOUT, TELEMETRY_SEND_TIMEOUT};
+use crate::limits::{SLOW_OPERATION_MS, TELEMETRY_FLUSH_TIMEOUT, TELEMETRY_SEND_TIMEOUT};
 use crate::tls::plain_client;
 use delivery::CountingExporter;
 pub(crate) use delivery::undelivered;
@@ -63,6 +69,9 @@ pub struct TelemetryConfig {
     pub otlp_endpoint: String,
     /// Sampling ratio for root spans. A caller's sampling decision takes precedence.
     pub sample_ratio: f64,
+    /// Routers and storage nodes log operations that take at least this many milliseconds; 0 for
+    /// none.
+    pub slow_operation_ms: u64,
 }
 
 impl Default for TelemetryConfig {
@@ -72,6 +81,7 @@ impl Default for TelemetryConfig {
             format: LogFormat::Text,
             otlp_endpoint: String::new(),
             sample_ratio: 0.01,
+            slow_operation_ms: SLOW_OPERATION_MS,
         }
     }
 }
@@ -180,6 +190,20 @@ fn exporter_client() -> Result<reqwest::blocking::Client, TelemetryError> {
     built.map_err(TelemetryError::Exporter)
 }
 
+/// The attributes of all spans of this process. OpenTelemetry's variables override them.
+fn resource(service: &'static str) -> Resource {
+    let host = dns_lookup::get_hostname().ok();
+    let name = std::env::var("OTEL_SERVICE_NAME").ok().filter(|name| !name.is_empty());
+    Resource::builder_empty()
+        .with_service_name(service)
+        .with_attribute(KeyValue::new("atoll.process", service))
+        .with_attributes(host.map(|host| KeyValue::new("host.name", host)))
+        .with_detector(Box::new(TelemetryResourceDetector))
+        .with_detector(Box::new(EnvResourceDetector::new()))
+        .with_attributes(name.map(|name| KeyValue::new("service.name", name)))
+        .build()
+}
+
 fn tracer_provider(
     endpoint: &str,
     ratio: f64,
@@ -196,7 +220,7 @@ fn tracer_provider(
     Ok(SdkTracerProvider::builder()
         .with_batch_exporter(CountingExporter::new(exporter))
         .with_sampler(sampler)
-        .with_resource(Resource::builder().with_service_name(service).build())
+        .with_resource(resource(service))
         .build())
 }
 

@@ -2,13 +2,16 @@
 //! each message that it causes.
 //!
 //! Spans are named by the pattern of the route, never by the path, because a path contains the key
-//! of an object. Work that continues after the response is not traced.
+//! of an object. Work that continues after the response is not traced. Only a client's request
+//! for objects starts a trace.
 
 use std::collections::HashMap;
-use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use dynamo_core::id::NodeId;
+use dynamo_core::versions::messages::coordinate::{COORDINATE_GET_PATH, COORDINATE_PUT_PATH};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+pub use opentelemetry::TraceId;
 use opentelemetry::propagation::TextMapPropagator;
 use opentelemetry::trace::TraceContextExt;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
@@ -16,12 +19,13 @@ use tracing::Span;
 use tracing::field::Empty;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
+use super::hosts::host_name;
+
 /// The header that carries the trace of a request (W3C Trace Context).
 pub const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
-/// The `traceparent` of a message that is part of no trace, so that its receiver begins none.
-pub const NOT_RECORDED: HeaderValue =
-    HeaderValue::from_static("00-00000000000000000000000000000001-0000000000000001-00");
+/// Prefixes of the paths whose requests may start a trace. The last two serve direct clients.
+const ROOT_PATHS: [&str; 4] = ["/v1/kv/", "/v1/batch", COORDINATE_GET_PATH, COORDINATE_PUT_PATH];
 
 /// True while spans are exported. Otherwise requests have no cost for tracing.
 pub(super) static EXPORTING: AtomicBool = AtomicBool::new(false);
@@ -29,8 +33,9 @@ pub(super) static EXPORTING: AtomicBool = AtomicBool::new(false);
 /// A span for the request with these headers; `None` if nothing is exported or the sampler
 /// declines. The span continues the caller's trace. The request's `traceparent` becomes that of the
 /// span, so that [`propagate`] passes on the new position.
-pub(crate) fn request_span(method: &Method, headers: &mut HeaderMap) -> Option<Span> {
-    if !EXPORTING.load(Ordering::Relaxed) {
+pub(crate) fn request_span(method: &Method, path: &str, headers: &mut HeaderMap) -> Option<Span> {
+    let is_root = || ROOT_PATHS.iter().any(|root| path.starts_with(root));
+    if !EXPORTING.load(Ordering::Relaxed) || !(is_sampled(headers) || is_root()) {
         return None;
     }
     let span = tracing::info_span!(
@@ -41,6 +46,8 @@ pub(crate) fn request_span(method: &Method, headers: &mut HeaderMap) -> Option<S
         http.route = Empty,
         http.response.status_code = Empty,
         request_id = Empty,
+        atoll.bucket = Empty,
+        atoll.bytes = Empty,
     );
     continue_trace(&span, traceparent(headers).and_then(|value| value.to_str().ok()));
     position(&span, headers);
@@ -49,7 +56,7 @@ pub(crate) fn request_span(method: &Method, headers: &mut HeaderMap) -> Option<S
 
 /// A span for one of the operations of a message, like that of a request.
 pub fn operation_span(name: &'static str, caller: Option<&str>) -> Option<Span> {
-    if !EXPORTING.load(Ordering::Relaxed) {
+    if !EXPORTING.load(Ordering::Relaxed) || caller.is_none() {
         return None;
     }
     let span = tracing::info_span!(
@@ -60,9 +67,52 @@ pub fn operation_span(name: &'static str, caller: Option<&str>) -> Option<Span> 
         otel.status_code = Empty,
         http.response.status_code = Empty,
         request_id = Empty,
+        atoll.bucket = Empty,
+        atoll.bytes = Empty,
     );
     continue_trace(&span, caller);
     span.context().span().span_context().is_sampled().then_some(span)
+}
+
+/// The root span of a Redis command, and its `traceparent`; `None` unless it is sampled.
+pub fn command_span(name: &'static str) -> Option<(Span, HeaderValue)> {
+    if !EXPORTING.load(Ordering::Relaxed) {
+        return None;
+    }
+    let span = tracing::info_span!(
+        parent: None,
+        "command",
+        otel.kind = "server",
+        otel.name = name.to_ascii_uppercase(),
+        otel.status_code = Empty,
+        db.system.name = "redis",
+        atoll.bucket = Empty,
+        atoll.bytes = Empty,
+    );
+    if !span.context().span().span_context().is_sampled() {
+        return None;
+    }
+    let mut headers = HeaderMap::new();
+    position(&span, &mut headers);
+    Some((span, headers.remove(TRACEPARENT)?))
+}
+
+/// Records the bucket and the size of the work of `span`.
+pub fn describe(span: &Span, bucket: &str, bytes: usize) {
+    span.record("atoll.bucket", bucket);
+    span.record("atoll.bytes", i64::try_from(bytes).unwrap_or(i64::MAX));
+}
+
+/// [`describe`] for the current span.
+pub fn describe_current(bucket: &str, bytes: usize) {
+    if EXPORTING.load(Ordering::Relaxed) {
+        describe(&Span::current(), bucket, bytes);
+    }
+}
+
+/// The trace that a `traceparent` names.
+pub fn trace_id(traceparent: &[u8]) -> Option<TraceId> {
+    TraceId::from_hex(str::from_utf8(traceparent.get(3..35)?).ok()?).ok()
 }
 
 /// Makes `span` a child of the place that a `traceparent` names.
@@ -97,7 +147,7 @@ pub fn end_request(span: &Span, status: StatusCode, request_id: &str) {
 
 /// A span for a message to another process on behalf of the current request; `None` if the request
 /// is not recorded. It lasts until it is dropped, even if that is after the response.
-pub fn message_span(name: &'static str, to: impl Display) -> Option<Span> {
+pub fn message_span(name: &'static str, to: NodeId) -> Option<Span> {
     if !EXPORTING.load(Ordering::Relaxed) {
         return None;
     }
@@ -114,6 +164,7 @@ pub fn message_span(name: &'static str, to: impl Display) -> Option<Span> {
         otel.name = name,
         otel.status_code = Empty,
         peer = %to,
+        peer.name = host_name(to),
     );
     if let Err(error) = span.set_parent(request.context()) {
         tracing::debug!(%error, "a message is not part of its request's trace");
@@ -121,7 +172,7 @@ pub fn message_span(name: &'static str, to: impl Display) -> Option<Span> {
     Some(span)
 }
 
-/// Marks a message as failed.
+/// Marks a message or a command as failed.
 pub fn fail(span: &Span) {
     span.record("otel.status_code", "ERROR");
 }
@@ -219,14 +270,18 @@ mod tests {
         let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("test"));
         let mut headers = HeaderMap::new();
         let method = http::Method::GET;
-        assert!(request_span(&method, &mut headers).is_none(), "nothing is exported");
+        assert!(request_span(&method, "/v1/batch", &mut headers).is_none(), "nothing is exported");
         EXPORTING.store(true, Ordering::Relaxed);
         tracing::subscriber::with_default(tracing_subscriber::registry().with(layer), || {
-            assert!(request_span(&method, &mut headers).is_none(), "the sampler says no");
+            assert!(
+                request_span(&method, "/v1/batch", &mut headers).is_none(),
+                "the sampler says no"
+            );
             let trace = "0af7651916cd43dd8448eb211c80319c";
             let caller = format!("00-{trace}-b7ad6b7169203331-01");
             headers.insert(TRACEPARENT, HeaderValue::from_str(&caller).unwrap());
-            let span = request_span(&method, &mut headers).expect("the caller records");
+            let span =
+                request_span(&method, "/v1/batch", &mut headers).expect("the caller records");
             let sent = headers[TRACEPARENT].to_str().unwrap();
             assert!(sent.starts_with(&format!("00-{trace}-")) && sent != caller, "{sent}");
             drop(span);

@@ -24,6 +24,7 @@ use service_kit::auth::scope::Scope;
 use service_kit::bulk_deletes::Requester;
 use service_kit::header_name;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
+use service_kit::telemetry::trace::{trace_id, traceparent};
 
 use super::caller::Caller;
 use super::{Api, senders_ring};
@@ -75,6 +76,7 @@ pub(super) fn attempt(caller: &Caller, headers: &HeaderMap) -> Attempt {
         group: Arc::default(),
         deadline: caller.peer().deadline,
         ring: senders_ring(headers),
+        trace_id: traceparent(headers).and_then(|value| trace_id(value.as_bytes())),
         write: WriteAttempt {
             is_retry: headers.contains_key(header_name!(REPEATED)),
             sent: sent.map(WallMs),

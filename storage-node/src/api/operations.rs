@@ -116,7 +116,9 @@ async fn run_all(
             sent: line.sent,
             ..shared.write
         };
-        let attempt = Attempt { deadline: deadlines.of(line.timeout_ms), write, ..shared.clone() };
+        let trace_id = line.traceparent.as_ref().and_then(|text| trace::trace_id(text.as_bytes()));
+        let attempt =
+            Attempt { deadline: deadlines.of(line.timeout_ms), write, trace_id, ..shared.clone() };
         // Boxed, because it is moved several times until it runs.
         Box::pin(run_one(&api, attempt, line, value))
     });

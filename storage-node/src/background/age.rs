@@ -13,6 +13,7 @@ use dynamo_core::repair::reap::age::is_note_due;
 use dynamo_core::time::WallMs;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::peer::{PeerClient, PeerRequest};
+use service_kit::telemetry::hosts::host_name;
 use tokio::task::JoinSet;
 
 use crate::limits::{AGE_INTERVAL, AGENT_RETRY, PROBE_TIMEOUT};
@@ -160,6 +161,7 @@ pub(crate) async fn horizon_of(
 /// a crash in between finds the old records again.
 async fn discard(node: &Node, peer: NodeId) {
     tracing::error!(
+        host = host_name(peer),
         %peer,
         "this store comes from a snapshot that is older than the last tombstone purge, and may \
          have values that were deleted since; it is set aside and will be rebuilt from the other \

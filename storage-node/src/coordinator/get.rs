@@ -25,6 +25,7 @@ use service_kit::rng::OsEntropy;
 use super::driver::{Operation, Run, drive};
 use super::refusal::{context_too_long, get_problem};
 use super::request::Request;
+use super::timeline::Stage;
 use crate::freshness::Answers;
 use crate::limits::BACKGROUND_WRITE_TIMEOUT;
 use crate::metrics::RequestEnd;
@@ -169,6 +170,9 @@ impl Operation for Get {
 
     fn on_event(&mut self, event: GetEvent, node: &Node) -> Vec<GetEffect> {
         let now = node.clock.mono();
+        if let GetEvent::Reply { from, .. } | GetEvent::Failed { from, .. } = &event {
+            self.request.timeline.ended(Stage::Read, *from, now);
+        }
         if let (GetEvent::Reply { from, .. }, Some(replied)) = (&event, &mut self.replied) {
             replied.note(*from, now);
         }
@@ -200,6 +204,7 @@ impl Operation for Get {
 
 impl Get {
     fn read(&self, from: NodeId, unless: Option<RecordDigest>, run: &Run<Self>) {
+        self.request.timeline.sent(Stage::Read, from, run.node().clock.mono());
         if from == run.node().me {
             return self.read_local(run);
         }

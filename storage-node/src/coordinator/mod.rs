@@ -12,6 +12,7 @@
 //! | [`watch`] | a get that waits until there is something new |
 //! | [`mod@write`] | a put, delete, change or touch: decodes its message, and builds the response |
 //! | `steps` | performs the effects of its `WriteOp` |
+//! | `timeline` | the times of the replicas, for the slow-operation log |
 //! | [`refusal`] | failures as problem documents |
 //!
 //! A request continues in the background after its response: late replies, repairs, replicas for
@@ -27,5 +28,6 @@ pub mod put;
 pub mod refusal;
 pub mod request;
 mod steps;
+mod timeline;
 pub mod watch;
 pub mod write;

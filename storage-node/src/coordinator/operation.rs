@@ -7,13 +7,15 @@ use dynamo_core::ring::RingVersion;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::Attempt as WriteAttempt;
 use dynamo_core::versions::messages::coordinate::{
-    EditMessage, GetMessage, GetResponse, PutMessage, PutResponse,
+    ContentDto, EditMessage, GetMessage, GetResponse, PutMessage, PutResponse,
 };
 use service_kit::http::error::Problem;
+use service_kit::telemetry::trace::TraceId;
 
 use super::get;
 use super::group::Group;
 use super::request::Request;
+use super::timeline::Report;
 use super::write::{ClientWrite, Kind, write};
 use crate::node::Node;
 
@@ -26,6 +28,7 @@ pub struct Attempt {
     /// The ring with which the sender chose this node.
     pub ring: Option<RingVersion>,
     pub write: WriteAttempt,
+    pub trace_id: Option<TraceId>,
 }
 
 /// Coordinates a get.
@@ -34,9 +37,13 @@ pub async fn get(
     attempt: Attempt,
     message: &GetMessage,
 ) -> Result<(GetResponse, Vec<Bytes>), Problem> {
-    let Attempt { group, deadline, ring, .. } = attempt;
-    let request = Request::new(node, group, &message.bucket, message.key.clone(), deadline, ring)?;
-    get::get(node, &Arc::new(request), message).await
+    let Attempt { group, deadline, ring, trace_id, .. } = attempt;
+    let request =
+        Arc::new(Request::new(node, group, &message.bucket, message.key.clone(), deadline, ring)?);
+    let report = Report::begin(node, &request, "get", trace_id, 0);
+    let result = get::get(node, &request, message).await;
+    report.end(&result);
+    result
 }
 
 /// Coordinates a put or a delete.
@@ -67,8 +74,13 @@ async fn coordinate(
     attempt: Attempt,
     incoming: ClientWrite,
 ) -> Result<(PutResponse, Vec<Bytes>), Problem> {
-    let Attempt { group, deadline, ring, write: attempt } = attempt;
+    let Attempt { group, deadline, ring, write: attempt, trace_id } = attempt;
     let message = &incoming.message;
-    let request = Request::new(node, group, &message.bucket, message.key.clone(), deadline, ring)?;
-    write(node, &Arc::new(request), incoming, attempt).await
+    let request =
+        Arc::new(Request::new(node, group, &message.bucket, message.key.clone(), deadline, ring)?);
+    let name = if matches!(message.content, ContentDto::Tombstone) { "delete" } else { "put" };
+    let report = Report::begin(node, &request, name, trace_id, incoming.body.len());
+    let result = write(node, &request, incoming, attempt).await;
+    report.end(&result);
+    result
 }

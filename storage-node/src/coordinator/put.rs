@@ -15,11 +15,13 @@ use dynamo_core::versions::apply::put::Minted;
 use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult};
 use dynamo_core::versions::record::Record;
 use service_kit::http::error::ErrorCode;
+use service_kit::telemetry::hosts::host_name;
 use tracing::Instrument;
 
 use super::driver::{Operation, Run, drive};
 use super::get::failure_of;
 use super::request::Request;
+use super::timeline::Stage;
 use crate::freshness::Answers;
 use crate::limits::{KEEP_HINT_TIME, SIZE_WARNING_INTERVAL};
 use crate::node::{Node, store_code};
@@ -99,6 +101,16 @@ impl Operation for Put {
         };
         self.note_stored(&event, node);
         let now = node.clock.mono();
+        let timeline = &self.request.timeline;
+        match &event {
+            PutEvent::LocalDone | PutEvent::LocalFailed(_) => {
+                timeline.ended(Stage::Write, node.me, now)
+            }
+            PutEvent::Acked { from, .. } | PutEvent::Failed { from, .. } => {
+                timeline.ended(Stage::Write, *from, now)
+            }
+            _ => {}
+        }
         if self.is_strict && event == PutEvent::LocalDone {
             self.op.on_event(PutEvent::Owners(self.request.own_owners(node)), |_| false, now);
         }
@@ -159,6 +171,7 @@ impl Put {
             PutProgress::Done(Ok(())) => Event::Op(PutEvent::LocalDone),
             PutProgress::Done(Err(error)) => Event::Op(PutEvent::LocalFailed(local_failure(error))),
         });
+        self.request.timeline.sent(Stage::Write, run.node().me, run.node().clock.mono());
         run.node().store.put(request, Box::new(listener));
     }
 
@@ -172,7 +185,8 @@ impl Put {
         match node.hints.keep_reference(object, for_node, by).await {
             Ok(()) => node.handoff.noted(for_node, node.clock.mono()),
             Err(error) => {
-                tracing::warn!(%error, target = %for_node, "a hint by reference was not stored");
+                let host = host_name(for_node);
+                tracing::warn!(%error, host, target = %for_node, "a hint by reference was not stored");
             }
         }
     }
@@ -190,6 +204,7 @@ impl Put {
         let reply = Box::new(run.listener(move |result| Event::Op(event_of(to, result))));
         let event = |report| Event::Op(PutEvent::Owners(report));
         let on_owners = self.is_strict.then(|| self.request.on_owners(to, run.listener(event)));
+        self.request.timeline.sent(Stage::Write, to, run.node().clock.mono());
         run.node().peers.send(to, op, self.op.replication_deadline(), on_owners, reply);
     }
 

@@ -15,11 +15,12 @@ use dynamo_core::time::Mono;
 use service_kit::http::error::{ErrorCode, Problem};
 
 use super::group::Group;
+use super::timeline::Timeline;
 use crate::node::Node;
 use crate::peers::sender::OnOwners;
 
 /// A client request at its coordinator.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub struct Request {
     /// The operations that came with it.
     pub group: Arc<Group>,
@@ -36,6 +37,7 @@ pub struct Request {
     pub deadline: Mono,
     /// The ring with which the sender chose this node.
     pub senders_ring: Option<RingVersion>,
+    pub(super) timeline: Timeline,
 }
 
 impl Request {
@@ -59,7 +61,8 @@ impl Request {
         let started = node.clock.mono();
         let deadline =
             deadline.unwrap_or_else(|| started.plus(Duration::from_millis(TIMEOUT_MS_DEFAULT)));
-        Ok(Self { group, view, object, props, replicas, started, deadline, senders_ring })
+        let timeline = Timeline::default();
+        Ok(Self { group, view, object, props, replicas, started, deadline, senders_ring, timeline })
     }
 
     /// True if the sender used the ring that this node uses.

@@ -9,7 +9,10 @@ use dynamo_core::operators::messages::peers::{PeerMark, PeerSight};
 use dynamo_core::requests::failure_detector::{FailureDetector, FailureKind, PeerChange};
 use dynamo_core::time::Mono;
 use parking_lot::Mutex;
+use prometheus::Registry;
+use service_kit::metrics::MetricsError;
 use service_kit::rng::OsEntropy;
+use service_kit::telemetry::hosts::{DownPeers, host_name};
 use tokio::sync::Notify;
 
 use super::times::PeerTimes;
@@ -22,20 +25,22 @@ pub struct PeerHealth {
     recovered: Mutex<BTreeSet<NodeId>>,
     wake: Notify,
     metrics: PeerMetricsSet,
+    down: DownPeers,
     /// Recent response times of the peers.
     pub times: PeerTimes,
 }
 
 impl PeerHealth {
     /// Creates a detector that considers every peer up.
-    pub fn new(metrics: PeerMetricsSet) -> Self {
-        Self {
+    pub fn register(metrics: PeerMetricsSet, registry: &Registry) -> Result<Self, MetricsError> {
+        Ok(Self {
             view: Mutex::new(FailureDetector::new()),
             recovered: Mutex::default(),
             wake: Notify::new(),
             times: PeerTimes::new(metrics.p99.clone()),
             metrics,
-        }
+            down: DownPeers::register(registry)?,
+        })
     }
 
     /// Reads the failure detector, for example to start an operation.
@@ -88,6 +93,7 @@ impl PeerHealth {
     /// Forgets peers that are not part of the ring any more.
     pub fn retain(&self, keep: impl Fn(NodeId) -> bool) {
         self.view.lock().retain(&keep);
+        self.down.retain(&keep);
         self.times.retain(keep);
     }
 
@@ -121,15 +127,16 @@ impl PeerHealth {
 
     fn note(&self, change: Option<PeerChange>) {
         let Some(PeerChange { node, up }) = change else { return };
+        self.down.update(node, &self.view.lock());
         if up {
-            tracing::info!(%node, "a peer is reachable again");
+            tracing::info!(host = host_name(node), %node, "a peer is reachable again");
             self.metrics.came_up.inc();
             self.metrics.up.inc();
             self.metrics.down.dec();
             self.recovered.lock().insert(node);
             self.wake.notify_one();
         } else {
-            tracing::warn!(%node, "a peer is not reachable");
+            tracing::warn!(host = host_name(node), %node, "a peer is not reachable");
             self.metrics.went_down.inc();
             self.metrics.up.dec();
             self.metrics.down.inc();

@@ -31,6 +31,7 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use service_kit::header_name;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::peer::{LastHeader, NotSentReason, PeerClient, PeerError, PeerRequest};
+use service_kit::telemetry::hosts::host_name;
 use service_kit::telemetry::trace;
 use service_kit::time::Clock;
 use tracing::Span;
@@ -307,7 +308,7 @@ impl Inner {
             if ops > 1 && matches!(error, FrameError::HeaderTooLong) {
                 return refused(ErrorCode::PayloadTooLarge);
             }
-            tracing::error!(%error, %node, "a replica message could not be encoded");
+            tracing::error!(%error, host = host_name(node), %node, "a replica message could not be encoded");
             refused(ErrorCode::BadFrame)
         })?;
         let started = self.clock.mono();
@@ -316,7 +317,7 @@ impl Inner {
         let waited = self.clock.mono().since(started);
         let answer = answer.map_err(|error| self.judge(node, &error, waited))?;
         decode_response_with_owners(answer, ops).map_err(|error| {
-            tracing::warn!(%error, %node, "a peer's response does not match the request");
+            tracing::warn!(%error, host = host_name(node), %node, "a peer's response does not match the request");
             refused(ErrorCode::BadFrame)
         })
     }

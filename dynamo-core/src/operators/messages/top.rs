@@ -39,6 +39,28 @@ impl std::ops::AddAssign for Traffic {
     }
 }
 
+/// HTTP requests, batch items and Redis commands, and those of them that did not succeed.
+#[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
+pub struct RequestRates {
+    /// The number of routers in the sum. Those of 0.5.0 report no rates.
+    pub routers: u64,
+    /// The longest time over which one of them has averaged.
+    pub window_s: u64,
+    pub per_s: f64,
+    pub failed_per_s: f64,
+    pub abandoned_per_s: f64,
+}
+
+impl std::ops::AddAssign for RequestRates {
+    fn add_assign(&mut self, other: Self) {
+        self.routers = self.routers.saturating_add(other.routers);
+        self.window_s = self.window_s.max(other.window_s);
+        self.per_s += other.per_s;
+        self.failed_per_s += other.failed_per_s;
+        self.abandoned_per_s += other.abandoned_per_s;
+    }
+}
+
 /// One key, bucket or API key. Its rates are lower bounds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct TopRow {
@@ -65,6 +87,8 @@ pub struct Top {
     pub window_s: u64,
     /// All traffic, listed or not.
     pub total: Traffic,
+    #[serde(default)]
+    pub requests: RequestRates,
     pub keys: Vec<TopRow>,
     pub buckets: Vec<TopRow>,
     pub api_keys: Vec<TopRow>,
@@ -80,6 +104,7 @@ impl Top {
         self.routers.extend(other.routers);
         self.window_s = self.window_s.max(other.window_s);
         self.total += other.total;
+        self.requests += other.requests;
         self.keys.extend(other.keys);
         self.buckets.extend(other.buckets);
         self.api_keys.extend(other.api_keys);

@@ -18,7 +18,6 @@ use service_kit::http::admission::Slot;
 use service_kit::http::body::ByteReservation;
 use service_kit::http::error::{ErrorCode, Outcome, Problem, is_behind_retrying_proxy};
 use tokio::task::{JoinError, JoinSet};
-use tracing::{Instrument, Span};
 
 use super::answer;
 use crate::answer::read::absent;
@@ -28,7 +27,8 @@ use crate::limits::{
     BATCH_PARALLEL_MAX, BATCH_SMALL_LINE_BYTES, BATCH_WAITING_BYTES_MAX, BATCH_WRITE_BYTES,
 };
 use crate::metrics::OperationKind;
-use crate::operations::{Get, Operation};
+use crate::operations::{Get, Operation, Origin};
+use crate::outcomes::{Measurement, Protocol};
 use crate::refused::Refused;
 use crate::state::App;
 
@@ -71,7 +71,6 @@ pub(super) struct Batch {
     bytes: usize,
     /// Number of writes without a line.
     writes_left: usize,
-    span: Span,
     /// The memory of the values of the writes, until these are done.
     body: Option<InFlight<App>>,
 }
@@ -121,7 +120,6 @@ impl Batch {
             lines,
             bytes: 0,
             writes_left,
-            span: Span::current(),
             body: Some(body),
         }
     }
@@ -167,18 +165,20 @@ impl Batch {
             };
             let Some(Waiting { index, item, .. }) = self.waiting.pop_front() else { return };
             self.has_begun = true;
+            let measurement = self.shared.measure(&item);
             match admitted {
                 Ok(slot) => {
                     let shared = Arc::clone(&self.shared);
                     let work = async move {
-                        let progress = shared.run(item, has_turn).await;
+                        let progress = shared.run(item, has_turn, measurement).await;
                         drop(slot);
                         (index, progress)
                     };
                     // Boxed, because a task is copied several times until it runs.
-                    self.running.spawn(Box::pin(work).instrument(self.span.clone()));
+                    self.running.spawn(Box::pin(work));
                 }
                 Err(problem) => {
+                    measurement.end(problem.status().is_server_error());
                     self.writes_left -= usize::from(is_write);
                     self.place(index, self.shared.refused(problem.into(), is_write));
                 }
@@ -244,7 +244,22 @@ impl Batch {
     }
 }
 
+impl Drop for Batch {
+    /// Counts the items that have not begun as abandoned.
+    fn drop(&mut self) {
+        for waiting in &self.waiting {
+            let mut abandoned = self.shared.measure(&waiting.item);
+            abandoned.began = Some(self.shared.call().started());
+        }
+    }
+}
+
 impl BatchContext {
+    fn measure(&self, item: &Operation) -> Measurement {
+        let measurement = self.app.outcomes.begin(Protocol::Batch, item.kind());
+        measurement.with_headers(self.call().headers())
+    }
+
     fn call(&self) -> Call<'_> {
         Call::of(&self.app, &self.head)
     }
@@ -286,14 +301,16 @@ impl BatchContext {
     }
 
     /// Does one item. `has_turn` if its line is the next to be sent.
-    async fn run(&self, item: Operation, has_turn: bool) -> Progress {
+    async fn run(&self, item: Operation, has_turn: bool, mut measurement: Measurement) -> Progress {
         let (operation, began) = (item.kind(), self.app.clock.mono());
         let again = match &item {
             Operation::Get(get) if !has_turn => Some(get.clone()),
             _ => None,
         };
         let is_get = operation == OperationKind::Get;
-        let text = self.app.run(item, self.call().origin()).await.and_then(|found| {
+        let call = self.call();
+        let origin = Origin { started: began, ..call.origin() };
+        let text = self.app.run(item, origin).await.and_then(|found| {
             match (is_get, found.versions.siblings.is_empty()) {
                 (true, true) => Err(absent(&found)),
                 (true, false) => Ok(answer::read(&found)?),
@@ -305,6 +322,7 @@ impl BatchContext {
             && text.len() > BATCH_SMALL_LINE_BYTES
         {
             let Ok(room) = self.app.read_ahead.reserve(text.len()) else {
+                measurement.cancel();
                 return Progress::NoRoom(again);
             };
             memory = Some(room);
@@ -313,6 +331,7 @@ impl BatchContext {
             text.as_ref().map_or_else(|refused| refused.problem.status(), |_| StatusCode::OK);
         let took = self.app.clock.mono().since(began);
         self.app.metrics.batch.answered(operation, took, status);
+        measurement.end(status.is_server_error());
         let line = text
             .map_or_else(|refused| self.refused(refused, !is_get), |text| Line { text, memory });
         if is_get { Progress::Read(line) } else { Progress::Written(line) }
