@@ -316,6 +316,8 @@ step('hundreds of nodes and 1,024 partitions stay usable', async () => {
   await sees('#nodes tbody tr', /node-300/);
   assert.equal(await page.locator('#nodes tbody tr').count(), 300);
   await assertNoHostWarns(page, 300);
+  const arcs = await page.locator('#ring-picture .slices path:first-child').evaluateAll((paths) => paths.map((path) => path.getAttribute('d').split('M').length - 1));
+  assert.deepEqual(new Set(arcs), new Set([1]), 'each owner has one arc');
   await sees('.figure', /Release0\.2\.0 on 295 of 300 hosts.*0\.1\.0: node-8.*earlier: node-9/);
   await sees('.figure', /▲ fullest: node-13, 95 %/);
   await sees('.figure', /Objects.*an estimate/);

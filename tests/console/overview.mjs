@@ -52,6 +52,7 @@ export function overviewSteps(browser, cluster) {
       await plot.hover({ position: { x: (await plot.boundingBox()).width - 3, y: 20 } });
       await browser.sees('.chart h3', / at \d\d:\d\d:\d\d/);
       await page.mouse.move(0, 0);
+      await browser.sees('#requests-head', /none fail at 3 routers/);
       await browser.sees('#router-requests tr', /^Reads[1-9]/);
       await browser.sees('#nodes', /operations/);
       // The picture of the docs has a full minute.

@@ -22,9 +22,11 @@ const steps = [
     await page.goto(`${browser.origin}/console/#overview`);
     await browser.sees('dialog[open]', /requires an API key/);
     assert.equal(await page.locator('#nodes tbody tr', { hasText: /host-/ }).count(), 0);
+    await browser.sees('#freshness', /not signed in/);
+    assert.equal(await page.locator('.bad:visible').count(), 0);
     await browser.shoot('key-asked');
     await use('atoll_nobody_nothing');
-    await browser.sees('dialog[open]', /requires an API key/);
+    await browser.sees('dialog[open]', /wrong, expired or revoked/);
     browser.forgive();
   }],
   ['a key is taken, sent, and kept for the tab', async () => {

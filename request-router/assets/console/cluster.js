@@ -15,6 +15,7 @@ export const sources = {
   transfers: new Source('transfers', 'v1/transfers', { every: 3000, wanted: on('movement') }),
   stats: new Source('stats', 'v1/stats', { every: 1000, wanted: on('overview') }),
   top: new Source('top', 'v1/admin/top', { every: 3000, wanted: on('traffic') }),
+  outcomes: new Source('outcomes', 'v1/admin/top?limit=1', { every: 3000, wanted: on('overview'), absent: {} }),
   load: new Source('load', 'v1/cluster/load', { every: 5000, wanted: on('overview') }),
   peers: new Source('peers', 'v1/cluster/peers', { every: 5000 }),
   hosts: new Source('hosts', 'v1/cluster/hosts', { every: 2000 }),
@@ -35,7 +36,7 @@ export const sources = {
 export const NAMES = {
   health: 'health', hints: 'hints', cluster: 'members', ring: 'the ring', equal: 'anti-entropy status', exchange: 'exchanges',
   transfers: 'moves', stats: 'request rates', load: 'node load', peers: 'peer latencies', plan: 'the plan',
-  top: 'traffic', hosts: 'disks and releases', buckets: 'buckets', regions: 'regions',
+  top: 'traffic', outcomes: 'failure rates', hosts: 'disks and releases', buckets: 'buckets', regions: 'regions',
 };
 
 export function start() {

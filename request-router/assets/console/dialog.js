@@ -40,7 +40,7 @@ export const confirm = (title, content, action, kind) => form(title, content, { 
 // Asks for an API key. True where it was changed.
 export async function askForKey(why) {
   const known = key.get();
-  const field = h('input', { type: 'password', name: 'key', autocomplete: 'off', spellcheck: 'false', autofocus: true });
+  const field = h('input', { type: 'password', name: 'key', autocomplete: 'off', spellcheck: 'false', autofocus: true, pattern: '[ -~]*', title: 'An API key has only ASCII characters' });
   field.value = known ?? '';
   const content = [
     why && h('p.note.warn', {}, why),

@@ -1,6 +1,6 @@
 // Puts the page together: which part is in view, and drawing it when something has changed.
 
-import { keyWanted } from './api.js';
+import { key, keyWanted } from './api.js';
 import { sources, show, start } from './cluster.js';
 import { askForKey, isOpen } from './dialog.js';
 import { h, put } from './dom.js';
@@ -93,7 +93,8 @@ async function typeKey(why) {
 let refused = 0;
 keyWanted.addEventListener('wanted', ({ detail }) => {
   refused += 1;
-  if (refused === 1) typeKey(detail.status === 401 ? 'This cluster requires an API key.' : `The key does not allow this: ${detail.message}`);
+  const unauthorized = key.get() ? 'This API key is wrong, expired or revoked.' : 'This cluster requires an API key.';
+  if (refused === 1) typeKey(detail.status === 401 ? unauthorized : `The key does not allow this: ${detail.message}`);
 });
 
 document.addEventListener('click', (event) => {

@@ -7,7 +7,7 @@ import { hostsCard } from './hosts.js';
 import { nodeTable } from './nodes.js';
 import { outcomeNote, regionTable } from './regions.js';
 import { requestsCard, showRequests } from './requests.js';
-import { PartitionTable, describe, highlight, mark, partitionAt, picture } from './ring.js';
+import { PartitionTable, describe, drawingOrder, highlight, isGrouped, mark, partitionAt, picture } from './ring.js';
 
 let drawn = null;
 let selected = null;
@@ -72,7 +72,7 @@ function showRing(about, zones) {
     showTable();
   }
   const waiting = now.partitions.flat().filter((entry) => !entry.holds).length;
-  put(document.getElementById('ring-words'), `${plural(now.partitions.length, 'partition')}, ${plural(now.n, 'replica')} each${waiting ? `, ${number(waiting)} pending` : ''}`);
+  put(document.getElementById('ring-words'), `${plural(now.partitions.length, 'partition')}, ${plural(now.n, 'replica')} each${isGrouped(now.partitions.length) ? ', grouped by host' : ''}${waiting ? `, ${number(waiting)} pending` : ''}`);
   const owned = new Map();
   for (const id of now.owners) owned.set(id, (owned.get(id) ?? 0) + 1);
   const members = entries.map(about).sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }));
@@ -87,11 +87,12 @@ function showRing(about, zones) {
 
 function drawRing(holder, now, about) {
   const count = now.partitions.length;
+  const order = drawingOrder({ ...now, about });
   const svg = picture({ ...now, about, id: 'now', label: `The ring: ${plural(count, 'partition')} by node` });
   const say = h('div.ring-say', { 'aria-hidden': 'true' });
   const select = (partition) => {
     selected = partition;
-    mark(svg, count, partition);
+    mark(svg, order, partition);
     const words = partition === null ? 'Point at a partition, or use the arrow keys' : describe(partition, now.partitions[partition], about);
     slider.setAttribute('aria-valuetext', words);
     slider.setAttribute('aria-valuenow', partition ?? 0);
@@ -110,7 +111,7 @@ function drawRing(holder, now, about) {
   };
   const slider = h('div.ring-frame', {
     role: 'slider', tabindex: 0, 'aria-label': 'Partition', 'aria-valuemin': 0, 'aria-valuemax': count - 1,
-    onpointermove: (event) => select(partitionAt(svg, count, event)), onpointerleave: () => select(null), onkeydown,
+    onpointermove: (event) => select(partitionAt(svg, order, event)), onpointerleave: () => select(null), onkeydown,
   }, svg, say);
   const focused = holder.contains(document.activeElement);
   holder.replaceChildren(slider);

@@ -6,10 +6,17 @@ import { number, plural } from './format.js';
 
 const RESULTS = { record: ['ok', 'found'], absent: ['none', 'not found'] };
 
+// The read is the newest evidence. A router notices a dead host only when it sends it requests.
+function isReachable(entry, replica, byId) {
+  if (replica && !['not_asked', 'waiting'].includes(replica.result)) return !['unreachable', 'timeout'].includes(replica.result);
+  return byId.get(entry.node)?.reachable ?? entry.reachable;
+}
+
 export function placement(place, found) {
   const { byId } = nodes();
   const replicas = new Map((found?.replicas ?? []).map((replica) => [replica.node, replica]));
-  const answered = [...replicas.values()].filter((replica) => replica.result in RESULTS);
+  // A fallback has only the writes since the outage, and is never repaired.
+  const answered = [...replicas.values()].filter((replica) => replica.result in RESULTS && !replica.fallback_for);
   const digests = new Set(answered.map((replica) => replica.digest ?? 'nothing'));
   const dots = [...new Set([...replicas.values()].flatMap((replica) => replica.siblings ?? []))].sort();
   // Fallbacks that took no part are counted, not listed.
@@ -24,7 +31,7 @@ export function placement(place, found) {
         h('span.name', {}, swatch(byId.get(entry.node)?.color ?? 'var(--quiet)', entry.role === 'fallback'), h('b', {}, entry.name ?? entry.node)),
         entry.zone ?? '–',
         replica?.fallback_for ? `fallback for ${nameOf(replica.fallback_for, byId)}` : role,
-        entry.reachable ? state('ok', 'reachable') : state(awayKind(), 'unreachable'),
+        isReachable(entry, replica, byId) ? state('ok', 'reachable') : state(awayKind(), 'unreachable'),
         entry.holder ? 'complete' : h('span.quiet', {}, entry.role === 'primary' ? 'pending' : 'no'),
         replica ? state(...(RESULTS[replica.result] ?? [awayKind(), replica.result])) : h('span.quiet', {}, 'not queried'),
         h('span.dots', {}, (replica?.siblings ?? []).map((dot) => h('code.dot', { title: `written as ${dot}`, class: `dot-${dots.indexOf(dot) % 6}` }, letter(dots.indexOf(dot))))),

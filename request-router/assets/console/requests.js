@@ -4,7 +4,7 @@
 import { Chart, GAP_MS, Trail, periodOf } from './charts.js';
 import { hostsOf, sources } from './cluster.js';
 import { h, put, table } from './dom.js';
-import { latency, number, rate } from './format.js';
+import { latency, number, plural, rate } from './format.js';
 
 // With more hosts, the charts show operations, and the slowest and the median host.
 const SERIES_MAX = 8;
@@ -18,7 +18,7 @@ const OPERATIONS = {
   put: { name: 'Writes', counter: 'puts', color: 'var(--scalar)' },
   delete: { name: 'Deletes', counter: 'deletes', color: 'var(--quiet)' },
 };
-const SUMS = ['requests', 'gets', 'puts', 'deletes', 'failed'];
+const SUMS = ['requests', 'gets', 'puts', 'deletes'];
 
 const perSecond = (value) => (value === undefined ? '–' : `${rate(value)}/s`);
 const rates = new Chart(new Trail(), { title: 'Whole cluster', format: perSecond, stacked: true, empty: 'Collecting data …' });
@@ -61,10 +61,9 @@ export function showRequests(byId, rerender) {
   const each = hosts.length <= SERIES_MAX && hosts.map(({ node, name, color }) => ({ name, color, of: (values) => values.get(node) }));
   const ranked = (share) => (values) => [...values.values()].sort((one, other) => one - other)[Math.floor(share * (values.size - 1))];
   const choice = (value, text) => h('button', { type: 'button', 'aria-pressed': String(byHost === value), onclick: () => { byHost = value; rerender(); } }, text);
-  const failed = rates.trail.points.at(-1)?.values.get('failed');
   put(document.getElementById('requests-head'),
     h('h2', { id: 'requests-title' }, 'Requests'),
-    h('p.small', { class: failed ? 'bad-text' : 'quiet' }, failed ? `${perSecond(failed)} fail` : failed === 0 && 'none fail'),
+    outcomes(),
     each && h('div.choice', { role: 'group', 'aria-label': 'Rate' }, choice(true, 'by host'), choice(false, 'by operation')));
   const period = periodOf([rates.trail, latencies.trail]);
   rates.draw((byHost && each) || Object.values(OPERATIONS).map(({ name, counter, color }) => ({ name, color, of: (values) => values.get(counter) })), period);
@@ -72,15 +71,26 @@ export function showRequests(byId, rerender) {
   put(document.getElementById('router-requests'), routerTable());
 }
 
+// What the clients of all routers get, as in `atoll top`. It needs the scope `admin`.
+function outcomes() {
+  const requests = sources.outcomes.data?.requests;
+  if (!requests?.per_s) return null;
+  const shares = ['failed', 'abandoned'].filter((name) => requests[`${name}_per_s`] > 0)
+    .map((name) => `${(100 * requests[`${name}_per_s`] / requests.per_s).toFixed(2)} % ${name}`);
+  return h('p.small', { class: shares.length > 0 ? 'bad-text' : 'quiet' }, `${shares.join(', ') || 'none fail'} at ${plural(requests.routers, 'router')}`);
+}
+
+const badCount = (count = 0) => h('span', { class: count ? 'bad-text' : '' }, number(count));
+
 function routerTable() {
   const { data, error } = sources.stats;
   if (!data) return h('p.quiet', {}, error ? 'Could not load the statistics of this router.' : 'Loading rates …');
   return table({
     caption: `Requests at this router over ${data.window_s} seconds`, compact: true,
-    columns: [{ head: 'At this router' }, ...['Rate', 'Errors', 'p50', 'p99', 'p99.9'].map((head) => ({ head, num: true }))],
+    columns: [{ head: 'At this router' }, ...['Rate', 'Failed', 'Abandoned', 'p50', 'p99', 'p99.9'].map((head) => ({ head, num: true }))],
     rows: data.operations.map((one) => ({
       key: one.operation,
-      cells: [OPERATIONS[one.operation].name, perSecond(one.per_s), h('span', { class: one.errors ? 'bad-text' : '' }, number(one.errors)), latency(one.p50_ms), latency(one.p99_ms), latency(one.p999_ms)],
+      cells: [OPERATIONS[one.operation].name, perSecond(one.per_s), badCount(one.errors), badCount(one.abandoned), latency(one.p50_ms), latency(one.p99_ms), latency(one.p999_ms)],
     })),
   });
 }

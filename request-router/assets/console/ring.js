@@ -1,6 +1,6 @@
 // The ring as a picture: one turn is the hash space. The outer band shows the zone of each
 // partition's first node, the bands within its replicas in order. What a node is to have and does
-// not hold yet is hatched.
+// not hold yet is hatched. Partitions that would be too thin to see are grouped by their replicas.
 
 import { h, put } from './dom.js';
 import { number } from './format.js';
@@ -9,8 +9,23 @@ const OUTER = 100;
 const ZONES = [96.5, OUTER];
 const BANDS = [54, 94.5];
 
-// Above so many partitions there is no room for gaps between them.
-const GAPS_MAX = 256;
+// Above so many partitions, a single one is too thin to see.
+const SINGLE_MAX = 128;
+
+export const isGrouped = (count) => count > SINGLE_MAX;
+
+// The partitions in the order in which they are drawn.
+export function drawingOrder({ partitions, about, moved = null }) {
+  const order = [...partitions.keys()];
+  if (!isGrouped(order.length)) return order;
+  const keys = partitions.map((entries, partition) => [
+    about(entries[0]?.node).zone, ...entries.map(({ node }) => about(node).name), ...entries.map((entry) => isPending(partition, entry, moved)),
+  ].join(' '));
+  const { compare } = new Intl.Collator('en', { numeric: true });
+  return order.sort((one, other) => compare(keys[one], keys[other]));
+}
+
+const isPending = (partition, entry, moved) => (moved ? moved.has(`${partition} ${entry.node}`) : !entry.holds);
 
 // Outer and inner radius of the band of each replica; the first one is the widest.
 function bands(n) {
@@ -37,19 +52,20 @@ function piece([inner, outer], from, to) {
 }
 
 // All pieces of one kind as one path: `at` gives the kind of a partition, or null.
-function paths(count, band, at) {
-  const gap = count <= GAPS_MAX ? Math.min(0.0012, 0.12 / count) : 0;
+function paths(order, band, at) {
+  const count = order.length;
+  const gap = isGrouped(count) ? 0 : Math.min(0.0012, 0.12 / count);
   const found = new Map();
   let from = 0;
-  for (let partition = 0; partition < count; partition += 1) {
+  for (const [position, partition] of order.entries()) {
     const kind = at(partition);
     // Without gaps, neighbours of one kind are one piece.
-    if (gap === 0 && partition + 1 < count && at(partition + 1) === kind) continue;
+    if (gap === 0 && position + 1 < count && at(order[position + 1]) === kind) continue;
     if (kind !== null) {
-      const text = piece(band, from / count + gap / 2, (partition + 1) / count - gap / 2);
+      const text = piece(band, from / count + gap / 2, (position + 1) / count - gap / 2);
       found.set(kind, (found.get(kind) ?? '') + text);
     }
-    from = partition + 1;
+    from = position + 1;
   }
   return found;
 }
@@ -57,7 +73,7 @@ function paths(count, band, at) {
 // The picture. `partitions`: for each its list of {node, holds}; `about(id)`: {name, color,
 // zone, zoneColor, reachable}.
 export function picture({ partitions, n, about, id, label, moved = null }) {
-  const count = partitions.length;
+  const order = drawingOrder({ partitions, about, moved });
   const groups = new Map();
   const group = (node) => {
     if (!groups.has(node)) {
@@ -68,19 +84,19 @@ export function picture({ partitions, n, about, id, label, moved = null }) {
   const hatched = [];
   bands(n).forEach((band, place) => {
     const at = (partition) => partitions[partition][place]?.node ?? null;
-    for (const [node, d] of paths(count, band, at)) group(node).append(h('path', { d }));
+    for (const [node, d] of paths(order, band, at)) group(node).append(h('path', { d }));
     const waits = (partition) => {
       const entry = partitions[partition][place];
-      return entry && (moved ? moved.has(`${partition} ${entry.node}`) : !entry.holds) ? 'waits' : null;
+      return entry && isPending(partition, entry, moved) ? 'waits' : null;
     };
-    for (const d of paths(count, band, waits).values()) hatched.push(h('path.hatched', { d, fill: `url(#${id}-hatch)` }));
+    for (const d of paths(order, band, waits).values()) hatched.push(h('path.hatched', { d, fill: `url(#${id}-hatch)` }));
   });
   const zones = new Map();
   const zone = (partition) => {
     const first = partitions[partition][0];
     return first ? about(first.node).zoneColor : null;
   };
-  for (const [color, d] of paths(count, ZONES, zone)) zones.set(color, d);
+  for (const [color, d] of paths(order, ZONES, zone)) zones.set(color, d);
   return h('svg.ring', { viewBox: '-104 -104 208 208', role: 'img', 'aria-label': label },
     h('defs', {}, h('pattern', { id: `${id}-hatch`, width: '2.6', height: '2.6', patternUnits: 'userSpaceOnUse', patternTransform: 'rotate(45)' },
       h('rect.hatch-ground', { width: '2.6', height: '2.6' }), h('line.hatch-line', { x1: '0.7', y1: '0', x2: '0.7', y2: '2.6' }))),
@@ -90,20 +106,21 @@ export function picture({ partitions, n, about, id, label, moved = null }) {
 }
 
 // The partition under the pointer, or null.
-export function partitionAt(svg, count, event) {
+export function partitionAt(svg, order, event) {
   const box = svg.getBoundingClientRect();
   const x = ((event.clientX - box.left) / box.width - 0.5) * 208;
   const y = ((event.clientY - box.top) / box.height - 0.5) * 208;
   const radius = Math.hypot(x, y);
   if (radius < BANDS[0] - 2 || radius > OUTER + 4) return null;
   const turn = (Math.atan2(y, x) / (2 * Math.PI) + 1.25) % 1;
-  return Math.min(count - 1, Math.floor(turn * count));
+  return order[Math.min(order.length - 1, Math.floor(turn * order.length))];
 }
 
 // Marks one partition, or none.
-export function mark(svg, count, partition) {
+export function mark(svg, order, partition) {
+  const [position, count] = [order.indexOf(partition), order.length];
   const cursor = svg.querySelector('.cursor');
-  cursor.setAttribute('d', partition === null ? '' : piece([BANDS[0] - 1, OUTER + 1.5], partition / count, (partition + 1) / count));
+  cursor.setAttribute('d', partition === null ? '' : piece([BANDS[0] - 1, OUTER + 1.5], position / count, (position + 1) / count));
 }
 
 // Highlights the partitions of one node, or none.

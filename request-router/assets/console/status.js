@@ -103,7 +103,18 @@ function speak(failing) {
   put(document.getElementById('spoken'), words);
 }
 
+// A missing key is no fault of the cluster, so the page shows nothing else.
+function showLogin() {
+  const words = 'Enter an API key to see this cluster.';
+  put(document.getElementById('spoken'), words);
+  put(document.getElementById('freshness'), state('none', 'not signed in'));
+  put(document.getElementById('alarms'), h('div.note', { 'data-key': 'login' }, h('p', {}, words), h('button', { type: 'button', 'data-act': 'key' }, 'Sign in')));
+}
+
 export function showStatus() {
+  const needsKey = Object.values(sources).some((source) => source.needed && source.error?.status === 401);
+  for (const id of ['strip', 'content']) document.getElementById(id).hidden = needsKey;
+  if (needsKey) return showLogin();
   const failing = trouble();
   speak(failing);
   put(document.getElementById('strip'), tiles());
