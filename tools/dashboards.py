@@ -5,7 +5,6 @@ import pathlib
 
 from tools.panels import Panel, dashboard, quantiles, runbook_base, stat, text
 
-KV = 'route=~"/v1/kv/.*",@'
 OURS = 'container=~"request-router|storage-node|membership-svc|anti-entropy-worker",@'
 BAD_IF_ANY = (("green", None), ("red", 1))
 WARN_IF_ANY = (("green", None), ("orange", 1))
@@ -29,35 +28,33 @@ def share(le: str) -> str:
     return (f'1 - sum(rate(atoll_versions_per_read_bucket{{le=~"{le}([.]0)?",@}}[R])) / sum(rate(atoll_versions_per_read_count{{@}}[R]))')
 
 
-# Object requests per second over both protocols. A cluster may have either one alone.
-REQUESTS = f"sum(rate(atoll_http_requests_total{{{KV}}}[R]) or rate(atoll_redis_commands_total{{@}}[R]))"
-FAILED = (f'sum(rate(atoll_http_requests_total{{{KV},status="5xx"}}[R]) or rate(atoll_http_overloaded_total{{{KV}}}[R])'
-          ' or rate(atoll_redis_commands_total{@,result=~"unavailable|unknown"}[R]))')
-AVAILABILITY = f"1 - ({FAILED} or vector(0)) / {REQUESTS}"
-HTTP_P999 = quantiles("atoll_http_request_seconds", matchers=KV, of=("0.999",))[0][1]
-REDIS_P999 = quantiles("atoll_redis_command_seconds", of=("0.999",))[0][1]
-P999 = f'max({HTTP_P999} or label_replace({REDIS_P999}, "protocol", "redis", "", ""))'
+REQUESTS = per_second("atoll_client_requests_total")
+ROUTER_UP = 'up{container="request-router",@}'
+# Zero while no router is up. Otherwise a stat would keep showing its last value.
+NO_ROUTER = f"0 * absent({ROUTER_UP} == 1)"
+AVAILABILITY = f"{NO_ROUTER} or " + per_second("atoll_client_requests_total", matchers='result="ok",@') + f" / {REQUESTS}"
+ABOUT_AVAILABILITY = "Share of requests without a server error or a refusal for overload, and whose client waited for the response."
+OUTAGES = ("AtollClusterDown", "AtollRequestsRefused", "AtollRedisCommandsFail", "AtollRequestsAbandoned")
 
 OVERVIEW = {
     "Now": [[
-        stat("Requests", "reqps", "Object requests and Redis commands per second, all routers.", REQUESTS),
-        stat("Availability", "percentunit", "Share of object requests and Redis commands without a server error or a refusal for overload.", AVAILABILITY, maximum=1,
-             steps=(("red", None), ("orange", 0.99), ("green", 0.999)), alerts=("AtollRequestsRefused", "AtollRedisCommandsFail")),
-        stat("p99.9", "s", "p99.9 latency of object requests over HTTP or the Redis protocol, whichever is slower.", P999,
+        stat("Requests", "reqps", "HTTP object requests, batch items and Redis commands per second, all routers.", REQUESTS),
+        stat("Availability", "percentunit", ABOUT_AVAILABILITY, AVAILABILITY, maximum=1,
+             steps=(("red", None), ("orange", 0.99), ("green", 0.999)), alerts=OUTAGES),
+        stat("p99.9", "s", "p99.9 latency of all requests, abandoned ones included.", quantiles("atoll_client_request_seconds", of=("0.999",))[0][1],
              steps=(("green", None), ("orange", 0.1), ("red", 0.3)), alerts=("AtollRequestsSlow",)),
         stat("Members", "none", "Members of the ring.", 'max(atoll_membership_nodes{status="member",@})'),
-        stat("Unreachable", "none", "Peers that at least one host cannot reach.", 'max(atoll_peers{state="down",@})', steps=BAD_IF_ANY,
-             alerts=("AtollPeerDown",)),
+        stat("Unreachable", "none", "Peers that at least one host cannot reach.", "count(group by (peer_name) (atoll_peer_down{@})) or 0 * count(atoll_peers{@})",
+             steps=BAD_IF_ANY, alerts=("AtollPeerDown",)),
         stat("Pending", "none", "Partitions whose owner does not hold the data yet.", "max(atoll_membership_partitions_pending{@})",
              steps=WARN_IF_ANY, alerts=("AtollPartitionsPending",)),
     ]],
     "Requests": [[
-        Panel("Requests by outcome", "reqps", "HTTP object requests by method and status class.",
-              ("{{method}} {{status}}", per_second("atoll_http_requests_total", "method, status", KV)), alerts=("AtollRequestsRefused",)),
-        Panel("Latency", "s", "HTTP object request latency at the routers, from request headers to response headers.",
-              *quantiles("atoll_http_request_seconds", matchers=KV), alerts=("AtollRequestsSlow",)),
-        Panel("Availability over time", "percentunit", "Share of object requests and Redis commands without a server error or a refusal for overload.",
-              ("available", AVAILABILITY), minimum=None, maximum=1, alerts=("AtollRequestsRefused", "AtollRedisCommandsFail")),
+        Panel("Requests by outcome", "reqps", "HTTP object requests, batch items and Redis commands. Client errors count as ok.",
+              ("{{protocol}} {{operation}} {{result}}", per_second("atoll_client_requests_total", "protocol, operation, result") + " > 0"), alerts=OUTAGES),
+        Panel("Latency", "s", "Latency of all requests at the routers, abandoned ones included.",
+              *quantiles("atoll_client_request_seconds"), alerts=("AtollRequestsSlow",)),
+        Panel("Availability over time", "percentunit", ABOUT_AVAILABILITY, ("available", AVAILABILITY), minimum=None, maximum=1, alerts=OUTAGES),
     ], [
         Panel("Errors by code", "reqps", "Errors by code, and whether the write may have been applied. See docs/errors.md.",
               ("{{code}}, {{outcome}}", per_second("atoll_router_refusals_total", "code, outcome") + " > 0"), alerts=("AtollRequestsRefused",)),
@@ -104,7 +101,7 @@ OVERVIEW = {
               ("puts repeated", per_second("atoll_puts_repeated_total")), ("puts known already", per_second("atoll_puts_replayed_total")),
               ("replica query timeouts", per_second("atoll_put_query_timeouts_total"))),
         Panel("Load shedding", "reqps", "Requests rejected because of overload, by pool.",
-              ("{{container}} {{pool}}", per_second("atoll_admission_shed_total", "container, pool")), alerts=("AtollShedding",)),
+              ("{{pod}} {{container}} {{pool}}", per_second("atoll_admission_shed_total", "pod, container, pool") + " > 0"), alerts=("AtollShedding",)),
     ]],
     "Load": [[
         Panel("Coordinators chosen", "reqps", "Coordinator selections by reason.",

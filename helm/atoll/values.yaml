@@ -139,6 +139,10 @@ regionLink:
   port: 7700
   ## @param regionLink.annotations Annotations of that Service
   annotations: {}
+  ## @param regionLink.ipFamilyPolicy `SingleStack`, `PreferDualStack` or `RequireDualStack`; the last two need `listenAddress`
+  ipFamilyPolicy: ""
+  ## @param regionLink.loadBalancerClass Class of a LoadBalancer; immutable
+  loadBalancerClass: ""
   ## @param regionLink.sourceRanges CIDRs from which other regions connect; empty for any
   sourceRanges: []
   ## @param regionLink.remotePorts Ports in the URLs of other regions, which the network policy opens; empty for regionLink.port
@@ -390,6 +394,10 @@ service:
   externalTrafficPolicy: ""
   ## @param service.loadBalancerSourceRanges Addresses that may use a LoadBalancer
   loadBalancerSourceRanges: []
+  ## @param service.ipFamilyPolicy `SingleStack`, `PreferDualStack` or `RequireDualStack`; the last two need `listenAddress`
+  ipFamilyPolicy: ""
+  ## @param service.loadBalancerClass Class of a LoadBalancer; immutable
+  loadBalancerClass: ""
 
 failover:
   ## @param failover.enabled Whether a pod without quorums leaves the Service while another pod can serve; needs the right to create a Role for one Lease
@@ -497,6 +505,8 @@ metrics:
     enabled: false
     ## @param metrics.prometheusRule.labels Labels that the operator selects by
     labels: {}
+    ## @param metrics.prometheusRule.disabled Alerts to leave out, such as `{AtollReadsStale: true}`
+    disabled: {}
     ## @param metrics.prometheusRule.runbookBaseUrl URL of your copy of docs/runbooks, for links in alerts and panels
     runbookBaseUrl: docs/runbooks
   dashboards:

@@ -312,7 +312,8 @@ def monitoring(r: Rendered, sources: Sources) -> None:
         pages = {a["annotations"]["runbook_url"].removesuffix(f"/{a['alert']}.md") for g in rule["spec"]["groups"] for a in g["rules"]}
         (base,) = pages
         own = runbook_base(sources.root)
-        assert rule["spec"] == yaml.safe_load(text.replace(own, base)), "the rules are not those of the file"
+        annotations = lambda spec: [a["annotations"] for g in spec["groups"] for a in g["rules"]]
+        assert annotations(rule["spec"]) == annotations(yaml.safe_load(text.replace(own, base))), "the rules are not those of the file"
         boards = [o["data"] for o in r.of("ConfigMap") if "-dashboard-" in o["metadata"]["name"]]
         assert all(base in text and (base == own or own not in text) for d in boards for text in d.values()), "links of panels"
 

@@ -47,6 +47,8 @@ READ = {
     ("docs/redis.md", "python def remember"): "migration",
     ("docs/redis.md", "python from redis"): "failover",
     ("helm/atoll/README.md", "yaml networkPolicy"): "chart",
+    ("helm/atoll/README.md", "yaml podSecurityContext"): "chart",
+    ("helm/atoll/README.md", "yaml router"): "chart",
     ("helm/atoll/README.md", "atoll keys new"): "gitops",
     ("helm/atoll/README.md", "yaml replicaCount"): "gitops",
     ("docs/generated-clients.md", "go"): "generated",

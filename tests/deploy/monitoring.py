@@ -33,7 +33,8 @@ def happen(lab: Lab) -> str:
         cluster.command("keys", "new", "expiring", "--scope", "read", "--expires", "90d")
         cluster.command("dev", "stop", "3", "--kill")
         load.progress("host 3 is dead", 60)
-        for container, series in [(WORKER, "atoll_anti_entropy_partition_behind_seconds{"), (STORAGE, "atoll_peer_p99_seconds{")]:
+        for container, series in [(WORKER, "atoll_anti_entropy_partition_behind_seconds{"), (STORAGE, "atoll_peer_p99_seconds{"),
+                                  (STORAGE, "atoll_peer_down{"), (WORKER, "atoll_peer_down{")]:
             until(f"{series} is there", 60, lambda container=container, series=series: series in cluster.scrape(1, container))
             lab.in_trouble.append((container, cluster.scrape(1, container)))
         cluster.command("dev", "start", "3")

@@ -2,12 +2,38 @@
 rule_files: [../../helm/atoll/rules/atoll.rules.yaml]
 evaluation_interval: 1m
 tests:
-  - name: AtollProcessDown fires
+  - name: AtollClusterDown fires after the pods have left discovery
     interval: 1m
     input_series:
-      - {series: 'up{namespace="shop",pod="atoll-1",container="storage-node"}', values: '0x60'}
+      - {series: 'up{namespace="shop",pod="atoll-0",container="request-router"}', values: '1x5 stale'}
+      - {series: 'up{namespace="other",pod="atoll-0",container="request-router"}', values: '1x60'}
     alert_rule_test:
-      - eval_time: 10m
+      - eval_time: 20m
+        alertname: AtollClusterDown
+        exp_alerts:
+          - exp_labels: {namespace: shop, severity: critical}
+            exp_annotations:
+              summary: "No router is up"
+              description: "Prometheus has reached no router for 2 minutes. Unless only monitoring is broken, all requests fail."
+              runbook_url: docs/runbooks/AtollClusterDown.md
+  - name: AtollClusterDown rests
+    interval: 1m
+    input_series:
+      - {series: 'up{namespace="shop",pod="atoll-0",container="request-router"}', values: '1x60'}
+      - {series: 'up{namespace="shop",pod="atoll-1",container="request-router"}', values: '0x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollClusterDown
+        exp_alerts: []
+  - name: AtollProcessDown fires once for a whole host
+    interval: 1m
+    input_series:
+      - {series: 'up{namespace="shop",pod="atoll-1",container="request-router"}', values: '1x60'}
+      - {series: 'up{namespace="shop",pod="atoll-1",container="storage-node"}', values: '0x60'}
+      - {series: 'up{namespace="shop",pod="atoll-2",container="request-router"}', values: '0x60'}
+      - {series: 'up{namespace="shop",pod="atoll-2",container="storage-node"}', values: '0x60'}
+    alert_rule_test:
+      - eval_time: 20m
         alertname: AtollProcessDown
         exp_alerts:
           - exp_labels: {namespace: shop, pod: atoll-1, container: storage-node, severity: warning}
@@ -15,16 +41,36 @@ tests:
               summary: "An Atoll process cannot be scraped"
               description: "storage-node on atoll-1 has been down for 2 minutes. Requests succeed while enough replicas remain."
               runbook_url: docs/runbooks/AtollProcessDown.md
+          - exp_labels: {namespace: shop, pod: atoll-2, severity: warning}
+            exp_annotations:
+              summary: "An Atoll process cannot be scraped"
+              description: "atoll-2 has been down for 2 minutes. Requests succeed while enough replicas remain."
+              runbook_url: docs/runbooks/AtollProcessDown.md
   - name: AtollProcessDown rests
     interval: 1m
     input_series:
-      - {series: 'up{namespace="shop",pod="atoll-1",container="storage-node"}', values: '1x60'}
+      - {series: 'up{namespace="shop",pod="atoll-1",container="request-router"}', values: '1x60'}
       - {series: 'up{container="other"}', values: '0x60'}
     alert_rule_test:
-      - eval_time: 10m
+      - eval_time: 20m
         alertname: AtollProcessDown
         exp_alerts: []
   - name: AtollRequestsRefused fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_client_requests_total{namespace="shop",protocol="http",operation="get",result="ok"}', values: '0+900x60'}
+      - {series: 'atoll_client_requests_total{namespace="shop",protocol="http",operation="get",result="failed"}', values: '0+40x60'}
+      - {series: 'atoll_client_requests_total{namespace="shop",protocol="batch",operation="get",result="failed"}', values: '0+60x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRequestsRefused
+        exp_alerts:
+          - exp_labels: {namespace: shop, severity: critical}
+            exp_annotations:
+              summary: "More than 1 % of the object requests fail"
+              description: "10% of object requests and batch items fail with 5xx or 429 `overloaded`. See `atoll_router_refusals_total` for error codes, and `atoll health` for partitions without a quorum."
+              runbook_url: docs/runbooks/AtollRequestsRefused.md
+  - name: AtollRequestsRefused fires for routers of 0.5.0
     interval: 1m
     input_series:
       - {series: 'atoll_http_requests_total{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET",status="2xx"}', values: '0+900x60'}
@@ -38,19 +84,33 @@ tests:
           - exp_labels: {namespace: shop, severity: critical}
             exp_annotations:
               summary: "More than 1 % of the object requests fail"
-              description: "10% of object requests fail with 5xx or 429 `overloaded`. See `atoll_router_refusals_total` for error codes, and `atoll health` for partitions without a quorum."
+              description: "10% of object requests and batch items fail with 5xx or 429 `overloaded`. See `atoll_router_refusals_total` for error codes, and `atoll health` for partitions without a quorum."
               runbook_url: docs/runbooks/AtollRequestsRefused.md
   - name: AtollRequestsRefused rests
     interval: 1m
     input_series:
-      - {series: 'atoll_http_requests_total{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET",status="2xx"}', values: '0+1000x60'}
-      - {series: 'atoll_http_requests_total{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET",status="5xx"}', values: '0+1x60'}
-      - {series: 'atoll_http_requests_total{namespace="shop",route="/v1/ring",status="5xx"}', values: '0+1000x60'}
+      - {series: 'atoll_client_requests_total{namespace="shop",protocol="http",operation="get",result="ok"}', values: '0+1000x60'}
+      - {series: 'atoll_client_requests_total{namespace="shop",protocol="http",operation="get",result="failed"}', values: '0+1x60'}
+      - {series: 'atoll_client_requests_total{namespace="shop",protocol="redis",operation="get",result="failed"}', values: '0+100x60'}
     alert_rule_test:
       - eval_time: 20m
         alertname: AtollRequestsRefused
         exp_alerts: []
   - name: AtollRedisCommandsFail fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_client_requests_total{namespace="shop",protocol="redis",operation="get",result="ok"}', values: '0+900x60'}
+      - {series: 'atoll_client_requests_total{namespace="shop",protocol="redis",operation="get",result="failed"}', values: '0+100x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRedisCommandsFail
+        exp_alerts:
+          - exp_labels: {namespace: shop, severity: critical}
+            exp_annotations:
+              summary: "More than 1 % of the Redis commands fail"
+              description: "10% of Redis commands fail with a server error. `atoll health` lists partitions without a quorum."
+              runbook_url: docs/runbooks/AtollRedisCommandsFail.md
+  - name: AtollRedisCommandsFail fires for routers of 0.5.0
     interval: 1m
     input_series:
       - {series: 'atoll_redis_commands_total{namespace="shop",command="get",result="ok"}', values: '0+900x60'}
@@ -68,36 +128,48 @@ tests:
   - name: AtollRedisCommandsFail rests
     interval: 1m
     input_series:
-      - {series: 'atoll_redis_commands_total{namespace="shop",command="get",result="ok"}', values: '0+1000x60'}
-      - {series: 'atoll_redis_commands_total{namespace="shop",command="get",result="unavailable"}', values: '0+1x60'}
-      - {series: 'atoll_redis_commands_total{namespace="shop",command="set",result="refused"}', values: '0+1000x60'}
-      - {series: 'atoll_redis_commands_total{namespace="shop",command="set",result="denied"}', values: '0+1000x60'}
+      - {series: 'atoll_client_requests_total{namespace="shop",protocol="redis",operation="get",result="ok"}', values: '0+1000x60'}
+      - {series: 'atoll_client_requests_total{namespace="shop",protocol="redis",operation="get",result="failed"}', values: '0+1x60'}
+      - {series: 'atoll_client_requests_total{namespace="shop",protocol="http",operation="get",result="failed"}', values: '0+100x60'}
     alert_rule_test:
       - eval_time: 20m
         alertname: AtollRedisCommandsFail
         exp_alerts: []
-  - name: AtollRequestsSlow fires for the Redis protocol
+  - name: AtollRequestsAbandoned fires for writes among many reads
     interval: 1m
     input_series:
-      - {series: 'atoll_redis_command_seconds_bucket{namespace="shop",operation="get",le="0.4"}', values: '0+90x60'}
-      - {series: 'atoll_redis_command_seconds_bucket{namespace="shop",operation="get",le="0.8"}', values: '0+100x60'}
-      - {series: 'atoll_redis_command_seconds_bucket{namespace="shop",operation="get",le="+Inf"}', values: '0+100x60'}
+      - {series: 'atoll_client_hedges_completed_total{namespace="shop",protocol="http",operation="put"}', values: '0+0x60'}
+      - {series: 'atoll_client_requests_total{namespace="shop",protocol="http",operation="get",result="ok"}', values: '0+9000x60'}
+      - {series: 'atoll_client_requests_total{namespace="shop",protocol="http",operation="put",result="ok"}', values: '0+50x60'}
+      - {series: 'atoll_client_requests_total{namespace="shop",protocol="http",operation="put",result="abandoned"}', values: '0+50x60'}
     alert_rule_test:
-      - eval_time: 30m
-        alertname: AtollRequestsSlow
+      - eval_time: 20m
+        alertname: AtollRequestsAbandoned
         exp_alerts:
-          - exp_labels: {namespace: shop, severity: warning}
+          - exp_labels: {namespace: shop, severity: critical}
             exp_annotations:
-              summary: "The p99.9 of object requests is above 300 ms"
-              description: "p99.9 is 796ms. Compare `atoll_store_commit_seconds` and `atoll_replica_message_seconds` by pod to find the slow host."
-              runbook_url: docs/runbooks/AtollRequestsSlow.md
+              summary: "Clients give up on more than 20 % of their reads or writes"
+              description: "Clients disconnect before the response to 50% of the requests of one kind. Search the logs for `slow operation`."
+              runbook_url: docs/runbooks/AtollRequestsAbandoned.md
+  - name: AtollRequestsAbandoned rests if every hedge wins
+    interval: 1m
+    input_series:
+      - {series: 'atoll_client_hedges_completed_total{namespace="shop",protocol="http",operation="get"}', values: '0+5000x60'}
+      - {series: 'atoll_client_hedges_completed_total{namespace="shop",protocol="http",operation="delete"}', values: '0+0x60'}
+      - {series: 'atoll_client_requests_total{namespace="shop",protocol="http",operation="get",result="ok"}', values: '0+5000x60'}
+      - {series: 'atoll_client_requests_total{namespace="shop",protocol="http",operation="get",result="abandoned"}', values: '0+5000x60'}
+      - {series: 'atoll_client_requests_total{namespace="shop",protocol="http",operation="delete",result="abandoned"}', values: '0+1x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollRequestsAbandoned
+        exp_alerts: []
   - name: AtollRequestsSlow fires
     interval: 1m
     input_series:
-      - {series: 'atoll_http_request_seconds_bucket{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET",le="0.1"}', values: '0+50x60'}
-      - {series: 'atoll_http_request_seconds_bucket{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET",le="0.4"}', values: '0+90x60'}
-      - {series: 'atoll_http_request_seconds_bucket{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET",le="0.8"}', values: '0+100x60'}
-      - {series: 'atoll_http_request_seconds_bucket{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET",le="+Inf"}', values: '0+100x60'}
+      - {series: 'atoll_client_request_seconds_bucket{namespace="shop",operation="get",le="0.1"}', values: '0+50x60'}
+      - {series: 'atoll_client_request_seconds_bucket{namespace="shop",operation="get",le="0.4"}', values: '0+90x60'}
+      - {series: 'atoll_client_request_seconds_bucket{namespace="shop",operation="get",le="0.8"}', values: '0+100x60'}
+      - {series: 'atoll_client_request_seconds_bucket{namespace="shop",operation="get",le="+Inf"}', values: '0+100x60'}
     alert_rule_test:
       - eval_time: 30m
         alertname: AtollRequestsSlow
@@ -105,40 +177,52 @@ tests:
           - exp_labels: {namespace: shop, severity: warning}
             exp_annotations:
               summary: "The p99.9 of object requests is above 300 ms"
-              description: "p99.9 is 796ms. Compare `atoll_store_commit_seconds` and `atoll_replica_message_seconds` by pod to find the slow host."
+              description: "p99.9 is 796ms. Search the logs for `slow operation` to find the host or the bucket."
               runbook_url: docs/runbooks/AtollRequestsSlow.md
   - name: AtollRequestsSlow rests
     interval: 1m
     input_series:
-      - {series: 'atoll_http_request_seconds_bucket{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET",le="0.1"}', values: '0+100x60'}
-      - {series: 'atoll_http_request_seconds_bucket{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET",le="0.4"}', values: '0+100x60'}
-      - {series: 'atoll_http_request_seconds_bucket{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET",le="0.8"}', values: '0+100x60'}
-      - {series: 'atoll_http_request_seconds_bucket{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET",le="+Inf"}', values: '0+100x60'}
+      - {series: 'atoll_client_request_seconds_bucket{namespace="shop",operation="get",le="0.1"}', values: '0+100x60'}
+      - {series: 'atoll_client_request_seconds_bucket{namespace="shop",operation="get",le="0.4"}', values: '0+100x60'}
+      - {series: 'atoll_client_request_seconds_bucket{namespace="shop",operation="get",le="0.8"}', values: '0+100x60'}
+      - {series: 'atoll_client_request_seconds_bucket{namespace="shop",operation="get",le="+Inf"}', values: '0+100x60'}
     alert_rule_test:
       - eval_time: 30m
         alertname: AtollRequestsSlow
         exp_alerts: []
-  - name: AtollPeerDown fires
+  - name: AtollPeerDown names only the host that is cut off
     interval: 1m
     input_series:
-      - {series: 'atoll_peers{namespace="shop",pod="atoll-0",state="down"}', values: '1x60'}
+      - {series: 'atoll_peer_down{namespace="shop",pod="atoll-0",peer_name="atoll-2"}', values: '1x60'}
+      - {series: 'atoll_peer_down{namespace="shop",pod="atoll-1",peer_name="atoll-2"}', values: '1x60'}
+      - {series: 'atoll_peer_down{namespace="shop",pod="atoll-2",peer_name="atoll-0"}', values: '1x60'}
+      - {series: 'atoll_router_not_serving{namespace="shop",pod="atoll-0",reason="no_quorum"}', values: '0x60'}
+      - {series: 'atoll_router_not_serving{namespace="shop",pod="atoll-2",reason="no_quorum"}', values: '1x60'}
     alert_rule_test:
-      - eval_time: 10m
+      - eval_time: 20m
         alertname: AtollPeerDown
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+          - exp_labels: {namespace: shop, peer_name: atoll-2, severity: warning}
             exp_annotations:
               summary: "A peer is unreachable"
-              description: "atoll-0 has been unable to reach 1 peers for 5 minutes. Their writes are stored as hints."
+              description: "atoll-2 has been unreachable for 5 minutes, from 2 of the hosts. Its writes are stored as hints."
               runbook_url: docs/runbooks/AtollPeerDown.md
   - name: AtollPeerDown rests
     interval: 1m
     input_series:
-      - {series: 'atoll_peers{namespace="shop",pod="atoll-0",state="down"}', values: '1x3 0x60'}
-      - {series: 'atoll_peers{namespace="shop",pod="atoll-0",state="up"}', values: '2x60'}
+      - {series: 'atoll_peer_down{namespace="shop",pod="atoll-0",peer_name="atoll-2"}', values: '1x3 stale'}
     alert_rule_test:
-      - eval_time: 10m
+      - eval_time: 7m
         alertname: AtollPeerDown
+        exp_alerts: []
+  - name: AtollHintsGrowing rests while a peer is down
+    interval: 1m
+    input_series:
+      - {series: 'atoll_peer_down{namespace="shop",pod="atoll-0",peer_name="atoll-2"}', values: '1x60'}
+      - {series: 'atoll_hints{namespace="shop",pod="atoll-0"}', values: '0+10x60'}
+    alert_rule_test:
+      - eval_time: 50m
+        alertname: AtollHintsGrowing
         exp_alerts: []
   - name: AtollClusterBusy fires
     interval: 1m
@@ -171,10 +255,10 @@ tests:
       - eval_time: 20m
         alertname: AtollShedding
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, pool: objects, severity: warning}
+          - exp_labels: {namespace: shop, pool: objects, severity: warning}
             exp_annotations:
               summary: "A process is shedding load"
-              description: "The pool objects of atoll-0 sheds 166.7m requests per second."
+              description: "The pool objects sheds 166.7m requests per second."
               runbook_url: docs/runbooks/AtollShedding.md
   - name: AtollShedding rests
     interval: 1m

@@ -1,31 +1,53 @@
 # Alert rules for any Prometheus; the chart wraps them in a PrometheusRule. Each alert states its impact and what to
 # check first, and has a runbook in docs/runbooks. `tests/deploy` tests the rules, and checks that their metrics and
-# runbooks exist.
+# runbooks exist. A rule with `unless ... ALERTS` is silent while that alert explains it.
 groups:
   - name: atoll.availability
     rules:
+      - alert: AtollClusterDown
+        # Pods that have left discovery have no `up` series. The range remembers their namespace.
+        expr: |
+          (group by (namespace) (max_over_time(up{container="request-router"}[1d])) unless on (namespace) up{container="request-router"} == 1)
+            or on () absent(up{container="request-router"})
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: No router is up
+          description: "Prometheus has reached no router for 2 minutes. Unless only monitoring is broken, all requests fail."
+          runbook_url: docs/runbooks/AtollClusterDown.md
       - alert: AtollProcessDown
-        expr: up{container=~"request-router|storage-node|membership-svc|anti-entropy-worker"} == 0
+        # A host whose processes are all down has one alert, without `container`.
+        expr: |
+          (max by (namespace, pod) (up{container=~"request-router|storage-node|membership-svc|anti-entropy-worker"}) == 0
+            or on (namespace, pod) up{container=~"request-router|storage-node|membership-svc|anti-entropy-worker"} == 0)
+          unless on (namespace) ALERTS{alertname="AtollClusterDown"}
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: An Atoll process cannot be scraped
-          description: "{{ $labels.container }} on {{ $labels.pod }} has been down for 2 minutes. Requests succeed while enough replicas remain."
+          description: "{{ with $labels.container }}{{ . }} on {{ end }}{{ $labels.pod }} has been down for 2 minutes. Requests succeed while enough replicas remain."
           runbook_url: docs/runbooks/AtollProcessDown.md
       - alert: AtollRequestsRefused
+        # The second half, here and in the next rule, covers routers of 0.5.0.
         expr: |
-          sum by (namespace) (rate(atoll_http_requests_total{route=~"/v1/kv/.*",status="5xx"}[5m]) or rate(atoll_http_overloaded_total{route=~"/v1/kv/.*"}[5m]))
-            / sum by (namespace) (rate(atoll_http_requests_total{route=~"/v1/kv/.*"}[5m])) > 0.01
+          sum by (namespace) (rate(atoll_client_requests_total{protocol!="redis",result="failed"}[5m]))
+            / sum by (namespace) (rate(atoll_client_requests_total{protocol!="redis"}[5m])) > 0.01
+          or sum by (namespace) (
+              (rate(atoll_http_requests_total{route=~"/v1/kv/.*",status="5xx"}[5m]) or rate(atoll_http_overloaded_total{route=~"/v1/kv/.*"}[5m]))
+                unless on (namespace, pod) atoll_client_requests_total
+            ) / sum by (namespace) (rate(atoll_http_requests_total{route=~"/v1/kv/.*"}[5m])) > 0.01
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: More than 1 % of the object requests fail
-          description: "{{ $value | humanizePercentage }} of object requests fail with 5xx or 429 `overloaded`. See `atoll_router_refusals_total` for error codes, and `atoll health` for partitions without a quorum."
+          description: "{{ $value | humanizePercentage }} of object requests and batch items fail with 5xx or 429 `overloaded`. See `atoll_router_refusals_total` for error codes, and `atoll health` for partitions without a quorum."
           runbook_url: docs/runbooks/AtollRequestsRefused.md
       - alert: AtollRedisCommandsFail
         # A failure with an unknown outcome counts; client errors do not.
         expr: |
-          sum by (namespace) (rate(atoll_redis_commands_total{result=~"unavailable|unknown"}[5m]))
+          sum by (namespace) (rate(atoll_client_requests_total{protocol="redis",result="failed"}[5m]))
+            / sum by (namespace) (rate(atoll_client_requests_total{protocol="redis"}[5m])) > 0.01
+          or sum by (namespace) (rate(atoll_redis_commands_total{result=~"unavailable|unknown"}[5m]) unless on (namespace, pod) atoll_client_requests_total)
             / sum by (namespace) (rate(atoll_redis_commands_total[5m])) > 0.01
         for: 5m
         labels: {severity: critical}
@@ -33,6 +55,21 @@ groups:
           summary: More than 1 % of the Redis commands fail
           description: "{{ $value | humanizePercentage }} of Redis commands fail with a server error. `atoll health` lists partitions without a quorum."
           runbook_url: docs/runbooks/AtollRedisCommandsFail.md
+      - alert: AtollRequestsAbandoned
+        # A hedge that wins leaves an abandoned first attempt. Each protocol and operation has its own share, so that many
+        # reads do not hide the writes. The least rate ignores a few interrupted commands.
+        expr: |
+          max by (namespace) (
+            (sum by (namespace, protocol, operation) (rate(atoll_client_requests_total{result="abandoned"}[5m]))
+              - sum by (namespace, protocol, operation) (rate(atoll_client_hedges_completed_total[5m])) > 0.05)
+            / sum by (namespace, protocol, operation) (rate(atoll_client_requests_total[5m]))
+          ) > 0.2
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Clients give up on more than 20 % of their reads or writes
+          description: "Clients disconnect before the response to {{ $value | humanizePercentage }} of the requests of one kind. Search the logs for `slow operation`."
+          runbook_url: docs/runbooks/AtollRequestsAbandoned.md
       - alert: AtollRouterNotServing
         expr: atoll_router_not_serving == 1
         for: 5m
@@ -51,21 +88,25 @@ groups:
           runbook_url: docs/runbooks/AtollLeaseUnavailable.md
       - alert: AtollRequestsSlow
         expr: |
-          histogram_quantile(0.999, sum by (namespace, le) (rate(atoll_http_request_seconds_bucket{route=~"/v1/kv/.*"}[5m]))) > 0.3
-            or histogram_quantile(0.999, sum by (namespace, le) (rate(atoll_redis_command_seconds_bucket[5m]))) > 0.3
+          histogram_quantile(0.999, sum by (namespace, le) (rate(atoll_client_request_seconds_bucket[5m]))) > 0.3
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: The p99.9 of object requests is above 300 ms
-          description: "p99.9 is {{ $value | humanizeDuration }}. Compare `atoll_store_commit_seconds` and `atoll_replica_message_seconds` by pod to find the slow host."
+          description: "p99.9 is {{ $value | humanizeDuration }}. Search the logs for `slow operation` to find the host or the bucket."
           runbook_url: docs/runbooks/AtollRequestsSlow.md
       - alert: AtollPeerDown
-        expr: max by (namespace, pod) (atoll_peers{state="down"}) > 0
+        # A host that is cut off from a working cluster would name all the others.
+        expr: |
+          count by (namespace, peer_name) (
+            group by (namespace, pod, peer_name) (atoll_peer_down)
+              unless on (namespace, pod) (atoll_router_not_serving == 1 and on (namespace) max by (namespace, pod) (atoll_router_not_serving) == 0)
+          )
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: A peer is unreachable
-          description: "{{ $labels.pod }} has been unable to reach {{ $value }} peers for 5 minutes. Their writes are stored as hints."
+          description: "{{ $labels.peer_name }} has been unreachable for 5 minutes, from {{ $value }} of the hosts. Its writes are stored as hints."
           runbook_url: docs/runbooks/AtollPeerDown.md
       - alert: AtollClusterBusy
         # Operations queue before any is refused, and Redis commands only queue.
@@ -79,12 +120,12 @@ groups:
           description: "{{ $value | humanizePercentage }} of operations wait for admission at a router. Add hosts, unless one host or one key is the cause."
           runbook_url: docs/runbooks/AtollClusterBusy.md
       - alert: AtollShedding
-        expr: sum by (namespace, pod, pool) (rate(atoll_admission_shed_total[5m])) > 0
+        expr: sum by (namespace, pool) (rate(atoll_admission_shed_total[5m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: A process is shedding load
-          description: "The pool {{ $labels.pool }} of {{ $labels.pod }} sheds {{ $value | humanize }} requests per second."
+          description: "The pool {{ $labels.pool }} sheds {{ $value | humanize }} requests per second."
           runbook_url: docs/runbooks/AtollShedding.md
       - alert: AtollProcessRestarts
         expr: |
@@ -123,7 +164,9 @@ groups:
   - name: atoll.replication
     rules:
       - alert: AtollHintsGrowing
-        expr: sum by (namespace, pod) (atoll_hints) > 0 and sum by (namespace, pod) (deriv(atoll_hints[15m])) > 0
+        expr: |
+          sum by (namespace, pod) (atoll_hints) > 0 and sum by (namespace, pod) (deriv(atoll_hints[15m])) > 0
+          unless on (namespace) ALERTS{alertname="AtollPeerDown",alertstate="firing"}
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -131,14 +174,19 @@ groups:
           description: "{{ $labels.pod }} has {{ $value }} undelivered hints. See `atoll hints`."
           runbook_url: docs/runbooks/AtollHintsGrowing.md
       - alert: AtollHintsDropped
-        expr: sum by (namespace, pod, reason) (increase(atoll_hints_dropped_total[15m])) > 0
+        expr: |
+          sum by (namespace, pod, reason) (increase(atoll_hints_dropped_total[15m])) > 0
+          unless on (namespace) ALERTS{alertname="AtollPeerDown",alertstate="firing"}
+          or sum by (namespace, pod, reason) (increase(atoll_hints_dropped_total{reason="corrupt"}[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: Hints were dropped undelivered
           description: "{{ $labels.pod }} dropped {{ $value | humanize }} hints ({{ $labels.reason }}); replicas are behind until they are repaired."
           runbook_url: docs/runbooks/AtollHintsDropped.md
       - alert: AtollPartitionsPending
-        expr: max by (namespace) (atoll_membership_partitions_pending) > 0
+        expr: |
+          max by (namespace) (atoll_membership_partitions_pending) > 0
+          unless on (namespace) ALERTS{alertname="AtollPeerDown",alertstate="firing"}
         for: 1h
         labels: {severity: warning}
         annotations:
@@ -163,7 +211,9 @@ groups:
           description: "{{ $value }} partitions have no known replica, so reads cannot confirm that a key is absent. Bring back a host that had them; see `atoll transfers`."
           runbook_url: docs/runbooks/AtollPartitionWithoutHolder.md
       - alert: AtollTransferStalled
-        expr: max by (namespace, pod) (atoll_transfer_stalled_seconds) > 600
+        expr: |
+          max by (namespace, pod) (atoll_transfer_stalled_seconds) > 600
+          unless on (namespace) ALERTS{alertname="AtollPeerDown",alertstate="firing"}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -172,8 +222,9 @@ groups:
           runbook_url: docs/runbooks/AtollTransferStalled.md
       - alert: AtollExchangesStale
         expr: |
-          max by (namespace, pod) (atoll_anti_entropy_lag_seconds) > 1800
-            or max by (namespace, pod) (atoll_anti_entropy_lag_seconds) < 0
+          (max by (namespace, pod) (atoll_anti_entropy_lag_seconds) > 1800
+            or max by (namespace, pod) (atoll_anti_entropy_lag_seconds) < 0)
+          unless on (namespace) ALERTS{alertname="AtollPeerDown",alertstate="firing"}
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -234,7 +285,9 @@ groups:
           description: "{{ $labels.pod }} keeps idempotency keys for {{ $value }} seconds instead of 600, because their memory is full. A later retry of a write may be applied again."
           runbook_url: docs/runbooks/AtollIdempotencyWindowShort.md
       - alert: AtollReadsStale
-        expr: min by (namespace, n, r, w) (atoll_freshness_ratio{after_ms="1000"}) < 0.999
+        expr: |
+          min by (namespace, n, r, w) (atoll_freshness_ratio{after_ms="1000"}) < 0.999
+          unless on (namespace) ALERTS{alertname="AtollPeerDown",alertstate="firing"}
         for: 15m
         labels: {severity: warning}
         annotations:

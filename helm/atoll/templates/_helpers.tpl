@@ -282,6 +282,11 @@ silently disable TLS. */}}
 {{/* Checks that the schema cannot express. */}}
 {{- define "atoll.validate" -}}
 {{- if (.Values.gitops).enabled }}{{ include "atoll.validateGitops" . }}{{ end -}}
+{{- range $name := list "service" "regionLink" -}}
+{{- if and (hasSuffix "DualStack" ((index $.Values $name).ipFamilyPolicy | default "")) (eq $.Values.listenAddress "0.0.0.0") -}}
+{{- fail (printf "%s.ipFamilyPolicy: set listenAddress to \"[::]\", or the routers refuse IPv6 connections" $name) -}}
+{{- end -}}
+{{- end -}}
 {{- $n := int .Values.ring.replicationFactor -}}
 {{- $replicas := int (include "atoll.replicas" .) -}}
 {{- if lt $replicas $n -}}

@@ -12,7 +12,8 @@ metadata:
     {{ $dashboards.label }}: {{ $dashboards.labelValue | quote }}
   {{- include "atoll.annotations" (dict "root" $ "indent" 2 "extra" (merge (dict "grafana_folder" $dashboards.folder) $dashboards.annotations)) }}
 data:
-  {{ base $path }}: |
+  {{- /* Grafana's sidecar writes the files of all charts into one directory. */}}
+  atoll-{{ base $path }}: |
     {{- $.Files.Get $path | replace (include "atoll.runbooks" $) $.Values.metrics.prometheusRule.runbookBaseUrl | nindent 4 }}
 {{- end }}
 {{- end }}

@@ -1,4 +1,4 @@
-{{- if and .Values.metrics.podMonitor.enabled (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1") }}
+{{- if and .Values.metrics.podMonitor.enabled (include "atoll.hasMonitoring" .) }}
 {{- $monitor := .Values.metrics.podMonitor }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor

@@ -1,4 +1,4 @@
-{{- if and .Values.metrics.prometheusRule.enabled (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1") }}
+{{- if and .Values.metrics.prometheusRule.enabled (include "atoll.hasMonitoring" .) }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
@@ -11,6 +11,6 @@ metadata:
     {{- end }}
   {{- include "atoll.annotations" (dict "root" . "indent" 2) }}
 spec:
-  {{- /* Only the runbook URLs are replaced: alert annotations contain Prometheus templates. */}}
-  {{- .Files.Get "rules/atoll.rules.yaml" | replace (include "atoll.runbooks" .) .Values.metrics.prometheusRule.runbookBaseUrl | nindent 2 }}
+  groups:
+    {{- include "atoll.ruleGroups" . | nindent 4 }}
 {{- end }}

@@ -20,6 +20,12 @@ spec:
   loadBalancerSourceRanges:
     {{- toYaml $link.sourceRanges | nindent 4 }}
   {{- end }}
+  {{- with $link.ipFamilyPolicy }}
+  ipFamilyPolicy: {{ . }}
+  {{- end }}
+  {{- if and $link.loadBalancerClass (eq $type "LoadBalancer") }}
+  loadBalancerClass: {{ $link.loadBalancerClass | quote }}
+  {{- end }}
   selector:
     {{- include "atoll.nodeLabels" . | nindent 4 }}
   ports:
