@@ -24,6 +24,8 @@ class Suite:
     timeout_minutes: float
     # It tries new inputs, so its failure says nothing about this commit in particular.
     is_search: bool = False
+    # It needs a quiet machine, so it runs after all others.
+    runs_alone: bool = False
 
 
 class Record:
@@ -76,6 +78,11 @@ class Running:
 
 def run(lanes: Sequence[Sequence[Suite]], record: Record, check_source: Callable[[], None]) -> None:
     """Runs the lanes side by side, and the suites of each in order. `check_source` raises if a result would be about other code."""
+    run_lanes([[suite for suite in lane if not suite.runs_alone] for lane in lanes], record, check_source)
+    run_lanes([[suite for lane in lanes for suite in lane if suite.runs_alone]], record, check_source)
+
+
+def run_lanes(lanes: Sequence[Sequence[Suite]], record: Record, check_source: Callable[[], None]) -> None:
     waiting, running = [list(lane) for lane in lanes], dict[int, Running]()
     try:
         while running or any(waiting):

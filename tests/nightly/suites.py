@@ -56,6 +56,7 @@ NIGHTLY = [
     [
         system("backups", 45, "-k 'not test_earlier'"),
         system("monitoring", 20),
+        Suite("incidents", f"{PYTEST} --bin={BIN} -m incidents", 25, runs_alone=True),
         system("openapi", 20),
         Suite("generated-clients", f"ATOLL_BINARY={BIN}/atoll examples/generated-clients/check", 20),
         system("upgrade", 25),

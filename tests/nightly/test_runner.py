@@ -42,3 +42,9 @@ def test_every_marker_has_its_suite():
 def test_property_tests_are_selected():
     names = property_tests().split()
     assert "paging_through_gives_the_union_of_all_holders" in names and "a_strict_write_needs_a_known_holder" not in names
+
+
+def test_a_suite_that_runs_alone_waits_for_all_lanes(tmp_path):
+    alone = Suite("alone", f"test -e {tmp_path}/done", 1, runs_alone=True)
+    run([[alone], [Suite("other", f"sleep 1; touch {tmp_path}/done", 1)]], Record(tmp_path), lambda: None)
+    assert Record(tmp_path).results() == {"other": "passed", "alone": "passed"}
