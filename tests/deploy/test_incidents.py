@@ -128,6 +128,8 @@ def slow_disks(site, _):
 
 
 def overload(site, _):
+    # Otherwise the concurrent writes pile up siblings, which is another incident.
+    subprocess.run([site.binary, "bucket", "set", "bench", "--delete-wins", f"--endpoint=http://127.0.0.1:{site.base}"], check=True)
     # The disks set the capacity, so that the machine has time for Prometheus.
     site.slow.write_text("storage-node")
     site.flood("--keys=5", "--write-query=timeout_ms=3000")
