@@ -10,7 +10,8 @@ import time
 import pytest
 
 from tests.support.harness import eventually
-from tests.support.hosts import Hosts, Workload, named, strike_off
+from tests.support.hosts import SERVICES, Hosts, Workload, named, strike_off
+from tests.support.http import fetch
 
 pytestmark = [pytest.mark.chaos, pytest.mark.isolated]
 
@@ -48,6 +49,8 @@ def lose_host(hosts, workload_binary):
     shutil.rmtree(hosts.data(3))
     hosts.start(3)
     eventually("the new node is known", lambda: "candidate" in named(hosts, "host-3"))
+    # Its agent is known first. Until its storage node serves too, two replicas would be down.
+    eventually("its storage node has the ring", lambda: fetch("GET", f"{hosts.url(3, SERVICES['storage-node'])}/v1/partitions"))
     started = time.monotonic()
     print(hosts.atoll("replace", "host-3", "--with", "host-3", "--yes", "--wait", "--timeout-s", "600"))
     hosts.ready(3)
