@@ -248,6 +248,8 @@ def test_same_sentinel_replies_as_valkey(binary, tmp_path):
             return [link.ask(*command.split()) for link in links]
 
         eventually("all know two others", lambda: [len(reply.body) for reply in both("SENTINEL SENTINELS atoll")] == [2, 2])
+        # Valkey lists a Sentinel before it has connected to it.
+        eventually("Valkey's Sentinels are connected", lambda: "disconnected" not in repr(both("SENTINEL SENTINELS atoll")[1]))
         ours, theirs = both("SENTINEL SENTINELS atoll")
         assert not any(lacks(one, theirs.body[0]) for one in ours.body), (ours, theirs)
         assert not lacks(*both("SENTINEL MASTER atoll"))
