@@ -369,7 +369,7 @@ fn spawn_tasks(
     tasks.spawn(infallible(prober.run(stop.clone())));
     tasks.spawn(infallible(handoff::run(Arc::clone(node), stop.clone())));
     let max_age = Duration::from_secs(config.hints.max_age_s);
-    tasks.spawn(infallible(handoff::run_expiry(Arc::clone(node), max_age, stop.clone())));
+    tasks.spawn(infallible(handoff::expiry::run(Arc::clone(node), max_age, stop.clone())));
     tasks.spawn(infallible(measure::estimate_freshness(Arc::clone(node), stop.clone())));
     spawn_background(&mut tasks, &config.background, node, stop);
     tasks.spawn(infallible(watch_store(Arc::clone(node), context.readiness.clone(), stop.clone())));

@@ -145,7 +145,14 @@ class Scenario:
                     found[name] = one[0], max(one[1], other[1])
             return len(found) == len(names) or f"they differ in {[(name, self.read_both(name)) for name in left if name not in found][:3]}"
 
-        self.calendar.until("the regions agree", agree)
+        try:
+            self.calendar.until("the regions agree", agree)
+        except AssertionError:
+            for name in sorted(set(names) - set(found))[:3]:
+                print(f"day {self.calendar.day}, {name}:", *self.histories[name].ops[-10:], sep="\n")
+                for region, cluster in self.regions.clusters.items():
+                    print(*(f"{region}-{k}: {record}" for k, record in cluster.everywhere(*name.split("/")).items()), sep="\n")
+            raise
         for name, (actors, sizes) in zip(names, self.pool.map(self.regions.record, names), strict=True):
             for violation in self.judge(name, *found[name], actors, sizes):
                 self.violations.setdefault((name, violation.what, violation.subject), (violation, self.calendar.day))

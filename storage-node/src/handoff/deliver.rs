@@ -24,7 +24,7 @@ use crate::store::hints::{Redirect, StoredHint};
 use crate::store::preload::{Access, Urgency};
 
 /// Progress of one hint's delivery.
-enum Delivery {
+pub(super) enum Delivery {
     /// Nothing has to be sent.
     Nothing,
     /// Sent, with the pending responses and the digest of the own record.
@@ -118,7 +118,11 @@ async fn conclude(
 /// Removes own records that were kept only for a hint and do not belong to this node. If they
 /// stayed, the other nodes could never reap theirs. A record is removed only as it was delivered: a
 /// later write has a new hint.
-async fn clear_away(node: &Node, view: &ClusterView, own: Vec<(ObjectKey, RecordDigest)>) {
+pub(super) async fn clear_away(
+    node: &Node,
+    view: &ClusterView,
+    own: Vec<(ObjectKey, RecordDigest)>,
+) {
     let strange = |object: &ObjectKey| {
         // If a hint cannot be looked up, assume that it exists.
         !node.takes(view, object) && !node.hints.owes(object).unwrap_or(true)
@@ -140,7 +144,7 @@ fn failed(node: &Node, target: NodeId, why: &str) -> BatchEnd {
 }
 
 /// Sends one hint to `to`. A hint by reference sends this node's record in its current state.
-async fn deliver(node: &Arc<Node>, stored: &StoredHint, to: &[NodeId]) -> Delivery {
+pub(super) async fn deliver(node: &Arc<Node>, stored: &StoredHint, to: &[NodeId]) -> Delivery {
     let reconciliation = node.reconciliation(stored.object.bucket());
     let mut record = stored.hint.record.clone().unwrap_or_default();
     let mut digest = None;

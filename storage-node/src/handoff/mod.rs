@@ -6,13 +6,16 @@
 //! |---|---|
 //! | [`schedule`] | the targets that are owed hints |
 //! | [`deliver`] | one batch to one target |
+//! | [`expiry`] | hints that are too old to wait for their target |
 //! | `running` | the running deliveries and their results |
 //! | [`sync_point`] | waits until the hints of a moment are delivered |
 //!
 //! Invariant: a hint is removed only if each receiver has acknowledged it durably or gets a hint
 //! of its own, and only in the generation that was sent. Any change gives it a new generation.
+//! For an expired hint, one replica is enough.
 
 pub mod deliver;
+pub mod expiry;
 pub mod schedule;
 pub mod sync_point;
 
@@ -26,11 +29,10 @@ use std::time::Duration;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::{ClusterView, MemberStatus};
 use dynamo_core::repair::handoff::hint::HintWork;
-use dynamo_core::time::WallMs;
 use service_kit::shutdown::Shutdown;
 
 use self::running::Running;
-use crate::limits::{HINT_DELIVERIES_MAX, HINT_EXPIRY_INTERVAL, HINT_TICK};
+use crate::limits::{HINT_DELIVERIES_MAX, HINT_TICK};
 use crate::node::Node;
 
 /// True if hints for `node` are still delivered to it. It must be part of the ring, or leaving it.
@@ -91,29 +93,5 @@ pub async fn hand_over(node: &Node, timeout: Duration) {
     if !timeout.is_zero() && tokio::time::timeout(timeout, handed_over).await.is_err() {
         let hints = owed();
         tracing::warn!(hints, "hints for other nodes remain undelivered until this node restarts");
-    }
-}
-
-/// Drops hints that are too old, at intervals, until the stop.
-pub async fn run_expiry(node: Arc<Node>, max_age: Duration, shutdown: Shutdown) {
-    while shutdown.unless_requested(tokio::time::sleep(HINT_EXPIRY_INTERVAL)).await.is_some() {
-        let age_ms = u64::try_from(max_age.as_millis()).unwrap_or(u64::MAX);
-        let before = WallMs(node.clock.wall().0.saturating_sub(age_ms));
-        let mut from = None;
-        loop {
-            match node.hints.expire(before, from).await {
-                Ok((None, _)) => break,
-                Ok((next, dropped)) => {
-                    if dropped > 0 {
-                        tracing::warn!(dropped, "hints were too old and are left to anti-entropy");
-                    }
-                    from = next;
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "old hints could not be dropped");
-                    break;
-                }
-            }
-        }
     }
 }

@@ -8,4 +8,4 @@
 
 pub mod hint;
 
-pub use hint::{BatchEnd, HintBatchBudget, HintSchedule, HintWork, is_expired, may_delete};
+pub use hint::{BatchEnd, HintBatchBudget, HintSchedule, HintWork, may_delete};

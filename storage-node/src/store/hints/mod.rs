@@ -28,7 +28,7 @@ use service_kit::time::Clock;
 use tokio::sync::{RwLock, oneshot};
 
 use self::accounts::{Accounts, HintsSuccessor};
-use self::form::{Hint, HintEntry, decode_entry, decode_hint, from_index_key, parse_hint_key};
+use self::form::{Hint, decode_entry, decode_hint, from_index_key, parse_hint_key};
 use self::jobs::KeepJob;
 pub use self::redirect::Redirect;
 use super::{EngineKind, open_engine};
@@ -289,6 +289,16 @@ impl HintStore {
 
     /// A page of the hints of `target`, in key order; `from` is `next` of the page before.
     pub fn page(&self, target: NodeId, from: Option<Vec<u8>>) -> Result<HintPage, StoreError> {
+        self.page_where(target, from, |_, _| true)
+    }
+
+    /// The same, but it reads only the hints that are `wanted`, by their key and the time of their first write.
+    pub fn page_where(
+        &self,
+        target: NodeId,
+        from: Option<Vec<u8>>,
+        wanted: impl Fn(&ObjectKey, WallMs) -> bool,
+    ) -> Result<HintPage, StoreError> {
         let first = target.0.to_be_bytes().to_vec();
         let end = match target.0.checked_add(1) {
             Some(next) => Bound::Excluded(next.to_be_bytes().to_vec()),
@@ -302,7 +312,7 @@ impl HintStore {
         let mut page = HintPage::default();
         for (index, entry) in rows {
             page.next = Some([index.as_ref(), &[0]].concat());
-            match self.stored(&index, &entry) {
+            match self.stored(&index, &entry, &wanted) {
                 Ok(Some(stored)) => page.hints.push(stored),
                 Ok(None) => {}
                 Err(error) => return Err(error),
@@ -311,8 +321,13 @@ impl HintStore {
         Ok(page)
     }
 
-    /// The hint of an index row; `None` if it is gone, or if it was unreadable and dropped.
-    fn stored(&self, index: &[u8], entry: &[u8]) -> Result<Option<StoredHint>, StoreError> {
+    /// The hint of an index row; `None` if it is gone or not `wanted`, or if it was unreadable and dropped.
+    fn stored(
+        &self,
+        index: &[u8],
+        entry: &[u8],
+        wanted: impl Fn(&ObjectKey, WallMs) -> bool,
+    ) -> Result<Option<StoredHint>, StoreError> {
         let corrupt = |error: &dyn std::fmt::Display| {
             tracing::error!(%error, "a hint is unreadable and is left to anti-entropy");
         };
@@ -327,6 +342,9 @@ impl HintStore {
                 return Ok(None);
             }
         };
+        if !wanted(&object, entry.kept_at) {
+            return Ok(None);
+        }
         let Some(stored) = self.engine.get(HINTS, &key).map_err(|error| self.unreadable(&error))?
         else {
             return Ok(None);
@@ -340,39 +358,6 @@ impl HintStore {
                 Ok(None)
             }
         }
-    }
-
-    /// Drops one page of the hints that were kept before `before`, for all targets. `from` is the
-    /// cursor that the last call returned. Returns the next cursor, and the number of dropped
-    /// hints.
-    pub async fn expire(
-        &self,
-        before: WallMs,
-        from: Option<Vec<u8>>,
-    ) -> Result<(Option<Vec<u8>>, u64), StoreError> {
-        let rows = self.index_page(from.map_or(Bound::Unbounded, Bound::Excluded)).await?;
-        let next = rows.last().map(|(key, _)| key.to_vec());
-        let mut old: BTreeMap<NodeId, Vec<(ObjectKey, u64)>> = BTreeMap::new();
-        for (index, entry) in rows {
-            let parsed = from_index_key(&index)
-                .and_then(|(_, key)| parse_hint_key(&key))
-                .and_then(|(object, target)| Ok((object, target, decode_entry(&entry)?)));
-            let Ok((object, target, HintEntry { kept_at, generation, .. })) = parsed else {
-                tracing::error!("an unreadable row of the hint index is skipped");
-                continue;
-            };
-            if kept_at < before {
-                old.entry(target).or_default().push((object, generation));
-            }
-        }
-        let mut dropped = 0;
-        for (target, hints) in old {
-            let objects: Vec<_> = hints.iter().map(|(object, _)| (object, target)).collect();
-            self.preload_write(Urgency::Background, objects).await;
-            dropped += self.drop_entries(target, hints).await?.len() as u64;
-        }
-        self.accounts.metrics.dropped_expired.inc_by(dropped);
-        Ok((next, dropped))
     }
 
     /// Queues [`jobs::remove`], and updates the accounts after its commit.

@@ -135,7 +135,7 @@ fn counts_and_generations_survive_reopening_and_age_is_bounded() {
     }
     let (totals, generation) = (first.totals(), first.generation());
     assert!(first.close());
-    let (second, metrics, hand) = start(engine, WIDE);
+    let (second, _, hand) = start(engine, WIDE);
     assert_eq!(second.totals(), totals);
     assert!(second.generation() >= generation);
     assert_eq!(block_on(second.born_before(second.generation())), Ok(5));
@@ -147,11 +147,8 @@ fn counts_and_generations_survive_reopening_and_age_is_bounded() {
         Ok(5),
         "a hint that grew is as old as it was"
     );
-    let (next, dropped) = block_on(second.expire(WallMs(2_000_000), None)).unwrap();
-    assert_eq!(dropped, 5);
-    assert_eq!(block_on(second.expire(WallMs(2_000_000), next)).unwrap(), (None, 0));
-    assert_eq!(metrics.hints.dropped_expired.get(), 5);
-    assert_eq!(second.totals()[&TARGET].hints, 1);
+    let old = second.page_where(TARGET, None, |_, kept_at| kept_at < WallMs(2_000_000)).unwrap();
+    assert_eq!((old.hints.len(), second.totals()[&TARGET].hints), (5, 6));
 }
 
 #[test]

@@ -20,9 +20,10 @@ use std::time::Duration;
 use crate::entropy::Entropy;
 use crate::id::NodeId;
 use crate::limits::{
-    HINT_AGE_MS_MAX, HINT_BACKOFF_MS_MAX, HINT_BACKOFF_MS_MIN, HINT_BATCH_BYTES_MAX, HINT_BATCH_MAX,
+    HINT_BACKOFF_MS_MAX, HINT_BACKOFF_MS_MIN, HINT_BATCH_BYTES_MAX, HINT_BATCH_MAX,
 };
-use crate::time::{Mono, WallMs};
+use crate::ring::ReplicaSets;
+use crate::time::Mono;
 use crate::versions::record::digest::RecordDigest;
 
 /// The next step for the hints of one target.
@@ -225,10 +226,14 @@ pub fn may_delete(sent: RecordDigest, stored: Option<RecordDigest>) -> bool {
     stored == Some(sent)
 }
 
-/// True if a hint stored at `stored_at` is too old to be delivered. A clock that stepped back does
-/// not age any hint.
-pub fn is_expired(stored_at: WallMs, now: WallMs) -> bool {
-    now.since(stored_at) > Duration::from_millis(HINT_AGE_MS_MAX)
+/// The replicas to which `me` offers a hint that is too old to wait for its target. It is dropped once one
+/// of them has it durably, and otherwise stays: fallbacks may have the only copies of a write, and
+/// anti-entropy compares only replicas.
+pub fn heirs(me: NodeId, sets: &ReplicaSets, is_reachable: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
+    if sets.owners.contains(&me) {
+        return vec![me];
+    }
+    sets.owners.iter().copied().filter(|node| is_reachable(*node)).collect()
 }
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
 use std::time::Duration;
 
-use super::{BatchEnd, HintBatchBudget, HintSchedule, HintWork, is_expired, may_delete};
+use super::{BatchEnd, HintBatchBudget, HintSchedule, HintWork, may_delete};
 use crate::entropy::SplitMix;
 use crate::id::NodeId;
 use crate::limits::{
-    HINT_AGE_MS_MAX, HINT_BACKOFF_MS_MAX, HINT_BACKOFF_MS_MIN, HINT_BATCH_BYTES_MAX, HINT_BATCH_MAX,
+    HINT_BACKOFF_MS_MAX, HINT_BACKOFF_MS_MIN, HINT_BATCH_BYTES_MAX, HINT_BATCH_MAX,
 };
-use crate::time::{Mono, WallMs};
+use crate::time::Mono;
 use crate::versions::record::digest::RecordDigest;
 
 const A: NodeId = NodeId(1);
@@ -121,12 +121,4 @@ fn a_hint_is_deleted_only_if_it_is_the_one_sent() {
     assert!(may_delete(sent, Some(sent)));
     assert!(!may_delete(sent, Some(newer)));
     assert!(!may_delete(sent, None));
-}
-
-#[test]
-fn hints_age_by_the_wall_clock_and_never_backwards() {
-    let stored = WallMs(HINT_AGE_MS_MAX);
-    assert!(!is_expired(stored, WallMs(0)));
-    assert!(!is_expired(stored, WallMs(2 * HINT_AGE_MS_MAX)));
-    assert!(is_expired(stored, WallMs(2 * HINT_AGE_MS_MAX + 1)));
 }
