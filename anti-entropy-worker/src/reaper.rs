@@ -66,7 +66,7 @@ pub struct Reaper {
     regions: Arc<Regions>,
     /// Deleted or expired records that the current scan kept because a region is unreachable.
     kept: AtomicU64,
-    /// True if the current scan kept a deleted or expired record, for any reason.
+    /// True if the current scan kept a deleted or expired record that no change feed retains.
     has_left_dead: AtomicBool,
     grace: Duration,
     /// Maximum age of the comparison that found the owners equal.
@@ -381,7 +381,8 @@ impl Reaper {
             for effect in effects {
                 if let ReapEffect::Over(result) = effect {
                     let allowed = result.as_ref().map_or(0, |counts| counts.allowed);
-                    self.has_left_dead.fetch_or(allowed < dead, Ordering::Relaxed);
+                    self.has_left_dead
+                        .fetch_or(allowed + round.retained() < dead, Ordering::Relaxed);
                     self.postpone(round.postponed());
                     return self.conclude(partition, count, result);
                 }

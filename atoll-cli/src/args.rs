@@ -69,6 +69,12 @@ pub enum Command {
     /// Runs until Ctrl-C, and retries if hosts go down. Appends a newline to values that lack one.
     /// Rapid changes may be coalesced. With --json, prints one line per update, with all siblings.
     Watch(cmd::watch::Watch),
+    /// Follow the changes of a bucket
+    ///
+    /// Prints a line of JSON for each existing key, and then for each write, delete and expiry. A state
+    /// may be printed more than once. Runs until Ctrl-C, and retries if hosts go down. Exits with 3 if the
+    /// cursor has expired. Turn the feed on with `atoll bucket set BUCKET --feed-s 1d`.
+    Feed(cmd::feed::Feed),
     /// Load records from a JSON, CSV or TSV file
     ///
     /// Each JSON object is stored unchanged, under the key in one of its fields. The input is a

@@ -75,6 +75,7 @@ async fn run_with_client(command: Command, global: &Global, output: Output) -> D
         Command::Delete(args) => args.run(&client, output).await,
         Command::List(args) => args.run(&client, output).await,
         Command::Watch(args) => args.run(&client, output).await,
+        Command::Feed(args) => args.run(&client).await,
         Command::Load(args) => load::load(args, &client, output).await,
         Command::Export(args) => args.run(&client, output).await,
         Command::Import(args) => load::import(args, &client, output).await,

@@ -7,7 +7,7 @@ use crate::args::Cli;
 /// Headings with their commands. Those that only the chart and the packages run are left out.
 const GROUPS: [(&str, &str); 8] = [
     ("Setup", "dev prepare bucket keys region"),
-    ("Objects", "get put change touch delete list watch"),
+    ("Objects", "get put change touch delete list watch feed"),
     ("Bulk data", "load export import backup restore"),
     ("Diagnosis", "health status top peers explain ring hints transfers log-level smoke"),
     ("Membership", "join leave replace decommission stage plan commit set-aside"),

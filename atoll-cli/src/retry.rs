@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use atoll_client::{Error, Keys, Outcome};
+use atoll_client::{Entries, Entry, Error, Keys, Outcome};
 use bytes::Bytes;
 use dynamo_core::entropy::Entropy;
 use service_kit::rng::OsEntropy;
@@ -65,6 +65,16 @@ where
 pub(crate) async fn next_key(keys: &mut Keys) -> Result<Option<Bytes>, Error> {
     loop {
         match keys.next().await {
+            Err(error) if is_shed(&error) => wait_for_capacity(&error).await,
+            result => return result,
+        }
+    }
+}
+
+/// The same with its values.
+pub(crate) async fn next_entry(entries: &mut Entries) -> Result<Option<Entry>, Error> {
+    loop {
+        match entries.next().await {
             Err(error) if is_shed(&error) => wait_for_capacity(&error).await,
             result => return result,
         }

@@ -300,7 +300,7 @@ impl Client {
 
     pub(crate) async fn get(&self, operation: GetOperation) -> Result<GetResult, Error> {
         let (direct, operation) = (self.0.direct.as_ref(), &operation);
-        let is_direct = direct.is_some() && !operation.as_change;
+        let is_direct = direct.is_some() && !operation.options.as_change;
         let call = self.0.regions.call(operation.timeout, is_direct, |round| async move {
             match direct.filter(|_| round.is_direct) {
                 Some(direct) => round.direct(direct.get(operation), Outcome::NotApplied).await,

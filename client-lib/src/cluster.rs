@@ -274,7 +274,7 @@ impl Cluster {
     /// As [`Self::set_bucket_props`], and also changes the `options` that are `Some`.
     ///
     /// # Errors
-    /// As [`Self::set_bucket`]. A touch interval also gets 501 until the upgrade is finalized.
+    /// As [`Self::set_bucket`]. A touch interval or a feed also gets 501 until the upgrade is finalized.
     pub async fn set_bucket_with(
         &self,
         bucket: &str,

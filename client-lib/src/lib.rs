@@ -28,7 +28,8 @@
 //!   until it does.
 //! - Every failure says if the write may have happened: [`Error::outcome`].
 //! - [`Client::batch`] makes many calls in one request, [`Bucket::keys`] lists a bucket, and
-//!   [`Bucket::watch`] reports changes to an object. In every mode they go to routers.
+//!   [`Bucket::watch`] and [`Bucket::feed`] report changes to an object and a bucket. In every mode
+//!   they go to routers.
 //! - [`Mode`] selects how requests are routed. In two of the three modes the client knows the ring.
 //!
 //! Architecture invariants: `dynamo-core`, which the servers use too, decides about placement,
@@ -95,9 +96,11 @@ pub use error::{Error, Outcome, Problem, ReplicaResult};
 pub use kv::batch::{Batch, BatchAnswer, BatchAnswers, BatchCall};
 pub use kv::bucket::Bucket;
 pub use kv::change::Change;
+pub use kv::entry::Entry;
 pub use kv::evidence::Evidence;
+pub use kv::feed::{Feed, FeedPage};
 pub use kv::get::{Get, GetResult};
-pub use kv::keys::Keys;
+pub use kv::keys::{Entries, Keys};
 pub use kv::put::{Put, PutResult};
 pub use kv::update::Update;
 pub use kv::version::{Siblings, Version};

@@ -179,3 +179,7 @@ pub const BUDGET_FLOOR_PER_S: u64 = 10;
 
 /// Least timeout of a call that asks all hosts of two regions. A router tries three workers for 6 s each.
 pub(crate) const REGION_SYNC_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Pause between two polls of a feed that has caught up, or has failed. More frequent polls would more
+/// often fall between the replicas of a write, and deliver it twice.
+pub const FEED_PAUSE: Duration = Duration::from_secs(1);

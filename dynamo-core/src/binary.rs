@@ -44,6 +44,11 @@ impl Writer {
         self.out.push(value);
     }
 
+    /// A 64-bit integer, big-endian.
+    pub fn u64(&mut self, value: u64) {
+        self.raw(&value.to_be_bytes());
+    }
+
     /// A 128-bit integer, big-endian.
     pub fn u128(&mut self, value: u128) {
         self.raw(&value.to_be_bytes());
@@ -114,6 +119,11 @@ impl Reader {
     /// A 32-bit integer, big-endian.
     pub fn u32(&mut self) -> Result<u32, DecodeError> {
         self.rest.try_get_u32().map_err(|_| DecodeError::Truncated)
+    }
+
+    /// A 64-bit integer, big-endian.
+    pub fn u64(&mut self) -> Result<u64, DecodeError> {
+        self.rest.try_get_u64().map_err(|_| DecodeError::Truncated)
     }
 
     /// A 128-bit integer, big-endian.

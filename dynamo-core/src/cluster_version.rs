@@ -46,6 +46,8 @@ pub enum Format {
     ClusterKeys,
     /// The bucket property `touch_interval_s`.
     TouchInterval,
+    /// The bucket property `feed_s`, and the feed index.
+    Feed,
 }
 
 impl Format {
@@ -58,7 +60,7 @@ impl Format {
             | Self::ManagedLinks
             | Self::Generations => ClusterVersion::V0_4,
             Self::ClusterKeys => ClusterVersion::V0_5,
-            Self::TouchInterval => ClusterVersion::V0_6,
+            Self::TouchInterval | Self::Feed => ClusterVersion::V0_6,
         }
     }
 }

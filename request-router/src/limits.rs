@@ -235,6 +235,13 @@ pub const LIST_LINGER: Duration = Duration::from_millis(250);
 /// Pause before a page is asked for again in the middle of a listing that was answered as a stream.
 pub const LIST_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
+/// Bytes of the entries of a page of a feed, or of a listing with values. The first one may be larger.
+pub const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// Time for which a poll waits for further nodes after its quorum. The changes of a later one are
+/// delivered again.
+pub const FEED_STRAGGLER_WAIT: Duration = Duration::from_millis(250);
+
 /// Items of a batch; more: 400. All of them are parsed before the first is done.
 pub const BATCH_ITEMS_MAX: usize = 1_000;
 

@@ -10,6 +10,10 @@ use service_kit::http::error::Problem;
 use service_kit::metrics;
 use service_kit::metrics::{COUNT_BUCKETS, SIZE_BUCKETS};
 
+/// From a second to the longest `feed_s`.
+const LAG_BUCKETS: [f64; 10] =
+    [1.0, 10.0, 60.0, 300.0, 900.0, 3_600.0, 21_600.0, 86_400.0, 604_800.0, 2_592_000.0];
+
 metrics! {
     pub struct RouterMetrics {
         pub client_requests: IntCounterVec = "atoll_client_requests_total",
@@ -56,6 +60,7 @@ metrics! {
         pub lease_errors: IntCounter = "atoll_router_lease_errors_total",
             "Failed requests for the Kubernetes Lease that takes a partitioned pod out of the Service.";
         pub list: ListMetrics;
+        pub feed: FeedMetrics;
         pub batch: BatchMetrics;
         pub redis: RedisMetrics;
         let reasons: IntCounterVec = "atoll_router_coordinator_choices_total",
@@ -74,6 +79,15 @@ metrics! {
         pub seconds: Histogram = "atoll_list_seconds", "Time of one page of a listing.";
         pub conflicts: IntCounter = "atoll_list_conflicts_total",
             "Keys that were read for a listing, as they were deleted at some replicas only.";
+    }
+
+    pub struct FeedMetrics {
+        pub polls: IntCounterVec = "atoll_feed_polls_total",
+            "Polls of change feeds: ok, with an expired cursor, or refused for another reason.",
+            by(&["result"]), values(["ok", "expired", "refused"]);
+        pub lag_seconds: HistogramVec = "atoll_feed_lag_seconds",
+            "How far the cursor is behind after each poll. It expires at feed_s.",
+            by(&["bucket"]), buckets(&LAG_BUCKETS);
     }
 
     pub struct BatchMetrics {

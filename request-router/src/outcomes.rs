@@ -2,7 +2,8 @@
 //! the console and `atoll top`.
 //!
 //! Invariant: each HTTP request for objects, batch item and Redis data command is counted once,
-//! wherever it ends. It is abandoned if its [`Measurement`] is dropped without an outcome.
+//! wherever it ends. It is abandoned if its [`Measurement`] is dropped without an outcome. Polls of
+//! feeds have their own metrics: no customer waits for them.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -23,6 +24,7 @@ use tower::Service;
 
 use crate::metrics::{OperationKind, RouterMetrics};
 use crate::request::params::is_watch;
+use crate::request::path::FEEDS_PREFIX;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Protocol {
@@ -159,6 +161,10 @@ impl<S: Service<Request, Error = Infallible, Future = Responding>> Service<Reque
     }
 
     fn call(&mut self, request: Request) -> MeasuredResponse {
+        if request.uri().path().starts_with(FEEDS_PREFIX) {
+            let response = self.route.call(request);
+            return MeasuredResponse { measurement: None, is_batch: false, response };
+        }
         let kind = match *request.method() {
             Method::GET | Method::HEAD => OperationKind::Get,
             Method::DELETE => OperationKind::Delete,

@@ -26,8 +26,8 @@ use service_kit::http::routes;
 use crate::api::backup;
 use crate::api::regions::{link, setup};
 use crate::api::{
-    anti_entropy, api_keys, batch, buckets, bulk, cluster, compaction, health, hints, hosts, kv,
-    load, log_level, regions, ring, top, transfers, upgrade, usage,
+    anti_entropy, api_keys, batch, buckets, bulk, cluster, compaction, feed, health, hints, hosts,
+    kv, load, log_level, regions, ring, top, transfers, upgrade, usage,
 };
 use crate::redis::switch::{HANDOVER_PATH, take_over};
 use crate::request::path::{BUCKET_ROUTE, OBJECT_ROUTE};
@@ -143,6 +143,7 @@ fn of_cluster() -> Vec<Route> {
         route(BUCKET_ROUTE, Objects)
             .get(InBucket(Scope::List), kv::list::list)
             .post(InBucket(Scope::Write), kv::post),
+        route("/v1/feeds/{bucket}", Objects).get(InBucket(Scope::List), feed::poll),
         route("/v1/batch", Objects).post(Items, batch::batch),
         route("/v1/buckets", Admin).get(Known, usage::buckets),
         route("/v1/buckets/{bucket}", Admin)

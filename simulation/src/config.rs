@@ -74,6 +74,10 @@ pub struct SimConfig {
     pub listers: usize,
     /// Further clients, which wait for changes of a key.
     pub watchers: usize,
+    /// Further clients, which follow change feeds.
+    pub consumers: usize,
+    /// Stores find damaged rows in their feed indexes.
+    pub damaged_feeds: bool,
     /// Way in which clients use contexts.
     pub workload: Workload,
     /// Messages lost, of 1,000.
@@ -172,6 +176,8 @@ impl SimConfig {
             requests: 25,
             listers: 0,
             watchers: 0,
+            consumers: 0,
+            damaged_feeds: false,
             workload: one_of(
                 &mut rng,
                 &[Workload::Mixed, Workload::Mixed, Workload::Mixed, Workload::Interleaved],

@@ -25,6 +25,7 @@
 //! | [`checks`] | what a run must satisfy |
 //! | [`regions`] | several clusters with their links, in a simulation of their own |
 //! | [`aged`] | years of a shop on such clusters, in accelerated time |
+//! | [`feed_table`] | the feed indexes of a store |
 //! | [`scripted`] | steps that random runs take too rarely |
 //! | [`values`], [`strategy`], [`model`] | small values, random values and a naive model, for all tests |
 //!
@@ -67,6 +68,7 @@ pub mod aged;
 pub mod checks;
 mod cluster;
 pub mod config;
+pub mod feed_table;
 pub mod model;
 pub mod mutant;
 pub mod regions;
@@ -84,6 +86,7 @@ pub use config::{SimConfig, Workload};
 pub use mutant::Mutant;
 pub use workloads::copies::COPIES_MUST_COVER;
 pub use workloads::editing::EDITING_MUST_COVER;
+pub use workloads::following::FOLLOWING_MUST_COVER;
 pub use workloads::retrying::RETRYING_MUST_COVER;
 pub use workloads::sizes::LARGE_MUST_COVER;
 

@@ -105,11 +105,25 @@ pub enum Mutant {
     FallbackConfirmsDelete,
     /// A host that has just started with a clock that is ahead sheds values by that clock alone.
     ShedsByOwnClock,
+    /// Only the coordinator of a write notes it in its feed index.
+    MergeMovesNoRow,
+    /// An expiry is not noted in the feed index.
+    ExpiryMovesNoRow,
+    /// A node that joins serves a feed without having moved the rows of its partitions.
+    NewHolderSkipsWalk,
+    /// A store whose feed index has gone back continues at the number of a position.
+    PositionsIgnoreRuns,
+    /// A poll reads its keys from any one replica.
+    PollReadsOneReplica,
+    /// A cursor passes a key that could not be read.
+    PollPassesFailedRead,
+    /// Dead records are removed although consumers may still need them.
+    ReaperIgnoresFeed,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 48] = [
+    pub const ALL: [Self; 55] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -158,6 +172,13 @@ impl Mutant {
         Self::TouchWithNewStamp,
         Self::FallbackConfirmsDelete,
         Self::ShedsByOwnClock,
+        Self::MergeMovesNoRow,
+        Self::ExpiryMovesNoRow,
+        Self::NewHolderSkipsWalk,
+        Self::PositionsIgnoreRuns,
+        Self::PollReadsOneReplica,
+        Self::PollPassesFailedRead,
+        Self::ReaperIgnoresFeed,
     ];
 
     /// The run of a seed in which the bug can show.
@@ -207,6 +228,14 @@ impl Mutant {
             }
             Self::FallbackConfirmsDelete => SimConfig::deleting(seed),
             Self::RecordBytesUnbounded => SimConfig::large(seed),
+            Self::ExpiryMovesNoRow | Self::ReaperIgnoresFeed => SimConfig::reaping(seed).followed(),
+            Self::PositionsIgnoreRuns => {
+                SimConfig { damaged_feeds: true, ..SimConfig::copies(3 * seed + 1).followed() }
+            }
+            Self::MergeMovesNoRow
+            | Self::NewHolderSkipsWalk
+            | Self::PollReadsOneReplica
+            | Self::PollPassesFailedRead => SimConfig::copies(3 * seed + 1).followed(),
             _ => SimConfig::of(seed),
         };
         config.with(self)

@@ -188,6 +188,7 @@ async fn adopt(node: &Node, view: &Arc<ClusterView>) -> Result<(), StoreError> {
     node.metrics.peers.up.set(up);
     node.metrics.peers.down.set(down);
     node.handoff.wake();
+    node.store.feed_wake().notify_one();
     Ok(())
 }
 

@@ -107,10 +107,13 @@ impl Node {
             news |= change(&mut inventory, *partition, &request.buckets).map_err(conflict)?;
         }
         if news {
+            let before = self.possession.inventory().ok_or_else(unknown)?;
+            self.store.before_hold(before).await.map_err(store_problem)?;
             self.store.set_inventory(&inventory, life).await.map_err(store_problem)?;
             self.show_inventory(&view, &inventory);
             self.possession.keep(inventory.clone(), life);
             self.possession.changed.notify_one();
+            self.store.feed_wake().notify_one();
             self.standing.update(&view, self.me, &inventory).await;
         }
         Ok(())

@@ -362,6 +362,7 @@ fn spawn_tasks(
     );
     tasks.spawn(async move { following.await.map_err(cluster_failure) });
     tasks.spawn(follow_links(Arc::clone(node), rings.clone(), stop.clone()));
+    tasks.spawn(infallible(background::feed::run(Arc::clone(node), stop.clone())));
     tasks.spawn(infallible(background::shed::run(Arc::clone(node), client.clone(), stop.clone())));
     let telling =
         advertise(Arc::clone(node), client, config.membership.clone(), changed, stop.clone());

@@ -15,6 +15,7 @@ mod departure;
 mod dev;
 mod direct_deletes;
 mod durability;
+mod feed;
 mod growth;
 mod large;
 mod listing;

@@ -256,7 +256,7 @@ impl Store {
                 .get(&object.storage_key())
                 .map(|(_, record)| RecordDigest::of(record)),
             hint: content.hints.contains(&object),
-            recent: false,
+            ..ReapPresence::default()
         };
         ReapCheckResponse {
             actors: Vec::new(),

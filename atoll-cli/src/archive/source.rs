@@ -81,6 +81,7 @@ impl Source {
                 local_by_default: false,
                 delete_wins: old.delete_wins,
                 touch_interval_s: Default::default(),
+                feed_s: Default::default(),
             },
             parts: Parts::Files(directory.clone(), old.files),
         }))

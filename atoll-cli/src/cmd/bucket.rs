@@ -169,6 +169,10 @@ pub struct Set {
     /// its TTL, writes nothing. Seconds, or 10m; 0 for off.
     #[arg(long, value_name = "TIME", value_parser = interval)]
     pub touch_interval_s: Option<u32>,
+    /// Turn on the change feed: how far its consumers may lag, from 2m to 30d; 0 for off. After any
+    /// change, they must start again.
+    #[arg(long, value_name = "TIME", value_parser = interval)]
+    pub feed_s: Option<u32>,
     /// Allow a "not found" response without confirmation by enough primaries: true or false.
     #[arg(long)]
     pub notfound_ok: Option<bool>,
@@ -231,10 +235,11 @@ impl BucketCommand {
                 if let Some(regions) = set.regions {
                     cluster.set_bucket_regions(&set.bucket, regions).await?;
                 }
-                let Set { delete_wins, touch_interval_s, .. } = set;
-                let options = BucketOptions { delete_wins, touch_interval_s };
+                let Set { delete_wins, touch_interval_s, feed_s, .. } = set;
+                let options = BucketOptions { delete_wins, touch_interval_s, feed_s };
                 let bucket = cluster.set_bucket_with(&set.bucket, &props, options).await?;
-                let is_changed = props != before || options != BucketOptions::default();
+                let is_changed =
+                    props != before || delete_wins.is_some() || touch_interval_s.is_some();
                 if is_changed || set.regions.is_some() {
                     note_warnings(client, output).await;
                 }
@@ -298,6 +303,7 @@ async fn defaults(client: &Client, regions: Option<Regions>, yes: bool, output: 
         regions: regions.unwrap_or(before),
         delete_wins: false,
         touch_interval_s: None,
+        feed_s: None,
         warnings: Vec::new(),
     };
     print(&document, output).map(|()| exit::OK)
@@ -327,6 +333,9 @@ fn print(document: &BucketDocument, output: Output) -> Result<(), Failure> {
     }
     if let Some(seconds) = document.touch_interval_s {
         rows.add_row(vec!["touch_interval_s", &seconds.to_string()]);
+    }
+    if let Some(seconds) = document.feed_s {
+        rows.add_row(vec!["feed_s", &seconds.to_string()]);
     }
     rows.add_row(vec!["regions", if document.regions.is_all() { "all" } else { "none" }]);
     output.table(&rows)?;

@@ -25,6 +25,9 @@ pub(super) async fn run(client: &Client, output: Output) -> Done {
         if let Some(seconds) = ring.touch_interval_s.get(&entry.bucket) {
             row[1].push_str(&format!(" touch_interval_s={seconds}"));
         }
+        if let Some(feed) = ring.feeds.get(&entry.bucket) {
+            row[1].push_str(&format!(" feed_s={}", feed.seconds));
+        }
         row
     };
     let mut rows = table(vec!["BUCKET", "PROPERTIES", "OBJECTS", "SIZE"]);

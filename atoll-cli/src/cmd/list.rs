@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal};
 
-use atoll_client::{Client, Quorum};
+use atoll_client::{Client, Entries, Quorum};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
@@ -11,7 +11,7 @@ use dynamo_core::limits::NAMES_LIVING_MAX;
 
 use crate::exit;
 use crate::output::{Done, Failure, Flow, Output};
-use crate::retry::next_key;
+use crate::retry::{next_entry, next_key};
 use crate::text::{Key, printable};
 
 /// Options of `atoll list`.
@@ -27,6 +27,12 @@ pub struct List {
     /// Only keys before this one.
     #[arg(long, value_name = "KEY")]
     pub end: Option<String>,
+    /// List the same keys from the greatest to the least.
+    #[arg(long)]
+    pub reverse: bool,
+    /// Print a line of JSON for each key, with its values.
+    #[arg(long, conflicts_with = "null")]
+    pub values: bool,
     /// Maximum number of keys to print.
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
@@ -61,6 +67,12 @@ impl List {
         if let Some(few) = usize::try_from(limit).ok().filter(|few| *few < NAMES_LIVING_MAX) {
             keys = keys.page_size(few);
         }
+        if self.reverse {
+            keys = keys.reverse();
+        }
+        if self.values {
+            return print_entries(keys.with_values(), limit).await;
+        }
         // A refusal comes before anything is printed.
         let mut next = next_key(&mut keys).await?;
         let mut printer = Printer::begin(&bucket, self.null, output)?;
@@ -84,6 +96,18 @@ impl List {
         }
         printer.end(output)
     }
+}
+
+async fn print_entries(mut entries: Entries, limit: u64) -> Done {
+    let mut flow = Flow::stdout();
+    for _ in 0..limit {
+        let Some(entry) = next_entry(&mut entries).await? else { break };
+        if !(flow.write(entry.as_json())? && flow.write(b"\n")?) {
+            break;
+        }
+    }
+    flow.flush()?;
+    Ok(exit::OK)
 }
 
 /// Prints keys as they come: a bucket may have more than fit into the memory.

@@ -15,6 +15,7 @@ pub(crate) mod delete;
 pub(crate) mod delete_many;
 pub(crate) mod explain;
 pub(crate) mod export;
+pub(crate) mod feed;
 pub(crate) mod get;
 pub(crate) mod health;
 pub(crate) mod hints;

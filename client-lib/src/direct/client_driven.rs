@@ -95,8 +95,8 @@ impl ReadDriver {
                 reason: error.to_string(),
             })
         };
-        let r = quorum("r", operation.r.unwrap_or(props.r))?;
-        let pr = operation.pr.map_or(Ok(props.pr), |pr| quorum("pr", pr))?;
+        let r = quorum("r", operation.options.r.unwrap_or(props.r))?;
+        let pr = operation.options.pr.map_or(Ok(props.pr), |pr| quorum("pr", pr))?;
         let sets = view.replica_sets(&operation.object);
         let remaining = deadline.saturating_duration_since(Instant::now());
         let BucketProps { n, reconciliation, notfound_ok, .. } = props;
@@ -105,7 +105,7 @@ impl ReadDriver {
             n,
             r,
             pr,
-            notfound_ok: operation.notfound_ok.unwrap_or(notfound_ok),
+            notfound_ok: operation.options.notfound_ok.unwrap_or(notfound_ok),
             reconciliation,
             all: direct.nodes.dice.with(|dice| asks_all(false, dice)),
             explain: false,

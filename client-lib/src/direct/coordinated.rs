@@ -59,17 +59,7 @@ fn coordinators<'a>(
 /// A get through a coordinator.
 pub(super) async fn get(direct: &Direct, operation: &GetOperation) -> Result<GetResult, Error> {
     let view = direct.view.current().await?;
-    let message = GetMessage {
-        bucket: operation.object.bucket().as_str().to_owned(),
-        key: operation.object.key().clone(),
-        r: operation.r,
-        pr: operation.pr,
-        notfound_ok: operation.notfound_ok,
-        values: true,
-        explain: false,
-        as_change: false,
-        bytes_max: None,
-    };
+    let message = GetMessage::new(&operation.object, operation.options);
     let mut request = direct.sender.request(COORDINATE_GET_PATH, &view, Kind::Read)?;
     request.body = encode_frame(&message, []).map_err(|error| unencodable(&error))?;
     let route = coordinators(direct, &view, &operation.object, Purpose::Read, None);

@@ -10,6 +10,7 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Quorum;
 use dynamo_core::requests::quorum::{OwnersReport, ReplicaFailure, ReplicaReply};
+use dynamo_core::versions::messages::coordinate::ReadOptions;
 use dynamo_core::versions::messages::coordinate::{COORDINATE_GET_PATH, GetMessage};
 use dynamo_core::versions::messages::replica::{
     REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response_with_owners, encode_request,
@@ -84,17 +85,8 @@ impl Replicas {
         // any get asks the others.
         let mut end = Ok(());
         for r in [Some(Quorum::All), None] {
-            let message = GetMessage {
-                bucket: self.object.bucket().as_str().to_owned(),
-                key: self.object.key().clone(),
-                r,
-                pr: None,
-                notfound_ok: None,
-                values: false,
-                explain: false,
-                as_change: false,
-                bytes_max: None,
-            };
+            let options = ReadOptions { r, ..ReadOptions::default() };
+            let message = GetMessage { values: false, ..GetMessage::new(&self.object, options) };
             let frame = encode_frame(&message, []).map_err(frame_failed)?;
             end = self.exchange(node, COORDINATE_GET_PATH, frame, remaining).await.map(drop);
             if end.is_ok() {

@@ -8,6 +8,7 @@ use dynamo_core::key::{NameError, ObjectKey};
 use crate::client::Client;
 use crate::error::Error;
 use crate::kv::change::Change;
+use crate::kv::feed::Feed;
 use crate::kv::get::Get;
 use crate::kv::keys::Keys;
 use crate::kv::operation::PutContent;
@@ -174,6 +175,24 @@ impl Bucket {
     /// ```
     pub fn keys(&self) -> Keys {
         Keys::new(self.client.clone(), self.name.parse())
+    }
+
+    /// Follows the bucket's change feed, which the property `feed_s` turns on.
+    ///
+    /// ```no_run
+    /// # async fn example(client: atoll_client::Client, saved: String) -> Result<(), atoll_client::Error> {
+    /// let mut feed = client.bucket("carts").feed().cursor(saved);
+    /// loop {
+    ///     let page = feed.next().await?;
+    ///     for change in &page.changes {
+    ///         println!("{}: {} versions", change.key.escape_ascii(), change.state.versions.len());
+    ///     }
+    ///     println!("save {}", page.cursor);
+    /// }
+    /// # }
+    /// ```
+    pub fn feed(&self) -> Feed {
+        Feed::new(self.client.clone(), self.name.parse())
     }
 
     /// Watches an object: gives its present state, and then each new one.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use dynamo_core::key::{NameError, ObjectKey};
 use dynamo_core::params::Quorum;
+use dynamo_core::versions::messages::coordinate::ReadOptions;
 
 use crate::client::Client;
 use crate::context::Context;
@@ -51,48 +52,37 @@ impl GetResult {
 pub struct Get {
     client: Client,
     object: Result<ObjectKey, NameError>,
-    r: Option<Quorum>,
-    pr: Option<Quorum>,
-    notfound_ok: Option<bool>,
-    as_change: bool,
+    options: ReadOptions,
     timeout: Option<Duration>,
 }
 
 impl Get {
     pub(crate) fn new(client: Client, object: Result<ObjectKey, NameError>) -> Self {
-        Self {
-            client,
-            object,
-            r: None,
-            pr: None,
-            notfound_ok: None,
-            as_change: false,
-            timeout: None,
-        }
+        Self { client, object, options: ReadOptions::default(), timeout: None }
     }
 
     /// Replies to wait for (R). The default is the bucket's setting.
     pub fn r(mut self, r: impl Into<Quorum>) -> Self {
-        self.r = Some(r.into());
+        self.options.r = Some(r.into());
         self
     }
 
     /// Replies of primaries that are required (PR). The default is the bucket's setting.
     pub fn pr(mut self, pr: impl Into<Quorum>) -> Self {
-        self.pr = Some(pr.into());
+        self.options.pr = Some(pr.into());
         self
     }
 
     /// Allows a "not found" response without confirmation by enough primaries.
     pub fn notfound_ok(mut self, yes: bool) -> Self {
-        self.notfound_ok = Some(yes);
+        self.options.notfound_ok = Some(yes);
         self
     }
 
     /// Reads a counter, set, register or map as the JSON of the change that makes it, for
     /// [`Bucket::change_json`](crate::Bucket::change_json). Plain values are read as usual.
     pub fn as_change(mut self) -> Self {
-        self.as_change = true;
+        self.options.as_change = true;
         self
     }
 
@@ -106,10 +96,7 @@ impl Get {
     pub(crate) fn operation(self) -> Result<GetOperation, Error> {
         Ok(GetOperation {
             object: self.object?,
-            r: self.r,
-            pr: self.pr,
-            notfound_ok: self.notfound_ok,
-            as_change: self.as_change,
+            options: self.options,
             timeout: self.client.timeout_or(self.timeout)?,
         })
     }

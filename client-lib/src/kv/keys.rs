@@ -16,10 +16,11 @@ use serde::Deserialize;
 use crate::client::Client;
 use crate::cluster::parse;
 use crate::error::{Error, Outcome};
+use crate::kv::entry::Entry;
 use crate::kv::get::Call;
 use crate::kv::query::{Escaped, Query};
 use crate::limits::PAGE_ROUNDS_MAX;
-use crate::transport::exchange::{DeadlineHeader, Kind, Request};
+use crate::transport::exchange::{DeadlineHeader, Kind, Pace, Request};
 
 /// The keys of a bucket in the order of their bytes, each once. Set options, then take the keys
 /// with [`Keys::next`], or use it as a [`Stream`].
@@ -33,6 +34,8 @@ pub struct Keys {
     options: Options,
     /// Keys that have arrived and were not taken yet.
     found: VecDeque<Bytes>,
+    /// Their entries, in a listing with values.
+    entries: VecDeque<Entry>,
     place: Place,
     fetching: Option<Call<'static, Page>>,
 }
@@ -42,6 +45,8 @@ struct Options {
     prefix: Option<Bytes>,
     start: Option<Bytes>,
     end: Option<Bytes>,
+    reverse: bool,
+    values: bool,
     page_size: Option<usize>,
     r: Option<Quorum>,
     timeout: Option<Duration>,
@@ -62,6 +67,7 @@ impl Keys {
             bucket,
             options: Options::default(),
             found: VecDeque::new(),
+            entries: VecDeque::new(),
             place: Place::Beginning,
             fetching: None,
         }
@@ -83,6 +89,19 @@ impl Keys {
     pub fn end(mut self, beyond: impl AsRef<[u8]>) -> Self {
         self.options.end = Some(Bytes::copy_from_slice(beyond.as_ref()));
         self
+    }
+
+    /// The same keys, from the greatest to the least.
+    pub fn reverse(mut self) -> Self {
+        self.options.reverse = true;
+        self
+    }
+
+    /// Lists each key with its values, from the beginning. That costs the cluster a read of each, and needs
+    /// the scope `read`.
+    pub fn with_values(self) -> Entries {
+        let options = Options { values: true, ..self.options };
+        Entries(Self { options, ..Self::new(self.client, self.bucket) })
     }
 
     /// Keys in a page: 1 to 1,000, which is the default.
@@ -142,6 +161,10 @@ impl Keys {
         if page.keys.is_empty() && next == self.place {
             return Err(bad_page("an empty page did not advance the cursor"));
         }
+        if self.options.values && page.values.len() != page.keys.len() {
+            return Err(bad_page("a key has no entry"));
+        }
+        self.entries = page.values;
         let keys = page.keys.iter().map(|text| decode_key(text)).collect::<Result<_, _>>();
         self.found = keys.map_err(|_| bad_page("a key is not percent-encoded"))?;
         self.place = next;
@@ -155,6 +178,8 @@ impl Keys {
         query.add("prefix", options.prefix.as_deref().map(Escaped));
         query.add("start", options.start.as_deref().map(Escaped));
         query.add("end", options.end.as_deref().map(Escaped));
+        query.add("reverse", options.reverse.then_some(true));
+        query.add("values", options.values.then_some(true));
         query.add("limit", options.page_size);
         query.add("r", options.r);
         // Some buckets allow incomplete listings by default.
@@ -166,6 +191,7 @@ impl Keys {
         let path = query.behind(format!("/v1/kv/{bucket}"));
         let mut request = Request::new(Method::GET, path, Kind::Read);
         request.deadline = DeadlineHeader::Client;
+        request.pace = if options.values { Pace::Batch } else { Pace::Single };
         Ok(request)
     }
 }
@@ -175,6 +201,8 @@ impl Keys {
 struct Page {
     /// The keys, percent-encoded as in a path.
     keys: Vec<String>,
+    #[serde(default)]
+    values: VecDeque<Entry>,
     /// Absent on the last page, and only there.
     #[serde(default)]
     cursor: Option<String>,
@@ -226,5 +254,26 @@ impl fmt::Debug for Keys {
             .field("options", &self.options)
             .field("place", &self.place)
             .finish_non_exhaustive()
+    }
+}
+
+/// The keys of a bucket with their values. Returned by [`Keys::with_values`].
+#[derive(Debug)]
+#[must_use = "a listing does nothing until it is asked for entries"]
+pub struct Entries(Keys);
+
+impl Entries {
+    /// The next entry, as [`Keys::next`].
+    pub async fn next(&mut self) -> Result<Option<Entry>, Error> {
+        std::future::poll_fn(|wakeup| Pin::new(&mut *self).poll_next(wakeup)).await.transpose()
+    }
+}
+
+impl Stream for Entries {
+    type Item = Result<Entry, Error>;
+
+    fn poll_next(self: Pin<&mut Self>, wakeup: &mut Wakeup<'_>) -> Poll<Option<Self::Item>> {
+        let Self(keys) = self.get_mut();
+        keys.poll_key(wakeup).map(|key| key?.map(|_| keys.entries.pop_front()).transpose())
     }
 }

@@ -8,13 +8,16 @@
 //! | [`change`] | a change of a counter, set, register or map |
 //! | [`batch`] | many calls in one request |
 //! | [`keys`], [`watch`] | the keys of a bucket, and the states of an object, one after the other |
+//! | [`feed`], [`entry`] | the changes of a bucket; a key with its state |
 //! | [`operation`] | the calls as plain values, once built |
 //! | [`routed`], [`query`] | their form on the router's HTTP API |
 
 pub(crate) mod batch;
 pub(crate) mod bucket;
 pub(crate) mod change;
+pub(crate) mod entry;
 pub(crate) mod evidence;
+pub(crate) mod feed;
 pub(crate) mod get;
 pub(crate) mod keys;
 pub(crate) mod operation;

@@ -8,7 +8,7 @@ use dynamo_core::id::PutId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::{Durability, Quorum, WriteQuorum};
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::messages::coordinate::Condition;
+use dynamo_core::versions::messages::coordinate::{Condition, ReadOptions};
 
 use crate::context::Context;
 
@@ -16,11 +16,7 @@ use crate::context::Context;
 #[derive(Debug, Clone)]
 pub(crate) struct GetOperation {
     pub(crate) object: ObjectKey,
-    pub(crate) r: Option<Quorum>,
-    pub(crate) pr: Option<Quorum>,
-    pub(crate) notfound_ok: Option<bool>,
-    /// Only routers take such a get.
-    pub(crate) as_change: bool,
+    pub(crate) options: ReadOptions,
     pub(crate) timeout: Duration,
 }
 

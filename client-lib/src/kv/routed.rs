@@ -31,10 +31,10 @@ use crate::transport::exchange::{Answer, DeadlineHeader, Kind, Request};
 /// Fails with [`Error::Parameter`] for a key that no URL can carry.
 pub(crate) fn get_request(operation: &GetOperation) -> Result<Request, Error> {
     let mut query = Query::default();
-    query.add("r", operation.r);
-    query.add("pr", operation.pr);
-    query.add("notfound_ok", operation.notfound_ok);
-    query.add("as_change", operation.as_change.then_some(true));
+    query.add("r", operation.options.r);
+    query.add("pr", operation.options.pr);
+    query.add("notfound_ok", operation.options.notfound_ok);
+    query.add("as_change", operation.options.as_change.then_some(true));
     let path = query.behind(object_path(&operation.object)?);
     let mut request = Request::new(Method::GET, path, Kind::Read);
     request.deadline = DeadlineHeader::Client;

@@ -1,10 +1,12 @@
 //! Every bound of the system, with its reason and the effect of reaching it. A bound that is
 //! tunable has its default here and its setting in the service's configuration.
 
+mod feed;
 mod hosts;
 mod regions;
 mod repair;
 
+pub use self::feed::*;
 pub use self::hosts::*;
 pub use self::regions::*;
 pub use self::repair::*;
@@ -442,7 +444,7 @@ pub const HINT_BACKOFF_MS_MIN: u64 = 500;
 /// Longest time in milliseconds between two attempts to deliver hints to a target.
 pub const HINT_BACKOFF_MS_MAX: u64 = 30_000;
 
-/// Age in milliseconds beyond which a hint is dropped, counted, and left to anti-entropy: a target
+/// Age in milliseconds beyond which a hint is left to another replica and anti-entropy: a target
 /// that is down for longer needs a full comparison anyway.
 pub const HINT_AGE_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 

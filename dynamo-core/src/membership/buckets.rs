@@ -4,12 +4,12 @@
 use serde::Serialize;
 
 use super::links::{LinkError, is_fact};
-use super::registers::BucketEntry;
-use super::shared_buckets::next_version;
+use super::registers::{BucketEntry, Feed};
+use super::shared_buckets::{next_version, same_version};
 use super::view::{Delta, Membership};
 use crate::cluster_version::Format;
 use crate::key::Bucket;
-use crate::limits::BUCKETS_MAX;
+use crate::limits::{BUCKETS_MAX, FEED_HOSTS_MAX, FEED_S_MAX, FEED_S_MIN};
 use crate::params::{BucketProps, ParamError, Reconciliation, Regions};
 use crate::time::WallMs;
 
@@ -26,6 +26,9 @@ pub struct BucketOptions {
     /// A touch that would extend the expiry by fewer seconds writes nothing. 0 turns that off.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub touch_interval_s: Option<u32>,
+    /// Seconds by which the consumers of the change feed may lag. 0 turns the feed off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub feed_s: Option<u32>,
 }
 
 /// Why properties are refused.
@@ -50,6 +53,10 @@ pub enum BucketError {
     TooMany,
     #[error("delete_wins needs reconciliation=lww")]
     DeleteWinsSiblings,
+    #[error("feed_s must be from {FEED_S_MIN} (2m) to {FEED_S_MAX} (30d), or 0 for no feed")]
+    FeedRange,
+    #[error("feeds work with at most {FEED_HOSTS_MAX} hosts")]
+    FeedHosts,
     #[error("{0} needs `atoll upgrade finalize`")]
     NotFinalized(&'static str),
 }
@@ -93,11 +100,32 @@ pub fn set_with(
         touch_interval: touch_interval_s.map_or(interval, |seconds| interval.set_to(seconds, wall)),
         ..known.clone()
     };
-    if entry == known {
-        return Ok(None);
+    let feed = match props.map_or(Some(0), |_| options.feed_s) {
+        Some(0) => None,
+        Some(seconds) if known.feed.is_none_or(|feed| feed.seconds != seconds) => {
+            check_feed(view, seconds, fold.members.len())?;
+            Some(Feed { stamp: known.stamp.at, seconds })
+        }
+        _ => known.feed,
+    };
+    if entry != known {
+        check_room(view, bucket)?;
+        return Ok(Some(write(view, bucket.as_str(), BucketEntry { feed, ..entry })));
     }
-    check_room(view, bucket)?;
-    Ok(Some(write(view, bucket.as_str(), entry)))
+    Ok(same_version(view, bucket.as_str()).filter(|_| feed != known.feed).map(|version| Delta {
+        buckets: [(bucket.to_string(), BucketEntry { feed, version, ..entry })].into(),
+        ..Delta::default()
+    }))
+}
+
+fn check_feed(view: &Membership, seconds: u32, members: usize) -> Result<(), BucketError> {
+    if !view.cluster_version().allows(Format::Feed) {
+        return Err(BucketError::NotFinalized("feed_s"));
+    }
+    if !(FEED_S_MIN..=FEED_S_MAX).contains(&seconds) {
+        return Err(BucketError::FeedRange);
+    }
+    if members > FEED_HOSTS_MAX { Err(BucketError::FeedHosts) } else { Ok(()) }
 }
 
 /// Checks that properties fit together and fit this cluster.

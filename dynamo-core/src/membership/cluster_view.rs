@@ -16,6 +16,7 @@ use crate::limits::{BUCKETS_MAX, NODES_KNOWN_MAX};
 use crate::membership::links::Link;
 use crate::membership::member::MemberError;
 use crate::membership::messages::ring::RING_FORMAT;
+use crate::membership::registers::Feed;
 use crate::params::{BucketProps, ParamError};
 use crate::ring::{
     Holdings, PartitionSet, Partitions, Placement, ReplicaSets, Replication, Ring, RingError,
@@ -81,6 +82,7 @@ pub struct ClusterView {
     links_revision: Option<u64>,
     delete_wins: BTreeSet<String>,
     touch_interval_s: BTreeMap<String, u32>,
+    feeds: BTreeMap<String, Feed>,
     /// The other regions, forgotten ones included.
     links: Vec<Link>,
     /// Every N in use, including the default, in ascending order.
@@ -131,11 +133,8 @@ impl ClusterView {
         let defaults = props(snapshot.defaults)?;
         let local = snapshot.local_buckets.iter().map(|name| name.parse());
         let local = local.collect::<Result<BTreeSet<Bucket>, _>>()?;
-        let default_class = if snapshot.local_by_default {
-            Class::local(defaults.n)
-        } else {
-            Class::of(defaults.n)
-        };
+        let class_of = if snapshot.local_by_default { Class::local } else { Class::of };
+        let default_class = class_of(defaults.n);
         let of = |name: Option<&Bucket>| {
             let own = name.and_then(|name| Some(class(&local, name, buckets.get(name)?)));
             own.unwrap_or(default_class)
@@ -162,6 +161,7 @@ impl ClusterView {
             links_revision: snapshot.links_revision,
             delete_wins: snapshot.delete_wins,
             touch_interval_s: snapshot.touch_interval_s,
+            feeds: snapshot.feeds,
             links: snapshot.links,
             copies: copies.into_iter().collect(),
             classes: classes.into_iter().collect(),
@@ -195,6 +195,7 @@ impl ClusterView {
             local_buckets: self.local.iter().map(Bucket::to_string).collect(),
             delete_wins: self.delete_wins.clone(),
             touch_interval_s: self.touch_interval_s.clone(),
+            feeds: self.feeds.clone(),
             links: self.links.clone(),
             local_by_default: self.default_class.is_local(),
             links_revision: self.links_revision,
@@ -225,6 +226,16 @@ impl ClusterView {
     /// The bucket's `touch_interval_s`; 0 if every touch writes.
     pub fn touch_interval_s(&self, bucket: &Bucket) -> u32 {
         self.touch_interval_s.get(bucket.as_str()).copied().unwrap_or(0)
+    }
+
+    /// The bucket's change feed, if it has one.
+    pub fn feed(&self, bucket: &Bucket) -> Option<Feed> {
+        self.feeds.get(bucket.as_str()).copied()
+    }
+
+    /// The buckets that have one.
+    pub fn feed_buckets(&self) -> impl Iterator<Item = Bucket> {
+        self.feeds.keys().filter_map(|name| name.parse().ok())
     }
 
     /// The other regions.

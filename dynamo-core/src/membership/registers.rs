@@ -5,6 +5,7 @@
 //! Not here: validation against the wall clock and the cluster ([`super::view`]).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -14,7 +15,7 @@ use super::credentials::Credential;
 use super::member::{Addresses, MemberError, check_weight, check_zone};
 use super::shared_buckets::Version;
 use crate::id::{ClusterId, NodeId};
-use crate::limits::CHANGES_MAX;
+use crate::limits::{CHANGES_MAX, FEED_MARGIN_S_MAX};
 use crate::params::{BucketProps, Regions};
 use crate::time::WallMs;
 use crate::versions::clock::hlc::Hlc;
@@ -51,6 +52,23 @@ impl TouchInterval {
     }
 }
 
+/// The bucket property `feed_s`. Like the cursors, it stays in its region.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Feed {
+    /// The time of its last change. Cursors from before are void.
+    pub stamp: Hlc,
+    /// How far consumers may lag.
+    pub seconds: u32,
+}
+
+impl Feed {
+    /// Time for which a replica keeps a dead record for the consumers.
+    pub fn retention(self) -> Duration {
+        let margin = (self.seconds / 2).min(FEED_MARGIN_S_MAX);
+        Duration::from_secs(u64::from(self.seconds) + u64::from(margin))
+    }
+}
+
 /// The properties of one bucket, or the fact that they were deleted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -68,6 +86,8 @@ pub struct BucketEntry {
     pub delete_wins: bool,
     #[serde(default, skip_serializing_if = "TouchInterval::is_unset")]
     pub touch_interval: TouchInterval,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub feed: Option<Feed>,
     /// Orders the properties among regions. If it is empty, only this region has written them.
     #[serde(default, skip_serializing_if = "Version::is_empty")]
     pub version: Version,
@@ -85,6 +105,7 @@ impl BucketEntry {
             regions: Regions::All,
             delete_wins: false,
             touch_interval: TouchInterval::default(),
+            feed: None,
             version: Version::new(),
             credential: None,
         }
@@ -239,6 +260,10 @@ impl Registers {
     pub(super) fn touch_intervals(&self) -> BTreeMap<String, u32> {
         let set = self.buckets.iter().filter(|(_, entry)| entry.touch_interval.seconds > 0);
         set.map(|(name, entry)| (name.clone(), entry.touch_interval.seconds)).collect()
+    }
+
+    pub(super) fn feeds(&self) -> BTreeMap<String, Feed> {
+        self.buckets.iter().filter_map(|(name, entry)| Some((name.clone(), entry.feed?))).collect()
     }
 
     /// The regions that get the objects of buckets without properties.

@@ -122,6 +122,11 @@ pub(super) fn next_version(view: &Membership, name: &str, at: Hlc) -> Version {
     version
 }
 
+/// The version of the register `name` after a change that other regions do not get.
+pub(super) fn same_version(view: &Membership, name: &str) -> Option<Version> {
+    Some(Shared::of(view.cluster()?, view.registers().buckets.get(name)?).version)
+}
+
 /// All properties of this cluster; `None` before the founding.
 pub fn offer(view: &Membership) -> Option<Offer> {
     let (from, registers) = (view.cluster()?, view.registers());
@@ -176,6 +181,7 @@ pub fn adopt(
                 regions,
                 delete_wins,
                 touch_interval,
+                feed: registers.buckets.get(name).and_then(|entry| entry.feed),
                 version,
                 ..empty.clone()
             };

@@ -433,6 +433,7 @@ impl Membership {
                 .max(),
             delete_wins: self.registers.buckets_where(|entry| entry.delete_wins),
             touch_interval_s: self.registers.touch_intervals(),
+            feeds: self.registers.feeds(),
             local_buckets: self.registers.buckets_where(|entry| !entry.regions.is_all()),
             local_by_default: !self.registers.default_regions().is_all(),
             links_revision: credentials::revision(&self.registers),

@@ -258,6 +258,7 @@ pub fn presence(
             digest: Some(digest.unwrap_or(RecordDigest(0))),
             hint: all().any(|found| found.hint),
             recent: all().any(|found| found.recent),
+            retained: all().any(|found| found.retained),
         }
     };
     Some(ReapCheckResponse {

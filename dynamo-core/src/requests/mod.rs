@@ -9,6 +9,7 @@
 //! | [`quorum`] | the request itself: nodes to ask, time to respond, replicas to repair |
 //! | [`failure_detector`] | the failure detector: which peers are reachable and prompt |
 //! | [`listing`] | the keys of a bucket, joined from the pages of several nodes |
+//! | [`feed`] | the changes of a bucket since a cursor |
 //! | [`freshness`] | the probability that a read sees a recent write |
 //! | [`coverage`] | how much of a bucket the reachable nodes can serve |
 
@@ -16,6 +17,7 @@ pub mod admission;
 pub mod budget;
 pub mod coverage;
 pub mod failure_detector;
+pub mod feed;
 pub mod freshness;
 pub mod listing;
 pub mod quorum;

@@ -101,6 +101,16 @@ impl PartitionSet {
     pub fn iter(&self) -> impl Iterator<Item = PartitionId> + '_ {
         self.partitions.iter().filter(|partition| self.contains(*partition))
     }
+
+    /// Those of its partitions for which `keeps` is true.
+    #[must_use]
+    pub fn filtered(&self, keeps: impl Fn(PartitionId) -> bool) -> Self {
+        let mut kept = self.clone();
+        for partition in self.iter().filter(|partition| !keeps(*partition)) {
+            kept.remove(partition);
+        }
+        kept
+    }
 }
 
 impl fmt::Display for PartitionSet {

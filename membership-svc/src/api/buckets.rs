@@ -56,12 +56,14 @@ pub async fn put(
 ) -> Result<Json<BucketDocument>, Problem> {
     let (mut is_proposal, mut options) = (false, BucketOptions::default());
     for parameter in query.iter().flat_map(|query| query.split('&')) {
-        let interval = parameter.strip_prefix("touch_interval_s=").and_then(|it| it.parse().ok());
+        let seconds = |name: &str| parameter.strip_prefix(name).and_then(|it| it.parse().ok());
+        let (interval, feed) = (seconds("touch_interval_s="), seconds("feed_s="));
         match parameter {
             "unless_set" => is_proposal = true,
             "delete_wins=true" => options.delete_wins = Some(true),
             "delete_wins=false" => options.delete_wins = Some(false),
             _ if interval.is_some() => options.touch_interval_s = interval,
+            _ if feed.is_some() => options.feed_s = feed,
             other => no_query(Some(other))?,
         }
     }
@@ -136,6 +138,7 @@ fn document(state: &ApiState, bucket: &Bucket) -> Result<BucketDocument, Problem
         regions: view.registers().regions(bucket.as_str()),
         delete_wins,
         touch_interval_s: entry.map(|entry| entry.touch_interval.seconds).filter(|it| *it > 0),
+        feed_s: entry.and_then(|entry| entry.feed).map(|feed| feed.seconds),
         warnings,
     })
 }
@@ -158,9 +161,11 @@ fn refused(error: &BucketError) -> Problem {
     let code = match error {
         BucketError::NotFounded => ErrorCode::NotReady,
         BucketError::NotFinalized(_) => ErrorCode::NotImplemented,
-        BucketError::DeleteWinsSiblings | BucketError::Props(..) | BucketError::Members { .. } => {
-            ErrorCode::Unprocessable
-        }
+        BucketError::DeleteWinsSiblings
+        | BucketError::FeedRange
+        | BucketError::FeedHosts
+        | BucketError::Props(..)
+        | BucketError::Members { .. } => ErrorCode::Unprocessable,
         BucketError::TooMany => ErrorCode::Conflict,
     };
     Problem::new(code, error.to_string())

@@ -64,6 +64,7 @@ async fn forged_gossip_changes_nothing() {
         regions: Regions::All,
         delete_wins: false,
         touch_interval: Default::default(),
+        feed: None,
         version: [].into(),
         credential: None,
     };

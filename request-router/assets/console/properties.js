@@ -16,6 +16,7 @@ const FIELDS = [
   { name: 'durability', label: 'Durability', options: { fsync: 'On disk (fsync)', buffered: 'Buffered' } },
   { name: 'notfound_ok', label: 'Unconfirmed absence (notfound_ok)', options: { false: 'Is an error', true: 'Counts as not found' } },
   { name: 'touch_interval_s', label: 'Touch interval', hint: 'Smaller extensions are not written; 0 for off' },
+  { name: 'feed_s', label: 'Change feed', hint: 'How far consumers may lag, 2m to 30d; 0 for off' },
   { name: 'regions', label: 'Regions', options: { all: 'All regions', none: 'This region only' } },
 ];
 
@@ -23,8 +24,8 @@ const pathOf = (bucket) => `v1/buckets/${encodeURIComponent(bucket)}`;
 const read = async (bucket) => valuesOf(await askJson(pathOf(bucket), { quiet: true }));
 
 // The texts of the fields for a bucket's document.
-function valuesOf({ props, delete_wins: deleteWins, touch_interval_s: interval = 0, regions = 'all' }) {
-  const all = { ...props, conflicts: deleteWins ? 'delete_wins' : props.reconciliation, touch_interval_s: interval, regions };
+function valuesOf({ props, delete_wins: deleteWins, touch_interval_s: interval = 0, feed_s: feed = 0, regions = 'all' }) {
+  const all = { ...props, conflicts: deleteWins ? 'delete_wins' : props.reconciliation, touch_interval_s: interval, feed_s: feed, regions };
   return Object.fromEntries(FIELDS.map(({ name }) => [name, String(all[name])]));
 }
 
@@ -52,13 +53,14 @@ function field({ name, label, hint, min, options }, value) {
   return h('label', {}, label, control, hint && h('span', {}, hint));
 }
 
-function consequences(before, { n, conflicts, ttl_s: ttl, touch_interval_s: interval, durability, regions }) {
+function consequences(before, { n, conflicts, ttl_s: ttl, touch_interval_s: interval, feed_s: feed, durability, regions }) {
   return [
     n && (Number(n) < Number(before.n) ? 'Surplus replicas of every object are removed.' : 'Every object is copied to more hosts, in the background.'),
     conflicts && before.conflicts === 'siblings' && 'Only the latest concurrent version is kept. The others are lost.',
     conflicts && before.conflicts === 'delete_wins' && 'A concurrent write can undo a delete, such as a logout.',
     ttl && 'The time to live applies to new writes. Stored values keep their expiry.',
     interval && interval !== '0' && 'A renewed value can expire early by this time, or by a tenth of its time to live if that is less.',
+    feed && before.feed_s !== '0' && 'The cursors of all consumers of the feed expire.',
     durability === 'buffered' && 'A power failure can lose acknowledged writes.',
     regions === 'none' && 'Objects are no longer replicated to or from other regions.',
     regions === 'all' && 'If this bucket was replicated before, deleted objects can come back.',

@@ -88,8 +88,11 @@ async fn ask(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
         && let Some(DatabaseSetup { props, delete_wins }) =
             DatabaseSetup::after_reset(call.app, &bucket)?
     {
-        let options =
-            BucketOptions { delete_wins: delete_wins.then_some(true), touch_interval_s: Some(0) };
+        let options = BucketOptions {
+            delete_wins: delete_wins.then_some(true),
+            touch_interval_s: Some(0),
+            feed_s: Some(0),
+        };
         send(call, Method::PUT, &bucket, (to_json(&props)?.into(), options)).await?;
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
@@ -107,17 +110,15 @@ async fn send(
     if !method.is_safe() {
         call.app.check_properties_current().await?;
     }
-    // An agent of 0.5.0 refuses the parameter, and has no interval to turn off.
-    let is_needed = |seconds: &u32| {
-        *seconds > 0
-            || call
-                .app
-                .ring()
-                .is_ok_and(|it| it.view.cluster_version().allows(Format::TouchInterval))
+    // An agent of 0.5.0 refuses these parameters, and has nothing to turn off.
+    let version = call.app.ring().map(|ring| ring.view.cluster_version()).unwrap_or_default();
+    let seconds = |name, seconds: Option<u32>, format| {
+        seconds.filter(|it| *it > 0 || version.allows(format)).map(|it| format!("{name}={it}"))
     };
     let parameters = [
         options.delete_wins.map(|wins| format!("delete_wins={wins}")),
-        options.touch_interval_s.filter(is_needed).map(|it| format!("touch_interval_s={it}")),
+        seconds("touch_interval_s", options.touch_interval_s, Format::TouchInterval),
+        seconds("feed_s", options.feed_s, Format::Feed),
     ];
     let query = parameters.into_iter().flatten().collect::<Vec<_>>().join("&");
     let query = if query.is_empty() { query } else { format!("?{query}") };
@@ -148,9 +149,10 @@ async fn properties(call: &Call<'_>, body: Body) -> Result<(Bytes, BucketOptions
         let seconds = ttl::seconds(value.to_string().trim_matches('"'), 0)?;
         u32::try_from(seconds).map_err(|error| error.to_string())
     };
-    let interval = given.remove("touch_interval_s").map(seconds).transpose();
-    let touch_interval_s = interval.map_err(|error| wrong("touch_interval_s", &error))?;
-    let options = BucketOptions { delete_wins, touch_interval_s };
+    let mut take =
+        |name| given.remove(name).map(seconds).transpose().map_err(|it| wrong(name, &it));
+    let (touch_interval_s, feed_s) = (take("touch_interval_s")?, take("feed_s")?);
+    let options = BucketOptions { delete_wins, touch_interval_s, feed_s };
     if options != BucketOptions::default() {
         bytes = to_json(&given)?.into();
     }

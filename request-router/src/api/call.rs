@@ -16,6 +16,7 @@ use dynamo_core::time::Mono;
 use http::request::Parts;
 use http::{HeaderMap, Method};
 use serde::de::DeserializeOwned;
+use service_kit::auth::address_rate::CountedAddress;
 use service_kit::auth::api_keys::Principal;
 use service_kit::auth::scope::Scope;
 use service_kit::http::body::{BodyLimits, BodyReader, HeldBody};
@@ -139,6 +140,13 @@ impl<'a> Call<'a> {
     /// more than their route.
     pub(super) fn permit(&self, scope: Scope, bucket: &Bucket) -> Result<(), Problem> {
         self.permit_if(scope, |who| who.permits(scope, bucket.as_str()))
+    }
+
+    /// Counts one more request toward the rate limits of the caller's address and API key.
+    pub(super) fn count_item(&self) -> Result<(), Problem> {
+        self.extension::<CountedAddress>().map_or(Ok(()), CountedAddress::count_request)?;
+        let keyed = self.app.keys.as_ref().zip(self.principal());
+        keyed.map_or(Ok(()), |(keys, who)| keys.count_request(who))
     }
 
     /// True if the caller may know of `bucket`.

@@ -16,6 +16,8 @@
 //! | [`compaction`], [`log_level`] | `/v1/admin/…`: files and logs of the nodes |
 //! | [`regions`] | `/v1/regions…`, `/v1/link/…`: other regions, and their requests |
 //! | [`batch`] | many requests for objects in one body |
+//! | [`feed`] | `/v1/feeds/…`: the changes of a bucket |
+//! | `entries` | the keys of a feed or a listing, with their values |
 
 pub mod anti_entropy;
 pub mod api_keys;
@@ -26,6 +28,8 @@ pub mod bulk;
 pub(crate) mod call;
 pub mod cluster;
 pub mod compaction;
+pub(crate) mod entries;
+pub mod feed;
 pub mod health;
 pub mod hints;
 pub mod hosts;

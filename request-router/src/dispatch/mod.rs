@@ -68,7 +68,7 @@ impl<'a> Forward<'a> {
     pub(crate) fn read(get: &'a Get, ring: Arc<RingView>, origin: Origin<'a>) -> Self {
         let Get { object, preferred, deadline, .. } = get;
         let props = ring.view.bucket(object.bucket());
-        let required = get.r.unwrap_or(props.r).resolve(props.n).unwrap_or(props.n);
+        let required = get.options.r.unwrap_or(props.r).resolve(props.n).unwrap_or(props.n);
         let (purpose, preferred, deadline) = (Purpose::Read, *preferred, *deadline);
         Self { object, purpose, ring, preferred, deadline, required, origin, may_be_retry: false }
     }

@@ -3,12 +3,11 @@
 //! Not here: the responses that count, and the names that follow from them
 //! ([`dynamo_core::requests::listing`]).
 
-mod ask;
+pub(crate) mod ask;
 
 use std::sync::Arc;
 
 use dynamo_core::key::{Bucket, ObjectKey};
-use dynamo_core::params::Quorum;
 use dynamo_core::requests::listing::page::{Draft, NoPage, PageOp, PagePlan, Refusal};
 use dynamo_core::time::Mono;
 use dynamo_core::versions::messages::coordinate::VersionsView;
@@ -70,7 +69,7 @@ async fn ask_holders(
     };
     let (mut op, questions) = PageOp::start(plan, &ring.view);
     let mut asked = Asked::new(app, origin, until);
-    asked.send(&mut op, &ring, questions);
+    asked.send(&ring, questions);
     let mut has_refreshed = false;
     loop {
         if op.is_outdated() && !has_refreshed {
@@ -81,13 +80,17 @@ async fn ask_holders(
         if !Arc::ptr_eq(&newest, &ring) {
             ring = newest;
             let questions = op.on_view(&ring.view);
-            asked.send(&mut op, &ring, questions);
+            asked.send(&ring, questions);
         }
         if let Some(outcome) = op.outcome() {
             asked.let_finish();
             return outcome.map_err(refused);
         }
-        asked.next(&mut op).await;
+        match asked.next().await {
+            Some((node, Ok(page))) => op.on_page(node, page),
+            Some((node, Err(why))) => op.on_failure(node, why),
+            None => op.on_deadline(),
+        }
     }
 }
 
@@ -95,7 +98,7 @@ fn refused(refusal: Refusal) -> Problem {
     let Refusal { reason, required, got } = refusal;
     let problem = match reason {
         NoPage::OldRelease => {
-            let detail = "some hosts run a release that cannot list keys; upgrade all hosts first";
+            let detail = "some hosts run a release without such listings; upgrade all hosts first";
             Problem::new(ErrorCode::NotImplemented, detail)
         }
         NoPage::NotReady => {
@@ -144,8 +147,7 @@ pub(crate) async fn versions(
 ) -> Vec<Result<VersionsView, Refused>> {
     let read = |index: usize| async move {
         let get = Get {
-            r: Some(Quorum::Count(params.r)),
-            notfound_ok: Some(params.notfound_ok),
+            options: params.read_options(),
             values: false,
             ..Get::new(objects[index].clone(), until)
         };

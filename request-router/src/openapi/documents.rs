@@ -99,6 +99,50 @@ pub(crate) struct BatchAnswerLine<'a> {
     deleted: Option<bool>,
 }
 
+/// A key with its state.
+#[derive(Debug, serde::Serialize, ToSchema)]
+pub(crate) struct Entry {
+    /// The key, percent-encoded as in a path.
+    key: String,
+    /// 200 for one version, 300 for several, and in a feed 404 for none.
+    status: u16,
+    /// The context for the next write.
+    context: Option<String>,
+    /// 200: the value, if it is UTF-8 text. With `type` it is the JSON of a `TypedValue`.
+    value: Option<String>,
+    /// 200: the value in base64, if it is not UTF-8 text.
+    value_base64: Option<String>,
+    /// 200: the entity tag.
+    etag: Option<String>,
+    /// 200: the content type.
+    content_type: Option<String>,
+    /// 200: `counter`, `set`, `register` or `map`; absent for a plain value.
+    r#type: Option<String>,
+    /// 200: time at which the value was accepted, in RFC 3339.
+    last_modified: Option<String>,
+    /// 200: time at which the value expires, in RFC 3339.
+    expires_at: Option<String>,
+    /// 200: user metadata.
+    meta: Option<BTreeMap<String, String>>,
+    /// 300: the versions.
+    siblings: Option<Vec<Sibling<'static>>>,
+    /// 404: true if the key has expired; absent if it was deleted.
+    expired: Option<bool>,
+}
+
+/// The response to a poll of a change feed.
+#[derive(ToSchema)]
+pub(crate) struct FeedPage {
+    /// Each key at most once.
+    changes: Vec<Entry>,
+    /// For the next poll.
+    cursor: String,
+    /// True if more changes wait. Otherwise pause for a second before the next poll.
+    more: bool,
+    /// Seconds by which the cursor is behind. It expires at `feed_s`.
+    lag_s: u64,
+}
+
 /// One line of a listing: a key, or the end.
 #[derive(serde::Serialize, ToSchema)]
 #[serde(untagged)]

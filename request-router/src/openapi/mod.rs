@@ -16,7 +16,7 @@ use shared::SharedComponents;
 
 use crate::answer::siblings::with_status;
 use crate::api::{
-    anti_entropy, api_keys, backup, batch, buckets, bulk, cluster, compaction, health, hints,
+    anti_entropy, api_keys, backup, batch, buckets, bulk, cluster, compaction, feed, health, hints,
     hosts, kv, load, log_level, regions, ring, top, transfers, upgrade, usage,
 };
 
@@ -37,6 +37,7 @@ use crate::api::{
     ),
     paths(
         kv::get, kv::head, kv::put, kv::delete, kv::change, kv::touch, kv::post, kv::list::list, batch::batch,
+        feed::poll,
         usage::buckets, buckets::get, buckets::put, buckets::delete,
         cluster::cluster, cluster::stage, cluster::unstage, cluster::plan, cluster::commit,
         health::health, health::safe_to_stop, hosts::hosts, load::stats, load::load, load::peers, ring::ring, ring::preference,
@@ -129,7 +130,8 @@ mod tests {
     fn objects_have_exactly_the_query_parameters_that_are_read() {
         let document = described();
         let (object, bucket) = ("/v1/kv/{bucket}/{key}", "/v1/kv/{bucket}");
-        let cases: [(&str, &str, &[&str]); 8] = [
+        let cases: [(&str, &str, &[&str]); 9] = [
+            ("/v1/feeds/{bucket}", "get", &feed::FEED_PARAMETERS),
             (object, "get", &GET_PARAMETERS),
             (object, "head", &GET_PARAMETERS),
             (object, "put", &PUT_PARAMETERS),

@@ -5,7 +5,7 @@
 //! asks again. A write cannot be repeated, so it waits for what recent writes have returned.
 //!
 //! Invariants: a small value never waits, and a medium one never for a large one. No operation holds
-//! a reservation while it waits for one.
+//! a reservation while it waits for one. A page of entries does, but it then ends at a timeout.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -84,6 +84,12 @@ impl ResponseMemory {
             (free.saturating_sub(self.budget.in_use()) / SPARE_DIVISOR).max(usual.min(free / 2));
         let reservation = (bytes > SMALL_RESPONSE_BYTES).then(|| self.budget.reserve(bytes).ok());
         reservation.flatten().map_or(Room::SMALL, |held| Room { bytes, reservation: Some(held) })
+    }
+
+    /// Memory for a further entry of a page. Pages leave a quarter free for single values.
+    pub(crate) fn for_entry(&self, bytes: usize) -> Option<ByteReservation> {
+        let has_room = 3 * self.budget.free().saturating_sub(bytes) >= self.budget.in_use() + bytes;
+        has_room.then(|| self.budget.reserve(bytes).ok()).flatten()
     }
 
     /// The size of the values that recent writes have returned.

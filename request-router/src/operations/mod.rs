@@ -13,9 +13,8 @@ use std::net::IpAddr;
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
-use dynamo_core::params::Quorum;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::messages::coordinate::GetMessage;
+use dynamo_core::versions::messages::coordinate::{GetMessage, ReadOptions};
 use dynamo_core::versions::messages::operations::OperationMessage;
 use http::HeaderValue;
 use service_kit::auth::api_key::KeyId;
@@ -115,23 +114,14 @@ impl Operation {
     }
 }
 
-/// A read. An option that is `None` has the value of the bucket.
+/// A read.
 #[derive(Debug, Clone)]
 pub struct Get {
     pub object: ObjectKey,
     pub deadline: Mono,
-    /// Replies to wait for.
-    pub r: Option<Quorum>,
-    /// Replies that must come from primaries.
-    pub pr: Option<Quorum>,
-    /// True if an unconfirmed absence counts as absence.
-    pub notfound_ok: Option<bool>,
+    pub options: ReadOptions,
     /// False if only the descriptions of the versions are wanted.
     pub values: bool,
-    /// True if the result shall have the response of each replica.
-    pub explain: bool,
-    /// True if a state is shown as the change that makes it.
-    pub as_change: bool,
     /// The fastest reader that the client's context names.
     pub preferred: Option<NodeId>,
 }
@@ -139,31 +129,15 @@ pub struct Get {
 impl Get {
     /// A read of the values, with the options of the bucket.
     pub fn new(object: ObjectKey, deadline: Mono) -> Self {
-        Self {
-            object,
-            deadline,
-            r: None,
-            pr: None,
-            notfound_ok: None,
-            values: true,
-            explain: false,
-            as_change: false,
-            preferred: None,
-        }
+        Self { object, deadline, options: ReadOptions::default(), values: true, preferred: None }
     }
 
     /// Its message, if there is `room` for the values.
     pub(crate) fn message(&self, room: &Room) -> GetMessage {
         GetMessage {
-            bucket: self.object.bucket().as_str().to_owned(),
-            key: self.object.key().clone(),
-            r: self.r,
-            pr: self.pr,
-            notfound_ok: self.notfound_ok,
             values: self.values,
-            explain: self.explain,
-            as_change: self.as_change,
             bytes_max: self.values.then_some(room.bytes),
+            ..GetMessage::new(&self.object, self.options)
         }
     }
 }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::params::Quorum;
+use dynamo_core::versions::messages::coordinate::ReadOptions;
 use parking_lot::Mutex;
 use service_kit::rng::OsEntropy;
 
@@ -72,8 +73,11 @@ impl Run<'_> {
         }
         let origin = self.origin();
         let get = Get {
-            r: Some(Quorum::Quorum),
-            notfound_ok: Some(false),
+            options: ReadOptions {
+                r: Some(Quorum::Quorum),
+                notfound_ok: Some(false),
+                ..Default::default()
+            },
             ..Get::new(self.cursor_object(cursor)?, origin.started.plus(self.timeout()))
         };
         let found = self.app().get(&get, origin).await.map_err(|e| self.read_failure(e))?;

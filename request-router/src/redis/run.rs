@@ -191,12 +191,8 @@ impl<'a> Run<'a> {
         // A name that cannot be written has no value.
         let Ok(object) = self.object(key) else { return Ok(None) };
         let (origin, began) = (self.origin(), self.app().clock.wall());
-        let get = Get {
-            values,
-            as_change: values,
-            notfound_ok: Some(false),
-            ..Get::new(object, origin.started.plus(self.timeout()))
-        };
+        let mut get = Get { values, ..Get::new(object, origin.started.plus(self.timeout())) };
+        (get.options.as_change, get.options.notfound_ok) = (values, Some(false));
         let mut found = self.app().get(&get, origin).await.map_err(|e| self.read_failure(e))?;
         if self.job.command.observes() {
             let has_value = !found.versions.siblings.is_empty();

@@ -27,6 +27,7 @@ impl Run<'_> {
             range: NameRange::new(prefix, b"", None, after),
             limit: NAMES_LIVING_MAX,
             details: false,
+            values: false,
             r: props.r.resolve(props.n).unwrap_or(props.n).max(props.pr),
             notfound_ok: false,
             timeout: self.timeout(),

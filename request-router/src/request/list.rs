@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use dynamo_core::limits::{KEY_BYTES_MAX, NAMES_LIVING_MAX};
-use dynamo_core::params::BucketProps;
+use dynamo_core::params::{BucketProps, Quorum};
 use dynamo_core::requests::listing::cursor;
 use dynamo_core::requests::listing::range::NameRange;
+use dynamo_core::versions::messages::coordinate::ReadOptions;
 use http::HeaderMap;
 use service_kit::http::error::Problem;
 
@@ -14,8 +15,19 @@ use super::params::{quorum, timeout};
 use super::query::Query;
 
 /// Parameters of a listing of keys.
-pub const LIST_PARAMETERS: [&str; 9] =
-    ["prefix", "start", "end", "limit", "cursor", "details", "r", "notfound_ok", "timeout_ms"];
+pub const LIST_PARAMETERS: [&str; 11] = [
+    "prefix",
+    "start",
+    "end",
+    "limit",
+    "cursor",
+    "reverse",
+    "details",
+    "values",
+    "r",
+    "notfound_ok",
+    "timeout_ms",
+];
 
 /// The parameters of a listing of keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,6 +38,8 @@ pub struct ListParams {
     pub limit: usize,
     /// True if each key is read for its size, age, expiry and siblings.
     pub details: bool,
+    /// True if each key is read for its values.
+    pub values: bool,
     /// Holders of each partition that must respond.
     pub r: u8,
     /// True if a page may lack the keys of partitions with fewer responses.
@@ -50,25 +64,38 @@ impl ListParams {
         if end.is_some_and(<[u8]>::is_empty) {
             return Err(bad_parameter("end", "must not be empty; leave it out to list to the end"));
         }
+        let is_on = |name| query.switch(name).map(Option::unwrap_or_default);
+        let (reverse, details, values) = (is_on("reverse")?, is_on("details")?, is_on("values")?);
+        if details && values {
+            return Err(bad_parameter("values", "does not go together with details"));
+        }
         let after = match query.bytes("cursor") {
             None | Some(b"") => None,
-            Some(token) => {
-                Some(cursor::decode(token).map_err(|error| bad_parameter("cursor", error))?)
-            }
+            Some(token) => Some(
+                cursor::decode(token, reverse).map_err(|error| bad_parameter("cursor", error))?,
+            ),
         };
         let (prefix, start) = (prefix.unwrap_or_default(), start.unwrap_or_default());
-        let range = NameRange::new(prefix, start, end, after.as_deref());
+        let whole = NameRange { reverse, ..NameRange::new(prefix, start, end, None) };
+        let range = after.map(|last| whole.after(&last)).unwrap_or(whole);
         let limit = query.number("limit", 1..=NAMES_LIVING_MAX as u64)?;
         let r = quorum(&query, "r", props.n)?.unwrap_or(props.r);
         Ok(Self {
             range,
             limit: limit.and_then(|l| usize::try_from(l).ok()).unwrap_or(NAMES_LIVING_MAX),
-            details: query.switch("details")?.unwrap_or(false),
+            details,
+            values,
             // Each response that counts is one of a holder, as `pr` demands.
             r: r.resolve(props.n).unwrap_or(props.n).max(props.pr),
             notfound_ok: query.switch("notfound_ok")?.unwrap_or(props.notfound_ok),
             timeout: timeout(&query, headers)?,
         })
+    }
+
+    /// The options for reads of its keys.
+    pub fn read_options(&self) -> ReadOptions {
+        let (r, notfound_ok) = (Some(Quorum::Count(self.r)), Some(self.notfound_ok));
+        ReadOptions { r, notfound_ok, ..ReadOptions::default() }
     }
 }
 
@@ -121,6 +148,8 @@ mod tests {
             ("cursor", "a"),
             ("cursor", "AmE"),
             ("end", ""),
+            ("values", "true&details"),
+            ("cursor", "AWE&reverse"),
             ("prefix", &long),
             ("start", &long),
             ("end", &long),

@@ -10,6 +10,7 @@ use dynamo_core::limits::{TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX};
 use dynamo_core::params::{BucketProps, Durability, Quorum, WriteQuorum};
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::clock::context::peek_fastest;
+use dynamo_core::versions::messages::coordinate::ReadOptions;
 use http::HeaderMap;
 use http::Method;
 use service_kit::http::error::Problem;
@@ -47,24 +48,15 @@ pub const DELETE_PARAMETERS: [&str; 5] = ["w", "pw", "dw", "durability", "timeou
 /// The parameters of a get or head.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GetParams {
-    /// Replies to wait for.
-    pub r: Option<Quorum>,
-    /// Replies that must come from primaries.
-    pub pr: Option<Quorum>,
-    /// True if an unconfirmed absence may be answered with 404.
-    pub notfound_ok: Option<bool>,
+    pub options: ReadOptions,
     /// Time for the whole request.
     pub timeout: Duration,
     /// True if only the latest sibling is returned.
     pub resolve_lww: bool,
     /// Entity tag of the one sibling to return.
     pub sibling: Option<String>,
-    /// True if the response shows what each replica has.
-    pub explain: bool,
     /// True if the request waits for versions newer than its context.
     pub watch: bool,
-    /// True if a CRDT is returned as the change that would create it.
-    pub as_change: bool,
 }
 
 impl GetParams {
@@ -78,18 +70,21 @@ impl GetParams {
         props: &BucketProps,
     ) -> Result<Self, Problem> {
         let query = Query::parse(raw, &GET_PARAMETERS)?;
-        let params = Self {
+        let options = ReadOptions {
             r: quorum(&query, "r", props.n)?,
             pr: quorum(&query, "pr", props.n)?,
             notfound_ok: query.switch("notfound_ok")?,
+            explain: query.switch("explain")?.unwrap_or(false),
+            as_change: query.switch("as_change")?.unwrap_or(false),
+        };
+        let params = Self {
+            options,
             timeout: timeout(&query, headers)?,
             resolve_lww: resolve(&query)?,
             sibling: sibling(&query)?,
-            explain: query.switch("explain")?.unwrap_or(false),
             watch: query.switch("watch")?.unwrap_or(false),
-            as_change: query.switch("as_change")?.unwrap_or(false),
         };
-        if params.watch && params.as_change {
+        if params.watch && options.as_change {
             return Err(bad_parameter("as_change", "does not go together with watch"));
         }
         if !params.watch && query.bytes("context").is_some() {
@@ -97,7 +92,7 @@ impl GetParams {
         }
         let picks = usize::from(params.resolve_lww)
             + usize::from(params.sibling.is_some())
-            + usize::from(params.explain);
+            + usize::from(options.explain);
         if picks > 1 {
             return Err(bad_parameter("sibling", "give one of sibling, resolve and explain"));
         }
@@ -107,11 +102,7 @@ impl GetParams {
     /// The read of `object` with these parameters, for a request that arrived at `started`.
     pub fn get(&self, object: ObjectKey, context: Option<&str>, started: Mono) -> Get {
         Get {
-            r: self.r,
-            pr: self.pr,
-            notfound_ok: self.notfound_ok,
-            explain: self.explain,
-            as_change: self.as_change,
+            options: self.options,
             preferred: context.and_then(peek_fastest),
             ..Get::new(object, started.plus(self.timeout))
         }
@@ -342,7 +333,7 @@ mod tests {
         assert_eq!(put("w=any").unwrap().w, Some(WriteQuorum::Any));
         let all = get("r=all&notfound_ok&timeout_ms=60000&sibling=%22abc%22").unwrap();
         assert_eq!(all.sibling.as_deref(), Some("abc"));
-        assert_eq!(all.notfound_ok, Some(true));
+        assert_eq!(all.options.notfound_ok, Some(true));
         let put = put("durability=buffered&return_body=true&ttl_s=1m").unwrap();
         assert_eq!(put.durability, Some(Durability::Buffered));
         assert_eq!((put.return_body, put.ttl_s), (true, 60));

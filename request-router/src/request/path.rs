@@ -15,6 +15,9 @@ pub const OBJECT_ROUTE: &str = "/v1/kv/{bucket}/{*key}";
 /// Route for writing objects without a key.
 pub const BUCKET_ROUTE: &str = "/v1/kv/{bucket}";
 
+/// Prefix of the routes of change feeds.
+pub const FEEDS_PREFIX: &str = "/v1/feeds/";
+
 /// Prefix of bucket property routes.
 pub const BUCKETS_PREFIX: &str = "/v1/buckets/";
 
@@ -39,7 +42,8 @@ pub fn bucket(path: &str, prefix: &str) -> Result<Bucket, Problem> {
 
 /// The bucket in any path that names one, whatever follows it.
 pub fn bucket_of(path: &str) -> Result<Bucket, Problem> {
-    let rest = path.strip_prefix(KV_PREFIX).ok_or_else(no_route)?;
+    let rest = path.strip_prefix(KV_PREFIX).or_else(|| path.strip_prefix(FEEDS_PREFIX));
+    let rest = rest.ok_or_else(no_route)?;
     bucket_name(rest.split_once('/').map_or(rest, |(bucket, _)| bucket))
 }
 

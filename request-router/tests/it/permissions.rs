@@ -30,7 +30,7 @@ const REPLICATE: Needed = &[Scope::Replicate];
 
 /// The scopes that each route needs. They are written by hand, so that a change of the router's
 /// table is noticed.
-const ROUTES: [(&str, &str, Needed); 76] = [
+const ROUTES: [(&str, &str, Needed); 77] = [
     ("GET", "/v1/kv/{bucket}/{*key}", READ),
     ("HEAD", "/v1/kv/{bucket}/{*key}", READ),
     ("PUT", "/v1/kv/{bucket}/{*key}", WRITE),
@@ -39,6 +39,7 @@ const ROUTES: [(&str, &str, Needed); 76] = [
     ("DELETE", "/v1/kv/{bucket}/{*key}", &[Scope::Delete]),
     ("GET", "/v1/kv/{bucket}", &[Scope::List]),
     ("POST", "/v1/kv/{bucket}", WRITE),
+    ("GET", "/v1/feeds/{bucket}", &[Scope::List, Scope::Read]),
     ("POST", "/v1/batch", &[]),
     ("GET", "/v1/buckets", &[]),
     ("GET", "/v1/buckets/{bucket}", &[]),

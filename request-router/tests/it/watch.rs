@@ -114,6 +114,7 @@ async fn coordinate_watch(State(node): State<Arc<Node>>, body: Bytes) -> Respons
                 stored_len: None,
             };
             versions = VersionsView {
+                expired: false,
                 context: Some("Ag".into()),
                 etag: Some("ab".into()),
                 values: true,

@@ -190,9 +190,15 @@ error_table! {
     ClockSkew "clock_skew" 409 true "Clocks too far apart",
         "A timestamp of the message is more than a minute off this node's clock.",
         "Synchronize the clocks, then retry.";
+    FeedDisabled "feed_disabled" 409 false "Feed disabled",
+        "The bucket has no change feed in this region.",
+        "Set the bucket property feed_s.";
     Gone "gone" 410 false "Gone",
         "The addressed member, hint target or cursor no longer exists.",
         "Refresh the membership, or restart the listing.";
+    CursorExpired "cursor_expired" 410 false "Cursor expired",
+        "The change feed cannot continue from this cursor without a gap.",
+        "Start again without a cursor, and with an empty copy.";
     PreconditionFailed "precondition_failed" 412 false "Precondition failed",
         "The If-Match or If-None-Match condition failed.",
         "Read the object again before you retry.";

@@ -25,7 +25,8 @@ use super::hosts::host_name;
 pub const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
 /// Prefixes of the paths whose requests may start a trace. The last two serve direct clients.
-const ROOT_PATHS: [&str; 4] = ["/v1/kv/", "/v1/batch", COORDINATE_GET_PATH, COORDINATE_PUT_PATH];
+const ROOT_PATHS: [&str; 5] =
+    ["/v1/kv/", "/v1/feeds/", "/v1/batch", COORDINATE_GET_PATH, COORDINATE_PUT_PATH];
 
 /// True while spans are exported. Otherwise requests have no cost for tracing.
 pub(super) static EXPORTING: AtomicBool = AtomicBool::new(false);

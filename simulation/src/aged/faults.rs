@@ -96,11 +96,12 @@ impl Faults {
     }
 
     /// Now and then takes the data of one host or region. Call it only when all replicas are equal:
-    /// no write survives the loss of all its copies.
-    pub(super) fn lose_data(&mut self, world: &mut World) {
+    /// no write survives the loss of all its copies. Returns the region, if all of it was restored.
+    pub(super) fn lose_data(&mut self, world: &mut World) -> Option<usize> {
         let ((region, node), now) = (world.any_host(), world.now);
         if world.regions.len() > 1 && world.random.chance(1, 50) {
-            return self.restore_region(world, region);
+            self.restore_region(world, region);
+            return Some(region);
         }
         let snapshot = &self.snapshots[world.below(self.snapshots.len())][region][node];
         let covered = match (world.below(150), &mut world.regions[region]) {
@@ -123,10 +124,11 @@ impl Faults {
                     "snapshot restored"
                 }
             }
-            _ => return,
+            _ => return None,
         };
         world.covered.insert(covered);
         world.restart_workers(region, node);
+        None
     }
 
     /// Restores all hosts of a region from snapshots of any age. It may start before the link is back.

@@ -11,6 +11,7 @@
 
 mod causes;
 mod faults;
+mod following;
 pub mod growth;
 pub mod reference;
 mod shop;
@@ -29,6 +30,7 @@ use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::codec::encode_record;
 
 use self::faults::Faults;
+use self::following::Consumer;
 use self::reference::{Shown, Violation};
 use self::shop::{Kind, Object};
 use crate::checks::known::{Findings, KnownIssue};
@@ -102,15 +104,19 @@ pub struct AgedConfig {
     pub finalized_on: usize,
     /// The busy counters in one map.
     pub counters: usize,
+    /// True if a consumer follows the buckets of the first region.
+    pub has_feeds: bool,
 }
 
 /// Runs one seed to its end.
 pub fn run(config: AgedConfig) -> Result<AgedReport, String> {
-    let AgedConfig { seed, days, finalized_on, counters } = config;
+    let AgedConfig { seed, days, finalized_on, counters, has_feeds } = config;
     let shape = [(1, 5), (2, 3), (1, 3), (2, 5)][(seed % 4) as usize];
     let mut run = Run {
         world: World::new(seed, shape, GRACE),
         faults: Faults::default(),
+        consumer: Consumer::default(),
+        kept_for: GRACE + PERIOD,
         objects: Vec::new(),
         counters,
         counting_nodes: BTreeSet::new(),
@@ -120,6 +126,14 @@ pub fn run(config: AgedConfig) -> Result<AgedReport, String> {
     for kind in Kind::ALL.into_iter().flat_map(|kind| vec![kind; kind.count()]) {
         let object = Object::new(kind, run.number().0);
         run.objects.push(object);
+    }
+    if has_feeds {
+        following::enable(
+            &mut run.world.regions[0],
+            run.objects.iter().map(|object| object.key.bucket()),
+        );
+        // Each rebuilt replica retains it anew.
+        run.kept_for += 12 * following::FEED.retention();
     }
     let mut period = 0;
     while period < days * PERIODS_OF_A_DAY || !run.world.is_whole() {
@@ -140,6 +154,9 @@ pub fn run(config: AgedConfig) -> Result<AgedReport, String> {
 struct Run {
     world: World,
     faults: Faults,
+    consumer: Consumer,
+    /// Time after which a dead record must be gone.
+    kept_for: Duration,
     objects: Vec<Object>,
     counters: usize,
     /// The nodes that have ever incremented the busy counters.
@@ -157,6 +174,7 @@ impl Run {
     fn period(&mut self) -> Result<(), String> {
         let end = self.world.now.plus(PERIOD);
         self.serve_customers();
+        self.consumer.poll_all(&mut self.world)?;
         self.world.now = end;
         self.faults.take_snapshots(&self.world);
         if !self.world.is_whole() {
@@ -165,7 +183,8 @@ impl Run {
         }
         self.settle()?;
         self.audit()?;
-        self.faults.lose_data(&mut self.world);
+        self.consumer.check(&mut self.world)?;
+        self.consumer.may_expire |= self.faults.lose_data(&mut self.world) == Some(0);
         // A restored region lacks the latest logins and logouts, as if they were still on their way.
         for object in &mut self.objects {
             let latest = |region: &Region| {
@@ -212,7 +231,7 @@ impl Run {
         let mut at_rest = Ok(());
         for _ in 0..PASSES_MAX {
             self.background();
-            at_rest = self.world.check_at_rest(GRACE + PERIOD);
+            at_rest = self.world.check_at_rest(self.kept_for);
             if at_rest.is_ok() {
                 break;
             }

@@ -71,6 +71,7 @@ impl World {
                 Err(what) => self.violate(what),
             }
             self.check_watchers();
+            self.check_consumers();
         }
     }
 
@@ -219,7 +220,7 @@ impl World {
             return;
         }
         let (mut look, began) = (self.now, self.now);
-        let end = began.plus(REAP_MAX);
+        let end = began.plus(REAP_MAX + self.feed_retention());
         while self.violation.is_none() {
             if self.now >= look {
                 let Some(key) = (0..self.config.keys).find(|key| self.is_dead(*key, began)) else {

@@ -40,7 +40,8 @@ impl World {
         deadline: Mono,
         write: Option<(u64, ReadNeeds)>,
     ) {
-        let is_promised = self.is_promised(at, key);
+        let of_poll = self.needs_of_poll(asker, at, key);
+        let is_promised = of_poll.is_none() && self.is_promised(at, key);
         let is_everywhere = is_promised || self.is_everywhere(key);
         let living = if self.is_everywhere(key) { self.living(key) } else { Vec::new() };
         let (n, r, _) = self.quorums(self.nodes[at].agent.view.as_deref(), key);
@@ -55,7 +56,7 @@ impl World {
         let (pr, notfound_ok) =
             (if self.config.strict { r } else { 0 }, self.trusts_own_tombstone(at, key));
         let of_client = ReadNeeds { r, pr, notfound_ok, explain: false, lookup: None };
-        let needs = write.map_or(of_client, |(_, needs)| needs);
+        let needs = write.map_or(of_poll.unwrap_or(of_client), |(_, needs)| needs);
         let plan = GetPlan {
             me: node.id,
             n,
@@ -240,6 +241,9 @@ impl World {
 
     /// Gives a client the response to its get.
     fn show(&mut self, at: usize, run: &GetRun, outcome: &GetOutcome) {
+        if self.consumer_at(run.asker.client).is_some() {
+            return self.send_entry(at, run.asker, outcome);
+        }
         let versions = if self.config.edits() {
             // A join is the version of no put.
             vec![(PutId(0), self.value_at(at, run.key, &outcome.record))]
@@ -454,6 +458,7 @@ impl World {
         self.note(|| format!("node {at} key {key}: put makes {}", shown(&minted.record)));
         self.demand_bound(key, &minted.record);
         let ticket = self.nodes[at].store.put(key, minted.record.clone());
+        self.note_in_feed(at, key);
         self.flush_soon(at, ticket, self.config.durability);
         self.wake_later(at, key, ticket, false);
         Ok((minted, ticket))

@@ -27,6 +27,7 @@ pub(crate) enum Event {
     ListTimeout { lister: usize, page: u64 },
     WatchStep { watcher: usize },
     WatchLook { watcher: usize, request: u64 },
+    PollStep { consumer: usize, call: u64 },
     Fault(Fault),
 }
 
@@ -51,6 +52,7 @@ impl Event {
             | Self::ListTimeout { .. }
             | Self::WatchStep { .. }
             | Self::WatchLook { .. }
+            | Self::PollStep { .. }
             | Self::Fault(_) => None,
         }
     }
@@ -84,6 +86,7 @@ impl Event {
             Self::ListTimeout { lister, page } => (21, *lister as u64, *page),
             Self::WatchStep { watcher } => (22, *watcher as u64, 0),
             Self::WatchLook { watcher, request } => (23, *watcher as u64, *request),
+            Self::PollStep { consumer, call } => (26, *consumer as u64, *call),
             Self::Fault(fault) => (13, fault.number(), 0),
             Self::GossipTick { node, generation } => (16, *node as u64, *generation),
             Self::GossipTimeout { node, number, .. } => (17, *node as u64, *number),

@@ -94,6 +94,7 @@ impl World {
             AfterCommit::Reply { to, call, answer } => {
                 self.reply(at, to, call, Reply::Work(answer))
             }
+            AfterCommit::FeedPage { to, call, page } => self.reply(at, to, call, Reply::Feed(page)),
             AfterCommit::Worked { job, answer } => self.worked(at, job, answer),
         }
     }

@@ -18,6 +18,7 @@ pub(crate) mod compare;
 pub(crate) mod coordinate;
 pub(crate) mod event;
 pub(crate) mod faults;
+pub(crate) mod feeds;
 pub(crate) mod flushing;
 pub(crate) mod founding;
 pub(crate) mod hints;

@@ -14,10 +14,12 @@ use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::gossip::RoundId;
 use dynamo_core::membership::messages::gossip::GossipMessage;
 use dynamo_core::params::Durability;
+use dynamo_core::requests::feed::message::{FeedPage, FeedRequest};
 use dynamo_core::requests::listing::message::{NamesPage, NamesRequest};
 use dynamo_core::requests::quorum::{Outcome, ReplicaReply};
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::Mono;
+use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::Attempt;
 use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::clock::context::CausalContext;
@@ -88,6 +90,7 @@ pub(crate) enum Request {
     Ping,
     /// A router asks for a page of names.
     Names(NamesRequest),
+    Feed(FeedRequest),
     /// A request of a background worker.
     Work(Work),
 }
@@ -117,6 +120,9 @@ pub(crate) enum Reply {
     },
     Pong,
     Names(Box<NamesPage>),
+    Feed(Box<FeedPage>),
+    /// The result of a read for a poll, with its coordinator's N and time.
+    Entry(Record, u8, WallMs),
     Work(WorkResponse),
 }
 

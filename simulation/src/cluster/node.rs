@@ -16,6 +16,7 @@ use dynamo_core::id::{Incarnation, NodeId, PartitionId, PutId, StoreId};
 use dynamo_core::repair::handoff::HintSchedule;
 use dynamo_core::repair::transfer::{Inventory, Progress};
 use dynamo_core::requests::failure_detector::FailureDetector;
+use dynamo_core::requests::feed::message::FeedPage;
 use dynamo_core::requests::quorum::{GetOp, PutOp};
 use dynamo_core::requests::write::ReadNeeds;
 use dynamo_core::time::Mono;
@@ -115,6 +116,11 @@ pub(crate) enum AfterCommit {
         to: Endpoint,
         call: u64,
         answer: WorkResponse,
+    },
+    FeedPage {
+        to: Endpoint,
+        call: u64,
+        page: Box<FeedPage>,
     },
     /// A step of the own worker is done.
     Worked {

@@ -86,7 +86,8 @@ impl World {
         view: Option<&ClusterView>,
     ) -> Option<OwnersReport> {
         let own = self.nodes[at].agent.view.as_deref()?;
-        let is_asked = self.config.strict && !self.config.is(Mutant::OtherRingsIgnored);
+        let has_strict_reads = self.config.strict || !self.consumers.is_empty();
+        let is_asked = has_strict_reads && !self.config.is(Mutant::OtherRingsIgnored);
         is_asked.then(|| OwnersReport::new(id_of(from), reported_owners(view, object(key)), own))
     }
 

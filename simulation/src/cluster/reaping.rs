@@ -153,8 +153,9 @@ impl World {
                 Ok(record) => Some(RecordDigest::of(record)),
                 Err(()) => Some(RecordDigest(0)),
             };
-            let recent = record.is_ok_and(|record| self.is_recent(at, key, &record));
-            let found = ReapPresence { digest, hint: self.owes(at, key), recent };
+            let retained = self.feed_retains(at, key);
+            let recent = retained || record.is_ok_and(|record| self.is_recent(at, key, &record));
+            let found = ReapPresence { digest, hint: self.owes(at, key), recent, retained };
             self.hand_over_stray(at, key, found);
             presence.push(found);
         }
@@ -180,7 +181,7 @@ impl World {
     /// True if `record` is a [stray copy](stray) on this node.
     pub(crate) fn is_stray(&self, at: usize, key: Key, record: &Record) -> bool {
         let (digest, hint) = (Some(RecordDigest::of(record)), self.owes(at, key));
-        !self.stray_targets(at, key, ReapPresence { digest, hint, recent: false }).is_empty()
+        !self.stray_targets(at, key, ReapPresence { digest, hint, ..Default::default() }).is_empty()
     }
 
     fn hand_over_stray(&mut self, at: usize, key: Key, presence: ReapPresence) {

@@ -98,6 +98,7 @@ impl World {
                 let reply = self.names(at, &request);
                 return self.reply(at, from, call, reply);
             }
+            Request::Feed(request) => return self.serve_feed(at, from, call, request),
             Request::Work(work) => return self.serve_work(at, from, call, work),
             Request::Merge(merge) => merge,
         };
@@ -286,6 +287,9 @@ impl World {
         self.demand_bound(key, &record);
         self.note(|| format!("node {at} key {key}: merged to {}", shown(&record)));
         let ticket = self.nodes[at].store.put(key, record);
+        if !self.config.is(Mutant::MergeMovesNoRow) {
+            self.note_in_feed(at, key);
+        }
         self.flush_soon(at, ticket, durability);
         self.wake_later(at, key, ticket, true);
         (ticket, later)

@@ -4,9 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::cluster::founding::object;
+use crate::feed_table::FeedTable;
 use dynamo_core::by_bucket::ByBucket;
 use dynamo_core::class::Class;
 use dynamo_core::id::NodeId;
+use dynamo_core::key::ObjectKey;
 use dynamo_core::repair::merkle::Tree;
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
@@ -31,6 +33,7 @@ struct Tables {
     /// The classes by which the tree sums; `None` before the first view.
     classes: Option<ByBucket<Class>>,
     hints: BTreeMap<(NodeId, Key), Hint>,
+    feed: FeedTable,
 }
 
 #[derive(Debug, Clone)]
@@ -40,6 +43,8 @@ enum Change {
     /// [`super::mutant::Mutant::TreeForgetsRemoval`]).
     Unheard(Key),
     Hint(NodeId, Key, Option<Hint>),
+    /// A commit that changes only the feed indexes.
+    Feed,
 }
 
 impl Tables {
@@ -68,6 +73,7 @@ impl Tables {
     fn apply(&mut self, change: Change) {
         match change {
             Change::Record(key, record) => self.set(key, record),
+            Change::Feed => {}
             Change::Unheard(key) => {
                 self.records.remove(&key);
             }
@@ -94,6 +100,8 @@ pub(crate) struct Store {
     disk: Tables,
     /// Written and not flushed, in order.
     pending: VecDeque<(Ticket, Change)>,
+    /// The feed indexes after those of them that changed these.
+    pending_feeds: BTreeMap<Ticket, FeedTable>,
     last: Ticket,
     /// Records that have become unreadable. The store notices this only when it reads one.
     rotten: BTreeSet<Key>,
@@ -182,6 +190,38 @@ impl Store {
         self.write(Change::Hint(target, key, None))
     }
 
+    pub(crate) fn feed(&self) -> &FeedTable {
+        &self.memory.feed
+    }
+
+    /// Changes the feed indexes in the commit of the last write.
+    pub(crate) fn amend_feed(&mut self, change: impl FnOnce(&mut FeedTable)) {
+        if !self.memory.feed.0.is_empty() {
+            change(&mut self.memory.feed);
+            self.pending_feeds.insert(self.last, self.memory.feed.clone());
+        }
+    }
+
+    /// Replaces them in a commit of its own.
+    pub(crate) fn put_feed(&mut self, feed: FeedTable) -> Ticket {
+        let ticket = self.write(Change::Feed);
+        self.pending_feeds.insert(ticket, feed.clone());
+        self.memory.feed = feed;
+        ticket
+    }
+
+    /// Changes them on the disk at once, as the simulation does with the inventory.
+    pub(crate) fn change_feed_durably(&mut self, change: impl FnMut(&mut FeedTable)) {
+        self.pending_feeds
+            .values_mut()
+            .chain([&mut self.memory.feed, &mut self.disk.feed])
+            .for_each(change);
+    }
+
+    pub(crate) fn records(&self) -> impl Iterator<Item = (&'static ObjectKey, &Record)> {
+        self.memory.records.iter().map(|(key, record)| (object(*key), record))
+    }
+
     fn write(&mut self, change: Change) -> Ticket {
         self.last += 1;
         self.memory.apply(change.clone());
@@ -232,7 +272,10 @@ impl Store {
 
     fn flush_first(&mut self, count: usize) -> Vec<Flushed> {
         let mut stored = Vec::new();
-        for (_, change) in self.pending.drain(..count) {
+        for (ticket, change) in self.pending.drain(..count) {
+            if let Some(feed) = self.pending_feeds.remove(&ticket) {
+                self.disk.feed = feed;
+            }
             match &change {
                 Change::Record(key, Some(record)) => stored.push((*key, record.clone(), None)),
                 Change::Hint(target, key, Some(Hint::Copy(record))) => {
@@ -242,7 +285,10 @@ impl Store {
                     let record = self.disk.records.get(key).cloned();
                     stored.extend(record.map(|record| (*key, record, Some(*target))));
                 }
-                Change::Record(_, None) | Change::Unheard(_) | Change::Hint(.., None) => {}
+                Change::Record(_, None)
+                | Change::Unheard(_)
+                | Change::Hint(.., None)
+                | Change::Feed => {}
             }
             self.disk.apply(change);
         }

@@ -81,6 +81,7 @@ impl World {
         self.begin_round(at);
         self.reap_alone(at);
         self.shed_expired(at);
+        self.keep_up_feeds(at);
     }
 
     fn begin_round(&mut self, at: usize) {
@@ -278,6 +279,7 @@ impl World {
     }
 
     fn hold(&mut self, at: usize, partition: PartitionId, buckets: &ByBucket<bool>) -> bool {
+        self.before_hold(at);
         let Some(inventory) = &mut self.nodes[at].inventory else { return false };
         let held = inventory.hold(partition, buckets).is_ok();
         if held {
@@ -362,6 +364,7 @@ impl World {
         self.note_passed_on(at, key, record);
         let is_heard = !self.config.is(Mutant::TreeForgetsRemoval);
         let ticket = self.nodes[at].store.remove(key, is_heard);
+        self.note_in_feed(at, key);
         self.flush_soon(at, ticket, Durability::Fsync);
     }
 

@@ -19,6 +19,7 @@ use crate::values::node as node_id;
 use crate::workloads::cart::Cart;
 use crate::workloads::client::Client;
 use crate::workloads::editing::Version;
+use crate::workloads::following::Consumer;
 use crate::workloads::listing::Lister;
 use crate::workloads::watching::Watcher;
 use dynamo_core::entropy::{Entropy, SplitMix};
@@ -52,6 +53,7 @@ pub(crate) struct World {
     pub(crate) clients: Vec<Client>,
     pub(crate) listers: Vec<Lister>,
     pub(crate) watchers: Vec<Watcher>,
+    pub(crate) consumers: Vec<Consumer>,
     /// The founding event, and the partitions that each founder held.
     pub(crate) truth: Founding,
     /// Membership changes that were committed.
@@ -102,6 +104,7 @@ impl World {
             clients: (0..config.clients).map(client).collect(),
             listers: (0..config.listers).map(|index| Lister::new(index % config.nodes)).collect(),
             watchers: (0..config.watchers).map(watcher).collect(),
+            consumers: (0..config.consumers).map(|index| Consumer::new(index, &config)).collect(),
             audit: if config.edits() {
                 Audit::of_edits()
             } else {
@@ -179,6 +182,7 @@ impl World {
         for watcher in 0..self.watchers.len() {
             self.after(Duration::ZERO, Event::WatchStep { watcher });
         }
+        (0..self.consumers.len()).for_each(|consumer| self.poll_later(consumer));
         self.plan_strike();
         self.plan_changes();
         self.plan_lost_volumes();
@@ -212,6 +216,9 @@ impl World {
         }
         match event {
             Event::Deliver { to, message } if to >= self.nodes.len() => {
+                if let Some(consumer) = self.consumer_at(to) {
+                    return self.consumer_receives(consumer, message);
+                }
                 let client = to - self.nodes.len();
                 let lister = client.checked_sub(self.clients.len());
                 match (lister, lister.and_then(|lister| lister.checked_sub(self.listers.len()))) {
@@ -245,6 +252,7 @@ impl World {
             Event::ListTimeout { lister, page } => self.list_timeout(lister, page),
             Event::WatchStep { watcher } => self.watch_step(watcher),
             Event::WatchLook { watcher, request } => self.watch_look(watcher, request),
+            Event::PollStep { consumer, call } => self.poll_step(consumer, call),
             Event::Fault(fault) => self.fault(fault),
         }
     }

@@ -64,7 +64,7 @@ fn info(node: &Node) -> NodeInfo {
     }
 }
 
-pub(super) fn viewed(snapshot: RingSnapshot) -> Arc<ClusterView> {
+pub(crate) fn viewed(snapshot: RingSnapshot) -> Arc<ClusterView> {
     Arc::new(ClusterView::from_snapshot(snapshot).expect("the ring of a simulated region"))
 }
 
@@ -115,7 +115,7 @@ impl Region {
     }
 
     /// The index of a node of this region.
-    pub(super) fn index(node: NodeId) -> usize {
+    pub(crate) fn index(node: NodeId) -> usize {
         usize::from((node.0 >> INDEX_SHIFT) as u16)
     }
 
@@ -131,7 +131,7 @@ impl Region {
         self.view.bucket(object.bucket()).reconciliation
     }
 
-    pub(super) fn reaches(&self, from: usize, to: usize) -> bool {
+    pub(crate) fn reaches(&self, from: usize, to: usize) -> bool {
         let (from, to) = (&self.nodes[from], &self.nodes[to]);
         from.is_up && to.is_up && from.side == to.side
     }

@@ -17,8 +17,10 @@ use dynamo_core::repair::messages::reap::{
 };
 use dynamo_core::repair::reap::must_end_epoch;
 use dynamo_core::replica::accept::{Accepted, Receiver, Refusal, add_to_hint};
+use dynamo_core::replica::feed::Moment;
 use dynamo_core::replica::read::with_hints;
 use dynamo_core::replica::reap::{Reaped, reap};
+use dynamo_core::requests::feed::message::Layout;
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::apply::merge::merge_in;
@@ -32,6 +34,7 @@ use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
 
 use crate::cluster::store::Hint;
+use crate::feed_table::{FeedTable, INTACT};
 
 /// Time after its last change in which a record is not removed. A record that a worker has read is
 /// delivered sooner, or never.
@@ -65,6 +68,7 @@ pub(crate) struct Disk {
     pub(crate) horizon: Option<WallMs>,
     pub(crate) reaped_at: Option<WallMs>,
     pub(crate) recovery: Recovery,
+    pub(crate) feed: FeedTable,
     /// The epoch of the last process.
     epoch: u64,
 }
@@ -204,7 +208,27 @@ impl Node {
         with_hints(self.record(object), copies, rule)
     }
 
+    pub(crate) fn moment(&self, now: WallMs) -> Moment {
+        Moment { opening: self.actor.id().epoch, wall: self.wall(now) }
+    }
+
+    /// Stores the result of a put or merge.
     pub(crate) fn store(&mut self, object: &ObjectKey, record: Record, now: WallMs) {
+        let moment = self.moment(now);
+        self.disk
+            .feed
+            .of_mut(object.bucket())
+            .on_change((object.key(), &record), moment)
+            .expect(INTACT);
+        self.rewrite(object, record, now);
+    }
+
+    fn erase(&mut self, object: &ObjectKey) -> Option<Stored> {
+        self.disk.feed.of_mut(object.bucket()).on_removal(object.key()).expect(INTACT);
+        self.disk.records.remove(object)
+    }
+
+    fn rewrite(&mut self, object: &ObjectKey, record: Record, now: WallMs) {
         let stored = Stored { digest: RecordDigest::of(&record), record, changed: now };
         self.disk.records.insert(object.clone(), stored);
     }
@@ -326,12 +350,21 @@ impl Node {
         objects: &[ObjectKey],
         now: WallMs,
     ) -> Option<ReapCheckResponse> {
-        let of = |object| {
+        let of = |object: &ObjectKey| {
             let stored = self.disk.records.get(object);
+            let retained =
+                stored.zip(Layout::of(view, object.bucket())).is_some_and(|(it, layout)| {
+                    self.disk
+                        .feed
+                        .of(object.bucket())
+                        .retains(layout, (object, &it.record), now)
+                        .expect(INTACT)
+                });
             ReapPresence {
                 digest: stored.map(|stored| stored.digest),
                 hint: self.owes(object),
-                recent: stored.is_some_and(|stored| now.since(stored.changed) < RECENT),
+                retained,
+                recent: retained || stored.is_some_and(|stored| now.since(stored.changed) < RECENT),
             }
         };
         let allows = |object: &ObjectKey| self.disk.recovery.allows_removal(view, object.bucket());
@@ -364,10 +397,10 @@ impl Node {
         self.disk.reaped_at = Some(now);
         self.disk.recovery.note_removal(view, object.bucket(), Horizon { died, removed: now });
         if let Some(left) = left {
-            self.store(object, left, now);
+            self.rewrite(object, left, now);
         } else {
             self.actor.on_reaped(record.clock());
-            self.disk.records.remove(object);
+            self.erase(object);
             self.cache.forget(object.position());
         }
         ReapResult::Done
@@ -375,7 +408,7 @@ impl Node {
 
     /// Removes a record, and with it the knowledge of the counters that were minted for its key.
     pub(super) fn remove(&mut self, object: &ObjectKey) {
-        let Some(stored) = self.disk.records.remove(object) else { return };
+        let Some(stored) = self.erase(object) else { return };
         if must_end_epoch(&stored.record, self.actor.id()) {
             self.end_epoch(0);
         }

@@ -174,7 +174,7 @@ impl Request<'_> {
         PutEvent::Acked { from: node, later }
     }
 
-    fn read(&mut self, needs: ReadNeeds) -> Result<GetOutcome, GetFailure> {
+    pub(crate) fn read(&mut self, needs: ReadNeeds) -> Result<GetOutcome, GetFailure> {
         let (ReadNeeds { r, pr, notfound_ok, explain, lookup }, now) = (needs, mono(self.now));
         let plan = GetPlan {
             me: self.me(),

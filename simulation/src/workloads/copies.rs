@@ -1,6 +1,7 @@
 //! Buckets with different N in one ring, and changes of N. Their quorums are majorities.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::cluster::founding::{PARTITIONS, buckets, object};
 use crate::cluster::store::Key;
@@ -45,6 +46,7 @@ pub(crate) fn first_entries(config: &SimConfig) -> BTreeMap<String, BucketEntry>
         regions: Regions::default(),
         delete_wins: false,
         touch_interval: Default::default(),
+        feed: None,
         version: [].into(),
         credential: None,
     };
@@ -72,6 +74,10 @@ impl World {
         };
         self.note(|| format!("node {at}: n of {bucket} from {before} to {n}"));
         self.covered(if n > before { "n raised" } else { "n lowered" });
+        if self.config.stalled_agents {
+            let (node, stall) = (self.rng.below(self.nodes.len() as u64), self.rng.below(15_000));
+            self.nodes[node as usize].stalled_until = self.now.plus(Duration::from_millis(stall));
+        }
         self.learn(at, delta);
     }
 

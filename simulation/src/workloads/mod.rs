@@ -5,6 +5,7 @@
 //! | `client` | reads, writes and deletes |
 //! | `editing`, `cart` | changes and touches |
 //! | `listing`, `watching` | listings, and waiting for changes |
+//! | `following` | consumers of change feeds |
 //! | `retrying` | writes that are sent again, and deletes without a context |
 //! | `sizes`, `copies` | large records, and buckets with different N |
 
@@ -12,6 +13,7 @@ pub(crate) mod cart;
 pub(crate) mod client;
 pub(crate) mod copies;
 pub(crate) mod editing;
+pub(crate) mod following;
 pub(crate) mod listing;
 pub(crate) mod retrying;
 pub(crate) mod sizes;

@@ -43,7 +43,7 @@ fn batch(test: &str, finalized_on: impl Fn(u64) -> u64) -> Option<Vec<KnownIssue
              simulation {test}"
         );
         let finalized_on = finalized_on(seed) as usize;
-        let report = run(AgedConfig { seed, days, finalized_on, counters });
+        let report = run(AgedConfig { seed, days, finalized_on, counters, has_feeds: false });
         let report = report.unwrap_or_else(|broken| panic!("{broken}\n{replay}"));
         let (record, context) = (report.record_bytes, report.context_bytes);
         println!("seed {seed}: records up to {record} bytes, contexts up to {context}");
@@ -69,6 +69,24 @@ fn aged_runs_show_no_fault() {
     assert_eq!(found, []);
 }
 
+#[test]
+fn consumers_follow_aged_regions() {
+    let (only, mut covered) = (setting("ATOLL_SIM_SEED"), BTreeSet::new());
+    let count = (setting("ATOLL_SIM_SEEDS").unwrap_or(0) / 100).max(SEEDS_MIN);
+    for seed in only.map_or(0..count, |seed| seed..seed + 1) {
+        let report =
+            run(AgedConfig { seed, days: 60, finalized_on: 0, counters: 2, has_feeds: true });
+        covered.extend(
+            report.unwrap_or_else(|broken| panic!("ATOLL_SIM_SEED={seed}: {broken}")).covered,
+        );
+    }
+    for what in
+        ["snapshot restored", "cursor expired by a restore", "dead record removed in all regions"]
+    {
+        assert!(only.is_some() || covered.contains(what), "never reached: {what}");
+    }
+}
+
 /// After the upgrade, no write may show these faults, and old CRDTs must shrink.
 #[test]
 fn aged_runs_find_the_faults_of_the_first_format_until_the_upgrade() {
@@ -80,7 +98,7 @@ fn aged_runs_find_the_faults_of_the_first_format_until_the_upgrade() {
 #[test]
 fn the_first_format_restores_expired_items_that_a_coordinator_has_missed() {
     let (seed, counters) = (199_812_163, COUNTERS as usize);
-    let report = run(AgedConfig { seed, days: 60, finalized_on: 93, counters });
+    let report = run(AgedConfig { seed, days: 60, finalized_on: 93, counters, has_feeds: false });
     let findings = report.unwrap_or_else(|broken| panic!("{broken}")).findings;
     assert!(findings.contains_key(&KnownIssue::MissedItemsOutliveExpiry), "{findings:?}");
 }

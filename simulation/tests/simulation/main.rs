@@ -22,9 +22,9 @@ use std::time::Duration;
 
 use simulation::checks::history::{History, PutEnd};
 use simulation::{
-    COPIES_MUST_COVER, EDITING_MUST_COVER, LARGE_MUST_COVER, LISTING_MUST_COVER, MUST_COVER,
-    Mutant, REAPING_MUST_COVER, REPLACING_MUST_COVER, RETRYING_MUST_COVER, SimConfig, SimReport,
-    WATCHING_MUST_COVER, run,
+    COPIES_MUST_COVER, EDITING_MUST_COVER, FOLLOWING_MUST_COVER, LARGE_MUST_COVER,
+    LISTING_MUST_COVER, MUST_COVER, Mutant, REAPING_MUST_COVER, REPLACING_MUST_COVER,
+    RETRYING_MUST_COVER, SimConfig, SimReport, WATCHING_MUST_COVER, run,
 };
 
 /// Seeds that once showed a bug, or lie in a corner; each runs every time.
@@ -52,11 +52,14 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
     (Mutant::LossReportedOnce, 216),
     (Mutant::LostLastWriteAcknowledged, 125),
     (Mutant::NewDiskOldEpoch, 85),
+    (Mutant::NewHolderSkipsWalk, 10),
     (Mutant::NewOwnerReadsEarly, 15),
     (Mutant::NoNewEpoch, 107),
     (Mutant::OtherRingsIgnored, 23),
     (Mutant::ReadersAloneConfirm, 278),
     (Mutant::PendingOwnerLists, 14),
+    (Mutant::PollReadsOneReplica, 31),
+    (Mutant::PositionsIgnoreRuns, 10),
     (Mutant::ReapForgetsCounters, 279),
     (Mutant::RefusalForgetsFirstCopy, 39),
     (Mutant::ReplacesUnconfirmed, 64),
@@ -170,9 +173,16 @@ const WATCHING: Kind =
 const EDITING: Kind =
     Kind { name: "editing", of: SimConfig::editing, one_of: 6, must_cover: EDITING_MUST_COVER };
 
+const FOLLOWING: Kind = Kind {
+    name: "following",
+    of: SimConfig::following,
+    one_of: 10,
+    must_cover: FOLLOWING_MUST_COVER,
+};
+
 const KINDS: &[Kind] = &[
     RANDOM, HARSH, DELETING, BUFFERED, MOVING, STRICT, FULL_DISK, REPLACING, REBUILDING, REAPING,
-    REPEATING, RETRYING, LARGE, LAST_WRITE, LISTING, COPIES, WATCHING, EDITING,
+    REPEATING, RETRYING, LARGE, LAST_WRITE, LISTING, COPIES, WATCHING, EDITING, FOLLOWING,
 ];
 
 #[expect(clippy::disallowed_methods, reason = "switches of the test, not inputs of the core")]
@@ -384,6 +394,11 @@ fn invariants_hold_in_watching_runs() {
 #[test]
 fn invariants_hold_in_editing_runs() {
     check_kind(&EDITING);
+}
+
+#[test]
+fn invariants_hold_in_following_runs() {
+    check_kind(&FOLLOWING);
 }
 
 /// Tests that a run depends only on its seed.

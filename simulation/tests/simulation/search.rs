@@ -25,7 +25,8 @@ fn new_seeds_show_no_violation() {
         // A prime, so that all kinds of cluster occur.
         if seed.is_multiple_of(31) {
             let (days, counters) = (super::aged::DAYS as usize, super::aged::COUNTERS as usize);
-            let report = aged::run(AgedConfig { seed, days, finalized_on: 0, counters });
+            let report =
+                aged::run(AgedConfig { seed, days, finalized_on: 0, counters, has_feeds: false });
             failed.extend(report.err().map(|what| ("aged_runs_show", seed, what)));
         }
         seed += 1;

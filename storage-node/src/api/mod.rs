@@ -7,6 +7,7 @@
 //! | [`operations`] | `POST /v1/coordinate/operations` |
 //! | [`watch`] | `POST /v1/coordinate/watch` |
 //! | [`names`] | `POST /v1/names/page` |
+//! | [`feed`] | `POST /v1/feed/page` |
 //! | [`usage`] | `POST /v1/usage`, `GET /v1/host` |
 //! | [`replica`] | `POST /v1/replica/batch` |
 //! | [`replica_json`] | `GET`, `PUT /v1/replica/kv/{bucket}/{key}`, for operators |
@@ -23,6 +24,7 @@ pub mod backup;
 pub mod caller;
 pub mod compaction;
 pub mod coordinate;
+pub mod feed;
 pub mod hints;
 pub mod links;
 pub mod names;

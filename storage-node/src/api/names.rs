@@ -58,26 +58,18 @@ fn read(
 ) -> Result<NamesPage, StoreError> {
     let before = held(node, view, &request.bucket);
     let to = request.to.as_ref().map(|to| to.0.as_ref());
-    let range = NamesRange { bucket: &request.bucket, from: &request.from, to };
+    let range =
+        NamesRange { bucket: &request.bucket, from: &request.from, to, reverse: request.reverse };
     let found = node.store.names(&range, request.living, deadline)?;
     // A partition that came or went while the names were read may be there in part.
-    let mut held = held(node, view, &request.bucket);
-    for partition in view.partitions().iter().filter(|partition| !before.contains(*partition)) {
-        held.remove(partition);
-    }
+    let held = held(node, view, &request.bucket).filtered(|partition| before.contains(partition));
     Ok(NamesPage { ring: view.version(), held, names: found.names, end: found.end })
 }
 
 /// The partitions of which the index has all names of `bucket`; none while it is incomplete.
 fn held(node: &Node, view: &ClusterView, bucket: &Bucket) -> PartitionSet {
-    let mut held = PartitionSet::empty(view.partitions());
-    let inventory = node.possession.inventory().filter(|_| node.store.has_names());
-    if let Some(inventory) = inventory {
-        for partition in
-            view.partitions().iter().filter(|p| inventory.confirms(view, node.me, *p, bucket))
-        {
-            held.insert(partition);
-        }
+    match node.possession.inventory().filter(|_| node.store.has_names()) {
+        Some(inventory) => inventory.confirmed(view, node.me, bucket),
+        None => PartitionSet::empty(view.partitions()),
     }
-    held
 }

@@ -16,6 +16,7 @@ use dynamo_core::repair::messages::reap::{
 };
 use dynamo_core::repair::messages::tree::KeysResponse;
 use dynamo_core::repair::reap::stray;
+use dynamo_core::requests::feed::message::Layout;
 use http::HeaderMap;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::json::{JsonResponse, parse_strict, require_json};
@@ -37,14 +38,17 @@ pub async fn candidates(
     only_nodes(&peer)?;
     let held = api.bodies.read(&headers, body).await?;
     let CandidatesRequest { partition, kind, cursor } = parse_strict(held.bytes())?;
-    let (node, partitions) = (Arc::clone(&api.node), api.node.ring()?.partitions());
+    let (node, view) = (Arc::clone(&api.node), api.node.ring()?);
+    let (partitions, now) = (view.partitions(), node.clock.wall());
     if !partitions.contains(partition) {
         return Err(Problem::new(ErrorCode::NotFound, "there is no such partition"));
     }
     let slice = node.slices.admit(&headers, peer.deadline).await?;
     let page = blocking(move || {
         let _slice = slice;
-        node.store.candidates(kind, partitions.range(partition), cursor)
+        node.store.candidates(kind, partitions.range(partition), cursor, |bucket, died| {
+            view.feed(bucket).is_some_and(|feed| now.since(died) <= feed.retention())
+        })
     });
     let (keys, cursor) = page.await?.map_err(store_problem)?;
     Ok(JsonResponse(CandidatesResponse { found: KeysResponse::new(&keys, None), cursor }))
@@ -71,10 +75,11 @@ pub async fn check(
     let now = node.clock.wall().max(request.now.unwrap_or_default());
     node.note_in_use(now).await.map_err(store_problem)?;
     let slice = node.slices.admit(&headers, peer.deadline).await?;
+    let feeds = Arc::clone(&view);
     let (objects, presence) = blocking(move || {
         let _slice = slice;
-        let of = |object| {
-            let stored = node.store.presence(object)?;
+        let of = |object: &ObjectKey| {
+            let stored = node.store.presence(object, Layout::of(&feeds, object.bucket()))?;
             Ok(ReapPresence { hint: node.hints.owes(object)?, ..stored })
         };
         let presence = objects.iter().map(of).collect::<Result<Vec<_>, StoreError>>();

@@ -20,6 +20,7 @@ use dynamo_core::repair::messages::reap::{
     REAP_CANDIDATES_PATH, REAP_CHECK_PATH, REAP_HORIZON_PATH, REAP_PATH,
 };
 use dynamo_core::repair::messages::tree::{TREE_DIGESTS_PATH, TREE_KEYS_PATH};
+use dynamo_core::requests::feed::message::FEED_PAGE_PATH;
 use dynamo_core::requests::listing::message::NAMES_PAGE_PATH;
 use dynamo_core::versions::messages::coordinate::{COORDINATE_GET_PATH, COORDINATE_PUT_PATH};
 use dynamo_core::versions::messages::operations::COORDINATE_OPERATIONS_PATH;
@@ -29,8 +30,8 @@ use dynamo_core::versions::messages::watch::COORDINATE_WATCH_PATH;
 use service_kit::http::{log_level, routes};
 
 use super::{
-    Api, backup, compaction, coordinate, hints, links, names, operations, outbox, partitions, reap,
-    replica, replica_json, status, tree, usage, watch,
+    Api, backup, compaction, coordinate, feed, hints, links, names, operations, outbox, partitions,
+    reap, replica, replica_json, status, tree, usage, watch,
 };
 use crate::peers::probe::PING_PATH;
 
@@ -53,7 +54,7 @@ pub enum Pool {
     Coordinate,
     /// Messages of other coordinators.
     Replica,
-    /// Pages of listings, and counts of buckets.
+    /// Pages of listings and feeds, and counts of buckets.
     Names,
     /// Gets that wait for a change.
     Watches,
@@ -79,6 +80,7 @@ pub fn table() -> Vec<Route> {
         route(COORDINATE_OPERATIONS_PATH, Never).post(Host, operations::operations),
         route(COORDINATE_WATCH_PATH, Watches).post(Permitted, watch::watch),
         route(NAMES_PAGE_PATH, Names).post(Host, names::page),
+        route(FEED_PAGE_PATH, Names).post(Host, feed::page),
         route(REPLICA_BATCH_PATH, Replica).post(Permitted, replica::batch),
         route("/v1/replica/kv/{bucket}/{*key}", Admin)
             .get(Host, replica_json::read)

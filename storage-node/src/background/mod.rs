@@ -5,6 +5,7 @@
 //! | module | what |
 //! |---|---|
 //! | [`control`] | feeds the controller once a second |
+//! | [`feed`] | builds and clears the indexes of change feeds |
 //! | [`load`] | number of recent operations |
 //! | [`scrub`] | compares tree and records, at a steady pace |
 //! | [`shed`] | builds the expiry index, and handles its timers |
@@ -16,6 +17,7 @@
 pub mod age;
 pub mod control;
 mod counting;
+pub mod feed;
 pub mod load;
 pub(crate) mod measure;
 pub mod scrub;

@@ -18,7 +18,8 @@ use crate::limits::SLICE_WAIT_MAX;
 use crate::node::Node;
 
 /// Pause between two passes. A pass that finds something asks for clocks.
-const PAUSE: Duration = Duration::from_secs(2);
+const PAUSE_MS: u64 = 2_000;
+const PAUSE: Duration = Duration::from_millis(PAUSE_MS);
 
 /// Hosts that a pass asks for their clocks. Two outvote an own clock that is behind.
 const CLOCKS_ASKED: usize = 2;
@@ -27,8 +28,11 @@ const CLOCKS_ASKED: usize = 2;
 pub async fn run(node: Arc<Node>, client: PeerClient, shutdown: Shutdown) {
     let passes = async {
         loop {
-            tokio::time::sleep(PAUSE).await;
-            if let Err(error) = pass(&node, &client).await {
+            let is_aligned = !node.store.feed_buckets().is_empty();
+            let into_period = (node.clock.wall().0 + PAUSE_MS / 2) % PAUSE_MS;
+            let early = Duration::from_millis(if is_aligned { into_period } else { 0 });
+            tokio::time::sleep(PAUSE - early).await;
+            if let Err(error) = pass(&node, &client, is_aligned).await {
                 tracing::debug!(%error, "reclaiming the space of expired values is postponed");
             }
         }
@@ -56,12 +60,19 @@ async fn build_step(node: &Arc<Node>) -> Result<Option<Duration>, Box<dyn std::e
     Ok(pause.map(|pause| pause.max(begun.elapsed())))
 }
 
-async fn pass(node: &Arc<Node>, client: &PeerClient) -> Result<(), Box<dyn std::error::Error>> {
+/// With a feed, passes are *aligned*: they begin at odd seconds, and handle the timers up to an even one.
+/// So all replicas note an expiry at the same time, and one poll delivers it.
+async fn pass(
+    node: &Arc<Node>,
+    client: &PeerClient,
+    is_aligned: bool,
+) -> Result<(), Box<dyn std::error::Error>> {
     let (reading, now) = (Arc::clone(node), node.clock.wall());
     if !spawn_blocking(move || reading.store.has_expired(now)).await?? {
         return Ok(());
     }
     let until = horizon(node, client).await.ok_or("no other host has reported its clock")?;
+    let until = if is_aligned { WallMs(until.0 - until.0 % PAUSE_MS) } else { until };
     let mut cursor = None;
     loop {
         let permit = node.slices.take(Kind::Scrub, SLICE_WAIT_MAX).await?;

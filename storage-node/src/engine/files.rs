@@ -22,11 +22,12 @@ use crate::limits::{LOG_BYTES_MAX, LOG_BYTES_MIN, LOG_PART_OF_CACHE, LOG_PART_OF
 
 /// The tables of the main file. redb finds them by name. The commit log has only their places in
 /// this list, so a new one comes last: an earlier build then skips its changes in the log.
-pub(crate) const TABLES: &[&str] = &["records", "meta", "tree", "names", "expiries", "outbox"];
+pub(crate) const TABLES: &[&str] =
+    &["records", "meta", "tree", "names", "expiries", "outbox", "feed"];
 
 /// The tables of the main file with a commit log, which needs a table of its own.
 pub(crate) const LOGGED_TABLES: &[&str] =
-    &["records", "meta", "tree", "names", "expiries", "outbox", "log"];
+    &["records", "meta", "tree", "names", "expiries", "outbox", "feed", "log"];
 
 /// Name of the main file in the data directory.
 pub const RECORDS_FILE: &str = "records.redb";

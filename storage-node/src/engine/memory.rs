@@ -50,6 +50,15 @@ impl Engine for MemoryEngine {
         Committed(&self.read()).page(table, range, rows, bytes)
     }
 
+    fn last_rows(&self, table: TableId, range: KeyRange, rows: usize) -> Result<Rows, EngineError> {
+        if is_empty_range(&range) {
+            return Ok(Rows::new());
+        }
+        let tables = self.read();
+        let found = tables.get(table.0).ok_or_else(missing)?.range(range).rev().take(rows);
+        Ok(found.map(|(key, value)| (Bytes::copy_from_slice(key), value.clone())).collect())
+    }
+
     fn snapshot(&self, look: &mut Look<'_>) -> Result<(), EngineError> {
         look(&Committed(&self.read()))
     }

@@ -171,6 +171,9 @@ pub trait Engine: Debug + Send + Sync {
         bytes: usize,
     ) -> Result<Rows, EngineError>;
 
+    /// The last `rows` of `range`, the greatest key first. For tables of small rows.
+    fn last_rows(&self, table: TableId, range: KeyRange, rows: usize) -> Result<Rows, EngineError>;
+
     /// Runs `look` on several tables as they are at one moment. Keep it short: until it ends, the
     /// disk also keeps the old versions of overwritten rows.
     fn snapshot(&self, look: &mut Look<'_>) -> Result<(), EngineError>;

@@ -44,7 +44,7 @@ pub const HINT_DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Targets that get deliveries at once, so that handoff leaves room for requests.
 pub const HINT_DELIVERIES_MAX: usize = 4;
 
-/// Pause between two rounds in which hints that are too old are dropped.
+/// Pause between two rounds in which hints that are too old are dropped, unless that age is less.
 pub const HINT_EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Sync points that are remembered. Beyond it the oldest is forgotten.
@@ -209,3 +209,12 @@ pub const SIZE_WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Pause between two writes of the journal of the deduplication cache. A crash loses this much of it.
 pub const DEDUP_JOURNAL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Keys that one step of a feed's walk examines, and the records and bytes of these that it indexes.
+/// Requests wait in the writer's queue for about a millisecond behind it.
+pub const FEED_WALK_NAMES: usize = 1_024;
+pub const FEED_WALK_ROWS: usize = 256;
+pub const FEED_WALK_BYTES: usize = 1024 * 1024;
+
+/// Pause between two checks of the feed indexes. It matters only after damage or an error.
+pub const FEED_UPKEEP_PAUSE: Duration = Duration::from_secs(2);

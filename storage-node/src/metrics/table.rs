@@ -97,6 +97,8 @@ metrics! {
             "Bytes reclaimed from expired values.";
         pub expiries_built: IntGauge = "atoll_expiry_index_built",
             "1 if the expiry index is complete. Until then, older tombstones may stay.";
+        pub feeds_building: IntGauge = "atoll_feed_indexes_building",
+            "Feed indexes that are being built or cleared. Polls need built ones on most replicas.";
         pub outbox_overflows: IntCounter = "atoll_store_outbox_overflows_total",
             "Writes not queued because the outbox was full. Anti-entropy replicates them to the \
              other regions.";

@@ -115,6 +115,7 @@ impl MergeJob {
             tables.put_owned(RECORDS, &key, encode_record(&key, &merged.record))?;
             let after = Some(Derived::of(&merged.record));
             shared.record_changed(&request.object, &key, before, after, tables)?;
+            shared.note_in_feed((&request.object, &merged.record), tables)?;
             shared.corrupt.heal(&key);
             shared.metrics.corrupt_keys.set(shared.corrupt.len() as i64);
         }

@@ -11,6 +11,7 @@
 //! | [`names`] | the key index, for listings |
 //! | [`usage`] | the number of objects and bytes of each bucket |
 //! | [`expiries`] | the expiry index, which finds expired values, tombstones and long clocks |
+//! | [`feed`] | the indexes of change feeds |
 //! | [`outbox`] | the keys that wait to be sent to other regions |
 //! | [`scrub`] | comparison of tree and records |
 //! | `corrupt`, `replacement` | records that failed their checksum; the file that replaces a damaged one |
@@ -29,6 +30,7 @@
 mod age;
 pub mod applied;
 pub mod expiries;
+pub mod feed;
 pub mod hints;
 pub mod keys;
 pub mod merge;
@@ -152,6 +154,7 @@ impl Store {
             names,
             usage: usage::UsageKeeper::open(engine.as_ref()),
             watchers: Arc::default(),
+            feeds: feed::Feeds::default(),
             outbox: outbox::Outbox::default(),
             gap: Default::default(),
             metrics,
@@ -161,6 +164,7 @@ impl Store {
             vanished: AtomicBool::new(false),
             outdated: AtomicBool::new(false),
         });
+        shared.feeds.reload(engine.as_ref());
         let on_failure = Box::new(move || epochs.end(0, "a commit failed"));
         let writer = Writer::start(WriterParts {
             name: "store-records",

@@ -131,6 +131,7 @@ impl StoreShared {
         let key = object.storage_key();
         tables.remove(RECORDS, &key)?;
         self.record_changed(object, &key, before, None, tables)?;
+        self.change_feed(object.bucket(), tables, |index, _| index.on_removal(object.key()))?;
         self.forget(&key);
         Ok(())
     }

@@ -13,6 +13,7 @@ use dynamo_core::versions::record::codec::decode_record;
 
 use super::Store;
 use super::expiries::Schedule;
+use super::feed::Committed;
 use super::hints::form::{hint_key, index_key};
 use super::hints::{BY_TARGET, HINTS, HintStore, hints_of};
 use super::names::row_key;
@@ -66,10 +67,11 @@ impl Store {
                 Access::Write(state) => 1 + state as u64,
                 Access::Remove => u64::MAX,
             };
-            (hash_of(object) ^ purpose, (object.clone(), access))
+            let in_feed = access != Access::Read && self.shared.feeds.may_have(object.bucket());
+            (hash_of(object) ^ purpose, (object.clone(), access, in_feed))
         };
         let rows: Vec<_> = objects.into_iter().map(row).collect();
-        if rows.iter().any(|(_, (_, access))| *access != Access::Read) {
+        if rows.iter().any(|(_, (_, access, _))| *access != Access::Read) {
             self.preload_tree();
         }
         // Boxed because it would enlarge every request's future.
@@ -134,7 +136,10 @@ fn hash_of(object: &ObjectKey) -> u64 {
 
 // The functions below ignore errors. The read that they prepare reports them.
 
-fn record(engine: &dyn Engine, (object, access): &(ObjectKey, Access)) {
+fn record(engine: &dyn Engine, (object, access, in_feed): &(ObjectKey, Access, bool)) {
+    if *in_feed {
+        Committed(engine).preload(object);
+    }
     let key = object.storage_key();
     // The name of a new record is inserted without a search.
     let Ok(Some(stored)) = engine.get(RECORDS, &key) else { return };

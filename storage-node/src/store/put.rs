@@ -163,6 +163,7 @@ impl WriteJob for PutJob {
                     tables.put_owned(RECORDS, &key, encode_record(&key, &minted.record))?;
                     let (object, after) = (&self.request.object, Derived::of(&minted.record));
                     self.shared.record_changed(object, &key, before, Some(after), tables)?;
+                    self.shared.note_in_feed((object, &minted.record), tables)?;
                     self.note_siblings(&local, &minted.record);
                 }
                 // A repetition too: the coordinator of the first attempt may be gone.

@@ -9,6 +9,8 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::TOMBSTONE_GRACE_MS_MIN;
 use dynamo_core::repair::messages::reap::{ReapAction, ReapItem, ReapPresence, ReapResult};
 use dynamo_core::replica::reap::{Reaped, reap};
+use dynamo_core::requests::feed::message::Layout;
+use dynamo_core::time::WallMs;
 use dynamo_core::versions::record::codec::encode_record;
 use dynamo_core::versions::record::digest::RecordDigest;
 
@@ -50,6 +52,8 @@ fn reap_one(
     }
     tables.put(RECORDS, &key, &encode_record(&key, &left))?;
     shared.record_changed(&item.object, &key, before, Some(Derived::of(&left)), tables)?;
+    // Its row in a feed stays, but its timer may have gone.
+    shared.note_expiry_in_feed((&item.object, &left), WallMs(0), tables)?;
     Ok(ReapResult::Done)
 }
 
@@ -107,8 +111,12 @@ impl Store {
     }
 
     /// The digest of the record of `object`, without hints. An unreadable record has the digest 0,
-    /// which no other record has.
-    pub fn presence(&self, object: &ObjectKey) -> Result<ReapPresence, StoreError> {
+    /// which no other record has. `feed` is that of its bucket. Blocks.
+    pub fn presence(
+        &self,
+        object: &ObjectKey,
+        feed: Option<Layout>,
+    ) -> Result<ReapPresence, StoreError> {
         let record = match self.read(object) {
             Ok(Some(record)) => record,
             Ok(None) => return Ok(ReapPresence::default()),
@@ -122,6 +130,11 @@ impl Store {
         };
         let (now, age) = (self.shared.clock.mono(), Duration::from_millis(TOMBSTONE_GRACE_MS_MIN));
         let recent = self.shared.dedup_cache().of(object.position()).is_recent(&record, now, age);
-        Ok(ReapPresence { digest: Some(RecordDigest::of(&record)), hint: false, recent })
+        let retained = feed.map_or(Ok(false), |layout| {
+            let now = self.shared.clock.wall();
+            self.read_feed(object.bucket(), |index| index.retains(layout, (object, &record), now))
+        })?;
+        let digest = Some(RecordDigest::of(&record));
+        Ok(ReapPresence { digest, hint: false, recent: recent || retained, retained })
     }
 }

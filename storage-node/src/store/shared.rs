@@ -19,6 +19,7 @@ use service_kit::time::Clock;
 
 use super::corrupt::CorruptKeys;
 use super::expiries::{self, Schedule};
+use super::feed::Feeds;
 use super::names::NamesKeeper;
 use super::outbox::Outbox;
 use super::tree::{Suspicion, TreeKeeper, leaf_of};
@@ -41,6 +42,7 @@ pub(crate) struct StoreShared {
     pub(crate) names: NamesKeeper,
     pub(super) usage: UsageKeeper,
     pub(crate) watchers: Arc<Watchers>,
+    pub(super) feeds: Feeds,
     pub(crate) outbox: Outbox,
     /// See [`super::recovery`].
     pub(super) gap: Mutex<Option<Gap>>,

@@ -19,5 +19,8 @@ pub(crate) const EXPIRIES: TableId = TableId(4);
 /// The keys that wait for other regions, see [`outbox`](super::outbox).
 pub(crate) const OUTBOX: TableId = TableId(5);
 
+/// The indexes of change feeds, see [`feed`](super::feed).
+pub(crate) const FEED: TableId = TableId(6);
+
 /// The version of the format that this build writes.
 pub(crate) const STORE_FORMAT: u8 = 2;

@@ -14,12 +14,12 @@ use crate::cluster::{Cluster, node, until};
 fn request(from: &str, to: Option<&str>, living: usize) -> NamesRequest {
     let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
     let to = to.map(|to| Bound(bytes(to)));
-    NamesRequest { bucket: "b".parse().unwrap(), from: bytes(from), to, living }
+    NamesRequest { bucket: "b".parse().unwrap(), from: bytes(from), to, living, reverse: false }
 }
 
 async fn page(client: &Client, cluster: &Cluster, id: usize, request: &NamesRequest) -> NamesPage {
     let answer = client.post(cluster.address(id), NAMES_PAGE_PATH, request, None).await;
-    let page = NamesPage::decode(answer.unwrap()).unwrap();
+    let page = NamesPage::decode(answer.unwrap(), false).unwrap();
     assert_eq!(page.ring, cluster.agents.view().version());
     page
 }

@@ -52,12 +52,13 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use crate::cluster::{Cluster, node};
 
 /// The need of each route. Written by hand, so that a change of the node's table is noticed.
-const ROUTES: [(&str, &str, Need); 37] = [
+const ROUTES: [(&str, &str, Need); 38] = [
     ("POST", "/v1/coordinate/get", Need::Permitted),
     ("POST", "/v1/coordinate/put", Need::Permitted),
     ("POST", "/v1/coordinate/operations", Need::Host),
     ("POST", "/v1/coordinate/watch", Need::Permitted),
     ("POST", "/v1/names/page", Need::Host),
+    ("POST", "/v1/feed/page", Need::Host),
     ("POST", "/v1/replica/batch", Need::Permitted),
     ("GET", "/v1/replica/kv/{bucket}/{*key}", Need::Host),
     ("PUT", "/v1/replica/kv/{bucket}/{*key}", Need::Host),

@@ -100,6 +100,8 @@ pub(crate) struct Buckets {
     pub(crate) delete_wins: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) touch_interval_s: BTreeMap<String, u32>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) feed_s: BTreeMap<String, u32>,
 }
 
 impl Buckets {
@@ -112,6 +114,7 @@ impl Buckets {
             local_by_default: ring.local_by_default,
             delete_wins: ring.delete_wins,
             touch_interval_s: ring.touch_interval_s,
+            feed_s: ring.feeds.into_iter().map(|(name, feed)| (name, feed.seconds)).collect(),
         }
     }
 

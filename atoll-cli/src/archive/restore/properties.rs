@@ -19,6 +19,7 @@ fn differences(present: (&Buckets, &str), saved: (&Buckets, &str), hosts: usize)
         let mut all = json!(fitted(buckets.props(name), hosts));
         all["delete_wins"] = json!(buckets.delete_wins.contains(name));
         all["touch_interval_s"] = json!(buckets.touch_interval_s.get(name).unwrap_or(&0));
+        all["feed_s"] = json!(buckets.feed_s.get(name).unwrap_or(&0));
         all
     });
     let differing = saved.as_object().into_iter().flatten().filter(|(it, to)| present[it] != **to);
@@ -137,11 +138,14 @@ impl Job<'_> {
             }
             let interval = saved.touch_interval_s.get(from).copied();
             let touch_interval_s = interval.filter(|_| version.allows(Format::TouchInterval));
+            let feed_s = saved.feed_s.get(from).copied().filter(|_| version.allows(Format::Feed));
             if !options.dry_run {
-                let more = BucketOptions { delete_wins: wins.then_some(true), touch_interval_s };
+                let more =
+                    BucketOptions { delete_wins: wins.then_some(true), touch_interval_s, feed_s };
                 cluster.set_bucket_with(bucket, &props, more).await?;
             }
             self.target.touch_interval_s.extend(touch_interval_s.map(|it| (bucket.to_owned(), it)));
+            self.target.feed_s.extend(feed_s.map(|it| (bucket.to_owned(), it)));
             self.target.own.insert(bucket.to_owned(), props);
             self.target.delete_wins.extend(wins.then(|| bucket.to_owned()));
         }

@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dynamo_core::key::ObjectKey;
+use dynamo_core::versions::messages::coordinate::ReadOptions;
 use dynamo_core::wire::headers;
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
@@ -76,7 +77,7 @@ pub(super) fn write(operation: &Operation) -> Option<Vec<u8>> {
     };
     match operation {
         Operation::Get(get) => {
-            if get.pr.is_some() || get.notfound_ok.is_some() || get.as_change {
+            if (ReadOptions { r: None, ..get.options }) != ReadOptions::default() {
                 return None;
             }
         }
@@ -141,18 +142,27 @@ pub(super) fn read(operation: &Operation, line: Bytes) -> Result<BatchAnswer, Er
             done.siblings = done.siblings.or(one);
             Ok(BatchAnswer::Put(done))
         }
-        Operation::Get(_) if answer.status == StatusCode::OK => {
-            let (version, about) = one_version(&answer.body)?;
-            Ok(BatchAnswer::Get(GetResult {
-                context: answer.text(headers::CONTEXT).map(crate::Context::from_token),
-                deleted: false,
-                etag: version.etag.clone(),
-                evidence: Evidence::default(),
-                versions: Siblings::read([(version, about)]),
-            }))
-        }
-        Operation::Get(_) => get_result(&answer).map(BatchAnswer::Get),
+        Operation::Get(_) => state_of(&answer).map(BatchAnswer::Get),
     }
+}
+
+/// The result in the response line of a get.
+pub(crate) fn read_get(line: Bytes) -> Result<GetResult, Error> {
+    state_of(&answer(line)?)
+}
+
+fn state_of(answer: &Answer) -> Result<GetResult, Error> {
+    if answer.status != StatusCode::OK {
+        return get_result(answer);
+    }
+    let (version, about) = one_version(&answer.body)?;
+    Ok(GetResult {
+        context: answer.text(headers::CONTEXT).map(crate::Context::from_token),
+        deleted: false,
+        etag: version.etag.clone(),
+        evidence: Evidence::default(),
+        versions: Siblings::read([(version, about)]),
+    })
 }
 
 /// The line in the form of the response to the single call.

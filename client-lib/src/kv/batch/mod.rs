@@ -6,7 +6,7 @@
 //! | [`mod@line`] | one call, and its answer, as a line of JSON |
 //! | [`send`] | a group on its way, with its repetitions |
 
-mod line;
+pub(super) mod line;
 mod plan;
 mod send;
 

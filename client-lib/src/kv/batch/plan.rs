@@ -38,7 +38,7 @@ pub(super) struct Parameters {
 impl Parameters {
     fn of(operation: &Operation) -> Self {
         match operation {
-            Operation::Get(get) => Self { reads: Some(get.r), writes: None },
+            Operation::Get(get) => Self { reads: Some(get.options.r), writes: None },
             Operation::Put(put) => Self { reads: None, writes: Some((put.w, put.durability)) },
         }
     }
@@ -100,6 +100,7 @@ pub(super) fn groups(calls: impl IntoIterator<Item = (usize, Operation)>) -> Vec
 
 #[cfg(test)]
 mod tests {
+    use dynamo_core::versions::messages::coordinate::ReadOptions;
     use std::time::Duration;
 
     use proptest::prelude::*;
@@ -116,11 +117,8 @@ mod tests {
         let timeout = Duration::from_secs(1);
         Operation::Get(GetOperation {
             object: object(key),
-            r,
-            pr,
-            notfound_ok: None,
+            options: ReadOptions { r, pr, ..ReadOptions::default() },
             timeout,
-            as_change: false,
         })
     }
 

@@ -385,6 +385,9 @@ pub struct BucketDocument {
     /// A touch that would extend the expiry by fewer seconds writes nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub touch_interval_s: Option<u32>,
+    /// Seconds by which the consumers of its change feed may lag; absent if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub feed_s: Option<u32>,
     /// Warnings about properties that are legal but may surprise.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,

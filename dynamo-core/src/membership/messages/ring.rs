@@ -17,6 +17,7 @@ use crate::id::{ClusterId, Incarnation, NodeId, StoreId};
 use crate::membership::api_keys::KeyFacts;
 use crate::membership::links::Link;
 use crate::membership::member::{Addresses, MemberStatus};
+use crate::membership::registers::Feed;
 use crate::membership::state::NodeState;
 use crate::params::{BucketProps, Durability, Quorum, Reconciliation, WriteQuorum};
 use crate::ring::{PartitionSet, Partitions, RingVersion};
@@ -132,6 +133,9 @@ pub struct RingSnapshot {
     /// The touch interval of each bucket that has one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub touch_interval_s: BTreeMap<String, u32>,
+    /// The change feed of each bucket that has one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub feeds: BTreeMap<String, Feed>,
     /// The nodes that were removed without handing over their data.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub force_removed: BTreeSet<NodeId>,
@@ -162,6 +166,7 @@ impl RingSnapshot {
             links_revision: None,
             delete_wins: BTreeSet::new(),
             touch_interval_s: BTreeMap::new(),
+            feeds: BTreeMap::new(),
             force_removed: BTreeSet::new(),
             links: Vec::new(),
             buckets_changed: None,

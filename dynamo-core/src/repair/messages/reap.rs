@@ -130,6 +130,9 @@ pub struct ReapPresence {
     /// Another write may still be in flight, however old the stamps are. Absent from older nodes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recent: bool,
+    /// True if a change feed retains the record, which is no fault. `recent` is true then too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub retained: bool,
 }
 
 /// The state of the objects at a node.

@@ -220,6 +220,14 @@ impl ReapRound {
         due.map(Candidate::object).filter(move |object| !done.contains(object))
     }
 
+    /// The number of dead candidates that a change feed retains.
+    pub fn retained(&self) -> usize {
+        let is_retained = |index: usize| {
+            self.answers.values().filter_map(|it| it.presence.get(index)).any(|it| it.retained)
+        };
+        (0..).zip(&self.candidates).filter(|(at, it)| it.is_dead() && is_retained(*at)).count()
+    }
+
     fn current_actors(&self) -> BTreeSet<ActorId> {
         let here = self.answers.iter().map(|(node, answer)| (*node, answer.epoch));
         let there = self.answers.values().flat_map(|answer| answer.actors.iter().copied());

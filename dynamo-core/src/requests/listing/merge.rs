@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::cover::Cover;
 use super::message::{Name, NamesPage};
+use super::range::listing_order;
 use crate::id::NodeId;
 use crate::key::{Bucket, ObjectKey};
 
@@ -17,7 +18,7 @@ pub struct Candidate {
 }
 
 /// Joins pages that were all asked for from the same name on, into a page of at most `limit` keys.
-/// Returns the keys, ascending, and the last name that was looked at; `None` at the end of the range.
+/// Returns the keys in their order, and the last name that was looked at; `None` at the end of the range.
 ///
 /// The page ends where the shortest of the pages ends, so that it skips nothing. Only the nodes of
 /// a key's partition have a say about it: the others may not have learned that it was deleted. A
@@ -27,16 +28,18 @@ pub(super) fn join<'a>(
     cover: &Cover,
     pages: impl Iterator<Item = (NodeId, &'a NamesPage)>,
     limit: usize,
+    reverse: bool,
 ) -> (Vec<Candidate>, Option<Bytes>) {
     let pages: Vec<(NodeId, &NamesPage)> = pages.collect();
-    let mut end = pages.iter().filter_map(|(_, page)| page.end.clone()).min();
+    let order = |one: &Bytes, other: &Bytes| listing_order(reverse, one, other);
+    let mut end = pages.iter().filter_map(|(_, page)| page.end.clone()).min_by(order);
     let mut names: Vec<(&Name, usize)> = Vec::new();
     for (index, (_, page)) in pages.iter().enumerate() {
-        let is_inside = |name: &&Name| end.as_ref().is_none_or(|end| name.key <= *end);
+        let is_inside = |name: &&Name| end.as_ref().is_none_or(|end| order(&name.key, end).is_le());
         names.extend(page.names.iter().take_while(is_inside).map(|name| (name, index)));
     }
-    // Stable, because that sort merges the ascending runs instead of restarting.
-    names.sort_by(|(a, _), (b, _)| a.key.cmp(&b.key));
+    // Stable, because that sort merges the sorted runs instead of restarting.
+    names.sort_by(|(a, _), (b, _)| order(&a.key, &b.key));
     let mut candidates: Vec<Candidate> = Vec::new();
     for same in names.chunk_by(|(a, _), (b, _)| a.key == b.key) {
         let Some(candidate) = judge(bucket, cover, &pages, same) else { continue };

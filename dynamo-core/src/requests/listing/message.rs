@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::range::listing_order;
 use crate::key::Bucket;
 use crate::limits::{KEY_BYTES_MAX, NAMES_EXAMINED_MAX, NAMES_LIVING_MAX};
 use crate::ring::{PartitionSet, RingVersion};
@@ -29,6 +30,9 @@ pub struct NamesRequest {
     pub to: Option<Bound>,
     /// Most live keys to return, 1 to [`NAMES_LIVING_MAX`].
     pub living: usize,
+    /// True for the last names, the greatest first. Hosts of 0.5.0 refuse that with 422.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reverse: bool,
 }
 
 /// The end of a range.
@@ -61,7 +65,7 @@ pub struct NamesPage {
     pub ring: RingVersion,
     /// The partitions of which it has every record of the bucket.
     pub held: PartitionSet,
-    /// The names, ascending, each once.
+    /// The names in the requested order, each once.
     pub names: Vec<Name>,
     /// The last name that the node looked at; `None` if it reached the end of the range. It need
     /// not be one of `names`.
@@ -98,7 +102,7 @@ impl NamesPage {
     }
 
     /// Reads a page, and checks its limits and its order.
-    pub fn decode(message: Bytes) -> Result<Self, FrameError> {
+    pub fn decode(message: Bytes, reverse: bool) -> Result<Self, FrameError> {
         let (Header { ring, held, keys, end }, mut parts) = decode_frame::<Header>(message)?;
         if keys.len() > NAMES_EXAMINED_MAX {
             return Err(FrameError::Body);
@@ -107,7 +111,8 @@ impl NamesPage {
         for length in keys {
             let bytes = usize::try_from(length.unsigned_abs()).map_err(|_| FrameError::Body)?;
             let key = parts.take(bytes)?;
-            let is_next = names.last().is_none_or(|last| last.key < key);
+            let is_next =
+                names.last().is_none_or(|last| listing_order(reverse, &last.key, &key).is_lt());
             if !is_next || !(1..=KEY_BYTES_MAX).contains(&bytes) {
                 return Err(FrameError::Body);
             }
@@ -116,7 +121,9 @@ impl NamesPage {
         let end = end.map(|length| parts.take(length)).transpose()?;
         parts.finish()?;
         let is_name = |end: &Bytes| (1..=KEY_BYTES_MAX).contains(&end.len());
-        let is_last = |end: &Bytes| names.last().is_none_or(|last| last.key <= *end);
+        let is_last = |end: &Bytes| {
+            names.last().is_none_or(|last| listing_order(reverse, &last.key, end).is_le())
+        };
         if end.as_ref().is_some_and(|end| !is_name(end) || !is_last(end)) {
             return Err(FrameError::Body);
         }
@@ -152,6 +159,7 @@ mod tests {
             from: Bytes::from("2026/\0"),
             to: Some(Bound(Bytes::from("20260"))),
             living: 532,
+            reverse: false,
         };
         let form = r#"{"bucket":"photos","from":"2026%2F%00","to":"20260","living":532}"#;
         assert_eq!(serde_json::to_string(&request).unwrap(), form);
@@ -172,7 +180,7 @@ mod tests {
         let length = u32::try_from(header.len()).unwrap().to_be_bytes();
         let frame = [b"ATF1", &length[..], header.as_bytes(), b"aabb"].concat();
         assert_eq!(page().encode().unwrap(), frame);
-        assert_eq!(NamesPage::decode(frame.into()).unwrap(), page());
+        assert_eq!(NamesPage::decode(frame.into(), false).unwrap(), page());
     }
 
     #[test]
@@ -188,7 +196,7 @@ mod tests {
         for (row, spoil) in spoil.iter().enumerate() {
             let mut page = page();
             spoil(&mut page);
-            assert!(NamesPage::decode(page.encode().unwrap()).is_err(), "row {row}");
+            assert!(NamesPage::decode(page.encode().unwrap(), false).is_err(), "row {row}");
         }
     }
 }

@@ -43,7 +43,7 @@ pub enum NoPage {
     Overloaded,
     /// It does not hold anything that it could list yet.
     NotReady,
-    /// Its release has no listings.
+    /// Its release has no such listings.
     OldRelease,
 }
 
@@ -61,7 +61,7 @@ pub struct Refusal {
 /// A page, before its doubtful keys were read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Draft {
-    /// The keys, ascending.
+    /// The keys, in the order of the listing.
     pub candidates: Vec<Candidate>,
     /// The last name that was looked at; `None` if this is the last page.
     pub end: Option<Bytes>,
@@ -192,6 +192,7 @@ impl PageOp {
             from: self.plan.range.from.clone(),
             to: self.plan.range.to.clone().map(Bound),
             living: self.cover.share(node, self.plan.limit),
+            reverse: self.plan.range.reverse,
         };
         new.into_iter().map(|node| (node, question(node))).collect()
     }
@@ -203,7 +204,7 @@ impl PageOp {
         let mut ends = page.names.first().into_iter().chain(page.names.last());
         page.held.partitions() == self.partitions
             && ends.all(|name| range.contains(&name.key))
-            && page.end.as_ref().is_none_or(|end| *end >= range.from)
+            && page.end.as_ref().is_none_or(|end| range.after(end) != *range)
     }
 
     fn note_prospects(&mut self) {
@@ -229,7 +230,8 @@ impl PageOp {
 
     fn draft(&self, complete: bool) -> Draft {
         let (bucket, limit) = (&self.plan.bucket, self.plan.limit);
-        let (candidates, end) = join(bucket, &self.cover, self.counted(), limit);
+        let (candidates, end) =
+            join(bucket, &self.cover, self.counted(), limit, self.plan.range.reverse);
         Draft { candidates, end, complete }
     }
 }

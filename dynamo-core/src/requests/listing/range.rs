@@ -1,5 +1,7 @@
 //! The key range of a page.
 
+use std::cmp::Ordering;
+
 use bytes::Bytes;
 
 /// Names from `from` on and below `to`.
@@ -9,6 +11,8 @@ pub struct NameRange {
     pub from: Bytes,
     /// The least name beyond the range; `None` for the end of the bucket.
     pub to: Option<Bytes>,
+    /// True if the greatest name comes first.
+    pub reverse: bool,
 }
 
 impl NameRange {
@@ -18,13 +22,20 @@ impl NameRange {
         let from = prefix.max(start).max(&next);
         let beyond = beyond(prefix);
         let to = beyond.as_deref().into_iter().chain(end).min();
-        Self { from: Bytes::copy_from_slice(from), to: to.map(Bytes::copy_from_slice) }
+        Self {
+            from: Bytes::copy_from_slice(from),
+            to: to.map(Bytes::copy_from_slice),
+            reverse: false,
+        }
     }
 
-    /// The part of the range after the name `last`.
+    /// The part of the range that a listing reaches after the name `last`.
     pub fn after(&self, last: &[u8]) -> Self {
-        let next = Bytes::from(successor(last));
-        Self { from: next.max(self.from.clone()), to: self.to.clone() }
+        if self.reverse {
+            let to = self.to.as_deref().map_or(last, |to| to.min(last));
+            return Self { to: Some(Bytes::copy_from_slice(to)), ..self.clone() };
+        }
+        Self { from: Bytes::from(successor(last)).max(self.from.clone()), ..self.clone() }
     }
 
     /// True if no name can be in it.
@@ -36,6 +47,11 @@ impl NameRange {
     pub fn contains(&self, name: &[u8]) -> bool {
         name >= &*self.from && self.to.as_ref().is_none_or(|to| name < &**to)
     }
+}
+
+/// The order of two names in a listing.
+pub fn listing_order(reverse: bool, one: &[u8], other: &[u8]) -> Ordering {
+    if reverse { other.cmp(one) } else { one.cmp(other) }
 }
 
 /// The least name after `name`.
@@ -76,6 +92,8 @@ mod tests {
             prop_assert!(!(range.is_empty() && is_asked));
             let rest = range.after(b"\x01");
             prop_assert_eq!(rest.contains(&name), is_asked && *name > b"\x01"[..]);
+            let rest = NameRange { reverse: true, ..range }.after(b"\x01");
+            prop_assert_eq!(rest.contains(&name), is_asked && *name < b"\x01"[..]);
         }
     }
 }

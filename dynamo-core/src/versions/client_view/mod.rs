@@ -237,6 +237,7 @@ fn view(record: &Record, now: WallMs, shown: Shown) -> (VersionsView, Vec<Bytes>
         context: shown.context,
         etag,
         deleted: record.is_deleted(now),
+        expired: distinct.is_empty() && record.has_expired(now),
         values: shown.values,
         siblings,
         sibling_count: distinct.len(),

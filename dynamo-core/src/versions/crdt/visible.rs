@@ -1,9 +1,10 @@
 //! The values of a record as a reader sees them. They depend on its CRDTs, which merge.
 
-use super::stored::{has_second_format, has_several, is_crdt, joined, shown_dots};
+use super::stored::{has_second_format, has_several, is_crdt, is_delete, joined, shown_dots};
 use crate::id::NodeId;
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
+use crate::versions::record::expired::written_expiry;
 use crate::versions::record::{Content, Record, Sibling, Value};
 
 impl Record {
@@ -22,6 +23,12 @@ impl Record {
     /// True if the key was deleted (or expired): something was written and nothing is live.
     pub fn is_deleted(&self, now: WallMs) -> bool {
         !self.is_empty() && self.live(now).next().is_none()
+    }
+
+    /// True if the key has no value, and an expiry rather than a delete came last.
+    pub fn has_expired(&self, now: WallMs) -> bool {
+        let deleted = || self.siblings().filter(|s| is_delete(s)).map(|s| s.stamp.wall()).max();
+        self.is_deleted(now) && expiries(self).filter(|at| *at <= now).max() > deleted()
     }
 
     /// The siblings that have a value at `now`. Several CRDTs live and end together.
@@ -50,6 +57,15 @@ impl Record {
     pub fn needs_finalized_upgrade(&self) -> bool {
         !self.generation().is_first() || has_second_format(self)
     }
+}
+
+/// The times at which values of `record` expire, or have expired.
+pub fn expiries(record: &Record) -> impl Iterator<Item = WallMs> + '_ {
+    let together = has_several(record).then(|| joined(record)).flatten();
+    let together = together.map(|state| state.kind().and(state.expires_at()));
+    record.siblings().filter(|sibling| !is_delete(sibling)).filter_map(move |sibling| {
+        together.filter(|_| is_crdt(sibling)).unwrap_or_else(|| written_expiry(&sibling.content))
+    })
 }
 
 /// The context of a reader who is shown all of `record`; `None` if nothing was ever written.

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{NodeId, PutId};
+use crate::key::ObjectKey;
 use crate::params::{Durability, Quorum, Reconciliation, WriteQuorum};
 use crate::time::WallMs;
 use crate::versions::apply::delete_wins::SessionHints;
@@ -16,6 +17,21 @@ pub const COORDINATE_GET_PATH: &str = "/v1/coordinate/get";
 
 /// `POST` of a [`PutMessage`] frame; returns a [`PutResponse`] frame.
 pub const COORDINATE_PUT_PATH: &str = "/v1/coordinate/put";
+
+/// The options of a read that reach its coordinator. One that is `None` has the value of the bucket.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ReadOptions {
+    /// Replies to wait for.
+    pub r: Option<Quorum>,
+    /// Replies that must come from primaries.
+    pub pr: Option<Quorum>,
+    /// True if an unconfirmed absence counts as absence.
+    pub notfound_ok: Option<bool>,
+    /// True if the result has the response of each replica.
+    pub explain: bool,
+    /// True if a CRDT is shown as the change that would create it.
+    pub as_change: bool,
+}
 
 /// A get or head.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -49,6 +65,13 @@ pub struct GetMessage {
 }
 
 impl GetMessage {
+    /// A get of the values, whatever their size.
+    pub fn new(object: &ObjectKey, options: ReadOptions) -> Self {
+        let ReadOptions { r, pr, notfound_ok, explain, as_change } = options;
+        let (bucket, key) = (object.bucket().as_str().to_owned(), object.key().clone());
+        Self { bucket, key, r, pr, notfound_ok, values: true, explain, as_change, bytes_max: None }
+    }
+
     /// Drops the `values` of `versions` if they exceed [`Self::bytes_max`].
     pub fn fit(&self, versions: &mut VersionsView, values: &mut Vec<Bytes>) {
         if self.bytes_max.is_some_and(|max| values.iter().map(Bytes::len).sum::<usize>() > max) {
@@ -189,6 +212,9 @@ pub struct VersionsView {
     /// True if the key was deleted or has expired.
     #[serde(default)]
     pub deleted: bool,
+    /// True if it has expired.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub expired: bool,
     /// True if the values are in the frame's body.
     #[serde(default)]
     pub values: bool,

@@ -54,6 +54,7 @@ fn below(rng: &mut SplitMix, bound: usize) -> usize {
 }
 
 /// All keys of a listing. Reads of doubtful keys fail now and then, and otherwise say `lives`.
+/// Odd seeds list in reverse, and turn the result around.
 fn walk(
     world: &World,
     options: Options,
@@ -61,7 +62,9 @@ fn walk(
     seed: u64,
 ) -> Result<Vec<Bytes>, Refusal> {
     let (mut rng, mut keys) = (SplitMix::new(seed), Vec::new());
-    let mut range = NameRange::new(b"", b"", None, None);
+    let reverse = seed % 2 == 1;
+    let all = NameRange { reverse, ..NameRange::new(b"", b"", None, None) };
+    let mut range = all.clone();
     for _ in 0..2_000 {
         let draft = page(world, &range, options, &mut rng)?;
         assert!(draft.candidates.len() <= options.limit);
@@ -71,10 +74,12 @@ fn walk(
         // If nothing could be read, the same page is asked for again.
         let Ok(page) = settled else { continue };
         keys.extend(page.candidates.iter().map(|key| key.object.key().clone()));
-        let Some(end) = page.end else { return Ok(keys) };
-        let token = cursor::encode(&end);
-        let after = cursor::decode(token.as_bytes()).expect("our own cursor");
-        range = NameRange::new(b"", b"", None, Some(&after));
+        let Some(end) = page.end else {
+            return Ok(if reverse { keys.into_iter().rev().collect() } else { keys });
+        };
+        let token = cursor::encode(&end, reverse);
+        let after = cursor::decode(token.as_bytes(), reverse).expect("our own cursor");
+        range = all.after(&after);
     }
     panic!("the listing never ends");
 }

@@ -35,7 +35,7 @@ pub(super) fn partitions() -> Partitions {
     Partitions::new(PARTITIONS).expect("a power of two")
 }
 
-pub(super) fn bucket() -> Bucket {
+pub(crate) fn bucket() -> Bucket {
     "b".parse().expect("a legal name")
 }
 
@@ -51,7 +51,7 @@ fn set_of(bits: u8) -> PartitionSet {
     set
 }
 
-fn view(held: &[u8], members: usize) -> ClusterView {
+pub(crate) fn view(held: &[u8], members: usize) -> ClusterView {
     let info = |(index, held): (usize, &u8)| NodeInfo {
         id: node(index as u128),
         name: format!("n{index}"),
@@ -103,7 +103,11 @@ impl World {
         let is_asked = |name: &&Bytes| {
             **name >= request.from && request.to.as_ref().is_none_or(|to| **name < to.0)
         };
-        let mut left = all.keys().filter(is_asked).peekable();
+        let mut asked: Vec<_> = all.keys().filter(is_asked).collect();
+        if request.reverse {
+            asked.reverse();
+        }
+        let mut left = asked.into_iter().peekable();
         let (mut names, mut living, mut end) = (Vec::new(), 0, None);
         while let Some(key) = left.next() {
             let lives = all[key] == State::Living;
@@ -117,7 +121,7 @@ impl World {
         }
         let page = NamesPage { ring: self.view.version(), held: held.clone(), names, end };
         let frame = page.encode().expect("a page fits a frame");
-        let sent = NamesPage::decode(frame).expect("what was encoded can be read");
+        let sent = NamesPage::decode(frame, request.reverse).expect("what was encoded can be read");
         assert_eq!(sent, page);
         sent
     }

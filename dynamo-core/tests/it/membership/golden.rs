@@ -108,6 +108,7 @@ fn delta() -> Delta {
                     regions: Regions::All,
                     delete_wins: false,
                     touch_interval: Default::default(),
+                    feed: None,
                     version: [].into(),
                     credential: None,
                 },
@@ -120,6 +121,7 @@ fn delta() -> Delta {
                     regions: Regions::All,
                     delete_wins: false,
                     touch_interval: Default::default(),
+                    feed: None,
                     version: [].into(),
                     credential: None,
                 },
@@ -169,6 +171,7 @@ fn messages(protocol: u32) -> Vec<GossipMessage> {
         regions: Regions::None,
         delete_wins: false,
         touch_interval: Default::default(),
+        feed: None,
         version: [].into(),
         credential: None,
     };

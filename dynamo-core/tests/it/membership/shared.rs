@@ -175,6 +175,55 @@ fn the_touch_interval_reaches_a_region_once_that_is_finalized() {
 }
 
 #[test]
+fn a_feed_stays_in_its_region_and_keeps_its_stamp() {
+    let (mut sites, bucket) = (IDS.map(region), "b".parse().unwrap());
+    let set = |site: &Membership, ttl_s, feed_s| {
+        let props = BucketProps { ttl_s, ..Default::default() };
+        buckets::set_with(
+            site,
+            &bucket,
+            Some(props),
+            BucketOptions { feed_s, ..Default::default() },
+            WALL,
+        )
+    };
+    let sync = |sites: &mut [Membership; 2]| {
+        for at in [0, 1] {
+            let (delta, adoption) =
+                adopt(&sites[at], &offer(&sites[1 - at]).unwrap(), None).unwrap();
+            assert!(adoption.conflicts.is_empty());
+            change(&mut sites[at], |_| Some(delta));
+        }
+        sites.each_ref().map(|site| site.cluster_view().unwrap().feed(&bucket))
+    };
+    for (at, site) in sites.iter_mut().enumerate() {
+        finalize(site);
+        assert_eq!(set(site, 0, Some(600)), Err(BucketError::NotFinalized("feed_s")));
+        site.apply(
+            Delta { cluster_version: Some(ClusterVersion::V0_6), ..Delta::default() },
+            Mono(1),
+        )
+        .unwrap();
+        change(site, |v| links::link(v, "x", IDS[1 - at], v.cluster_version(), WALL).unwrap());
+    }
+    assert_eq!(set(&sites[0], 0, Some(119)), Err(BucketError::FeedRange));
+    change(&mut sites[0], |v| set(v, 5, None).unwrap());
+    sync(&mut sites);
+    change(&mut sites[0], |v| set(v, 5, Some(600)).unwrap());
+    change(&mut sites[1], |v| set(v, 6, None).unwrap());
+    let [Some(feed), None] = sync(&mut sites) else { panic!("only the first region has a feed") };
+    change(&mut sites[0], |v| set(v, 7, Some(600)).unwrap());
+    change(&mut sites[0], |v| set(v, 8, None).unwrap());
+    assert_eq!(sync(&mut sites), [Some(feed), None]);
+    change(&mut sites[1], |v| buckets::set(v, &bucket, None, WALL).unwrap());
+    assert_eq!(sync(&mut sites), [Some(feed), None]);
+    change(&mut sites[0], |v| set(v, 0, Some(700)).unwrap());
+    assert!(sync(&mut sites)[0].unwrap().stamp > feed.stamp);
+    change(&mut sites[0], |v| buckets::set(v, &bucket, None, WALL).unwrap());
+    assert_eq!(sync(&mut sites), [None; 2]);
+}
+
+#[test]
 fn the_touch_interval_has_the_golden_form() {
     let golden = r#"{"at":7,"seconds":600}"#;
     let interval = TouchInterval { at: Hlc(7), seconds: 600 };

@@ -39,6 +39,7 @@ fn entry(at: Hlc, by: usize, n: Option<u8>) -> BucketEntry {
         regions: Regions::All,
         delete_wins: false,
         touch_interval: Default::default(),
+        feed: None,
         version: [].into(),
         credential: None,
     }

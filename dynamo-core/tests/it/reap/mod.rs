@@ -101,7 +101,7 @@ fn candidate(record: &Record) -> Candidate {
 }
 
 fn answer(digest: Option<RecordDigest>, hint: bool) -> ReapCheckResponse {
-    let presence = vec![ReapPresence { digest, hint, recent: false }];
+    let presence = vec![ReapPresence { digest, hint, ..Default::default() }];
     ReapCheckResponse { ring: RING, store: StoreId(1), epoch: 1, presence, actors: Vec::new() }
 }
 
@@ -160,7 +160,7 @@ fn a_tombstone_stays_unless_all_agree() {
         Some(ReapCheckResponse { ring, ..answer(digest, false) })
     };
     let recent = |digest| {
-        let presence = vec![ReapPresence { digest, hint: false, recent: true }];
+        let presence = vec![ReapPresence { digest, hint: false, recent: true, retained: false }];
         Some(ReapCheckResponse { presence, ..answer(digest, false) })
     };
     let allowed = NotNow::NothingAllowed;

@@ -333,6 +333,7 @@ fn coordinate_messages_v1() {
         context: Some("token".into()),
         etag: Some("0123456789abcdef".into()),
         deleted: false,
+        expired: false,
         values: true,
         siblings: vec![SiblingView {
             etag: "fedcba9876543210".into(),

@@ -79,6 +79,7 @@ fn delta() -> Delta {
                 regions: Regions::All,
                 delete_wins: false,
                 touch_interval: Default::default(),
+                feed: None,
                 version: [].into(),
                 credential: None,
             },

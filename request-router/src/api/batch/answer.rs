@@ -73,7 +73,7 @@ pub(super) fn written(found: &Coordinated) -> Result<Vec<u8>, Problem> {
 }
 
 /// The line of a get that has found something.
-pub(super) fn read(found: &Coordinated) -> Result<Vec<u8>, Problem> {
+pub(in crate::api) fn read(found: &Coordinated) -> Result<Vec<u8>, Problem> {
     let bytes = found.values.iter().map(Bytes::len).sum();
     match only_version(found) {
         Some(mut version) => {

@@ -7,7 +7,7 @@
 //! | [`run`] | several items at once, their lines in order |
 //! | [`answer`] | the line that answers an item |
 
-mod answer;
+pub(super) mod answer;
 pub(crate) mod parse;
 mod run;
 

@@ -15,6 +15,7 @@ use dynamo_core::limits::META_ENTRIES_MAX;
 use dynamo_core::params::BucketProps;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::clock::context::peek_fastest;
+use dynamo_core::versions::messages::coordinate::ReadOptions;
 use dynamo_core::wire::headers::META_PREFIX;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use serde::de::{Deserializer, MapAccess, Visitor};
@@ -136,9 +137,14 @@ impl Parser<'_> {
             if line.idempotency_key.is_some() {
                 return Err(bad_request("'idempotency_key' is only allowed in a write"));
             }
-            let r = quorum(self.query, "r", props.n)?;
+            let options =
+                ReadOptions { r: quorum(self.query, "r", props.n)?, ..Default::default() };
             let preferred = context.as_deref().and_then(peek_fastest);
-            return Ok(Operation::Get(Get { r, preferred, ..Get::new(object, self.deadline) }));
+            return Ok(Operation::Get(Get {
+                options,
+                preferred,
+                ..Get::new(object, self.deadline)
+            }));
         }
         let (w, durability) =
             (write_quorum(self.query, props.n)?, self.query.parsed("durability")?);

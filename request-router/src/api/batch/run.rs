@@ -12,7 +12,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::StatusCode;
-use service_kit::auth::address_rate::CountedAddress;
 use service_kit::auth::api_keys::Admitted;
 use service_kit::http::admission::Slot;
 use service_kit::http::body::ByteReservation;
@@ -290,12 +289,7 @@ impl BatchContext {
             None => None,
         };
         if !is_counted {
-            if let Some(address) = call.extension::<CountedAddress>() {
-                address.count_request()?;
-            }
-            if let Some((keys, who)) = keyed {
-                keys.count_request(who)?;
-            }
+            call.count_item()?;
         }
         Ok(Entry::Now((of_router, slot)))
     }

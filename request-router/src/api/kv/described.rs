@@ -7,7 +7,7 @@ use utoipa::IntoParams;
 
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
-pub(super) struct BucketPath {
+pub(crate) struct BucketPath {
     /// 1 to 64 of `a-z`, `0-9`, `.`, `_` and `-`; the first is a letter or digit.
     bucket: String,
 }

@@ -1,7 +1,7 @@
 //! `/v1/kv/…`: objects. The key is the rest of the raw path, so the path is parsed here and not by
 //! the patterns of the routes.
 
-mod described;
+pub(super) mod described;
 mod edit;
 pub mod list;
 mod read;

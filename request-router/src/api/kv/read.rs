@@ -19,7 +19,7 @@ pub(super) async fn read(call: &Call<'_>) -> Result<Response, Refused> {
     let ring = call.app.ring()?;
     let props = ring.view.bucket(object.bucket());
     let params = GetParams::read(call.query(), call.headers(), &props)?;
-    if params.explain {
+    if params.options.explain {
         // An explanation shows nodes, and the response of each of them.
         call.permit_admin()?;
     }
@@ -28,16 +28,16 @@ pub(super) async fn read(call: &Call<'_>) -> Result<Response, Refused> {
         return Box::pin(super::watch::watch(call, object, &params)).await;
     }
     let accept = Accept::parse(call.headers())?;
-    if params.explain && !accept.takes(JSON) {
+    if params.options.explain && !accept.takes(JSON) {
         return Err(not_acceptable(JSON).into());
     }
     let condition = conditions::parse(call.headers())?;
     let context = call.headers().get(header_name!(CONTEXT)).and_then(|value| value.to_str().ok());
     let is_head = *call.method() == Method::HEAD;
     let mut get = params.get(object, context, call.started());
-    get.values = (!is_head || params.as_change) && !params.explain;
+    get.values = (!is_head || params.options.as_change) && !params.options.explain;
     let mut found = call.app.get(&get, call.origin()).await?;
-    if params.explain {
+    if params.options.explain {
         return Ok(answer::explain::respond(&ring, &get.object, &found)?);
     }
     if !get.values && found.versions.siblings.len() > 1 {

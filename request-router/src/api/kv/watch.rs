@@ -42,7 +42,7 @@ struct WatchParams {
 impl WatchParams {
     /// Reads them, and refuses parameters of a GET that make no sense here.
     fn read(query: Option<&str>, head: &HeaderMap, params: &GetParams) -> Result<Self, Problem> {
-        if params.explain {
+        if params.options.explain {
             return Err(bad_parameter("explain", "does not go together with watch"));
         }
         if params.sibling.is_some() {

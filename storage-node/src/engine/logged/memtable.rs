@@ -97,6 +97,31 @@ impl Memtable {
         [&self.new, &self.old].into_iter().filter_map(move |all| all.get(table.0)).map(Arc::as_ref)
     }
 
+    /// Applies the changes to `below`, which are the last `rows` of `range` in the main file. Returns the
+    /// result, the greatest key first, and the key down to which it is complete: `None` for all of `range`.
+    pub(super) fn last_rows(
+        &self,
+        table: TableId,
+        range: &KeyRange,
+        rows: usize,
+        below: Rows,
+    ) -> (Rows, Option<Bytes>) {
+        let key = |key: &Vec<u8>| RowKey::of(key);
+        let range = (range.0.as_ref().map(key), range.1.as_ref().map(key));
+        let last_of = |layer: &Changes| -> Vec<Row> {
+            let last = layer.range(range.clone()).rev().take(rows);
+            last.map(|(row, to)| (row.key.clone(), to.clone())).collect()
+        };
+        let mut layers: Vec<_> = self.layers(table).map(last_of).collect();
+        layers.push(below.into_iter().map(|(key, value)| (key, Some(value))).collect());
+        let full = layers.iter().filter(|layer| layer.len() == rows);
+        let least = full.filter_map(|layer| layer.last()).map(|(key, _)| key.clone()).max();
+        let mut newest = BTreeMap::new();
+        newest.extend(layers.into_iter().rev().flatten());
+        let known = newest.into_iter().rev().take_while(|(key, _)| Some(key) >= least.as_ref());
+        (known.filter_map(|(key, value)| Some((key, value?))).collect(), least)
+    }
+
     /// Number of rows of a table.
     pub(super) fn rows_of(&self, table: TableId) -> Result<u64, EngineError> {
         let no_table = || EngineError::Damaged("no such table".to_owned());

@@ -35,6 +35,7 @@ mod transaction;
 mod window;
 
 use std::fmt;
+use std::ops::Bound;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -50,6 +51,7 @@ pub(crate) use self::log::{OpenSegment, SEGMENTS};
 use self::memtable::{Changes, Memtable, Over, Row, RowKey, change, page};
 use self::transaction::Transaction;
 use super::error::EngineError;
+use super::memory::is_empty_range;
 use super::redb_engine::RedbEngine;
 use crate::engine::{
     Commit, Engine, Headroom, KeyRange, Look, Newest, Rows, Snapshot, TableId, Work,
@@ -280,6 +282,29 @@ impl Engine for LoggedEngine {
                 return Ok(page);
             }
         }
+    }
+
+    fn last_rows(
+        &self,
+        table: TableId,
+        mut range: KeyRange,
+        rows: usize,
+    ) -> Result<Rows, EngineError> {
+        let mut found = Rows::new();
+        while found.len() < rows && !is_empty_range(&range) {
+            let mark = self.with(|memtable| Ok(memtable.mark()))?;
+            let below = self.base.doubted(self.base.last_rows(table, range.clone(), rows))?;
+            let joined = self.with(|memtable| {
+                Ok((memtable.mark() == mark)
+                    .then(|| memtable.last_rows(table, &range, rows, below)))
+            });
+            let Some((more, least)) = joined? else { continue };
+            found.extend(more);
+            let Some(least) = least else { break };
+            range.1 = Bound::Excluded(least.to_vec());
+        }
+        found.truncate(rows);
+        Ok(found)
     }
 
     fn snapshot(&self, look: &mut Look<'_>) -> Result<(), EngineError> {

@@ -408,6 +408,10 @@ impl Engine for RedbEngine {
         self.with(|open| page_of(&open.table(self.name(table)?)?, &range, rows, bytes))
     }
 
+    fn last_rows(&self, table: TableId, range: KeyRange, rows: usize) -> Result<Rows, EngineError> {
+        self.with(|open| tables::last_rows_of(&open.table(self.name(table)?)?, &range, rows))
+    }
+
     fn snapshot(&self, look: &mut Look<'_>) -> Result<(), EngineError> {
         self.with(|open| {
             let begun = open.database.begin_read().map_err(|error| transaction_error(&error))?;

@@ -1,6 +1,6 @@
 //! Reads and writes of rows in redb's tables.
 
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
 
 use bytes::Bytes;
 use redb::{ReadOnlyTable, ReadableTable, ReadableTableMetadata, Table, TableDefinition};
@@ -48,6 +48,28 @@ pub(super) fn page_of(
         }
         let copy = Bytes::copy_from_slice;
         page.push((copy(key.value()), copy(value.value())));
+    }
+    Ok(page)
+}
+
+/// See [`Engine::last_rows`](crate::engine::Engine::last_rows).
+pub(super) fn last_rows_of(
+    table: &ReadTable,
+    range: &KeyRange,
+    rows: usize,
+) -> Result<Rows, EngineError> {
+    let mut page = Rows::new();
+    if is_empty_range(range) {
+        return Ok(page);
+    }
+    let found = table.range::<&[u8]>(bounds(range)).map_err(|error| storage_error(&error))?;
+    for row in found.rev().take(rows) {
+        let (key, value) = row.map_err(|error| storage_error(&error))?;
+        let key = key.value().to_vec();
+        if !range.contains(&key) || page.last().is_some_and(|(last, _)| *last <= key) {
+            return Err(EngineError::Damaged("keys are not in order".to_owned()));
+        }
+        page.push((key.into(), Bytes::copy_from_slice(value.value())));
     }
     Ok(page)
 }

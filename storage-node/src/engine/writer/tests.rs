@@ -30,6 +30,10 @@ impl Engine for DamagedPage {
         Ok(Rows::new())
     }
 
+    fn last_rows(&self, _: TableId, _: KeyRange, _: usize) -> Result<Rows, EngineError> {
+        Ok(Rows::new())
+    }
+
     fn snapshot(&self, _: &mut Look<'_>) -> Result<(), EngineError> {
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use dynamo_core::id::KeyHash;
-use dynamo_core::key::ObjectKey;
+use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::limits::REAP_KEYS_MAX;
 use dynamo_core::repair::merkle::KeyEntry;
 use dynamo_core::repair::messages::reap::CandidateKind;
@@ -24,12 +24,14 @@ type Page = (Vec<KeyEntry>, Option<Vec<u8>>);
 
 impl Store {
     /// A page of the candidates with positions from `first` to `last`. While the index is being built,
-    /// it lacks some. Blocks; not for the async runtime.
+    /// it lacks some. It leaves out, unread, the records that died so recently that a feed `retains` them.
+    /// Blocks; not for the async runtime.
     pub fn candidates(
         &self,
         kind: CandidateKind,
         (first, last): (KeyHash, KeyHash),
         cursor: Option<Vec<u8>>,
+        retains: impl Fn(&Bucket, WallMs) -> bool,
     ) -> Result<Page, StoreError> {
         let (kind, before) = match kind {
             CandidateKind::DeadBefore(time) => (DEAD, time),
@@ -48,6 +50,13 @@ impl Store {
             let Some(end) = rows.last().map(|(row, _)| row.to_vec()) else { continue };
             rows.retain(|(row, _)| {
                 record_key(row).first_chunk().is_none_or(|at| (first..=last).contains(at))
+            });
+            rows.retain(|(row, _)| {
+                let died = row.get(2..).and_then(<[u8]>::first_chunk).filter(|_| kind == DEAD);
+                let found = ObjectKey::from_storage_key(record_key(row)).ok().zip(died);
+                !found.is_some_and(|(it, died)| {
+                    retains(it.bucket(), WallMs(u64::from_be_bytes(*died)))
+                })
             });
             let (keys, cursor) = self.read_candidates(&rows)?;
             return Ok((keys, cursor.or(Some(end))));

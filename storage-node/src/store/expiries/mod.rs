@@ -13,7 +13,7 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `timers` | a due timer reclaims the space of expired values, and lists a dead record |
+//! | `timers` | a due timer reclaims the space of expired values, lists a dead record, and tells the feed |
 //! | `candidates` | the rows of a partition, for the reaper |
 //! | `build` | the walk after an earlier release has written |
 //!
@@ -27,6 +27,7 @@ mod timers;
 
 use std::time::Duration;
 
+use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::CLOCK_TOLERANCE_MS;
 use dynamo_core::repair::reap::candidate::{dead_at, has_long_clock};
 use dynamo_core::time::WallMs;
@@ -152,6 +153,21 @@ pub(super) fn change(
         return Ok(());
     }
     replace(old.map(|at| timer_key(at, key)), new.map(|at| timer_key(at, key)), tables)
+}
+
+/// Makes sure that a record has a timer that is not later than `at`, for its change feed. Its own nearly
+/// always is.
+pub(super) fn ensure_timer(
+    (object, record): (&ObjectKey, &Record),
+    at: WallMs,
+    now: WallMs,
+    tables: &mut dyn Tables,
+) -> Result<(), EngineError> {
+    let schedule = Schedule::of(record);
+    if schedule.timer(schedule.is_dead(now)).is_some_and(|own| own <= at) {
+        return Ok(());
+    }
+    tables.put(EXPIRIES, &timer_key(at, &object.storage_key()), &[FORMAT])
 }
 
 fn replace(

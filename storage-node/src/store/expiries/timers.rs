@@ -42,6 +42,7 @@ impl StoreShared {
             self.record_changed(&object, key, Some(before), Some(after), tables)?;
         }
         add_missing(key, after.schedule, until.max(self.clock.wall()), tables)?;
+        self.note_expiry_in_feed((&object, &marked), until, tables)?;
         Ok(freed)
     }
 }
@@ -79,6 +80,9 @@ impl Store {
             // This thread waits for the pages, so that the writer finds them in memory.
             let stored = self.engine.get(RECORDS, record_key(&row));
             bytes += stored.map_err(|error| self.read_failed(&error))?.map_or(0, |all| all.len());
+            if let Ok(object) = ObjectKey::from_storage_key(record_key(&row)) {
+                self.preload_feed(&object);
+            }
             rows.push(row);
             if bytes >= STEP_BYTES {
                 break;

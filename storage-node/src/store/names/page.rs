@@ -23,6 +23,8 @@ pub struct NamesRange<'a> {
     pub from: &'a [u8],
     /// The end of the range, which is not part of it; `None` for the end of the bucket.
     pub to: Option<&'a [u8]>,
+    /// True if the greatest name comes first.
+    pub reverse: bool,
 }
 
 /// Names of a bucket, in order.
@@ -46,21 +48,24 @@ impl Store {
     ) -> Result<NamesFound, StoreError> {
         let bucket = range.bucket;
         let end = range.to.map_or_else(|| row::end_of(bucket), |to| row::row_key(bucket, to));
-        let mut from = Bound::Included(row::row_key(bucket, range.from));
+        let mut left = (Bound::Included(row::row_key(bucket, range.from)), Bound::Excluded(end));
         let (mut found, mut examined, mut alive) = (NamesFound::default(), 0, 0);
         while alive < living && examined < NAMES_EXAMINED_MAX {
             if deadline.is_some_and(|at| at <= self.shared.clock.mono()) {
                 return Err(StoreError::Expired);
             }
             let rows = (living - alive).max(NAMES_ROWS_MIN).min(NAMES_EXAMINED_MAX - examined);
-            let left = (from, Bound::Excluded(end.clone()));
-            let rows = self.engine.page(NAMES, left, rows, SCAN_BYTES_MAX);
+            let rows = match range.reverse {
+                true => self.engine.last_rows(NAMES, left.clone(), rows),
+                false => self.engine.page(NAMES, left.clone(), rows, SCAN_BYTES_MAX),
+            };
             let rows = rows.map_err(|error| self.read_failed(&error))?;
             let Some((last, _)) = rows.last() else {
                 found.end = None;
                 break;
             };
-            from = Bound::Excluded(last.to_vec());
+            *(if range.reverse { &mut left.1 } else { &mut left.0 }) =
+                Bound::Excluded(last.to_vec());
             for (row_key, value) in rows {
                 let key = row_key.slice(bucket.as_str().len() + 1..);
                 examined += 1;
@@ -90,11 +95,7 @@ impl Store {
             Some(NameState::Alive) => return Ok(Some(true)),
             Some(NameState::Dead) => return Ok(Some(false)),
             Some(NameState::Expires) => {}
-            None => {
-                self.shared.usage.schedule_recount();
-                self.shared.names.invalidate("one of its rows is damaged");
-                self.shared.tree.wake.notify_one();
-            }
+            None => self.rebuild_names(),
         }
         let Ok(object) = ObjectKey::new(bucket.clone(), key.clone()) else { return Ok(None) };
         match self.read(&object) {
@@ -104,6 +105,36 @@ impl Store {
             Err(StoreError::Corrupt) => Ok(Some(true)),
             Err(error) => Err(error),
         }
+    }
+
+    /// The next `rows` objects of a bucket after the key `after`, dead ones included. Blocks.
+    ///
+    /// Fails unless the index is complete.
+    pub(in crate::store) fn objects_after(
+        &self,
+        bucket: &Bucket,
+        after: &[u8],
+        rows: usize,
+    ) -> Result<Vec<ObjectKey>, StoreError> {
+        if !self.has_names() {
+            return Err(StoreError::Unavailable);
+        }
+        let range =
+            (Bound::Excluded(row::row_key(bucket, after)), Bound::Excluded(row::end_of(bucket)));
+        let rows = self.engine.page(NAMES, range, rows, SCAN_BYTES_MAX);
+        let rows = rows.map_err(|error| self.read_failed(&error))?;
+        let objects =
+            rows.iter().map(|(key, value)| row::decode(key, value).and(row::object_of(key)));
+        objects.collect::<Option<_>>().ok_or_else(|| {
+            self.rebuild_names();
+            StoreError::Unavailable
+        })
+    }
+
+    fn rebuild_names(&self) {
+        self.shared.usage.schedule_recount();
+        self.shared.names.invalidate("one of its rows is damaged");
+        self.shared.tree.wake.notify_one();
     }
 
     /// Updates the metric for the number of rows.

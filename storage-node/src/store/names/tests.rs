@@ -218,7 +218,8 @@ fn a_page_is_a_filter_over_all_names() {
         fill(engine.as_ref(), rows);
         let living = 1 + random.below(70) as usize;
         let to = random.chance(1, 2).then_some(to);
-        let range = NamesRange { bucket: &buckets[1], from: &from, to: to.as_deref() };
+        let range =
+            NamesRange { bucket: &buckets[1], from: &from, to: to.as_deref(), reverse: false };
         let found = store.names(&range, living, None).unwrap();
         let all = names.iter().filter(|(name, _)| **name >= from);
         let all = all.filter(|(name, _)| to.as_ref().is_none_or(|to| *name < to));
@@ -249,7 +250,7 @@ fn a_long_run_of_deleted_keys_gives_pages_of_the_same_work() {
     let (mut from, mut pages, mut names) = (Vec::new(), 0, 0);
     loop {
         let before = metrics.store.names.examined.get();
-        let range = NamesRange { bucket: &bucket, from: &from, to: None };
+        let range = NamesRange { bucket: &bucket, from: &from, to: None, reverse: false };
         let found = store.names(&range, 1, None).unwrap();
         let examined = metrics.store.names.examined.get() - before;
         assert!(examined <= NAMES_EXAMINED_MAX as u64);
@@ -272,7 +273,7 @@ fn values_that_expire_are_looked_up_and_a_damaged_row_starts_a_build() {
     }
     let bucket = "b".parse().unwrap();
     let list = || {
-        let range = NamesRange { bucket: &bucket, from: b"", to: None };
+        let range = NamesRange { bucket: &bucket, from: b"", to: None, reverse: false };
         let found = store.names(&range, 10, None).unwrap();
         let names = found.names.into_iter();
         names.map(|name| (String::from_utf8(name.key.to_vec()).unwrap(), name.living)).collect()

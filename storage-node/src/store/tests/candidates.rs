@@ -66,8 +66,10 @@ impl Scene {
             let mut cursor = Some(Vec::new());
             while cursor.is_some() {
                 let keys;
-                (keys, cursor) =
-                    self.store.candidates(kind, partitions.range(partition), cursor).unwrap();
+                (keys, cursor) = self
+                    .store
+                    .candidates(kind, partitions.range(partition), cursor, |_, _| false)
+                    .unwrap();
                 assert!(keys.into_iter().all(|key| all.insert(key.object)), "listed twice");
             }
         }

@@ -107,6 +107,12 @@ fn compare(engine: &dyn Engine, model: &dyn Engine, random: &mut SplitMix) {
         let (rows, bytes) = (1 + draw(30), draw(60_000));
         let expected = model.page(table, range.clone(), rows, bytes).unwrap();
         assert_eq!(engine.page(table, range.clone(), rows, bytes).unwrap(), expected);
+        for rows in [1, 3, rows] {
+            assert_eq!(
+                engine.last_rows(table, range.clone(), rows),
+                model.last_rows(table, range.clone(), rows)
+            );
+        }
         let look = &mut |snapshot: &dyn Snapshot| {
             assert_eq!(snapshot.page(table, range.clone(), rows, bytes)?, expected);
             Ok(())

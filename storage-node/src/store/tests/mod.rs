@@ -5,6 +5,7 @@ mod cold;
 mod crash;
 mod expiries;
 mod faults;
+mod feed;
 mod hints;
 mod logged;
 mod model;

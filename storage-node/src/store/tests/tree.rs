@@ -177,7 +177,7 @@ pub(super) fn reap(store: &Store, name: &str, id: u128) {
     let items = vec![item(RecordDigest(1)), item(RecordDigest::of(&dead.record))];
     let results = block_on(store.reap(items, [].into())).unwrap();
     assert_eq!(results, [ReapResult::Changed, ReapResult::Done]);
-    assert_eq!(store.presence(&object(name)).map(|found| found.digest), Ok(None));
+    assert_eq!(store.presence(&object(name), None).map(|found| found.digest), Ok(None));
 }
 
 /// Ends the store, cleanly or with a power cut, and opens it again.

@@ -33,6 +33,7 @@ impl CommitHook for TreeHook {
     fn reopened(&mut self, engine: &dyn Engine) {
         self.0.usage.reload(engine);
         self.0.names.reload(engine);
+        self.0.feeds.reload(engine);
         if self.0.tree.reload(engine) == Opened::Unreadable {
             self.0.epochs.end(0, "the store's Merkle tree is unreadable");
         }

@@ -120,6 +120,15 @@ impl Inventory {
             && view.replication().get(Some(bucket)).writes_to(me, partition)
     }
 
+    /// The partitions that it [confirms](Self::confirms).
+    pub fn confirmed(&self, view: &ClusterView, me: NodeId, bucket: &Bucket) -> PartitionSet {
+        let replication = view.replication().get(Some(bucket));
+        self.shares
+            .get(Some(bucket))
+            .held
+            .filtered(|partition| replication.writes_to(me, partition))
+    }
+
     /// True if the partition of `bucket` is held.
     pub fn holds(&self, partition: PartitionId, bucket: &Bucket) -> bool {
         self.shares.get(Some(bucket)).held.contains(partition)

@@ -1,15 +1,21 @@
-//! Size, age, expiry and siblings of the keys of a page. Each key is read, without its value.
+//! Reads the keys of a page, for their values or for their size, age, expiry and siblings.
+
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::requests::listing::page::Draft;
+use dynamo_core::time::Mono;
 use dynamo_core::versions::crdt::change::Kind;
 use dynamo_core::versions::messages::coordinate::{SiblingView, VersionsView};
 use serde::Serialize;
+use service_kit::http::error::ErrorCode;
 use service_kit::time::rfc3339;
 use utoipa::ToSchema;
 
+use crate::answer::Coordinated;
 use crate::answer::value::content_type;
 use crate::api::call::Call;
+use crate::api::entries::{Entries, Reader};
 use crate::listing::{self, versions};
 use crate::refused::Refused;
 use crate::request::list::ListParams;
@@ -17,6 +23,7 @@ use crate::request::list::ListParams;
 pub(super) struct Page {
     pub(super) draft: Draft,
     pub(super) details: Option<Vec<ListedKey>>,
+    pub(super) values: Option<Entries>,
 }
 
 /// One key of a listing. The other fields come with `details`. Only a page that is not `complete`
@@ -89,9 +96,13 @@ pub(super) async fn page(
     bucket: &Bucket,
     params: &ListParams,
 ) -> Result<Page, Refused> {
+    let began = call.app.clock.mono();
     let mut draft = listing::page(call.app, call.origin(), bucket, params).await?;
+    if params.values {
+        return with_values(call, params, began, draft).await;
+    }
     if !params.details {
-        return Ok(Page { draft, details: None });
+        return Ok(Page { draft, details: None, values: None });
     }
     let until = call.app.clock.mono().plus(params.timeout);
     let objects: Vec<&ObjectKey> = draft.candidates.iter().map(|key| &key.object).collect();
@@ -111,5 +122,32 @@ pub(super) async fn page(
         last = Some(object.key().clone());
     }
     draft.candidates.truncate(details.len());
-    Ok(Page { draft, details: Some(details) })
+    Ok(Page { draft, details: Some(details), values: None })
+}
+
+/// Leaves out the keys that were deleted meanwhile, and with `notfound_ok` those without a quorum.
+async fn with_values(
+    call: &Call<'_>,
+    params: &ListParams,
+    began: Mono,
+    mut draft: Draft,
+) -> Result<Page, Refused> {
+    let lacks_keys = AtomicBool::new(false);
+    let filter = &|found: Result<Coordinated, Refused>| match found {
+        Err(it) if params.notfound_ok && it.problem.code() == ErrorCode::QuorumUnavailable => {
+            lacks_keys.store(true, Ordering::Relaxed);
+            Ok(None)
+        }
+        found => Ok(Some(found?).filter(|found| !found.versions.siblings.is_empty())),
+    };
+    let objects: Vec<ObjectKey> = draft.candidates.iter().map(|key| key.object.clone()).collect();
+    let (options, timeout) = (params.read_options(), params.timeout);
+    let values = Reader { call, options, filter, began, timeout }.read(&objects).await?;
+    if values.passed.len() < objects.len() {
+        draft.end = objects[..values.passed.len()].last().map(|object| object.key().clone());
+    }
+    let mut has_entry = values.passed.iter();
+    draft.candidates.retain(|_| has_entry.next() == Some(&true));
+    draft.complete &= !lacks_keys.into_inner();
+    Ok(Page { draft, details: None, values: Some(values) })
 }

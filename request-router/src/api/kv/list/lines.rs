@@ -58,7 +58,12 @@ async fn write(
     loop {
         complete &= page.draft.complete;
         let mut lines = Vec::new();
-        if let Some(details) = page.details {
+        if let Some(values) = page.values {
+            call.permit_again(Scope::Read, bucket)?;
+            if pages.send(values.into_lines()).await.is_err() {
+                return Ok(());
+            }
+        } else if let Some(details) = page.details {
             call.permit_again(Scope::Read, bucket)?;
             for key in details {
                 lines.extend(to_json(&key)?);
@@ -91,7 +96,14 @@ const INCOMPLETE: &str = "{\"done\":true,\"complete\":false}\n";
 async fn next(call: &Call<'_>, bucket: &Bucket, params: &ListParams) -> Result<Page, Refused> {
     let until = call.app.clock.mono().plus(params.timeout);
     loop {
-        let refused = match details::page(call, bucket, params).await {
+        let page = async {
+            if params.values {
+                // The first read of a page counts as its request.
+                call.count_item()?;
+            }
+            details::page(call, bucket, params).await
+        };
+        let refused = match page.await {
             Ok(page) => return Ok(page),
             Err(refused) => refused,
         };

@@ -2,7 +2,7 @@
 //!
 //! | module | does |
 //! |---|---|
-//! | [`details`] | size, age, expiry and siblings of the keys of a page |
+//! | [`details`] | the details or values of the keys of a page |
 //! | [`lines`] | page after page in one answer |
 //!
 //! Not here: the making of a page ([`crate::listing`]).
@@ -24,7 +24,7 @@ use self::details::{ListedKey, Page};
 use super::described::BucketPath;
 use crate::api::call::Call;
 use crate::api::fresh_json;
-use crate::openapi::documents::ListingLine;
+use crate::openapi::documents::{Entry, ListingLine};
 use crate::openapi::headers::TimeoutHeader;
 use crate::refused::Refused;
 use crate::request::accept::{Accept, JSON, not_acceptable};
@@ -54,6 +54,11 @@ struct ListQuery {
     /// Also give size, age, expiry and siblings. That costs a read of each key, and needs the scope
     /// `read` too.
     details: Option<bool>,
+    /// Also give the values, instead of `details`. That has the same cost and scope. A page then ends at
+    /// 8 MiB. As NDJSON, each line is an `Entry`.
+    values: Option<bool>,
+    /// List the same keys from the greatest to the least.
+    reverse: Option<bool>,
     /// Replicas of each partition that must respond: `1` to `n`, `one`, `quorum` or `all`. Default:
     /// the value of the bucket.
     r: Option<String>,
@@ -74,6 +79,9 @@ pub struct KeysPage {
     /// With `details`: an entry for each key, in the same order.
     #[serde(skip_serializing_if = "Option::is_none")]
     details: Option<Vec<ListedKey>>,
+    /// With `values`: an entry for each key, in the same order.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    values: Option<Vec<Entry>>,
     /// Goes on behind this page. Only the last page has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     cursor: Option<String>,
@@ -82,12 +90,13 @@ pub struct KeysPage {
 }
 
 impl KeysPage {
-    fn new(bucket: &Bucket, Page { draft, details }: Page) -> Self {
+    fn new(bucket: &Bucket, Page { draft, details, .. }: Page, reverse: bool) -> Self {
         Self {
             bucket: bucket.to_string(),
             keys: draft.candidates.iter().map(|key| key.object.key_text()).collect(),
             details,
-            cursor: draft.end.as_deref().map(cursor::encode),
+            values: None,
+            cursor: draft.end.as_deref().map(|end| cursor::encode(end, reverse)),
             complete: draft.complete,
         }
     }
@@ -106,7 +115,7 @@ impl KeysPage {
             (KeysPage = "application/json"), (ListingLine = "application/x-ndjson"))),
         (status = 400, description = "Malformed request"),
         (status = 406, description = "Accept allows none of the available media types"),
-        (status = 501, description = "Some hosts run a release without listings"),
+        (status = 501, description = "Some hosts run a release without reverse listings"),
         (status = 503, description = "absence_unconfirmed: too few replicas of some partition respond; not_ready: \
             their key indexes are not built yet"),
     ))]
@@ -122,18 +131,22 @@ async fn answer(call: &Call<'_>, for_lines: Option<Parts>) -> Result<Response, R
     let bucket = path::bucket(call.path(), path::KV_PREFIX)?;
     let props = call.app.ring()?.view.bucket(&bucket);
     let params = ListParams::read(call.query(), call.headers(), &props)?;
-    if params.details {
+    if params.details || params.values {
         call.permit(Scope::Read, &bucket)?;
     }
     let accept = Accept::parse(call.headers())?;
     if for_lines.is_none() && !accept.takes(JSON) {
         return Err(not_acceptable(&format!("{JSON} or {LINES}")).into());
     }
-    let first = details::page(call, &bucket, &params).await?;
+    let mut first = details::page(call, &bucket, &params).await?;
     if let Some(parts) = for_lines {
         return Ok(lines::respond(call.app, parts, bucket, params, first));
     }
-    Ok(fresh_json(KeysPage::new(&bucket, first)))
+    let (values, page) = (first.values.take(), KeysPage::new(&bucket, first, params.range.reverse));
+    Ok(match values {
+        Some(values) => values.respond("values", &page)?,
+        None => fresh_json(page),
+    })
 }
 
 /// True if the client prefers lines. `*/*` alone does not ask for them.
