@@ -15,6 +15,7 @@ READ = {
     ("client-lib/README.md", "rust"): "crates",
     ("docs/api.md", "python import json"): "clients",
     ("docs/api.md", "python import time"): "clients",
+    ("docs/feed.md", "python"): "clients",
     ("docs/monitoring.md", "rate("): "monitoring",
     ("docs/install.md", "sudo apt install"): "package",
     ("docs/install.md", "atoll prepare host-1"): "bundles",
