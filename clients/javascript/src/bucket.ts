@@ -13,11 +13,13 @@ import {
 } from './encoding.js';
 import { AtollError, invalid } from './error.js';
 import type { Answer } from './exchange.js';
+import { type FeedPage, feedPages } from './feed.js';
 import { ROUNDS } from './limits.js';
-import { listKeys } from './list.js';
+import { listKeys, listValues } from './list.js';
 import type {
   ChangeOptions,
   DeleteOptions,
+  FeedOptions,
   GetOptions,
   ListOptions,
   PutOptions,
@@ -27,6 +29,7 @@ import type {
 } from './options.js';
 import { backoffMs, pause } from './pause.js';
 import {
+  type Entry,
   metaHeaders,
   type ReadResult,
   readResult,
@@ -174,6 +177,19 @@ export class Bucket {
   /** Like {@link list}, for binary keys. */
   listBytes(options: ListOptions = {}): AsyncGenerator<Uint8Array, void> {
     return listKeys(this.#transport, this.#path, options);
+  }
+
+  /** Like {@link list}, with the state of each key. Each key of a page costs a read, so set `pageSize` for a few. */
+  listValues(options: ListOptions = {}): AsyncGenerator<Entry, void> {
+    return listValues(this.#transport, this.#path, options);
+  }
+
+  /**
+   * Yields the pages of the change feed, indefinitely. Once it has caught up, there is one a second, which may be empty.
+   * After `cursor_expired`, start again with an empty copy. Once a router has responded, transient failures are retried.
+   */
+  feed(options: FeedOptions = {}): AsyncGenerator<FeedPage, void> {
+    return feedPages(this.#transport, this.#path.replace('/kv/', '/feeds/'), options);
   }
 
   /**

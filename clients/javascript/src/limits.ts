@@ -103,6 +103,9 @@ export const ROUNDS = 4;
 /** Time for a batch, in multiples of that for a call. A router works on 32 lines at once. */
 export const BATCH_TIMEOUT_FACTOR = 10;
 
+/** The pause after a poll of a feed that has caught up or failed. Each poll asks all hosts. */
+export const FEED_PAUSE_MS = 1_000;
+
 /** Time that a watch waits at one router. A router that hangs is noticed after it. */
 export const WATCH_POLL_MS = 20_000;
 

@@ -3,24 +3,39 @@ import { AtollError, badAnswer } from './error.js';
 import { ROUNDS } from './limits.js';
 import type { ListOptions } from './options.js';
 import { backoffMs, pause } from './pause.js';
+import { entriesOf } from './results.js';
 import { checkSpelling } from './spelling.js';
 import type { ApiRequest, Transport } from './transport.js';
 
 interface Page {
   keys: string[];
+  values: unknown;
   /** Absent on the last page, and only there. */
   cursor: string | undefined;
 }
 
 export async function* listKeys(transport: Transport, path: string, options: ListOptions) {
+  for await (const page of pages(transport, { method: 'GET', path, query: {} }, options)) {
+    for (const key of page.keys) yield percentDecode(key);
+  }
+}
+
+export async function* listValues(transport: Transport, path: string, options: ListOptions) {
+  const request: ApiRequest = { method: 'GET', path, query: { values: true }, kind: 'batch' };
+  for await (const page of pages(transport, request, options)) yield* entriesOf(page.values);
+}
+
+async function* pages(transport: Transport, request: ApiRequest, options: ListOptions) {
   checkSpelling.list(options);
   const { prefix, start, end, pageSize, r } = options;
+  // Older routers refuse the parameter.
+  const reverse = options.reverse || undefined;
   // Some buckets permit pages with gaps unless told otherwise.
-  const query = { prefix, start, end, limit: pageSize, r, notfound_ok: false };
+  const query = { ...request.query, prefix, start, end, reverse, limit: pageSize, r, notfound_ok: false };
   let cursor: string | undefined;
   do {
-    const page = await fetchPage(transport, { method: 'GET', path, query: { ...query, cursor } }, options);
-    for (const key of page.keys) yield percentDecode(key);
+    const page = await fetchPage(transport, { ...request, query: { ...query, cursor } }, options);
+    yield page;
     cursor = page.cursor;
   } while (cursor);
 }
@@ -31,7 +46,7 @@ async function fetchPage(transport: Transport, request: ApiRequest, options: Lis
     try {
       const page = parseObject<Page>(textOf((await transport.send(request, options)).body));
       if (!Array.isArray(page?.keys)) throw badAnswer('the response is not a page of keys');
-      return { keys: page.keys, cursor: page.cursor };
+      return { keys: page.keys, values: page.values, cursor: page.cursor };
     } catch (error) {
       if (!(error instanceof AtollError && error.retryable) || round === ROUNDS) throw error;
       await pause(backoffMs(round, error.retryAfterMs), options.signal);

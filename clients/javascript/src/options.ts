@@ -80,9 +80,21 @@ export interface ListOptions extends CallOptions {
   start?: string | Uint8Array | undefined;
   /** Only keys before this one. */
   end?: string | Uint8Array | undefined;
+  /** The same keys, from the last one. */
+  reverse?: boolean | undefined;
   /** Keys in one request: 1 to 1,000, which is the default. */
   pageSize?: number | undefined;
   r?: Quorum | undefined;
+}
+
+/** `timeoutMs` is for each poll. */
+export interface FeedOptions extends CallOptions {
+  /** That of the last page that was handled. Without one, the feed starts with all existing keys. */
+  cursor?: string | null | undefined;
+  /** `2/8` is the second of eight parts of the keys. Each has its own cursor. */
+  shard?: string | undefined;
+  /** Most changes in a page: 1 to 1,000, which is the default. */
+  pageSize?: number | undefined;
 }
 
 /** `timeoutMs` is for the initial state only. */

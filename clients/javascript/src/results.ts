@@ -1,7 +1,7 @@
 // The results of reads and writes, from single responses and from the JSON of siblings and batches.
 
 import type { ValueType } from './change.js';
-import { type Bytes, fromBase64, parseObject, textOf, utf8 } from './encoding.js';
+import { type Bytes, fromBase64, parseObject, percentDecode, textOf, utf8 } from './encoding.js';
 import { badAnswer, invalid } from './error.js';
 import type { Answer } from './exchange.js';
 
@@ -92,6 +92,42 @@ export class ReadResult {
   /** The JSON of {@link only}. */
   json<T = unknown>(): T | undefined {
     return this.only()?.json<T>();
+  }
+}
+
+interface EntryFields extends VersionFields {
+  key: string;
+  status: number;
+  context?: string;
+  siblings?: unknown;
+  expired?: boolean;
+}
+
+/** A key with its state, from a feed or a listing. It has no siblings if the key was deleted or has expired. */
+export class Entry extends ReadResult {
+  readonly keyBytes: Bytes;
+  readonly expired: boolean;
+
+  constructor(fields: EntryFields) {
+    const { status } = fields;
+    super(status === 404 ? [] : versionsOf(status === 300 ? fields.siblings : [fields], undefined), fields.context);
+    this.keyBytes = percentDecode(fields.key);
+    this.expired = fields.expired ?? false;
+  }
+
+  /** Throws `bad_value` if the key is not UTF-8. */
+  get key(): string {
+    const key = textOf(this.keyBytes);
+    if (key === undefined) throw invalid('the key is not UTF-8; use keyBytes', 'bad_value');
+    return key;
+  }
+}
+
+export function entriesOf(entries: unknown): Entry[] {
+  try {
+    return (entries as EntryFields[]).map((fields) => new Entry(fields));
+  } catch {
+    throw badAnswer('the entries in the response cannot be parsed');
   }
 }
 

@@ -6,6 +6,7 @@ import { invalid } from './error.js';
 import type {
   ChangeOptions,
   DeleteOptions,
+  FeedOptions,
   GetOptions,
   ListOptions,
   PutOptions,
@@ -57,7 +58,8 @@ export const checkSpelling = {
   change: checkOf<ChangeOptions>(...DELETE, 'ttlSeconds', 'convert'),
   touch: checkOf<TouchOptions>(...WRITE, 'ttlSeconds'),
   update: checkOf<UpdateOptions>(...READ, ...VALUE, 'w', 'pw', 'durability'),
-  list: checkOf<ListOptions>(...CALL, 'prefix', 'start', 'end', 'pageSize', 'r'),
+  list: checkOf<ListOptions>(...CALL, 'prefix', 'start', 'end', 'reverse', 'pageSize', 'r'),
+  feed: checkOf<FeedOptions>(...CALL, 'cursor', 'shard', 'pageSize'),
   watch: checkOf<WatchOptions>(...READ, 'context'),
   batch: checkOf<BatchOptions>(...CALL, 'r', 'w', 'durability', 'idempotencyKey'),
 };

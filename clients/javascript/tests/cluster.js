@@ -103,14 +103,20 @@ export class Cluster {
     return (await run(BINARY, words, { cwd: this.folder })).stdout;
   }
 
+  makeLww(bucket) {
+    return this.#set(bucket, ['--reconciliation', 'lww'], /"lww"/);
+  }
+
+  enableFeed(bucket, seconds = 600) {
+    return this.#set(bucket, ['--feed-s', String(seconds)], new RegExp(`"feed_s":${seconds}`));
+  }
+
   /** Returns when all routers know of it. */
-  async makeLww(bucket) {
+  async #set(bucket, flags, shown) {
     const connection = ['--endpoint', this.endpoints[0], '--timeout-ms', String(PATIENT_MS)];
-    await this.atoll('bucket', 'set', bucket, '--reconciliation', 'lww', ...connection);
+    await this.atoll('bucket', 'set', bucket, ...flags, ...connection);
     for (const endpoint of this.endpoints) {
-      await eventually(async () =>
-        assert.match(await (await fetch(`${endpoint}/v1/buckets/${bucket}`)).text(), /"lww"/),
-      );
+      await eventually(async () => assert.match(await (await fetch(`${endpoint}/v1/buckets/${bucket}`)).text(), shown));
     }
   }
 

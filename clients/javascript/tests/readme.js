@@ -7,6 +7,7 @@ import { PATIENT_MS, run } from './cluster.js';
 
 export async function runExamples(cluster, { secure }) {
   if (!secure) await cluster.makeLww('sessions');
+  if (!secure) await cluster.enableFeed('products');
   const readme = await readFile(new URL('../README.md', import.meta.resolve('atoll-client')), 'utf8');
   const blocks = [...readme.matchAll(/^```js\n(.*?)^```/gms)].map((match) => match[1]);
   const program = blocks

@@ -1,4 +1,4 @@
-"""Listings, batches, watches, and the examples of the README."""
+"""Listings, feeds, batches, watches, and the examples of the docs."""
 
 import asyncio
 import re
@@ -32,6 +32,43 @@ def test_a_listing_has_the_details_of_its_keys(bucket):
     assert (crdt.type, crdt.bytes, crdt.expires_at) == ("map", len('{"book":1}'), None)
     assert crdt.stored_bytes > crdt.bytes
     assert list(bucket.list_details("c")) == []
+
+
+def test_a_listing_has_values_and_goes_in_reverse(client, bucket):
+    client.batch(Put(bucket.name, key, key) for key in ("a 1", "a 2", "a 3", "b"))
+    assert list(bucket.list(end="b", reverse=True, page_size=2)) == ["a 3", "a 2", "a 1"]
+    assert [(entry.key, entry.text) for entry in bucket.list_values("a", start="a 2", reverse=True, page_size=1)] == [("a 3", "a 3"), ("a 2", "a 2")]
+
+
+def test_a_feed_continues_from_its_cursor(cluster, bucket):
+    def follow(pages, wanted):
+        seen = {}
+        for _, page in zip(range(120), pages, strict=False):
+            seen |= {change.key: (sorted(version.value for version in change.siblings), change.expired) for change in page.changes}
+            if wanted.items() <= seen.items() and not page.more:
+                return page.cursor
+        raise AssertionError(seen)
+
+    with pytest.raises(AtollError, match="feed_disabled"):
+        next(bucket.feed())
+    for key in ("a b", "gone", "same"):
+        bucket.put(key, "1", w="all")
+    cluster.enable_feed(bucket.name)
+    cursor = follow(bucket.feed(page_size=1), dict.fromkeys(("a b", "gone", "same"), ([b"1"], False)))
+    bucket.put("a b", b"\xff")
+    bucket.delete("gone")
+    bucket.put("short", "", ttl=1)
+    follow(bucket.feed(cursor), {"a b": ([b"1", b"\xff"], False), "gone": ([], False), "short": ([], True)})
+    with pytest.raises(AtollError, match="bad_parameter"):
+        next(bucket.feed(cursor, shard="1/2"))
+    cluster.enable_feed(bucket.name, 700)
+    with pytest.raises(AtollError, match="cursor_expired"):
+        next(bucket.feed(cursor))
+
+
+def test_a_feed_reports_a_wrong_endpoint(connect, closed_port):
+    with pytest.raises(AtollError, match="unreachable"):
+        next(connect(closed_port).bucket("any").feed())
 
 
 def test_a_batch_has_the_results_of_single_calls(client, bucket, name):
@@ -111,10 +148,14 @@ def test_a_cancelled_watch_goes_on(cluster, name):
     asyncio.run(main())
 
 
-def test_the_examples_of_the_readme_print_what_they_say(cluster):
+@pytest.mark.parametrize("page", ["README.md", "../../docs/feed.md"])
+def test_the_examples_print_what_they_say(cluster, tmp_path, page):
     cluster.make_lww("sessions")
-    program = "".join(re.findall(r"```python\n(.*?)```", (Path(__file__).parent.parent / "README.md").read_text(), re.DOTALL))
+    for bucket in ("products", "timers"):
+        cluster.make_lww(bucket)
+        cluster.enable_feed(bucket)
+    program = "".join(re.findall(r"```python\n(.*?)```", (Path(__file__).parent.parent / page).read_text(), re.DOTALL))
     program = re.sub(r"http://127\.0\.0\.1:7([789])00", lambda port: cluster.endpoints[int(port[1]) - 7], program)
     program = re.sub(r"(Client\(.*)\)", rf"\1, timeout={PATIENCE})", program)
-    printed = subprocess.run([sys.executable, "-c", program], check=True, stdout=subprocess.PIPE, text=True).stdout
+    printed = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, timeout=3 * PATIENCE, check=True, stdout=subprocess.PIPE, text=True).stdout
     assert printed.splitlines() == re.findall(r"print\(.*\)  # (.*)", program)

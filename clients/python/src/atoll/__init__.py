@@ -5,7 +5,7 @@ from ._batch import Change, Delete, Get, Operation, Put, Touch
 from ._changes import AnyChange, CounterChange, MapChange, RegisterChange, SetChange
 from ._errors import AtollError, BatchError, NotFoundError, SiblingsError
 from ._objects import Update
-from ._results import GetResult, KeyDetails, Version, WriteResult
+from ._results import Entry, FeedPage, GetResult, KeyDetails, Version, WriteResult
 from ._sync import Bucket, Client
 
 __all__ = [
@@ -19,6 +19,8 @@ __all__ = [
     "Client",
     "CounterChange",
     "Delete",
+    "Entry",
+    "FeedPage",
     "Get",
     "GetResult",
     "KeyDetails",

@@ -130,6 +130,9 @@ WATCH_POLL_WITH_FALLBACK = 5.0
 # A firewall drops idle connections without notifying either side. With these TCP options the kernel notices in six seconds.
 WATCH_KEEPALIVE = {"TCP_KEEPIDLE": 3, "TCP_KEEPINTVL": 1, "TCP_KEEPCNT": 3}
 
+# The pause after a poll of a feed that has caught up or failed. Each poll asks all hosts.
+FEED_PAUSE = 1.0
+
 # Routers take no larger batch in one request.
 BATCH_LINES_MAX = 1000
 BATCH_BYTES_MAX = 16 * 1024 * 1024

@@ -173,6 +173,42 @@ def parse_details(document: Mapping[str, Any]) -> KeyDetails:
     return KeyDetails(decode_key(document["key"]), *sizes, get("content_type"), get("type"), _time(get("last_modified")), _time(get("expires_at")))
 
 
+@dataclass(frozen=True, kw_only=True)
+class Entry(GetResult):
+    """A key with its state, from a feed or a listing. It is false if the key was deleted, or has `expired`."""
+
+    key: str
+    expired: bool = False
+
+
+def parse_entry(document: Mapping[str, Any]) -> Entry:
+    get = document.get
+    siblings = tuple(map(parse_version, {200: [document], 300: get("siblings", ()), 404: ()}[document["status"]]))
+    return Entry(siblings, get("context"), get("etag"), not siblings, key=decode_key(document["key"]), expired=get("expired", False))
+
+
+@dataclass(frozen=True)
+class FeedPage:
+    """A page of a change feed.
+
+    Attributes:
+        changes: The latest state of each changed key. A state may come again in a later page.
+        cursor: Save it after handling the changes, also if there are none. An old one expires.
+        more: False once the consumer has caught up.
+        lag_s: Seconds by which the cursor is behind.
+    """
+
+    changes: tuple[Entry, ...]
+    cursor: str
+    more: bool
+    lag_s: int
+
+
+def parse_feed_page(response: Response) -> FeedPage:
+    page = response.json()
+    return FeedPage(tuple(map(parse_entry, page["changes"])), page["cursor"], page["more"], page["lag_s"])
+
+
 def parse_version(document: Mapping[str, Any]) -> Version:
     value = document["value"].encode() if "value" in document else base64.b64decode(document["value_base64"], validate=True)
     times = _time(document.get("last_modified")), _time(document.get("expires_at"))

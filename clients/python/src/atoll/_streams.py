@@ -1,6 +1,7 @@
-"""Listings and watches. Each keeps its position outside its plans, so it can go on after an error or a cancellation."""
+"""Listings, feeds and watches. Each keeps its position outside its plans, so it can go on after an error or a cancellation."""
 
 import itertools
+import time
 from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any, Generic, Protocol, TypeVar
@@ -8,10 +9,10 @@ from typing import Any, Generic, Protocol, TypeVar
 from . import _limits as limits
 from ._attempt import Call
 from ._call import backoff, jittered, sleep
-from ._encoding import Key, Quorum, decode_key, key_bytes
+from ._encoding import Key, Quorum, decode_key, encode_key, key_bytes
 from ._errors import AtollError
 from ._objects import BaseBucket, get
-from ._results import CONTEXT, GetResult, KeyDetails, parse_details, parse_get
+from ._results import CONTEXT, Entry, FeedPage, GetResult, KeyDetails, parse_details, parse_entry, parse_feed_page, parse_get
 from ._steps import Lane, Plan, Response
 
 T = TypeVar("T")
@@ -29,15 +30,16 @@ def list_keys(
     *,
     start: Key | None = None,
     end: Key | None = None,
+    reverse: bool = False,
     page_size: int | None = None,
     r: Quorum | None = None,
     timeout: float | None = None,
 ) -> Stream[str]:
-    """Lists the keys with `prefix`, from `start` (inclusive) to `end` (exclusive), in byte order.
+    """Lists the keys with `prefix`, from `start` (inclusive) to `end` (exclusive), in byte order. `reverse` lists the same keys from the last one.
 
     Pages are fetched as they are needed, each within `timeout`. Bytes that are not UTF-8 appear as in `os.listdir`, and all calls accept such keys.
     """
-    return _Listing(bucket, {**_bounds(prefix, start, end), "limit": page_size, "r": r}, timeout, lambda page: map(decode_key, page["keys"]))
+    return _Listing(bucket, {**_range(prefix, start, end, reverse), "limit": page_size, "r": r}, timeout, lambda page: map(decode_key, page["keys"]))
 
 
 def list_details(
@@ -46,17 +48,47 @@ def list_details(
     *,
     start: Key | None = None,
     end: Key | None = None,
+    reverse: bool = False,
     page_size: int | None = None,
     r: Quorum | None = None,
     timeout: float | None = None,
 ) -> Stream[KeyDetails]:
     """Like `list`, with the size, type, siblings and times of each key. It costs the cluster one read per key, and needs the `read` scope too."""
-    query: dict[str, object] = {**_bounds(prefix, start, end), "limit": page_size, "r": r, "details": True}
+    query: dict[str, object] = {**_range(prefix, start, end, reverse), "limit": page_size, "r": r, "details": True}
     return _Listing(bucket, query, timeout, lambda page: map(parse_details, page["details"]))
 
 
-def _bounds(prefix: Key | None, start: Key | None, end: Key | None) -> dict[str, bytes]:
-    return {name: key_bytes(key) for name, key in {"prefix": prefix, "start": start, "end": end}.items() if key is not None}
+def list_values(
+    bucket: BaseBucket,
+    prefix: Key | None = None,
+    *,
+    start: Key | None = None,
+    end: Key | None = None,
+    reverse: bool = False,
+    page_size: int | None = None,
+    r: Quorum | None = None,
+    timeout: float | None = None,
+) -> Stream[Entry]:
+    """Like `list`, with the state of each key. It needs the `read` scope too. Each key of a page costs a read, so set `page_size` if you need only a few."""
+    query: dict[str, object] = {**_range(prefix, start, end, reverse), "limit": page_size, "r": r, "values": True}
+    return _Listing(bucket, query, timeout, lambda page: map(parse_entry, page["values"]))
+
+
+def _range(prefix: Key | None, start: Key | None, end: Key | None, reverse: bool) -> dict[str, object]:
+    bounds = {name: key_bytes(key) for name, key in {"prefix": prefix, "start": start, "end": end}.items() if key is not None}
+    # Older routers refuse the parameter.
+    return {**bounds, "reverse": reverse or None}
+
+
+def feed(
+    bucket: BaseBucket, cursor: str | None = None, *, shard: str | None = None, page_size: int | None = None, timeout: float | None = None
+) -> Stream[FeedPage]:
+    """Yields the pages of the bucket's change feed after `cursor`, indefinitely. Without a cursor, it starts with all existing keys.
+
+    Once it has caught up, there is a page a second, which may be empty. `shard="2/8"` selects the second of eight parts of the keys.
+    After the error `cursor_expired`, start again with an empty copy. Once a router has responded, transient failures are retried.
+    """
+    return _Feed(bucket, {"cursor": cursor, "shard": shard, "limit": page_size}, timeout)
 
 
 def watch(bucket: BaseBucket, key: Key, *, context: str | None = None, r: Quorum | None = None) -> Stream[GetResult]:
@@ -85,8 +117,9 @@ class _Listing(Generic[T]):
     def _fetch_page(self) -> Plan[tuple[deque[T], str | None]]:
         caller, failures = self._bucket._caller, 0
         while True:
+            call = Call("GET", self._bucket._path, self._parse_page, {**self._query, "cursor": self._cursor}, is_batch="values" in self._query)
             try:
-                return (yield from caller.call(Call("GET", self._bucket._path, self._parse_page, {**self._query, "cursor": self._cursor}), self._timeout))
+                return (yield from caller.call(call, self._timeout))
             except AtollError as error:
                 pause = backoff(failures, error.retry_after)
                 failures += 1
@@ -97,6 +130,32 @@ class _Listing(Generic[T]):
     def _parse_page(self, response: Response) -> tuple[deque[T], str | None]:
         page = response.json()
         return deque(self._entries(page)), page.get("cursor")
+
+
+class _Feed:
+    def __init__(self, bucket: BaseBucket, query: dict[str, object], timeout: float | None) -> None:
+        self._caller = bucket._caller
+        self._path = f"/v1/feeds/{encode_key(bucket.name)}"
+        self._query = query
+        self._timeout = timeout
+        self._due = time.monotonic()
+        self._has_reached_router = False
+
+    def advance(self) -> Plan[FeedPage]:
+        while True:
+            if (pause := self._due - time.monotonic()) > 0:
+                yield sleep(pause)
+            try:
+                page = yield from self._caller.call(Call("GET", self._path, parse_feed_page, self._query, is_batch=True), self._timeout)
+            except AtollError as error:
+                self._due = time.monotonic() + min(max(error.retry_after or 0, limits.FEED_PAUSE), limits.TIMEOUT_MAX)
+                self._has_reached_router |= error.request_id is not None
+                if not (error.retryable and self._has_reached_router):
+                    raise
+                continue
+            self._query["cursor"], self._has_reached_router = page.cursor, True
+            self._due = time.monotonic() + (0 if page.more else limits.FEED_PAUSE)
+            return page
 
 
 class _Watch:

@@ -70,6 +70,8 @@ class Bucket(BaseBucket):
     touch_and_get = _method(_changes.touch_and_get)
     list = _iterator(_streams.list_keys)
     list_details = _iterator(_streams.list_details)
+    list_values = _iterator(_streams.list_values)
+    feed = _iterator(_streams.feed)
     watch = _iterator(_streams.watch)
 
 
