@@ -1,0 +1,186 @@
+package atoll
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// serve starts a server that keeps connections open, unlike the scripted ones. The first request is number 1.
+func serve(t *testing.T, handle func(number int32, w http.ResponseWriter, r *http.Request)) []string {
+	var count atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		w.Header().Set("X-Atoll-Context", "c1")
+		handle(count.Add(1), w, r)
+	}))
+	t.Cleanup(server.Close)
+	return []string{server.URL}
+}
+
+func refuse(w http.ResponseWriter, status int, code Code) {
+	w.Header().Set("Content-Type", "application/problem+json")
+	w.WriteHeader(status)
+	fmt.Fprintf(w, `{"code":%q,"outcome":"not_applied"}`, code)
+}
+
+type transportFunc func(*http.Request) (*http.Response, error)
+
+func (f transportFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+func TestWriteOnBrokenReusedConnectionIsNotResentSilently(t *testing.T) {
+	for _, value := range []string{"", "v"} {
+		var repeated atomic.Value
+		b := connect(t, Config{Endpoints: serve(t, func(number int32, w http.ResponseWriter, r *http.Request) {
+			if number == 2 {
+				panic(http.ErrAbortHandler)
+			}
+			repeated.Store(r.Header.Get("X-Atoll-Repeated"))
+			refuse(w, 412, ErrPreconditionFailed)
+		})}).Bucket("b")
+		fails(t, errOf(b.Put(t.Context(), "k", value)), ErrPreconditionFailed, NotApplied)
+		fails(t, errOf(b.Put(t.Context(), "k", value)), ErrPreconditionFailed, Unknown)
+		equal(t, repeated.Load(), "true")
+	}
+}
+
+func TestCustomTransportKeepsOutcomesHonest(t *testing.T) {
+	endpoints := serve(t, func(_ int32, w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/", http.StatusFound) })
+	remove := func(transport transportFunc) error {
+		client := connect(t, Config{Endpoints: endpoints, HTTPClient: &http.Client{Transport: transport}})
+		return errOf(client.Bucket("b").Delete(t.Context(), "secret"))
+	}
+	inner := NewTransport(nil)
+	fails(t, remove(inner.RoundTrip), Code("http_302"), NotApplied)
+	fails(t, remove(func(r *http.Request) (*http.Response, error) {
+		if first, err := inner.RoundTrip(r); err == nil {
+			first.Body.Close()
+		}
+		return inner.RoundTrip(r)
+	}), Code("http_302"), Unknown)
+	err := fails(t, remove(func(*http.Request) (*http.Response, error) { return nil, io.EOF }), io.EOF, Unknown)
+	equal(t, strings.Contains(err.Error(), "secret"), false)
+}
+
+func TestCanceledWriteIsUnknownOnlyIfSent(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	b := connect(t, Config{Endpoints: serve(t, func(_ int32, _ http.ResponseWriter, r *http.Request) {
+		cancel()
+		<-r.Context().Done()
+	})}).Bucket("b")
+	fails(t, b.Change(ctx, "k", Increment(1)), context.Canceled, Unknown)
+	fails(t, b.Change(ctx, "k", Increment(1)), context.Canceled, NotApplied)
+}
+
+func TestRouterGetsTheDeadlineOfTheContext(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), patience/2)
+	defer cancel()
+	b := connect(t, Config{Endpoints: serve(t, func(_ int32, w http.ResponseWriter, r *http.Request) {
+		io.WriteString(w, r.Header.Get("X-Atoll-Timeout-Ms"))
+	})}).Bucket("b")
+	var ms int64
+	check(t, must(b.Get(ctx, "k"))(t).Decode(&ms))
+	equal(t, ms <= patience.Milliseconds()/2, true)
+}
+
+func TestCallsQueueBeyondTheLimitUntilClose(t *testing.T) {
+	var open atomic.Int32
+	endpoints := serve(t, func(_ int32, _ http.ResponseWriter, r *http.Request) {
+		if !r.URL.Query().Has("watch") {
+			open.Add(1)
+			<-r.Context().Done()
+		}
+	})
+	goroutines := runtime.NumGoroutine()
+	b, errs := connect(t, Config{Endpoints: endpoints}).Bucket("b"), make(chan error, maxInFlight)
+	for range maxInFlight {
+		go func() { errs <- errOf(b.Get(t.Context(), "k")) }()
+	}
+	until(t, func() bool { return open.Load() == maxInFlight })
+	fails(t, errOf(b.Put(t.Context(), "k", "v", WithTimeout(pollInterval))), context.DeadlineExceeded, NotApplied)
+	for _, err := range b.Watch(t.Context(), "k", WithCausalContext("c0")) {
+		check(t, err)
+		break
+	}
+	equal(t, open.Load(), maxInFlight)
+	b.client.Close()
+	for range maxInFlight {
+		fails(t, <-errs, ErrClosed, NotApplied)
+	}
+	until(t, func() bool { return runtime.NumGoroutine() <= goroutines })
+}
+
+func TestUpdateMergesAgainUnlessItsWriteMayHaveBeenApplied(t *testing.T) {
+	b := connect(t, Config{Endpoints: serve(t, func(number int32, w http.ResponseWriter, r *http.Request) {
+		if number == 4 {
+			panic(http.ErrAbortHandler)
+		} else if r.Method == http.MethodPut {
+			refuse(w, 409, ErrConflict)
+		}
+	})}).Bucket("b")
+	merges := 0
+	fails(t, errOf(b.Update(t.Context(), "k", func([]Version) (any, error) { merges++; return "v", nil })), ErrConflict, Unknown)
+	equal(t, merges, 2)
+}
+
+func TestLargeBatchStopsAtItsFirstFailedRequest(t *testing.T) {
+	client, value := connect(t, Config{Endpoints: []string{refusingEndpoint(t)}}), make([]byte, maxBatchBytes*2/5)
+	results, err := client.Batch(t.Context(), []Op{OpPut("b", "0", value), OpPut("b", "1", value)})
+	equal(t, fails(t, err, ErrUnreachable, NotApplied).Code, ErrBatchFailed)
+	fails(t, results[1].Err, ErrNotSent, NotApplied)
+}
+
+func TestFeedRetriesOnlyOnceARouterHasResponded(t *testing.T) {
+	b := connect(t, Config{Endpoints: serve(t, func(number int32, w http.ResponseWriter, r *http.Request) {
+		if number%(maxAttempts+1) != 0 {
+			w.WriteHeader(http.StatusBadGateway)
+		}
+		fmt.Fprintf(w, `{"changes":[],"cursor":"%sx","more":true}`, r.URL.Query().Get("cursor"))
+	})}).Bucket("b")
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	fails(t, errOf(collect(b.Feed(ctx, ""))), Code("http_502"), NotApplied)
+	for page, err := range b.Feed(ctx, "") {
+		if must(page, err)(t).Cursor == "xx" {
+			break
+		}
+	}
+}
+
+func TestInvalidArgumentsAreRefusedWithoutShowingSecrets(t *testing.T) {
+	ctx, plain := t.Context(), []string{refusingEndpoint(t)}
+	secure, b := []string{strings.Replace(plain[0], "http", "https", 1)}, connect(t, Config{Endpoints: plain}).Bucket("b")
+	errs := []error{
+		errOf(b.Get(ctx, "")), errOf(b.Put(ctx, "k", nil)), errOf(b.Put(ctx, "k", Increment(1))), errOf(b.Put(ctx, "k", func() {})),
+		b.Change(ctx, "k", Fields{"a": nil}), b.Change(ctx, "k", Add("secret\xff")), errOf(b.Update(ctx, "k", nil, IfAbsent())),
+		errOf(collect(b.Watch(ctx, "k", WithTimeout(time.Second)))),
+		errOf(b.client.Batch(ctx, []Op{OpGet("b", "secret"), OpDelete("b", "secret")})),
+		errOf(b.client.Batch(ctx, []Op{OpPut("b", "k", 1, IfAbsent())})), errOf(b.client.Batch(ctx, []Op{{}})),
+	}
+	for _, option := range []Option{
+		WithReverse(), WithTTL(0), WithTimeout(time.Hour), IfMatch(""), WithIdempotencyKey(""), WithIdempotencyKey("secret\n"),
+		WithMeta(map[string]string{"a": "secret é"}), WithMeta(map[string]string{"a b": "c"}),
+	} {
+		errs = append(errs, errOf(b.Put(ctx, "k", "v", option)))
+	}
+	for _, config := range []Config{
+		{}, {Endpoints: []string{"router:7700"}}, {Endpoints: []string{"http://user:secret@router"}},
+		{Endpoints: plain, TLS: &tls.Config{}}, {Endpoints: plain, FallbackEndpoints: []string{plain[0] + "/"}},
+		{Endpoints: plain, Timeout: -1}, {Endpoints: plain, APIKey: "secret\nsecret"},
+		{Endpoints: secure, CAFile: "missing"}, {Endpoints: secure, CAFile: "go.mod"},
+		{Endpoints: secure, TLS: &tls.Config{}, HTTPClient: &http.Client{}},
+	} {
+		errs = append(errs, errOf(New(config)))
+	}
+	for _, err := range errs {
+		equal(t, strings.Contains(fails(t, err, ErrInvalidArgument, NotApplied).Error(), "secret"), false)
+	}
+}

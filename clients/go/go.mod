@@ -1,0 +1,3 @@
+module atoll.example/source/clients/go
+
+go 1.24

@@ -1,0 +1,74 @@
+package atoll
+
+import (
+	"bufio"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+const readmeProgram = `package main
+import ("context"; "errors"; "fmt"; "os"; "slices"; "strings"; "time"; atoll "atoll.example/source/clients/go")
+func check(err error) { if err != nil { panic(err) } }
+func examples(ctx context.Context) { %s }
+%s`
+
+func inReadme(t *testing.T, pattern string) (found []string) {
+	for _, match := range regexp.MustCompile(pattern).FindAllSubmatch(must(os.ReadFile("README.md"))(t), -1) {
+		found = append(found, string(match[1]))
+	}
+	return found
+}
+
+// buildWithReadme builds a main file and the README's code in a module outside the repository.
+func buildWithReadme(t *testing.T, c *cluster, main []byte) *exec.Cmd {
+	var statements, declarations string
+	for _, block := range inReadme(t, "(?s)```go\n(.*?)```") {
+		if strings.Contains(block, "\nfunc ") {
+			declarations += block
+		} else {
+			statements += block
+		}
+	}
+	statements = strings.Replace(statements, "atoll.Config{", "atoll.Config{Timeout: time.Minute,", 1)
+	for i, endpoint := range c.config.Endpoints {
+		statements = strings.ReplaceAll(statements, fmt.Sprint("https://127.0.0.1:", 7700+100*i), endpoint)
+	}
+	module := t.TempDir()
+	check(t, os.WriteFile(filepath.Join(module, "readme.go"), fmt.Appendf(nil, readmeProgram, statements, declarations), 0o600))
+	check(t, os.WriteFile(filepath.Join(module, "main.go"), main, 0o600))
+	build := command(t, module, "sh", "-ec", "go mod init shop\n"+inReadme(t, "(?s)```sh\n(.*?)```")[0]+"go build -race")
+	build.Env = append(build.Env, "ATOLL="+must(filepath.Abs("../.."))(t))
+	check(t, build.Run())
+	program := command(t, c.folder, filepath.Join(module, "shop"), c.config.Endpoints...)
+	program.Env = append(program.Env, "ATOLL_API_KEY="+c.config.APIKey)
+	return program
+}
+
+func testReadme(t *testing.T, c *cluster) {
+	for bucket, property := range map[string]string{"sessions": `"delete_wins":true`, "products": `"feed_s":86400`} {
+		c.setBucket(t, bucket, inReadme(t, "`atoll bucket set "+bucket+" (.*?)`")[0], property)
+	}
+	program := buildWithReadme(t, c, []byte(`package main; import "context"; func main() { examples(context.Background()) }`))
+	equal(t, string(must(program.Output())(t)), strings.Join(inReadme(t, `fmt\.Println.* // (.*\n)`), ""))
+}
+
+func testShopCountsOrdersOnce(t *testing.T, c *cluster) {
+	shop := buildWithReadme(t, c, must(os.ReadFile("testdata/shop.go"))(t))
+	input, output := must(shop.StdinPipe())(t), bufio.NewScanner(must(shop.StdoutPipe())(t))
+	check(t, shop.Start())
+	// Each fault begins while customers are shopping. In the second, a single host is left for a while.
+	for _, faults := range [][]string{{"stop 2 --kill"}, {"pause 3", "start 2"}, {"resume 3"}} {
+		fmt.Fprintln(input)
+		for _, fault := range faults {
+			c.atoll(t, "dev "+fault)
+		}
+		equal(t, output.Scan(), true)
+	}
+	input.Close()
+	check(t, shop.Wait())
+}

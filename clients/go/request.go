@@ -1,0 +1,144 @@
+package atoll
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/rand"
+	"encoding/json"
+	"maps"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	headerContext        = "X-Atoll-Context"
+	headerExpiresAt      = "X-Atoll-Expires-At"
+	headerHedge          = "X-Atoll-Hedge"
+	headerMetaPrefix     = "X-Atoll-Meta-"
+	headerNotServing     = "X-Atoll-Not-Serving"
+	headerRepeated       = "X-Atoll-Repeated"
+	headerRequireServing = "X-Atoll-Require-Serving"
+	headerTimeout        = "X-Atoll-Timeout-Ms"
+	// The lower case is deliberate: see newHTTPRequest.
+	headerIdempotencyKey = "idempotency-key"
+)
+
+// request can be sent to any endpoint, any number of times.
+type request struct {
+	method, path   string
+	query          url.Values
+	header         http.Header
+	body           []byte
+	idempotencyKey string
+	// A timeout of 0 stands for the client's.
+	timeout time.Duration
+
+	isWrite, isWatch, isProbe bool
+	// isBulk is true for a request about many values, which is hedged late.
+	isBulk bool
+	// isRepeated is true if an earlier call may have applied the write.
+	isRepeated bool
+	// mayBeAbsent is true if not_found is a result.
+	mayBeAbsent bool
+
+	// err is the first invalid argument. Such a request is never sent.
+	err *Error
+}
+
+func newRequest(kind callKind, method, path string, options []Option) *request {
+	r := &request{method: method, path: path, query: url.Values{}, header: http.Header{}}
+	r.isWrite, r.mayBeAbsent = kind&(forWrites|forWriteOps) != 0, kind&(forGet|forWatch|forTouch) != 0
+	for _, option := range options {
+		if option.kinds&kind != 0 {
+			option.apply(r)
+		} else if option.apply != nil {
+			r.fail(invalid("%s does not apply to this call", option.name))
+		}
+	}
+	r.fail(checkHeader(r.header))
+	// A change looks for an earlier call anyway. A counter remembers only a few retries, which first attempts must not displace.
+	r.isRepeated = r.idempotencyKey != "" && kind&(forChange|forOpChange) == 0
+	if r.isWrite && r.idempotencyKey == "" {
+		r.idempotencyKey = rand.Text()
+	}
+	return r
+}
+
+func (r *request) fail(err *Error) { r.err = cmp.Or(r.err, err) }
+
+// withQuery returns a copy with a parameter set.
+func (r *request) withQuery(name, value string) *request {
+	next := *r
+	next.query, next.header = maps.Clone(r.query), maps.Clone(r.header)
+	next.query.Set(name, value)
+	return &next
+}
+
+func (r *request) setValue(value any) {
+	contentType := "application/json"
+	switch value := value.(type) {
+	case nil:
+		r.fail(invalid("the value is nil"))
+	case Change:
+		r.fail(invalid("a change is not a value: send it with Change"))
+	case []byte:
+		// An abandoned attempt may read the body after the call has returned.
+		r.body, contentType = bytes.Clone(value), "application/octet-stream"
+	case string:
+		r.body, contentType = []byte(value), "text/plain; charset=utf-8"
+	default:
+		r.body = r.encodeJSON(value)
+	}
+	r.header.Set("Content-Type", cmp.Or(r.header.Get("Content-Type"), contentType))
+}
+
+func (r *request) encodeJSON(value any) []byte {
+	var buffer bytes.Buffer
+	encoder := json.NewEncoder(&buffer)
+	encoder.SetEscapeHTML(false)
+	if err := encoder.Encode(value); err != nil {
+		r.fail(invalid("%w", err))
+	}
+	return bytes.TrimSuffix(buffer.Bytes(), []byte("\n"))
+}
+
+func (r *request) setTTL(ttl time.Duration) {
+	if ttl <= 0 {
+		r.fail(invalid("a TTL must be positive, not %v", ttl))
+	}
+	r.query.Set("ttl_s", strconv.FormatInt(int64((ttl-1)/time.Second+1), 10))
+}
+
+// escape makes one path segment that path cleaning leaves alone.
+func escape(name string) string {
+	if name == "." || name == ".." {
+		return strings.Repeat("%2E", len(name))
+	}
+	return url.PathEscape(name)
+}
+
+var headerName = regexp.MustCompile("^[\\w!#$%&'*+.^`|~-]+$")
+
+// checkHeader refuses what HTTP would not carry unchanged. It never shows a value, which may be a secret.
+func checkHeader(header http.Header) *Error {
+	for name, values := range header {
+		if !headerName.MatchString(name) {
+			return invalid("%q is not a valid header name", name)
+		}
+		if value := values[0]; value != strings.TrimSpace(value) || strings.ContainsFunc(value, func(c rune) bool { return c < ' ' || c > '~' }) {
+			return invalid("%s must be printable ASCII, without leading or trailing spaces", name)
+		}
+	}
+	return nil
+}
+
+func checkTimeout(timeout time.Duration) *Error {
+	if timeout <= 0 || timeout > maxTimeout {
+		return invalid("a timeout must be positive and at most %v, not %v", maxTimeout, timeout)
+	}
+	return nil
+}

@@ -1,0 +1,165 @@
+package atoll
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// step is a server's reaction to a request. The "format" of retry-cases.json defines it.
+type step struct {
+	Status             int
+	Headers            map[string]string
+	Body, Fault, Later string
+	Lines              []any
+	Problem, Health    json.RawMessage
+	Refuses            []string
+	Down, Early        bool
+	AfterRequests      int `json:"after_requests"`
+	DelayMs            int `json:"delay_ms"`
+}
+
+type received struct {
+	at     time.Time
+	header http.Header
+	body   []byte
+}
+
+// scene has the scripted servers of one case.
+type scene struct {
+	t       *testing.T
+	ctx     context.Context
+	named   map[string]step
+	isLater atomic.Bool
+
+	mu       sync.Mutex
+	requests []*received
+	counts   []*int
+}
+
+// refusingEndpoint keeps a port bound without listening, so that no other program gets it.
+func refusingEndpoint(t *testing.T) string {
+	socket := must(syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0))(t)
+	t.Cleanup(func() { syscall.Close(socket) })
+	check(t, syscall.Bind(socket, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
+	return fmt.Sprintf("http://127.0.0.1:%d", must(syscall.Getsockname(socket))(t).(*syscall.SockaddrInet4).Port)
+}
+
+// start starts a server for each script, and returns their URLs.
+func (s *scene) start(scripts []any) (urls []string) {
+	for _, script := range scripts {
+		count := new(int)
+		s.counts = append(s.counts, count)
+		switch script {
+		case "refuse":
+			urls = append(urls, refusingEndpoint(s.t))
+		case "not_tls":
+			urls = append(urls, "https://"+s.listen(func(conn net.Conn) { step{Status: 400}.respond(conn) }))
+		default:
+			steps := s.stepsOf(script.([]any))
+			urls = append(urls, "http://"+s.listen(func(conn net.Conn) { s.serve(conn, steps, count) }))
+		}
+	}
+	return urls
+}
+
+func (s *scene) stepsOf(script []any) []step {
+	steps := make([]step, len(script))
+	for i, item := range script {
+		if name, ok := item.(string); ok {
+			steps[i] = s.named[name]
+		} else {
+			decodeStrictly(s.t, must(json.Marshal(item))(s.t), &steps[i])
+		}
+	}
+	return steps
+}
+
+func (s *scene) listen(serve func(net.Conn)) string {
+	listener := must(net.Listen("tcp", "127.0.0.1:0"))(s.t)
+	s.t.Cleanup(func() { listener.Close() })
+	go func() {
+		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+			go func(conn net.Conn) {
+				defer conn.Close()
+				serve(conn)
+			}(conn)
+		}
+	}()
+	return listener.Addr().String()
+}
+
+func (s *scene) serve(conn net.Conn, steps []step, count *int) {
+	message, err := http.ReadRequest(bufio.NewReader(conn))
+	if err != nil {
+		return
+	}
+	current, record := steps[len(steps)-1], &received{at: time.Now(), header: message.Header}
+	isProbe := message.URL.Path == "/v1/ping" || message.URL.Path == "/v1/cluster/health"
+	if !isProbe {
+		s.mu.Lock()
+		current, s.requests = steps[min(*count, len(steps)-1)], append(s.requests, record)
+		*count++
+		s.mu.Unlock()
+	}
+	if s.isLater.Load() && current.Later != "" {
+		current = s.named[current.Later]
+	}
+	if slices.Contains(current.Refuses, message.Header.Get("X-Atoll-Require-Serving")) {
+		current = s.named["not_serving"]
+	} else if isProbe && !current.Down {
+		current = step{Status: 200, Body: string(current.Health)}
+	}
+	if !current.Early {
+		body, _ := io.ReadAll(message.Body)
+		s.mu.Lock()
+		record.body = body
+		s.mu.Unlock()
+	}
+	for s.total() < current.AfterRequests && s.ctx.Err() == nil {
+		time.Sleep(pollInterval)
+	}
+	time.Sleep(time.Duration(current.DelayMs) * time.Millisecond)
+	if current.Fault == "hang" {
+		<-s.ctx.Done()
+	} else if current.Fault != "reset" {
+		current.respond(conn)
+	}
+}
+
+func (s *scene) total() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.requests)
+}
+
+func (s step) respond(conn net.Conn) {
+	head, body := fmt.Sprintf("HTTP/1.1 %d Scripted\r\nConnection: close\r\n", s.Status), s.Body
+	for name, value := range s.Headers {
+		head += name + ": " + value + "\r\n"
+	}
+	for _, line := range s.Lines {
+		text, _ := json.Marshal(line)
+		body += string(text) + "\n"
+	}
+	if s.Problem != nil {
+		head, body = head+"Content-Type: application/problem+json\r\n", string(s.Problem)
+	}
+	length := len(body)
+	if s.Fault == "truncate" {
+		length += 10
+	}
+	fmt.Fprintf(conn, "%sContent-Length: %d\r\n\r\n%s", head, length, body)
+	conn.(*net.TCPConn).CloseWrite()
+	io.Copy(io.Discard, conn)
+}
