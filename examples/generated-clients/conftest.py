@@ -1,5 +1,6 @@
-"""One real cluster for all tests, and its description."""
+"""One secured cluster for all tests, and its description."""
 
+import ssl
 from collections.abc import Iterator
 
 import httpx
@@ -10,15 +11,20 @@ from document import Document
 
 @pytest.fixture(scope="session")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with Cluster(tmp_path_factory.mktemp("cluster")) as cluster:
-        cluster.make_lww("sessions")
+    with Cluster(tmp_path_factory.mktemp("cluster"), secure=True) as cluster:
+        cluster.environment |= {"ATOLL_CA_FILE": str(cluster.data / "ca.crt"), "ATOLL_API_KEY": (cluster.data / "admin-key").read_text().strip()}
         yield cluster
 
 
 @pytest.fixture(scope="session")
-def http(cluster: Cluster) -> Iterator[httpx.Client]:
-    headers = {"X-Atoll-Timeout-Ms": str(PATIENCE * 1000)}
-    with httpx.Client(base_url=cluster.endpoints[0], headers=headers, trust_env=False, timeout=2 * PATIENCE) as client:
+def tls(cluster: Cluster) -> ssl.SSLContext:
+    return ssl.create_default_context(cafile=cluster.environment["ATOLL_CA_FILE"])
+
+
+@pytest.fixture(scope="session")
+def http(cluster: Cluster, tls: ssl.SSLContext) -> Iterator[httpx.Client]:
+    headers = {"X-Atoll-Timeout-Ms": str(PATIENCE * 1000), "Authorization": f"Bearer {cluster.environment['ATOLL_API_KEY']}"}
+    with httpx.Client(base_url=cluster.endpoints[0], headers=headers, verify=tls, trust_env=False, timeout=2 * PATIENCE) as client:
         yield client
 
 

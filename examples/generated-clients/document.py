@@ -6,8 +6,8 @@ from typing import Any
 import httpx
 from jsonschema import Draft202012Validator
 
-# Headers of HTTP itself, and those that OpenAPI describes as media types.
-IMPLIED = {"accept", "accept-encoding", "connection", "content-length", "content-type", "date", "host", "transfer-encoding", "user-agent"}
+# Headers of HTTP itself, and those that OpenAPI describes as media types or security schemes.
+IMPLIED = {"accept", "accept-encoding", "authorization", "connection", "content-length", "content-type", "date", "host", "transfer-encoding", "user-agent"}
 VALUES = {"counter": "CounterValue", "set": "SetValue", "map": "MapValue", "register": "TypedValue"}
 
 

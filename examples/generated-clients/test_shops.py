@@ -1,9 +1,10 @@
-"""The shops for Go and Java, built with the commands of docs/generated-clients.md, behind proxies that fail."""
+"""The Java shop, built with the commands of docs/generated-clients.md, behind proxies that fail."""
 
 import contextlib
 import json
 import re
 import shutil
+import ssl
 import subprocess
 import threading
 import uuid
@@ -15,7 +16,7 @@ from urllib.parse import quote
 
 import httpx
 import pytest
-from cluster import PATIENCE, Cluster
+from cluster import PATIENCE, Cluster, until
 from document import Document
 
 HERE = Path(__file__).parent
@@ -25,13 +26,17 @@ added: 2 books, 0 pens
 added: 2 books, 3 pens
 added in another tab: 2 books, 4 pens
 removed: 2 books, 1 pens
+ordered from an old page: []
+ordered: [1 pen, 2 book]
+clicked again: [1 pen, 2 book]
 listed: true
 logged in: [ff0022]
 renewed: [ff0022]
 logged out: []
 renewed: []
 """
-CALLS = 13
+ORDERED = {"lines": {}, "orders": ["ID 1 pen", "ID 2 book"]}
+CALLS = 17
 
 # What a proxy sends in place of a response. It gets the number of the request, counted over all proxies.
 Fault = Callable[[int, bytes], bytes]
@@ -65,7 +70,7 @@ class Run:
 
 
 @contextlib.contextmanager
-def proxy(router: str, fault: Fault, traffic: list[httpx.Response]) -> Iterator[str]:
+def proxy(router: str, tls: ssl.SSLContext, fault: Fault, traffic: list[httpx.Response]) -> Iterator[str]:
     """Passes every request on, so a failed write has always been applied."""
 
     class Handler(BaseHTTPRequestHandler):
@@ -79,7 +84,7 @@ def proxy(router: str, fault: Fault, traffic: list[httpx.Response]) -> Iterator[
 
         do_GET = do_PUT = do_POST = do_PATCH = do_DELETE = forward
 
-    with httpx.Client(trust_env=False, timeout=2 * PATIENCE) as client, ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+    with httpx.Client(verify=tls, trust_env=False, timeout=2 * PATIENCE) as client, ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         try:
             yield f"http://127.0.0.1:{server.server_port}"
@@ -88,43 +93,65 @@ def proxy(router: str, fault: Fault, traffic: list[httpx.Response]) -> Iterator[
 
 
 Shop = Callable[[str, Fault], Run]
+# It takes the key, the endpoints, and an environment variable to leave out.
+Program = Callable[[str, list[str], str | None], subprocess.CompletedProcess[str]]
 
 
-@pytest.fixture(scope="module", params=["go", "java"])
-def shop(request: pytest.FixtureRequest, cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Shop:
-    folder = tmp_path_factory.mktemp("shop") / request.param
-    shutil.copytree(HERE / request.param, folder, ignore=shutil.ignore_patterns("atoll", "target"))
-    go, java = (block.replace("localhost:7700", cluster.endpoints[0]) for block in blocks("sh"))
-    if request.param == "go":
-        shell("command -v go || { apt-get update -qq && apt-get install -qqy golang-go; }", folder)
-        shell(f'{go}\ngo vet .\ntest -z "$(gofmt -l ./*.go)"', folder)
-        command = ["./shop"]
-    else:
-        shell("command -v mvn && command -v javac || { apt-get update -qq && apt-get install -qqy maven default-jdk-headless; }", folder)
-        shell(f"{java}\nmvn -B -q dependency:build-classpath -Dmdep.outputFile=classpath", folder)
-        classpath = f"target/classes:{(folder / 'classpath').read_text()}"
-        shell(f"javac -Xlint:all -Werror -d linted -cp {classpath} src/main/java/shop/*.java", folder)
-        command = ["java", "-XX:TieredStopAtLevel=1", "-cp", classpath, "shop.Main"]
+@pytest.fixture(scope="module")
+def program(cluster: Cluster, http: httpx.Client, tmp_path_factory: pytest.TempPathFactory) -> Program:
+    cluster.atoll("bucket", "set", "sessions", "--delete-wins", "--endpoint", cluster.endpoints[0], "--timeout-ms", PATIENCE * 1000)
+    until(lambda: all('"lww"' in http.get(f"{endpoint}/v1/buckets/sessions").text for endpoint in cluster.endpoints))
+    folder = tmp_path_factory.mktemp("shop") / "java"
+    shutil.copytree(HERE / "java", folder, ignore=shutil.ignore_patterns("target"))
+    (build,) = blocks("sh")
+    shell("command -v mvn && command -v javac || { apt-get update -qq && apt-get install -qqy maven default-jdk-headless; }", folder)
+    credentials = "--cacert '{ATOLL_CA_FILE}' --oauth2-bearer {ATOLL_API_KEY}".format_map(cluster.environment)
+    shell(build.replace("localhost:7700", f"{credentials} {cluster.endpoints[0]}"), folder)
+    shell("mvn -B -q dependency:build-classpath -Dmdep.outputFile=classpath", folder)
+    classpath = f"target/classes:{(folder / 'classpath').read_text()}"
+    shell(f"javac -Xlint:all -Werror -d linted -cp {classpath} src/main/java/shop/*.java", folder)
 
+    def run(key: str, endpoints: list[str], without: str | None) -> subprocess.CompletedProcess[str]:
+        command = ["java", "-XX:TieredStopAtLevel=1", "-cp", classpath, "shop.Main", *endpoints]
+        environment = {name: value for name, value in cluster.environment.items() if name != without}
+        return subprocess.run(command, cwd=folder, env=environment, input=key, capture_output=True, encoding="utf-8", check=False)
+
+    return run
+
+
+@pytest.fixture(scope="module")
+def shop(program: Program, cluster: Cluster, tls: ssl.SSLContext) -> Shop:
     def run(key: str, fault: Fault) -> Run:
         traffic: list[httpx.Response] = []
         with contextlib.ExitStack() as stack:
-            endpoints = [stack.enter_context(proxy(router, fault, traffic)) for router in cluster.endpoints]
-            return Run(subprocess.run([*command, *endpoints], cwd=folder, input=key, capture_output=True, encoding="utf-8", check=False), traffic)
+            endpoints = [stack.enter_context(proxy(router, tls, fault, traffic)) for router in cluster.endpoints]
+            return Run(program(key, endpoints, "ATOLL_CA_FILE"), traffic)
 
     return run
 
 
 def cart(http: httpx.Client, key: str) -> object:
-    return http.get(f"/v1/kv/carts/{quote(key, safe='')}").json()
+    return json.loads(re.sub(r'"[0-9a-f]+ ', '"ID ', http.get(f"/v1/kv/carts/{quote(key, safe='')}").text))
 
 
 def test_the_page_shows_the_code_that_runs() -> None:
-    for language, pattern in ("go", "go/*.go"), ("java", "java/src/main/java/shop/*.java"):
-        source = "".join(path.read_text() for path in HERE.glob(pattern)).split()
-        assert blocks(language)
-        for block in blocks(language):
-            assert " ".join(block.split()) in " ".join(source)
+    source = "".join(path.read_text() for path in HERE.glob("java/src/main/java/shop/*.java")).split()
+    assert blocks("java")
+    for block in blocks("java"):
+        assert " ".join(block.split()) in " ".join(source)
+
+
+def test_the_shop_uses_a_merged_cart_over_tls(program: Program, cluster: Cluster, http: httpx.Client) -> None:
+    key = str(uuid.uuid4())
+    http.post(f"/v1/kv/carts/{key}", json={"update": {"merged": {"add": ["guest-7f3a"]}}}).raise_for_status()
+    process = program(key, cluster.endpoints, None)
+    assert process.stdout == OUTPUT, process.stderr
+    assert cart(http, key) == {**ORDERED, "merged": ["guest-7f3a"]}
+
+
+@pytest.mark.parametrize(("without", "error"), [("ATOLL_CA_FILE", "SSLHandshakeException"), ("ATOLL_API_KEY", "unauthorized")])
+def test_the_shop_needs_the_ca_and_the_key(program: Program, cluster: Cluster, without: str, error: str) -> None:
+    assert error in program("refused", cluster.endpoints, without).stderr
 
 
 @pytest.mark.parametrize("name", ["bob", "/eu/../a b//Zoë 東京 🛒+%2F?#&;"])
@@ -132,7 +159,7 @@ def test_a_cart_and_a_session(shop: Shop, http: httpx.Client, document: Document
     key = f"{name}{uuid.uuid4()}"
     run = shop(key, lambda _, real: real)
     assert run.process.stdout == OUTPUT, run.process.stderr
-    assert cart(http, key) == {"book": 2, "pen": 1}
+    assert cart(http, key) == ORDERED
     assert len({response.request.url.port for response in run.traffic}) == 1
     for response in run.traffic:
         document.check(response)
@@ -149,7 +176,7 @@ def test_a_retried_write_counts_once(shop: Shop, http: httpx.Client, failure: Ca
     key = str(uuid.uuid4())
     run = shop(key, lambda number, real: real if number % 2 else failure(real))
     assert run.process.stdout == OUTPUT, run.process.stderr
-    assert cart(http, key) == {"book": 2, "pen": 1}
+    assert cart(http, key) == ORDERED
     requests = [response.request for response in run.traffic]
     assert len(requests) == 2 * CALLS
     # The next call starts at the router that has responded.
@@ -179,4 +206,4 @@ def test_a_failed_write_reports_its_outcome(shop: Shop, http: httpx.Client, fail
     run = shop(key, lambda number, real: failures[number] if number < len(failures) else real)
     assert run.process.returncode == 1 and error in run.process.stderr, run.process.stderr
     assert len(run.traffic) == len(failures)
-    assert cart(http, key) == {"book": 2}
+    assert cart(http, key) == {"lines": {"book": 2}}

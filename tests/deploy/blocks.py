@@ -52,7 +52,6 @@ READ = {
     ("helm/atoll/README.md", "yaml router"): "chart",
     ("helm/atoll/README.md", "atoll keys new"): "gitops",
     ("helm/atoll/README.md", "yaml replicaCount"): "gitops",
-    ("docs/generated-clients.md", "go"): "generated",
     ("docs/generated-clients.md", "java"): "generated",
     ("docs/generated-clients.md", "sh"): "generated",
 }

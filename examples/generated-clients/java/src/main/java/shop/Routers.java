@@ -48,8 +48,8 @@ final class Routers {
   private final AtomicInteger current;
 
   /** Takes the timeout of a whole call, at most a minute, and at least one endpoint. */
-  Routers(Duration timeout, List<String> endpoints) {
-    OkHttpClient pool = new OkHttpClient.Builder()
+  Routers(OkHttpClient http, Duration timeout, List<String> endpoints) {
+    OkHttpClient pool = http.newBuilder()
         .followRedirects(false)
         .retryOnConnectionFailure(false)
         .addInterceptor(chain -> {

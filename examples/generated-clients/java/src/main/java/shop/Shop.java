@@ -1,30 +1,39 @@
 package shop;
 
 import com.google.gson.Gson;
-import com.google.gson.reflect.TypeToken;
 import java.net.URLDecoder;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
+import java.util.UUID;
 import org.openapitools.client.ApiResponse;
 import org.openapitools.client.model.Change;
 import org.openapitools.client.model.CounterChange;
 import org.openapitools.client.model.FieldChange;
 import org.openapitools.client.model.MapChange;
+import org.openapitools.client.model.SetChange;
 
-/** Keeps carts and sessions. The id of a write is its idempotency key. */
+/** Keeps sessions, and the carts of docs/carts.md. The id of a write is its idempotency key. */
 record Shop(Routers routers) {
   private static final Gson GSON = new Gson();
-  private static final TypeToken<Map<String, Long>> ITEMS = new TypeToken<>() {};
 
-  /** The quantity of each item, and the context of the read. */
-  record Cart(Map<String, Long> items, String context) {}
+  /** A failed condition may only mean a double click, which the next read shows. */
+  private static final int CHECKOUT_ROUNDS = 3;
+
+  /** The quantity of each line and the ordered items, with the context and the unquoted ETag of the read. */
+  record Cart(Map<String, Long> lines, List<String> orders, String context, String etag) {
+    Cart {
+      lines = Objects.requireNonNullElse(lines, Map.of());
+      orders = Objects.requireNonNullElse(orders, List.of());
+    }
+  }
 
   /** Adds an item, and returns the new cart. */
   Cart add(String id, String user, String item, long quantity) throws Failure {
-    var field = new FieldChange(new CounterChange().increment(quantity));
-    var change = new Change(new MapChange().putUpdateItem(item, field));
+    var lines = new MapChange().putUpdateItem(item, new FieldChange(new CounterChange().increment(quantity)));
+    var change = new Change(new MapChange().putUpdateItem("lines", new FieldChange(lines)));
     var response = routers.write(a -> a.api().changeObject("carts", user, change)
         .returnBody(true)
         .idempotencyKey(id).xAtollRepeated(a.repeated()).xAtollTimeoutMs(a.timeoutMs())
@@ -34,13 +43,48 @@ record Shop(Routers routers) {
 
   /** Removes as many of an item as the cart has shown. Those added since then stay. */
   void remove(String id, String user, String item, Cart shown) throws Failure {
-    if (shown.items().containsKey(item)) {
-      var change = new Change(new MapChange().addDropItem(item));
+    if (shown.lines().containsKey(item)) {
+      var change = new Change(new MapChange().putUpdateItem("lines", new FieldChange(new MapChange().addDropItem(item))));
       routers.write(a -> a.api().changeObject("carts", user, change)
           .xAtollContext(shown.context())
           .idempotencyKey(id).xAtollRepeated(a.repeated()).xAtollTimeoutMs(a.timeoutMs())
           .executeWithHttpInfo());
     }
+  }
+
+  /**
+   * Orders the cart whose ETag the customer saw, and returns the items, or none if the cart has changed.
+   * After a failure or a double click, call it again with the same ETag, which is the order's ID.
+   */
+  List<String> checkout(String user, String etag) throws Failure {
+    String prefix = etag + " ";
+    for (int round = 1; ; round++) {
+      Cart cart = cart(user);
+      var ordered = cart.orders().stream().filter(member -> member.startsWith(prefix)).map(member -> member.substring(prefix.length())).toList();
+      if (!ordered.isEmpty() || !cart.etag().equals(etag) || cart.lines().isEmpty()) {
+        return ordered;
+      }
+      try {
+        return moveToOrder(user, cart);
+      } catch (Failure failure) {
+        if (!failure.code.equals("precondition_failed") || round == CHECKOUT_ROUNDS) {
+          throw failure;
+        }
+      }
+    }
+  }
+
+  private List<String> moveToOrder(String user, Cart cart) throws Failure {
+    var items = cart.lines().entrySet().stream().map(line -> line.getValue() + " " + line.getKey()).sorted().toList();
+    var change = new Change(new MapChange()
+        .putUpdateItem("lines", new FieldChange(new MapChange().drop(List.copyOf(cart.lines().keySet()))))
+        .putUpdateItem("orders", new FieldChange(new SetChange().add(items.stream().map(item -> cart.etag() + " " + item).toList()))));
+    String id = UUID.randomUUID().toString();
+    routers.write(a -> a.api().changeObject("carts", user, change)
+        .xAtollContext(cart.context()).ifMatch('"' + cart.etag() + '"')
+        .idempotencyKey(id).xAtollRepeated(a.repeated()).xAtollTimeoutMs(a.timeoutMs())
+        .executeWithHttpInfo());
+    return items;
   }
 
   /** Reads a cart. An absent one is empty. */
@@ -111,7 +155,8 @@ record Shop(Routers routers) {
   }
 
   private static Cart cartOf(String json, ApiResponse<?> response) {
-    Map<String, Long> items = GSON.fromJson(json, ITEMS);
-    return new Cart(items == null ? Map.of() : items, Routers.header(response.getHeaders(), "x-atoll-context"));
+    Cart value = GSON.fromJson(json.equals("null") ? "{}" : json, Cart.class);
+    String etag = Routers.header(response.getHeaders(), "etag").replaceAll("^W/|\"", "");
+    return new Cart(value.lines(), value.orders(), Routers.header(response.getHeaders(), "x-atoll-context"), etag);
   }
 }
