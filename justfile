@@ -26,10 +26,11 @@ test-rust *ARGS:
 test +ARGS:
     @.ci/venv pytest "$@"
 
-# Tests the Python and JavaScript clients and the examples against BINARY.
+# Tests the Python, JavaScript and Go clients and the examples against BINARY.
 test-clients BINARY:
     ATOLL_BINARY="$1" clients/python/check
     ATOLL_BINARY="$1" clients/javascript/check
+    ATOLL_BINARY="$1" clients/go/check
     ATOLL_BINARY="$1" examples/shop/check
     ATOLL_BINARY="$1" examples/generated-clients/check -k "schemas or page"
 
