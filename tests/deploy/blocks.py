@@ -15,6 +15,7 @@ READ = {
     ("client-lib/README.md", "rust"): "crates",
     ("docs/api.md", "python import json"): "clients",
     ("docs/api.md", "python import time"): "clients",
+    ("docs/carts.md", "python"): "clients",
     ("docs/feed.md", "python"): "clients",
     ("docs/monitoring.md", "rate("): "monitoring",
     ("docs/install.md", "sudo apt install"): "package",
