@@ -89,6 +89,7 @@ const ALSO_RUN: &[(&str, u64)] = &[
     ("copies", 303_308_157),
     ("copies", 303_309_774),
     ("watching", 10_076),
+    ("following", 10_131),
 ];
 
 /// A kind of run.

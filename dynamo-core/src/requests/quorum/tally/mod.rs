@@ -114,8 +114,9 @@ impl Tally {
     /// If no holder is known, `pw` cannot be met. Holders may exist all the same, and a strict read
     /// could rely on them alone after the next ring change.
     ///
-    /// A lowered N needs no transfer, so no former holder need have heard of it. A majority `pw`
-    /// therefore also needs half of all holders. The rest are no majority of the former N.
+    /// A lowered N needs no transfer, and neither does a move to a node that still holds the partition.
+    /// So the other holders need not have heard of either. Those that a majority `pw` leaves out must
+    /// therefore be too few for a majority of N.
     ///
     /// Invariant: after the loss of one volume, every majority of the remaining owners and holders has
     /// each write with a majority `pw`. So it needs a majority of all these nodes: a former holder takes
@@ -139,7 +140,7 @@ impl Tally {
             return tally;
         }
         if holders.len() > owners {
-            tally.add_set(holders, 0, holders.len().div_ceil(2));
+            tally.add_set(holders, 0, holders.len() - owners / 2);
         }
         let all = replicas.write_targets();
         if all.len() > owners && owners >= QUORUM_SURVIVES_FROM.into() {
