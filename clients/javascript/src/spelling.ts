@@ -31,6 +31,7 @@ function stem(name: string): string {
 function checkOf<Options>(...names: (keyof Options & string)[]): Check {
   const byStem = new Map(names.map((name) => [stem(name), name]));
   return (options) => {
+    if (options && typeof options === 'string') throw invalid(`expected an object with options: ${names.join(', ')}`);
     const values = options as Record<string, unknown>;
     for (const given in values) {
       const meant = byStem.get(stem(given));

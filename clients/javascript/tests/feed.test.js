@@ -23,6 +23,7 @@ test('a listing has values, and goes in reverse', async () => {
   const bucket = client.bucket('orders');
   for (const key of ['a 1', 'a 2', 'b']) await bucket.put(key, key.toUpperCase());
   assert.deepEqual(await collect(bucket.list({ reverse: true, pageSize: 2 })), ['b', 'a 2', 'a 1']);
+  await assert.rejects(bucket.listValues('a').next(), { code: 'invalid_argument' });
   const entries = await collect(bucket.listValues({ prefix: 'a', reverse: true, pageSize: 1 }));
   assert.equal(entries.map((entry) => `${entry.key}=${entry.text()}`).join(), 'a 2=A 2,a 1=A 1');
 });
@@ -36,7 +37,7 @@ test('a feed continues from its cursor', async () => {
   await bucket.put('a b', '2');
   await bucket.delete('gone');
   await bucket.put('short', '', { ttlSeconds: 1 });
-  await follow(bucket.feed({ cursor }), { 'a b': ['1', '2'], gone: [], short: 'expired' });
+  await follow(bucket.feed({ cursor: `${cursor}\n` }), { 'a b': ['1', '2'], gone: [], short: 'expired' });
   await assert.rejects(bucket.feed({ cursor, shard: '1/2' }).next(), { code: 'bad_parameter' });
   await cluster.enableFeed('followed', 700);
   await assert.rejects(bucket.feed({ cursor }).next(), { code: 'cursor_expired' });
