@@ -236,7 +236,8 @@ pub const LIST_LINGER: Duration = Duration::from_millis(250);
 pub const LIST_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Bytes of the entries of a page of a feed, or of a listing with values. The first one may be larger.
-pub const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// A link that carries the largest value within a timeout then also carries a page.
+pub const PAGE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Time for which a poll waits for further nodes after its quorum. The changes of a later one are
 /// delivered again.

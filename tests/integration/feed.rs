@@ -94,7 +94,7 @@ fn listings_have_values_in_both_directions(cluster: &Cluster) {
     }
 
     // In JSON, each of these bytes takes six.
-    (0..3).for_each(|key| write(cluster, "PUT", &format!("large/{key}"), &"\x01".repeat(500_000)));
+    (0..3).for_each(|key| write(cluster, "PUT", &format!("large/{key}"), &"\x01".repeat(70_000)));
     let page = get(cluster, "kv/large?values");
     assert_eq!(page["keys"], json!(["0", "1"]));
     let next = format!("kv/large?cursor={}", page["cursor"].as_str().expect("a cursor"));

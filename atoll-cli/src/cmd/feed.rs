@@ -94,7 +94,10 @@ impl Feed {
         let is_about_cursor = matches!(error.code(), Some("cursor_expired" | "bad_parameter"));
         let mut failure = Failure::from(error);
         if let Some(path) = self.cursor_file.as_ref().filter(|_| is_about_cursor) {
-            failure.message += &format!("; the cursor is in {}", path.display());
+            failure.message += &format!(
+                "; to start again, delete {} and what you have built from the feed",
+                path.display()
+            );
         }
         failure
     }

@@ -8,6 +8,7 @@ use dynamo_core::id::ClusterId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::{ClusterView, RingSnapshot};
 use dynamo_core::membership::registers::Feed;
+use dynamo_core::params::Reconciliation;
 use dynamo_core::repair::transfer::Inventory;
 use dynamo_core::replica::feed::upkeep::{Duty, indexed_buckets};
 use dynamo_core::replica::feed::{IndexError, Moment};
@@ -141,13 +142,15 @@ fn new_changes_do_not_wait_for_a_store_that_repeats_its_keys() {
 }
 
 #[test]
-fn only_a_lower_n_starts_a_walk() {
+fn a_lower_n_or_another_reconciliation_starts_a_walk() {
     let mut cluster = Cluster::with_keys(9);
     cluster.catch_up().unwrap();
     cluster.change(|ring| ring.defaults.n = 2);
     assert_eq!(cluster.catch_up(), Ok(9));
     cluster.change(|ring| ring.defaults.n = 3);
     assert_eq!(cluster.catch_up(), Ok(0));
+    cluster.change(|ring| ring.defaults.reconciliation = Reconciliation::Lww);
+    assert_eq!(cluster.catch_up(), Ok(9));
 }
 
 #[test]
@@ -203,6 +206,26 @@ fn restored_stores_repeat_their_keys_and_restarted_ones_do_not() {
         (1..3).for_each(|key| cluster.write(key));
         assert_eq!(cluster.catch_up(), expected);
     }
+}
+
+#[test]
+fn a_cursor_outlasts_the_rebuild_of_all_stores() {
+    let mut cluster = Cluster::with_keys(9);
+    cluster.catch_up().unwrap();
+    (cluster.tables, cluster.now.opening) = (Default::default(), 2);
+    cluster.change(|_| {});
+    assert_eq!(cluster.catch_up(), Ok(9));
+}
+
+#[test]
+fn restored_stores_wait_for_one_that_may_remember() {
+    let mut cluster = Cluster::with_keys(9);
+    let mut snapshots = cluster.tables.clone();
+    cluster.write(0);
+    cluster.catch_up().unwrap();
+    snapshots[2] = FeedTable::default();
+    cluster.tables = snapshots;
+    assert!(matches!(cluster.catch_up(), Err(PollError::Unavailable(_))));
 }
 
 #[test]

@@ -76,6 +76,9 @@ impl Reader<'_> {
             }
             let room = PAGE_BYTES_MAX.saturating_sub(page.text.len());
             let fitting = (room / largest.unwrap_or(VALUE_BYTES_MAX)).min(LIST_READS_MAX);
+            if done > 0 && fitting == 0 {
+                break;
+            }
             let further = 1..fitting.min(objects.len() - done);
             let slots: Vec<_> = further.map_while(|_| self.take_slots()).collect();
             let reads = (done..=done + slots.len()).map(|at| self.entry(&objects[at], at == 0));

@@ -120,7 +120,11 @@ fn parameters(call: &Call<'_>, bucket: Bucket) -> Result<(PollPlan, Duration), P
     if !Accept::parse(call.headers())?.takes(JSON) {
         return Err(not_acceptable(JSON));
     }
-    let cursor = query.bytes("cursor").filter(|token| !token.is_empty()).map(Cursor::decode);
+    let cursor = query
+        .bytes("cursor")
+        .map(<[u8]>::trim_ascii)
+        .filter(|token| !token.is_empty())
+        .map(Cursor::decode);
     let cursor = cursor.transpose().map_err(|error| {
         bad_parameter(
             "cursor",

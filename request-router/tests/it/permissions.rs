@@ -113,7 +113,7 @@ const ROUTES: [(&str, &str, Needed); 77] = [
 /// An effect that depends on more than its route: method, target, headers, and the needed scopes.
 type Effect = (&'static str, &'static str, &'static [(&'static str, &'static str)], Needed);
 
-const EFFECTS: [Effect; 12] = [
+const EFFECTS: [Effect; 13] = [
     ("PUT", "/v1/kv/b/k?return_body", &[], &[Scope::Write, Scope::Read]),
     ("PUT", "/v1/kv/b/k?return_body=false", &[], WRITE),
     ("PUT", "/v1/kv/b/k", &[("if-none-match", "*")], &[Scope::Write, Scope::Read]),
@@ -122,6 +122,7 @@ const EFFECTS: [Effect; 12] = [
     ("POST", "/v1/kv/b", &[("if-none-match", "*")], &[Scope::Write, Scope::Read]),
     ("GET", "/v1/kv/b/k?explain", &[], &[Scope::Read, Scope::Admin]),
     ("GET", "/v1/kv/b?details", &[], &[Scope::List, Scope::Read]),
+    ("GET", "/v1/kv/b?values", &[], &[Scope::List, Scope::Read]),
     ("GET", "/v1/kv/b/k?watch", &[], READ),
     ("GET", "/v1/ring/preference?bucket=b&key=k", &[], READ),
     ("HEAD", "/v1/cluster/plan", &[], ADMIN),

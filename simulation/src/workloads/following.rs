@@ -2,7 +2,7 @@
 //! each of its reads to a random coordinator, so all three may see different rings and properties.
 //!
 //! In the end every copy must equal its bucket. A cursor may expire only if its consumer has not caught up
-//! for `feed_s`, the feed was enabled twice, or indexes were damaged.
+//! for `feed_s`, or the feed was enabled twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -313,7 +313,6 @@ impl World {
             PollError::Expired(Expiry::FeedChanged) => {
                 self.consumers.iter().any(|it| it.bucket == bucket && it.enablings > 1)
             }
-            PollError::Expired(Expiry::Rewound) => self.config.damaged_feeds,
             _ => false,
         };
         if !is_expected {

@@ -107,6 +107,7 @@ pub(super) struct Walks {
     /// Rises with each change of this row.
     pub(super) revision: u64,
     pub(super) owners: u8,
+    pub(super) is_lww: bool,
     pub(super) walked: PartitionSet,
     pub(super) walking: PartitionSet,
     /// The last key of the current walk; empty at its beginning.
@@ -119,6 +120,7 @@ impl Form for Walks {
     fn write(&self, out: &mut Writer) {
         out.varint(self.revision);
         out.u8(self.owners);
+        out.u8(self.is_lww.into());
         out.bytes(self.walked.to_string().as_bytes());
         out.bytes(self.walking.to_string().as_bytes());
         out.bytes(&self.after);
@@ -131,6 +133,7 @@ impl Form for Walks {
         Ok(Self {
             revision: from.varint()?,
             owners: from.u8()?,
+            is_lww: from.u8()? != 0,
             walked: set(from)?,
             walking: set(from)?,
             after: from.bytes(KEY_BYTES_MAX, "key")?,

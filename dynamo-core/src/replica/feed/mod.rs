@@ -6,7 +6,7 @@
 //!   the same commit. So does an expiry, once all hosts see it.
 //! - A partition counts for polls only after a *walk* has moved all its rows. That follows when the feed
 //!   is enabled, the partition becomes held, or the number of owners falls: earlier reads may have
-//!   missed what only this replica has.
+//!   missed what only this replica has. Another reconciliation changes what reads show, so it starts one too.
 //! - Numbers may be given out again after a crash or a restore, but only in another *run*. One begins with
 //!   the first change after the file is opened.
 //! - A dead record stays until its last row is older than any valid cursor.
@@ -27,7 +27,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use self::form::{Change, Entry, Form, Head, Runs, Walks};
 use crate::key::{Bucket, ObjectKey};
 use crate::limits::FEED_RUNS_MAX;
-use crate::requests::feed::message::Layout;
+use crate::requests::feed::message::{INDEX_BITS, Layout};
 use crate::time::WallMs;
 use crate::versions::apply::shed::SHED_DELAY;
 use crate::versions::crdt::visible::expiries;
@@ -128,9 +128,9 @@ impl<T: Table> Index<'_, T> {
         (object, record): (&ObjectKey, &Record),
         now: WallMs,
     ) -> IndexResult<bool, T> {
-        let is_walked = self.walks()?.is_some_and(|Walks { owners, walked, .. }| {
-            owners == layout.owners && walked.contains(walked.partitions().of(object.position()))
-        });
+        let is_walked = self.walks()?.filter(|walks| walks.are_for(layout)).is_some_and(
+            |Walks { walked, .. }| walked.contains(walked.partitions().of(object.position())),
+        );
         let is_recent = |Entry { at, .. }| {
             now.since(at) <= layout.feed.retention() || next_expiry(record, at).is_some()
         };
@@ -204,7 +204,8 @@ impl<T: TableMut> Index<'_, T> {
             runs.0.insert(0, (head.run, head.number));
             runs.0.truncate(FEED_RUNS_MAX);
             self.save(&[], &runs)?;
-            head = now.begin_run(head.number);
+            let next = now.begin_run(head.number);
+            head = Head { run: head.run & INDEX_BITS | next.run & !INDEX_BITS, ..next };
         }
         head.number += 1;
         self.save(&[], &head).map(|()| Some(head.number))

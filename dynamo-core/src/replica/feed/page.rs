@@ -20,8 +20,10 @@ impl<T: Table> Index<'_, T> {
         let (Some(before), Some(head), Some(after)) = (before, head, after) else {
             return Ok(None);
         };
-        let owners = request.layout.owners;
-        if duty.layout != request.layout || before.owners != owners || after.owners != owners {
+        if duty.layout != request.layout
+            || !before.are_for(duty.layout)
+            || !after.are_for(duty.layout)
+        {
             return Ok(None);
         }
         let start = request.after.map_or(Ok(Some(0)), |position| self.resume(position, head))?;

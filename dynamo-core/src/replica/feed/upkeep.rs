@@ -92,15 +92,20 @@ impl Walks {
         Self {
             revision,
             owners: duty.layout.owners,
+            is_lww: duty.layout.is_lww,
             walked: PartitionSet::empty(duty.held.partitions()),
             walking: duty.held.clone(),
             after: Bytes::new(),
         }
     }
 
+    pub(super) fn are_for(&self, layout: Layout) -> bool {
+        (self.owners, self.is_lww) == (layout.owners, layout.is_lww)
+    }
+
     fn next_step(self, duty: &Duty) -> Option<Step> {
         let owners = duty.layout.owners;
-        let next = if owners < self.owners {
+        let next = if owners < self.owners || duty.layout.is_lww != self.is_lww {
             Self::begin(duty, self.revision)
         } else if owners > self.owners {
             Self { owners, ..self }

@@ -11,6 +11,7 @@ use crate::key::Bucket;
 use crate::limits::FEED_SHARDS_MAX;
 use crate::membership::cluster_view::ClusterView;
 use crate::membership::registers::Feed;
+use crate::params::Reconciliation;
 use crate::ring::PartitionSet;
 use crate::time::WallMs;
 use crate::wire::key_text;
@@ -19,19 +20,25 @@ use crate::wire::key_text;
 /// [`Layout`], refuses with 503 `not_ready`.
 pub const FEED_PAGE_PATH: &str = "/v1/feed/page";
 
+/// The bits that all runs of one index share. They tell an index that was restored from a new one.
+pub const INDEX_BITS: u64 = u64::MAX << 40;
+
 /// What all hosts that take part in a poll must agree on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layout {
     pub feed: Feed,
     /// The bucket's N, or the size of a smaller ring.
     pub owners: u8,
+    /// It decides what a read shows of the same record.
+    pub is_lww: bool,
 }
 
 impl Layout {
     /// `None` if the bucket has no feed.
     pub fn of(view: &ClusterView, bucket: &Bucket) -> Option<Self> {
         let hosts = u8::try_from(view.ring().nodes().len()).unwrap_or(u8::MAX);
-        Some(Self { feed: view.feed(bucket)?, owners: view.bucket(bucket).n.min(hosts) })
+        let is_lww = view.bucket(bucket).reconciliation == Reconciliation::Lww;
+        Some(Self { feed: view.feed(bucket)?, owners: view.bucket(bucket).n.min(hosts), is_lww })
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::cursor::{Cursor, bucket_hash, node_hash};
-use super::message::{FeedPage, FeedRequest, Layout, Position, Shard};
+use super::message::{FeedPage, FeedRequest, INDEX_BITS, Layout, Position, Shard};
 use super::select::select;
 use crate::cluster_version::Format;
 use crate::id::NodeId;
@@ -61,7 +61,9 @@ pub enum Expiry {
     OtherCluster,
     #[error("feed_s has changed since the cursor was made")]
     FeedChanged,
-    #[error("all replicas of a partition were restored or rebuilt since the cursor was made")]
+    #[error(
+        "all replicas of a partition have gone back to an earlier state since the cursor was made"
+    )]
     Rewound,
 }
 
@@ -199,16 +201,29 @@ impl Poll {
         if !self.is_covered() {
             return Err(PollError::Unavailable(self.refusal()));
         }
-        let walked = |is_rewound| {
-            let pages = self.pages.values().filter(move |page| page.is_rewound == is_rewound);
-            pages.map(|page| &page.walked)
-        };
-        let is_remembered = |partition| walked(false).any(|set| set.contains(partition));
-        if !walked(true).flat_map(|set| set.iter()).all(is_remembered) {
-            return Err(PollError::Expired(Expiry::Rewound));
-        }
+        self.check_restores()?;
         let keys = select(&self.pages.values().collect::<Vec<_>>(), self.limit).into_iter();
         Ok(keys.filter_map(|key| ObjectKey::new(self.bucket.clone(), key.clone()).ok()).collect())
+    }
+
+    /// Fails if a partition may have lost writes that the consumer has: a store was restored, and no other
+    /// remembers its position. A rebuilt store has copied the others, and just repeats its keys.
+    fn check_restores(&self) -> Result<(), PollError> {
+        let restored = self.pages.iter().filter(|(node, page)| {
+            let known = self.cursor.positions.get(&node_hash(**node));
+            page.is_rewound && known.is_some_and(|it| (it.run ^ page.end.run) & INDEX_BITS == 0)
+        });
+        let is_remembered = |partition| {
+            self.pages.values().any(|page| !page.is_rewound && page.walked.contains(partition))
+        };
+        if restored.flat_map(|(_, page)| page.walked.iter()).all(is_remembered) {
+            Ok(())
+        } else if self.pages.len() < self.cover.nodes().count() {
+            let got = self.cover.least();
+            Err(PollError::Unavailable(Refusal { reason: NoPage::Silent, required: got + 1, got }))
+        } else {
+            Err(PollError::Expired(Expiry::Rewound))
+        }
     }
 
     /// The `r` and `pr` of the reads, whatever the bucket's are.

@@ -29,7 +29,9 @@ pub enum CursorError {
     #[error("it is from a listing in the other direction; give the same `reverse` for every page")]
     Direction,
     /// A cursor of another release.
-    #[error("this release does not read cursors of version {0}; start the listing again")]
+    #[error(
+        "it is not from a listing, or from a newer release (version {0}); start the listing again"
+    )]
     Version(u8),
 }
 

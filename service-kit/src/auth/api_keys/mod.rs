@@ -396,7 +396,10 @@ impl ApiKeys {
     pub fn forbidden(&self, principal: &Principal, scope: Scope) -> Problem {
         self.count("forbidden");
         tracing::debug!(key = %principal.id, %scope, "a request was not permitted");
-        Problem::new(ErrorCode::Forbidden, format!("the API key does not permit '{scope}' here"))
+        Problem::new(
+            ErrorCode::Forbidden,
+            format!("the API key does not permit '{scope}' here; check its scopes and buckets"),
+        )
     }
 
     /// The refusal of credentials in a URL, because logs and histories keep URLs.

@@ -14,7 +14,8 @@ use crate::engine::memory::MemoryEngine;
 use crate::store::StoreError;
 use crate::store::tables::FEED;
 
-const LAYOUT: Layout = Layout { feed: Feed { stamp: Hlc(1), seconds: 600 }, owners: 3 };
+const LAYOUT: Layout =
+    Layout { feed: Feed { stamp: Hlc(1), seconds: 600 }, owners: 3, is_lww: false };
 
 struct Followed {
     store: Store,

@@ -55,7 +55,7 @@ struct ListQuery {
     /// `read` too.
     details: Option<bool>,
     /// Also give the values, instead of `details`. That has the same cost and scope. A page then ends at
-    /// 8 MiB. As NDJSON, each line is an `Entry`.
+    /// 1 MiB. As NDJSON, each line is an `Entry`.
     values: Option<bool>,
     /// List the same keys from the greatest to the least.
     reverse: Option<bool>,
