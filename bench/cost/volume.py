@@ -86,7 +86,7 @@ def measure_peer(system: System, hosts: list[str], iops: int, seconds: float) ->
         measure(f"{system.name}: login", volumes, lambda time: system.load(Row("new", 64), time), seconds)
 
 
-def measure_atoll(cluster: Atoll, iops: int, seconds: float) -> None:
+def measure_atoll(cluster: Atoll, iops: int, seconds: float, has_feed: bool) -> None:
     """All rows, and the rebuild."""
     with contextlib.ExitStack() as stack:
         volumes = Volumes(stack, [cluster.folder / f"volume-{host}" for host in (1, 2, 3)])
@@ -98,7 +98,7 @@ def measure_atoll(cluster: Atoll, iops: int, seconds: float) -> None:
             storage.symlink_to(shutil.move(storage, cluster.folder / f"volume-{host}"))
             cluster.command("start", str(host))
         eventually("the cluster is healthy", lambda: run(cluster, "health", "--strict").returncode == 0)
-        run(cluster, "bucket", "set", "cost", "--delete-wins", "--ttl-s", "1d").check_returncode()
+        run(cluster, "bucket", "set", "cost", "--delete-wins", "--ttl-s", "1d", *["--feed-s=1d"] * has_feed).check_returncode()
         cluster.preload(SESSIONS)
         volumes.limit(iops)
         rate = measure("atoll: save", volumes, lambda time: cluster.load_at_random("PUT", SESSIONS, time), seconds)
@@ -137,6 +137,7 @@ def main() -> None:
     parser.add_argument("--systems", nargs="+", choices=("atoll", "cassandra", "valkey"), default=["atoll", "cassandra", "valkey"])
     parser.add_argument("--iops", type=int, default=500, help="writes a second of each volume")
     parser.add_argument("--seconds", type=int, default=60, help="of each load")
+    parser.add_argument("--feed", action="store_true", help="give Atoll's bucket a change feed")
     args = parser.parse_args()
     if not os.access(CGROUPS, os.W_OK):
         parser.error(f"this benchmark needs root and {CGROUPS}")
@@ -148,7 +149,7 @@ def main() -> None:
         if "valkey" in args.systems:
             measure_peer(Valkey(valkey_programs(), folder / "valkey"), ["0", "1", "2"], args.iops, args.seconds)
         if "atoll" in args.systems:
-            measure_atoll(Atoll(args.atoll.resolve(), folder / "atoll"), args.iops, args.seconds)
+            measure_atoll(Atoll(args.atoll.resolve(), folder / "atoll"), args.iops, args.seconds, args.feed)
 
 
 if __name__ == "__main__":

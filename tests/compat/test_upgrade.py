@@ -210,12 +210,14 @@ def test_finalization(early_binary, old_binary, binary):
             is_refused(hosts, new, "host-3 runs an older release (request-router)")
             hosts.change(3, new)
         assert "upgrade finalize" in command(hosts, new, "bucket", "set", "web", "--touch-interval-s", "10m").stderr
+        assert "upgrade finalize" in command(hosts, new, "bucket", "set", "web", "--feed-s", "1d").stderr
+        assert "upgrade finalize" in command(hosts, new, "feed", "web", "--once").stderr
         early_host_is_no_peer(hosts, early, new)
         hosts.change(3, new)
         with under_load(hosts, 3, "finalized"):
             done = eventually("finalized", lambda: command(hosts, new, "upgrade", "finalize", "--yes", "--json").stdout)
             assert json.loads(done) == {"cluster_version": 4, "changed": True}
-        hosts.atoll("bucket", "set", "web", "--touch-interval-s", "10m")
+        hosts.atoll("bucket", "set", "web", "--touch-interval-s", "10m", "--feed-s", "1d")
         for release in (early, old):
             older_client_works(hosts, release)
         release_is_refused(hosts, old, new)

@@ -30,6 +30,7 @@ def happen(lab: Lab) -> str:
     with Traffic(cluster) as load:
         load.progress("all is well")
         provoke(cluster)
+        cluster.command("bucket", "set", "followed", "--feed-s", "1d")
         cluster.command("keys", "new", "expiring", "--scope", "read", "--expires", "90d")
         cluster.command("dev", "stop", "3", "--kill")
         load.progress("host 3 is dead", 60)
@@ -46,6 +47,7 @@ def happen(lab: Lab) -> str:
         cluster.command("join", f"host-{JOINED}", "--yes", "--wait")
         load.progress("host 4 has joined")
         cluster.command("backup", "--out", cluster.folder / "backups", "--hints-wait-s", 0)
+        cluster.command("feed", "followed", "--once")
         cluster.command("repair", "--wait")
         load.progress("replicas are compared", 60)
         turns = load.done

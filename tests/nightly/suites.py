@@ -68,6 +68,7 @@ NIGHTLY = [
     [
         Suite("sim", f"ATOLL_SIM_SEEDS=1000 {SIMULATION} invariants regions", 60),
         Suite("aged-sim", f"ATOLL_SIM_SEED=0 {THREE_YEARS} aged_runs_show", 60),
+        system("feed", 40),
         properties("properties", 4, 40),
         Suite("fuzz", f"nice -n 19 {PYTEST} -m fuzz --set=seconds=30", 30, is_search=True),
         Suite("search", f"ATOLL_SIM_BASE={secrets.randbelow(10**9)} ATOLL_SIM_SECONDS=300 {SIMULATION} --ignored --nocapture", 15, is_search=True),
