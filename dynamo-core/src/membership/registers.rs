@@ -97,6 +97,11 @@ pub struct BucketEntry {
 }
 
 impl BucketEntry {
+    /// The properties, if any of them was set. A feed outlasts a reset in another region.
+    pub fn custom_props(&self, defaults: BucketProps) -> Option<BucketProps> {
+        self.props.or(self.feed.map(|_| defaults))
+    }
+
     /// An entry without properties.
     pub fn empty(stamp: WriteStamp) -> Self {
         Self {

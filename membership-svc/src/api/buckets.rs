@@ -27,8 +27,9 @@ pub async fn list(
     let view = state.agent.view();
     let defaults = view.fold().map(|fold| fold.defaults).ok_or_else(not_founded)?;
     let own = view.registers().buckets.iter();
-    let buckets: BTreeMap<String, BucketProps> =
-        own.filter_map(|(name, entry)| Some((name.clone(), entry.props?))).collect();
+    let buckets: BTreeMap<String, BucketProps> = own
+        .filter_map(|(name, entry)| Some((name.clone(), entry.custom_props(defaults)?)))
+        .collect();
     Ok(Json(BucketsDocument { defaults, buckets }))
 }
 
@@ -133,7 +134,7 @@ fn document(state: &ApiState, bucket: &Bucket) -> Result<BucketDocument, Problem
     warnings.extend(buckets::replacement_warning(view, &props).filter(|_| state.replaces_itself));
     Ok(BucketDocument {
         bucket: bucket.to_string(),
-        own: entry.is_some_and(|entry| entry.props.is_some()),
+        own: entry.is_some_and(|entry| entry.custom_props(props).is_some()),
         props,
         regions: view.registers().regions(bucket.as_str()),
         delete_wins,

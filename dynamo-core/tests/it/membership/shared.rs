@@ -217,6 +217,9 @@ fn a_feed_stays_in_its_region_and_keeps_its_stamp() {
     assert_eq!(sync(&mut sites), [Some(feed), None]);
     change(&mut sites[1], |v| buckets::set(v, &bucket, None, WALL).unwrap());
     assert_eq!(sync(&mut sites), [Some(feed), None]);
+    let listed =
+        |site: &Membership| site.registers().buckets["b"].custom_props(BucketProps::default());
+    assert_eq!(sites.each_ref().map(listed), [Some(BucketProps::default()), None]);
     change(&mut sites[0], |v| set(v, 0, Some(700)).unwrap());
     assert!(sync(&mut sites)[0].unwrap().stamp > feed.stamp);
     change(&mut sites[0], |v| buckets::set(v, &bucket, None, WALL).unwrap());
