@@ -2,6 +2,7 @@ package atoll
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,6 +17,9 @@ import (
 	"time"
 )
 
+// errLeftQueue ends an attempt whose endpoint has failed while it was waiting for a slot.
+var errLeftQueue = errors.New("another endpoint is healthier")
+
 // attempt is one HTTP request to one endpoint.
 type attempt struct {
 	endpoint *endpoint
@@ -23,6 +27,8 @@ type attempt struct {
 	header   http.Header
 	deadline time.Time
 	cancel   context.CancelFunc
+	// wasAvoided is true if the endpoint was chosen although it had failed.
+	wasAvoided bool
 	// isOverdue belongs to the goroutine of the call.
 	isOverdue bool
 
@@ -71,6 +77,10 @@ func (c *Client) exchange(ctx context.Context, r *request, a *attempt) (response
 		if ctx.Err() != nil || time.Until(a.deadline) <= 0 {
 			// The slot came too late. The call is about to end.
 			return response{}, context.DeadlineExceeded
+		}
+		// The slots of a frozen router become free when its calls have succeeded elsewhere.
+		if !a.wasAvoided && c.regions.isAvoided(a.endpoint) {
+			return response{}, errLeftQueue
 		}
 	}
 	now := time.Now()
@@ -156,7 +166,7 @@ func classify(r *request, a *attempt, parse func(response) error) *failure {
 			return f
 		}
 	}
-	if parse(a.response) != nil {
+	if cmp.Or(a.response.header.Get("Content-Encoding"), "identity") != "identity" || parse(a.response) != nil {
 		// The parser's error may quote a value, so it is left out.
 		err := newError(ErrBadAnswer, "the response of %s is not from an Atoll router (status %d)", a.endpoint.base, status)
 		err.Outcome = unknownIf(r.isWrite)

@@ -33,7 +33,7 @@ func (b *Bucket) Get(ctx context.Context, key string, options ...Option) (Object
 	return object, err.orNil()
 }
 
-// Put stores a []byte or a string verbatim, and any other value as JSON. The value replaces the versions
+// Put stores a []byte or a string verbatim, and any other value as encoding/json does. The value replaces the versions
 // of [WithCausalContext]. It becomes a sibling of all others, unless the bucket is last-write-wins.
 func (b *Bucket) Put(ctx context.Context, key string, value any, options ...Option) (WriteResult, error) {
 	r := objectRequest(forPut, http.MethodPut, b.name, key, options)
@@ -82,7 +82,8 @@ const (
 // An error of merge is returned unchanged. The expiry is kept unless there is a TTL, but the metadata is not.
 //
 // Update is not atomic: concurrent updates become siblings, and equal ones collapse, so count with
-// [Increment] instead. It refuses a CRDT with [ErrWrongType].
+// [Increment] instead. It refuses a CRDT with [ErrWrongType]. After [ErrOutcomeUnknown] it is not retryable,
+// because merge could be applied twice.
 func (b *Bucket) Update(ctx context.Context, key string, merge MergeFunc, options ...Option) (WriteResult, error) {
 	if err := newRequest(forUpdate, "", "", options).err; err != nil {
 		return WriteResult{}, err
@@ -100,6 +101,9 @@ func (b *Bucket) Update(ctx context.Context, key string, merge MergeFunc, option
 			return WriteResult{}, err
 		}
 		result, err := b.replace(ctx, key, read, value, options)
+		if failed := new(Error); errors.As(err, &failed) {
+			failed.Retryable, failed.IdempotencyKey = failed.Retryable && failed.Outcome == NotApplied, ""
+		}
 		isConflict := errors.Is(err, ErrConflict) || errors.Is(err, ErrTooManySiblings)
 		// After an unknown outcome, another round could apply merge twice.
 		if !isConflict || errors.Is(err, ErrOutcomeUnknown) || round == maxUpdateRounds {

@@ -99,6 +99,9 @@ func (c *call) run(ctx context.Context) *Error {
 	for {
 		select {
 		case a := <-c.finished:
+			if a.err == errLeftQueue {
+				c.requeue(ctx, a)
+			}
 			// An attempt that was canceled or never left the queue says nothing about its endpoint.
 			isResult := a.err == nil || ctx.Err() == nil && a.startedAt.Load() != nil
 			if isResult && slices.Contains(c.open, a) && c.finish(a) {
@@ -200,6 +203,7 @@ func (c *call) start(ctx context.Context) {
 	}
 	i := slices.IndexFunc(c.route, c.isFree)
 	a := &attempt{endpoint: c.route[i], header: http.Header{}, deadline: c.deadline, done: make(chan struct{})}
+	a.wasAvoided = c.client.regions.isAvoided(a.endpoint)
 	c.route = slices.Concat(c.route[i+1:], c.route[:i+1])
 	if c.request.isWrite && (c.request.isRepeated || c.maybeApplied || len(c.open) > 0) {
 		a.header.Set(headerRepeated, "true")
@@ -223,6 +227,16 @@ func (c *call) start(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}()
+}
+
+// requeue moves an unsent attempt to the next endpoint. That needs no budget, and counts as the same attempt.
+func (c *call) requeue(ctx context.Context, a *attempt) {
+	if i := slices.Index(c.open, a); i >= 0 {
+		c.open, c.count = slices.Delete(c.open, i, i+1), c.count-1
+		if c.final == nil && !c.isBackingOff {
+			c.start(ctx)
+		}
+	}
 }
 
 // untilOverdue is the least time until the attempt counts as unanswered. Time in the queue does not count.

@@ -50,6 +50,7 @@ func Drop(fields ...string) Change { return MapChange{Drop: fields} }
 func (c scalarChange) document(*request) map[string]any { return map[string]any{c.operation: c.value} }
 
 func (c SetChange) document(r *request) map[string]any {
+	r.checkRemoval(len(c.Remove) > 0)
 	document := map[string]any{}
 	// Even an empty "add" creates an absent set, so a removal has none.
 	if c.Add != nil {
@@ -71,6 +72,7 @@ func (f Fields) document(r *request) map[string]any {
 }
 
 func (c MapChange) document(r *request) map[string]any {
+	r.checkRemoval(len(c.Drop) > 0)
 	document := map[string]any{}
 	if c.Update != nil {
 		document = c.Update.document(r)

@@ -41,6 +41,7 @@ type Config struct {
 	Timeout time.Duration
 	// HTTPClient replaces the default client, and excludes CAFile and TLS. Its Timeout and
 	// CheckRedirect are ignored. Its transport should not retry; see [NewTransport].
+	// It sees the header "idempotency-key" in lower case, which keeps net/http from retrying.
 	HTTPClient *http.Client
 }
 
@@ -61,7 +62,7 @@ type Client struct {
 
 // New checks the configuration and returns a client. It sends nothing.
 func New(config Config) (*Client, error) {
-	c := &Client{timeout: cmp.Or(config.Timeout, defaultTimeout), header: http.Header{"User-Agent": {"atoll-client-go"}}}
+	c := &Client{timeout: cmp.Or(config.Timeout, defaultTimeout), header: http.Header{"User-Agent": {"atoll-client-go"}, "Accept-Encoding": {"identity"}}}
 	if key := strings.TrimSpace(config.APIKey); key != "" {
 		c.header.Set("Authorization", "Bearer "+key)
 	}

@@ -118,6 +118,40 @@ func TestCallsQueueBeyondTheLimitUntilClose(t *testing.T) {
 	until(t, func() bool { return runtime.NumGoroutine() <= goroutines })
 }
 
+func TestQueuedCallsLeaveAFrozenRouter(t *testing.T) {
+	var firstAttempts atomic.Int32
+	frozen := serve(t, func(_ int32, _ http.ResponseWriter, r *http.Request) {
+		if r.Header.Get(headerHedge) == "" {
+			firstAttempts.Add(1)
+		}
+		<-r.Context().Done()
+	})
+	healthy := serve(t, func(int32, http.ResponseWriter, *http.Request) {})
+	b, errs := connect(t, Config{Endpoints: append(frozen, healthy...), Timeout: maxTimeout}).Bucket("b"), make(chan error, 4*maxInFlight)
+	for range cap(errs) {
+		go func() { errs <- errOf(b.Get(t.Context(), "k")) }()
+	}
+	for range cap(errs) {
+		check(t, <-errs)
+	}
+	equal(t, firstAttempts.Load() < 2*maxInFlight, true)
+}
+
+func TestCompressedResponseIsNoValue(t *testing.T) {
+	endpoints := serve(t, func(_ int32, w http.ResponseWriter, _ *http.Request) { w.Header().Set("Content-Encoding", "gzip") })
+	fails(t, errOf(connect(t, Config{Endpoints: endpoints}).Bucket("b").Get(t.Context(), "k")), ErrBadAnswer, NotApplied)
+}
+
+func TestUpdateIsNotRetryableAfterAnUnknownOutcome(t *testing.T) {
+	b := connect(t, Config{Endpoints: serve(t, func(_ int32, w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPut {
+			w.WriteHeader(http.StatusBadGateway)
+		}
+	})}).Bucket("b")
+	err := errOf(b.Update(t.Context(), "k", func([]Version) (any, error) { return "v", nil }))
+	equal(t, fails(t, err, ErrOutcomeUnknown, Unknown).Retryable, false)
+}
+
 func TestUpdateMergesAgainUnlessItsWriteMayHaveBeenApplied(t *testing.T) {
 	b := connect(t, Config{Endpoints: serve(t, func(number int32, w http.ResponseWriter, r *http.Request) {
 		if number == 4 {
@@ -161,6 +195,10 @@ func TestInvalidArgumentsAreRefusedWithoutShowingSecrets(t *testing.T) {
 	errs := []error{
 		errOf(b.Get(ctx, "")), errOf(b.Put(ctx, "k", nil)), errOf(b.Put(ctx, "k", Increment(1))), errOf(b.Put(ctx, "k", func() {})),
 		b.Change(ctx, "k", Fields{"a": nil}), b.Change(ctx, "k", Add("secret\xff")), errOf(b.Update(ctx, "k", nil, IfAbsent())),
+		errOf(b.Put(ctx, "k", Version{})), errOf(b.Put(ctx, "k", strings.NewReader("secret"))), errOf(b.Put(ctx, "k", DeleteValue)),
+		errOf(b.Put(ctx, "k", (*int)(nil))), errOf(b.Put(ctx, "k", map[string]Change{"n": Increment(1)})),
+		errOf(b.Delete(ctx, "k", WithCausalContext(""))), errOf(b.client.Batch(ctx, []Op{OpDelete("b", "k", WithCausalContext(""))})),
+		b.Change(ctx, "k", Fields{"a": Remove("x")}, WithCausalContext("")), b.Change(ctx, "k", Drop("x"), WithCausalContext("")),
 		errOf(collect(b.Watch(ctx, "k", WithTimeout(time.Second)))),
 		errOf(b.client.Batch(ctx, []Op{OpGet("b", "secret"), OpDelete("b", "secret")})),
 		errOf(b.client.Batch(ctx, []Op{OpPut("b", "k", 1, IfAbsent())})), errOf(b.client.Batch(ctx, []Op{{}})),

@@ -28,6 +28,7 @@ const (
 	ErrUnauthorized       Code = "unauthorized"        // The API key is missing or invalid.
 	ErrForbidden          Code = "forbidden"           // The API key lacks a scope or the bucket.
 	ErrOverloaded         Code = "overloaded"          // The cluster is too busy.
+	ErrAbsenceUnconfirmed Code = "absence_unconfirmed" // Too few replicas responded to tell that a key is absent.
 	ErrQuorumUnavailable  Code = "quorum_unavailable"  // Too few replicas responded.
 )
 
@@ -112,7 +113,7 @@ func (e *Error) orNil() error {
 // mayBeOutage is true for the errors of a router that has not yet noticed an outage of its region.
 func (e *Error) mayBeOutage() bool {
 	switch e.Code {
-	case ErrQuorumUnavailable, "absence_unconfirmed", "store_unavailable", "not_ready":
+	case ErrQuorumUnavailable, ErrAbsenceUnconfirmed, "store_unavailable", "not_ready":
 		return true
 	}
 	return false

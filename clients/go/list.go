@@ -35,6 +35,9 @@ type pageJSON struct {
 
 // List yields the keys with a prefix, which may be empty, in byte order. It fetches pages as they are needed,
 // and is not a snapshot. An error ends it; continue from the last key with [WithStart], or [WithEnd] in reverse.
+//
+// A page is tried up to four times, each with the full timeout, so limit a listing with its context. It needs a read
+// quorum for all keys: with two hosts down, use WithR(One), which may miss recent writes.
 func (b *Bucket) List(ctx context.Context, prefix string, options ...Option) iter.Seq2[string, error] {
 	return list(ctx, b.client, b.listRequest(prefix, options), func(page pageJSON) ([]string, error) {
 		return convertAll(page.Keys, url.PathUnescape)

@@ -79,10 +79,14 @@ func headerOption(name string, kinds callKind, header, value string) Option {
 	}}
 }
 
-// WithCausalContext passes the Context of a read, which may be empty. A put or delete replaces exactly
+// WithCausalContext passes the Context of a read. A put or delete replaces exactly
 // the versions that were read, a change removes or assigns only what was read, and a watch starts after it.
+// An absent key can have an empty Context. That counts as none, but a delete, [Remove] or [Drop] refuses it.
 func WithCausalContext(causalContext string) Option {
 	kinds := (forWrites | forWriteOps | forWatch) &^ (forTouch | forOpTouch)
+	if causalContext == "" {
+		return Option{"WithCausalContext", kinds, func(r *request) { r.hasEmptyContext = true }}
+	}
 	return headerOption("WithCausalContext", kinds, headerContext, causalContext)
 }
 
@@ -175,7 +179,7 @@ func WithDurability(d Durability) Option {
 // WithNotFoundOK lets a get report a key as absent even if too few replicas confirm that.
 func WithNotFoundOK() Option { return queryOption("WithNotFoundOK", forGet, "notfound_ok", "true") }
 
-// WithTimeout overrides [Config.Timeout], except in a watch. It applies to each page of a listing or feed,
+// WithTimeout overrides [Config.Timeout], except in a watch. It applies to each try for a page of a listing or feed,
 // each request of a batch, and each read and write of an update.
 func WithTimeout(timeout time.Duration) Option {
 	return Option{"WithTimeout", forGet | forWrites | forUpdate | forList | forFeed | forBatch, func(r *request) {

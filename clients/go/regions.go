@@ -139,6 +139,14 @@ func (r *region) noteRefusal(e *endpoint) {
 	}
 }
 
+// isAvoided is true if the endpoint has failed, and another of its region has not.
+func (rs *regions) isAvoided(e *endpoint) bool {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	isHealthy := func(e *endpoint) bool { return !time.Now().Before(e.avoidUntil) }
+	return !isHealthy(e) && slices.ContainsFunc(e.region.endpoints, isHealthy)
+}
+
 func (rs *regions) of(t target) []*region {
 	if t.region == nil {
 		return rs.all

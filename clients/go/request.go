@@ -5,9 +5,11 @@ import (
 	"cmp"
 	"crypto/rand"
 	"encoding/json"
+	"io"
 	"maps"
 	"net/http"
 	"net/url"
+	"reflect"
 	"regexp"
 	"strconv"
 	"strings"
@@ -44,6 +46,8 @@ type request struct {
 	isRepeated bool
 	// mayBeAbsent is true if not_found is a result.
 	mayBeAbsent bool
+	// hasEmptyContext is true if the caller has passed the causal context of a read that found nothing.
+	hasEmptyContext bool
 
 	// err is the first invalid argument. Such a request is never sent.
 	err *Error
@@ -60,6 +64,7 @@ func newRequest(kind callKind, method, path string, options []Option) *request {
 		}
 	}
 	r.fail(checkHeader(r.header))
+	r.checkRemoval(kind&(forDelete|forOpDelete) != 0)
 	// A change looks for an earlier call anyway. A counter remembers only a few retries, which first attempts must not displace.
 	r.isRepeated = r.idempotencyKey != "" && kind&(forChange|forOpChange) == 0
 	if r.isWrite && r.idempotencyKey == "" {
@@ -69,6 +74,13 @@ func newRequest(kind callKind, method, path string, options []Option) *request {
 }
 
 func (r *request) fail(err *Error) { r.err = cmp.Or(r.err, err) }
+
+// checkRemoval refuses a removal that would go out without a context, and so remove what the caller has not read.
+func (r *request) checkRemoval(removes bool) {
+	if removes && r.hasEmptyContext {
+		r.fail(invalid("the causal context is empty: the read found nothing to remove"))
+	}
+}
 
 // withQuery returns a copy with a parameter set.
 func (r *request) withQuery(name, value string) *request {
@@ -80,11 +92,14 @@ func (r *request) withQuery(name, value string) *request {
 
 func (r *request) setValue(value any) {
 	contentType := "application/json"
-	switch value := value.(type) {
-	case nil:
+	if v := reflect.ValueOf(value); value == nil || v.Kind() == reflect.Pointer && v.IsNil() {
 		r.fail(invalid("the value is nil"))
-	case Change:
+	}
+	switch value := value.(type) {
+	case Change, map[string]Change:
 		r.fail(invalid("a change is not a value: send it with Change"))
+	case io.Reader, Version, *Version, []Version, Object, *Object, Entry, *Entry, UpdateAction:
+		r.fail(invalid("the JSON of a %T is not its content: pass the bytes or the decoded value", value))
 	case []byte:
 		// An abandoned attempt may read the body after the call has returned.
 		r.body, contentType = bytes.Clone(value), "application/octet-stream"
