@@ -46,19 +46,11 @@ COPY ${BIN_DIR}/atoll ${BIN_DIR}/membership-svc ${BIN_DIR}/storage-node ${BIN_DI
 FROM ${RUST_IMAGE} AS builder
 WORKDIR /src
 COPY . .
-# A static binary brings its own C library. The explicit target keeps build scripts dynamic, which the
-# compiler's plugins need. Where docker/make-profile has been run, the compiler knows what a cluster spends its time in.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    target="$(rustc --print host-tuple)" \
-    && profile="$PWD/docker/atoll.profdata" \
-    && if [ -e "$profile" ]; then profile="-C profile-use=$profile"; else profile=; fi \
-    && RUSTFLAGS="-C target-feature=+crt-static $profile" \
-       cargo build --profile dist --locked --target "$target" -p atoll-cli \
-         -p membership-svc -p storage-node -p request-router -p anti-entropy-worker --bins \
-    && for bin in atoll membership-svc storage-node request-router anti-entropy-worker; do \
-         install -D -s "target/$target/dist/$bin" "/out/$bin" || exit 1; \
-       done \
+    RUSTFLAGS="-C target-feature=+crt-static" \
+       docker/compile atoll membership-svc storage-node request-router anti-entropy-worker >/tmp/binaries \
+    && xargs install -D -s -t /out </tmp/binaries \
     && /out/atoll version
 
 FROM base AS runtime

@@ -33,6 +33,8 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/setup
+      - run: rustup component add llvm-tools
+      - run: .ci/release profile
       - run: .ci/release packages
       - uses: actions/upload-artifact@v6
         with:
@@ -75,6 +77,8 @@ jobs:
           registry: ghcr.io
           username: ${{ github.actor }}
           password: ${{ github.token }}
+      - run: rustup component add llvm-tools
+      - run: .ci/release profile
       - run: .ci/release image "$REGISTRY"
 
   publish:
