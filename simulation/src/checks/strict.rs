@@ -69,7 +69,10 @@ impl World {
             puts_on(&|Node { agent, .. }| {
                 let has_moved =
                     || agent.sets[key].owners.iter().any(|node| !sets.owners.contains(node));
-                agent.version().number >= reader.version().number && has_moved()
+                // A fork of the history can have more events, and still lack the move.
+                let is_older = agent.version().number < reader.version().number
+                    && !reader.membership.history().lacks(&agent.membership.history().digest());
+                !is_older && has_moved()
             })
         } else {
             &puts_on(&|_| true) - &puts_on(&|node| sets.read_targets().contains(&node.id))
