@@ -49,10 +49,15 @@ class Hangs:
     def __init__(self, hosts, side, chance):
         self.processes = [hosts.processes[k, "storage-node"] for k in side]
         self.chance, self.over = random.Random(chance.random()), threading.Event()
+        self.freezes = []
         self.thread = threading.Thread(target=self._run)
 
     def __enter__(self):
         self.thread.start()
+        return self
+
+    def seconds_frozen(self, start, end):
+        return sum(max(0, min(end, until) - max(start, since)) for since, until in self.freezes)
 
     def __exit__(self, *_):
         self.over.set()
@@ -62,7 +67,9 @@ class Hangs:
         while not self.over.wait(self.chance.uniform(0.1, 0.8)):
             process = self.chance.choice(self.processes)
             process.send_signal(signal.SIGSTOP)
-            time.sleep(self.chance.uniform(0.02, 0.6))
+            now, seconds = time.monotonic(), self.chance.uniform(0.02, 0.6)
+            self.freezes.append((now, now + seconds))
+            time.sleep(seconds)
             process.send_signal(signal.SIGCONT)
 
 

@@ -20,9 +20,10 @@ pytestmark = [pytest.mark.ci, pytest.mark.chaos, pytest.mark.isolated]
 KEYS = 120
 # Detection, hint retries and two exchange intervals, as reliability demands of small clusters.
 CONVERGED_WITHIN_S = 30
+DEFAULT_DEADLINE_S = 2
 
 
-def write_on_both_sides(hosts, sides, contexts, seconds, chance):
+def write_on_both_sides(hosts, sides, contexts, seconds, chance, hangs):
     """Updates random keys on both sides, each side from what it wrote itself; the last value that
     was acknowledged per key and side."""
     clients = [Writer(hosts, side) for side in sides]
@@ -33,19 +34,26 @@ def write_on_both_sides(hosts, sides, contexts, seconds, chance):
         key = f"k{chance.randrange(KEYS)}"
         for side, client in enumerate(clients):
             value = f"{'ab'[side]}-{key}-{writes}"
-            seen[side][key] = client.put(key, value, seen[side][key])
+            start = time.monotonic()
+            seen[side][key] = client.put(key, value, seen[side][key], "?timeout_ms=4900" if side else "")
+            # The smaller side has no quorum while one of its two nodes hangs.
+            end = time.monotonic()
+            assert end - start - hangs.seconds_frozen(start, end) < DEFAULT_DEADLINE_S, f"{key} took {end - start:.2f} s"
             last[side][key] = value
         writes += 1
         time.sleep(0.02)
     return writes, last
 
 
+def primaries(hosts, key):
+    listed = get_json(f"{hosts.url(1)}/v1/ring/preference?bucket={BUCKET}&key={key}")["list"]
+    return [node["node"] for node in listed if node["role"] == "primary"]
+
+
 def replicas(hosts, key, nodes):
     """The digest of a key's record at each of its primaries."""
-    listed = get_json(f"{hosts.url(1)}/v1/ring/preference?bucket={BUCKET}&key={key}")["list"]
-    primaries = [node["node"] for node in listed if node["role"] == "primary"]
     found = []
-    for node in primaries:
+    for node in primaries(hosts, key):
         answer = get_json(f"http://{nodes[node]}/v1/replica/kv/{BUCKET}/{key}")
         found.append(answer["digest"])
     return found
@@ -57,6 +65,21 @@ def converged(hosts, nodes):
     return not different
 
 
+def test_first_put_without_any_primary(binary):
+    """The router's connections are open, so its attempts vanish without an error. Without a fallback, no deadline is long enough."""
+    with Hosts(binary, 5) as hosts:
+        far = {n["addresses"]["storage"].split(":")[0] for n in get_json(f"{hosts.url(1)}/v1/ring")["nodes"] if n["id"] in primaries(hosts, "k")}
+        near = [k for k in hosts.numbers() if hosts.ip(k) not in far]
+        writer = Writer(hosts, near[:1])
+        for i in range(KEYS):
+            writer.put(f"k{i}", "opens the connections")
+        hosts.cut(near, [k for k in hosts.numbers() if k not in near])
+        start = time.monotonic()
+        writer.put("k", "value", query="?timeout_ms=4900")
+        print(f"acknowledged after {time.monotonic() - start:.2f} s")
+        assert writer.values("k") == ["value"]
+
+
 def test_network_partition(binary, seed, seconds=30):
     chance = random.Random(seed)
     with Hosts(binary, 5) as hosts:
@@ -66,8 +89,8 @@ def test_network_partition(binary, seed, seconds=30):
         sides = ([1, 2, 3], [4, 5])
         hosts.cut(*sides)
         print(f"cut into {sides[0]} | {sides[1]} for {seconds} s")
-        with Hangs(hosts, sides[1], chance):
-            writes, last = write_on_both_sides(hosts, sides, contexts, seconds, chance)
+        with Hangs(hosts, sides[1], chance) as hangs:
+            writes, last = write_on_both_sides(hosts, sides, contexts, seconds, chance, hangs)
         print(f"{writes} writes acknowledged on each side, {len(last[0])} keys")
         hosts.heal()
         healed = time.monotonic()

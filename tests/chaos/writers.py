@@ -68,13 +68,13 @@ class Writer:
                 self.at += 1
         raise AssertionError(f"no router of {self.reachable} answers")
 
-    def put(self, key, value, context=None):
+    def put(self, key, value, context=None, query=""):
         """An acknowledged write; its context."""
         # The same put at another router must not become a second version.
         headers = {"Idempotency-Key": str(uuid.uuid4())}
         if context:
             headers["X-Atoll-Context"] = context
-        status, answered, body = self.call("PUT", f"/v1/kv/{self.bucket}/{key}", value, headers)
+        status, answered, body = self.call("PUT", f"/v1/kv/{self.bucket}/{key}{query}", value, headers)
         assert status == 204, f"PUT {key} on {self.reachable}: {status} {body[:300]!r}"
         return answered["x-atoll-context"]
 

@@ -54,6 +54,8 @@ struct Traffic {
     /// True from a late request until the next response or ping. Other nodes are preferred meanwhile,
     /// because a change that a frozen node has taken waits until that counts as down.
     is_doubted: bool,
+    /// True from a failed ping until the next response.
+    is_silent: bool,
     /// The last response that the failure detector was told of.
     told_answer: Once,
 }
@@ -155,7 +157,7 @@ impl Balance {
     pub fn answered(&self, node: NodeId, now: Mono, latency: Duration) {
         let mut inner = self.inner.lock();
         let traffic = inner.traffic.entry(node).or_default();
-        (traffic.answered, traffic.is_doubted) = (now, false);
+        (traffic.answered, traffic.is_doubted, traffic.is_silent) = (now, false, false);
         if !traffic.told_answer.passes(now) {
             return;
         }
@@ -205,6 +207,7 @@ impl Balance {
     /// Reports the ping of a doubted node: whether it stores writes, or why it did not respond. In
     /// that case it is pinged again until it responds or counts as down.
     pub fn pinged(&self, node: NodeId, now: Mono, is_writable: Result<bool, FailureKind>) {
+        self.inner.lock().traffic.entry(node).or_default().is_silent = is_writable.is_err();
         match is_writable {
             Ok(is_writable) => {
                 let mut inner = self.inner.lock();
@@ -226,7 +229,9 @@ impl Balance {
     /// Reports the result of a probe.
     pub fn probed(&self, node: NodeId, now: Mono, ok: bool) {
         let mut inner = self.inner.lock();
-        inner.traffic.entry(node).or_default().is_doubted &= !ok;
+        let traffic = inner.traffic.entry(node).or_default();
+        traffic.is_doubted &= !ok;
+        traffic.is_silent = !ok;
         let change = inner.failures.on_probe(node, now, ok, &mut OsEntropy);
         drop(inner);
         report(change);
@@ -248,6 +253,12 @@ impl Coordinators for Balance {
 
     fn hedge_delay(&self, node: NodeId) -> Duration {
         self.inner.lock().failures.hedge_delay(node)
+    }
+
+    fn is_silent(&self, node: NodeId) -> bool {
+        let inner = self.inner.lock();
+        !inner.failures.may_answer(node)
+            || inner.traffic.get(&node).is_some_and(|traffic| traffic.is_silent)
     }
 
     fn may_repeat(&self, now: Mono) -> bool {

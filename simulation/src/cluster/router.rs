@@ -103,6 +103,10 @@ impl Coordinators for Opinion {
         self.hedge_delay
     }
 
+    fn is_silent(&self, node: NodeId) -> bool {
+        self.state(node) == PeerState::Down
+    }
+
     fn may_repeat(&self, _: Mono) -> bool {
         self.has_budget
     }

@@ -67,7 +67,7 @@ fn small_quorum_misses_move() {
     check_still_occurs(
         KnownIssue::SmallQuorumMissesMove,
         |seed| SimConfig::strict(8 * seed + 1),
-        12,
+        34,
     );
 }
 

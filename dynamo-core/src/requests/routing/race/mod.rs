@@ -30,6 +30,9 @@ pub trait Coordinators {
         self.hedge_delay(node).is_zero()
     }
 
+    /// True if `node` does not even respond to pings. A node that is only busy does.
+    fn is_silent(&self, node: NodeId) -> bool;
+
     /// Takes one extra attempt out of the budget: a hedge, or a retry after the refusal of a live
     /// node. False if the budget is empty.
     fn may_repeat(&self, now: Mono) -> bool;
@@ -206,7 +209,7 @@ impl<R> Race<R> {
     pub fn timer(&self) -> Mono {
         // An attempt that ends with the deadline says more: it may not have been sent.
         let end = self.deadline.plus(Duration::from_millis(DEADLINE_HOP_MS));
-        let last = self.running.last().filter(|last| !last.is_late || self.next().is_some());
+        let last = self.running.last().filter(|last| !last.is_late || self.untried().is_some());
         last.map_or(end, |last| last.due.min(end))
     }
 
@@ -248,7 +251,7 @@ impl<R> Race<R> {
         if !std::mem::replace(&mut last.is_late, true) {
             effects.push(RaceEffect::Overdue(late));
         }
-        let Some(next) = self.next_at(now) else { return effects };
+        let Some(next) = self.next_at(nodes, now) else { return effects };
         if nodes.state(late) == PeerState::Down {
             // This adds no load, so it needs no budget.
             effects.extend(self.ask(AttemptCause::Retry, nodes, now));
@@ -292,7 +295,8 @@ impl<R> Race<R> {
                 self.refusal.get_or_insert(refusal);
                 // If all nodes shed load, asking more of them does not help.
                 let is_up = |next| nodes.state(next) != PeerState::Down;
-                let has_another = || self.next_at(now).is_some_and(is_up) && nodes.may_repeat(now);
+                let has_another =
+                    || self.next_at(nodes, now).is_some_and(is_up) && nodes.may_repeat(now);
                 if self.running.is_empty() && !has_another() {
                     return Some(self.give_up(now));
                 }
@@ -315,14 +319,19 @@ impl<R> Race<R> {
         self.running.is_empty().then(|| self.ask_or_fail(AttemptCause::Retry, nodes, now))
     }
 
-    /// The coordinator to ask next, if a further attempt is allowed.
-    fn next(&self) -> Option<NodeId> {
-        self.order.get(self.next).copied().filter(|_| self.sent < ATTEMPTS_MAX && !self.is_final)
+    fn untried(&self) -> Option<NodeId> {
+        self.order.get(self.next).copied().filter(|_| !self.is_final)
     }
 
-    /// The same, if there is time left for it.
-    fn next_at(&self, now: Mono) -> Option<NodeId> {
-        self.next().filter(|_| now < self.deadline)
+    /// The coordinator to ask next, if a further attempt is allowed. Unless it is silent too, it may
+    /// replace a late attempt at a silent node: a network partition can cut off all owners.
+    fn next_at(&self, nodes: &impl Coordinators, now: Mono) -> Option<NodeId> {
+        let next = self.untried().filter(|_| now < self.deadline)?;
+        let is_replaceable = |attempt: &&Attempt| {
+            attempt.is_late && nodes.is_silent(attempt.node) && !nodes.is_silent(next)
+        };
+        (self.sent - self.running.iter().filter(is_replaceable).count() < ATTEMPTS_MAX)
+            .then_some(next)
     }
 
     fn ask_or_fail(
@@ -340,7 +349,7 @@ impl<R> Race<R> {
         nodes: &impl Coordinators,
         now: Mono,
     ) -> Option<RaceEffect<R>> {
-        let node = self.next_at(now)?;
+        let node = self.next_at(nodes, now)?;
         let usual = nodes.hedge_delay(node);
         let hedge_delay = match self.kind {
             // The slowest part of a write is a disk, and a second coordinator makes a second version.

@@ -30,6 +30,7 @@ struct Setting {
     kind: RaceKind,
     order: &'static [u128],
     down: &'static [u128],
+    silent: &'static [u128],
     slow: &'static [u128],
     usual_ms: u64,
     budget: usize,
@@ -39,6 +40,7 @@ const READ: Setting = Setting {
     kind: RaceKind::Read,
     order: &[1, 2, 3, 4, 5],
     down: &[],
+    silent: &[],
     slow: &[],
     usual_ms: USUAL,
     budget: 9,
@@ -59,6 +61,10 @@ impl Coordinators for Known {
     fn hedge_delay(&self, node: NodeId) -> Duration {
         let Setting { slow, usual_ms, .. } = self.setting;
         Duration::from_millis(if slow.contains(&node.0) { 0 } else { usual_ms })
+    }
+
+    fn is_silent(&self, node: NodeId) -> bool {
+        self.setting.silent.contains(&node.0)
     }
 
     fn may_repeat(&self, _: Mono) -> bool {
@@ -222,10 +228,25 @@ fn at_most_three_coordinators_get_a_request() {
             (1, ended(1, Lost), &[again(2, Retry)]),
             (1 + MOST, Timer, &[overdue(2), again(3, Hedge)]),
             (1 + 2 * MOST, Timer, &[overdue(3)]),
-            (900, ended(3, Lost), &[]),
-            (901, ended(2, Lost), &[fail(RaceFailure::Silent, Unknown)]),
+            (1 + 3 * MOST, Timer, &[]),
+            (310, ended(3, Lost), &[]),
+            (310, Timer, &[]),
+            (320, ended(2, Lost), &[fail(RaceFailure::Silent, Unknown)]),
         ],
     );
+}
+
+#[test]
+fn a_fallback_is_asked_once_the_owners_are_silent() {
+    let (mut known, mut race, _) = start(WRITE);
+    for step in 1..=3 {
+        race.on_event(Timer, &known, at(step * MOST));
+    }
+    assert_eq!(race.timer(), at(4 * MOST));
+    known.setting.silent = &[1, 2, 3, 4];
+    assert_eq!(race.on_event(Timer, &known, at(4 * MOST)), []);
+    known.setting.silent = &[1, 2, 3];
+    assert_eq!(race.on_event(Timer, &known, at(5 * MOST)), [again(4, Hedge)]);
 }
 
 #[test]
@@ -366,6 +387,7 @@ fn any_setting(rng: &mut SplitMix) -> Setting {
         kind: one_of(rng, &[READ.kind, WRITE.kind, EDIT.kind]),
         order: one_of(rng, &sets[1..]),
         down: one_of(rng, &sets),
+        silent: one_of(rng, &sets),
         slow: one_of(rng, &sets),
         usual_ms: USUAL,
         budget: one_of(rng, &[0, 9, 9]),
@@ -390,7 +412,7 @@ fn any_end(rng: &mut SplitMix) -> (End, bool) {
 fn check_seed(seed: u64) {
     let rng = &mut SplitMix::new(seed);
     let setting = any_setting(rng);
-    let (_, mut race, mut effects) = start(setting);
+    let (mut known, mut race, mut effects) = start(setting);
     let (mut asked, mut running, mut now) = (BTreeSet::new(), Vec::new(), at(0));
     let (mut sent, mut is_open, mut is_answered, mut refreshes) = (0, false, false, 0);
     // Far more events than attempts and timers can make.
@@ -400,7 +422,8 @@ fn check_seed(seed: u64) {
             match effect {
                 RaceEffect::Ask { node, is_retry, .. } => {
                     assert!(asked.insert(*node), "seed {seed}: {node} is asked twice");
-                    assert!(sent < ATTEMPTS_MAX && now < at(DEADLINE), "seed {seed}");
+                    let silent = running.iter().filter(|node| known.is_silent(**node)).count();
+                    assert!(sent - silent < ATTEMPTS_MAX && now < at(DEADLINE), "seed {seed}");
                     assert_eq!(*is_retry, sent > 0, "seed {seed}");
                     running.push(*node);
                     sent += 1;
@@ -434,7 +457,7 @@ fn check_seed(seed: u64) {
             RaceEvent::Ended { node, end, is_resent: false }
         };
         let is_timer = event == Timer;
-        let known = Known { setting: any_setting(rng), spent: Cell::new(0) };
+        known = Known { setting: any_setting(rng), spent: Cell::new(0) };
         effects = race.on_event(event, &known, now);
         assert!(!is_timer || !effects.is_empty() || race.timer() > now, "seed {seed}: it spins");
     }
