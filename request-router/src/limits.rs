@@ -332,6 +332,15 @@ pub const REDIS_MEMORY_TIMEOUT: Duration = Duration::from_secs(2);
 /// that only closes its output, as `nc` does, still expects replies.
 pub const REDIS_DEPARTURE_GRACE: Duration = Duration::from_millis(500);
 
+/// Time without running after which the router counts as paused. Few clients give up sooner.
+pub const PAUSE_MIN: Duration = Duration::from_secs(1);
+
+/// Time after a pause in which the router reads the requests that arrived during it.
+pub const PAUSE_RECOVERY: Duration = Duration::from_secs(2);
+
+/// Delay of each write in that time, so that its connection first reads what follows the request.
+pub const PAUSE_WRITE_DELAY: Duration = Duration::from_millis(20);
+
 /// A client that ends its input this long after a command has given up on it. `nc` ends it at once.
 pub const REDIS_ABANDON_WAIT_MIN: Duration = Duration::from_millis(20);
 

@@ -41,7 +41,7 @@ use crate::limits::{
 };
 use crate::metrics::RouterMetrics;
 use crate::node_reply::SharedRound;
-use crate::operations::{Admission, ResponseMemory};
+use crate::operations::{Admission, Pauses, ResponseMemory};
 use crate::outcomes::{Measured, Outcomes};
 use crate::redis::{Redis, switch};
 use crate::request::params::is_watch;
@@ -165,6 +165,7 @@ fn assemble(context: &ServiceContext<RouterConfig>, http: HttpMetrics) -> Result
     Ok(App(Arc::new(Router {
         budget: ByteBudget::new(config.limits.body_bytes),
         read_ahead: ByteBudget::new(config.limits.body_bytes / BATCH_READ_AHEAD_DIVISOR),
+        pauses: Pauses::default(),
         admission: Admission::register(
             config.limits.requests,
             clock.clone(),

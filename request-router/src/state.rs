@@ -29,7 +29,7 @@ use crate::dispatch::Messages;
 use crate::dispatch::balance::Balance;
 use crate::metrics::RouterMetrics;
 use crate::node_reply::SharedRound;
-use crate::operations::{Admission, ResponseMemory};
+use crate::operations::{Admission, Pauses, ResponseMemory};
 use crate::outcomes::Outcomes;
 use crate::redis::switch::Switches;
 use crate::ring_view::RingView;
@@ -115,6 +115,7 @@ pub struct Router {
     /// Places and connections of gets that wait for a change.
     pub watches: Watches,
     pub(crate) admission: Admission,
+    pub(crate) pauses: Pauses,
     pub(crate) responses: ResponseMemory,
     /// Connections that may be closed because their request was refused.
     pub(crate) releases: Mutex<Budget>,

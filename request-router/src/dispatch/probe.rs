@@ -22,10 +22,11 @@ enum Cause {
     Doubt,
 }
 
-/// Probes until the process stops.
+/// Probes until the process stops. Its ticks also reveal pauses of this process.
 pub async fn run(app: App) {
     let start_due = |probes: &mut Probes| {
         let now = app.clock.mono();
+        app.pauses.tick(now);
         let down = app.balance.due_probes(now).into_iter().map(|node| (node, Cause::Down));
         let late = app.balance.doubted(now).into_iter().map(|node| (node, Cause::Doubt));
         for (node, cause) in down.chain(late) {

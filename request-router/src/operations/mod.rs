@@ -5,6 +5,7 @@
 
 mod admission;
 mod memory;
+mod pauses;
 mod report;
 mod write;
 
@@ -26,6 +27,7 @@ use service_kit::shutdown::Shutdown;
 
 pub(crate) use self::admission::Admission;
 pub(crate) use self::memory::{ResponseMemory, Room, holding};
+pub(crate) use self::pauses::Pauses;
 pub(crate) use self::report::{FirstAttempt, Report};
 pub use self::write::{Action, Value, Write};
 use crate::answer::Coordinated;

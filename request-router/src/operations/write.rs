@@ -11,6 +11,7 @@ use dynamo_core::versions::messages::operations::OperationMessage;
 use dynamo_core::versions::record::expiry::expiry_to_ask;
 use service_kit::rng::OsEntropy;
 
+use super::pauses::confirm_client;
 use super::{FirstAttempt, Origin, Report, Room};
 use crate::answer::Coordinated;
 use crate::dispatch::Forward;
@@ -149,6 +150,9 @@ impl Router {
         origin: Origin<'_>,
         first_attempt: &FirstAttempt,
     ) -> Result<Coordinated, Refused> {
+        if self.pauses.is_recovering(self.clock.mono()) {
+            Box::pin(confirm_client(origin)).await?;
+        }
         let kind = action.kind();
         let (room, deadline) = if write.return_body {
             let bytes = self.responses.written_bytes();

@@ -164,6 +164,10 @@ impl<'r> Connection<'r> {
         if bytes == 0 {
             self.is_reading = false;
             self.pipeline.note_departure();
+            // The grace period may have passed during the pause.
+            if self.redis.app.pauses.is_recovering(self.redis.app.clock.mono()) {
+                self.session.client_gone.request();
+            }
         } else if bytes >= REDIS_SMALL_COMMAND_BYTES {
             // The client is still sending its pipeline, and has not stalled.
             self.output_since = None;
