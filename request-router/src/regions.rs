@@ -34,8 +34,13 @@ impl App {
         let stores = with_json(stores, &RecoveryUpdate::default(), timeout);
         let (workers, stores) =
             tokio::join!(self.ask_all(ring, workers), self.ask_all(ring, stores));
+        let stores = reports(stores);
+        // A router without client requests would never learn that such a node is down.
+        for store in stores.iter().filter(|store| !store.reachable) {
+            self.balance.check_silent(store.node, self.clock.mono());
+        }
         let is_down = |node| self.balance.state(node) == PeerState::Down;
-        Survey::new(&ring.view, reports(workers), reports(stores), is_down)
+        Survey::new(&ring.view, reports(workers), stores, is_down)
     }
 
     /// Refuses to start the replication of a bucket during a recovery, which would take its old

@@ -266,6 +266,12 @@ fn a_bucket_without_a_quorum_blocks_no_other() {
         let progress = one.call("GET", "regions/region-2/sync", None, "").json();
         progress == json!({"sent": true, "received": true, "partial": true})
     });
+    // A new router, which no request tells of the dead node while the link is cut.
+    link(&cluster, "cut");
+    cluster.kill(1, Service::Router);
+    cluster.revive(1, Service::Router);
+    one.until("the host is not waited for", |region| region["silent"] == json!(["host-2"]));
+    link(&cluster, "heal");
     cluster.revive(2, Service::Storage);
     two.until("nothing is left out", |region| region["without_quorum"].is_null());
 }
@@ -304,7 +310,8 @@ fn a_link_is_refused_with_its_cause() {
     });
     two.until_refused("has forgotten");
     two.write("PUT", "kv/notes/late", "v");
-    two.until("a write waits", |region| region["waiting"] == 1);
+    // A hedged put waits at both of its coordinators.
+    two.until("a write waits", |region| region["waiting"].as_u64() > Some(0));
     assert_eq!(one.get("notes/late").status, 404);
 }
 
