@@ -27,6 +27,7 @@ use super::call::Call;
 use crate::answer::Coordinated;
 use crate::answer::siblings::{to_json, with_status};
 use crate::limits::{LIST_READS_MAX, PAGE_BYTES_MAX};
+use crate::listing::read_key;
 use crate::operations::{Get, Origin};
 use crate::refused::Refused;
 
@@ -120,7 +121,7 @@ impl Reader<'_> {
         let deadline = self.began.plus(if is_first { self.timeout } else { self.timeout * 3 / 4 });
         let get = Get { options: self.options, ..Get::new(object.clone(), deadline) };
         let origin = Origin { started: app.clock.mono(), ..self.call.origin() };
-        let Some(found) = (self.filter)(app.get(&get, origin).await)? else {
+        let Some(found) = (self.filter)(read_key(app, &get, origin).await)? else {
             return Ok(Entry::default());
         };
         let line = line(object, &found)?;

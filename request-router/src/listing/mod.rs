@@ -15,6 +15,7 @@ use futures_util::{StreamExt, stream};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 
 use self::ask::Asked;
+use crate::answer::Coordinated;
 use crate::limits::{LIST_READS_MAX, RING_REFRESH_WAIT};
 use crate::metrics::OperationKind;
 use crate::operations::{Get, Origin, Report};
@@ -151,7 +152,23 @@ pub(crate) async fn versions(
             values: false,
             ..Get::new(objects[index].clone(), until)
         };
-        Ok(app.get(&get, origin).await?.versions)
+        Ok(read_key(app, &get, origin).await?.versions)
     };
     stream::iter(0..objects.len()).map(read).buffered(LIST_READS_MAX).collect().await
+}
+
+/// Reads a key of a page. Its quorum is a number that fits this router's ring, so it is not the
+/// client's fault if a coordinator with a lower N refuses it.
+pub(crate) async fn read_key(
+    app: &App,
+    get: &Get,
+    origin: Origin<'_>,
+) -> Result<Coordinated, Refused> {
+    app.get(get, origin).await.map_err(|refused| match refused.problem.code() {
+        ErrorCode::BadParameter => {
+            let detail = "the bucket's n has just changed; try again";
+            Problem::new(ErrorCode::NotReady, detail).outcome(Outcome::NotApplied).into()
+        }
+        _ => refused,
+    })
 }

@@ -209,11 +209,22 @@ fn details_are_missing_only_from_a_page_that_is_not_complete() {
     let cluster = Cluster::start(3);
     put(&cluster, &["b/a", "b/b"]);
     // These nodes list keys, but cannot read them.
-    cluster.set_all(&Mode::ListsOnly);
+    cluster.set_all(&Mode::ListsOnly(ErrorCode::NotReady));
     assert_eq!(keys(&cluster.get("/v1/kv/b")), ["a", "b"]);
     assert!(cluster.get("/v1/kv/b?details").status >= 500);
     let partial = cluster.get("/v1/kv/b?details&notfound_ok");
     assert_eq!((keys(&partial).len(), &partial.json()["complete"]), (2, &false.into()));
+}
+
+#[test]
+fn a_page_is_retryable_if_coordinators_refuse_its_quorum() {
+    let cluster = Cluster::start(3);
+    put(&cluster, &["b/a"]);
+    cluster.set_all(&Mode::ListsOnly(ErrorCode::BadParameter));
+    for path in ["/v1/kv/b?details", "/v1/kv/b?values"] {
+        let reply = cluster.get(path);
+        assert_eq!((reply.status, reply.json()["code"].as_str()), (503, Some("not_ready")));
+    }
 }
 
 #[test]

@@ -65,7 +65,7 @@ pub(crate) enum Mode {
     /// It is dead, and a proxy answers in its place.
     DeadBehindProxy,
     /// It lists keys, and refuses all operations.
-    ListsOnly,
+    ListsOnly(ErrorCode),
     /// It breaks the connection of one message without a word, and then refuses as overloaded.
     HangUpThenRefuse,
 }
@@ -182,7 +182,7 @@ impl Node {
             Mode::Work
             | Mode::RefusePings(_)
             | Mode::LoseResponse
-            | Mode::ListsOnly
+            | Mode::ListsOnly(_)
             | Mode::HangUpThenRefuse => None,
             Mode::DeadBehindProxy => Some(().into_response()),
             Mode::Frozen | Mode::Waits => {

@@ -30,8 +30,8 @@ pub(super) async fn operations(
     headers: HeaderMap,
     body: Bytes,
 ) -> Response {
-    if matches!(node.mode(), Mode::ListsOnly) {
-        return Problem::new(ErrorCode::NotReady, "it only lists").into_response();
+    if let Mode::ListsOnly(code) = node.mode() {
+        return Problem::new(code, "it only lists").into_response();
     }
     if matches!(node.mode(), Mode::HangUpThenRefuse) {
         node.set(Mode::Refuse(ErrorCode::Overloaded, Outcome::NotApplied));
