@@ -8,8 +8,8 @@ import time
 import pytest
 
 from tests.chaos.sites import GRACE_S, SETTINGS, WORKER, Line
-from tests.support.harness import eventually
-from tests.support.hosts import ROUTER, Hosts
+from tests.support.harness import eventually, until
+from tests.support.hosts import ROUTER, STORAGE, Hosts
 from tests.support.http import request
 
 pytestmark = [pytest.mark.regions, pytest.mark.isolated]
@@ -46,6 +46,13 @@ def attracts_clients(hosts):
 
 def total(hosts, metric):
     return sum(hosts.metric(k, WORKER, metric) for k in hosts.numbers())
+
+
+def stored_records(sites, prefixes):
+    for node in (site.url(k, STORAGE) for site in sites for k in site.numbers()):
+        for url in (f"{node}/v1/replica/kv/{prefix}{key}" for prefix in prefixes for key in KEYS):
+            if (response := request("GET", url)).status != 404:
+                yield f"{url}: {response.text}"
 
 
 def restart(hosts, meanwhile):
@@ -125,8 +132,7 @@ def run(eu, us, line):
     add(eu, "carts/kept", "pen")
     send_backlog(eu, line)
     # The tombstones of sessions take two rounds.
-    removals = (len(deleted) + 2) * len(KEYS)
-    eventually("tombstones are removed", lambda: sum(total(site, "atoll_reap_removed_keys_total") for site in (eu, us)) >= removals, 6 * GRACE_S, pause_s=2)
+    until("tombstones are removed", 6 * GRACE_S, lambda: next(stored_records((eu, us), deleted), True))
     write(eu, "PUT", "sessions/again", "new")
 
     line.cut()
