@@ -236,7 +236,23 @@ tests:
           - exp_labels: {namespace: shop, severity: warning}
             exp_annotations:
               summary: "The cluster is at its capacity"
-              description: "50% of operations wait for admission at a router. Add hosts, unless one host or one key is the cause."
+              description: "50% of operations wait at a router, or are refused. Add hosts, unless one host or one key is the cause."
+              runbook_url: docs/runbooks/AtollClusterBusy.md
+  - name: AtollClusterBusy fires when operations are refused without waiting
+    interval: 1m
+    input_series:
+      - {series: 'atoll_router_forwards_total{namespace="shop",pod="atoll-0"}', values: '0+1000x60'}
+      - {series: 'atoll_router_queue_seconds_count{namespace="shop",pod="atoll-0"}', values: '0+5x60'}
+      - {series: 'atoll_admission_shed_total{namespace="shop",pod="atoll-0",pool="objects"}', values: '0+1000x60'}
+      - {series: 'atoll_client_requests_total{namespace="shop",pod="atoll-0"}', values: '0+2000x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollClusterBusy
+        exp_alerts:
+          - exp_labels: {namespace: shop, severity: warning}
+            exp_annotations:
+              summary: "The cluster is at its capacity"
+              description: "50% of operations wait at a router, or are refused. Add hosts, unless one host or one key is the cause."
               runbook_url: docs/runbooks/AtollClusterBusy.md
   - name: AtollClusterBusy rests
     interval: 1m

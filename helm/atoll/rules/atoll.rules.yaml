@@ -109,15 +109,17 @@ groups:
           description: "{{ $labels.peer_name }} has been unreachable for 5 minutes, from {{ $value }} of the hosts. Its writes are stored as hints."
           runbook_url: docs/runbooks/AtollPeerDown.md
       - alert: AtollClusterBusy
-        # Operations queue before any is refused, and Redis commands only queue.
+        # Operations queue first, and Redis commands only queue. Far above capacity, most are refused without waiting.
         expr: |
           sum by (namespace) (rate(atoll_router_queue_seconds_count[5m]))
             / sum by (namespace) (rate(atoll_router_forwards_total[5m])) > 0.1
+          or sum by (namespace) (rate(atoll_admission_shed_total{pool="objects"}[5m]))
+            / sum by (namespace) (rate(atoll_client_requests_total[5m])) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: The cluster is at its capacity
-          description: "{{ $value | humanizePercentage }} of operations wait for admission at a router. Add hosts, unless one host or one key is the cause."
+          description: "{{ $value | humanizePercentage }} of operations wait at a router, or are refused. Add hosts, unless one host or one key is the cause."
           runbook_url: docs/runbooks/AtollClusterBusy.md
       - alert: AtollShedding
         expr: sum by (namespace, pool) (rate(atoll_admission_shed_total[5m])) > 0
