@@ -42,7 +42,7 @@ class Cluster:
     def settings(self, host: int, service: str) -> str:
         """As TOML. All hosts share the cores of this machine, so each process gets one thread for requests."""
         port, agent = SERVICES[service], address(host, MEMBERSHIP)
-        ports = {"router": ROUTER, "storage": STORAGE, "membership": MEMBERSHIP, "worker": WORKER}
+        ports = {"storage": STORAGE, "membership": MEMBERSHIP, "worker": WORKER}
         own = {
             "membership": {
                 "name": f"host-{host}",
@@ -50,6 +50,7 @@ class Cluster:
                 "seeds": [address(seed, MEMBERSHIP) for seed in range(1, ROUTERS + 1) if seed != host],
                 "join.auto": True,
                 "join.founders": [f"host-{founder}" for founder in range(1, self.founders + 1)],
+                "advertise.router": address(host, ROUTER) if host <= ROUTERS else "",
                 **{f"advertise.{name}": address(host, at) for name, at in ports.items()},
             },
             "storage-node": {"membership": agent, "cluster_secret": self.secret},
