@@ -72,6 +72,13 @@ pub const CRDT_REMOVALS_BYTES_MAX: usize = 32 * 1024;
 /// extended behind a network partition, the removals from that content still count at the heal.
 pub const CRDT_PAST_KEPT_S: u64 = 7 * 24 * 60 * 60;
 
+/// Expired lives that a CRDT keeps. They cover that time for a TTL of two days or more. Every write
+/// copies them, and a key with a short TTL would have thousands. More: the oldest is dropped.
+pub const CRDT_PAST_LIVES_MAX: usize = 4;
+
+/// Bytes up to which a CRDT keeps more than one expired life, for the same reason.
+pub const CRDT_PAST_BYTES_MAX: usize = 32 * 1024;
+
 /// Changes that a CRDT tracks by write id, so that a removal also cancels a duplicate applied by
 /// another coordinator. Beyond the limit, the duplicate stays. This covers increments and register
 /// assignments. It is small because each adds about 20 bytes to every read and write of a small

@@ -80,6 +80,8 @@ known_issues! {
     RemovedHostUndoesDelete = "removed-host-undoes-delete",
     /// A partitioned host changes a CRDT that has expired by a TTL which it has not received.
     ChangeMissesExpiry = "change-misses-expiry",
+    /// A CRDT drops an expired life with its removals, although another host has kept renewing it.
+    RenewalUndoesRemoval = "renewal-undoes-removal",
     /// A proxy's retry is rejected as `not_applied`, although its first attempt was applied.
     ProxyHidesEarlierAttempt = "proxy-hides-earlier-attempt",
     /// Concurrent writes each count the initial value of a counter.

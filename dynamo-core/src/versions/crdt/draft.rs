@@ -7,6 +7,7 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::action::ChangeAction;
@@ -20,7 +21,8 @@ use super::stored::{crdts, is_crdt, joined};
 use super::{Crdt, EditRefusal, Event, Format, Mark, RESTORER};
 use crate::id::{ActorId, NodeId, PutId};
 use crate::limits::{
-    CLOCK_TRUNCATE_AGE_MS, CRDT_PAST_KEPT_S, CRDT_REMOVALS_BYTES_MAX, CRDT_REMOVALS_MAX,
+    CLOCK_TRUNCATE_AGE_MS, CRDT_PAST_BYTES_MAX, CRDT_PAST_KEPT_S, CRDT_PAST_LIVES_MAX,
+    CRDT_REMOVALS_BYTES_MAX, CRDT_REMOVALS_MAX,
 };
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
@@ -194,7 +196,7 @@ impl<'a> Draft<'a> {
         if state.life.seen.is_empty() || state.life.has_expired(self.now) {
             let new = Life { since: self.now, ..Life::default() };
             let past = std::mem::replace(&mut state.life, new);
-            state.past = Some(past).filter(|past| !past.seen.is_empty());
+            state.past.extend(Some(past).filter(|past| !past.seen.is_empty()));
         } else if state.kind().is_none() && adds {
             state.life.expiry.clear();
         }
@@ -267,20 +269,27 @@ impl<'a> Draft<'a> {
             bytes_max = growing.map_or(bytes_max, |edit| edit.bytes_max);
         }
         self.state.life.receipts.trim();
-        let mut bytes = codec::encode(&self.state, request.exact);
-        if bytes.len() > bytes_max && self.state.past.take().is_some() {
-            bytes = codec::encode(&self.state, request.exact);
-        }
-        if bytes.len() > bytes_max {
-            return Err(EditRefusal::TooLarge(bytes_max));
-        }
         let value = Value {
-            bytes,
+            bytes: self.encode(request, bytes_max)?,
             content_type: Some(CRDT_CONTENT_TYPE.to_owned()),
             meta: Vec::new(),
             expires_at: self.state.version_expiry(),
         };
         Ok((Content::Value(value), self.state.life.root.entries()))
+    }
+
+    /// Encodes the state, without the oldest lives if they do not fit.
+    fn encode(&mut self, request: Fingerprint, bytes_max: usize) -> Result<Bytes, EditRefusal> {
+        loop {
+            let (bytes, past) = (codec::encode(&self.state, request.exact), &mut self.state.past);
+            if bytes.len() <= bytes_max && (past.len() <= 1 || bytes.len() <= CRDT_PAST_BYTES_MAX) {
+                return Ok(bytes);
+            }
+            if past.is_empty() {
+                return Err(EditRefusal::TooLarge(bytes_max));
+            }
+            past.remove(0);
+        }
     }
 
     /// Applies the command to the current life.
@@ -331,8 +340,8 @@ impl<'a> Draft<'a> {
                 format.check_removal(life.root.forget(&has_seen))?;
                 life.after_removal(&has_seen);
                 // A delete without a context also erases the content that has expired.
-                if let Some(past) = self.state.past.as_mut().filter(|_| shown.is_none()) {
-                    past.root = Field::default();
+                if shown.is_none() {
+                    self.state.past.iter_mut().for_each(|past| past.root = Field::default());
                 }
             }
         }
@@ -392,18 +401,18 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Drops what only grows with age: retired epochs, the past life, and finished removals.
+    /// Drops what only grows with age: retired epochs, old lives, and finished removals.
     fn forget_old(&mut self) {
         let (state, clock) = (&mut self.state, self.local.clock());
+        let successors = state.lives().skip(1);
+        let old = successors.take_while(|next| self.now.since(next.since) > PAST_KEPT).count();
+        state.past.drain(..old.max(state.past.len().saturating_sub(CRDT_PAST_LIVES_MAX)));
         // An actor is truncated only when all replicas are equal. Nothing is left to arrive then.
         let is_open = |(dot, removal): &(Dot, Removal)| {
             clock.highest(dot.actor) > 0 && !state.has_arrived(removal)
         };
         let waiting = state.waiting.clone().into_iter().filter(is_open).collect();
         state.waiting = waiting;
-        if self.now.since(state.life.since) > PAST_KEPT {
-            state.past = None;
-        }
         let Life { seen, root, receipts, .. } = &mut state.life;
         seen.retire(clock);
         root.compact(seen, clock, self.now);

@@ -3,6 +3,9 @@
 //! A host that missed a TTL extension considers the life expired, and starts a new life. That may
 //! be wrong, so it removes nothing. When the extension arrives, the two lives overlap in time and
 //! are merged.
+//!
+//! Invariant: an expired life is the only record of the removals from it, so a new life does not
+//! replace it. It is dropped only at a limit: see [`CRDT_PAST_KEPT_S`](crate::limits::CRDT_PAST_KEPT_S).
 
 use std::collections::BTreeSet;
 

@@ -223,8 +223,9 @@ struct Event<'a> {
 pub struct Crdt {
     format: Format,
     life: Life,
-    /// The life before. It may turn out to have been extended, and then its removals still count.
-    past: Option<Life>,
+    /// The earlier lives, oldest first. Each may turn out to have been extended, and then its
+    /// removals still count.
+    past: Vec<Life>,
     /// By the dots of their writes.
     waiting: BTreeMap<Dot, Removal>,
 }
@@ -252,7 +253,7 @@ impl Crdt {
             waiting.values().for_each(|removal| removal.apply(life));
         }
         let life = lives.pop().unwrap_or_default();
-        Self { format: Format::Second, life, past: lives.pop(), waiting }
+        Self { format: Format::Second, life, past: lives, waiting }
     }
 
     fn upgrade(&mut self) {
@@ -261,10 +262,14 @@ impl Crdt {
         }
     }
 
+    /// All lives, oldest first.
+    fn lives(&self) -> impl Iterator<Item = &Life> {
+        self.past.iter().chain([&self.life])
+    }
+
     /// True if the CRDT has received all that a removal has seen.
     fn has_arrived(&self, removal: &Removal) -> bool {
-        let past = self.past.as_ref().unwrap_or(&self.life);
-        removal.seen.is_within(&[&self.life.seen, &past.seen])
+        removal.seen.is_within(&self.lives().map(|life| &life.seen).collect::<Vec<_>>())
     }
 
     /// Its type; `None` if it is deleted.

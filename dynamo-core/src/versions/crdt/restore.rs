@@ -59,7 +59,7 @@ impl Crdt {
         }
         let earlier = self.past.iter().chain(history.map(|state| &state.life));
         earlier.for_each(|earlier| life.seen.merge(&earlier.seen));
-        self.past = None;
+        self.past.clear();
         life.seen.insert_up_to(dot);
         life.receipts.keep(&|_| true);
         life.receipts.trim();
@@ -91,8 +91,7 @@ impl Crdt {
 
     /// The latest epoch in which a restore has changed this state.
     pub(crate) fn last_restore(&self) -> Option<u64> {
-        let lives = self.past.iter().chain([&self.life]);
-        let actors = lives.flat_map(|life| life.seen.actors());
+        let actors = self.lives().flat_map(|life| life.seen.actors());
         actors.filter(|actor| actor.node == RESTORER).map(|ActorId { epoch, .. }| epoch).max()
     }
 

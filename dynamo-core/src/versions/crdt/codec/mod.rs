@@ -20,6 +20,8 @@
 //! once, in the order of their dots. Its flags are 1 if it is repeated, and 2 if it has an
 //! idempotency key.
 //!
+//! Earlier lives are listed oldest first. Releases before 0.6.0 read them all, and keep the last.
+//!
 //! A removal has seen nearly the same dots as its CRDT, including an entry for each former host. So
 //! `shared` has a bit for each run and retired actor of the CRDT, lowest bit first, and its `dots`
 //! has only the others.

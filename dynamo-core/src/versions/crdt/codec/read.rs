@@ -39,8 +39,7 @@ pub fn decode(bytes: Bytes) -> Result<Crdt, DecodeError> {
         return Err(DecodeError::Invalid("order of writes"));
     }
     state.life = form.life(seen)?;
-    let mut past: Vec<Life> = form.list(|form| form.seen().and_then(|seen| form.life(seen)))?;
-    state.past = past.pop();
+    state.past = form.list(|form| form.seen().and_then(|seen| form.life(seen)))?;
     state.waiting = form.list(|form| form.removal(&state.life.seen))?;
     form.input.finish().map(|()| state)
 }

@@ -5,7 +5,7 @@
 use serde_json::json;
 
 use super::{Action, Format, Replicas};
-use crate::limits::{CRDT_RECEIPTS_LASTING_MAX, SHARE_INCREMENTS_MAX};
+use crate::limits::{CRDT_PAST_LIVES_MAX, CRDT_RECEIPTS_LASTING_MAX, SHARE_INCREMENTS_MAX};
 use crate::params::Reconciliation::{Lww, Siblings};
 use crate::versions::crdt::visible::read_context;
 
@@ -145,4 +145,14 @@ fn a_change_survives_an_expiry_that_its_host_has_missed() {
     replicas.change(1, &json!({"add": ["ink"]})).unwrap();
     replicas.heal();
     assert_eq!(replicas.read(2), Some(json!(["ink"])), "change-misses-expiry");
+}
+
+#[test]
+#[should_panic(expected = "renewal-undoes-removal")]
+fn a_removal_survives_any_number_of_mistaken_expiries() {
+    let mut replicas = Replicas::with_missed_renewal(Siblings);
+    replicas.apply(1, json!({"remove": ["ink"]}));
+    replicas.recreate(CRDT_PAST_LIVES_MAX + 1);
+    replicas.heal();
+    assert_eq!(replicas.read(2), Some(json!(["book", "pen"])), "renewal-undoes-removal");
 }

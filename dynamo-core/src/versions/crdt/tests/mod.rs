@@ -6,6 +6,7 @@ mod duplicates;
 mod formats;
 mod generations;
 mod known;
+mod past;
 mod retries;
 mod second;
 

@@ -55,19 +55,6 @@ fn an_expiry_removes_nothing_that_was_extended_elsewhere() {
 }
 
 #[test]
-fn a_removal_before_a_mistaken_expiry_still_counts() {
-    let mut all = Replicas::new(Siblings);
-    all.extend(0, 100, json!({"add": ["book", "ink"]}));
-    all.heal();
-    all.touch(0, 10_000).unwrap();
-    all.apply(1, json!({"remove": ["ink"]}));
-    all.now.0 += 200;
-    all.extend(1, 10_000, json!({"add": ["pen"]}));
-    all.heal();
-    assert_eq!(all.read(2), Some(json!(["book", "pen"])));
-}
-
-#[test]
 fn a_life_without_an_expiry_does_not_end_with_another() {
     for deletes in [false, true] {
         let mut all = Replicas::new(Siblings);

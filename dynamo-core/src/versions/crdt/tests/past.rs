@@ -1,0 +1,91 @@
+//! The expired lives that a CRDT keeps, and their limits.
+
+use super::*;
+use crate::limits::{CRDT_PAST_BYTES_MAX, CRDT_PAST_KEPT_S, CRDT_PAST_LIVES_MAX};
+
+impl Replicas {
+    /// A cart with a book and ink, whose renewal only replica 0 has.
+    pub(super) fn with_missed_renewal(rule: Reconciliation) -> Self {
+        let mut all = Self::new(rule);
+        all.extend(0, 100, json!({"add": ["book", "ink"]}));
+        all.heal();
+        all.touch(0, 10_000).unwrap();
+        all
+    }
+
+    /// Lets the cart expire at replica 1, and creates it again with a pen.
+    pub(super) fn recreate(&mut self, times: usize) {
+        for _ in 0..times {
+            self.now.0 += 200;
+            self.extend(1, 100, json!({"add": ["pen"]}));
+        }
+    }
+}
+
+#[test]
+fn a_removal_survives_mistaken_expiries_before_and_after_it() {
+    let splits = (1..=CRDT_PAST_LIVES_MAX).flat_map(|all| (0..=all).map(move |n| (n, all - n)));
+    for (before, after) in splits {
+        for (rule, deletes) in [(Siblings, false), (Siblings, true), (Lww, false), (Lww, true)] {
+            let mut all = Replicas::with_missed_renewal(rule);
+            let page = all.page(1);
+            all.recreate(before);
+            all.context = page;
+            let left = if deletes {
+                all.write(1, Action::Delete).unwrap();
+                json!(["pen"])
+            } else {
+                all.apply(1, json!({"remove": ["ink"]}));
+                json!(["book", "pen"])
+            };
+            all.recreate(after);
+            all.heal();
+            assert_eq!(all.read(2), Some(left), "{rule:?}, {before} before, {after} after");
+        }
+    }
+}
+
+#[test]
+fn a_join_keeps_the_removals_of_all_lives() {
+    let mut all = Replicas::with_missed_renewal(Siblings);
+    all.apply(2, json!({"remove": ["ink"]}));
+    all.recreate(2);
+    all.send(2, 1);
+    all.apply(1, json!({"add": ["pen"]}));
+    assert_eq!(all.read(1), Some(json!(["pen"])));
+    all.heal();
+    assert_eq!(all.read(2), Some(json!(["book", "pen"])));
+}
+
+#[test]
+fn a_delete_without_a_context_erases_all_lives() {
+    let mut all = Replicas::with_missed_renewal(Siblings);
+    all.recreate(CRDT_PAST_LIVES_MAX);
+    all.write(1, Action::Delete).unwrap();
+    all.heal();
+    assert_eq!(all.read(2), None);
+}
+
+#[test]
+fn expired_lives_are_limited_in_number_and_age() {
+    let mut all = Replicas::new(Siblings);
+    all.recreate(3 * CRDT_PAST_LIVES_MAX);
+    assert_eq!(all.state(1).past.len(), CRDT_PAST_LIVES_MAX);
+    for kept in [CRDT_PAST_LIVES_MAX, 1, 0] {
+        all.now.0 += 1_000 * CRDT_PAST_KEPT_S * 2 / 3;
+        all.apply(1, json!({"add": ["ink"]}));
+        assert_eq!((all.state(1).past.len(), all.read(1)), (kept, Some(json!(["ink"]))));
+    }
+}
+
+#[test]
+fn expired_lives_are_limited_in_bytes() {
+    for (bytes, kept) in [(CRDT_PAST_BYTES_MAX / 4, 2), (CRDT_PAST_BYTES_MAX, 1), (600_000, 0)] {
+        let mut all = Replicas::new(Siblings);
+        for _ in 0..=CRDT_PAST_LIVES_MAX {
+            all.now.0 += 200;
+            all.extend(0, 100, json!({"set": "x".repeat(bytes)}));
+        }
+        assert_eq!(all.state(0).past.len(), kept, "{bytes}");
+    }
+}
