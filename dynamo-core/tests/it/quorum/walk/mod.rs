@@ -36,6 +36,11 @@ fn every_put_concludes_once_with_a_correct_answer() {
     for_seeds(put::walk);
 }
 
+#[test]
+fn a_strict_put_fails_early_without_a_majority_of_former_and_new_replicas() {
+    put::walk(13_330_191_754_742_881_651);
+}
+
 /// A random world: the owners and holders of the partition, and the reachable nodes.
 struct World {
     rng: SplitMix,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::NodeId;
+use dynamo_core::limits::QUORUM_SURVIVES_FROM;
 use dynamo_core::params::Durability;
 use dynamo_core::requests::quorum::{
     LocalFailure, Outcome, PutEffect, PutEvent, PutOp, PutPlan, ReplicaReport, Reported, WriteGoal,
@@ -202,7 +203,13 @@ impl<'a> PutLog<'a> {
         let (owners, holders) = (self.plan.replicas.owners.len(), &self.plan.replicas.holders);
         let is_majority = 2 * usize::from(self.plan.pw) > owners;
         let (_, with_put) = recount(holders, reports, &counts, |_| true);
-        if is_majority && holders.len() > owners && 2 * with_put < holders.len() {
+        if is_majority && holders.len() > owners && 2 * (holders.len() - with_put) > owners {
+            return false;
+        }
+        // During a move, a majority of all replicas lets the put survive the loss of a volume.
+        let all = self.plan.replicas.write_targets();
+        let (_, with_put) = recount(&all, reports, &counts, |_| true);
+        if is_majority && owners >= QUORUM_SURVIVES_FROM.into() && 2 * with_put <= all.len() {
             return false;
         }
         let sets = self.plan.replicas.write_sets();
