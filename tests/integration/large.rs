@@ -12,7 +12,7 @@ use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 use dynamo_core::wire::frame::FRAME_CONTENT_TYPE;
-use tests::harness::eventually;
+use tests::harness::{Cluster, eventually};
 
 use super::scene::scene;
 
@@ -24,16 +24,18 @@ fn large_siblings_are_refused_with_the_context_that_resolves_them() {
     let url = format!("{}?w=all&timeout_ms=30000", cluster.object(1, NAME));
     let put = |byte: usize| cluster.http.put(&url, "", &vec![byte as u8; VALUE_BYTES_MAX]);
     let most = RECORD_BYTES_MAX / VALUE_BYTES_MAX;
-    (0..most).for_each(|byte| assert_eq!(put(byte).status, 204));
-    let refused = put(most);
+    // Not by puts: one that the router hedges may be stored twice, and both copies count.
+    store_siblings(cluster, most - 1);
+    assert_eq!(put(most).status, 204);
+    let refused = put(most + 1);
     assert_eq!(refused.status, 409);
     assert_eq!(refused.json()["code"], "too_many_siblings");
     assert_eq!(cluster.http.put(&url, &refused.context(), b"one").status, 204);
     assert_eq!(cluster.http.get(&cluster.object(2, NAME)).text(), "one");
 }
 
-/// A page with one record that is larger than an ordinary message, as earlier releases stored them.
-fn oversized(siblings: usize) -> Page {
+/// Stores siblings of the largest size on all replicas, also beyond the limit, as earlier releases did.
+fn store_siblings(cluster: &Cluster, siblings: usize) {
     let sibling = |number: usize| Sibling {
         dot: Dot { actor: ActorId { node: NodeId(1), epoch: 1 }, counter: number as u64 },
         put_id: PutId(number as u128),
@@ -46,14 +48,18 @@ fn oversized(siblings: usize) -> Page {
     };
     let record = Record::new(Dvv::new(), (1..=siblings).map(sibling));
     let records = vec![(ObjectKey::parse("files", "report").expect("a legal name"), record)];
-    Page {
+    let page = Page {
         ring: RingVersion::default(),
         store: StoreId(1),
         records,
         puts: [].into(),
         unreadable: 0,
         next: None,
-    }
+    };
+    let page = encode_page(&page).expect("the page fits into a message");
+    let merge = format!("{}/v1/admin/merge", cluster.router(1));
+    let merged = cluster.http.call("POST", &merge, &[("content-type", FRAME_CONTENT_TYPE)], &page);
+    assert_eq!(merged.json()["everywhere"], 1, "{}", merged.text());
 }
 
 #[test]
@@ -61,10 +67,7 @@ fn an_oversized_record_is_refilled_saved_restored_and_resolved() {
     let cluster = &scene(3);
     let http = &cluster.http;
     let siblings = PEER_MESSAGE_BYTES_MAX / VALUE_BYTES_MAX + 2;
-    let page = encode_page(&oversized(siblings)).unwrap();
-    let merge = format!("{}/v1/admin/merge", cluster.router(1));
-    let merged = http.call("POST", &merge, &[("content-type", FRAME_CONTENT_TYPE)], &page);
-    assert_eq!(merged.json()["everywhere"], 1, "{}", merged.text());
+    store_siblings(cluster, siblings);
 
     cluster.dev("stop", 3, &["--kill"]);
     std::fs::remove_dir_all(cluster.data().join("host-3/storage")).unwrap();
