@@ -45,8 +45,11 @@ fn a_revocation_reaches_every_host_and_connection() {
     SERVICES.into_iter().for_each(|service| cluster.kill(3, service));
     let (code, message) = keys(cluster, "revoke app");
     assert!(code == Some(75) && message.contains("host-3 did not confirm"), "{message}");
-    let is_refused =
-        |host| [&of_file, &of_cluster].map(|key| status(cluster, host, key)) == [401; 2];
+    // Polling can exhaust the limit on failed authentications. These keys have no limits of their
+    // own, so 429 also means that they are invalid.
+    let is_refused = |host| {
+        [&of_file, &of_cluster].iter().all(|key| matches!(status(cluster, host, key), 401 | 429))
+    };
     eventually("the others refuse it", REVOCATION, || is_refused(1) && is_refused(2));
     // The router's periodic check may have closed the connection already.
     redis.stream().write_all(&encoded(&[b"GET", b"k"])).unwrap();
