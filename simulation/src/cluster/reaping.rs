@@ -12,10 +12,11 @@ use crate::cluster::world::World;
 use crate::mutant::Mutant;
 use dynamo_core::id::{NodeId, PartitionId};
 use dynamo_core::key::ObjectKey;
+use dynamo_core::params::Durability;
 use dynamo_core::repair::messages::reap::{ReapCheckResponse, ReapItem, ReapPresence, ReapResult};
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::repair::reap::{Candidate, ReapEffect, ReapEvent, ReapRound, stray};
-use dynamo_core::replica::reap::reap;
+use dynamo_core::replica::reap::{Reaped, reap};
 use dynamo_core::ring::RingVersion;
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
@@ -211,11 +212,16 @@ impl World {
         let Some(key) = key_of(&item.object) else { return ReapResult::Absent };
         let Ok(record) = self.load(at, key) else { return ReapResult::Changed };
         match reap(item, &record, self.owes(at, key), self.nodes[at].actor.id(), self.wall(at)) {
-            // Only the simulation of regions has old clocks, and reaps in session buckets.
-            Ok(reaped) => assert_eq!(reaped.left, None, "these runs only remove records"),
+            Ok(Reaped { left: None, .. }) => self.reap_record(at, key),
+            // Clock skew can make an entry look old enough for truncation, even in a short run.
+            Ok(Reaped { left: Some(shorter), .. }) => {
+                self.covered("clock truncated");
+                self.demand(self.audit.record(key, &shorter));
+                let ticket = self.nodes[at].store.put(key, shorter);
+                self.flush_soon(at, ticket, Durability::Fsync);
+            }
             Err(result) => return result,
         }
-        self.reap_record(at, key);
         self.reaped.entry(key).or_default().extend(self.audit.puts_within(key, record.clock()));
         ReapResult::Done
     }

@@ -74,6 +74,7 @@ const ALSO_RUN: &[(&str, u64)] = &[
     ("rebuilding", 368_902_582),
     ("reaping", 10_169),
     ("reaping", 303_307_955),
+    ("reaping", 647_791_927),
     ("buffered", 12_562),
     ("buffered", 303_308_786),
     ("editing", 10_092),
@@ -241,10 +242,15 @@ impl Batch {
     }
 }
 
+/// Prints the kind and the seed of a run if it panics.
+fn with_seed<T>(kind: &str, seed: u64, run: impl FnOnce() -> T + std::panic::UnwindSafe) -> T {
+    std::panic::catch_unwind(run).unwrap_or_else(|_| panic!("{kind}: seed {seed} panicked"))
+}
+
 /// Runs one seed. Prints a violation with everything that is needed to run it again.
 fn run_seed(kind: &Kind, seed: u64) -> SimReport {
     let config = (kind.of)(seed);
-    let report = run(&config);
+    let report = with_seed(kind.name, seed, || run(&config));
     if let Some(violation) = &report.violation {
         let name = kind.name;
         println!(

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use simulation::aged::{self, AgedConfig};
 use simulation::regions;
 
-use super::{KINDS, run_seed, setting};
+use super::{KINDS, run_seed, setting, with_seed};
 
 /// Tries every kind of run from `ATOLL_SIM_BASE` on, for `ATOLL_SIM_SECONDS`. Once a failure is
 /// fixed, its seed belongs in [`super::ALSO_RUN`].
@@ -21,12 +21,13 @@ fn new_seeds_show_no_violation() {
         for kind in KINDS {
             failed.extend(run_seed(kind, seed).violation.map(|what| (kind.name, seed, what)));
         }
-        failed.extend(regions::run(seed, None).err().map(|what| ("regions", seed, what)));
+        let report = with_seed("regions", seed, || regions::run(seed, None));
+        failed.extend(report.err().map(|what| ("regions", seed, what)));
         // A prime, so that all kinds of cluster occur.
         if seed.is_multiple_of(31) {
             let (days, counters) = (super::aged::DAYS as usize, super::aged::COUNTERS as usize);
-            let report =
-                aged::run(AgedConfig { seed, days, finalized_on: 0, counters, has_feeds: false });
+            let config = AgedConfig { seed, days, finalized_on: 0, counters, has_feeds: false };
+            let report = with_seed("aged_runs_show", seed, || aged::run(config));
             failed.extend(report.err().map(|what| ("aged_runs_show", seed, what)));
         }
         seed += 1;
