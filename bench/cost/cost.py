@@ -16,13 +16,13 @@ from bench.cost import chart, cold, hosts, rebuild, spike
 from bench.cost.atoll import Atoll, executable
 from bench.cost.cassandra import Cassandra
 from bench.cost.etcd import Etcd
-from bench.cost.system import PEERS, Row, Seen, System
+from bench.cost.system import KEYS, PEERS, Row, Seen, System
 from bench.cost.valkey import Valkey
 from tests.support.tools import cached, valkey_programs
 
 SECONDS = 3
-# All keys are there before the first get.
-FILL_S = 10
+# Each load starts at the first key again, so a single one must reach the last. Etcd's is split into three.
+FILL_S, FILL_PUTS = (10, 30, 90), 3 * KEYS
 # Idle servers use less CPU time than this, together.
 IDLE_CORES = 0.2
 SETTLE_CHECK_S, SETTLE_CHECKS_MAX = 0.3, 30
@@ -57,6 +57,13 @@ def settle(systems: Sequence[System]) -> None:
             return
 
 
+def fill(system: System) -> None:
+    """Writes the keys before the first get."""
+    loads = (system.load(Row("put", 64), seconds) for seconds in FILL_S)
+    if not any(seen.requests - seen.errors >= FILL_PUTS for seen in loads):
+        raise SystemExit(f"{system.name} is too slow to take {FILL_PUTS} puts in {FILL_S[-1]} s")
+
+
 def measure(system: System, row: Row) -> Measured:
     """One turn of one system."""
     before = system.cpu_s()
@@ -80,7 +87,7 @@ def compare(systems: Sequence[System], rows: dict[str, Row], rounds: int) -> dic
     """The tables of all systems, by their names."""
     memory = {system.name: [system.memory_mb()] for system in systems}
     for system in systems:
-        system.load(Row("put", 64), FILL_S)
+        fill(system)
     turns: dict[str, dict[str, list[Measured]]] = {system.name: {} for system in systems}
     for _ in range(rounds):
         for name, row in rows.items():
