@@ -7,6 +7,7 @@ use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use service_kit::tls::plain_client;
 use storage_node::standing::MEMBER_READY;
 
+use crate::dev::args::Service;
 use crate::dev::layout::Place;
 use crate::dev::security;
 
@@ -16,7 +17,7 @@ pub(super) const POLL: Duration = Duration::from_millis(25);
 /// Time for one poll.
 pub(super) const LOOK: Duration = Duration::from_secs(1);
 
-/// Waits until every place responds to `/readyz` with success, over TLS if there is a `ca_file`.
+/// Waits until every place passes its readiness check, over TLS if there is a `ca_file`.
 /// A storage node need not be a complete member: that may take a command, which needs the cluster.
 ///
 /// # Errors
@@ -57,7 +58,10 @@ pub(super) fn http(
 }
 
 async fn look(http: &reqwest::Client, scheme: &str, place: &Place) -> Result<(), String> {
-    let url = format!("{scheme}://{}/readyz", place.metrics);
+    // A router passes `/readyz` before its first heartbeats, while it still refuses Redis
+    // connections. `/servingz` would also wait for hosts that were stopped on purpose.
+    let path = if place.service == Service::Router { "servingz/or-last-resort" } else { "readyz" };
+    let url = format!("{scheme}://{}/{path}", place.metrics);
     let response = http.get(url).send().await.map_err(|error| {
         if error.is_connect() { "not listening yet".to_owned() } else { error.to_string() }
     })?;
