@@ -2,7 +2,9 @@
 
 import json
 import shutil
+import signal
 import subprocess
+import threading
 import time
 
 import pytest
@@ -110,14 +112,18 @@ def test_founders_lost_together(binary, tmp_path):
 
 
 def test_loss_is_accepted_once(binary):
-    """A bucket with one replica loses a host. One `accept-loss` makes all its partitions readable."""
+    """A bucket with one replica loses a host. One `accept-loss` makes all its partitions readable, even at a router that learns of the loss late."""
     with Hosts(binary, 3, partitions=1024) as hosts:
         hosts.atoll("bucket", "set", "kept", "--n", "1", "--wait")
         hosts.load("kept", len(KEYS))
         hosts.kill(3)
         shutil.rmtree(hosts.data_dir(3, "storage-node"))
+        agent = hosts.processes[1, "membership"]
+        agent.send_signal(signal.SIGSTOP)
         hosts.start(3)
         eventually("the loss is reported", lambda: "no_holder" in hosts.atoll("transfers"))
+        threading.Timer(3, agent.send_signal, [signal.SIGCONT]).start()
         hosts.atoll("transfers", "accept-loss", "--all", "--data-is-lost")
+        assert "no_holder" not in hosts.atoll("transfers")
         eventually("every key is found or absent", lambda: set(statuses(hosts, 1).values()) == {200, 404})
         hosts.ready(3)

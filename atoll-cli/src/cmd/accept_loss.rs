@@ -3,12 +3,15 @@
 //! A worker forgets an acceptance when it restarts or the ring changes, and may not have the newest
 //! ring yet. It also accepts nothing while it copies the partition's other buckets. So the request
 //! is repeated until the ring shows a holder for every partition.
+//!
+//! Invariant: what is lost is read only from a ring that the workers do not contradict. A worker
+//! knows of an emptied store before gossip has told the router.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use atoll_client::{Client, TransferState};
-use dynamo_core::id::PartitionId;
+use dynamo_core::id::{NodeId, PartitionId};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::operators::messages::operations::{LossAccepted, NodeReport};
 use dynamo_core::repair::messages::worker::TransfersDocument;
@@ -26,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Accepts the loss of `partitions`, or of all that have no holder if there are none.
 pub(super) async fn run(client: &Client, partitions: &[u32], output: Output) -> Done {
-    let known = &reported(client).await? | &without_holder(&view(client).await?);
+    let known = Losses::wait(client, output).await?.all;
     let named: BTreeSet<PartitionId> = partitions.iter().copied().map(PartitionId).collect();
     if let Some(PartitionId(other)) = named.difference(&known).next() {
         let message = format!("no reachable node reports partition {other} as lost");
@@ -58,11 +61,8 @@ pub(super) async fn until_held(
     let (mut progressed, mut obstacles) = (Instant::now(), Obstacles::of_hosts(client, output));
     let mut nodes = Vec::new();
     loop {
-        if let Ok(view) = view(client).await
-            && !view.is_behind(Some(ring), None)
-            && let Ok(reported) = reported(client).await
-        {
-            let left = &lost & &(&without_holder(&view) | &reported);
+        if let Ok(Some(Losses { all, reported })) = Losses::fetch(client, ring).await {
+            let left = &lost & &all;
             if left.is_empty() {
                 return Ok(nodes);
             }
@@ -90,23 +90,70 @@ pub(super) async fn until_held(
     }
 }
 
-async fn view(client: &Client) -> Result<ClusterView, Failure> {
-    let snapshot = client.cluster().ring().await?;
-    ClusterView::from_snapshot(snapshot).map_err(|e| Failure::new(exit::FAILURE, e.to_string()))
+/// The partitions without a holder.
+struct Losses {
+    all: BTreeSet<PartitionId>,
+    /// Those that a worker reports now. Only their loss can be accepted.
+    reported: BTreeSet<PartitionId>,
 }
 
-/// The partitions of which no node advertises some bucket.
-fn without_holder(view: &ClusterView) -> BTreeSet<PartitionId> {
+impl Losses {
+    /// Returns `None` if the router's ring is older than `ring`, or may hide a loss.
+    async fn fetch(client: &Client, ring: RingVersion) -> Result<Option<Self>, Failure> {
+        let view = ClusterView::from_snapshot(client.cluster().ring().await?)
+            .map_err(|error| Failure::new(exit::FAILURE, error.to_string()))?;
+        let nodes = client.cluster().transfers().await?.nodes;
+        let reports = || nodes.iter().flat_map(|node| &node.report);
+        let outdated = reports().filter(|report| contradicts(report, &view));
+        let outdated: Vec<NodeId> = outdated.map(|report| report.node).collect();
+        let unheld = without_holder(&view, &[]);
+        if view.is_behind(Some(ring), None) || unheld != without_holder(&view, &outdated) {
+            return Ok(None);
+        }
+        let reported: BTreeSet<PartitionId> = reports()
+            .flat_map(|report| &report.partitions)
+            .filter(|transfer| transfer.state == TransferState::NoHolder)
+            .map(|transfer| transfer.partition)
+            .collect();
+        Ok(Some(Self { all: &unheld | &reported, reported }))
+    }
+
+    /// Fetches them as soon as the router's ring hides no loss.
+    async fn wait(client: &Client, output: Output) -> Result<Self, Failure> {
+        let (started, mut obstacles) = (Instant::now(), Obstacles::of_hosts(client, output));
+        while started.elapsed() < TIMEOUT {
+            if let Some(losses) = Self::fetch(client, RingVersion::default()).await? {
+                return Ok(losses);
+            }
+            obstacles.report(&indicatif::ProgressBar::hidden()).await;
+            tokio::time::sleep(POLL).await;
+        }
+        let message = "nothing was accepted: the router has not learned which partitions are lost";
+        Err(obstacles.timed_out(message.to_owned()).await)
+    }
+}
+
+/// True if a worker still wants a partition that is complete on its node according to `view`.
+fn contradicts(report: &TransfersDocument, view: &ClusterView) -> bool {
+    use TransferState::{Closing, Copying, NoHolder, Offered, Waiting};
+    let is_complete = |partition| {
+        view.replication().values().all(|bucket| {
+            !bucket.owners(partition).contains(&report.node) || bucket.holds(report.node, partition)
+        })
+    };
+    report.ring == Some(view.version())
+        && report.partitions.iter().any(|transfer| {
+            matches!(transfer.state, Waiting | NoHolder | Offered | Copying | Closing)
+                && is_complete(transfer.partition)
+        })
+}
+
+/// The partitions of which no node advertises some bucket, apart from the `ignored` nodes.
+fn without_holder(view: &ClusterView, ignored: &[NodeId]) -> BTreeSet<PartitionId> {
     let is_lost = |partition: &PartitionId| {
-        view.replication().values().any(|bucket| bucket.replica_sets(*partition).holders.is_empty())
+        view.replication().values().any(|bucket| {
+            bucket.replica_sets(*partition).holders.iter().all(|node| ignored.contains(node))
+        })
     };
     view.partitions().iter().filter(is_lost).collect()
-}
-
-/// The partitions that some worker reports as lost.
-async fn reported(client: &Client) -> Result<BTreeSet<PartitionId>, Failure> {
-    let nodes = client.cluster().transfers().await?.nodes;
-    let views = nodes.into_iter().flat_map(|node| node.report).flat_map(|report| report.partitions);
-    let lost = views.filter(|view| view.state == TransferState::NoHolder);
-    Ok(lost.map(|view| view.partition).collect())
 }
