@@ -61,7 +61,8 @@ NIGHTLY = [
         Suite("generated-clients", f"ATOLL_BINARY={BIN}/atoll examples/generated-clients/check", 20),
         system("upgrade", 25),
         # With a loopback of its own, because these tests ignore the port reservations of the others.
-        Suite("cluster", f"unshare --net sh -c 'ip link set lo up && {CARGO_TEST} --test integration -- --ignored --test-threads=2'", 35),
+        # Alone, because they allow no timeout, and the load of other suites can stall their debug build for seconds.
+        Suite("cluster", f"unshare --net sh -c 'ip link set lo up && {CARGO_TEST} --test integration -- --ignored --test-threads=2'", 35, runs_alone=True),
     ],
     [system("sessions", 75), system("proxies", 30), system("console", 25), system("package", 15), system("reliability", 30)],
     [system("aged", 45), system("regions", 50), system("chaos", 30)],
