@@ -14,7 +14,7 @@ import pytest
 from tests.support.isolation import run_isolated
 from tests.support.tools import ROOT, build, build_fuzzers, build_release, require
 
-LAST_RELEASE = "c1785aed"
+LAST_RELEASE = "cbe88f96"
 # The last one with cluster version 1.
 EARLY_RELEASE = "0ca4924"
 

@@ -87,7 +87,7 @@ def early_host_is_no_peer(hosts: Served, early: str, new: str) -> None:
     hosts.stop(3)
     hosts.binary = early
     hosts.start(3)
-    eventually("its agent is told why", lambda: "upgrade all hosts to 0.5.0 first" in hosts.log(3, "membership"))
+    eventually("its agent is told why", lambda: "upgrade all hosts to 0.6.0 first" in hosts.log(3, "membership"))
     hosts.ready(3)
     for k, quorum in ((1, 3), (3, 2)):
         assert request("PUT", f"{hosts.url(k)}/v1/kv/carts/{k}?pw={quorum}", "book").status >= 500
