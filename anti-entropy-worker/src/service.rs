@@ -15,7 +15,9 @@ use service_kit::config::Invalid;
 use service_kit::http::server::ServerLimits;
 use service_kit::launch::{Listeners, RunError, Service, ServiceContext};
 use service_kit::peer::{PeerClient, PeerIdentity, ProcessRole};
-use service_kit::ring_watch::{RingWatch, RingWatchConfig, RingWatchDeps, RingWatchMetrics};
+use service_kit::ring_watch::{
+    OwnStatus, RingWatch, RingWatchConfig, RingWatchDeps, RingWatchMetrics,
+};
 use service_kit::shutdown::Shutdown;
 use service_kit::telemetry::hosts::DownPeers;
 use tokio::sync::Notify;
@@ -82,6 +84,7 @@ struct Parts {
     reach: Arc<Reach>,
     progress: Arc<ProgressFile>,
     reaper: Reaper,
+    status: OwnStatus,
 }
 
 impl Parts {
@@ -133,6 +136,7 @@ impl Parts {
             metrics.regions,
         );
         let regions = Arc::new(regions);
+        let status = OwnStatus::new(clock.clone());
         let reaper = Reaper::new(
             runner(Kind::Reap),
             Arc::clone(&rounds),
@@ -152,7 +156,7 @@ impl Parts {
             movement: Arc::new(movement),
             regions,
         });
-        Ok(Some(Self { worker, client, caller, reach, progress, reaper }))
+        Ok(Some(Self { worker, client, caller, reach, progress, reaper, status }))
     }
 
     async fn serve(self, context: &Context, listeners: Listeners) -> Result<(), RunError> {
@@ -193,13 +197,14 @@ impl Parts {
         context: &Context,
         stop: &Shutdown,
     ) -> Result<JoinSet<Result<(), RunError>>, RunError> {
-        let Self { worker, client, caller, reach, progress, reaper } = self;
+        let Self { worker, client, caller, reach, progress, reaper, status } = self;
         let config = &context.config;
         let mut watching = RingWatchConfig::new(vec![config.membership.clone()], RING_PATH);
         watching.cache_file = Some(config.data_dir.join(RING_CACHE_FILE));
         let deps = RingWatchDeps {
             clock: worker.clock.clone(),
             metrics: RingWatchMetrics::register(&context.registry)?,
+            status,
             shutdown: stop.clone(),
         };
         let rings = RingWatch::start(watching, client, deps, parse_view, |view: &ClusterView| {

@@ -37,6 +37,7 @@ pub struct ClusterTime {
     peers: usize,
     /// The last median of this agent or of a peer. It stands in for clocks that are not read yet.
     last_median: Lead,
+    is_compared: bool,
 }
 
 /// The result of comparing the clocks.
@@ -51,7 +52,7 @@ pub struct Comparison {
 impl ClusterTime {
     /// No readings yet. The process has started with the time `wall`.
     pub fn new(wall: WallMs, now: Mono) -> Self {
-        Self { leads: BTreeMap::new(), peers: 0, last_median: lead(wall, now) }
+        Self { leads: BTreeMap::new(), peers: 0, last_median: lead(wall, now), is_compared: false }
     }
 
     /// `node` stated `reading` at some moment between `asked` and `answered`. A reading that took
@@ -65,13 +66,20 @@ impl ClusterTime {
         self.leads.insert(node, lead(reading.shown, at));
         if let Some(median) = reading.median {
             self.last_median = lead(median, at);
+            self.is_compared = true;
         }
     }
 
     /// The times to state to a peer if the host's clock shows `own`.
     pub fn reading(&self, own: WallMs, now: Mono) -> Reading {
-        let is_enough = self.leads.len() + 1 >= CLOCKS_COMPARED_MIN;
+        let is_enough = self.is_compared && self.peers + 1 >= CLOCKS_COMPARED_MIN;
         Reading { shown: own, median: is_enough.then(|| wall(self.median(lead(own, now)), now)) }
+    }
+
+    /// True once one wrong clock can no longer decide the result of [`Self::compare`]: three clocks
+    /// are read, two agree, or a peer has stated its median.
+    pub fn is_compared(&self) -> bool {
+        self.is_compared
     }
 
     /// Compares the host's clock, which shows `own`, with those of `peers`. Forgets other nodes.
@@ -79,6 +87,8 @@ impl ClusterTime {
         self.leads.retain(|node, _| peers.contains(node));
         self.peers = peers.len();
         let mine = lead(own, now);
+        self.is_compared |= self.leads.len() + 1 >= CLOCKS_COMPARED_MIN
+            || self.leads.values().any(|theirs| theirs.abs_diff(mine) <= CLOCK_TOLERANCE_MS);
         self.last_median = self.median(mine);
         let ahead_ms = mine.saturating_sub(self.last_median);
         let is_right = ahead_ms.unsigned_abs() <= CLOCK_TOLERANCE_MS;
@@ -197,8 +207,10 @@ mod tests {
             let (mut agent, mut peer) = (Agent::start(off, 3), Agent::start(0, 3));
             for (read, its_off, expected) in [(1, off, off), (2, 0, 0)] {
                 peer.read(read, its_off);
+                assert_eq!(peer.error(0), 0);
                 agent.time.on_reading(NodeId(1), peer.time.reading(shown(0, NOW), NOW), NOW, NOW);
                 assert_eq!(agent.error(off), expected);
+                assert_eq!(agent.time.is_compared(), expected == 0);
             }
         }
     }
@@ -227,10 +239,14 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "wrong-expiry-after-start")]
-    fn a_host_never_uses_a_wrong_clock_that_it_starts_with() {
-        let mut agent = Agent::start(-DAY_MS, 3);
-        agent.read(1, 0);
-        assert_eq!(agent.error(-DAY_MS), 0, "wrong-expiry-after-start");
+    fn two_clocks_are_compared_only_if_they_agree() {
+        for (off, expected) in [(-DAY_MS, false), (DAY_MS, false), (900, true)] {
+            let mut agent = Agent::start(off, 3);
+            agent.error(off);
+            assert!(!agent.time.is_compared());
+            agent.read(1, 0);
+            agent.error(off);
+            assert_eq!(agent.time.is_compared(), expected, "{off}");
+        }
     }
 }

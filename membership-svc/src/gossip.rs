@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_core::cluster_time::Reading;
-use dynamo_core::id::Incarnation;
+use dynamo_core::id::{Incarnation, NodeId};
 use dynamo_core::limits::GOSSIP_TIMEOUT_MS;
 use dynamo_core::membership::gossip::{GossipEffect, GossipEvent, Peer, RoundId, audience};
+use dynamo_core::membership::host_status::{AgentStatus, HostStatus};
 use dynamo_core::membership::messages::gossip::{GOSSIP_PATH, GossipDecodeError, GossipMessage};
 use dynamo_core::membership::state::Stamp;
 use dynamo_core::wire::headers::{HOST_CLOCK, TIME};
 use http::{HeaderMap, Method};
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::peer::{PeerClient, PeerError, PeerRequest, X_ATOLL_INCARNATION};
-use service_kit::ring_watch::stated_time;
+use service_kit::ring_watch::{stated_status, stated_time};
 use service_kit::rng::{OsEntropy, jittered};
 use service_kit::shutdown::Shutdown;
 use tokio::task::{JoinError, JoinSet};
@@ -41,47 +42,81 @@ enum RoundError {
     Decode(#[from] GossipDecodeError),
 }
 
-/// Time that a change of a bucket waits for the other hosts. Clients wait 2 s for its response.
+/// Time that a start or a change of a bucket waits for silent hosts. Clients wait 2 s for the
+/// response to a change.
 const ANNOUNCE_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// Pause between two attempts of a starting agent to reach its peers.
+const GREETING_PAUSE: Duration = Duration::from_millis(100);
 
 /// Gossips until the stop. All rounds have ended when it returns.
 pub(crate) async fn run(
     agent: Arc<Agent>,
     client: PeerClient,
-    mut seeds: Seeds,
+    seeds: Seeds,
     interval: Duration,
     stop: Shutdown,
 ) {
-    let mut entropy = OsEntropy;
+    let mut greetings = JoinSet::new();
     let mut rounds = JoinSet::new();
+    let work = async {
+        tokio::join!(
+            greet(&agent, &client, &mut greetings),
+            tick(&agent, &client, seeds, interval, &mut rounds),
+            maintain(&agent, interval),
+        )
+    };
+    stop.unless_requested(work).await;
+    greetings.shutdown().await;
+    rounds.shutdown().await;
+}
+
+/// Gossips without waiting for the interval, from the first ring until the host has started.
+async fn greet(agent: &Arc<Agent>, client: &PeerClient, rounds: &mut JoinSet<()>) {
+    agent.subscribe().wait_for(Option::is_some).await.ok();
+    while agent.review(|_| ()) == HostStatus::Starting {
+        let peers = AgentStatus::peers_to_greet(&agent.view(), &mut OsEntropy);
+        gossip_with(agent, client, peers, rounds).await;
+        agent.review(AgentStatus::on_greeted);
+        tokio::time::sleep(GREETING_PAUSE).await;
+    }
+}
+
+async fn tick(
+    agent: &Arc<Agent>,
+    client: &PeerClient,
+    mut seeds: Seeds,
+    interval: Duration,
+    rounds: &mut JoinSet<()>,
+) {
     loop {
-        let pause = jittered(interval, JITTER_PERCENT, &mut entropy);
-        tokio::select! {
-            () = stop.requested() => break,
-            () = tokio::time::sleep(pause) => {}
-        }
+        tokio::time::sleep(jittered(interval, JITTER_PERCENT, &mut OsEntropy)).await;
         while let Some(ended) = rounds.try_join_next() {
             report(ended);
         }
         if agent.is_fenced() {
             continue;
         }
-        if let Err(error) = agent.maintain().await {
-            tracing::error!(%error, "the membership file could not be written");
-        }
-        let addresses = seeds.addresses(&agent.clock).await;
-        match agent.on_event(GossipEvent::Tick { seeds: addresses }).await {
-            Ok(effects) => {
-                for effect in effects {
-                    rounds.spawn(round(Arc::clone(&agent), client.clone(), vec![effect]));
-                }
+        agent.review(|_| ());
+        let tick = GossipEvent::Tick { seeds: seeds.addresses(&agent.clock).await };
+        for event in agent.peer_to_follow().map(GossipEvent::Announce).into_iter().chain([tick]) {
+            // Opening a round writes nothing, so it cannot fail.
+            for effect in agent.on_event(event).await.unwrap_or_default() {
+                rounds.spawn(round(Arc::clone(agent), client.clone(), vec![effect]));
             }
-            Err(error) => tracing::error!(%error, "a gossip round could not begin"),
         }
     }
-    rounds.abort_all();
-    while let Some(ended) = rounds.join_next().await {
-        report(ended);
+}
+
+/// Runs apart from the rounds, because it waits for the disk.
+async fn maintain(agent: &Arc<Agent>, interval: Duration) {
+    loop {
+        tokio::time::sleep(interval).await;
+        if !agent.is_fenced()
+            && let Err(error) = agent.maintain().await
+        {
+            tracing::error!(%error, "the membership file could not be written");
+        }
     }
 }
 
@@ -90,6 +125,18 @@ pub(crate) async fn run(
 pub(crate) async fn announce(agent: &Arc<Agent>, client: &PeerClient) {
     let nodes = audience(&agent.view());
     let mut rounds = JoinSet::new();
+    gossip_with(agent, client, nodes, &mut rounds).await;
+    // They end by their own timeouts.
+    rounds.detach_all();
+}
+
+/// Runs a round with each of `nodes`. Those that outlast [`ANNOUNCE_TIME_MAX`] stay in `rounds`.
+async fn gossip_with(
+    agent: &Arc<Agent>,
+    client: &PeerClient,
+    nodes: Vec<NodeId>,
+    rounds: &mut JoinSet<()>,
+) {
     let all = async {
         for node in nodes {
             let effects = loop {
@@ -105,10 +152,7 @@ pub(crate) async fn announce(agent: &Arc<Agent>, client: &PeerClient) {
             report(ended);
         }
     };
-    if tokio::time::timeout(ANNOUNCE_TIME_MAX, all).await.is_err() {
-        // They end by their own timeouts.
-        rounds.detach_all();
-    }
+    tokio::time::timeout(ANNOUNCE_TIME_MAX, all).await.ok();
 }
 
 fn report(ended: Result<(), JoinError>) {
@@ -133,8 +177,12 @@ async fn round(agent: Arc<Agent>, client: PeerClient, mut effects: Vec<GossipEff
                     }
                 }
             }
-            GossipEffect::Done { equal: true } => agent.metrics.rounds_equal.inc(),
-            GossipEffect::Done { equal: false } => agent.metrics.rounds_exchanged.inc(),
+            GossipEffect::Done { equal } => {
+                let metrics = &agent.metrics;
+                let counter = if equal { &metrics.rounds_equal } else { &metrics.rounds_exchanged };
+                counter.inc();
+                agent.review(AgentStatus::on_round_done);
+            }
             GossipEffect::HostFound => {
                 let hosts = agent.host_addresses(&agent.view());
                 tracing::info!(addresses = ?hosts.host_addresses, "a host was found at a new address");
@@ -175,6 +223,8 @@ async fn send(
     if let Some(reading) = reading {
         agent.time.on_reading(answer.from, reading, asked);
     }
+    let stated = stated_status(&response.headers).unwrap_or(HostStatus::Current);
+    agent.review(|evidence| evidence.on_response(answer.from, stated, agent.clock.mono()));
     Ok(answer)
 }
 

@@ -48,9 +48,11 @@ impl HostTime {
     }
 
     /// Sets the time of this process if necessary, by the clocks of this host and of `peers`.
-    pub fn follow(&self, peers: &BTreeSet<NodeId>) {
+    /// Returns the readings that have set it, locked so that none is added in between.
+    pub fn follow(&self, peers: &BTreeSet<NodeId>) -> MutexGuard<'_, ClusterTime> {
+        let mut readings = self.readings();
         let Comparison { time, ahead_ms } =
-            self.readings().compare(peers, self.clock.own_wall(), self.clock.mono());
+            readings.compare(peers, self.clock.own_wall(), self.clock.mono());
         // This comes before the log: a write that blocks would make `time` old.
         let before = self.clock.wall();
         self.clock.follow(time);
@@ -70,6 +72,7 @@ impl HostTime {
                 tracing::info!("the clock of this host is correct again");
             }
         }
+        readings
     }
 
     /// Notifies whenever the time of this host is set.
@@ -98,7 +101,7 @@ mod tests {
         for node in [1, 2] {
             time.on_reading(NodeId(node), Reading { shown: right, median: None }, clock.mono());
         }
-        time.follow(&[NodeId(1), NodeId(2)].into());
+        assert!(time.follow(&[NodeId(1), NodeId(2)].into()).is_compared());
         assert_eq!((clock.wall(), gauge.get()), (right, -300.0));
         assert!(steps.has_changed().unwrap());
     }

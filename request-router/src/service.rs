@@ -22,7 +22,9 @@ use service_kit::http::server::ServerLimits;
 use service_kit::launch::{RunError, Service, ServiceContext};
 use service_kit::metrics::HttpMetrics;
 use service_kit::peer::{PeerIdentity, ProcessRole};
-use service_kit::ring_watch::{RingWatch, RingWatchConfig, RingWatchDeps, RingWatchMetrics};
+use service_kit::ring_watch::{
+    OwnStatus, RingWatch, RingWatchConfig, RingWatchDeps, RingWatchMetrics,
+};
 use service_kit::telemetry::hosts::learn_names;
 use service_kit::telemetry::slow::SlowLog;
 use tokio::sync::watch::Sender;
@@ -148,7 +150,9 @@ fn assemble(context: &ServiceContext<RouterConfig>, http: HttpMetrics) -> Result
     let peers = context.peer_client(identity);
     let mut watched = RingWatchConfig::new(vec![config.membership.clone()], RING_PATH);
     watched.cache_file = cache_file;
+    let status = OwnStatus::new(clock.clone());
     let deps = RingWatchDeps {
+        status: status.clone(),
         clock: clock.clone(),
         metrics: RingWatchMetrics::register(&context.registry)?,
         shutdown: context.shutdown.clone(),
@@ -201,6 +205,7 @@ fn assemble(context: &ServiceContext<RouterConfig>, http: HttpMetrics) -> Result
         clock,
         peers,
         watch,
+        status,
     })))
 }
 

@@ -17,7 +17,7 @@ use service_kit::http::body::ByteBudget;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::metrics::MetricsError;
 use service_kit::peer::PeerClient;
-use service_kit::ring_watch::RingWatch;
+use service_kit::ring_watch::{OwnStatus, RingWatch};
 use service_kit::shutdown::Shutdown;
 use service_kit::telemetry::slow::SlowLog;
 use service_kit::time::Clock;
@@ -106,6 +106,8 @@ pub struct Router {
     pub messages: Arc<Messages>,
     /// The newest ring.
     pub watch: RingWatch<RingView>,
+    /// Whether this host has the cluster's time and settings.
+    pub(crate) status: OwnStatus,
     /// State and traffic of the storage nodes.
     pub balance: Balance,
     /// Whether this router can serve.

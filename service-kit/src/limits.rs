@@ -220,6 +220,9 @@ pub const DRAIN_TIMEOUT_MS: u64 = 10_000;
 /// Pause between two failed polls of a watched snapshot.
 pub const WATCH_RETRY: Duration = Duration::from_millis(500);
 
+/// The same pause while the process waits for its agent to start. It adds to the time of a restart.
+pub const WATCH_START_RETRY: Duration = Duration::from_millis(50);
+
 /// Bytes of a secret file; larger ones are a mistake in the path.
 pub const SECRET_FILE_BYTES_MAX: u64 = 64 * 1024;
 

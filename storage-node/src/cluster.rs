@@ -118,6 +118,7 @@ pub async fn follow(
     loop {
         let view = rings.borrow_and_update().clone();
         if let Some(view) = view {
+            *node.adopting_since.lock() = Some(node.clock.mono());
             learn_names(&view);
             node.epochs.join_cluster(view.cluster())?;
             node.epochs.raise_version(view.cluster_version());
@@ -138,6 +139,7 @@ pub async fn follow(
                     return Ok(());
                 }
             }
+            *node.adopting_since.lock() = None;
             if let Some((prober, readiness)) = unready.take() {
                 tasks.spawn(async move {
                     prober.announce().await;

@@ -2,9 +2,14 @@
 
 use std::sync::Arc;
 
+use dynamo_core::membership::host_status::{HostStatus, SettingsHash, is_overdue};
 use dynamo_core::operators::hosts::{Problem, diagnose};
 use dynamo_core::operators::messages::hosts::HostDocument;
 use dynamo_core::time::Mono;
+use dynamo_core::wire::headers::{HOST_STATUS, IF_CURRENT, number};
+use http::{HeaderMap, HeaderValue};
+use service_kit::header_name;
+use service_kit::http::error::{self, ErrorCode, Outcome};
 use service_kit::shutdown::Shutdown;
 
 use crate::engine::writer::StoreState;
@@ -22,6 +27,24 @@ pub struct AgentContact {
 }
 
 impl Node {
+    /// Checks that this node may coordinate a request with these `headers`.
+    pub(crate) fn check_coordinator(&self, headers: &HeaderMap) -> Result<(), error::Problem> {
+        self.check_identity()?;
+        let Some(condition) = headers.get(header_name!(IF_CURRENT)) else { return Ok(()) };
+        if let Some(theirs) = condition.to_str().ok().and_then(number) {
+            self.status.on_peer(SettingsHash(theirs));
+        }
+        let status = match (self.status.get(), *self.adopting_since.lock()) {
+            _ if self.view.load().is_none() => HostStatus::Starting,
+            (_, Some(since)) if is_overdue(since, self.clock.mono()) => HostStatus::Outdated,
+            (HostStatus::Current, _) => return Ok(()),
+            (status, _) => status,
+        };
+        let problem = error::Problem::new(ErrorCode::NotReady, "this host is not current");
+        let status = HeaderValue::from_static(status.as_str());
+        Err(problem.outcome(Outcome::NotApplied).header(header_name!(HOST_STATUS), status))
+    }
+
     /// The state of the store in responses.
     pub fn store_status(&self) -> &'static str {
         match (self.store.state(), self.hints.state()) {

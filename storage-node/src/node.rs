@@ -19,6 +19,7 @@ use dynamo_core::versions::record::Record;
 use parking_lot::Mutex;
 use service_kit::bulk_deletes::BulkDeletes;
 use service_kit::http::error::{ErrorCode, Problem};
+use service_kit::ring_watch::OwnStatus;
 use service_kit::telemetry::slow::SlowLog;
 use service_kit::time::Clock;
 use service_kit::tls::Tls;
@@ -53,6 +54,10 @@ pub struct Node {
     pub clock: Clock,
     /// The ring in use. `None` until one is known.
     pub view: Arc<ArcSwapOption<ClusterView>>,
+    /// Whether this host has the cluster's time and settings.
+    pub status: OwnStatus,
+    /// The time since which a newer ring waits for the disk.
+    pub adopting_since: Mutex<Option<Mono>>,
     /// The state of each partition in the store.
     pub possession: Possession,
     /// What is known about the age of the store.

@@ -17,7 +17,9 @@ use service_kit::disk::datadir::create_private_dir;
 use service_kit::http::server::ServerLimits;
 use service_kit::launch::{Listeners, RunError, Service, ServiceContext};
 use service_kit::peer::{PeerClient, PeerIdentity, ProcessRole};
-use service_kit::ring_watch::{RingWatch, RingWatchConfig, RingWatchDeps, RingWatchMetrics};
+use service_kit::ring_watch::{
+    OwnStatus, RingWatch, RingWatchConfig, RingWatchDeps, RingWatchMetrics,
+};
 use service_kit::shutdown::Shutdown;
 use service_kit::telemetry::slow::SlowLog;
 use tokio::task::JoinSet;
@@ -192,6 +194,8 @@ impl Parts {
         let slices = Arc::new(Permits::new(slices, max, clock.clone(), metrics.slices.clone()));
         let node = Arc::new(Node {
             me,
+            status: OwnStatus::new(clock.clone()),
+            adopting_since: None.into(),
             clock,
             view,
             possession: Possession::new(inventory, store.lives()),
@@ -335,6 +339,7 @@ fn spawn_tasks(
     let deps = RingWatchDeps {
         clock: node.clock.clone(),
         metrics: RingWatchMetrics::register(&context.registry)?,
+        status: node.status.clone(),
         shutdown: stop.clone(),
     };
     let (parse, version) =

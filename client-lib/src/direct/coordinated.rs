@@ -51,6 +51,7 @@ fn coordinators<'a>(
     let preferred = context.and_then(|context| peek_fastest(context.as_str()));
     let order = nodes.dice.with(|dice| coordinator_order(&sets, purpose, preferred, load, dice));
     Route {
+        prefers_current: true,
         on_retry: Some(direct.view.wake()),
         ..Route::over(order.nodes.into_iter().filter_map(base).take(ATTEMPTS_MAX))
     }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use dynamo_core::wire::headers::HEDGE;
+use dynamo_core::wire::headers::{HEDGE, HOST_STATUS, IF_CURRENT};
 use reqwest::header::HeaderValue;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
@@ -37,6 +37,8 @@ pub(crate) struct Route<'a> {
     pub(crate) may_fail_over: bool,
     /// True if attempts require serving, until no endpoint meets that.
     pub(crate) prefers_serving: bool,
+    /// True if a coordinator whose host is not current may decline once. It is then asked last.
+    pub(crate) prefers_current: bool,
     /// Notified at each retry, which is a sign that the caller's ring is stale.
     pub(crate) on_retry: Option<&'a Notify>,
 }
@@ -100,6 +102,7 @@ impl Caller {
             attempts: 0,
             refusals: 0,
             was_shed: false,
+            declined: Vec::new(),
             flights: Flights(Vec::new()),
             hedge_at: None,
             retry_at: None,
@@ -158,6 +161,8 @@ struct Call<'a> {
     refusals: usize,
     /// True once a router has shed an attempt.
     was_shed: bool,
+    /// The coordinators that have declined. These attempts are among the `refusals`.
+    declined: Vec<String>,
     flights: Flights<'a>,
     /// The end of the hedge delay of the latest attempt.
     hedge_at: Option<Instant>,
@@ -260,6 +265,9 @@ impl Call<'_> {
         if self.route.prefers_serving {
             request.to_mut().require_serving("region");
         }
+        if self.route.prefers_current && !self.declined.iter().any(|other| **other == *base) {
+            request.to_mut().headers.insert(IF_CURRENT, HeaderValue::from_static("true"));
+        }
         if !self.flights.0.is_empty() {
             request.to_mut().headers.insert(HEDGE, HeaderValue::from_static("true"));
         }
@@ -325,6 +333,12 @@ impl Call<'_> {
         let kind = self.request.kind;
         let (error, answer) = match result {
             Ok(answer) if answer.status.is_success() => return Some(answer),
+            Ok(answer) if self.route.prefers_current && answer.text(HOST_STATUS).is_some() => {
+                self.declined.push(base.to_owned());
+                self.refusals += 1;
+                self.queue();
+                return None;
+            }
             Ok(answer) if kind == Kind::Read && !policy::may_be_retried(answer.status) => {
                 return Some(answer);
             }

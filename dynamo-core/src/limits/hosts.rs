@@ -20,3 +20,22 @@ pub const AGENT_SILENCE_MS: u64 = 10_000;
 
 /// Removed nodes that one health check looks for. The others are not reported.
 pub const REMOVED_NODES_ASKED_MAX: usize = 8;
+
+/// Time for which a starting agent tries to gossip and to compare clocks. It covers a name lookup
+/// and a lost packet. The host then serves with its own clock.
+pub const AGENT_START_MS: u64 = 3_000;
+
+/// Time for which another process waits for its agent, which may start a little later. It then
+/// serves from its cached ring.
+pub const PROCESS_START_MS: u64 = AGENT_START_MS + 1_000;
+
+/// Peers that a starting agent gossips with at once. With its own clock, theirs outvote two wrong ones.
+pub const START_PEERS_MAX: usize = 4;
+
+/// Time for which a change of the settings may wait before its host is outdated. A slow disk or a
+/// restart of the agent takes less.
+pub const OUTDATED_AFTER_MS: u64 = 10_000;
+
+/// Time after its last response for which a current host counts as reached: several intervals of
+/// gossip and of heartbeats.
+pub const CURRENT_PEER_MS: u64 = 5_000;

@@ -96,6 +96,16 @@ impl Membership {
         judged
     }
 
+    /// The parts of an `accepted` delta that are still new and valid, after it has waited for other
+    /// changes. `cluster` is the one that this agent had when it accepted the delta.
+    pub fn judge_again(&self, accepted: Delta, cluster: Option<ClusterId>) -> Delta {
+        if cluster != self.cluster() {
+            return Delta::default();
+        }
+        let cluster_version = accepted.cluster_version.filter(|it| *it > self.cluster_version());
+        Delta { cluster_version, ..self.judge(accepted, true).accept }
+    }
+
     fn judge_events(&self, events: Vec<Event>, judged: &mut Judged) {
         if events.is_empty() {
             return;

@@ -18,6 +18,7 @@
 //! | [`auto_join`](mod@auto_join) | joining without an administrator, once |
 //! | [`finalize`](mod@finalize) | raising the cluster version |
 //! | [`gossip`] | exchange of knowledge between two agents |
+//! | [`host_status`] | whether a host has the cluster's time and settings |
 //! | [`cluster_view`] | members and ring, as every process works from them |
 //! | [`messages`] | between agents, and between an agent and its callers |
 //! | `host_addresses` | the IP addresses at which other hosts respond |
@@ -45,6 +46,7 @@ pub mod gossip;
 pub mod history;
 mod host_addresses;
 mod host_checks;
+pub mod host_status;
 pub mod judge;
 pub mod links;
 pub mod member;

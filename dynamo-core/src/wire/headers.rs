@@ -67,6 +67,12 @@ pub const TIME: &str = "x-atoll-time";
 /// The time on the clock of a host, in milliseconds. Agents send it to each other with their
 /// gossip.
 pub const HOST_CLOCK: &str = "x-atoll-clock";
+/// The [status](crate::membership::host_status) of a host. An agent sends it with the ring and with
+/// its gossip, and a coordinator when it declines. A poll of the ring has the last one received.
+pub const HOST_STATUS: &str = "x-atoll-host-status";
+/// To a coordinator: decline unless the host is current. The value is the hash of the sender's
+/// settings if its agent confirms them, or else `true`.
+pub const IF_CURRENT: &str = "x-atoll-if-current";
 /// Between processes: the kind of background work that a request is part of
 /// ([`crate::repair::admission::Kind`]). Its handler first waits for a permit.
 pub const BACKGROUND: &str = "x-atoll-background";

@@ -1,22 +1,25 @@
 //! The only module that changes the view. A commit here, gossip from a peer and a report of the
 //! storage node take the same path: decide on the current view, make the delta durable, apply it,
-//! publish the new ring snapshot. Changes are serialized. Readers never wait for the disk.
+//! publish the new ring snapshot. Changes are serialized. Readers never wait for the disk, and gossip
+//! only if it brings news.
 
 mod published;
+mod status;
 
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use dynamo_core::id::NodeId;
+use dynamo_core::id::{ClusterId, NodeId};
+use dynamo_core::limits::OUTDATED_AFTER_MS;
 use dynamo_core::membership::fold::Fold;
-use dynamo_core::membership::gossip::{
-    Gossip, GossipEffect, GossipEvent, GossipRefusal, GossipReply, seal,
-};
+use dynamo_core::membership::gossip::{Gossip, GossipEffect, GossipEvent, GossipRefusal, seal};
 use dynamo_core::membership::history::{Change, Event};
+use dynamo_core::membership::host_status::{AgentStatus, HostStatus};
 use dynamo_core::membership::judge::Judged;
 use dynamo_core::membership::member::MemberStatus;
-use dynamo_core::membership::messages::gossip::{GossipBody, GossipMessage};
+use dynamo_core::membership::messages::gossip::GossipMessage;
 use dynamo_core::membership::messages::membership::NodeView;
 use dynamo_core::membership::plan::FoundingParams;
 use dynamo_core::membership::state::Stamp;
@@ -38,6 +41,10 @@ use crate::store::Store;
 
 /// Readiness condition: this process speaks for its node.
 pub const IDENTITY: &str = "identity";
+
+/// Time for which the news of one round wait for earlier changes. It bounds their number on a
+/// stalled disk. They come again with a later round.
+const NEWS_WAIT_MAX: Duration = Duration::from_millis(OUTDATED_AFTER_MS);
 
 /// Reasons why a change did not happen.
 #[derive(Debug, thiserror::Error)]
@@ -96,6 +103,9 @@ pub struct Agent {
     readiness: Readiness,
     fenced: AtomicBool,
     published: watch::Sender<Option<Published>>,
+    /// Locked after the view, and before the readings of clocks.
+    evidence: Mutex<AgentStatus>,
+    status: watch::Sender<HostStatus>,
     storage_heard_at: Mutex<Option<Mono>>,
     /// The reason why the last attempt to join automatically failed.
     join_obstacle: Mutex<Option<String>>,
@@ -126,6 +136,8 @@ impl Agent {
             readiness: parts.readiness,
             fenced: AtomicBool::new(false),
             published,
+            evidence: Mutex::default(),
+            status: watch::Sender::new(HostStatus::Starting),
             storage_heard_at: Mutex::new(None),
             join_obstacle: Mutex::new(None),
             time: HostTime::new(parts.clock.clone(), parts.metrics.clock_ahead.clone()),
@@ -206,8 +218,7 @@ impl Agent {
         Ok(true)
     }
 
-    /// Handles a gossip message from `ip`. Acquires the change lock first if the message may
-    /// contain a delta.
+    /// Handles a gossip message from `ip`.
     ///
     /// # Errors
     /// The refusal, or the delta could not be made durable.
@@ -219,22 +230,17 @@ impl Agent {
         if self.is_fenced() {
             return Err(ChangeError::Fenced);
         }
-        let carries = matches!(message.body, GossipBody::Push { .. })
-            || message.cluster_version > self.view().cluster_version();
-        let turn = if carries { Some(Arc::clone(&self.turn).lock_owned().await) } else { None };
         let (now, sender) = (self.clock.mono(), message.from);
-        let reply: GossipReply = {
+        let (reply, cluster) = {
             let view = self.view();
             let mut gossip = self.gossip.lock();
             let reply = gossip.on_request(&view, message, now).map_err(ChangeError::Refused)?;
             if let Some(ip) = ip {
                 gossip.heard_from(&view, sender, ip, now);
             }
-            reply
+            (reply, view.cluster())
         };
-        if let Some(turn) = turn {
-            self.accept(turn, reply.judged).await?;
-        }
+        self.accept(reply.judged, cluster).await?;
         Ok(seal(&self.view(), reply.body))
     }
 
@@ -246,12 +252,11 @@ impl Agent {
         self: &Arc<Self>,
         event: GossipEvent,
     ) -> Result<Vec<GossipEffect>, StateFileError> {
-        let turn = Arc::clone(&self.turn).lock_owned().await;
         let now = self.clock.mono();
-        let effects = {
+        let (effects, cluster) = {
             let view = self.view();
             let mut gossip = self.gossip.lock();
-            gossip.on_event(&view, event, now, &mut OsEntropy)
+            (gossip.on_event(&view, event, now, &mut OsEntropy), view.cluster())
         };
         let mut left = Vec::new();
         let mut accepted = Vec::new();
@@ -263,7 +268,7 @@ impl Agent {
         }
         // A round brings at most one delta.
         if let Some(judged) = accepted.pop() {
-            self.accept(turn, judged).await?;
+            self.accept(judged, cluster).await?;
         }
         Ok(left)
     }
@@ -272,7 +277,6 @@ impl Agent {
     /// alarm.
     pub async fn maintain(self: &Arc<Self>) -> Result<(), StateFileError> {
         let now = self.clock.mono();
-        self.time.follow(&self.view().peers());
         let refreshed = self.change(|view| Ok::<_, NodeId>(view.refresh(now))).await;
         if let Err(ChangeError::Store(error)) = refreshed {
             return Err(error);
@@ -318,10 +322,11 @@ impl Agent {
         }
     }
 
+    /// Applies the news that were `judged` while this agent belonged to `cluster`.
     async fn accept(
         self: &Arc<Self>,
-        turn: OwnedMutexGuard<()>,
         judged: Judged,
+        cluster: Option<ClusterId>,
     ) -> Result<(), StateFileError> {
         self.metrics.known_parts.inc_by(u64::from(judged.known));
         self.metrics.refused_parts.inc_by(judged.refused.len() as u64);
@@ -329,14 +334,17 @@ impl Agent {
             tracing::warn!(count = judged.refused.len(), first = %refusal, "gossip was refused");
         }
         if let Some(newer) = judged.fenced {
-            drop(turn);
             self.fence(newer).await;
             return Ok(());
         }
         if judged.accept.is_empty() {
             return Ok(());
         }
-        self.take(turn, judged.accept).await
+        self.evidence.lock().on_news(&judged.accept, self.clock.mono());
+        let turn = tokio::time::timeout(NEWS_WAIT_MAX, Arc::clone(&self.turn).lock_owned()).await;
+        let turn = turn.map_err(|_| StateFileError::Stalled)?;
+        let news = self.view().judge_again(judged.accept, cluster);
+        if news.is_empty() { Ok(()) } else { self.take(turn, news).await }
     }
 
     /// Makes a delta durable, applies and publishes it. Runs to its end even if the caller is gone,
@@ -359,6 +367,7 @@ impl Agent {
             agent.apply(delta);
             if must_publish {
                 agent.publish();
+                agent.review(|_| ());
             }
             drop(turn);
             Ok(())

@@ -9,7 +9,7 @@ use dynamo_core::membership::gossip::GossipRefusal;
 use dynamo_core::membership::messages::gossip::{
     GOSSIP_PROTOCOLS, GossipDecodeError, GossipMessage,
 };
-use dynamo_core::wire::headers::{HOST_CLOCK, TIME};
+use dynamo_core::wire::headers::{HOST_CLOCK, HOST_STATUS, TIME};
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use service_kit::http::error::{ErrorCode, Problem};
@@ -54,6 +54,7 @@ pub async fn receive(State(state): State<ApiState>, request: Request) -> Result<
     let mut response = Body::from(answer).into_response();
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    headers.insert(HOST_STATUS, HeaderValue::from_static(state.agent.status_for_peers().as_str()));
     let reading = state.agent.time.reading();
     headers.insert(HOST_CLOCK, HeaderValue::from(reading.shown.0));
     if let Some(median) = reading.median {

@@ -7,18 +7,20 @@ use axum::body::Body;
 use axum::extract::{RawQuery, State};
 use axum::response::{IntoResponse, Response};
 use dynamo_core::limits::RING_WAIT_MS_MAX;
-use dynamo_core::wire::headers::TIME;
+use dynamo_core::wire::headers::{HOST_STATUS, TIME};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use service_kit::http::error::{ErrorCode, Problem, escape_echo};
 use service_kit::peer::ProcessRole;
 use service_kit::peer::gate::PeerContext;
+use service_kit::ring_watch::stated_status;
 
 use super::ApiState;
 use crate::agent::Published;
 
 /// `GET /v1/ring`: the snapshot, or 304 if `If-None-Match` names it. With `wait_ms` the response
-/// waits for a snapshot that the header does not name.
+/// waits for a snapshot that the header does not name, or for another status of this host than the
+/// request states.
 ///
 /// Fails with 400 for a bad query, 503 `not_ready` before the founding.
 pub async fn snapshot(
@@ -35,6 +37,8 @@ pub async fn snapshot(
     let is_news = |published: &Option<Published>| {
         published.as_ref().is_some_and(|published| !is_named(published, known))
     };
+    let mut statuses = state.agent.statuses();
+    let known_status = stated_status(&headers);
     tokio::select! {
         biased;
         // The sender lives as long as the agent, so `wait_for` does not fail while requests are
@@ -42,9 +46,12 @@ pub async fn snapshot(
         _ = published.wait_for(is_news) => {}
         // Clients that follow the ring use the time of this agent.
         _ = steps.changed() => {}
+        _ = statuses.wait_for(|status| known_status.is_some_and(|known| known != *status)) => {}
         () = tokio::time::sleep(wait) => {}
         () = state.stopping.requested() => {}
     }
+    // Read first, so that it is not newer than the ring and the time.
+    let status = HeaderValue::from_static(statuses.borrow().as_str());
     let mut present = published.borrow().clone();
     let role = peer.sender.map(|sender| sender.role);
     if let (Some(present), Some(ProcessRole::Router | ProcessRole::Storage)) = (&mut present, role)
@@ -53,6 +60,7 @@ pub async fn snapshot(
     }
     let mut response = answer(present, known)?;
     response.headers_mut().insert(TIME, HeaderValue::from(state.agent.clock.wall().0));
+    response.headers_mut().insert(HOST_STATUS, status);
     Ok(response)
 }
 

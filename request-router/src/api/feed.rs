@@ -145,6 +145,7 @@ async fn collect(
     timeout: Duration,
 ) -> Result<(Poll, Vec<ObjectKey>), Problem> {
     let ring = app.ring()?;
+    app.status.require_cluster_time()?;
     let (mut poll, requests) = Poll::start(plan, &ring.view, app.clock.wall()).map_err(problem)?;
     asked.send(&ring, requests);
     while !poll.is_covered()

@@ -19,8 +19,9 @@ use dynamo_core::wire::headers::RING_VERSION;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::request_id::RequestId;
 use service_kit::peer::{NotSentReason, PeerError};
+use service_kit::ring_watch::stated_status;
 
-use super::{Answer, Forward, Reply, note_failure};
+use super::{Answer, Forward, Receiver, Reply, note_failure};
 use crate::answer::{Coordinated, Trip};
 use crate::limits::RING_REFRESH_WAIT;
 use crate::operations::FirstAttempt;
@@ -89,7 +90,8 @@ impl<'a> Attempts<'a> {
                 match effect {
                     RaceEffect::Ask { node, cause, is_retry } => {
                         metrics.attempted(cause);
-                        self.ask(node, is_retry, now);
+                        let to = self.router.receiver(node, race.is_last_resort(node));
+                        self.ask(to, is_retry, now);
                     }
                     RaceEffect::Overdue(node) => balance.overdue(node, now),
                     RaceEffect::HedgeDenied => metrics.hedges_denied.inc(),
@@ -130,8 +132,9 @@ impl<'a> Attempts<'a> {
         }
     }
 
-    /// Sends the operation to `node`.
-    fn ask(&mut self, node: NodeId, is_retry: bool, now: Mono) {
+    /// Sends the operation to one coordinator.
+    fn ask(&mut self, to: Receiver, is_retry: bool, now: Mono) {
+        let node = to.node;
         let Self { router, message, value, began, .. } = *self;
         let Forward { origin, deadline, may_be_retry, .. } = self.forward;
         self.first.get_or_init(|| (node, now));
@@ -153,7 +156,7 @@ impl<'a> Attempts<'a> {
                 let reason = NotSentReason::Connect("it has no address".to_owned());
                 return Reply::Failed(PeerError::NotSent(reason));
             }
-            router.messages.send(node, &ring, &line, value, deadline).await
+            router.messages.send(to, &ring, &line, value, deadline).await
         });
         self.running.push(Running { node, sent: now, reply });
     }
@@ -192,6 +195,10 @@ impl<'a> Attempts<'a> {
             Reply::Refused { refusal, .. } => refusal,
         };
         match refusal.problem.code() {
+            ErrorCode::NotReady if stated_status(&refusal.headers).is_some() => {
+                balance.unwritable(node);
+                return AttemptEnd::Declined;
+            }
             ErrorCode::Overloaded | ErrorCode::NotReady => {
                 balance.failed(node, now, FailureKind::Overloaded);
             }

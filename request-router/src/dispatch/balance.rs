@@ -185,7 +185,8 @@ impl Balance {
         inner.doubted.insert(node);
     }
 
-    /// The store of `node` has refused a write, because its disk is full, stalled or failing.
+    /// The store of `node` has refused a write, because its disk is full, stalled or failing. Or
+    /// the node has declined to coordinate.
     pub fn unwritable(&self, node: NodeId) {
         self.inner.lock().traffic.entry(node).or_default().is_unwritable = true;
     }

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use dynamo_core::id::NodeId;
 use dynamo_core::limits::OPERATIONS_MAX;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::messages::coordinate::{GetResponse, PutResponse};
@@ -26,7 +25,7 @@ use service_kit::peer::{BodySink, NotSentReason, PeerClient, PeerError, PeerResp
 use service_kit::time::Clock;
 use tokio::sync::oneshot;
 
-use super::{Answer, Reply, request};
+use super::{Answer, Receiver, Reply, request};
 use crate::ring_view::RingView;
 
 /// Room for a line before its buffer has to grow.
@@ -53,7 +52,7 @@ impl std::fmt::Debug for Messages {
 }
 
 struct Message {
-    node: NodeId,
+    to: Receiver,
     ring: Arc<RingView>,
     body: Vec<u8>,
     replies: Vec<ReplySender>,
@@ -77,10 +76,10 @@ impl Messages {
         Arc::new(Self { peers, clock, sizes, open: Mutex::default(), count: AtomicUsize::new(0) })
     }
 
-    /// Sends one attempt to `node`, which has an address in `ring`.
+    /// Sends one attempt to a node that has an address in `ring`.
     pub(super) async fn send(
         self: &Arc<Self>,
-        node: NodeId,
+        to: Receiver,
         ring: &Arc<RingView>,
         line: &OperationLine<'_>,
         value: &Bytes,
@@ -91,23 +90,23 @@ impl Messages {
             return Reply::Failed(PeerError::NotSent(NotSentReason::Invalid(error.to_string())));
         }
         let (reply, replied) = oneshot::channel();
-        let _interest = self.join(node, ring, encoded, reply, deadline);
+        let _interest = self.join(to, ring, encoded, reply, deadline);
         replied.await.unwrap_or_else(|_| {
             Reply::Failed(PeerError::Unknown("the response lacks this operation".to_owned()))
         })
     }
 
-    /// Adds an operation to the open message for `node`, or opens one.
+    /// Adds an operation to the open message for its receiver, or opens one.
     fn join(
         self: &Arc<Self>,
-        node: NodeId,
+        to: Receiver,
         ring: &Arc<RingView>,
         encoded: Vec<u8>,
         reply: ReplySender,
         deadline: Mono,
     ) -> Arc<oneshot::Sender<()>> {
         let mut open = self.open.lock();
-        let last = open.iter_mut().rev().find(|message| message.node == node);
+        let last = open.iter_mut().rev().find(|message| message.to == to);
         if let Some(message) = last
             && Arc::ptr_eq(&message.ring, ring)
             && message.has_room_for(encoded.len())
@@ -120,15 +119,7 @@ impl Messages {
         let (interest, abandoned) = oneshot::channel();
         let (interest, ring, replies) = (Arc::new(interest), Arc::clone(ring), vec![reply]);
         let held = Arc::clone(&interest);
-        open.push_back(Message {
-            node,
-            ring,
-            body: encoded,
-            replies,
-            deadline,
-            interest,
-            abandoned,
-        });
+        open.push_back(Message { to, ring, body: encoded, replies, deadline, interest, abandoned });
         drop(open);
         let is_busy = self.count.fetch_add(1, Ordering::Relaxed) > 0;
         let messages = Arc::clone(self);
@@ -148,16 +139,16 @@ impl Messages {
     }
 
     async fn deliver(&self, message: Message) {
-        let Message { node, ring, body, replies, deadline, interest, abandoned } = message;
+        let Message { to, ring, body, replies, deadline, interest, abandoned } = message;
         if Arc::into_inner(interest).is_some() {
             // Its operations were given up meanwhile.
             return;
         }
         self.sizes.observe(replies.len() as f64);
-        let address = ring.view.node(node).and_then(|info| info.addresses.storage.as_deref());
+        let address = ring.view.node(to.node).and_then(|info| info.addresses.storage.as_deref());
         let (address, timeout) = (address.unwrap_or_default(), self.clock.remaining(deadline));
         let body = (const { HeaderValue::from_static(OPERATIONS_CONTENT_TYPE) }, body.into());
-        let request = request((node, address), COORDINATE_OPERATIONS_PATH, &ring, body, timeout);
+        let request = request((to, address), COORDINATE_OPERATIONS_PATH, &ring, body, timeout);
         let replies = replies.into_iter().map(Some).collect();
         let answers =
             Arc::new(Answers(Mutex::new(Waiting { replies, reader: None, is_resent: false })));

@@ -27,13 +27,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
+use dynamo_core::membership::host_status::SettingsHash;
 use dynamo_core::params::WriteQuorum;
 use dynamo_core::requests::failure_detector::FailureKind;
 use dynamo_core::requests::routing::{CoordinatorOrder, Purpose};
 use dynamo_core::time::Mono;
 use dynamo_core::versions::clock::context::peek_fastest;
 use dynamo_core::versions::messages::coordinate::{Evidence, ReplicaView, VersionsView};
-use dynamo_core::wire::headers::RING_VERSION;
+use dynamo_core::wire::headers::{IF_CURRENT, RING_VERSION};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method};
 use service_kit::peer::{NotSentReason, PeerError, PeerRequest, PeerResponse};
@@ -46,6 +47,7 @@ use crate::limits::CANDIDATES_MAX;
 use crate::operations::{Get, Origin, Write};
 use crate::refused::Refused;
 use crate::ring_view::RingView;
+use crate::state::Router;
 
 /// The way of one operation to a coordinator.
 #[derive(Debug)]
@@ -138,9 +140,28 @@ impl Reply {
     }
 }
 
+/// The coordinator of one attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Receiver {
+    node: NodeId,
+    /// True if it is to decline unless its host is current.
+    may_decline: bool,
+    /// The settings of this host, if its agent confirms them.
+    settings: Option<SettingsHash>,
+}
+
+impl Router {
+    fn receiver(&self, node: NodeId, is_last_resort: bool) -> Receiver {
+        let reaches_quorums = self.serving.borrow().is_confirmed;
+        let status = self.status.known();
+        let may_decline = !is_last_resort && status.prefers_current(reaches_quorums);
+        Receiver { node, may_decline, settings: status.confirmed_settings() }
+    }
+}
+
 /// A request to a coordinator.
 fn request<'a>(
-    (node, address): (NodeId, &'a str),
+    (receiver, address): (Receiver, &'a str),
     path: &'a str,
     ring: &RingView,
     (content_type, body): (HeaderValue, Bytes),
@@ -150,8 +171,14 @@ fn request<'a>(
     let mut headers = HeaderMap::with_capacity(12);
     headers.insert(CONTENT_TYPE, content_type);
     headers.insert(const { http::HeaderName::from_static(RING_VERSION) }, ring.version.clone());
+    if receiver.may_decline {
+        let value = receiver.settings.map_or(HeaderValue::from_static("true"), |it| it.0.into());
+        headers.insert(const { http::HeaderName::from_static(IF_CURRENT) }, value);
+    }
     // Reads have no effect, and writes carry a put id.
-    PeerRequest::idempotent(Method::POST, address, path, timeout).with(headers, body).to(node)
+    PeerRequest::idempotent(Method::POST, address, path, timeout)
+        .with(headers, body)
+        .to(receiver.node)
 }
 
 /// Reports to the balance that `node` has not responded after `waited`, as far as `error` is evidence

@@ -21,6 +21,7 @@ use http::HeaderValue;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::request_id::X_REQUEST_ID;
 use service_kit::peer::{PeerError, PeerResponse};
+use service_kit::ring_watch::stated_status;
 use service_kit::telemetry::trace::TRACEPARENT;
 
 use super::{Answer, Forward, note_failure, request};
@@ -37,12 +38,16 @@ struct Choice {
     node: NodeId,
     address: String,
     reason: ChoiceReason,
+    /// True if it has declined before.
+    is_last_resort: bool,
 }
 
 /// The consequence of an ended attempt.
 enum AfterAttempt {
     Answer(PeerResponse),
     Stop(Refused),
+    /// The node's host is not current.
+    Declined,
     /// Another node may do better. Has the refusal, if there is one.
     Next(Option<Refused>),
 }
@@ -64,9 +69,17 @@ impl Router {
         let started = self.clock.mono();
         let (mut tried, mut attempts) = (Vec::new(), 0);
         let mut refusal = None;
+        let mut declined = Vec::new();
         while !self.clock.remaining(forward.deadline).is_zero() {
             forward.ring = self.ring()?;
-            let Some(choice) = self.choice(&forward, &tried) else { break };
+            let untried = self.choice(&forward, &tried);
+            let is_up = |choice: &Choice| self.balance.state(choice.node) != PeerState::Down;
+            let choice = if untried.as_ref().is_some_and(is_up) {
+                untried
+            } else {
+                declined.pop().or(untried)
+            };
+            let Some(choice) = choice else { break };
             attempts += 1;
             tried.push(choice.node);
             let sent = self.clock.mono();
@@ -85,11 +98,16 @@ impl Router {
                     return Ok(news.map(|answer| answer.after(trip)));
                 }
                 AfterAttempt::Stop(refused) => return Err(refused),
+                AfterAttempt::Declined => {
+                    declined.push(Choice { is_last_resort: true, ..choice });
+                    continue;
+                }
                 AfterAttempt::Next(refused) => refusal = refusal.or(refused),
             }
             if self.clock.mono().since(sent) > WATCH_CHECK {
                 // The nodes that failed before may be back.
                 tried = vec![choice.node];
+                declined.clear();
                 refusal = None;
             }
         }
@@ -101,7 +119,7 @@ impl Router {
         let order = forward.order(&self.balance, self.clock.mono());
         order.nodes.into_iter().filter(|node| !tried.contains(node)).find_map(|node| {
             let address = forward.ring.view.node(node)?.addresses.storage.clone()?;
-            Some(Choice { node, address, reason: order.reason })
+            Some(Choice { node, address, reason: order.reason, is_last_resort: false })
         })
     }
 
@@ -117,8 +135,9 @@ impl Router {
         let Forward { ring, origin, deadline, .. } = forward;
         let timeout = self.clock.remaining(*deadline) + Duration::from_millis(WATCH_ANSWER_MS);
         let body = (HeaderValue::from_static(FRAME_CONTENT_TYPE), message.clone());
+        let to = self.receiver(choice.node, choice.is_last_resort);
         let mut request =
-            request((choice.node, &choice.address), COORDINATE_WATCH_PATH, ring, body, timeout);
+            request((to, &choice.address), COORDINATE_WATCH_PATH, ring, body, timeout);
         request.headers.extend(origin.id.map(|id| (X_REQUEST_ID, id.to_header())));
         request.headers.extend(origin.trace.map(|trace| (TRACEPARENT, trace.clone())));
         let mut call = self.watches.peers().call(request);
@@ -154,6 +173,9 @@ impl Router {
         };
         if response.status.is_success() {
             return AfterAttempt::Answer(response);
+        }
+        if stated_status(&response.headers).is_some() {
+            return AfterAttempt::Declined;
         }
         let refused = Refused::by_peer(response);
         if refused.problem.code() == ErrorCode::NotOwner {

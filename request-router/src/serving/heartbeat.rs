@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::{MemberStatus, NodeInfo};
+use dynamo_core::membership::host_status::SettingsHash;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -18,6 +19,7 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use serde_json::Value;
 use service_kit::http::error::ErrorCode;
 use service_kit::peer::{PeerClient, PeerRequest, PeerResponse};
+use service_kit::ring_watch::OwnStatus;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::http::REQUIRE_SERVING;
@@ -27,6 +29,7 @@ use crate::limits::{
     HEARTBEAT_TICK, HEARTBEAT_TIMEOUT,
 };
 use crate::ring_view::RingView;
+use crate::state::App;
 
 /// The process that is pinged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,7 +39,8 @@ pub(crate) enum Target {
 }
 
 enum Pulse {
-    Alive,
+    /// With the settings of a storage node whose agent confirms them.
+    Alive(Option<SettingsHash>),
     Missed,
     Rejected(String),
 }
@@ -66,6 +70,7 @@ pub(crate) struct Reach {
 pub(crate) struct Heartbeats {
     target: Target,
     peers: PeerClient,
+    status: OwnStatus,
     /// Chooses the node of each group. It differs between routers, which spreads the pings.
     choice: usize,
     tick: Interval,
@@ -77,12 +82,13 @@ pub(crate) struct Heartbeats {
 }
 
 impl Heartbeats {
-    pub(crate) fn new(target: Target, peers: &PeerClient) -> Self {
+    pub(crate) fn new(target: Target, app: &App) -> Self {
         let mut tick = interval(HEARTBEAT_TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (peers, pings) = (peers.for_long_polls(1), FuturesUnordered::new());
+        let (peers, pings) = (app.peers.for_long_polls(1), FuturesUnordered::new());
         let choice = peers.identity().node().0.to_le_bytes()[0].into();
-        Self { target, choice, peers, tick, ticks: 0, hosts: BTreeMap::new(), pings }
+        let status = app.status.clone();
+        Self { target, choice, peers, status, tick, ticks: 0, hosts: BTreeMap::new(), pings }
     }
 
     /// Waits for the next tick, or until a host that was silent responds. Safe to cancel.
@@ -128,8 +134,11 @@ impl Heartbeats {
         let Some(host) = self.hosts.get_mut(&node) else { return false };
         let was_recent = host.is_recent();
         (host.is_pinged, host.rejection) = (false, None);
+        if let Pulse::Alive(Some(settings)) = pulse {
+            self.status.on_peer(settings);
+        }
         match pulse {
-            Pulse::Alive => (host.silent, host.has_responded) = (0, true),
+            Pulse::Alive(_) => (host.silent, host.has_responded) = (0, true),
             Pulse::Rejected(why) => host.rejection = Some(why),
             Pulse::Missed => {}
         }
@@ -170,7 +179,7 @@ async fn ping(peers: PeerClient, target: Target, node: NodeId, address: String) 
         Target::Storage => {
             peers.call(request(node, &address)).await.map_or(Pulse::Missed, storage_pulse)
         }
-        Target::Router if serves(&peers, node, &address, "true").await => Pulse::Alive,
+        Target::Router if serves(&peers, node, &address, "true").await => Pulse::Alive(None),
         Target::Router => Pulse::Missed,
     };
     (node, pulse)
@@ -222,10 +231,11 @@ fn storage_pulse(response: PeerResponse) -> Pulse {
         Ok(response) => {
             let document: Value = serde_json::from_slice(&response.body).unwrap_or_default();
             let is_closed = matches!(document["store"].as_str(), Some("reopening" | "quarantined"));
-            if is_closed { Pulse::Missed } else { Pulse::Alive }
+            let settings = document["settings"].as_u64().map(SettingsHash);
+            if is_closed { Pulse::Missed } else { Pulse::Alive(settings) }
         }
         // Moving clients to another router would not relieve the node.
-        Err(problem) if problem.code() == ErrorCode::Overloaded => Pulse::Alive,
+        Err(problem) if problem.code() == ErrorCode::Overloaded => Pulse::Alive(None),
         Err(problem) => Pulse::Rejected(problem.detail().to_owned()),
     }
 }

@@ -32,16 +32,19 @@ pub(crate) enum Reason {
     /// Storage nodes respond, but reject this router: for example, its release is too old.
     Rejected,
     CertificateExpired,
+    /// This host cannot apply a change of the settings, and reaches one that has.
+    Outdated,
 }
 
 impl Reason {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
         Self::Starting,
         Self::NoRing,
         Self::NoQuorum,
         Self::Minority,
         Self::Rejected,
         Self::CertificateExpired,
+        Self::Outdated,
     ];
 
     fn as_str(self) -> &'static str {
@@ -52,6 +55,7 @@ impl Reason {
             Self::Minority => "minority",
             Self::Rejected => "rejected",
             Self::CertificateExpired => "certificate_expired",
+            Self::Outdated => "outdated",
         }
     }
 }
@@ -67,7 +71,7 @@ pub(crate) struct Outage {
 
 impl Outage {
     fn starting() -> Self {
-        let detail = "waiting for the first responses of the storage nodes".to_owned();
+        let detail = "waiting for the first responses of the other hosts".to_owned();
         Self { reason: Reason::Starting, detail, allows_redis: true }
     }
 }

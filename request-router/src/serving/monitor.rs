@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::membership::host_status::HostStatus;
 use dynamo_core::requests::coverage::Coverage;
 
 use super::heartbeat::{Heartbeats, Reach, Target};
@@ -13,21 +14,18 @@ use crate::state::App;
 
 /// Runs until it is dropped. `databases` are the buckets of the Redis listener.
 pub(crate) async fn run(app: App, databases: Vec<Bucket>) {
-    let mut heartbeats = Heartbeats::new(Target::Storage, &app.peers);
+    let mut heartbeats = Heartbeats::new(Target::Storage, &app);
     let mut rings = app.watch.subscribe();
-    let (mut ring, mut reach, mut expired) = (None, Reach::default(), None);
+    let (mut ring, mut reach, mut own) = (None, Reach::default(), None);
     loop {
         let (new_ring, new_reach) = (rings.borrow_and_update().clone(), heartbeats.reach());
         let is_same = new_ring.as_ref().map(Arc::as_ptr) == ring.as_ref().map(Arc::as_ptr)
             && new_reach == reach
-            && expired.is_none();
-        (ring, reach, expired) = (new_ring, new_reach, app.tls.expired());
+            && own.is_none();
+        (ring, reach) = (new_ring, new_reach);
+        own = own_outage(&app);
         match ring.as_ref().map(|ring| &ring.view).filter(|view| view.members().next().is_some()) {
-            _ if expired.is_some() => {
-                let (reason, detail) =
-                    (Reason::CertificateExpired, expired.clone().unwrap_or_default());
-                publish(&app, Some(Outage { reason, detail, allows_redis: true }), false);
-            }
+            _ if own.is_some() => publish(&app, own.clone(), false),
             Some(_) if is_same => {}
             Some(view) => {
                 let recent = Coverage::of(view, None, |node| reach.recent.contains(&node));
@@ -36,8 +34,10 @@ pub(crate) async fn run(app: App, databases: Vec<Bucket>) {
                 } else {
                     // Between the two thresholds the status stays as it is, so it does not flap.
                     let before = app.serving.borrow().outage.clone().map(|before| {
-                        let is_over =
-                            matches!(before.reason, Reason::NoRing | Reason::CertificateExpired);
+                        let is_over = matches!(
+                            before.reason,
+                            Reason::NoRing | Reason::CertificateExpired | Reason::Outdated
+                        );
                         if is_over { Outage::starting() } else { before }
                     });
                     publish(&app, outage(view, &reach, &databases).or(before), false);
@@ -58,6 +58,18 @@ pub(crate) async fn run(app: App, databases: Vec<Bucket>) {
             Ok(()) = rings.changed() => {}
         }
     }
+}
+
+/// An outage whose cause is on this host.
+fn own_outage(app: &App) -> Option<Outage> {
+    if let Some(detail) = app.tls.expired() {
+        return Some(Outage { reason: Reason::CertificateExpired, detail, allows_redis: true });
+    }
+    (app.status.get() == HostStatus::Outdated).then(|| {
+        let detail = "this host cannot apply a change of the ring, a bucket or an API key; check \
+                      its disk and its membership agent";
+        Outage { reason: Reason::Outdated, detail: detail.to_owned(), allows_redis: true }
+    })
 }
 
 fn outage(view: &ClusterView, reach: &Reach, databases: &[Bucket]) -> Option<Outage> {

@@ -62,6 +62,9 @@ pub enum StateFileError {
     /// The task that used the file panicked, or was dropped with the runtime.
     #[error("state file: the task that used it was interrupted")]
     Abandoned,
+    /// An earlier write has not ended.
+    #[error("state file: an earlier write is still waiting for the disk")]
+    Stalled,
 }
 
 impl StateFileError {
@@ -85,7 +88,7 @@ impl StateFileError {
                 redb::Error::Io(error) => suspect::is_damage(error),
                 _ => false,
             },
-            Self::Foreign { .. } | Self::Io { .. } | Self::Abandoned => false,
+            Self::Foreign { .. } | Self::Io { .. } | Self::Abandoned | Self::Stalled => false,
         }
     }
 
@@ -97,7 +100,9 @@ impl StateFileError {
                 redb::Error::Io(error) => error,
                 _ => return false,
             },
-            Self::Foreign { .. } | Self::Damaged(_) | Self::Abandoned => return false,
+            Self::Foreign { .. } | Self::Damaged(_) | Self::Abandoned | Self::Stalled => {
+                return false;
+            }
         };
         matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
     }

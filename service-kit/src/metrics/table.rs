@@ -125,5 +125,8 @@ metrics! {
             "Version of the ring that is in use.";
         pub(crate) age_s: IntGauge = "atoll_ring_watch_age_seconds",
             "Time since the membership agent last confirmed the ring, as of the last poll.";
+        pub(crate) host_status: IntGaugeVec = "atoll_host_status",
+            "1 for the status of this host: starting, unchecked, outdated or current.",
+            by(&["status"]);
     }
 }

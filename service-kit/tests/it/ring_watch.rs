@@ -9,14 +9,17 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use dynamo_core::id::{Incarnation, NodeId};
+use dynamo_core::membership::host_status::HostStatus;
 use dynamo_core::time::WallMs;
-use dynamo_core::wire::headers::TIME;
+use dynamo_core::wire::headers::{HOST_STATUS, TIME};
 use http::header::{ETAG, IF_NONE_MATCH};
 use http::{HeaderMap, StatusCode};
 use prometheus::Registry;
 use service_kit::http::server::ServerLimits;
 use service_kit::peer::{PeerClient, PeerConfig, PeerIdentity, PeerMetrics, ProcessRole};
-use service_kit::ring_watch::{RingWatch, RingWatchConfig, RingWatchDeps, RingWatchMetrics};
+use service_kit::ring_watch::{
+    OwnStatus, RingWatch, RingWatchConfig, RingWatchDeps, RingWatchMetrics,
+};
 use service_kit::shutdown::Shutdown;
 use service_kit::time::Clock;
 use test_support::wait;
@@ -40,6 +43,7 @@ fn publisher(text: watch::Receiver<String>) -> Router {
 
 struct Watching {
     watch: RingWatch<u64>,
+    status: OwnStatus,
     registry: Registry,
     shutdown: Shutdown,
 }
@@ -59,7 +63,9 @@ fn watching_with(address: &str, cache: &Path, clock: Clock) -> Watching {
     config.wait = Duration::from_secs(5);
     config.retry = Duration::from_millis(20);
     config.cache_file = Some(cache.to_owned());
+    let status = OwnStatus::new(clock.clone());
     let deps = RingWatchDeps {
+        status: status.clone(),
         clock,
         metrics: RingWatchMetrics::register(&registry).unwrap(),
         shutdown: shutdown.clone(),
@@ -68,7 +74,7 @@ fn watching_with(address: &str, cache: &Path, clock: Clock) -> Watching {
         std::str::from_utf8(bytes).map_err(|e| e.to_string())?.parse().map_err(|e| format!("{e}"))
     };
     let watch = RingWatch::start(config, client, deps, parse, |n: &u64| *n);
-    Watching { watch, registry, shutdown }
+    Watching { watch, status, registry, shutdown }
 }
 
 async fn until(watching: &Watching, wanted: u64) {
@@ -121,7 +127,9 @@ async fn changes_arrive_and_survive_a_restart_without_the_publisher() {
     server.task.await.unwrap();
 
     let second = watching(&address, &cache);
-    assert_eq!(second.watch.current().as_deref(), Some(&4), "the cache is there at once");
+    assert_eq!(second.watch.current(), None, "it waits for its agent first");
+    until(&second, 4).await;
+    assert_eq!(second.status.get(), HostStatus::Unchecked);
     assert_eq!(second.watch.age(), None, "and nobody has confirmed it");
     second.shutdown.request();
 }
@@ -191,5 +199,35 @@ async fn a_late_answer_does_not_set_the_time_back_and_a_prompt_one_does() {
         assert_eq!((is_long, clock.wall()), (waits, WallMs(in_use)));
         hand.advance(Duration::from_secs(took_s));
         answer.send(stated).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn the_ring_waits_for_the_cluster_time_which_outlasts_a_restart_of_the_agent() {
+    let dir = tempfile::tempdir().unwrap();
+    let (clock, _hand) = Clock::manual(WallMs(900_000));
+    let (polls, mut polled) = tokio::sync::mpsc::channel(1);
+    let ring = move || async move {
+        let (response, stated) = tokio::sync::oneshot::channel::<(&str, &str)>();
+        polls.send(response).await.unwrap();
+        let (status, time) = stated.await.unwrap_or_default();
+        ([(HOST_STATUS, status), (TIME, time), ("etag", "\"7\"")], "7")
+    };
+    let server = serve(Router::new().route("/v1/ring", get(ring)), ServerLimits::peer());
+    let cache = dir.path().join("ring.json");
+    let watching = watching_with(&server.address.to_string(), &cache, clock.clone());
+    // Each poll: the ring and the time in use before it, and the agent's response.
+    for (ring, in_use, stated) in [
+        (None, 900_000, ("starting", "900000")),
+        (None, 900_000, ("current", "100000")),
+        (None, 100_000, ("current", "100000")),
+        (Some(7), 100_000, ("starting", "900000")),
+        (Some(7), 100_000, ("unchecked", "900000")),
+        (Some(7), 100_000, ("current", "100000")),
+    ] {
+        let response = tokio::time::timeout(TIMEOUT, polled.recv()).await.unwrap().unwrap();
+        assert_eq!(watching.watch.current().as_deref(), ring.as_ref());
+        assert_eq!(clock.wall(), WallMs(in_use));
+        response.send(stated).unwrap();
     }
 }

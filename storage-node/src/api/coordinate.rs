@@ -41,7 +41,7 @@ pub async fn get(
     let (message, parts) = decode_frame::<GetMessage>(held.bytes().clone()).map_err(bad_frame)?;
     parts.finish().map_err(bad_frame)?;
     may_get(&caller, &message)?;
-    api.node.check_identity()?;
+    api.node.check_coordinator(&headers)?;
     let attempt = attempt(&caller, &headers);
     let mut runner = api.node.runner(Arc::clone(&attempt.group));
     answer(&caller, runner.run(operation::get(&api.node, attempt, &message)).await)
@@ -59,7 +59,7 @@ pub async fn put(
     let (message, parts) = decode_frame::<PutMessage>(held.bytes().clone()).map_err(bad_frame)?;
     let value = value(&message, parts).map_err(bad_frame)?;
     may_put(&caller, &message)?;
-    api.node.check_identity()?;
+    api.node.check_coordinator(&headers)?;
     // Routers use the route for operations, and count the deletes of their own clients.
     if let (ContentDto::Tombstone, Ok(bucket)) = (&message.content, message.bucket.parse()) {
         api.node.deletes.count(Requester { api_key: caller.api_key(), source, id: None }, &bucket);

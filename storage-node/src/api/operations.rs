@@ -59,7 +59,7 @@ pub async fn operations(
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let held = api.bodies.read(&head.headers, body).await?;
-    api.node.check_identity()?;
+    api.node.check_coordinator(&head.headers)?;
     let operations = decode_operations(held.bytes().clone()).map_err(malformed)?;
     // There is at most one part for each operation.
     let (sender, mut parts) = mpsc::unbounded_channel();

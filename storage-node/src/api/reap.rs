@@ -37,6 +37,7 @@ pub async fn candidates(
     require_json(&headers)?;
     only_nodes(&peer)?;
     let held = api.bodies.read(&headers, body).await?;
+    api.node.status.require_cluster_time()?;
     let CandidatesRequest { partition, kind, cursor } = parse_strict(held.bytes())?;
     let (node, view) = (Arc::clone(&api.node), api.node.ring()?);
     let (partitions, now) = (view.partitions(), node.clock.wall());
@@ -64,6 +65,7 @@ pub async fn check(
     require_json(&headers)?;
     let held = api.bodies.read(&headers, body).await?;
     let request: ReapCheckRequest = parse_strict(held.bytes())?;
+    api.node.status.require_cluster_time()?;
     let objects = request.objects().map_err(bad_message)?;
     let node = Arc::clone(&api.node);
     let (view, recovery) = (node.ring()?, node.store.recovery().map_err(store_problem)?);
@@ -131,6 +133,7 @@ pub async fn reap(
     only_nodes(&peer)?;
     let held = api.bodies.read(&headers, body).await?;
     let request: ReapRequest = parse_strict(held.bytes())?;
+    api.node.status.require_cluster_time()?;
     api.node.same_ring(request.ring)?;
     let items = request.items().map_err(bad_message)?;
     let _slice = api.node.slices.admit(&headers, peer.deadline).await?;

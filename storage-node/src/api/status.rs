@@ -4,6 +4,7 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use dynamo_core::id::{ClusterId, Incarnation, NodeId, StoreId};
 use dynamo_core::limits::{PEER_SIGHT_WINDOW_S, TREE_LEAF_BITS};
+use dynamo_core::membership::host_status::SettingsHash;
 use dynamo_core::operators::messages::load::LoadDocument;
 use dynamo_core::operators::messages::peers::PeersDocument;
 use dynamo_core::operators::messages::upgrade::ProcessVersion;
@@ -33,6 +34,9 @@ pub struct PingDocument {
     /// The result of `/readyz`.
     #[serde(default)]
     pub ready: bool,
+    /// The settings of this host, if its agent confirms them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settings: Option<SettingsHash>,
 }
 
 /// The store of a node.
@@ -96,6 +100,7 @@ pub async fn ping(
         ring: node.view.load().as_deref().map(|view| view.version()),
         store: node.store_status().to_owned(),
         ready: node.standing.is_ready(),
+        settings: node.status.known().confirmed_settings(),
     }))
 }
 

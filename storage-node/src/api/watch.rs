@@ -25,7 +25,7 @@ pub async fn watch(
     let (head, body) = request.into_parts();
     let message = read(&api, &head.headers, body).await?;
     may_get(&caller, &message.get)?;
-    api.node.check_identity()?;
+    api.node.check_coordinator(&head.headers)?;
     let bucket = message.get.bucket.clone();
     let waiting = coordinate_watch::watch(&api.node, message, caller.peer().deadline);
     let permitted = || caller.permit_again(&head.headers, Scope::Read, &bucket);

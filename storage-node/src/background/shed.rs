@@ -67,6 +67,7 @@ async fn pass(
     client: &PeerClient,
     is_aligned: bool,
 ) -> Result<(), Box<dyn std::error::Error>> {
+    node.status.require_cluster_time()?;
     let (reading, now) = (Arc::clone(node), node.clock.wall());
     if !spawn_blocking(move || reading.store.has_expired(now)).await?? {
         return Ok(());

@@ -23,6 +23,9 @@ pub async fn run(node: Arc<Node>, max_age: Duration, shutdown: Shutdown) {
     let rounds = async {
         loop {
             tokio::time::sleep(max_age.clamp(HINT_TICK, HINT_EXPIRY_INTERVAL)).await;
+            if !node.status.has_cluster_time() {
+                continue;
+            }
             for target in node.hints.totals().into_keys() {
                 match expire(&node, target, max_age).await {
                     Ok(0) => {}

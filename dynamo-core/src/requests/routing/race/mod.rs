@@ -2,7 +2,10 @@
 //! fails, or in parallel when it is slow. The race ends with a final response, or when no
 //! coordinator is left.
 //!
-//! Invariant: a write is refused as not applied only if no attempt of it may have been applied.
+//! Invariants:
+//! - a write is refused as not applied only if no attempt of it may have been applied;
+//! - a node that declines because its host is not current is asked again only as the last resort,
+//!   and the last attempt is kept for it.
 //!
 //! Not here: the order of the coordinators ([`super::coordinator_order`]), and what their responses
 //! say about their health.
@@ -55,6 +58,9 @@ pub enum AttemptEnd<R> {
     Answered,
     /// It has reached no node.
     NotSent,
+    /// The node has done nothing, because its host is not
+    /// [current](crate::membership::host_status).
+    Declined,
     /// It was sent, and no response came.
     Lost,
     /// The response cannot be read.
@@ -84,7 +90,7 @@ impl<R> AttemptEnd<R> {
             Self::NotSent | Self::NotOwner { .. } => Self::Lost,
             Self::Unable { refusal, .. } => Self::Unable { refusal, outcome },
             Self::Refused { refusal, .. } => Self::Refused { refusal, outcome },
-            Self::Answered | Self::Lost | Self::Unusable => self,
+            Self::Answered | Self::Declined | Self::Lost | Self::Unusable => self,
         }
     }
 }
@@ -164,6 +170,9 @@ pub struct Race<R> {
     /// Coordinators in order; those before `next` were tried.
     order: Vec<NodeId>,
     next: usize,
+    /// The nodes that have declined; those before `next_declined` were asked again.
+    declined: Vec<NodeId>,
+    next_declined: usize,
     running: Vec<Attempt>,
     /// Attempts that may have reached a node.
     sent: usize,
@@ -193,6 +202,8 @@ impl<R> Race<R> {
             deadline,
             order,
             next: 0,
+            declined: Vec::new(),
+            next_declined: 0,
             running: Vec::with_capacity(1),
             sent: 0,
             is_unknown: false,
@@ -209,8 +220,13 @@ impl<R> Race<R> {
     pub fn timer(&self) -> Mono {
         // An attempt that ends with the deadline says more: it may not have been sent.
         let end = self.deadline.plus(Duration::from_millis(DEADLINE_HOP_MS));
-        let last = self.running.last().filter(|last| !last.is_late || self.untried().is_some());
+        let last = self.running.last().filter(|last| !last.is_late || self.has_untried());
         last.map_or(end, |last| last.due.min(end))
+    }
+
+    /// True if an attempt at `node` must not be declined.
+    pub fn is_last_resort(&self, node: NodeId) -> bool {
+        self.declined.contains(&node)
     }
 
     /// Returns the effects that follow from `event`. No event follows a response or a failure.
@@ -223,6 +239,7 @@ impl<R> Race<R> {
         match event {
             RaceEvent::Timer => self.on_timer(nodes, now),
             RaceEvent::Ended { node, end, is_resent } => {
+                self.is_unknown |= is_resent && matches!(end, AttemptEnd::Declined);
                 let end = if is_resent { end.of_resent() } else { end };
                 Vec::from_iter(self.on_end(node, end, nodes, now))
             }
@@ -279,6 +296,11 @@ impl<R> Race<R> {
         match end {
             AttemptEnd::Answered => return Some(RaceEffect::Answer { cause, attempts: self.sent }),
             AttemptEnd::NotSent => self.sent -= 1,
+            AttemptEnd::Declined if self.is_last_resort(node) => {}
+            AttemptEnd::Declined => {
+                self.sent -= 1;
+                self.declined.push(node);
+            }
             AttemptEnd::Lost => self.is_unknown = true,
             AttemptEnd::Unusable => {
                 self.is_unknown = true;
@@ -294,9 +316,11 @@ impl<R> Race<R> {
                 // The first error is more informative than a fallback's.
                 self.refusal.get_or_insert(refusal);
                 // If all nodes shed load, asking more of them does not help.
-                let is_up = |next| nodes.state(next) != PeerState::Down;
-                let has_another =
-                    || self.next_at(nodes, now).is_some_and(is_up) && nodes.may_repeat(now);
+                let is_worth = |next| {
+                    nodes.state(next) != PeerState::Down
+                        && (self.is_last_resort(next) || nodes.may_repeat(now))
+                };
+                let has_another = || self.next_at(nodes, now).is_some_and(is_worth);
                 if self.running.is_empty() && !has_another() {
                     return Some(self.give_up(now));
                 }
@@ -319,14 +343,26 @@ impl<R> Race<R> {
         self.running.is_empty().then(|| self.ask_or_fail(AttemptCause::Retry, nodes, now))
     }
 
-    fn untried(&self) -> Option<NodeId> {
-        self.order.get(self.next).copied().filter(|_| !self.is_final)
+    fn has_untried(&self) -> bool {
+        !self.is_final && (self.next < self.order.len() || self.next_declined < self.declined.len())
+    }
+
+    /// A node that has declined comes before those that are down. It is no hedge for a node that
+    /// is merely slow.
+    fn untried(&self, nodes: &impl Coordinators) -> Option<NodeId> {
+        let next = self.order.get(self.next).copied();
+        let Some(&declined) = self.declined.get(self.next_declined) else { return next };
+        let is_down = |node| nodes.state(node) == PeerState::Down;
+        let has_room = self.sent + 1 < ATTEMPTS_MAX && self.declined.len() < ATTEMPTS_MAX;
+        let is_lost = |attempt: &Attempt| is_down(attempt.node) || nodes.is_silent(attempt.node);
+        next.filter(|next| has_room && !is_down(*next))
+            .or_else(|| self.running.iter().all(is_lost).then_some(declined))
     }
 
     /// The coordinator to ask next, if a further attempt is allowed. Unless it is silent too, it may
     /// replace a late attempt at a silent node: a network partition can cut off all owners.
     fn next_at(&self, nodes: &impl Coordinators, now: Mono) -> Option<NodeId> {
-        let next = self.untried().filter(|_| now < self.deadline)?;
+        let next = self.untried(nodes).filter(|_| !self.is_final && now < self.deadline)?;
         let is_replaceable = |attempt: &&Attempt| {
             attempt.is_late && nodes.is_silent(attempt.node) && !nodes.is_silent(next)
         };
@@ -360,9 +396,13 @@ impl<R> Race<R> {
         };
         let (due, was_given_time) = (now.plus(hedge_delay), !hedge_delay.is_zero());
         self.running.push(Attempt { node, cause, due, is_late: false, was_given_time });
-        self.next += 1;
+        if self.is_last_resort(node) {
+            self.next_declined += 1;
+        } else {
+            self.next += 1;
+        }
         self.sent += 1;
-        Some(RaceEffect::Ask { node, cause, is_retry: self.sent > 1 })
+        Some(RaceEffect::Ask { node, cause, is_retry: self.sent > 1 || self.is_unknown })
     }
 
     fn give_up(&mut self, now: Mono) -> RaceEffect<R> {

@@ -3,27 +3,33 @@
 //! restart while the publisher is down begins with the last known one.
 //!
 //! It is generic over the snapshot: the parser and the publisher define its content, and which of
-//! two is newer. Only the addresses of hosts that come with it are used here, for calls to peers. A
-//! snapshot that does not parse is counted, and never replaces a good one.
+//! two is newer. A snapshot that does not parse is counted, and never replaces a good one.
+//!
+//! The time and the status of the host come with each poll. Invariant: while the host is
+//! [starting](HostStatus::Starting), no snapshot is parsed or handed on, so nothing acts on it.
+
+mod cache;
+mod status;
 
 use std::fmt::Display;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_core::cluster_time::corrected;
-use dynamo_core::limits::{CLOCK_TOLERANCE_MS, PEER_MESSAGE_BYTES_MAX};
+use dynamo_core::limits::CLOCK_TOLERANCE_MS;
+use dynamo_core::membership::host_status::{HostStatus, RingSummary};
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::wire::headers::{TIME, number};
+use dynamo_core::wire::headers::{HOST_STATUS, TIME, number};
 use http::header::{ETAG, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
-use crate::disk::datadir::{read_bounded, write_atomic};
-use crate::limits::WATCH_RETRY;
+pub use self::status::{OwnStatus, stated_status};
+use crate::limits::{WATCH_RETRY, WATCH_START_RETRY};
 pub use crate::metrics::RingWatchMetrics;
 use crate::peer::{Connector, PeerClient, PeerRequest};
 use crate::rng::{OsEntropy, jittered};
@@ -114,6 +120,8 @@ impl Confirmed {
 pub struct RingWatchDeps {
     pub clock: Clock,
     pub metrics: RingWatchMetrics,
+    /// The watch keeps it up to date.
+    pub status: OwnStatus,
     /// Ends the polling.
     pub shutdown: Shutdown,
 }
@@ -132,23 +140,13 @@ impl<T: Send + Sync + 'static> RingWatch<T> {
         C: Connector,
         E: Display,
     {
-        let cached =
-            config.cache_file.as_deref().and_then(read_cache).and_then(|bytes| {
-                match parse(&bytes) {
-                    Ok(snapshot) => Some(Arc::new(snapshot)),
-                    Err(error) => {
-                        tracing::warn!(%error, "the cached ring is not readable and is ignored");
-                        None
-                    }
-                }
-            });
-        if let Some(snapshot) = &cached {
-            deps.metrics.version.set(i64::try_from(version(snapshot)).unwrap_or(i64::MAX));
-        }
-        let (publish, latest) = watch::channel(cached);
+        let cached = config.cache_file.as_deref().and_then(cache::read);
+        let cache =
+            config.cache_file.clone().map(|path| cache::start_writer(path, deps.metrics.clone()));
+        let (publish, latest) = watch::channel(None);
         let wake = Arc::<Notify>::default();
         let confirmed = Arc::new(Confirmed { clock: deps.clock.clone(), at_us: AtomicU64::new(0) });
-        let poller = Poller {
+        let mut poller = Poller {
             config,
             client,
             deps: deps.clone(),
@@ -159,7 +157,16 @@ impl<T: Send + Sync + 'static> RingWatch<T> {
             etag: None,
             address: 0,
             healthy: true,
+            cache,
+            withheld: None,
+            stated: None,
+            shown: HostStatus::Starting,
         };
+        if let Some(bytes) = cached {
+            poller.note_ring(&bytes);
+            poller.withheld = Some(Document { bytes, is_cached: true });
+        }
+        poller.follow_status();
         let asked = Arc::clone(&wake);
         let shutdown = deps.shutdown;
         let task = tokio::spawn(async move {
@@ -203,6 +210,12 @@ impl<T: Send + Sync + 'static> RingWatch<T> {
 
 type Parse<T> = Box<dyn Fn(&[u8]) -> Result<T, String> + Send + Sync>;
 
+/// A snapshot before it is parsed.
+struct Document {
+    bytes: Bytes,
+    is_cached: bool,
+}
+
 struct Poller<T, C: Connector> {
     config: RingWatchConfig,
     client: PeerClient<C>,
@@ -215,6 +228,13 @@ struct Poller<T, C: Connector> {
     etag: Option<HeaderValue>,
     address: usize,
     healthy: bool,
+    cache: Option<watch::Sender<Bytes>>,
+    /// The newest snapshot while the host is starting.
+    withheld: Option<Document>,
+    /// The status that the publisher last stated.
+    stated: Option<HostStatus>,
+    /// The status in the log and the metric.
+    shown: HostStatus,
 }
 
 impl<T: Send + Sync + 'static, C: Connector> Poller<T, C> {
@@ -222,12 +242,20 @@ impl<T: Send + Sync + 'static, C: Connector> Poller<T, C> {
         // The first poll must not wait for a change, because nothing is confirmed yet.
         let mut wait = Duration::ZERO;
         loop {
+            let is_starting = self.shown == HostStatus::Starting;
+            let start_left = self.deps.clock.remaining(self.deps.status.known().start_deadline());
             let polled = tokio::select! {
-                polled = self.poll(wait) => polled,
-                () = wake.notified() => {
-                    wait = Duration::ZERO;
-                    continue;
-                }
+                polled = self.poll(wait) => Some(polled),
+                () = wake.notified() => None,
+                () = tokio::time::sleep(start_left), if is_starting => None,
+            };
+            if matches!(polled, Some(Err(_))) {
+                self.deps.status.known().on_agent_silent();
+            }
+            self.follow_status();
+            let Some(polled) = polled else {
+                wait = Duration::ZERO;
+                continue;
             };
             let age = self
                 .confirmed
@@ -250,7 +278,8 @@ impl<T: Send + Sync + 'static, C: Connector> Poller<T, C> {
                     }
                     self.etag = None;
                     self.address = self.address.wrapping_add(1);
-                    let pause = jittered(self.config.retry, 50, &mut OsEntropy);
+                    let retry = if is_starting { WATCH_START_RETRY } else { self.config.retry };
+                    let pause = jittered(retry, 50, &mut OsEntropy);
                     tokio::select! {
                         () = tokio::time::sleep(pause) => {}
                         () = wake.notified() => {}
@@ -271,34 +300,94 @@ impl<T: Send + Sync + 'static, C: Connector> Poller<T, C> {
         if let Some(etag) = &self.etag {
             headers.insert(IF_NONE_MATCH, etag.clone());
         }
+        if let Some(stated) = self.stated {
+            headers.insert(HOST_STATUS, HeaderValue::from_static(stated.as_str()));
+        }
         let request =
             PeerRequest { headers, ..PeerRequest::get(&address, &path, wait + POLL_GRACE) };
         let asked = self.deps.clock.mono();
         let response = self.client.call(request).await.map_err(|error| error.to_string())?;
-        let differed =
-            stated_time(&response.headers, TIME).is_some_and(|time| self.follow_time(time, asked));
+        let stated = stated_status(&response.headers).unwrap_or(HostStatus::Current);
+        let takes_time = self.deps.status.known().takes_time(stated);
+        let time = stated_time(&response.headers, TIME).filter(|_| takes_time);
         // Only a poll that does not wait tells the time exactly.
-        let next_wait = if differed && !wait.is_zero() { Duration::ZERO } else { self.config.wait };
-        if response.status == StatusCode::NOT_MODIFIED {
-            self.deps.metrics.count("unchanged");
-            self.confirmed.now();
-            return Ok(next_wait);
+        let is_inexact = time.is_some_and(|time| self.follow_time(time, asked)) && !wait.is_zero();
+        let is_changed = response.status != StatusCode::NOT_MODIFIED;
+        if is_changed {
+            let response = response.into_success().map_err(|problem| problem.to_string())?;
+            self.receive(response.body)?;
+            self.etag = response.headers.get(ETAG).cloned();
         }
-        let response = response.into_success().map_err(|problem| problem.to_string())?;
-        let snapshot = (self.parse)(&response.body)?;
-        self.client.learn_hosts(serde_json::from_slice(&response.body).unwrap_or_default());
-        let version = (self.version)(&snapshot);
-        self.publish.send_replace(Some(Arc::new(snapshot)));
-        self.etag = response.headers.get(ETAG).cloned();
         self.confirmed.now();
-        self.deps.metrics.count("changed");
-        self.deps.metrics.version.set(i64::try_from(version).unwrap_or(i64::MAX));
-        self.cache(response.body).await;
+        self.deps.metrics.count(if is_changed { "changed" } else { "unchanged" });
+        if is_inexact {
+            return Ok(Duration::ZERO);
+        }
+        self.stated = Some(stated);
+        self.deps.status.known().on_agent(stated);
         // Without an ETag a long poll would be answered immediately, again and again.
-        if self.etag.is_none() {
+        if is_changed && self.etag.is_none() {
+            self.follow_status();
             tokio::time::sleep(self.config.retry).await;
         }
-        Ok(next_wait)
+        Ok(self.config.wait)
+    }
+
+    fn receive(&mut self, bytes: Bytes) -> Result<(), String> {
+        self.client.learn_hosts(serde_json::from_slice(&bytes).unwrap_or_default());
+        let document = Document { bytes, is_cached: false };
+        if self.shown != HostStatus::Starting {
+            return self.hand_on(document);
+        }
+        self.withheld = Some(document);
+        Ok(())
+    }
+
+    fn note_ring(&self, bytes: &[u8]) {
+        if let Ok(ring) = serde_json::from_slice::<RingSummary>(bytes) {
+            self.deps.status.known().on_ring(ring.members(), ring.settings());
+        }
+    }
+
+    fn hand_on(&self, Document { bytes, is_cached }: Document) -> Result<(), String> {
+        let snapshot = (self.parse)(&bytes)?;
+        let version = (self.version)(&snapshot);
+        self.note_ring(&bytes);
+        self.publish.send_replace(Some(Arc::new(snapshot)));
+        self.deps.metrics.version.set(i64::try_from(version).unwrap_or(i64::MAX));
+        if let Some(cache) = self.cache.as_ref().filter(|_| !is_cached) {
+            cache.send_replace(bytes);
+        }
+        Ok(())
+    }
+
+    /// Shows the status, and hands on the withheld snapshot at the end of the start.
+    fn follow_status(&mut self) {
+        let status = self.deps.status.get();
+        if let Some(document) = self.withheld.take_if(|_| status != HostStatus::Starting)
+            && let Err(error) = self.hand_on(document)
+        {
+            tracing::warn!(%error, "the first ring is not readable and is ignored");
+            self.etag = None;
+        }
+        for known in HostStatus::ALL {
+            let gauge = self.deps.metrics.host_status.with_label_values(&[known.as_str()]);
+            gauge.set((known == status).into());
+        }
+        if std::mem::replace(&mut self.shown, status) == status {
+            return;
+        }
+        match status {
+            HostStatus::Starting => {}
+            HostStatus::Unchecked => tracing::warn!(
+                "this host has not compared clocks with its peers: it coordinates last until it has"
+            ),
+            HostStatus::Outdated => tracing::warn!(
+                "this host cannot apply a change of the ring, a bucket or an API key: check its \
+                 disk and its membership agent"
+            ),
+            HostStatus::Current => tracing::info!("this host is current"),
+        }
     }
 
     /// Corrects the time of this process. Returns true if the `stated` time was far from it.
@@ -308,30 +397,9 @@ impl<T: Send + Sync + 'static, C: Connector> Poller<T, C> {
         clock.follow(corrected(in_use, stated, clock.mono().since(asked)));
         in_use.0.abs_diff(stated.0) > CLOCK_TOLERANCE_MS
     }
-
-    /// Writes the snapshot to the cache. A failure has no effect now: it shows when the next start
-    /// has no ring.
-    async fn cache(&self, bytes: Bytes) {
-        let Some(path) = self.config.cache_file.clone() else { return };
-        let written = tokio::task::spawn_blocking(move || write_atomic(&path, &bytes)).await;
-        let error = match written {
-            Ok(Ok(())) => return,
-            Ok(Err(error)) => error.to_string(),
-            Err(error) => error.to_string(),
-        };
-        self.deps.metrics.count("cache_failed");
-        tracing::warn!(%error, "the ring could not be cached");
-    }
 }
 
 /// The time that a header of a response states.
 pub fn stated_time(headers: &HeaderMap, name: &str) -> Option<WallMs> {
     headers.get(name).and_then(|time| number(time.to_str().ok()?)).map(WallMs)
-}
-
-fn read_cache(path: &Path) -> Option<Vec<u8>> {
-    read_bounded(path, PEER_MESSAGE_BYTES_MAX as u64).unwrap_or_else(|error| {
-        tracing::warn!(%error, "the cached ring cannot be read");
-        None
-    })
 }

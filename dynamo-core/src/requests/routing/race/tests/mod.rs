@@ -1,3 +1,5 @@
+mod declined;
+
 use std::cell::Cell;
 use std::collections::BTreeSet;
 

@@ -1,0 +1,62 @@
+//! The status of this host, shared between the ring watch and the rest of a process.
+//!
+//! Not here: the rule ([`dynamo_core::membership::host_status`]).
+
+use std::sync::Arc;
+
+use dynamo_core::membership::host_status::{HostStatus, ProcessStatus, SettingsHash};
+use dynamo_core::wire::headers::HOST_STATUS;
+use http::HeaderMap;
+use parking_lot::{Mutex, MutexGuard};
+
+use crate::http::error::{ErrorCode, Outcome, Problem};
+use crate::time::Clock;
+
+/// Clones share the status.
+#[derive(Debug, Clone)]
+pub struct OwnStatus {
+    clock: Clock,
+    known: Arc<Mutex<ProcessStatus>>,
+}
+
+impl OwnStatus {
+    /// The wait for the agent begins now.
+    pub fn new(clock: Clock) -> Self {
+        let known = Arc::new(Mutex::new(ProcessStatus::new(clock.mono())));
+        Self { clock, known }
+    }
+
+    /// Never hold it over an await.
+    pub fn known(&self) -> MutexGuard<'_, ProcessStatus> {
+        self.known.lock()
+    }
+
+    pub fn get(&self) -> HostStatus {
+        self.known().status(self.clock.mono())
+    }
+
+    /// See [`ProcessStatus::on_peer`].
+    pub fn on_peer(&self, theirs: SettingsHash) {
+        self.known().on_peer(theirs, self.clock.mono());
+    }
+
+    /// See [`ProcessStatus::has_cluster_time`].
+    pub fn has_cluster_time(&self) -> bool {
+        self.known().has_cluster_time()
+    }
+
+    /// Fails with `not_ready` without the cluster's time.
+    pub fn require_cluster_time(&self) -> Result<(), Problem> {
+        if self.has_cluster_time() {
+            return Ok(());
+        }
+        let detail = "this host has not yet compared its clock with the other hosts; try again, or \
+                      at another host";
+        Err(Problem::new(ErrorCode::NotReady, detail).retry_after_s(1).outcome(Outcome::NotApplied))
+    }
+}
+
+/// The status in the headers of a message. Release 0.6.0 states none.
+pub fn stated_status(headers: &HeaderMap) -> Option<HostStatus> {
+    HostStatus::parse(headers.get(HOST_STATUS)?.as_bytes())
+}
