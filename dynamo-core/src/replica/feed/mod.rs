@@ -120,6 +120,11 @@ impl<T: Table> Index<'_, T> {
         self.load::<Change>(&number.to_be_bytes()).map(drop)
     }
 
+    /// The next expiry in the stored `record` that has not moved its row. The store needs a timer for it.
+    pub fn pending_expiry(&self, key: &[u8], record: &Record) -> IndexResult<Option<WallMs>, T> {
+        Ok(self.load(key)?.and_then(|Entry { at, .. }| next_expiry(record, at)))
+    }
+
     /// True if the stored `record` must not be removed yet, because a consumer may need to learn that it
     /// is dead.
     pub fn retains(
@@ -181,7 +186,7 @@ impl<T: TableMut> Index<'_, T> {
         until: WallMs,
         now: Moment,
     ) -> IndexResult<Option<WallMs>, T> {
-        match self.load(key)?.and_then(|Entry { at, .. }| next_expiry(record, at)) {
+        match self.pending_expiry(key, record)? {
             Some(expiry) if expiry <= until => {
                 let wall = now.wall.max(until.plus(SHED_DELAY));
                 self.on_change((key, record), Moment { wall, ..now })

@@ -1,19 +1,24 @@
 //! The walk that completes the index after an earlier release has written, while the store serves. It
 //! removes stale candidates, and then adds the rows that records lack.
 //!
-//! A row in `meta` has the progress, so a restart continues the walk. It counts only in the
-//! incarnation of the seal. This release carries it over at each start, and earlier ones do not.
+//! Release 0.6.0 listed records as dead without the timers that their feeds needed. So a shorter walk
+//! comes first, which reads only the dead records of buckets with a feed. Both walks add such timers.
+//!
+//! Each walk has its progress in a row in `meta`, so a restart continues it. The row counts only in the
+//! incarnation of the seal. A release that does not know it does not carry it over at its start, so the
+//! walk is repeated after a downgrade.
 
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dynamo_core::key::ObjectKey;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::record::codec::decode_record;
 
 use super::{
-    DEAD, FORMAT, STEP_BYTES, STEP_ROWS, Schedule, correct, is_timer, missing, record_key,
-    stored_schedule,
+    DEAD, FORMAT, LONG_CLOCK, STEP_BYTES, STEP_ROWS, Schedule, correct, is_timer, missing,
+    record_key, stored_schedule, timer_key,
 };
 use crate::engine::error::{EngineError, StoreError};
 use crate::engine::writer::JobOptions;
@@ -23,18 +28,29 @@ use crate::store::Store;
 use crate::store::seal_row::life_of;
 use crate::store::tables::{EXPIRIES, META, RECORDS};
 
-const PROGRESS_KEY: &[u8] = b"expiries";
+/// The keys of the progress of the two walks.
+const INDEX_WALK: &[u8] = b"expiries";
+const FEED_WALK: &[u8] = b"feed_timers";
 
 /// Pages that a step reads while it finds little to correct. On a slow disk its commit takes longer.
 const STEP_PAGES: usize = 8;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Progress {
-    /// No candidate up to this row is stale.
+    /// The candidates up to this row are checked.
     Sweeping(Vec<u8>),
     /// Each record up to this storage key has its rows.
     Adding(Vec<u8>),
     Complete,
+}
+
+/// What a step has found.
+#[derive(Default)]
+struct Found {
+    /// Stale or missing rows.
+    wrong: Vec<Vec<u8>>,
+    /// The storage keys of dead records. They need no timer of their own, but a feed may need one.
+    dead: Vec<Vec<u8>>,
 }
 
 impl Progress {
@@ -60,22 +76,37 @@ impl Progress {
         (progress.encode(life) == stored).then_some(progress)
     }
 
-    fn read(tables: &dyn Snapshot) -> Result<Self, EngineError> {
-        let (stored, life) = (tables.get(META, PROGRESS_KEY)?, life_of(tables)?);
+    fn read(walk: &[u8], tables: &dyn Snapshot) -> Result<Self, EngineError> {
+        let stored = tables.get(META, walk)?;
+        let life = life_of(tables)?;
         let progress = stored.and_then(|stored| Self::decode(&stored, life));
         Ok(progress.unwrap_or_else(|| Self::Sweeping(vec![DEAD])))
     }
 
-    fn write(&self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        tables.put(META, PROGRESS_KEY, &self.encode(life_of(tables)?))
+    fn write(&self, walk: &[u8], tables: &mut dyn Tables) -> Result<(), EngineError> {
+        tables.put(META, walk, &self.encode(life_of(tables)?))
     }
 
-    /// Reads the next page. Returns its stale or missing rows, and the progress after it.
-    fn step(self, now: WallMs, tables: &dyn Snapshot) -> Result<(Vec<Vec<u8>>, Self), EngineError> {
+    /// Reads the next page of the walk for feeds. Returns the progress after it.
+    fn step_for_feeds(self, tables: &dyn Snapshot, found: &mut Found) -> Result<Self, EngineError> {
+        let Self::Sweeping(after) = self else { return Ok(Self::Complete) };
+        let range = (Bound::Excluded(after), Bound::Excluded(vec![LONG_CLOCK]));
+        let rows = tables.page(EXPIRIES, range, STEP_ROWS, STEP_BYTES)?;
+        found.dead.extend(rows.iter().map(|(row, _)| record_key(row).to_vec()));
+        Ok(rows.last().map_or(Self::Complete, |(row, _)| Self::Sweeping(row.to_vec())))
+    }
+
+    /// Reads the next page of the walk for the index. Returns the progress after it.
+    fn step(
+        self,
+        now: WallMs,
+        tables: &dyn Snapshot,
+        found: &mut Found,
+    ) -> Result<Self, EngineError> {
         let page = |table, after| {
             tables.page(table, (Bound::Excluded(after), Bound::Unbounded), STEP_ROWS, STEP_BYTES)
         };
-        let (mut wrong, mut next) = (Vec::new(), Self::Complete);
+        let mut next = Self::Complete;
         match self {
             Self::Sweeping(after) => {
                 next = Self::Adding(Vec::new());
@@ -83,7 +114,7 @@ impl Progress {
                     if stored_schedule(record_key(&row), tables)?
                         .is_some_and(|it| !it.has_candidate(&row))
                     {
-                        wrong.push(row.to_vec());
+                        found.wrong.push(row.to_vec());
                     }
                     next = Self::Sweeping(row.to_vec());
                 }
@@ -92,14 +123,16 @@ impl Progress {
                 for (key, stored) in page(RECORDS, after)? {
                     // An unreadable record gets its rows when it is repaired.
                     if let Ok(record) = decode_record(&key, stored) {
-                        wrong.extend(missing(Schedule::of(&record).rows(&key, now), tables)?);
+                        let schedule = Schedule::of(&record);
+                        found.wrong.extend(missing(schedule.rows(&key, now), tables)?);
+                        found.dead.extend(schedule.is_dead(now).then(|| key.to_vec()));
                     }
                     next = Self::Adding(key.to_vec());
                 }
             }
             Self::Complete => {}
         }
-        Ok((wrong, next))
+        Ok(next)
     }
 }
 
@@ -108,14 +141,22 @@ pub(in crate::store) fn keep_progress(
     tables: &mut dyn Tables,
     change: impl FnOnce(&mut dyn Tables) -> Result<(), EngineError>,
 ) -> Result<(), EngineError> {
-    let progress = Progress::read(tables)?;
+    let of_index = Progress::read(INDEX_WALK, tables)?;
+    let of_feeds = Progress::read(FEED_WALK, tables)?;
     change(tables)?;
-    progress.write(tables)
+    of_index.write(INDEX_WALK, tables)?;
+    of_feeds.write(FEED_WALK, tables)
+}
+
+/// True if every record has its own rows.
+pub(in crate::store) fn is_complete(tables: &dyn Snapshot) -> Result<bool, EngineError> {
+    Ok(Progress::read(INDEX_WALK, tables)? == Progress::Complete)
 }
 
 /// Notes that the index of a new file is complete.
 pub(in crate::store) fn write_complete(tables: &mut dyn Tables) -> Result<(), EngineError> {
-    Progress::Complete.write(tables)
+    Progress::Complete.write(INDEX_WALK, tables)?;
+    Progress::Complete.write(FEED_WALK, tables)
 }
 
 impl Store {
@@ -124,28 +165,54 @@ impl Store {
     pub fn build_expiries(&self) -> Result<Option<Duration>, StoreError> {
         let (tables, failed) = (&Newest(self.engine.as_ref()), |error| self.read_failed(&error));
         let (shared, life, now) = (Arc::clone(&self.shared), self.life(), self.shared.clock.wall());
-        let progress = Progress::read(tables).map_err(failed)?;
-        if progress == Progress::Complete {
+        let is_for_feeds = Progress::read(FEED_WALK, tables).map_err(failed)? != Progress::Complete;
+        let walk = if is_for_feeds { FEED_WALK } else { INDEX_WALK };
+        let mut next = Progress::read(walk, tables).map_err(failed)?;
+        if next == Progress::Complete {
             return Ok(None);
         }
-        let (mut wrong, mut next) = (Vec::new(), progress);
+        let mut found = Found::default();
+        let mut followed = Vec::new();
         for _ in 0..STEP_PAGES {
-            let more;
-            (more, next) = next.step(now, tables).map_err(failed)?;
-            wrong.extend(more);
-            if wrong.len() >= STEP_ROWS {
+            next = match is_for_feeds {
+                true if shared.feeds.are_none() => Progress::Complete,
+                true => next.step_for_feeds(tables, &mut found).map_err(failed)?,
+                false => next.step(now, tables, &mut found).map_err(failed)?,
+            };
+            let dead =
+                found.dead.drain(..).filter_map(|key| ObjectKey::from_storage_key(&key).ok());
+            followed.extend(dead.filter(|object| shared.feeds.may_have(object.bucket())));
+            if found.wrong.len() + followed.len() >= STEP_ROWS {
                 break;
             }
         }
+        let timers = self.feed_timers(&followed)?;
+        let rows = || found.wrong.iter().chain(&timers);
         let is_large = tables.rows(EXPIRIES).map_err(failed)? > EXPIRY_BUILD_UNPACED_ROWS;
         let pause =
-            wrong.iter().filter(|row| is_large && is_timer(row)).map(|_| EXPIRY_BUILD_PAUSE).sum();
-        let bytes = wrong.iter().map(Vec::len).sum();
+            rows().filter(|row| is_large && is_timer(row)).map(|_| EXPIRY_BUILD_PAUSE).sum();
+        let bytes = rows().map(Vec::len).sum();
         let step = self.writer.run(JobOptions { bytes, ..JobOptions::BUFFERED }, move |tables| {
-            correct(&wrong, now, tables)?;
-            if shared.is_in_life(life) { next.write(tables) } else { Ok(()) }
+            correct(&found.wrong, now, tables)?;
+            timers.iter().try_for_each(|row| tables.put(EXPIRIES, row, &[FORMAT]))?;
+            if shared.is_in_life(life) { next.write(walk, tables) } else { Ok(()) }
         });
         step.wait().map(|()| Some(pause))
+    }
+
+    /// The timers for the expiries of `objects` that their feeds have yet to report.
+    fn feed_timers(&self, objects: &[ObjectKey]) -> Result<Vec<Vec<u8>>, StoreError> {
+        let mut timers = Vec::new();
+        for object in objects {
+            let record = match self.read(object) {
+                Err(StoreError::Corrupt) => continue,
+                read => read?.unwrap_or_default(),
+            };
+            let expiry = self
+                .read_feed(object.bucket(), |index| index.pending_expiry(object.key(), &record))?;
+            timers.extend(expiry.map(|at| timer_key(at, &object.storage_key())));
+        }
+        Ok(timers)
     }
 }
 

@@ -20,6 +20,9 @@
 //! Invariant: a record that is or will be dead has the row of that time, or a timer that is not later.
 //! So a write that extends a TTL changes no row. A candidate's row goes only when its record changes.
 //! The record is authoritative: a stale or damaged row costs a read, and never removes anything.
+//!
+//! An expiry that a feed has yet to report also has a timer that is not later. Release 0.5.0 wrote only
+//! some of these rows. So until the index is complete, the walk of a feed adds them for its own records.
 
 mod build;
 mod candidates;
@@ -35,7 +38,7 @@ use dynamo_core::versions::apply::shed::next_shed;
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::codec::decode_record;
 
-pub(super) use self::build::{keep_progress, write_complete};
+pub(super) use self::build::{is_complete, keep_progress, write_complete};
 use super::Store;
 use super::tables::{EXPIRIES, RECORDS};
 use crate::engine::error::{EngineError, StoreError};
@@ -156,7 +159,7 @@ pub(super) fn change(
 }
 
 /// Makes sure that a record has a timer that is not later than `at`, for its change feed. Its own nearly
-/// always is.
+/// always is. This assumes that the record has its rows; see [`add_missing`].
 pub(super) fn ensure_timer(
     (object, record): (&ObjectKey, &Record),
     at: WallMs,
@@ -192,7 +195,8 @@ pub(super) fn missing(
     rows.filter_map(lacks).collect()
 }
 
-fn add_missing(
+/// Adds the rows that the record under `key` lacks.
+pub(super) fn add_missing(
     key: &[u8],
     schedule: Schedule,
     now: WallMs,

@@ -53,6 +53,10 @@ impl Feeds {
         self.buckets.load().as_ref().is_none_or(|buckets| buckets.contains(bucket))
     }
 
+    pub(super) fn are_none(&self) -> bool {
+        self.buckets.load().as_ref().is_some_and(|buckets| buckets.is_empty())
+    }
+
     fn opening(&self) -> u64 {
         self.opening.load(Ordering::Acquire)
     }

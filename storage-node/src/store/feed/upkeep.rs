@@ -15,6 +15,7 @@ use crate::engine::readers::read_ahead;
 use crate::engine::writer::JobOptions;
 use crate::limits::{BACKGROUND_READERS_MAX, FEED_WALK_BYTES, FEED_WALK_NAMES, FEED_WALK_ROWS};
 use crate::store::Store;
+use crate::store::expiries::{self, Schedule};
 use crate::store::tables::RECORDS;
 
 impl Store {
@@ -30,7 +31,7 @@ impl Store {
 
     /// Must precede each addition to the partitions that `inventory` holds.
     pub async fn before_hold(&self, inventory: Arc<Inventory>) -> Result<(), StoreError> {
-        if self.shared.feeds.buckets.load().as_ref().is_some_and(|buckets| buckets.is_empty()) {
+        if self.shared.feeds.are_none() {
             return Ok(());
         }
         let shared = Arc::clone(&self.shared);
@@ -73,11 +74,20 @@ impl Store {
                 };
                 shared.feeds.buckets.store(Some(Arc::new(buckets)));
             }
+            let has_timers = expiries::is_complete(tables)?;
             for object in &objects {
                 let key = object.storage_key();
                 let Some(stored) = tables.get(RECORDS, &key)? else { continue };
                 // Consumers read an unreadable record from the other replicas.
                 let record = shared.decode(&key, stored).unwrap_or_default();
+                if !has_timers {
+                    expiries::add_missing(
+                        &key,
+                        Schedule::of(&record),
+                        shared.clock.wall(),
+                        tables,
+                    )?;
+                }
                 shared.note_in_feed((object, &record), tables)?;
             }
             let Some(update) = update else { return Ok(()) };

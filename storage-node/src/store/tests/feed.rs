@@ -1,5 +1,7 @@
 //! The feed index follows the records, their expiries and their removal.
 
+use std::ops::Bound;
+
 use dynamo_core::membership::registers::Feed;
 use dynamo_core::replica::feed::upkeep::Duty;
 use dynamo_core::requests::feed::message::{FeedRequest, Layout, Shard};
@@ -12,7 +14,9 @@ use super::*;
 use crate::engine::Commit;
 use crate::engine::memory::MemoryEngine;
 use crate::store::StoreError;
-use crate::store::tables::FEED;
+use crate::store::expiries::timer_key;
+use crate::store::seal::{Seal, seal_open, write_seal_of};
+use crate::store::tables::{EXPIRIES, FEED, META};
 
 const LAYOUT: Layout =
     Layout { feed: Feed { stamp: Hlc(1), seconds: 600 }, owners: 3, is_lww: false };
@@ -58,6 +62,24 @@ impl Followed {
         };
         put(&self.store, key, PutCommand::new(PutId(id), Content::Value(value)), Durability::Fsync)
             .unwrap();
+    }
+
+    /// Removes the rows of the expiry index before `end`.
+    fn remove_expiries(&self, end: &Bound<Vec<u8>>) {
+        let removed = self.engine.transact(Commit::Durable, &mut |tables| {
+            tables.remove_range(EXPIRIES, (Bound::Unbounded, end.clone())).map(drop)
+        });
+        removed.unwrap();
+    }
+
+    /// A start of a release that carries over no progress of the expiry index.
+    fn start_without_index(&self) {
+        self.remove_expiries(&Bound::Unbounded);
+        write_seal_of(self.engine.as_ref(), Seal::new(StoreId(5), Incarnation(3), true)).unwrap();
+    }
+
+    fn build_expiries(&self) {
+        while self.store.build_expiries().unwrap().is_some() {}
     }
 
     fn changes(&mut self) -> Result<usize, StoreError> {
@@ -118,5 +140,49 @@ fn a_damaged_row_has_the_index_rebuilt() {
         it.build();
         it.request.after = None;
         assert_eq!(it.changes(), Ok(5));
+    }
+}
+
+#[test]
+fn a_feed_does_not_wait_for_the_expiry_index() {
+    let mut it = Followed::with_keys(0);
+    let expiry = Clock::system().wall().0 + 100_000;
+    (0..10).for_each(|_| it.store.step_feed(&it.request.bucket, None).unwrap());
+    it.write("cart", 1, Some(expiry));
+    it.start_without_index();
+    it.build();
+    it.request.after = None;
+    assert_eq!(it.changes(), Ok(1));
+    shed_all(&it.store, expiry);
+    assert_eq!(it.changes(), Ok(1));
+}
+
+#[test]
+fn an_upgrade_reports_the_expiries_that_a_feed_had_no_timers_for() {
+    for is_index_complete in [false, true] {
+        let mut it = Followed::with_keys(0);
+        it.build_expiries();
+        // The record is dead, and its feed has yet to report that. A stall makes another attempt.
+        let expiry = (1..100).find_map(|id| {
+            let expiry = Clock::system().wall().0;
+            it.write("cart", id, Some(expiry));
+            it.store.has_expired(WallMs(expiry)).unwrap().then_some(expiry)
+        });
+        assert_eq!(it.changes(), Ok(1));
+        if is_index_complete {
+            // Release 0.6.0 carries over only the progress that it knows.
+            it.remove_expiries(&Bound::Excluded(timer_key(WallMs(u64::MAX), &[])));
+            let stale = it.engine.get(META, b"feed_timers").unwrap().unwrap();
+            let node = NodeFile { incarnation: Incarnation(3), ..NodeFile::sample() };
+            seal_open(it.engine.as_ref(), &node).unwrap();
+            it.engine
+                .transact(Commit::Durable, &mut |tables| tables.put(META, b"feed_timers", &stale))
+                .unwrap();
+        } else {
+            it.start_without_index();
+        }
+        it.build_expiries();
+        shed_all(&it.store, expiry.unwrap());
+        assert_eq!(it.changes(), Ok(1), "{is_index_complete}");
     }
 }
