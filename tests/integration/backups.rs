@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tests::harness::{Cluster, Service, eventually};
+use tests::harness::{Cluster, Http, Service, eventually};
 
 use crate::scene::{ATOLL, scene};
 
@@ -223,4 +223,64 @@ fn a_revival_touches_no_other_object_and_a_large_delete_keeps_its_backup() {
     check(cluster, "bucket delete s --yes", 0);
     check(cluster, "backup --out b --keep-last 1", 0);
     assert_eq!(files(&cluster.data().join("b/backups")).count(), 2);
+}
+
+/// A value that [`damage_records`] finds in the file.
+const FRAGILE: &str = "a-value-that-will-be-damaged";
+
+fn damage_records(cluster: &Cluster) {
+    cluster.dev("stop", 1, &["--service", Service::Storage.name()]);
+    let path = cluster.data().join("host-1/storage/records.redb");
+    let mut file = fs::read(&path).unwrap();
+    for at in 0..file.len() {
+        if file[at] == b'a' && file[at..].starts_with(FRAGILE.as_bytes()) {
+            file[at] = b'z';
+        }
+    }
+    fs::write(path, file).unwrap();
+    cluster.revive(1, Service::Storage);
+    await_service(cluster);
+}
+
+#[test]
+fn unreadable_records_are_named_and_keep_their_copies_until_they_are_replaced() {
+    let cluster = &scene(1);
+    check(cluster, "bucket set s --delete-wins --ttl-s 1d --feed-s 1d --wait", 0);
+    // A session that was deleted before is the hardest to restore.
+    for line in ["put s saved first", "delete s saved", "put s saved earlier", "put s intact 1"] {
+        check(cluster, line, 0);
+    }
+    let first = document(cluster, "backup --out b")["id"].as_str().unwrap().to_owned();
+    let keys = ["saved", "new", "unwanted"];
+    for key in keys {
+        check(cluster, &format!("put s {key} {FRAGILE}"), 0);
+    }
+    check(cluster, "put s intact 2", 0);
+    damage_records(cluster);
+
+    let backup = "backup --out b --keep-last 1 --concurrency 16";
+    for line in ["verify", backup, &format!("{backup} --full")] {
+        let errors = check(cluster, line, 1);
+        assert!(keys.iter().all(|key| errors.contains(&format!("  s {key}\n"))), "{errors}");
+        assert!(errors.contains("--unreadable") && !errors.contains("not all"), "{errors}");
+    }
+    assert_eq!(document(cluster, "backup prune b --keep-last 1")["kept"], 3);
+    let poll = || Http::new().get(&format!("{}/v1/feeds/s", cluster.router(1)));
+    eventually("the feed names the key", TIMEOUT, || poll().text().contains("the key s/saved"));
+
+    check(cluster, "restore b --bucket s --key saved", 0);
+    assert_eq!(check(cluster, "get s saved", 0).trim(), "earlier");
+    check(cluster, "delete s intact --unreadable", 4);
+    check(cluster, "delete s unknown --unreadable", 3);
+    check(cluster, "delete s new --unreadable", 0);
+    check(cluster, "put s new again", 0);
+    // The last backup has everything else, and does not know that the other keys were absent.
+    let rollback = "restore b --bucket s --rollback --yes";
+    let last = document(cluster, rollback);
+    assert_eq!([&last["restored"], &last["deleted"], &last["identical"]], [0, 0, 2], "{last}");
+    assert_eq!(document(cluster, &format!("{rollback} --backup {first}"))["deleted"], 2);
+
+    check(cluster, "verify", 0);
+    assert_eq!(document(cluster, backup)["pruned"]["kept"], 1);
+    eventually("the feed goes on", TIMEOUT, || poll().json()["more"] == false);
 }

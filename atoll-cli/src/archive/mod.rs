@@ -8,6 +8,7 @@
 //! | `selection` | the backup that a command line means |
 //! | `backup` | `atoll backup`, with `list`, `verify` and `prune` |
 //! | `restore` | `atoll restore`: a merge, or a rollback |
+//! | `unreadable` | records that no replica can read |
 //!
 //! A restore recomputes the placement of every key: the cluster may have different members and a
 //! different partition count.
@@ -23,6 +24,7 @@ mod repository;
 pub(crate) mod restore;
 mod selection;
 mod source;
+pub(crate) mod unreadable;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -215,6 +215,7 @@ pub(super) mod tests {
             new_bytes: 0,
             hints: None,
             unreadable: 0,
+            unreadable_keys: Default::default(),
             partial,
             run: 0,
             follows: [].into(),

@@ -66,6 +66,7 @@ impl Source {
             partitions: old.partitions,
             hints: old.hints,
             unreadable: old.unreadable,
+            unreadable_keys: Default::default(),
             partial: false,
             run: 0,
             follows: [].into(),
@@ -153,6 +154,16 @@ impl Source {
         Ok(pages.try_flatten().boxed_local())
     }
 
+    pub(super) fn warn_of_unreadable_keys(&self) {
+        let keys = &self.summary.unreadable_keys;
+        if !keys.is_empty() {
+            complain(format!(
+                "when this backup was made, {}\nIt has earlier copies of these keys, or none",
+                keys.describe()
+            ));
+        }
+    }
+
     /// Reads and checks every file of the backup.
     pub(super) async fn verify(&self, output: Output) -> Done {
         let progress = output.progress(Some(self.parts() as u64), "checking {bar:30} {eta}");
@@ -181,13 +192,18 @@ impl Source {
         for Failure { message, .. } in self.repository.spare_damage(&self.summary.id).await {
             complain(format!("{message}; the backup does not need it"));
         }
+        self.warn_of_unreadable_keys();
         let Summary { id, records, bytes, cluster, ended_at, partial, .. } = &self.summary;
         if output.is_json() {
             let mut document = json!(self.summary);
             document["whole"] = json!(true);
             output.document(&document)?;
         } else {
-            let state = if *partial { "undamaged, but partial" } else { "complete" };
+            let state = match self.summary.is_complete() {
+                true => "complete",
+                false if *partial => "undamaged, but partial",
+                false => "undamaged, but incomplete",
+            };
             output.line(format!(
                 "the backup is {state}: {records} records, {}, of cluster {cluster}, completed {}, \
                  id {id}",

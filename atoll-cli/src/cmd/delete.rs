@@ -5,6 +5,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::delete_many::DeleteMany;
+use crate::archive::unreadable;
 use crate::cmd::object::ContextArgs;
 use crate::cmd::put::{WriteArgs, print};
 use crate::exit;
@@ -41,6 +42,10 @@ pub struct Delete {
     /// checked.
     #[arg(long, conflicts_with_all = ["context", "context_file", "if_match"])]
     pub dry_run: bool,
+    /// Give up a damaged record that no replica can read, so that its key can be used again. Refuses
+    /// any other key. Needs the scope admin.
+    #[arg(long, conflicts_with_all = ["prefix", "all", "dry_run", "WriteArgs", "ContextArgs"])]
+    pub unreadable: bool,
     #[command(flatten)]
     write: WriteArgs,
     #[command(flatten)]
@@ -54,6 +59,9 @@ impl Delete {
             let many = DeleteMany { bucket, prefix, write, yes, dry_run, with_props: false };
             return many.run(client, output).await;
         };
+        if self.unreadable {
+            return unreadable::delete(client, &self.bucket, &key, output).await;
+        }
         if self.dry_run {
             return rehearse(client, &self.bucket, &key, output).await;
         }

@@ -9,15 +9,15 @@ use clap::Args;
 
 pub(crate) use run::run;
 
-/// Reads all replicas of everything and reports those that differ. Exit code 1 if any differ, 75 if
-/// some replicas could not be read.
+/// Reads all replicas of everything and reports those that differ. Exit code 1 if any differ or
+/// are damaged, 75 if some replicas could not be reached.
 #[derive(Debug, Args)]
 pub struct Verify {
     /// Only this bucket.
     #[arg(long, conflicts_with = "quick")]
     pub bucket: Option<String>,
-    /// Compare only the roots of the Merkle trees. This is quick, but misses differences that a
-    /// tree does not record.
+    /// Compare only the roots of the Merkle trees. This is quick, but misses damaged records, and
+    /// other differences that a tree does not record.
     #[arg(long)]
     pub quick: bool,
     /// Number of partitions to compare concurrently.

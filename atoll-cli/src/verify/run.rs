@@ -6,19 +6,22 @@ use std::time::Duration;
 
 use atoll_client::Client;
 use dynamo_core::class::Class;
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{NodeId, PartitionId};
-use dynamo_core::key::Bucket;
+use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::limits::TREE_LEAVES_MAX;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::repair::merkle::{Leaf, Prefix};
 use dynamo_core::repair::survey::compare::{Difference, compare};
+use dynamo_core::versions::record::digest::RecordDigest;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use super::Verify;
 use super::listing::{Nodes, Stretch};
+use crate::archive::unreadable::{REMEDY, UnreadableKeys};
 use crate::exit;
-use crate::output::{Done, Failure, Output, table};
+use crate::output::{Done, Failure, Output, complain, table};
 
 /// Pauses before differences are checked again. A write, with its retries, is done by then.
 const LOOKS_AGAIN: [Duration; 3] =
@@ -39,6 +42,8 @@ struct Comparison {
     pending: u64,
     different: u64,
     kept: Vec<Difference>,
+    /// The different keys that no replica can read.
+    unreadable: Vec<ObjectKey>,
     /// Partitions whose roots differ, if only roots are compared.
     roots: BTreeSet<PartitionId>,
     /// Partitions with a tree that is still being built.
@@ -53,6 +58,7 @@ impl Comparison {
         self.different += other.different;
         let room = KEPT_MAX.saturating_sub(self.kept.len());
         self.kept.extend(other.kept.into_iter().take(room));
+        self.unreadable.extend(other.unreadable);
         self.roots.extend(other.roots);
         self.building.extend(other.building);
     }
@@ -137,8 +143,10 @@ impl Job {
             differences = self.still(stretch, owners, &differences).await;
         }
         let different = differences.len() as u64;
+        let unreadable = differences.iter().filter(|difference| difference.is_unreadable());
+        let unreadable = unreadable.map(|difference| difference.object.clone()).collect();
         differences.truncate(KEPT_MAX);
-        Comparison { keys, different, kept: differences, ..Comparison::default() }
+        Comparison { keys, different, kept: differences, unreadable, ..Comparison::default() }
     }
 
     /// The differences that still exist when they are checked again.
@@ -209,12 +217,22 @@ fn report(found: &Comparison, job: &Job, output: Output) -> Done {
         .into_iter()
         .map(|(node, error)| (name(&job.view, node), error))
         .collect();
+    let mut unreadable = UnreadableKeys::default();
+    found.unreadable.iter().for_each(|object| unreadable.add(object));
     if output.is_json() {
-        output.document(&document(found, &silent, job))?;
+        let mut document = document(found, &silent, job);
+        document["unreadable_keys"] = json!(unreadable);
+        output.document(&document)?;
     } else {
         print(found, job, output)?;
         for (node, error) in &silent {
             output.note(format!("{node} could not be read: {error}"));
+        }
+        if !unreadable.is_empty() {
+            complain(format!("{}\n{REMEDY}", unreadable.describe()));
+        }
+        if !job.quick && job.view.cluster_version() < ClusterVersion::V0_7 {
+            output.note("hosts before 0.7.0 report an unreadable record as absent; check atoll_corrupt_keys");
         }
         if found.pending > 0 {
             let count = found.pending;
@@ -254,10 +272,11 @@ fn print(found: &Comparison, job: &Job, output: Output) -> std::io::Result<()> {
             .replicas
             .iter()
             .map(|(node, digest)| {
-                let digest = digest.map_or_else(
-                    || "absent".to_owned(),
-                    |digest| digest.to_string().chars().take(8).collect(),
-                );
+                let digest = match *digest {
+                    None => "absent".to_owned(),
+                    Some(RecordDigest::UNREADABLE) => "unreadable".to_owned(),
+                    Some(digest) => digest.to_string().chars().take(8).collect(),
+                };
                 format!("{}={digest}", name(&job.view, *node))
             })
             .collect();

@@ -104,7 +104,8 @@ async fn leaf_sums(call: &Call<'_>, body: Body) -> Result<LeafSums, Problem> {
 
 /// Keys of some leaves
 ///
-/// A page of the keys that any replica has, each with its digest; null where replicas differ.
+/// A page of the keys that any replica has, each with its digest; null where replicas differ. An
+/// unreadable record has the digest 0.
 #[utoipa::path(post, operation_id = "backup_keys", path = "/v1/admin/backup/keys", tag = "admin",
     params(ReplicaHeaders),
     request_body(content = Object, description = "{\"partition\":0,\"leaves\":[3,17]}"),

@@ -203,8 +203,15 @@ async fn unless_outdated(
     }
     let origin = Origin::internal(app.clock.mono());
     let get = Get { values: false, ..Get::new(object, origin.started.plus(BULK_TIMEOUT)) };
-    let found = app.get(&get, origin).await.map_err(|refused| refused.problem)?;
-    if !found.versions.siblings.iter().any(|stored| would_undo(&record, stored.last_modified)) {
+    let is_harmless = match app.get(&get, origin).await {
+        Ok(found) => {
+            !found.versions.siblings.iter().any(|it| would_undo(&record, it.last_modified))
+        }
+        // The merge may be what replaces an unreadable record.
+        Err(refused) if refused.has_failed_store() => false,
+        Err(refused) => return Err(refused.problem),
+    };
+    if is_harmless {
         return Ok(Some((get.object, record)));
     }
     // Only the stored record tells its generation.
@@ -215,7 +222,8 @@ async fn unless_outdated(
 
 /// Keys of a partition at one node
 ///
-/// Computed from the records themselves. Their checksums are verified on the way.
+/// Computed from the records themselves. Their checksums are verified on the way. An unreadable
+/// record has the digest 0.
 #[utoipa::path(post, path = "/v1/admin/partitions/{partition}/keys", tag = "admin",
     params(("partition" = u32, Path, description = "the partition")),
     request_body(content = Object,

@@ -169,6 +169,20 @@ pub(crate) async fn read_key(
             let detail = "the bucket's n has just changed; try again";
             Problem::new(ErrorCode::NotReady, detail).outcome(Outcome::NotApplied).into()
         }
+        _ if refused.has_failed_store() => {
+            Refused { problem: name_unreadable(refused.problem, &get.object), ..refused }
+        }
         _ => refused,
     })
+}
+
+/// Names a key that a store has failed to read. The client has not asked for that key, and its feed
+/// or listing cannot pass it. The key comes last, because a long detail is cut.
+fn name_unreadable(problem: Problem, object: &ObjectKey) -> Problem {
+    problem.with_detail(format!(
+        "too few replicas can read a record; if `atoll verify` finds it unreadable, run `atoll \
+         restore` or `atoll delete --unreadable` for the key {}/{}",
+        object.bucket(),
+        object.key_text()
+    ))
 }

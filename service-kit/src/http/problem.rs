@@ -122,6 +122,13 @@ impl Problem {
         problem
     }
 
+    /// Replaces the detail. It is cut as in [`Self::new`].
+    pub fn with_detail(mut self, mut detail: String) -> Self {
+        truncate(&mut detail, ERROR_DETAIL_BYTES_MAX);
+        self.0.detail = detail;
+        self
+    }
+
     /// Sets the effect of a refused write. A 4xx stays `not_applied`.
     pub fn outcome(mut self, outcome: Outcome) -> Self {
         if !self.0.status.is_client_error() {

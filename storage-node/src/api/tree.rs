@@ -1,13 +1,19 @@
 //! Comparing replicas: digests of subtrees, and the keys of leaves (paper section 4.7).
+//!
+//! For repair, an unreadable record is missing, so that the other replica sends its own. Backups and
+//! `atoll verify` must not overlook it: for them it is a record with [`RecordDigest::UNREADABLE`].
 
 use std::sync::Arc;
 
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
+use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::messages::tree::{
     DigestsRequest, DigestsResponse, KeysRequest, KeysResponse, TreeMessageError, TreeState,
 };
+use dynamo_core::versions::record::digest::RecordDigest;
+use dynamo_core::wire::headers::BACKGROUND;
 use http::HeaderMap;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::{JsonResponse, parse_strict, require_json};
@@ -15,6 +21,11 @@ use service_kit::peer::gate::PeerContext;
 
 use super::{Api, blocking};
 use crate::node::store_problem;
+
+fn shows_unreadable(headers: &HeaderMap) -> bool {
+    let kind = headers.get(BACKGROUND).and_then(|value| value.to_str().ok()?.parse().ok());
+    matches!(kind, Some(Kind::Backup | Kind::Verify))
+}
 
 /// `POST /v1/tree/digests`.
 pub async fn digests(
@@ -33,9 +44,12 @@ pub async fn digests(
     let (classes, (state, digests)) = blocking(move || {
         let _slice = slice;
         let classes = node.store.tree_classes();
-        let digests = node.store.tree_digests(request.n, &prefixes);
+        let (state, mut digests) = node.store.tree_digests(request.n, &prefixes);
+        if shows_unreadable(&headers) {
+            node.store.add_unreadable(request.n, &prefixes, &mut digests);
+        }
         let is_same = node.store.tree_classes() == classes;
-        (Some(classes), if is_same { digests } else { (TreeState::Building, Vec::new()) })
+        (Some(classes), if is_same { (state, digests) } else { (TreeState::Building, Vec::new()) })
     })
     .await?;
     let store = api.node.epochs.file().store_id;
@@ -55,12 +69,15 @@ pub async fn keys(
     let (leaves, after) = request.parse().map_err(bad_message)?;
     let node = Arc::clone(&api.node);
     let slice = node.slices.admit(&headers, peer.deadline).await?;
-    let page = blocking(move || {
+    let mut page = blocking(move || {
         let _slice = slice;
         node.store.tree_keys(request.n, &leaves, after.as_ref())
     })
     .await?
     .map_err(store_problem)?;
+    if !shows_unreadable(&headers) {
+        page.keys.retain(|entry| entry.digest != RecordDigest::UNREADABLE);
+    }
     Ok(JsonResponse(KeysResponse::new(&page.keys, page.next.as_ref())))
 }
 

@@ -1,6 +1,6 @@
 //! The keys of leaves with the digests of their records, for another replica to compare (paper
 //! section 4.7). The digests are computed from the records, and each record is verified. An
-//! unreadable record is not listed, so that the other replica sends its own.
+//! unreadable record is listed with [`RecordDigest::UNREADABLE`].
 
 use std::ops::Bound;
 
@@ -98,11 +98,19 @@ impl Store {
                         continue;
                     }
                 };
-                let Ok(record) = self.shared.decode(&key, stored) else { continue };
+                let record = self.shared.decode(&key, stored);
                 page.next = Some(object.clone());
                 if classes.of(object.bucket().as_str()) != class {
                     continue;
                 }
+                let Ok(record) = record else {
+                    page.keys.push(KeyEntry {
+                        object,
+                        digest: RecordDigest::UNREADABLE,
+                        dead_since: None,
+                    });
+                    continue;
+                };
                 let digest = RecordDigest::of(&record);
                 sum = sum.wrapping_add(entry_digest(&key, digest));
                 page.keys.push(KeyEntry { object, digest, dead_since: dead_since(&record, now) });

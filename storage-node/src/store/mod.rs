@@ -177,6 +177,7 @@ impl Store {
             replacement: Box::new(RecordsReplacement::new(Arc::clone(&shared))),
         })?;
         let store = Self { engine, writer, shared };
+        store.recall_unreadable();
         if store.shared.tree.reset_is_due() {
             store.reset_tree();
         }

@@ -122,7 +122,7 @@ impl Store {
             Ok(None) => return Ok(ReapPresence::default()),
             Err(StoreError::Corrupt) => {
                 return Ok(ReapPresence {
-                    digest: Some(RecordDigest(0)),
+                    digest: Some(RecordDigest::UNREADABLE),
                     ..ReapPresence::default()
                 });
             }

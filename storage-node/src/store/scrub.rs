@@ -132,6 +132,9 @@ impl Store {
             self.shared.lost(key, why);
             explained.insert(leaf_of(key), Suspicion::Unreadable);
         }
+        let keys = found.unreadable.iter().map(|(key, _)| key.clone());
+        let keys = keys.filter(|key| ObjectKey::from_storage_key(key).is_ok());
+        self.save_unreadable(first, found.last, keys.collect())?;
         let has_strays = self.remove_strays(&found);
         let differences = differences(&found);
         let vanished = found.head.built && self.judge(&differences, &explained);

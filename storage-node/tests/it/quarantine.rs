@@ -4,7 +4,10 @@
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
+use dynamo_core::class::Class;
 use dynamo_core::key::ObjectKey;
+use dynamo_core::repair::merkle::Leaf;
+use dynamo_core::repair::messages::tree::{KeysRequest, KeysResponse, TREE_KEYS_PATH};
 use dynamo_core::versions::messages::replica::ReplicaResult;
 use redb::ReadableTable;
 use storage_node::config::StorageConfig;
@@ -107,6 +110,16 @@ async fn an_unreadable_record_is_missing_to_background_work_and_failed_to_a_quor
     assert!(matches!(failed, ReplicaResult::Refused { .. }), "{failed:?}");
     let missing = client.read_replica(at, "k", Some("exchange")).await;
     assert_eq!(missing, ReplicaResult::Absent { holds: false });
+    let leaf = Leaf::of(ObjectKey::parse("b", "k").unwrap().position());
+    let request = KeysRequest::new(Class::of(3), &[leaf], None);
+    for (work, keys) in [("exchange", 0), ("backup", 1), ("verify", 1)] {
+        let page = client.post(at, TREE_KEYS_PATH, &request, Some(work)).await.unwrap();
+        assert_eq!(
+            serde_json::from_slice::<KeysResponse>(&page).unwrap().keys.len(),
+            keys,
+            "{work}"
+        );
+    }
     let read = client.get(cluster.address(1), "k", Ask::default()).await.unwrap();
     assert_eq!(read.texts(), ["value"]);
 }

@@ -1,5 +1,6 @@
 //! `atoll backup`, with `list`, `verify` and `prune`.
 
+mod copies;
 mod prune;
 mod shard;
 
@@ -8,8 +9,8 @@ use std::time::SystemTime;
 
 use atoll_client::{Client, Cluster};
 use clap::{Args, Subcommand};
+use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::operators::messages::backup::BackupReport;
-use futures_util::future::OptionFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 use service_kit::time::Clock;
@@ -22,6 +23,7 @@ use super::repository::snapshot::{Buckets, READS_MAX, Snapshot, Summary};
 use super::repository::{Encryption, Location, Repository};
 use super::selection::{Purpose, Selection};
 use super::source::Source;
+use super::unreadable::REMEDY;
 use super::{
     CONCURRENCY_DEFAULT, CONCURRENCY_MAX, HINTS_WAIT_S, failed, id_time, seconds, undelivered_hints,
 };
@@ -118,12 +120,29 @@ impl Backup {
         let (own, others): (Vec<_>, Vec<_>) =
             repository.summaries().await?.0.into_iter().partition(|backup| backup.cluster == id);
         let run = own.iter().map(|backup| backup.run).max().unwrap_or(0) + 1;
+        let view = ClusterView::from_snapshot(ring.clone()).map_err(failed)?;
+        let hosts = u8::try_from(view.members().count()).unwrap_or(u8::MAX);
+        let replicas_min = view.classes().iter().map(|class| class.n()).fold(hosts, u8::min);
         let lock = repository.lock(Access::Shared, output).await?;
-        let last = OptionFuture::from(own.last().map(|last| repository.snapshot(&last.id))).await;
-        let layers = last.into_iter().flatten().flat_map(|last| last.shards.concat());
-        let in_use = layers.map(|layer| layer.id).collect();
-        let job =
-            Job { options: self, cluster, repository, id, partitions, run, in_use, counts, output };
+        let last = shards_of(repository, own.last()).await;
+        let in_use = last.iter().flatten().map(|layer| layer.id).collect();
+        let last_complete = match own.last().is_some_and(|last| last.partial) {
+            true => shards_of(repository, own.iter().rfind(|backup| !backup.partial)).await,
+            false => last,
+        };
+        let job = Job {
+            options: self,
+            cluster,
+            repository,
+            id,
+            partitions,
+            run,
+            in_use,
+            last_complete,
+            replicas_min,
+            counts,
+            output,
+        };
         let written = async {
             let snapshot = self.snapshot(&job, Buckets::of(ring), &own).await?;
             Ok::<_, Failure>((commit(repository, &snapshot, output).await?, snapshot.summary))
@@ -131,7 +150,7 @@ impl Backup {
         let written = written.await;
         lock.release().await;
         let (bytes, summary) = written.map_err(suggest_partial)?;
-        self.report(cluster, !summary.partial).await;
+        self.report(cluster, summary.is_complete()).await;
         let mut document = describe(&job, &summary, bytes)?;
         if !others.is_empty() {
             output.note(format!(
@@ -140,7 +159,7 @@ impl Backup {
                 human::counted(others.len() as u64, "backup")
             ));
         }
-        if self.retention.is_set() {
+        if self.retention.is_set() && summary.unreadable_keys.is_empty() {
             let prune = Prune::after(self.retention, id);
             let pruned = prune.run(repository, output).await.map_err(|failure| Failure {
                 message: format!(
@@ -154,14 +173,7 @@ impl Backup {
         if output.is_json() {
             output.document(&document)?;
         }
-        match job.counts.damage.take().as_slice() {
-            [] => Ok(exit::OK),
-            damage => Err(failed(format!(
-                "the backup is complete and checked, but earlier ones that use these files are \
-                 damaged. Check the storage:\n{}",
-                damage.join("\n")
-            ))),
-        }
+        conclude(&summary, &job.counts.damage.take())
     }
 
     async fn snapshot(
@@ -200,6 +212,7 @@ impl Backup {
             new_bytes: job.counts.new_bytes.get(),
             hints,
             unreadable: job.counts.unreadable.get(),
+            unreadable_keys: job.counts.unreadable_keys.take(),
             partial,
             // It has renewed nothing.
             run: job.run - u64::from(partial),
@@ -214,6 +227,33 @@ impl Backup {
             complain(format!("the backup metrics of the cluster were not updated: {error}"));
         }
     }
+}
+
+/// The layers of each shard of `backup`; none if it cannot be read.
+async fn shards_of(repository: &Repository, backup: Option<&Summary>) -> Vec<Vec<Layer>> {
+    let Some(backup) = backup else { return Vec::new() };
+    repository.snapshot(&backup.id).await.map(|snapshot| snapshot.shards).unwrap_or_default()
+}
+
+/// Fails if the cluster has unreadable records, or if earlier backups have `damage`.
+fn conclude(summary: &Summary, damage: &[String]) -> Done {
+    let mut failures = Vec::new();
+    if !summary.unreadable_keys.is_empty() {
+        failures.push(format!(
+            "{}\nThe backup has everything else, and any copy of these keys from the previous \
+             backup. Nothing was pruned. {REMEDY}",
+            summary.unreadable_keys.describe()
+        ));
+    }
+    if !damage.is_empty() {
+        let state = if failures.is_empty() { "complete and checked" } else { "checked" };
+        failures.push(format!(
+            "the backup is {state}, but earlier ones that use these files are damaged. Check the \
+             storage:\n{}",
+            damage.join("\n")
+        ));
+    }
+    if failures.is_empty() { Ok(exit::OK) } else { Err(failed(failures.join("\n"))) }
 }
 
 fn suggest_partial(mut failure: Failure) -> Failure {
@@ -287,7 +327,7 @@ fn describe(job: &Job<'_>, summary: &Summary, snapshot_bytes: u64) -> Result<Val
         )),
         None => output.note("a host did not respond; writes that only it has are not included"),
     }
-    if *unreadable > 0 {
+    if *unreadable > 0 && summary.unreadable_keys.is_empty() {
         output.note(format!(
             "{unreadable} records could not be read at one of their nodes; run `atoll verify`"
         ));
@@ -339,6 +379,7 @@ async fn list(Place { location, encryption }: &Place, output: Output) -> Done {
             let note = match backup.hints {
                 _ if backup.is_from_future(SystemTime::now()) => "from the future",
                 _ if backup.partial => "partial",
+                _ if !backup.unreadable_keys.is_empty() => "unreadable keys",
                 Some(0) => "",
                 _ => "without hints",
             };

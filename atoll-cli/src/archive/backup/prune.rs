@@ -33,7 +33,7 @@ impl Retention {
     }
 
     /// Selects the backups to delete from `all`, which is sorted oldest first. Retention applies
-    /// per cluster. Partial and misdated backups do not count, so that the last good one is kept.
+    /// per cluster. Incomplete and misdated backups do not count, so that the last good one is kept.
     fn expired(self, all: &[Summary], now: SystemTime) -> BTreeSet<String> {
         let mut newer = BTreeMap::new();
         let is_expired = |backup: &&Summary| {
@@ -42,7 +42,7 @@ impl Retention {
             let is_kept = *count < self.keep_last.unwrap_or(1)
                 || self.keep_days.is_some_and(|days| age < Duration::from_hours(24) * days);
             let is_misdated = backup.is_from_future(now) || backup.is_overtaken(all);
-            *count += u32::from(!backup.partial && !is_misdated);
+            *count += u32::from(backup.is_complete() && !is_misdated);
             self.is_set() && !is_kept
         };
         all.iter().rev().filter(is_expired).map(|backup| backup.id.clone()).collect()

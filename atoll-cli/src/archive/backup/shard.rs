@@ -7,7 +7,7 @@
 //! The shards take turns at being *renewed*: their layers are checked, and rewritten as one.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use atoll_client::{Cluster, Error, RecordsRequest};
 use dynamo_core::id::{ClusterId, PartitionId};
@@ -16,13 +16,16 @@ use dynamo_core::limits::{REPLICA_BATCH_MAX, TREE_LEAF_BITS, TREE_LEAVES_MAX};
 use dynamo_core::operators::messages::backup::{LeafKeysRequest, LeafSums, SumsRequest};
 use dynamo_core::repair::merkle::{Leaf, TreeDigest, entry_digest, scan_order};
 use dynamo_core::repair::messages::partition::Page;
+use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
 use uuid::Uuid;
 
 use super::Backup;
+use super::copies::Copies;
 use crate::archive::repository::layer::{Layer, LayerWriter, ShardReader, Total, layers_to_keep};
 use crate::archive::repository::{Repository, is_damage};
-use crate::archive::{failed, fetch_first, is_old_router, leaf_sums};
+use crate::archive::unreadable::{Fetched, UnreadableKeys, fetch_checked};
+use crate::archive::{failed, is_old_router, leaf_sums};
 use crate::output::{Failure, Output};
 use crate::retry::with_retries;
 
@@ -36,6 +39,7 @@ pub(super) struct Counts {
     /// Records that came from the cluster.
     pub(super) read: Cell<u64>,
     pub(super) unreadable: Cell<u64>,
+    pub(super) unreadable_keys: RefCell<UnreadableKeys>,
     pub(super) new_bytes: Cell<u64>,
     /// Uploads that are no part of the backup.
     pub(super) other_bytes: Cell<u64>,
@@ -56,6 +60,10 @@ pub(super) struct Job<'a> {
     pub(super) run: u64,
     /// The layers of the last backup.
     pub(super) in_use: BTreeSet<Uuid>,
+    /// The shards of the last backup that is not partial.
+    pub(super) last_complete: Vec<Vec<Layer>>,
+    /// The least number of replicas that a bucket has.
+    pub(super) replicas_min: u8,
     pub(super) counts: Counts,
     pub(super) output: Output,
 }
@@ -201,7 +209,7 @@ impl Job<'_> {
             .filter(|(leaf, sum)| **sum != Some(known.get(leaf).copied().unwrap_or_default()))
             .map(|(leaf, _)| leaf)
             .collect();
-        let mut diff = Diff::new(self, layers, Some(&changed));
+        let mut diff = Diff::new(self, range, layers, Some(&changed));
         let partition_of = |leaf: &u16| PartitionId(u32::from(*leaf) / width);
         for leaves in changed.chunk_by(|a, b| partition_of(a) == partition_of(b)) {
             let partition = partition_of(&leaves[0]);
@@ -229,7 +237,7 @@ impl Job<'_> {
         range: SumsRequest,
         layers: &[Layer],
     ) -> Result<Option<Layer>, Failure> {
-        let mut diff = Diff::new(self, layers, None);
+        let mut diff = Diff::new(self, range, layers, None);
         for partition in range.first.0..=range.last.0 {
             diff.scan(PartitionId(partition)).await?;
         }
@@ -282,13 +290,20 @@ struct Diff<'a> {
     /// Keys to fetch, with their earlier digests.
     wanted: Vec<(ObjectKey, Option<RecordDigest>)>,
     writer: LayerWriter<'a>,
+    copies: Copies<'a>,
 }
 
 impl<'a> Diff<'a> {
-    fn new(job: &'a Job<'a>, layers: &'a [Layer], leaves: Option<&'a [u16]>) -> Self {
+    fn new(
+        job: &'a Job<'a>,
+        range: SumsRequest,
+        layers: &'a [Layer],
+        leaves: Option<&'a [u16]>,
+    ) -> Self {
         let known = ShardReader::new(job.repository, layers);
         let writer = LayerWriter::new(job.repository, layers);
-        Self { job, known, next_known: None, leaves, wanted: Vec::new(), writer }
+        let copies = Copies::new(job, range.first);
+        Self { job, known, next_known: None, leaves, wanted: Vec::new(), writer, copies }
     }
 
     /// Takes the next earlier key, if it is before `end`.
@@ -313,9 +328,21 @@ impl<'a> Diff<'a> {
 
     async fn scan(&mut self, partition: PartitionId) -> Result<(), Failure> {
         let mut after = None;
+        let mut suspects = None;
         loop {
-            let Some(page) = self.job.page(partition, after.as_ref()).await? else { return Ok(()) };
+            let Some(mut page) = self.job.page(partition, after.as_ref()).await? else {
+                return Ok(());
+            };
             self.job.count(page.records.len(), page.unreadable);
+            if page.unreadable > 0 {
+                let suspects = match &mut suspects {
+                    Some(suspects) => suspects,
+                    None => {
+                        suspects.insert(self.copies.suspects(partition, page.unreadable).await?)
+                    }
+                };
+                self.complete(&mut page, after.as_ref(), suspects).await?;
+            }
             for (object, record) in page.records {
                 while let Some((gone, old)) = self.known_until(Some(&object)).await? {
                     self.writer.add(gone, Some(old), None).await?;
@@ -328,13 +355,56 @@ impl<'a> Diff<'a> {
         }
     }
 
+    /// Adds the `suspects` that belong in the `page` after `after`, and that it has left out.
+    async fn complete(
+        &mut self,
+        page: &mut Page,
+        after: Option<&ObjectKey>,
+        suspects: &mut VecDeque<ObjectKey>,
+    ) -> Result<(), Failure> {
+        let end = suspects
+            .partition_point(|it| page.next.as_ref().is_none_or(|end| scan_order(it, end).is_le()));
+        let mut missing: Vec<_> = suspects.drain(..end).collect();
+        missing.retain(|object| {
+            after.is_none_or(|after| scan_order(after, object).is_lt())
+                && page.records.binary_search_by(|(it, _)| scan_order(it, object)).is_err()
+        });
+        while !missing.is_empty() {
+            let fetched = match fetch_checked(self.job.cluster, &missing).await {
+                Err(_) if self.job.counts.partial.get() => break,
+                fetched => fetched?.0,
+            };
+            for (object, fetched) in missing.drain(..fetched.len()).zip(fetched) {
+                let record = self.record_to_save(&object, fetched).await?;
+                page.records.extend(record.map(|record| (object, record)));
+            }
+        }
+        page.records.sort_by(|(a, _), (b, _)| scan_order(a, b));
+        Ok(())
+    }
+
+    async fn record_to_save(
+        &mut self,
+        object: &ObjectKey,
+        fetched: Fetched,
+    ) -> Result<Option<Record>, Failure> {
+        match fetched {
+            Fetched::Record(record) => Ok(Some(record)),
+            Fetched::Absent => Ok(None),
+            Fetched::Unreadable => {
+                self.job.counts.unreadable_keys.borrow_mut().add(object);
+                self.copies.take(object).await
+            }
+        }
+    }
+
     async fn list(&mut self, partition: PartitionId, leaves: &[u16]) -> Result<(), Stop> {
         let mut request = LeafKeysRequest { partition, leaves: leaves.to_vec(), after: None };
         loop {
             let page = with_retries(|| self.job.cluster.leaf_keys(&request)).await?;
             for (name, digest) in page.keys {
                 let object = ObjectKey::try_from(&name).map_err(failed)?;
-                // A listing also leaves out unreadable records. The fetch counts them.
+                // Hosts before 0.7.0 do not list unreadable records. The fetch finds them.
                 while let Some((gone, old)) = self.known_until(Some(&object)).await? {
                     self.want(gone, Some(old)).await?;
                 }
@@ -357,11 +427,13 @@ impl<'a> Diff<'a> {
         let mut width = REPLICA_BATCH_MAX;
         while !self.wanted.is_empty() {
             let objects: Vec<_> = self.wanted.iter().take(width).map(|it| it.0.clone()).collect();
-            let (records, unreadable) = fetch_first(self.job.cluster, &objects).await?;
+            let (records, unreadable) = fetch_checked(self.job.cluster, &objects).await?;
             // Nodes read all that they are asked for, also if few large records fill the response.
             width = records.len() + 1;
             self.job.count(records.len(), unreadable);
-            for ((object, old), record) in self.wanted.drain(..records.len()).zip(records) {
+            let wanted: Vec<_> = self.wanted.drain(..records.len()).collect();
+            for ((object, old), fetched) in wanted.into_iter().zip(records) {
+                let record = self.record_to_save(&object, fetched).await?;
                 self.writer.add(object, old, record.as_ref()).await?;
             }
         }

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::layer::{LAYERS_MAX, Layer};
 use super::lock::Lock;
 use super::{Repository, damage, is_damage};
+use crate::archive::unreadable::UnreadableKeys;
 use crate::exit;
 use crate::human::parse_rfc3339;
 use crate::output::Failure;
@@ -53,6 +54,9 @@ pub(crate) struct Summary {
     pub(crate) hints: Option<u64>,
     /// Records that one of their replicas could not read.
     pub(crate) unreadable: u64,
+    /// The keys that no replica could read. It has their copies from the backup before it, or nothing.
+    #[serde(default, skip_serializing_if = "UnreadableKeys::is_empty")]
+    pub(crate) unreadable_keys: UnreadableKeys,
     /// True if a partition was read from too few replicas.
     pub(crate) partial: bool,
     /// The number of complete backups of its cluster up to this one. It selects the shards to renew.
@@ -69,6 +73,11 @@ pub(crate) fn suggests_loss(earlier: u64, later: u64) -> bool {
 }
 
 impl Summary {
+    /// True if it has read every record.
+    pub(crate) fn is_complete(&self) -> bool {
+        !self.partial && self.unreadable_keys.is_empty()
+    }
+
     /// Its live objects, or its records if that is all that is known.
     pub(crate) fn size(&self) -> u64 {
         self.objects.unwrap_or(self.records)

@@ -44,6 +44,8 @@ pub(super) struct Changes<'a> {
     requests: VecDeque<(PartitionId, Vec<u16>)>,
     after: Option<ObjectDto>,
     found: VecDeque<(ObjectKey, Found)>,
+    /// True if a page of records has left out unreadable ones.
+    has_gaps: bool,
 }
 
 impl<'a> Changes<'a> {
@@ -75,7 +77,16 @@ impl<'a> Changes<'a> {
                 (range.first.0..=range.last.0).map(|at| (PartitionId(at), Vec::new())).collect()
             }
         };
-        Ok(Self { cluster, leaves, range, trees, requests, after: None, found: VecDeque::new() })
+        Ok(Self {
+            cluster,
+            leaves,
+            range,
+            trees,
+            requests,
+            after: None,
+            found: VecDeque::new(),
+            has_gaps: false,
+        })
     }
 
     /// Takes the next object, if it is before `end`.
@@ -110,10 +121,11 @@ impl<'a> Changes<'a> {
         }
     }
 
-    /// False if a bucket has moved to another class meanwhile. It may have been in no listing.
+    /// False if a bucket has moved to another class meanwhile. It may have been in no listing. Also
+    /// false if an unreadable record may have been missed.
     pub(super) async fn is_complete(&self) -> Result<bool, Failure> {
         let Some((classes, _)) = self.trees.as_ref().filter(|(_, it)| !it.is_empty()) else {
-            return Ok(true);
+            return Ok(!self.has_gaps);
         };
         let first = SumsRequest { last: self.range.first, ..self.range };
         Ok(leaf_sums(self.cluster, first).await?.classes == Some(*classes))
@@ -125,6 +137,7 @@ impl<'a> Changes<'a> {
         if leaves.is_empty() {
             let request = RecordsRequest { after, partial: false };
             let page = with_retries(|| self.cluster.records(partition, &request)).await?;
+            self.has_gaps |= page.unreadable > 0;
             let is_wanted =
                 |(it, _): &(ObjectKey, _)| self.leaves.contains(&Leaf::of(it.position()).0);
             let records = page.records.into_iter().filter(is_wanted);

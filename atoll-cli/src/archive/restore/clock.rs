@@ -8,14 +8,14 @@ use dynamo_core::time::WallMs;
 /// A response states the time in whole seconds, and a server may reuse that for a second.
 const RESOLUTION: Duration = Duration::from_secs(2);
 
-pub(super) struct Clock {
+pub(in crate::archive) struct Clock {
     began: Instant,
     began_at: SystemTime,
 }
 
 impl Clock {
     /// This machine's clock, corrected as far as a router shows it to be wrong.
-    pub(super) async fn of(cluster: &Cluster) -> Result<Self, Error> {
+    pub(in crate::archive) async fn of(cluster: &Cluster) -> Result<Self, Error> {
         let asked = Instant::now();
         let (stated, own) = (cluster.time().await?, SystemTime::now());
         let corrected =
@@ -23,7 +23,7 @@ impl Clock {
         Ok(Self { began: Instant::now(), began_at: corrected.unwrap_or(own) })
     }
 
-    pub(super) fn now(&self) -> WallMs {
+    pub(in crate::archive) fn now(&self) -> WallMs {
         let since = self.began_at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         WallMs::default().plus(since + self.began.elapsed())
     }

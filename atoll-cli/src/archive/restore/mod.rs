@@ -2,11 +2,11 @@
 
 mod changes;
 mod check;
-mod clock;
+pub(super) mod clock;
 mod findings;
 mod journal;
 mod merge;
-mod pages;
+pub(super) mod pages;
 mod properties;
 mod revival;
 mod rollback;
@@ -137,7 +137,7 @@ impl Restore {
         if ring.cluster_version < backup.cluster_version.of_records() {
             return Err(too_new());
         }
-        if self.deletes() && backup.partial {
+        if self.deletes() && (backup.partial || backup.unreadable_keys.more) {
             let message = "this backup is partial, and a rollback would delete the objects that \
                            it lacks; add --keep-new";
             return Err(Failure::new(exit::CONFLICT, message));
@@ -146,6 +146,7 @@ impl Restore {
         if backup.partial {
             complain("this backup is partial, and may lack data");
         }
+        source.warn_of_unreadable_keys();
         if self.deletes() && backup.hints != Some(0) {
             output.note(
                 "this backup lacks writes that existed only as hints; --keep-new keeps such keys",

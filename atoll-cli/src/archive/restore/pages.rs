@@ -59,7 +59,7 @@ pub(super) fn bytes_of(object: &ObjectKey, record: &Record) -> usize {
 }
 
 /// Returns the number of records that have reached only a majority of their replicas.
-pub(super) async fn send(
+pub(in crate::archive) async fn send(
     cluster: &Cluster,
     records: impl IntoIterator<Item = (ObjectKey, Record)>,
 ) -> Result<u64, Failure> {

@@ -30,6 +30,7 @@ use super::pages::{Batch, bytes_of, send};
 use super::revival::{Revived, unsettled};
 use super::saved_keys::SavedKeys;
 use super::settled::settled_hosts;
+use crate::archive::unreadable::{Fetched, fetch_checked};
 use crate::archive::{failed, fetch_first, is_old_router};
 use crate::exit;
 use crate::output::{Done, Failure, complain};
@@ -55,7 +56,7 @@ struct Item {
     object: ObjectKey,
     saved: Record,
     /// `None` until it is read.
-    present: Option<Record>,
+    present: Option<Fetched>,
     /// Set by a revival, once it is read.
     fate: Option<Fate>,
 }
@@ -203,6 +204,10 @@ impl Run<'_> {
         saved: Record,
         present: Present,
     ) -> Result<(), Failure> {
+        // The backup lacks this key only because it could not be read.
+        if saved.is_empty() && self.job.source.summary.unreadable_keys.contains(&object) {
+            return Ok(());
+        }
         let present = match present {
             Present::Saved => match self.rules.step(&saved, &saved, self.job.clock.now(), 0) {
                 Step::Restore(_) | Step::Delete(_) => None,
@@ -213,6 +218,7 @@ impl Run<'_> {
         };
         let bytes = present.iter().chain([&saved]).map(|record| bytes_of(&object, record)).sum();
         let object = ObjectKey::new(self.into.clone(), object.key().clone()).map_err(failed)?;
+        let present = present.map(Fetched::Record);
         match batch.push(Item { object, saved, present, fate: None }, bytes) {
             Some(full) => self.restore(full).await,
             None => Ok(()),
@@ -243,11 +249,19 @@ impl Run<'_> {
     }
 
     fn plan(&self, mut item: Item, read_at: WallMs) -> (Item, Step) {
-        let (present, rules) = (item.present.take().unwrap_or_default(), &self.rules);
+        let rules = &self.rules;
+        let is_unreadable = matches!(item.present, Some(Fetched::Unreadable));
+        let present = match item.present.take() {
+            Some(Fetched::Record(record)) => record,
+            _ => Record::default(),
+        };
         item.fate =
             self.job.options.only_revives().then(|| rules.fate(&present, &item.saved, read_at));
         let step = match item.fate {
             Some(fate) if !fate.is_revived() => Step::Absent,
+            _ if is_unreadable => {
+                rules.step_for_unreadable(&item.saved, read_at, OsEntropy.next_u64())
+            }
             _ => rules.step(&present, &item.saved, read_at, OsEntropy.next_u64()),
         };
         (item, step)
@@ -260,7 +274,7 @@ impl Run<'_> {
             return Ok(items.drain(..known).collect());
         }
         let objects: Vec<_> = items.iter().map(|item| item.object.clone()).collect();
-        let records = match fetch_first(&self.cluster, &objects).await {
+        let records = match fetch_checked(&self.cluster, &objects).await {
             Err(error) if is_old_router(&error) => {
                 return Err(Failure::new(
                     exit::CONFLICT,
@@ -270,7 +284,7 @@ impl Run<'_> {
             fetched => fetched?.0,
         };
         let read = items.drain(..records.len()).zip(records);
-        Ok(read.map(|(item, present)| Item { present, ..item }).collect())
+        Ok(read.map(|(item, present)| Item { present: Some(present), ..item }).collect())
     }
 
     /// Returns the items that need another attempt.

@@ -22,6 +22,7 @@ use crate::load::exported;
 use crate::output::{Done, Failure, Flow, Output};
 use crate::reading::{BatchReader, GETS_MAX};
 use crate::retry::{next_key, with_retries};
+use crate::text::Key;
 
 /// Runs of keys that are read at the same time. They are written in order. Each holds the responses
 /// to at most two batches.
@@ -192,7 +193,7 @@ async fn read(
     bucket: Bucket,
     mut keys: Vec<Bytes>,
     sender: mpsc::Sender<Objects>,
-) -> Result<(), Error> {
+) -> Result<(), Failure> {
     while !keys.is_empty() {
         let Ok(place) = sender.reserve().await else { break };
         let answers = reader.read_first(&keys, |key| bucket.get(key)).await;
@@ -200,8 +201,8 @@ async fn read(
         for (key, answer) in keys.drain(..answers.len()).zip(answers) {
             let read = match answer {
                 Ok(read) if is_plain(&read) => read,
-                Err(error) if !error.retryable() => return Err(error),
-                _ => read_strictly(&bucket, &key).await?,
+                Err(error) if !error.retryable() => return Err(unread(&key, error)),
+                _ => read_strictly(&bucket, &key).await.map_err(|error| unread(&key, error))?,
             };
             if !read.versions.is_empty() {
                 objects.push((key, read));
@@ -230,6 +231,17 @@ async fn read_strictly(bucket: &Bucket, key: &[u8]) -> Result<GetResult, Error> 
         get().r(Quorum::All).await
     })
     .await
+}
+
+/// Names the key at which the export has failed.
+fn unread(key: &Bytes, error: Error) -> Failure {
+    let failure = Failure::from(error);
+    let advice = if failure.exit == exit::UNAVAILABLE {
+        "; see `atoll health` and `atoll verify`"
+    } else {
+        ""
+    };
+    Failure { message: format!("key {}: {}{advice}", Key(key.clone()), failure.message), ..failure }
 }
 
 fn unwritable(path: &Path, error: &io::Error) -> Failure {

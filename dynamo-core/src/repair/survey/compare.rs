@@ -7,12 +7,22 @@ use crate::key::ObjectKey;
 use crate::repair::merkle::KeyEntry;
 use crate::versions::record::digest::RecordDigest;
 
-/// A key that is not equal on all its replicas.
+/// A key that is not equal and readable on all its replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Difference {
     pub object: ObjectKey,
     /// The record of each node, in the order of the nodes; `None` for no record.
     pub replicas: Vec<(NodeId, Option<RecordDigest>)>,
+}
+
+impl Difference {
+    /// True if the key has a record, and none of the nodes can read it. No repair helps then.
+    pub fn is_unreadable(&self) -> bool {
+        self.replicas
+            .iter()
+            .filter_map(|(_, digest)| *digest)
+            .all(|it| it == RecordDigest::UNREADABLE)
+    }
 }
 
 /// Compares complete listings of the same keys by all nodes that should have them. Returns the
@@ -31,7 +41,9 @@ pub fn compare(listings: &BTreeMap<NodeId, Vec<KeyEntry>>) -> (u64, Vec<Differen
     for (object, digests) in keys.values() {
         let mut replicas = listings.keys().map(|node| (*node, digests.get(node).copied()));
         let first = digests.values().next();
-        if replicas.any(|(_, digest)| digest.as_ref() != first) {
+        if first == Some(&RecordDigest::UNREADABLE)
+            || replicas.any(|(_, digest)| digest.as_ref() != first)
+        {
             let replicas = listings.keys().map(|node| (*node, digests.get(node).copied()));
             differences
                 .push(Difference { object: (*object).clone(), replicas: replicas.collect() });
@@ -44,6 +56,28 @@ pub fn compare(listings: &BTreeMap<NodeId, Vec<KeyEntry>>) -> (u64, Vec<Differen
 mod tests {
     use super::*;
     use crate::repair::merkle::scan_order;
+
+    #[test]
+    fn an_unreadable_record_equals_nothing() {
+        let entry = |digest| KeyEntry {
+            object: ObjectKey::parse("b", "k").unwrap(),
+            digest,
+            dead_since: None,
+        };
+        let bad = Some(RecordDigest::UNREADABLE);
+        let good = Some(RecordDigest(1));
+        for (replicas, expected) in [
+            (vec![bad], true),
+            (vec![bad, bad], true),
+            (vec![None, bad], true),
+            (vec![bad, good], false),
+            (vec![good, bad], false),
+        ] {
+            let listings = replicas.iter().map(|digest| Vec::from_iter(digest.map(entry)));
+            let (_, differences) = compare(&(1..).map(NodeId).zip(listings).collect());
+            assert_eq!(differences[0].is_unreadable(), expected, "{replicas:?}");
+        }
+    }
 
     #[test]
     fn keys_must_be_the_same_at_every_node() {

@@ -24,6 +24,9 @@ pub struct ParseDigestError;
 pub struct RecordDigest(pub u128);
 
 impl RecordDigest {
+    /// Stands for a stored record that fails its checksum. No record has this digest.
+    pub const UNREADABLE: Self = Self(0);
+
     /// The digest of `record`.
     pub fn of(record: &Record) -> Self {
         let mut form = Writer::with_capacity(64 * (1 + record.sibling_count()));

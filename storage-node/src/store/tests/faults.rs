@@ -1,9 +1,12 @@
 //! Disks that fail while the store runs.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use dynamo_core::class::Class;
 use dynamo_core::id::{ActorId, NodeId};
 use dynamo_core::params::{Durability, Reconciliation};
+use dynamo_core::repair::merkle::{Leaf, TreeDigest};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::put::coordinate_put;
 use dynamo_core::versions::clock::actor::{Actor, Completeness};
@@ -13,10 +16,14 @@ use service_kit::time::Clock;
 use super::super::Store;
 use super::super::merge::MergeRequest;
 use super::super::put::PutError;
-use super::{ME, block_on, command, object, put, store, store_at, texts};
+use super::{MAIN_TABLES, ME, block_on, command, object, put, store, store_at, texts};
 use crate::engine::error::StoreError;
+use crate::engine::memory::MemoryEngine;
 use crate::engine::test_disk::{Fault, FaultyDisk};
 use crate::engine::writer::StoreState;
+use crate::engine::{Commit, Engine};
+use crate::store::scrub::ScrubStep;
+use crate::store::tables::{META, RECORDS};
 
 pub(super) fn wait_for(store: &Store, state: StoreState) {
     let deadline = Instant::now() + Duration::from_secs(30);
@@ -131,6 +138,33 @@ fn an_unreadable_record_fails_ends_the_epoch_once_and_is_healed_by_a_merge() {
     block_on(store.merge(vec![merge], Durability::Fsync, None)).unwrap();
     assert_eq!(store.read(&object("k")).unwrap(), Some(minted.record));
     assert_eq!(metrics_of.corrupt_keys.get(), 0);
+}
+
+#[test]
+fn an_unreadable_record_stays_known_after_the_scrub_and_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = Arc::new(MemoryEngine::new(MAIN_TABLES.len()));
+    let key = object("k").storage_key();
+    let leaf = Leaf::of(object("k").position());
+    let row = [b"unreadable/", key.as_slice()].concat();
+    let overwrite = |bytes: &[u8]| {
+        engine.transact(Commit::Durable, &mut |tables| tables.put(RECORDS, &key, bytes)).unwrap();
+    };
+    let (first, _) = store(engine.clone(), dir.path(), Actor::resumed(ME, 1));
+    put(&first, "k", command(1, "value", None), Durability::Fsync).unwrap();
+    let intact = engine.get(RECORDS, &key).unwrap().unwrap();
+    overwrite(b"damaged");
+    first.scrub(ScrubStep::Suspect(leaf)).unwrap();
+    assert_eq!(engine.get(META, &row).unwrap().unwrap(), [1].as_slice());
+    assert!(first.close());
+
+    let (second, _) = store(engine.clone(), dir.path(), Actor::resumed(ME, 3));
+    let mut digests = [TreeDigest::EMPTY; 2];
+    second.add_unreadable(Class::of(3), &[leaf.into(), Leaf(leaf.0 ^ 1).into()], &mut digests);
+    assert_eq!(digests.map(|digest| digest == TreeDigest::EMPTY), [false, true]);
+    overwrite(&intact);
+    second.scrub(ScrubStep::Suspect(leaf)).unwrap();
+    assert_eq!(engine.get(META, &row), Ok(None));
 }
 
 #[test]

@@ -80,10 +80,10 @@ fn a_flipped_byte_is_noticed_and_taken_out_of_the_sum_until_it_is_healed() {
     assert_eq!(scrub_all(&store), 1, "the sum still has it");
     assert_eq!((metrics.epochs.ended.get(), metrics.store.corrupt_records.get()), (1, 1));
     check(&store);
-    // A peer that compares sees the key missing, and sends its record.
     let leaf = Leaf::of(name.position());
     let listed = store.tree_keys(Class::of(3), &[leaf], None).unwrap();
-    assert!(listed.keys.iter().all(|entry| entry.object != name));
+    let entry = listed.keys.iter().find(|entry| entry.object == name).unwrap();
+    assert_eq!(entry.digest, RecordDigest::UNREADABLE);
     let reconciliation = Reconciliation::Siblings;
     let merge = MergeRequest {
         object: name.clone(),

@@ -102,6 +102,14 @@ impl Rollback {
         }
     }
 
+    /// As [`Self::step`], for an object that no replica can read. It may have a value.
+    pub fn step_for_unreadable(&self, saved: &Record, now: WallMs, random: u64) -> Step {
+        match self.step(&Record::default(), saved, now, random) {
+            Step::Absent if self.deletes => Step::Delete(blind_delete(now, random)),
+            step => step,
+        }
+    }
+
     fn saved_versions(&self, saved: &Record) -> Vec<Shown> {
         let mut record = reconciled(saved.clone(), self.saved_rule);
         if self.saved_rule != self.rule {
@@ -168,6 +176,20 @@ impl Rollback {
         });
         Record::new(clock, siblings)
     }
+}
+
+/// A delete that has seen no version. Its merge replaces an unreadable record, which refuses all puts.
+pub fn blind_delete(now: WallMs, random: u64) -> Record {
+    let none = Record::default();
+    let (dot, put_id) = Author::after([&none, &none], now, random).version(1);
+    let delete = Sibling {
+        dot,
+        put_id,
+        stamp: Hlc::at(now),
+        generation: none.generation(),
+        content: Content::Tombstone,
+    };
+    Record::new(none.clock().clone(), [delete])
 }
 
 /// True if the record of a [`Step`] has had its effect on the object that is now `later`. If not, the
