@@ -10,15 +10,14 @@
 
 use std::time::Duration;
 
-use atoll_client::{BucketProps, Client, Error, Reconciliation};
+use atoll_client::{BucketPatch, Client, Error};
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
     let endpoint = std::env::args().nth(1).unwrap_or_else(|| "http://127.0.0.1:7700".to_owned());
     let client = Client::builder().endpoints([endpoint]).build()?;
-    let defaults = client.cluster().buckets().await?.defaults;
-    let props = BucketProps { reconciliation: Reconciliation::Lww, ..defaults };
-    client.cluster().set_bucket("sessions", &props, Some(true)).await?;
+    let patch = BucketPatch { delete_wins: Some(true), ..BucketPatch::default() };
+    let props = client.cluster().patch_bucket("sessions", &patch, false).await?.props;
 
     // The properties reach every host by gossip. A put before that would leave two versions.
     let sessions = client.bucket("sessions");

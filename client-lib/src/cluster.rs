@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynamo_core::id::ClusterId;
 use dynamo_core::key::{Bucket as BucketName, ObjectKey};
-use dynamo_core::membership::buckets::BucketOptions;
+use dynamo_core::membership::buckets::{BucketOptions, BucketPatch};
 use dynamo_core::membership::messages::membership::{
     BUCKETS_PATH, BucketDocument, BucketsDocument, CLUSTER_PATH, COMMIT_PATH, ClusterDocument,
     CommitDocument, FINALIZE_PATH, FinalizeDocument, PLAN_PATH, PlanDocument, STAGE_PATH,
@@ -34,8 +34,8 @@ use tokio::task::JoinSet;
 use crate::client::Client;
 use crate::error::{Error, Outcome};
 use crate::kv::routed::object_path;
-use crate::limits::REGION_SYNC_TIMEOUT;
-use crate::transport::exchange::{Answer, DeadlineHeader, Kind, Request};
+use crate::limits::{BUCKET_PATCH_TIMEOUT, REGION_SYNC_TIMEOUT};
+use crate::transport::exchange::{Answer, DeadlineHeader, Kind, Pace, Request};
 
 /// Health of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -244,7 +244,27 @@ impl Cluster {
         self.read(&bucket_path(bucket)?).await
     }
 
-    /// Sets the properties of a bucket.
+    /// Changes the properties that `patch` names, and keeps the others. With `force` it proceeds without
+    /// a majority of the hosts, which can undo other changes of the bucket; the result then has a warning.
+    ///
+    /// # Errors
+    /// As [`Self::set_bucket_with`]; `quorum_unavailable` without a majority; `method_not_allowed` from a
+    /// release before 0.7.0.
+    pub async fn patch_bucket(
+        &self,
+        bucket: &str,
+        patch: &BucketPatch,
+        force: bool,
+    ) -> Result<BucketDocument, Error> {
+        let path = format!("{}?force={force}", bucket_path(bucket)?);
+        let mut request = Request::new(Method::PATCH, path, Kind::NamedWrite);
+        request.pace = Pace::Batch;
+        json_body(&mut request, patch)?;
+        let timeout = self.client.timeout_or(None)?.max(BUCKET_PATCH_TIMEOUT);
+        parse(&self.client.routed_to_first(&request, timeout).await?, request.kind)
+    }
+
+    /// Replaces the properties of a bucket. To change only some, use [`Self::patch_bucket`].
     ///
     /// Fails with [`Error::Name`] for an invalid name; 4xx if the properties contradict each other
     /// or do not fit the cluster.

@@ -57,7 +57,7 @@ pub use dynamo_core::cluster_version::ClusterVersion;
 pub use dynamo_core::id::PutId;
 pub use dynamo_core::key::NameError;
 pub use dynamo_core::membership::api_keys::Grant;
-pub use dynamo_core::membership::buckets::BucketOptions;
+pub use dynamo_core::membership::buckets::{BucketOptions, BucketPatch};
 pub use dynamo_core::membership::messages::membership::{
     BucketDocument, BucketsDocument, ClusterDocument, CommitDocument, FinalizeDocument, MemberView,
     MoveView, NoteView, PlanDocument, PlanNode, SpreadView, StageRequest as Stage, StagedDocument,

@@ -13,6 +13,7 @@
 //! | `gossip` | performs the effects of gossip, once a second |
 //! | [`host_time`] | the clocks of the other hosts, and the time that this host uses |
 //! | `join` | joins the ring or replaces a former self automatically, once, if configured |
+//! | `majority` | exchanges bucket properties with a majority, before and after a change |
 //! | `peers`, `callback`, `reservation` | requests to other hosts before a change |
 //! | [`seeds`] | addresses of the seeds, from a list and from DNS; their errors until the host has joined |
 //! | `removed` | tells if the node of a directory was removed, before any process starts |
@@ -34,6 +35,7 @@ mod callback;
 mod commit;
 mod gossip;
 mod join;
+mod majority;
 mod peers;
 mod removed;
 mod reservation;

@@ -149,6 +149,7 @@ fn of_cluster() -> Vec<Route> {
         route("/v1/buckets/{bucket}", Admin)
             .get(Known, buckets::get)
             .put(Operator, buckets::put)
+            .patch(Operator, buckets::patch)
             .delete(Operator, buckets::delete),
         route("/v1/cluster", Admin).get(Known, cluster::cluster),
         route("/v1/cluster/health", Admin).get(Known, health::health),

@@ -54,12 +54,13 @@ export function operatorSteps(browser, cluster) {
       await browser.press('Properties …');
       await field('r').fill('9');
       await browser.press('Save');
-      await browser.sees('#property-notes', /Nothing is changed: property 'r'/);
+      await browser.sees('#property-notes', /Nothing is changed: r: /);
       assert.equal((await stored()).own, false);
       await field('regions').selectOption('none');
       await field('conflicts').selectOption('delete_wins');
       await browser.press('Save');
-      await browser.sees('#property-notes', /Saved: Regions. The rest is not saved/);
+      await browser.sees('#property-notes', /Nothing is changed: r: /);
+      assert.equal((await stored()).own, false);
       await field('r').fill('1');
       await field('ttl_s').fill('30m');
       await browser.sees('#property-notes', /Only the latest concurrent version is kept/);
@@ -77,6 +78,19 @@ export function operatorSteps(browser, cluster) {
       await save();
       const after = await stored();
       assert.deepEqual([after.props, after.delete_wins, after.regions], [props, undefined, undefined]);
+      browser.forgive();
+    }],
+    ['without a majority, properties are saved only on request', async () => {
+      for (const host of ['2', '3']) await cluster.dev('stop', host, '--service', 'membership');
+      await browser.press('Properties …');
+      await field('ttl_s').fill('1h');
+      await browser.press('Save');
+      await browser.sees('#property-notes', /Nothing is changed: only 1 of 3 hosts/);
+      await field('force').check();
+      await save();
+      await browser.sees('#bucket-outcome', /not a majority/);
+      assert.equal((await stored()).props.ttl_s, 3600);
+      for (const host of ['2', '3']) await cluster.dev('start', host, '--service', 'membership');
       await browser.goTo('movement');
       browser.forgive();
     }],

@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tests::harness::{Cluster, Service, eventually};
 
+use super::commands::complaint;
 use super::scene::{scene, secure_scene};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -111,4 +112,27 @@ fn a_key_sees_only_its_own_buckets() {
         });
         assert!(!call(&app, "GET", target, "").text().contains("theirs"), "{target}");
     }
+}
+
+#[test]
+fn bucket_set_warns_of_expired_cursors_and_of_a_missing_majority() {
+    let cluster = scene(3);
+    let set = |options: &[&str]| {
+        let (code, warnings) =
+            complaint(&cluster, &[&["bucket", "set", "b"], options].concat(), "");
+        assert_eq!(code, 0, "{warnings}");
+        warnings
+    };
+    assert!(!set(&["--delete-wins", "--feed-s", "1h"]).contains("cursors"));
+    assert!(set(&["--feed-s", "2h"]).contains("cursors"));
+    eventually("host 1 has the change", TIMEOUT, || {
+        get(&cluster, "/v1/buckets/b")["feed_s"] == 7200
+    });
+    cluster.kill(2, Service::Membership);
+    cluster.kill(3, Service::Membership);
+    let warnings = set(&["--ttl-s", "1m"]);
+    assert!(warnings.contains("not a majority") && !warnings.contains("cursors"), "{warnings}");
+    let bucket = get(&cluster, "/v1/buckets/b");
+    let found = json!([bucket["props"]["ttl_s"], bucket["delete_wins"], bucket["feed_s"]]);
+    assert_eq!(found, json!([60, true, 7200]));
 }

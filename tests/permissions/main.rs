@@ -23,7 +23,7 @@ use crate::principal::{Principal, Shown, Signed, Who};
 /// The routes of the membership agent and of the worker; all are for hosts. The list is written by
 /// hand, so that a change of their tables is noticed. Storage nodes have such a list in their own
 /// tests.
-const ROUTES: [(Process, &str, &str); 43] = [
+const ROUTES: [(Process, &str, &str); 44] = [
     (Process::Membership, "POST", "/v1/gossip"),
     (Process::Membership, "GET", "/v1/ring"),
     (Process::Membership, "GET", "/v1/cluster"),
@@ -41,6 +41,7 @@ const ROUTES: [(Process, &str, &str); 43] = [
     (Process::Membership, "GET", "/v1/buckets"),
     (Process::Membership, "GET", "/v1/buckets/{bucket}"),
     (Process::Membership, "PUT", "/v1/buckets/{bucket}"),
+    (Process::Membership, "PATCH", "/v1/buckets/{bucket}"),
     (Process::Membership, "DELETE", "/v1/buckets/{bucket}"),
     (Process::Membership, "PUT", "/v1/buckets/{bucket}/regions"),
     (Process::Membership, "PUT", "/v1/region/bucket-defaults"),

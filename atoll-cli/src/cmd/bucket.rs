@@ -3,11 +3,12 @@
 use std::time::{Duration, Instant};
 
 use atoll_client::{
-    BucketDocument, BucketOptions, BucketProps, Client, Durability, Quorum, Reconciliation,
-    Regions, WriteQuorum,
+    BucketDocument, BucketPatch, Client, Durability, Error, Quorum, Reconciliation, Regions,
+    WriteQuorum,
 };
 use clap::{Args, Subcommand};
 use dynamo_core::key::Bucket;
+use dynamo_core::membership::buckets::feed_warning;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::links::Link;
 use dynamo_core::membership::moves::Moves;
@@ -201,21 +202,67 @@ fn regions(text: &str) -> Result<Regions, String> {
 }
 
 impl Set {
-    /// `props` with the changes.
-    fn apply(&self, props: BucketProps) -> BucketProps {
-        let implied = (self.delete_wins == Some(true)).then_some(Reconciliation::Lww);
-        BucketProps {
-            n: self.n.unwrap_or(props.n),
-            r: self.r.unwrap_or(props.r),
-            w: self.w.unwrap_or(props.w),
-            pr: self.pr.unwrap_or(props.pr),
-            pw: self.pw.unwrap_or(props.pw),
-            reconciliation: self.reconciliation.or(implied).unwrap_or(props.reconciliation),
-            durability: self.durability.unwrap_or(props.durability),
-            ttl_s: self.ttl_s.unwrap_or(props.ttl_s),
-            notfound_ok: self.notfound_ok.unwrap_or(props.notfound_ok),
+    fn patch(&self) -> BucketPatch {
+        BucketPatch {
+            n: self.n,
+            r: self.r,
+            w: self.w,
+            pr: self.pr,
+            pw: self.pw,
+            reconciliation: self.reconciliation,
+            durability: self.durability,
+            ttl_s: self.ttl_s,
+            notfound_ok: self.notfound_ok,
+            delete_wins: self.delete_wins,
+            touch_interval_s: self.touch_interval_s,
+            feed_s: self.feed_s,
+            regions: self.regions,
         }
     }
+}
+
+/// Changes some properties, also in an outage and at an older host. The result then has a warning.
+pub(crate) async fn patch_bucket(
+    client: &Client,
+    bucket: &str,
+    patch: &BucketPatch,
+) -> Result<BucketDocument, Error> {
+    let cluster = client.cluster();
+    // The first call tries all endpoints, one of which may reach a majority.
+    let patched = match cluster.patch_bucket(bucket, patch, false).await {
+        Err(error) if error.retryable() => cluster.patch_bucket(bucket, patch, true).await,
+        other => other,
+    };
+    match patched {
+        Err(error) if error.code() == Some("method_not_allowed") => {
+            read_and_replace(client, bucket, patch).await
+        }
+        other => other,
+    }
+}
+
+/// Applies a patch at a host before 0.7.0, which has only `PUT`.
+async fn read_and_replace(
+    client: &Client,
+    bucket: &str,
+    patch: &BucketPatch,
+) -> Result<BucketDocument, Error> {
+    let cluster = client.cluster();
+    let before = cluster.bucket_props(bucket).await?;
+    let props = patch.apply(before.props).validated().map_err(|(name, error)| {
+        Error::Parameter { name: name.to_owned(), reason: error.to_string() }
+    })?;
+    if let Some(regions) = patch.regions {
+        cluster.set_bucket_regions(bucket, regions).await?;
+    }
+    let mut after = cluster.set_bucket_with(bucket, &props, patch.options()).await?;
+    let expired =
+        feed_warning(before.feed_s, after.feed_s).filter(|it| !after.warnings.contains(it));
+    after.warnings.extend(expired);
+    let warning = "the host runs a release before 0.7.0 and does not ask a majority: this can undo a \
+                   change of the bucket that it has not received";
+    after.warnings.push(warning.to_owned());
+    Ok(after)
 }
 
 impl BucketCommand {
@@ -229,17 +276,10 @@ impl BucketCommand {
             }
             Self::Set(set) => {
                 let before = cluster.bucket_props(&set.bucket).await?.props;
-                let props = set.apply(before).validated().map_err(|(name, error)| {
-                    Failure::new(exit::USAGE, format!("{name} {error}"))
-                })?;
-                if let Some(regions) = set.regions {
-                    cluster.set_bucket_regions(&set.bucket, regions).await?;
-                }
-                let Set { delete_wins, touch_interval_s, feed_s, .. } = set;
-                let options = BucketOptions { delete_wins, touch_interval_s, feed_s };
-                let bucket = cluster.set_bucket_with(&set.bucket, &props, options).await?;
-                let is_changed =
-                    props != before || delete_wins.is_some() || touch_interval_s.is_some();
+                let bucket = patch_bucket(client, &set.bucket, &set.patch()).await?;
+                let is_changed = bucket.props != before
+                    || set.delete_wins.is_some()
+                    || set.touch_interval_s.is_some();
                 if is_changed || set.regions.is_some() {
                     note_warnings(client, output).await;
                 }
@@ -251,10 +291,11 @@ impl BucketCommand {
                 return many.run(client, output).await;
             }
             Self::Reset { bucket, wait } => {
-                let before = cluster.bucket_props(&bucket).await?.props;
+                let before = cluster.bucket_props(&bucket).await?;
                 cluster.reset_bucket_props(&bucket).await?;
-                let bucket = cluster.bucket_props(&bucket).await?;
-                return wait.after(client, &bucket, before.n, output).await;
+                let mut bucket = cluster.bucket_props(&bucket).await?;
+                bucket.warnings.extend(feed_warning(before.feed_s, bucket.feed_s));
+                return wait.after(client, &bucket, before.props.n, output).await;
             }
         }
         Ok(exit::OK)

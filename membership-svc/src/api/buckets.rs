@@ -1,20 +1,25 @@
-//! Properties of buckets.
+//! Properties of buckets. Every change keeps some properties, so it first reads them from a majority.
+//! Only a `PATCH` is refused without one.
 
 use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::{Path, RawQuery, State};
 use dynamo_core::key::{Bucket, NameError};
-use dynamo_core::membership::buckets::{self, BucketError, BucketOptions};
+use dynamo_core::membership::buckets::majority::NoMajority;
+use dynamo_core::membership::buckets::{self, BucketError, BucketOptions, BucketPatch};
 use dynamo_core::membership::messages::membership::{BucketDocument, BucketsDocument};
 use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::params::BucketProps;
 use dynamo_core::regions::messages::BucketRegions;
+use dynamo_core::time::WallMs;
 use http::StatusCode;
-use service_kit::http::error::{ErrorCode, Problem};
+use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::json::StrictJson;
 
 use super::{ApiState, no_query, problem};
+use crate::gossip::announce;
+use crate::majority::{self, Timeouts};
 
 /// `GET /v1/buckets`.
 ///
@@ -68,13 +73,30 @@ pub async fn put(
             other => no_query(Some(other))?,
         }
     }
-    let (bucket, wall) = (parse(&name)?, state.agent.clock.wall());
-    let decide = |view: &Membership| match is_proposal {
+    let bucket = parse(&name)?;
+    let decide = |view: &Membership, wall| match is_proposal {
         true => buckets::propose(view, &bucket, props, options),
         false => buckets::set_with(view, &bucket, Some(props), options, wall),
     };
-    set(&state, &bucket, true, decide).await?;
-    document(&state, &bucket).map(Json)
+    change(&state, &bucket, Timeouts::SHORT, WithoutMajority::Warn, decide).await.map(Json)
+}
+
+/// `PATCH /v1/buckets/{bucket}`: changes the named properties.
+///
+/// Fails as [`put`] does, and with 503 `quorum_unavailable` without a majority, unless `?force=true`.
+pub async fn patch(
+    State(state): State<ApiState>,
+    Path(name): Path<String>,
+    RawQuery(query): RawQuery,
+    StrictJson(patch): StrictJson<BucketPatch>,
+) -> Result<Json<BucketDocument>, Problem> {
+    let without_majority = match query.as_deref() {
+        Some("force=true") => WithoutMajority::Warn,
+        other => no_query(other).map(|()| WithoutMajority::Refuse)?,
+    };
+    let bucket = parse(&name)?;
+    let decide = |view: &Membership, wall| buckets::patch(view, &bucket, &patch, wall);
+    change(&state, &bucket, Timeouts::PATCH, without_majority, decide).await.map(Json)
 }
 
 /// `DELETE /v1/buckets/{bucket}`: returns the bucket to the defaults.
@@ -86,8 +108,9 @@ pub async fn delete(
     RawQuery(query): RawQuery,
 ) -> Result<StatusCode, Problem> {
     no_query(query.as_deref())?;
-    let (bucket, wall) = (parse(&name)?, state.agent.clock.wall());
-    set(&state, &bucket, false, |view| buckets::set(view, &bucket, None, wall)).await?;
+    let bucket = parse(&name)?;
+    let decide = |view: &Membership, wall| buckets::set(view, &bucket, None, wall);
+    change(&state, &bucket, Timeouts::SHORT, WithoutMajority::Warn, decide).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -99,30 +122,75 @@ pub async fn put_regions(
     Path(name): Path<String>,
     StrictJson(BucketRegions { regions }): StrictJson<BucketRegions>,
 ) -> Result<Json<BucketDocument>, Problem> {
-    let (agent, bucket) = (&state.agent, parse(&name)?);
-    let wall = agent.clock.wall();
-    let setting = agent.change(|view| buckets::set_regions(view, &bucket, regions, wall));
-    if setting.await.map_err(|error| problem(error, |error| refused(&error)))? {
-        tracing::info!(target: "audit", %bucket, ?regions, "bucket regions updated");
-        crate::gossip::announce(agent, &state.client).await;
-    }
-    document(&state, &bucket).map(Json)
+    let bucket = parse(&name)?;
+    let decide = |view: &Membership, wall| buckets::set_regions(view, &bucket, regions, wall);
+    change(&state, &bucket, Timeouts::SHORT, WithoutMajority::Warn, decide).await.map(Json)
 }
 
-async fn set(
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum WithoutMajority {
+    Refuse,
+    Warn,
+}
+
+/// Reads the bucket from a majority, applies `decide` under the agent's lock, and sends the result.
+async fn change(
     state: &ApiState,
     bucket: &Bucket,
-    own: bool,
-    decide: impl FnOnce(&Membership) -> Result<Option<Delta>, BucketError> + Send,
-) -> Result<(), Problem> {
-    let agent = &state.agent;
-    let setting = agent.change(decide);
-    let changed = setting.await.map_err(|error| problem(error, |error| refused(&error)))?;
-    if changed {
-        tracing::info!(target: "audit", %bucket, own, "bucket properties set");
-        crate::gossip::announce(agent, &state.client).await;
+    timeouts: Timeouts,
+    without_majority: WithoutMajority,
+    decide: impl FnOnce(&Membership, WallMs) -> Result<Option<Delta>, BucketError> + Send,
+) -> Result<BucketDocument, Problem> {
+    let ApiState { agent, client, .. } = state;
+    agent.view().fold().ok_or_else(not_founded)?;
+    let names = [bucket.to_string()];
+    let read = majority::read(agent, client, &names, timeouts).await;
+    let read = read.map_err(|error| problem(error, |never| match never {}))?;
+    if without_majority == WithoutMajority::Refuse {
+        read.map_err(no_majority)?;
     }
-    Ok(())
+    let mut feed_before = None;
+    let changing = agent.change(|view| {
+        feed_before = view.registers().buckets.get(bucket.as_str()).and_then(|entry| entry.feed);
+        decide(view, agent.clock.wall())
+    });
+    let is_changed = changing.await.map_err(|error| problem(error, |error| refused(&error)))?;
+    let mut document = document(state, bucket)?;
+    let BucketDocument { own, regions, feed_s, .. } = document;
+    document.warnings.extend(buckets::feed_warning(feed_before.map(|feed| feed.seconds), feed_s));
+    let announcing = async {
+        if is_changed {
+            tracing::info!(target: "audit", %bucket, own, ?regions, "bucket properties set");
+            announce(agent, client).await;
+        }
+    };
+    if let Err(lack) = read {
+        announcing.await;
+        tracing::warn!(%bucket, %lack, "bucket properties were set without a majority");
+        document.warnings.push(format!(
+            "{lack}: this change can undo any change of this bucket that the other hosts have, such as \
+             delete_wins or feed_s, or be undone by it; check the properties when they are back"
+        ));
+        return Ok(document);
+    }
+    // Also if nothing has changed: an earlier attempt may have reached only this agent.
+    let (written, ()) = tokio::join!(majority::write(agent, client, &names, timeouts), announcing);
+    if !matches!(written, Ok(Ok(()))) {
+        let warning = "a majority of the hosts has not stored the change yet; until then, a change of \
+                       this bucket at another host can undo it";
+        document.warnings.push(warning.to_owned());
+    }
+    Ok(document)
+}
+
+fn no_majority(lack: NoMajority) -> Problem {
+    let count = |hosts: usize| u32::try_from(hosts).unwrap_or(u32::MAX);
+    let detail = format!(
+        "{lack}, so the change could undo other changes of this bucket; use another host, or force=true"
+    );
+    Problem::new(ErrorCode::QuorumUnavailable, detail)
+        .counts(count(lack.members / 2 + 1), count(lack.reached))
+        .outcome(Outcome::NotApplied)
 }
 
 fn document(state: &ApiState, bucket: &Bucket) -> Result<BucketDocument, Problem> {

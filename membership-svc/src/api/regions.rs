@@ -15,6 +15,7 @@ use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::{StrictJson, parse_strict};
 
 use super::{ApiState, problem};
+use crate::majority::{self, Timeouts};
 
 /// `PUT /v1/regions/{name}`.
 ///
@@ -89,7 +90,16 @@ pub async fn adopt(
     State(state): State<ApiState>,
     StrictJson(AdoptRequest { offer, in_use }): StrictJson<AdoptRequest>,
 ) -> Result<Json<Adoption>, Problem> {
-    let mut adoption = Adoption::default();
+    let draft = shared_buckets::adopt(&state.agent.view(), &offer, in_use.as_ref());
+    let (draft, mut adoption) = draft.map_err(|error| refused(&error))?;
+    let names: Vec<String> = draft.buckets.into_keys().collect();
+    if !names.is_empty() {
+        // An adoption keeps the feed, and must see a conflict. In an outage it proceeds as a PUT does.
+        let read = majority::read(&state.agent, &state.client, &names, Timeouts::PATCH).await;
+        if let Err(lack) = read.map_err(|error| problem(error, |never| match never {}))? {
+            tracing::warn!(%lack, "bucket properties are replicated without a majority");
+        }
+    }
     let decide = |view: &Membership| {
         let delta;
         (delta, adoption) = shared_buckets::adopt(view, &offer, in_use.as_ref())?;

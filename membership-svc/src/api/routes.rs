@@ -52,6 +52,7 @@ pub fn table() -> Vec<Route> {
         route("/v1/buckets/{bucket}", Admin)
             .get(Host, buckets::get)
             .put(Host, buckets::put)
+            .patch(Host, buckets::patch)
             .delete(Host, buckets::delete),
         route("/v1/buckets/{bucket}/regions", Admin).put(Host, buckets::put_regions),
         route("/v1/regions/{name}", Admin).put(Host, regions::link).delete(Host, regions::forget),

@@ -1,6 +1,6 @@
 // The form for the properties of a bucket. The router validates them.
 
-import { Failure, ask, askJson } from './api.js';
+import { Failure, askJson } from './api.js';
 import { sources } from './cluster.js';
 import { confirm, form, isOpen } from './dialog.js';
 import { VERBATIM, h, note, put } from './dom.js';
@@ -29,12 +29,12 @@ function valuesOf({ props, delete_wins: deleteWins, touch_interval_s: interval =
   return Object.fromEntries(FIELDS.map(({ name }) => [name, String(all[name])]));
 }
 
-function bodyOf({ conflicts, notfound_ok: unconfirmed, regions: _, ...others }) {
+// The patch for the fields that were edited.
+function patchOf({ conflicts, notfound_ok: unconfirmed, ...others }) {
   return {
     ...Object.fromEntries(Object.entries(others).map(([name, text]) => [name, /^\d+$/.test(text) ? Number(text) : text])),
-    reconciliation: conflicts === 'siblings' ? 'siblings' : 'lww',
-    delete_wins: conflicts === 'delete_wins',
-    notfound_ok: unconfirmed === 'true',
+    ...(conflicts && { reconciliation: conflicts === 'siblings' ? 'siblings' : 'lww', delete_wins: conflicts === 'delete_wins' }),
+    ...(unconfirmed && { notfound_ok: unconfirmed === 'true' }),
   };
 }
 
@@ -67,29 +67,18 @@ function consequences(before, { n, conflicts, ttl_s: ttl, touch_interval_s: inte
   ].filter(Boolean);
 }
 
-// Sends only what was edited, on top of what the bucket has now. Each step that succeeds is added to `done`.
-async function save(bucket, { regions, ...edited }, done) {
-  const setRegions = () => ask(`${pathOf(bucket)}/regions`, { method: 'PUT', json: { regions }, quiet: true });
-  let result = {};
-  // In this order, properties that are meant for this region alone never apply to a replicated bucket.
-  if (regions === 'none') {
-    await setRegions();
-    done.push('regions');
-  }
-  if (Object.keys(edited).length > 0) {
-    result = await askJson(pathOf(bucket), { method: 'PUT', json: bodyOf({ ...(await read(bucket)), ...edited }), quiet: true });
-    done.push(...Object.keys(edited));
-  }
-  if (regions === 'all') await setRegions();
-  return result;
+async function save(bucket, { force, ...edited }) {
+  if (Object.keys(edited).length === 0) return {};
+  return await askJson(`${pathOf(bucket)}?force=${Boolean(force)}`, { method: 'PATCH', json: patchOf(edited), quiet: true });
 }
 
-function trouble(error, done = []) {
+function trouble(error) {
   if (!(error instanceof Failure)) console.error(error);
   const isRefused = (error.status >= 400 && error.status < 500) || error.problem?.outcome === 'not_applied';
-  const labels = FIELDS.filter(({ name }) => done.includes(name)).map(({ label }) => label);
-  const outcome = done.length > 0 ? `Saved: ${labels.join(', ')}. The rest is not ${isRefused ? 'saved' : 'confirmed'}` : isRefused ? 'Nothing is changed' : 'Not confirmed';
-  return note('bad', `${outcome}: ${error.message}.`);
+  return [
+    note('bad', `${isRefused ? 'Nothing is changed' : 'Not confirmed'}: ${error.message}.`),
+    error.code === 'quorum_unavailable' && h('label.check', {}, h('input', { type: 'checkbox', name: 'force' }), h('span', {}, 'Save without a majority')),
+  ];
 }
 
 async function edit(bucket) {
@@ -110,12 +99,10 @@ async function edit(bucket) {
     put(notes, lines.length > 0 && note('warn', lines.join(' ')));
   };
   const submit = async (element) => {
-    const [edited, done] = [edits(element), []];
     try {
-      return await save(bucket, edited, done);
+      return await save(bucket, edits(element));
     } catch (error) {
-      for (const name of done) before[name] = edited[name];
-      put(notes, trouble(error, done));
+      put(notes, trouble(error));
       return null;
     }
   };

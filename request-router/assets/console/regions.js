@@ -21,8 +21,9 @@ export const outcomeNote = () => outcome?.place === location.hash && note(outcom
 async function act(path, options, done) {
   const place = location.hash;
   try {
-    await ask(path, { ...options, quiet: true });
-    outcome = { place, kind: 'ok', words: done };
+    const response = await ask(path, { ...options, quiet: true });
+    const { warnings = [] } = response.status === 200 ? await response.json() : {};
+    outcome = { place, kind: warnings.length > 0 ? 'warn' : 'ok', words: [done, ...warnings.map((warning) => `Warning: ${warning}.`)].join(' ') };
   } catch (error) {
     if (!(error instanceof Failure)) console.error(error);
     const words = error.wantsKey ? `Nothing is changed: ${error.message}. Use another key.` : `Not confirmed: ${error.message}.`;

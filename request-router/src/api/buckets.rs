@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use dynamo_core::cluster_version::Format;
 use dynamo_core::key::Bucket;
-use dynamo_core::membership::buckets::BucketOptions;
+use dynamo_core::membership::buckets::{BucketOptions, BucketPatch};
 use dynamo_core::params::BucketProps;
 use http::{Method, StatusCode};
 use serde_json::{Map, Value, json};
@@ -36,7 +36,9 @@ pub async fn get(State(app): State<App>, request: Request) -> Response {
     call.conclude(result)
 }
 
-/// Set the properties of a bucket
+/// Replace the properties of a bucket
+///
+/// Omitted members of `props` return to their defaults. To change single properties, use PATCH.
 #[utoipa::path(put, operation_id = "put_bucket", path = "/v1/buckets/{bucket}", tag = "buckets",
     params(("bucket" = String, Path, description = "1 to 64 of a-z 0-9 . _ -")),
     request_body(content = Object, description = "{\"n\":3,\"r\":\"quorum\",\"w\":\"quorum\"}"),
@@ -45,6 +47,22 @@ pub async fn get(State(app): State<App>, request: Request) -> Response {
 pub async fn put(State(app): State<App>, request: Request) -> Response {
     let (call, body) = Call::begin(&app, request);
     let result = ask(&call, body).await;
+    call.conclude(result)
+}
+
+/// Change some properties of a bucket
+///
+/// The others keep their values, which the host first reads from a majority of the hosts.
+#[utoipa::path(patch, operation_id = "patch_bucket", path = "/v1/buckets/{bucket}", tag = "buckets",
+    params(("bucket" = String, Path, description = "1 to 64 of a-z 0-9 . _ -"),
+           ("force" = Option<bool>, Query, description = "proceed without a majority, which can undo other changes of the bucket")),
+    request_body(content = Object, description = "{\"ttl_s\":\"30m\"}"),
+    responses((status = 200, description = "The properties, and any `warnings`", body = Object),
+              (status = 422, description = "A property is invalid, or contradicts another"),
+              (status = 503, description = "No majority of the hosts responds")))]
+pub async fn patch(State(app): State<App>, request: Request) -> Response {
+    let (call, body) = Call::begin(&app, request);
+    let result = send_patch(&call, body).await;
     call.conclude(result)
 }
 
@@ -127,11 +145,44 @@ async fn send(
     call.app.ask_agent(ask).await
 }
 
+async fn send_patch(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
+    let is_forced = Query::parse(call.query(), &["force"])?.switch("force")? == Some(true);
+    let bucket = path::bucket(call.path(), path::BUCKETS_PREFIX)?;
+    let (given, _) = call.json(body).await?;
+    let patch = parse_patch(given)?;
+    if let Some(regions) = patch.regions {
+        call.app.check_replication(regions).await?;
+    }
+    call.app.check_properties_current().await?;
+    let query = if is_forced { "?force=true" } else { "" };
+    let path = format!("{}{bucket}{query}", path::BUCKETS_PREFIX);
+    let body = to_json(&patch)?.into();
+    let ask =
+        AgentRequest { method: Method::PATCH, path: &path, body, if_match: None, id: call.id() };
+    call.app.ask_agent(ask).await
+}
+
+fn parse_patch(mut given: Map<String, Value>) -> Result<BucketPatch, Problem> {
+    for name in ["ttl_s", "touch_interval_s", "feed_s"] {
+        if let Some(text) = given.get(name).and_then(Value::as_str) {
+            let seconds = ttl::seconds(text, 0).map_err(|error| wrong(name, &error))?;
+            given.insert(name.to_owned(), seconds.into());
+        }
+    }
+    let patch = parse_strict(&to_json(&given)?)?;
+    // In a JSON merge patch, null resets a member. Ignoring it would be a false success.
+    match given.iter().find(|(_, value)| value.is_null()) {
+        Some((name, _)) => Err(wrong(name, &"expected a value, not null")),
+        None => Ok(patch),
+    }
+}
+
+fn wrong(name: &str, error: &dyn Display) -> Problem {
+    Problem::new(ErrorCode::Unprocessable, format!("property '{name}': {error}"))
+}
+
 /// The checked properties in a body, with `ttl_s` in seconds, and the options apart from them.
 async fn properties(call: &Call<'_>, body: Body) -> Result<(Bytes, BucketOptions), Problem> {
-    let wrong = |name: &str, error: &dyn Display| {
-        Problem::new(ErrorCode::Unprocessable, format!("property '{name}': {error}"))
-    };
     let (mut given, mut bytes) = call.json::<Map<String, Value>>(body).await?;
     if let Some(text) = given.get("ttl_s").and_then(Value::as_str) {
         let seconds = ttl::seconds(text, 0).map_err(|error| wrong("ttl_s", &error))?;

@@ -38,7 +38,7 @@ use crate::api::{
     paths(
         kv::get, kv::head, kv::put, kv::delete, kv::change, kv::touch, kv::post, kv::list::list, batch::batch,
         feed::poll,
-        usage::buckets, buckets::get, buckets::put, buckets::delete,
+        usage::buckets, buckets::get, buckets::put, buckets::patch, buckets::delete,
         cluster::cluster, cluster::stage, cluster::unstage, cluster::plan, cluster::commit,
         health::health, health::safe_to_stop, hosts::hosts, load::stats, load::load, load::peers, ring::ring, ring::preference,
         hints::hints, hints::set_sync_point, hints::sync_point,

@@ -15,7 +15,7 @@ fn membership_and_bucket_requests_are_passed_to_the_agent() {
     let stage = b"{\"leave\":{\"node\":\"host-1\"}}";
     let props = b"{\"n\":3,\"r\":1}";
     type Ask<'a> = (&'a str, &'a str, &'a [(&'a str, &'a str)], &'a [u8]);
-    let asks: [Ask<'_>; 8] = [
+    let asks: [Ask<'_>; 9] = [
         ("GET", "/v1/cluster", &[], b""),
         ("POST", "/v1/cluster/stage", &json, stage),
         ("DELETE", "/v1/cluster/stage", &[], b""),
@@ -23,6 +23,7 @@ fn membership_and_bucket_requests_are_passed_to_the_agent() {
         ("POST", "/v1/cluster/commit", &plan, b""),
         ("GET", "/v1/buckets/carts", &[], b""),
         ("PUT", "/v1/buckets/carts", &json, props),
+        ("PATCH", "/v1/buckets/carts", &json, props),
         ("DELETE", "/v1/buckets/carts", &[], b""),
     ];
     for (index, (method, path, headers, body)) in asks.into_iter().enumerate() {
@@ -50,6 +51,21 @@ fn membership_and_bucket_requests_are_passed_to_the_agent() {
     cluster.agent.refuse(ErrorCode::StalePlan);
     let stale = request(cluster.router, "POST", "/v1/cluster/commit", &plan, b"");
     assert_eq!((stale.status, stale.json()["code"].as_str()), (412, Some("stale_plan")));
+}
+
+#[test]
+fn a_patch_of_a_bucket_is_checked_and_has_its_times_in_seconds() {
+    let cluster = Cluster::start(3);
+    let json = [("content-type", "application/json")];
+    let patch =
+        |path, body: &str| request(cluster.router, "PATCH", path, &json, body.as_bytes()).status;
+    for body in [r#"{"ttl_s":null}"#, r#"{"ttl":1}"#, r#"{"feed_s":"soon"}"#, r#"{"n":-1}"#, "[]"] {
+        assert_eq!(patch("/v1/buckets/b", body), 422, "{body}");
+    }
+    assert_eq!(patch("/v1/buckets/b?force=maybe", "{}"), 400);
+    assert!(cluster.agent.asked().is_empty());
+    assert_eq!(patch("/v1/buckets/b", r#"{"ttl_s":"1h","feed_s":"2m"}"#), 200);
+    assert_eq!(cluster.agent.asked()[0].body, r#"{"ttl_s":3600,"feed_s":120}"#);
 }
 
 #[test]

@@ -30,7 +30,7 @@ const REPLICATE: Needed = &[Scope::Replicate];
 
 /// The scopes that each route needs. They are written by hand, so that a change of the router's
 /// table is noticed.
-const ROUTES: [(&str, &str, Needed); 77] = [
+const ROUTES: [(&str, &str, Needed); 78] = [
     ("GET", "/v1/kv/{bucket}/{*key}", READ),
     ("HEAD", "/v1/kv/{bucket}/{*key}", READ),
     ("PUT", "/v1/kv/{bucket}/{*key}", WRITE),
@@ -44,6 +44,7 @@ const ROUTES: [(&str, &str, Needed); 77] = [
     ("GET", "/v1/buckets", &[]),
     ("GET", "/v1/buckets/{bucket}", &[]),
     ("PUT", "/v1/buckets/{bucket}", ADMIN),
+    ("PATCH", "/v1/buckets/{bucket}", ADMIN),
     ("DELETE", "/v1/buckets/{bucket}", ADMIN),
     ("GET", "/v1/cluster", &[]),
     ("GET", "/v1/cluster/health", &[]),

@@ -352,7 +352,7 @@ impl<C: Connector> Caller<C> {
         pool: &Arc<Pool>,
         message: &Message,
     ) -> Option<Arc<Pipe>> {
-        if !self.config.pipes || !pipe::fits(message.headers(), &request.body) {
+        if !self.config.pipes || !pipe::fits(&request.method, message.headers(), &request.body) {
             return None;
         }
         match pool.piped.choose(self.clock.mono(), self.config.connection_age_max) {

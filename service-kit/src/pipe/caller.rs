@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use dynamo_core::time::Mono;
-use http::{HeaderMap, Request, Response};
+use http::{HeaderMap, Method, Request, Response};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, oneshot};
 
@@ -42,8 +42,8 @@ pub(crate) enum PipeError {
 }
 
 /// True if the request may go through a pipe. A large one would hold up the others.
-pub(crate) fn fits(headers: &HeaderMap, body: &Bytes) -> bool {
-    body.len() <= PIPE_BODY_BYTES_MAX && frame::fits(headers)
+pub(crate) fn fits(method: &Method, headers: &HeaderMap, body: &Bytes) -> bool {
+    frame::METHODS.contains(method) && body.len() <= PIPE_BODY_BYTES_MAX && frame::fits(headers)
 }
 
 type Reply = oneshot::Sender<Result<Response<Bytes>, PipeError>>;

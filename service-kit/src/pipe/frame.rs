@@ -19,8 +19,9 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Status
 
 use crate::limits::{PIPE_BODY_BYTES_MAX, PIPE_FRAME_BYTES_MAX};
 
-/// Methods by place.
-const METHODS: [Method; 5] = [Method::GET, Method::PUT, Method::POST, Method::DELETE, Method::HEAD];
+/// Methods by place. Requests with other methods use no pipe.
+pub(super) const METHODS: [Method; 5] =
+    [Method::GET, Method::PUT, Method::POST, Method::DELETE, Method::HEAD];
 
 /// Headers that frames name by their place, from 1. New ones need a new version of the protocol.
 static NAMES: [HeaderName; 20] = [

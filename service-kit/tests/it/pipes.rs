@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Bytes;
 use axum::routing::{any, post};
-use http::StatusCode;
+use http::{Method, StatusCode};
 use prometheus::Registry;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::server::{DrainReport, ServerLimits};
@@ -71,6 +71,18 @@ async fn many_calls_share_one_connection() {
     assert_eq!(answer.status, StatusCode::NOT_MODIFIED);
     let error = client.call(request(&address, "/moved")).await.unwrap_err();
     assert!(matches!(error, PeerError::BadResponse(_)), "{error}");
+}
+
+#[tokio::test]
+async fn a_method_that_frames_lack_bypasses_the_pipe() {
+    let method = any(|method: Method| async move { method.to_string() });
+    let server = serve(routes().route("/method", method), ServerLimits::peer());
+    let address = server.address.to_string();
+    let (client, registry) = piping();
+    until_open(&client, &registry, &address).await;
+    let call =
+        PeerRequest { method: Method::PATCH, idempotent: false, ..request(&address, "/method") };
+    assert_eq!(client.call(call).await.unwrap().body, "PATCH");
 }
 
 #[tokio::test]

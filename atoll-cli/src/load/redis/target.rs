@@ -7,7 +7,9 @@
 use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
-use atoll_client::{Bucket, Client, Error, GetResult, Keys, Put, PutResult, Reconciliation};
+use atoll_client::{
+    Bucket, BucketPatch, Client, Error, GetResult, Keys, Put, PutResult, Reconciliation,
+};
 use bytes::Bytes;
 use request_router::limits::TTL_S_MAX;
 use request_router::redis::{DatabaseSetup, key_matches};
@@ -16,12 +18,13 @@ use serde_json::Value;
 
 use super::report::{Fate, Report};
 use super::source::{BATCH_KEYS_MAX, Entry, Source};
+use crate::cmd::bucket::patch_bucket;
 use crate::cmd::confirm::Interrupt;
 use crate::exit;
 use crate::load::args::Options;
 use crate::load::object::Object;
 use crate::load::repeat::put_all;
-use crate::output::Failure;
+use crate::output::{Failure, complain};
 use crate::reading::BatchReader;
 use crate::retry::{next_key, with_retries};
 
@@ -128,14 +131,17 @@ impl<'a> Target<'a> {
             );
             return Err(Failure::new(exit::FAILURE, message));
         }
-        cluster.set_bucket(name, &setup.props, setup.delete_wins.then_some(true)).await.map_err(
-            |error| {
-                Failure::new(
-                    exit::of(&error),
-                    format!("cannot set up the bucket '{name}': {error}"),
-                )
-            },
-        )?;
+        let patch = BucketPatch {
+            reconciliation: Some(Reconciliation::Lww),
+            delete_wins: setup.delete_wins.then_some(true),
+            ..BucketPatch::default()
+        };
+        let document = patch_bucket(self.client, name, &patch).await.map_err(|error| {
+            Failure::new(exit::of(&error), format!("cannot set up the bucket '{name}': {error}"))
+        })?;
+        for warning in document.warnings {
+            complain(format!("warning: bucket {name}: {warning}"));
+        }
         Ok(())
     }
 

@@ -13,6 +13,7 @@ mod health;
 mod history;
 mod host_addresses;
 mod links;
+mod majority;
 mod plan;
 mod replacement;
 mod shared;

@@ -1,7 +1,9 @@
 //! Properties of buckets, as an administrator sets them. They are checked against the cluster,
 //! stamped, and then gossiped with the membership.
 
-use serde::Serialize;
+pub mod majority;
+
+use serde::{Deserialize, Serialize};
 
 use super::links::{LinkError, is_fact};
 use super::registers::{BucketEntry, Feed};
@@ -10,7 +12,9 @@ use super::view::{Delta, Membership};
 use crate::cluster_version::Format;
 use crate::key::Bucket;
 use crate::limits::{BUCKETS_MAX, FEED_HOSTS_MAX, FEED_S_MAX, FEED_S_MIN};
-use crate::params::{BucketProps, ParamError, Reconciliation, Regions};
+use crate::params::{
+    BucketProps, Durability, ParamError, Quorum, Reconciliation, Regions, WriteQuorum,
+};
 use crate::time::WallMs;
 
 /// The register with the regions of buckets without properties. No bucket can have this name.
@@ -29,6 +33,63 @@ pub struct BucketOptions {
     /// Seconds by which the consumers of the change feed may lag. 0 turns the feed off.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub feed_s: Option<u32>,
+}
+
+/// A change of some properties of a bucket; those that are `None` keep their values. [`BucketProps`] and
+/// [`BucketOptions`] describe them. `delete_wins` implies `lww`, and `siblings` turns it off.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BucketPatch {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub n: Option<u8>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub r: Option<Quorum>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub w: Option<WriteQuorum>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pr: Option<u8>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pw: Option<u8>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reconciliation: Option<Reconciliation>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub durability: Option<Durability>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ttl_s: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub notfound_ok: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delete_wins: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub touch_interval_s: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub feed_s: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub regions: Option<Regions>,
+}
+
+impl BucketPatch {
+    /// `props` with the changes.
+    pub fn apply(&self, props: BucketProps) -> BucketProps {
+        let implied = (self.delete_wins == Some(true)).then_some(Reconciliation::Lww);
+        BucketProps {
+            n: self.n.unwrap_or(props.n),
+            r: self.r.unwrap_or(props.r),
+            w: self.w.unwrap_or(props.w),
+            pr: self.pr.unwrap_or(props.pr),
+            pw: self.pw.unwrap_or(props.pw),
+            reconciliation: self.reconciliation.or(implied).unwrap_or(props.reconciliation),
+            durability: self.durability.unwrap_or(props.durability),
+            ttl_s: self.ttl_s.unwrap_or(props.ttl_s),
+            notfound_ok: self.notfound_ok.unwrap_or(props.notfound_ok),
+        }
+    }
+
+    /// The changes of the properties that [`BucketOptions`] has.
+    pub fn options(&self) -> BucketOptions {
+        let Self { delete_wins, touch_interval_s, feed_s, .. } = *self;
+        BucketOptions { delete_wins, touch_interval_s, feed_s }
+    }
 }
 
 /// Why properties are refused.
@@ -84,6 +145,29 @@ pub fn set_with(
     options: BucketOptions,
     wall: WallMs,
 ) -> Result<Option<Delta>, BucketError> {
+    replace(view, bucket, props, options, None, wall)
+}
+
+/// Changes the properties that `patch` names. The bucket has its own properties from then on. The
+/// others come from `view`, which should be [current](majority).
+pub fn patch(
+    view: &Membership,
+    bucket: &Bucket,
+    patch: &BucketPatch,
+    wall: WallMs,
+) -> Result<Option<Delta>, BucketError> {
+    let props = patch.apply(view.bucket(bucket).ok_or(BucketError::NotFounded)?);
+    replace(view, bucket, Some(props), patch.options(), patch.regions, wall)
+}
+
+fn replace(
+    view: &Membership,
+    bucket: &Bucket,
+    props: Option<BucketProps>,
+    options: BucketOptions,
+    regions: Option<Regions>,
+    wall: WallMs,
+) -> Result<Option<Delta>, BucketError> {
     let fold = view.fold().ok_or(BucketError::NotFounded)?;
     let is_lww = props.is_some_and(|props| props.reconciliation == Reconciliation::Lww);
     check_props(view, props, options.delete_wins == Some(true))?;
@@ -98,6 +182,7 @@ pub fn set_with(
         props: props.or((known.props.is_some() && keeps_regions).then_some(fold.defaults)),
         delete_wins: options.delete_wins.unwrap_or(known.delete_wins && is_lww),
         touch_interval: touch_interval_s.map_or(interval, |seconds| interval.set_to(seconds, wall)),
+        regions: regions.unwrap_or(known.regions),
         ..known.clone()
     };
     let feed = match props.map_or(Some(0), |_| options.feed_s) {
@@ -225,6 +310,13 @@ pub fn replacement_warning(view: &Membership, props: &BucketProps) -> Option<Str
     let warning = "n=1: a host that loses its volume has lost the only copy, so it is not replaced \
                    automatically, and no bucket is rebuilt until you accept the loss";
     (props.n == 1 && view.fold()?.spacing > 1).then(|| warning.to_owned())
+}
+
+/// The warning about a change of `feed_s`, if it expires cursors.
+pub fn feed_warning(before: Option<u32>, after: Option<u32>) -> Option<String> {
+    let warning = "feed_s has changed, so all cursors of the change feed have expired; \
+                   its consumers must start again without one";
+    (before.is_some() && before != after).then(|| warning.to_owned())
 }
 
 /// Warnings about properties that are legal but may surprise.
