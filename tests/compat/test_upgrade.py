@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.upgrade, pytest.mark.isolated]
 LOAD = (workloads.Sets, workloads.Registers, workloads.Deletes, workloads.Expiry)
 PAUSE_S = 2
 EXIT_CONFLICT, EXIT_UNAVAILABLE, EXIT_CONFIG = 4, 75, 78
-REFUSAL = "the cluster was finalized at cluster version 4"
+REFUSAL = "the cluster was finalized at cluster version 5"
 
 
 class Served(Hosts):
@@ -216,7 +216,7 @@ def test_finalization(early_binary, old_binary, binary):
         hosts.change(3, new)
         with under_load(hosts, 3, "finalized"):
             done = eventually("finalized", lambda: command(hosts, new, "upgrade", "finalize", "--yes", "--json").stdout)
-            assert json.loads(done) == {"cluster_version": 4, "changed": True}
+            assert json.loads(done) == {"cluster_version": 5, "changed": True}
         hosts.atoll("bucket", "set", "web", "--touch-interval-s", "10m", "--feed-s", "1d")
         for release in (early, old):
             older_client_works(hosts, release)
@@ -224,7 +224,7 @@ def test_finalization(early_binary, old_binary, binary):
 
 
 def test_tombstones_of_the_release_are_removed(old_binary, binary):
-    """The release writes no index rows for its tombstones and small expiring values, also after a downgrade."""
+    """Each release finds the tombstones and small expiring values of the other."""
     old, new = str(old_binary), str(binary)
     with Served(old, 3) as hosts:
         hosts.settings = {"anti-entropy-worker": {"tombstone_grace_s": 90, "exchange_interval_s": 10}}
