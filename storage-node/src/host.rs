@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use dynamo_core::membership::host_status::{HostStatus, SettingsHash, is_overdue};
+use dynamo_core::membership::host_status::{HostStatus, is_overdue};
 use dynamo_core::operators::hosts::{Problem, diagnose};
 use dynamo_core::operators::messages::hosts::HostDocument;
 use dynamo_core::time::Mono;
-use dynamo_core::wire::headers::{HOST_STATUS, IF_CURRENT, number};
+use dynamo_core::wire::headers::{HOST_STATUS, IF_CURRENT};
 use http::{HeaderMap, HeaderValue};
 use service_kit::header_name;
 use service_kit::http::error::{self, ErrorCode, Outcome};
@@ -30,9 +30,9 @@ impl Node {
     /// Checks that this node may coordinate a request with these `headers`.
     pub(crate) fn check_coordinator(&self, headers: &HeaderMap) -> Result<(), error::Problem> {
         self.check_identity()?;
-        let Some(condition) = headers.get(header_name!(IF_CURRENT)) else { return Ok(()) };
-        if let Some(theirs) = condition.to_str().ok().and_then(number) {
-            self.status.on_peer(SettingsHash(theirs));
+        self.status.on_peer_headers(headers);
+        if !headers.contains_key(header_name!(IF_CURRENT)) {
+            return Ok(());
         }
         let status = match (self.status.get(), *self.adopting_since.lock()) {
             _ if self.view.load().is_none() => HostStatus::Starting,

@@ -78,6 +78,7 @@ def start_with_a_wrong_clock(hosts, faults):
     for off_s in (HOUR_S, -HOUR_S):
         faults.set_clock(2, off_s)
         restart_agent(hosts, 2)
+        stays_right(hosts, 2, 1)
         eventually("host 2 corrects its clock", lambda off_s=off_s: is_corrected(hosts, 2, off_s))
     print("a host that starts with a wrong clock is corrected by one other host")
 

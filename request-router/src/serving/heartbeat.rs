@@ -12,6 +12,7 @@ use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::{MemberStatus, NodeInfo};
 use dynamo_core::membership::host_status::SettingsHash;
+use dynamo_core::wire::headers::IF_CURRENT;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -110,6 +111,7 @@ impl Heartbeats {
         nodes.sort_by_key(|info| &info.zone);
         let most = if self.target == Target::Storage { HEARTBEAT_NODES_MAX } else { nodes.len() };
         let mut before = std::mem::take(&mut self.hosts);
+        let settings = self.status.known().confirmed_settings();
         for group in groups(&nodes, most) {
             let info = group[self.choice % group.len()];
             let host = before.remove(&info.id).unwrap_or_default();
@@ -123,7 +125,8 @@ impl Heartbeats {
             };
             if let Some(address) = address.as_ref().filter(|_| is_due && !host.is_pinged) {
                 host.is_pinged = true;
-                let ping = ping(self.peers.clone(), self.target, info.id, address.clone());
+                let ping =
+                    ping(self.peers.clone(), self.target, info.id, address.clone(), settings);
                 self.pings.push(Box::pin(ping));
             }
         }
@@ -174,10 +177,20 @@ impl Host {
     }
 }
 
-async fn ping(peers: PeerClient, target: Target, node: NodeId, address: String) -> (NodeId, Pulse) {
+async fn ping(
+    peers: PeerClient,
+    target: Target,
+    node: NodeId,
+    address: String,
+    settings: Option<SettingsHash>,
+) -> (NodeId, Pulse) {
     let pulse = match target {
         Target::Storage => {
-            peers.call(request(node, &address)).await.map_or(Pulse::Missed, storage_pulse)
+            let mut request = request(node, &address);
+            if let Some(SettingsHash(hash)) = settings {
+                request.headers.insert(IF_CURRENT, hash.into());
+            }
+            peers.call(request).await.map_or(Pulse::Missed, storage_pulse)
         }
         Target::Router if serves(&peers, node, &address, "true").await => Pulse::Alive(None),
         Target::Router => Pulse::Missed,

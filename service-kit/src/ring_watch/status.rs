@@ -5,10 +5,11 @@
 use std::sync::Arc;
 
 use dynamo_core::membership::host_status::{HostStatus, ProcessStatus, SettingsHash};
-use dynamo_core::wire::headers::HOST_STATUS;
+use dynamo_core::wire::headers::{HOST_STATUS, IF_CURRENT, number};
 use http::HeaderMap;
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::header_name;
 use crate::http::error::{ErrorCode, Outcome, Problem};
 use crate::time::Clock;
 
@@ -38,6 +39,14 @@ impl OwnStatus {
     /// See [`ProcessStatus::on_peer`].
     pub fn on_peer(&self, theirs: SettingsHash) {
         self.known().on_peer(theirs, self.clock.mono());
+    }
+
+    /// The same for the settings in the request of a router, if it states any.
+    pub fn on_peer_headers(&self, headers: &HeaderMap) {
+        let stated = headers.get(header_name!(IF_CURRENT));
+        if let Some(theirs) = stated.and_then(|value| number(value.to_str().ok()?)) {
+            self.on_peer(SettingsHash(theirs));
+        }
     }
 
     /// See [`ProcessStatus::has_cluster_time`].

@@ -11,6 +11,7 @@ use dynamo_core::operators::messages::upgrade::ProcessVersion;
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::WallMs;
+use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 use service_kit::http::error::Problem;
 use service_kit::peer::ProcessRole;
@@ -86,12 +87,14 @@ pub struct TreeDocument {
 pub async fn ping(
     State(api): State<Api>,
     Extension(peer): Extension<PeerContext>,
+    headers: HeaderMap,
 ) -> Result<Json<PingDocument>, Problem> {
     let node = &api.node;
     node.check_identity()?;
     if let Some(peer) = peer.sender.filter(|peer| peer.role == ProcessRole::Storage) {
         node.health.on_heard(peer.node, node.clock.mono());
     }
+    node.status.on_peer_headers(&headers);
     let file = node.epochs.file();
     Ok(Json(PingDocument {
         node: node.me,
