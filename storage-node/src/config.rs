@@ -103,7 +103,7 @@ pub struct HintSettings {
     pub max: u64,
     /// Maximum total size of stored hints in bytes.
     pub max_bytes: u64,
-    /// Seconds after which an undelivered hint is dropped, once a replica has its write.
+    /// Seconds after which an undelivered hint is dropped, once a majority of the replicas has its write.
     pub max_age_s: u64,
     /// Maximum seconds that a stopping node spends delivering hints to reachable nodes.
     /// Without it, a rolling restart stops the next host while these hints are undelivered.

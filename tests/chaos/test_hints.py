@@ -28,7 +28,11 @@ def test_a_write_on_fallbacks_outlasts_a_long_partition(binary):
         for k in owners[1:]:
             hosts.kill(k)
         hosts.heal()
-        eventually("the hints for the dead replicas expire", lambda: not any(hints()))
+        time.sleep(5)
+        assert any(hints()), "the write is left on one disk"
+
+        hosts.start(owners[1])
+        eventually("the hints for the dead replica expire", lambda: not any(hints()))
         assert sum(hosts.metric(k, "storage-node", "atoll_hints_dropped_total") for k in fallbacks)
         for k in fallbacks:
             hosts.kill(k)

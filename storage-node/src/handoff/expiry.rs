@@ -8,7 +8,7 @@ use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::repair::admission::Kind;
-use dynamo_core::repair::handoff::hint::heirs;
+use dynamo_core::repair::handoff::hint::{heirs, heirs_needed};
 use service_kit::shutdown::Shutdown;
 use tokio::task::spawn_blocking;
 
@@ -93,11 +93,12 @@ async fn hand_over(
             Delivery::Unreadable => {}
         }
     }
-    for (stored, mut is_taken, responses, digest) in sent {
+    for (stored, is_heir, responses, digest) in sent {
+        let mut copies = usize::from(is_heir);
         for (_, response) in responses {
-            is_taken |= response.await.unwrap_or(false);
+            copies += usize::from(response.await.unwrap_or(false));
         }
-        if is_taken {
+        if copies >= heirs_needed(node.me, &view.replica_sets(&stored.object)) {
             own.extend(digest.map(|digest| (stored.object.clone(), digest)));
             taken.push(stored);
         }

@@ -226,14 +226,25 @@ pub fn may_delete(sent: RecordDigest, stored: Option<RecordDigest>) -> bool {
     stored == Some(sent)
 }
 
-/// The replicas to which `me` offers a hint that is too old to wait for its target. It is dropped once one
-/// of them has it durably, and otherwise stays: fallbacks may have the only copies of a write, and
-/// anti-entropy compares only replicas.
+/// The replicas to which `me` offers a hint that is too old to wait for its target; none if too few
+/// are reachable. It is dropped once [`heirs_needed`] of them have it durably, and otherwise stays:
+/// fallbacks may have the only copies of a write, and anti-entropy compares only replicas.
 pub fn heirs(me: NodeId, sets: &ReplicaSets, is_reachable: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
     if sets.owners.contains(&me) {
         return vec![me];
     }
-    sets.owners.iter().copied().filter(|node| is_reachable(*node)).collect()
+    let reachable: Vec<_> =
+        sets.owners.iter().copied().filter(|node| is_reachable(*node)).collect();
+    if reachable.len() < heirs_needed(me, sets) { Vec::new() } else { reachable }
+}
+
+/// The number of [`heirs`] that must store an expired hint of `me`.
+///
+/// Invariant: expiry removes a copy of a write only if a majority of the owners has it. Otherwise all
+/// fallbacks could leave it to the same owner, and one lost disk would lose it. An owner removes no
+/// copy, since it is its own heir.
+pub fn heirs_needed(me: NodeId, sets: &ReplicaSets) -> usize {
+    if sets.owners.contains(&me) { 1 } else { sets.owners.len() / 2 + 1 }
 }
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
 use std::time::Duration;
 
-use super::{BatchEnd, HintBatchBudget, HintSchedule, HintWork, may_delete};
+use super::{BatchEnd, HintBatchBudget, HintSchedule, HintWork, heirs, may_delete};
 use crate::entropy::SplitMix;
 use crate::id::NodeId;
 use crate::limits::{
     HINT_BACKOFF_MS_MAX, HINT_BACKOFF_MS_MIN, HINT_BATCH_BYTES_MAX, HINT_BATCH_MAX,
 };
+use crate::ring::ReplicaSets;
 use crate::time::Mono;
 use crate::versions::record::digest::RecordDigest;
 
@@ -121,4 +122,29 @@ fn a_hint_is_deleted_only_if_it_is_the_one_sent() {
     assert!(may_delete(sent, Some(sent)));
     assert!(!may_delete(sent, Some(newer)));
     assert!(!may_delete(sent, None));
+}
+
+#[test]
+fn an_expired_hint_goes_only_to_a_majority_of_the_owners() {
+    const FALLBACK: NodeId = NodeId(4);
+    const FORMER_OWNER: NodeId = NodeId(5);
+    #[track_caller]
+    fn check(me: NodeId, reachable: &[NodeId], expected: &[NodeId]) {
+        let sets = ReplicaSets {
+            owners: vec![A, B, C],
+            pending: vec![C],
+            holders: vec![A, B, FORMER_OWNER],
+            fallbacks: vec![FALLBACK],
+        };
+        assert_eq!(heirs(me, &sets, |node| reachable.contains(&node)), expected);
+    }
+    check(FALLBACK, &[A, B, C, FALLBACK, FORMER_OWNER], &[A, B, C]);
+    check(FALLBACK, &[B, C], &[B, C]);
+    check(FORMER_OWNER, &[A, B, FORMER_OWNER], &[A, B]);
+    // Without enough heirs, the hint stays.
+    check(FALLBACK, &[A, FORMER_OWNER], &[]);
+    check(FALLBACK, &[FALLBACK, FORMER_OWNER], &[]);
+    // An owner keeps the write itself.
+    check(A, &[B, C], &[A]);
+    check(C, &[], &[C]);
 }
