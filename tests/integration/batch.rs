@@ -1,6 +1,7 @@
 //! Batches while a host dies.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tests::harness::Cluster;
@@ -9,6 +10,9 @@ use super::scene::{hints_drain, scene};
 
 /// Items of one batch: many more than are done at once.
 const ITEMS: usize = 200;
+
+/// Time within which the first batch must be stored and the host killed.
+const KILLED_WITHIN: Duration = Duration::from_secs(120);
 
 /// Sends the same operation for all keys of batch `number` through the router of host `k`. Returns
 /// the lines of the answer.
@@ -34,10 +38,13 @@ fn send(cluster: &Cluster, k: u16, op: &str, number: usize) -> Vec<Value> {
 fn batches_that_are_repeated_after_a_crash_leave_no_sibling() {
     let cluster = &scene(3);
     let is_dead = &AtomicBool::new(false);
+    let deadline = Instant::now() + KILLED_WITHIN;
     let batches = std::thread::scope(|scope| {
         let client = scope.spawn(|| {
             let mut batches = 0;
             while !is_dead.load(Ordering::Relaxed) {
+                // This also ends the wait below, and the scope if the other thread has panicked.
+                assert!(Instant::now() < deadline, "the host is not killed in time");
                 for line in send(cluster, 1, "put", batches) {
                     assert!(line["status"] == 204 || line["retryable"] == true, "{line}");
                 }
@@ -46,7 +53,7 @@ fn batches_that_are_repeated_after_a_crash_leave_no_sibling() {
             batches
         });
         while cluster.http.get(&cluster.object(1, "imports/0/50")).status != 200 {
-            assert!(!client.is_finished(), "the first batch is refused");
+            assert!(!client.is_finished(), "the first batch is not stored");
             std::thread::yield_now();
         }
         cluster.dev("stop", 2, &["--kill"]);

@@ -31,18 +31,23 @@ fn one_forward_per_request_spread_over_the_replicas() {
 
 #[test]
 fn the_fastest_reader_of_the_context_coordinates() {
-    let cluster = Cluster::start(3);
-    let object = ObjectKey::parse("b", "k").unwrap();
-    for node in &cluster.nodes {
-        let context = CausalContext { fastest: Some(node.id), ..CausalContext::default() };
-        let token = cluster.shared.keys.encode(&object, &context).unwrap();
-        for _ in 0..5 {
-            let put = cluster.put("/v1/kv/b/k", &[("x-atoll-context", &token)], b"v");
-            // After a stall, the router rightly avoids the node. The core's tests cover that choice.
-            let is_chosen = put.header("x-atoll-coordinator") == Some(&*node.id.to_string());
-            assert!(is_chosen || cluster.hedges() > 0, "{put:?}");
+    // After a stall, the router hedges and then rightly avoids the node, so the test starts over.
+    wait::until(|| {
+        let cluster = Cluster::start(3);
+        let object = ObjectKey::parse("b", "k").unwrap();
+        for node in &cluster.nodes {
+            let context = CausalContext { fastest: Some(node.id), ..CausalContext::default() };
+            let token = cluster.shared.keys.encode(&object, &context).unwrap();
+            for _ in 0..5 {
+                let put = cluster.put("/v1/kv/b/k", &[("x-atoll-context", &token)], b"v");
+                if cluster.hedges() > 0 {
+                    return false;
+                }
+                assert_eq!(put.header("x-atoll-coordinator"), Some(&*node.id.to_string()));
+            }
         }
-    }
+        true
+    });
 }
 
 #[test]
@@ -195,15 +200,14 @@ fn refusals_that_another_node_may_not_give_are_retried() {
             assert_eq!(cluster.put("/v1/kv/b/k", &[], b"v").status, 204, "{code:?}");
         }
     }
-    cluster.nodes[0].set(Mode::Refuse(ErrorCode::PreconditionFailed, Outcome::NotApplied));
-    cluster.nodes[1].set(Mode::Refuse(ErrorCode::PreconditionFailed, Outcome::NotApplied));
-    cluster.nodes[2].set(Mode::Refuse(ErrorCode::PreconditionFailed, Outcome::NotApplied));
-    let before = cluster.coordinated();
+}
+
+#[test]
+fn a_refusal_of_the_request_itself_is_not_retried() {
+    let cluster = Cluster::start(3);
+    cluster.set_all(&Mode::Refuse(ErrorCode::PreconditionFailed, Outcome::NotApplied));
     assert_eq!(cluster.put("/v1/kv/b/k", &[], b"v").status, 412);
-    assert!(
-        cluster.coordinated() - before <= 1 + cluster.hedges(),
-        "a refusal of the request itself stands"
-    );
+    assert!(cluster.coordinated() <= 1 + cluster.hedges());
 }
 
 #[test]
