@@ -39,6 +39,12 @@ def properties(name: str, factor: int, minutes: float) -> Suite:
     return Suite(name, f"{settings} nice -n 19 {CARGO_TEST} --tests -- {property_tests()}", minutes)
 
 
+def search(name: str, minutes: int) -> Suite:
+    """Runs the simulations with new seeds. The timeout leaves room for the last seed."""
+    settings = f"ATOLL_SIM_BASE={secrets.randbelow(10**9)} ATOLL_SIM_SECONDS={60 * minutes}"
+    return Suite(name, f"{settings} {SIMULATION} --ignored --nocapture", minutes + 10, is_search=True)
+
+
 def builds(suites: list[Suite]) -> list[str]:
     """The commands that build and install what these suites need, before any of them is timed."""
     commands, steps = " ".join(suite.command for suite in suites), []
@@ -72,7 +78,7 @@ NIGHTLY = [
         system("feed", 40),
         properties("properties", 4, 40),
         Suite("fuzz", f"nice -n 19 {PYTEST} -m fuzz --set=seconds=30", 30, is_search=True),
-        Suite("search", f"ATOLL_SIM_BASE={secrets.randbelow(10**9)} ATOLL_SIM_SECONDS=300 {SIMULATION} --ignored --nocapture", 15, is_search=True),
+        search("search", 5),
     ],
 ]
 
@@ -82,6 +88,7 @@ RELEASE_CHECK = [
         system("scale", 60),
         Suite("large-backups", f"{PYTEST} --bin={BIN} -m backups -k 'test_scale or test_rollback_cost' --set=objects=1000000", 90),
         Suite("all-aged-sims", f"{THREE_YEARS} aged_runs", 60),
+        search("long-search", 60),
         properties("long-properties", 20, 90),
         self_building("compose", 60),
         self_building("pods", 60),
