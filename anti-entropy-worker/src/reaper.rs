@@ -175,7 +175,7 @@ impl Reaper {
         let (stores, now) = (&self.runner.stores, self.runner.clock.wall());
         let read = vec![RecordRead { object: object.clone(), unless: None }];
         Ok(match stores.read(stores.caller().me(), read).await?.pop() {
-            Some(ReadResponse::Record(record)) => {
+            Some(ReadResponse::Record(record, _)) => {
                 Candidate::of_record(object, &record, now, self.grace)
             }
             _ => None,

@@ -25,7 +25,7 @@ use dynamo_core::versions::messages::coordinate::{
     ContentDto, Evidence, GetMessage, PutMessage, PutResponse, VersionsView,
 };
 use dynamo_core::versions::messages::replica::{
-    ReplicaOp, ReplicaResult, decode_request, encode_response,
+    RecentPuts, ReplicaOp, ReplicaResult, decode_request, encode_response,
 };
 use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 use dynamo_core::wire::frame::{decode_frame, encode_frame};

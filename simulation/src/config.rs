@@ -30,6 +30,17 @@ pub enum Workload {
     Editing,
 }
 
+/// The ways in which clocks are wrong in a run with skew.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClockErrors {
+    /// Any clock is off by up to a day.
+    Any,
+    /// Clocks differ so little that cluster time does not correct them.
+    WithinTolerance,
+    /// Only the clock of the first host is wrong, by up to a day.
+    AtFirstHost,
+}
+
 /// The settings of one run.
 #[derive(Debug, Clone)]
 pub struct SimConfig {
@@ -102,8 +113,10 @@ pub struct SimConfig {
     pub cuts: bool,
     /// One node loses records that it had flushed, or its whole disk.
     pub amnesiac: Option<usize>,
-    /// Clocks are off by up to a day, jump and drift.
+    /// Clocks are wrong, jump and drift.
     pub skew: bool,
+    /// Which clocks are wrong then, and by how much.
+    pub clock_errors: ClockErrors,
     /// Some puts have a condition.
     pub conditions: bool,
     /// Syncs that fail, of 1,000.
@@ -121,6 +134,8 @@ pub struct SimConfig {
     pub expiry: bool,
     /// Most copies that a node keeps for others.
     pub hints_max: Option<usize>,
+    /// Age at which hints expire.
+    pub hint_age_max: Option<Duration>,
     /// Longest pause of a client between two requests, in milliseconds.
     pub pause_ms: u64,
     /// Log every step, for replays.
@@ -193,6 +208,7 @@ impl SimConfig {
             cuts: rng.chance(2, 3),
             amnesiac,
             skew: rng.chance(1, 2),
+            clock_errors: ClockErrors::Any,
             conditions: rng.chance(1, 2),
             sync_fails: one_of(&mut rng, &[0, 0, 20]),
             breaks: one_of(&mut rng, &[0, 20, 200]),
@@ -202,6 +218,7 @@ impl SimConfig {
             reap: None,
             expiry: false,
             hints_max: None,
+            hint_age_max: None,
             pause_ms: 150,
             log: false,
         }
@@ -441,21 +458,6 @@ impl SimConfig {
         }
     }
 
-    /// The run of a seed in which the last write wins, quorums overlap, and clocks are wrong.
-    #[must_use]
-    pub fn last_write(seed: u64) -> Self {
-        Self {
-            r: 2,
-            w: 2,
-            strict: true,
-            reconciliation: Reconciliation::Lww,
-            durability: Durability::Fsync,
-            amnesiac: None,
-            skew: true,
-            ..Self::of(seed).settled()
-        }
-    }
-
     /// The same run with a bug.
     #[must_use]
     pub fn with(mut self, mutant: Mutant) -> Self {
@@ -473,13 +475,6 @@ impl SimConfig {
     #[must_use]
     pub fn loses_data(&self) -> bool {
         self.crashes || self.amnesiac.is_some()
-    }
-
-    /// True if a strict put must win over every strict put that was acknowledged before it began.
-    /// The quorums of writes overlap as well then.
-    #[must_use]
-    pub fn orders_its_writes(&self) -> bool {
-        self.reads_its_writes() && 2 * self.w > self.n && self.changes + self.lost_volumes == 0
     }
 
     /// True if a strict read must show every strict write that was acknowledged before it:

@@ -11,7 +11,7 @@
 //! - connections break, and their requests are resent;
 //! - disks lose data that was not flushed;
 //! - processes crash, freeze and come back;
-//! - clocks disagree.
+//! - clocks disagree, and hosts start with wrong ones.
 //!
 //! Clients read, modify and write, and record the responses. The router of each client runs the
 //! core's [`Race`](dynamo_core::requests::routing::Race), which retries and hedges with the same
@@ -60,6 +60,9 @@
 //! - reads that all replicas answer never go backwards;
 //! - strict reads show strict writes, also while the ring changes and after a lost volume.
 //!
+//! Where the last write wins, a write with a strict majority must win over all writes that were
+//! acknowledged before it began, whatever happens to the ring.
+//!
 //! One seed is one run: the same events in the same order, which the trace hash proves.
 
 #![allow(clippy::indexing_slicing, reason = "indexes of simulated nodes come from the same world")]
@@ -81,12 +84,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub use checks::history::History;
+pub use cluster::hint_expiry::EXPIRING_HINTS_MUST_COVER;
+pub use cluster::starting::STARTING_MUST_COVER;
 pub use cluster::volumes::REPLACING_MUST_COVER;
 pub use config::{SimConfig, Workload};
 pub use mutant::Mutant;
 pub use workloads::copies::COPIES_MUST_COVER;
 pub use workloads::editing::EDITING_MUST_COVER;
 pub use workloads::following::FOLLOWING_MUST_COVER;
+pub use workloads::ordering::ORDERING_MUST_COVER;
 pub use workloads::retrying::RETRYING_MUST_COVER;
 pub use workloads::sizes::LARGE_MUST_COVER;
 

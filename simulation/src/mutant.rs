@@ -20,6 +20,10 @@ pub enum Mutant {
     DropChangedHint,
     /// A hint for a former owner stays under its name until all present owners have taken it.
     HintWaitsForAllOwners,
+    /// A hint is dropped at its maximum age, although no replica may have its write.
+    ExpiresUndeliveredHint,
+    /// An expired hint is dropped as soon as one replica has its write.
+    ExpiredHintLeavesOneCopy,
     /// The coordinator answers before the hint that makes its copy count is on disk.
     ResponseBeforeHint,
     /// A last-write-wins replica keeps what arrived last instead of what was written last.
@@ -83,6 +87,8 @@ pub enum Mutant {
     LostLastWriteAcknowledged,
     /// Every host uses only its own clock.
     OwnClockOnly,
+    /// A host serves with its own clock from its start, until regular gossip corrects it.
+    TrustsOwnClockAtStart,
     /// After a failed sync a store trusts the page cache, as if its contents were on the disk.
     CacheTrustedAfterFailedSync,
     /// The names of an owner that is still copying count for a listing.
@@ -123,7 +129,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 55] = [
+    pub const ALL: [Self; 58] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -131,6 +137,8 @@ impl Mutant {
         Self::DropHintBeforeAck,
         Self::DropChangedHint,
         Self::HintWaitsForAllOwners,
+        Self::ExpiresUndeliveredHint,
+        Self::ExpiredHintLeavesOneCopy,
         Self::ResponseBeforeHint,
         Self::LastArrivalWins,
         Self::IgnoredPartition,
@@ -161,6 +169,7 @@ impl Mutant {
         Self::LossReportedOnce,
         Self::LostLastWriteAcknowledged,
         Self::OwnClockOnly,
+        Self::TrustsOwnClockAtStart,
         Self::CacheTrustedAfterFailedSync,
         Self::PendingOwnerLists,
         Self::LongestPageEnds,
@@ -198,9 +207,8 @@ impl Mutant {
             | Self::LoweredCopiesStay
             | Self::ReleasesOnAdvertisement
             | Self::ReadersAloneConfirm => SimConfig::copies(seed),
-            Self::ReapWithoutEvidence | Self::ReapForgetsCounters | Self::ShedsByOwnClock => {
-                SimConfig::reaping(seed)
-            }
+            Self::ReapForgetsCounters => SimConfig::reaping_in_one_epoch(seed),
+            Self::ReapWithoutEvidence | Self::ShedsByOwnClock => SimConfig::reaping(seed),
             Self::NewOwnerReadsEarly | Self::OtherRingsIgnored => SimConfig::strict(seed),
             Self::LostLastWriteAcknowledged => SimConfig::last_write(seed),
             Self::LossReportedOnce => {
@@ -223,6 +231,10 @@ impl Mutant {
             Self::TouchWithNewStamp => SimConfig::sessions(seed),
             Self::ReplacesUnconfirmed => SimConfig::replacing(seed),
             Self::HintWaitsForAllOwners => SimConfig::rebuilding(seed),
+            Self::ExpiresUndeliveredHint | Self::ExpiredHintLeavesOneCopy => {
+                SimConfig { amnesiac: None, ..SimConfig::expiring_hints(seed) }
+            }
+            Self::TrustsOwnClockAtStart => SimConfig::starting(seed),
             Self::LeavesUnreserved => {
                 SimConfig { nodes: 4, changes: 12, amnesiac: None, ..SimConfig::of(seed).settled() }
             }

@@ -1,41 +1,167 @@
-//! Steps that random runs take too rarely, in a fixed order.
+//! Steps that random runs take too rarely, in a fixed order. A script panics if it does not reach
+//! one of its steps, or if a check finds a violation.
 
+use std::time::Duration;
+
+use dynamo_core::id::PutId;
+use dynamo_core::limits::{CLOCK_ACTORS_THRESHOLD, CLOCK_TRUNCATE_AGE_MS};
+use dynamo_core::membership::registers::StagedChange;
 use dynamo_core::params::Durability;
-use dynamo_core::repair::merkle::exchange::{ReadResponse, RecordRead};
-use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::command::{Action, PutCommand};
+use dynamo_core::versions::apply::put::Minted;
 
-use crate::cluster::founding::object;
-use crate::cluster::work::{Work, WorkResponse};
-use crate::cluster::world::World;
+use crate::cluster::network::{ClientOp, Request};
+use crate::cluster::node::{Purpose, Requester};
+use crate::cluster::store::Key;
+use crate::cluster::world::{World, id_of, index_of};
 use crate::config::SimConfig;
 use crate::values::{context_of, put};
 
-/// Two nodes apply one put, and the first replaces it. A third gets that record by anti-entropy.
-/// Returns the numbers of siblings at the first and the third after the duplicate has arrived.
+const KEY: Key = 0;
+
+const REAP_GRACE: Option<Duration> = Some(Duration::from_secs(7));
+
+/// Virtual time within which each step of a script must be reached.
+const STEP_MAX: Duration = Duration::from_secs(60);
+
+impl World {
+    /// A cluster whose founders have started.
+    fn started(config: SimConfig) -> Self {
+        let mut world = Self::new(SimConfig { clients: 1, requests: 0, ..config });
+        world.start_all();
+        world.run_until("the founders start", |world| {
+            (0..world.config.nodes).all(|at| !world.is_starting(at))
+        });
+        world
+    }
+
+    fn run_until_covered(&mut self, what: &str) {
+        self.run_until(what, |world| world.coverage.contains_key(what));
+    }
+
+    fn has_key(&self, at: usize) -> bool {
+        !self.nodes[at].store.peek(KEY).is_empty()
+    }
+
+    fn isolate(&mut self, at: usize) {
+        for other in 0..self.nodes.len() {
+            self.network.cut(at, other);
+            self.network.cut(other, at);
+        }
+    }
+
+    fn run_until(&mut self, what: &str, is_reached: impl Fn(&Self) -> bool) {
+        let end = self.now.plus(STEP_MAX);
+        while !is_reached(self) {
+            assert!(self.now < end && self.step(), "not reached: {what}");
+        }
+        assert_eq!(self.violation, None);
+    }
+
+    /// Applies a write that replaces the versions at one node. Its messages to the others are lost.
+    fn write_alone(&mut self, at: usize, command: PutCommand) -> Minted {
+        let context = Some(context_of(&self.nodes[at].store.peek(KEY)));
+        self.coordinate(at, KEY, &PutCommand { context, ..command })
+            .expect("a healthy node takes a write")
+            .0
+    }
+
+    fn put_alone(&mut self, at: usize, id: u128) -> Minted {
+        self.write_alone(at, put(id, None))
+    }
+
+    fn delete_alone(&mut self, at: usize, id: u128) -> Minted {
+        self.write_alone(at, PutCommand::new(PutId(id), Action::Delete))
+    }
+}
+
+/// Moves a partition. After its pages are copied, two nodes apply the same put, and one of them
+/// replaces it. The new owner gets that record from the comparison that completes the transfer.
+/// Returns its number of siblings after the duplicate has arrived too.
 ///
 /// # Panics
-/// If a healthy node refuses a step.
+/// If the partition does not move.
 #[must_use]
-pub fn duplicate_after_anti_entropy() -> [usize; 2] {
-    let (key, config) = (0, SimConfig { nodes: 3, clients: 0, ..SimConfig::calm(0) });
-    let mut world = World::new(config);
-    world.start_all();
-    while !world.nodes.iter().all(|node| node.accepts(key)) {
-        assert!(world.step(), "the founders start");
-    }
-    let mut apply = |at, command: PutCommand| world.coordinate(at, key, &command).expect("a put").0;
-    let [first, duplicate] = [0, 1].map(|at| apply(at, put(1, None)));
-    apply(0, put(2, Some(context_of(&first.record))));
+pub fn duplicate_after_transfer() -> usize {
+    let config = SimConfig { nodes: 4, candidates: 1, ..SimConfig::calm(0) };
+    let outsider = config.nodes;
+    let mut world = World::started(config);
+    let owners = world.owners(KEY);
+    let new_owner = index_of(world.sets(0, KEY).fallbacks[0]);
+    world.put_alone(owners[0], 1);
+    world.run_until("all owners have the key", |world| owners.iter().all(|at| world.has_key(*at)));
 
-    let read = RecordRead { object: object(key).clone(), unless: None };
-    let (WorkResponse::Records(mut found), _) = world.do_work(0, Work::Records(vec![read])) else {
-        panic!("a founder serves records");
-    };
-    let Some(ReadResponse::Record(record)) = found.pop() else { panic!("it has the record") };
-    let (records, ring) = (vec![(object(key).clone(), record)], world.nodes[0].agent.version());
-    world.do_work(2, Work::Merge { records, ring });
-    [0, 2].map(|at| {
-        world.merge(at, key, &duplicate.delta, Durability::Fsync);
-        world.nodes[at].store.peek(key).sibling_count()
-    })
+    world.commit(owners[0], StagedChange::Leave { node: id_of(owners[0]) });
+    world.run_until("the page is copied", |world| world.has_key(new_owner));
+    assert!(!world.nodes[new_owner].confirms(KEY), "the transfer is still running");
+    let duplicate = world.put_alone(outsider, 2);
+    world.put_alone(owners[0], 2);
+    let replacement = world.put_alone(owners[0], 3);
+
+    world.run_until("the partition has moved", |world| world.nodes[new_owner].confirms(KEY));
+    assert_eq!(world.nodes[new_owner].store.peek(KEY), replacement.record);
+    world.merge(new_owner, KEY, &duplicate.delta, Durability::Fsync);
+    world.nodes[new_owner].store.peek(KEY).sibling_count()
+}
+
+/// An isolated replica is force-removed, and the others delete and reap its value. It then returns
+/// and repairs one of them. Returns true if the value is back.
+#[must_use]
+pub fn repair_by_force_removed_node() -> bool {
+    let mut world = World::started(SimConfig { nodes: 4, reap: REAP_GRACE, ..SimConfig::calm(0) });
+    let owners = world.owners(KEY);
+    let removed = owners[2];
+    let value = world.put_alone(owners[0], 1).record;
+    world.run_until("all owners have the key", |world| owners.iter().all(|at| world.has_key(*at)));
+    world.isolate(removed);
+    world.commit(
+        owners[0],
+        StagedChange::ForceRemove { node: id_of(removed), accept_data_loss: false },
+    );
+    world.delete_alone(owners[0], 2);
+    world.run_until_covered("dead record reaped everywhere");
+
+    world.network.join();
+    let repair = world.copy_request(removed, KEY, value);
+    world.call(removed, id_of(owners[0]), Request::Merge(repair), Purpose::Repair);
+    world.run_until_covered("force-removed node refused");
+    world.run_until("its calls end", |world| world.nodes[removed].calls.is_empty());
+    world.has_key(owners[0])
+}
+
+/// An isolated fallback has a tombstone, and a duplicate of the deleted put. The owners have a newer
+/// value. A read at the fallback must fail, instead of reporting the key as deleted.
+pub fn read_of_superseded_duplicate() {
+    let mut world =
+        World::started(SimConfig { nodes: 4, r: 1, strict: false, ..SimConfig::calm(0) });
+    let owners = world.owners(KEY);
+    let fallback = index_of(world.sets(0, KEY).fallbacks[0]);
+    world.isolate(fallback);
+    let duplicate = world.put_alone(owners[1], 1);
+    let first = world.put_alone(owners[0], 1);
+    let delete = world.delete_alone(owners[0], 2);
+    world.put_alone(owners[0], 3);
+    for hint in [first, delete, duplicate] {
+        world.remember(fallback, KEY, &hint.delta, &[]);
+        world.keep_copy(fallback, id_of(owners[2]), KEY, &hint.delta, Durability::Fsync);
+    }
+    world.run_until("it finds the owners down", |world| {
+        owners.iter().all(|owner| !world.nodes[fallback].view.reachable(id_of(*owner)))
+    });
+    let asker = Requester { client: world.nodes.len(), request: 0 };
+    world.serve_ask(fallback, asker, ClientOp::Get { key: KEY });
+    world.run_until_covered("superseded duplicate on a fallback confirmed no absence");
+}
+
+/// A key is written in many epochs, and all clocks jump ahead. Its vector clock must be truncated.
+pub fn truncation_after_clock_jump() {
+    let mut world = World::started(SimConfig { nodes: 3, reap: REAP_GRACE, ..SimConfig::calm(0) });
+    for id in 0..=CLOCK_ACTORS_THRESHOLD {
+        world.put_alone(0, id as u128);
+        world.end_epoch(0, 0, "epoch ended: unclean start");
+    }
+    for node in &mut world.nodes {
+        node.clock.advance(2 * CLOCK_TRUNCATE_AGE_MS);
+    }
+    world.run_until_covered("clock truncated");
 }

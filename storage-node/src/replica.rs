@@ -12,7 +12,7 @@ use dynamo_core::ring::RingVersion;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::crdt::downgrade::in_first_format;
 use dynamo_core::versions::crdt::visible::read_context;
-use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult};
+use dynamo_core::versions::messages::replica::{RecentPuts, ReplicaOp, ReplicaResult};
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
 use service_kit::http::error::ErrorCode;
@@ -270,8 +270,13 @@ impl Node {
                 return ReplicaResult::Same { holds };
             }
         };
+        let puts = if terms.stored_only {
+            RecentPuts(self.store.superseded_puts(object, &record))
+        } else {
+            RecentPuts::default()
+        };
         if !wanted.token {
-            return ReplicaResult::Record { record, token: None, applied, holds };
+            return ReplicaResult::Record { record, token: None, applied, puts, holds };
         }
         let context = read_context(&record, Some(self.me)).unwrap_or_default();
         let (token, record) = if !terms.reads_second_crdt && record.needs_finalized_upgrade() {
@@ -280,7 +285,7 @@ impl Node {
             (self.token(object, &context), record)
         };
         match token {
-            Ok(token) => ReplicaResult::Record { record, token: Some(token), applied, holds },
+            Ok(token) => ReplicaResult::Record { record, token: Some(token), applied, puts, holds },
             Err(error) => {
                 tracing::warn!(%error, "failed to create a context token");
                 refused(ErrorCode::Internal)

@@ -6,7 +6,6 @@ use dynamo_core::id::NodeId;
 use dynamo_core::repair::merkle::exchange::{
     Exchange, ExchangeCounts, ExchangeEffect, ExchangeEvent, ExchangePlan, ExchangeResult, Side,
 };
-use dynamo_core::versions::messages::replica::PutsByKey;
 use service_kit::time::Clock;
 use tokio::task::JoinSet;
 
@@ -92,8 +91,8 @@ impl Runner {
                 let answer = stores.read(node(side), reads).await;
                 (side, answer.map(|answers| ExchangeEvent::Records { side, answers }))
             }
-            ExchangeEffect::Merge { side, records } => {
-                let answer = stores.merge(node(side), records, &PutsByKey::new()).await;
+            ExchangeEffect::Merge { side, records, puts } => {
+                let answer = stores.merge(node(side), records, &puts).await;
                 (side, answer.map(|answers| ExchangeEvent::Merged { side, answers }))
             }
             ExchangeEffect::Wait { until } => {

@@ -135,7 +135,7 @@ impl Stores {
             return Err(CallError::TooLarge);
         }
         let answer = |result| match result {
-            ReplicaResult::Record { record, .. } => ReadResponse::Record(record),
+            ReplicaResult::Record { record, puts, .. } => ReadResponse::Record(record, puts),
             ReplicaResult::Same { .. } => ReadResponse::Same,
             ReplicaResult::Absent { .. } => ReadResponse::Absent,
             ReplicaResult::Merged { .. } | ReplicaResult::Refused { .. } => ReadResponse::Refused,

@@ -217,7 +217,7 @@ async fn deliver_at_once(
         // A record that is gone was removed in all regions, or has moved to a node that compares it.
         let is_gone = found == ReadResponse::Absent;
         answers.push(if is_gone { MergeResponse::Merged } else { MergeResponse::Refused });
-        if let ReadResponse::Record(record) = found {
+        if let ReadResponse::Record(record, _) = found {
             places.push(place);
             records.push((object.clone(), record));
         }

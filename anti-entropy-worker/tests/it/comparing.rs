@@ -1,5 +1,9 @@
 //! Replicas that differ become equal without a client. After that no more data is sent.
 
+use dynamo_core::id::PutId;
+use dynamo_core::versions::idempotency::cache::AppliedPut;
+use dynamo_core::versions::messages::replica::RecentPuts;
+
 use crate::scene::{Scene, node, object, until, value};
 
 const OBJECTS: usize = 60;
@@ -95,4 +99,18 @@ async fn the_worker_waits_for_an_overloaded_store() {
     assert!(worker.metric("atoll_worker_overloaded_total", "") >= 3.0);
     assert_eq!(worker.metric("atoll_anti_entropy_rounds_total", "failed"), 0.0);
     worker.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repairs_carry_superseded_puts_in_both_directions() {
+    let scene = Scene::new(2, 2).await;
+    for id in [1, 2] {
+        let puts = RecentPuts(vec![(PutId(id as u128), AppliedPut::nothing_to_delete())]);
+        scene.store(id).merge(&object(id), &value(id));
+        scene.store(id).content().puts.insert(object(id), puts);
+    }
+    let worker = scene.start(1).await.unwrap();
+    until("both are equal", || scene.are_equal(&[1, 2])).await;
+    worker.stop().await.unwrap();
+    assert_eq!(scene.store(1).content().puts, scene.store(2).content().puts);
 }

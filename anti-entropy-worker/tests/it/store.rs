@@ -27,7 +27,7 @@ use dynamo_core::repair::messages::tree::{
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::messages::replica::{
-    ReplicaOp, ReplicaResult, decode_request, encode_response,
+    PutsByKey, RecentPuts, ReplicaOp, ReplicaResult, decode_request, encode_response,
 };
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
@@ -49,6 +49,8 @@ const PAGE_RECORDS: usize = 5;
 pub(crate) struct Content {
     pub(crate) id: StoreId,
     pub(crate) records: BTreeMap<Vec<u8>, (ObjectKey, Record)>,
+    /// The superseded puts that the store remembers.
+    pub(crate) puts: PutsByKey,
     pub(crate) held: BTreeMap<PartitionId, u8>,
     pub(crate) leftover: BTreeMap<PartitionId, bool>,
     pub(crate) hints: Vec<ObjectKey>,
@@ -77,6 +79,7 @@ impl Store {
         let content = Content {
             id: StoreId(node.0),
             records: BTreeMap::new(),
+            puts: PutsByKey::new(),
             held: all.collect(),
             leftover: BTreeMap::new(),
             hints: Vec::new(),
@@ -170,7 +173,8 @@ impl Store {
         let mut results = Vec::new();
         for op in decode_request(message).unwrap() {
             results.push(match op {
-                ReplicaOp::Merge { object, record, .. } => {
+                ReplicaOp::Merge { object, record, puts, .. } => {
+                    self.content().puts.insert(object.clone(), RecentPuts(puts));
                     self.merge(&object, &record);
                     ReplicaResult::Merged { later: None }
                 }
@@ -186,6 +190,7 @@ impl Store {
                             record: own.clone(),
                             token: None,
                             applied: None,
+                            puts: content.puts.get(&object).cloned().unwrap_or_default(),
                         },
                     }
                 }

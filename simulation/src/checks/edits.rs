@@ -117,9 +117,13 @@ pub fn check_edits(history: &History, promises: Promises) -> Result<Findings, St
                 gone.chain(check_added_stay(&writes, &kept, role, promises.rule)).collect()
             }
         };
+        let by_clock = history
+            .served_with_wrong_clock
+            .contains(key)
+            .then_some(KnownIssue::WrongExpiryAfterStart);
         for (issue, what) in violations {
             let what = format!("{what}; key {key} is {value:?}");
-            let Some(issue) = issue else { return Err(what) };
+            let Some(issue) = issue.or(by_clock) else { return Err(what) };
             findings.entry(issue).or_insert(what);
         }
     }

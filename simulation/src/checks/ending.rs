@@ -136,6 +136,7 @@ impl World {
             let node = &self.nodes[*index];
             let at_rest = node.store.unflushed() == 0
                 && !node.store.is_damaged()
+                && !self.is_starting(*index)
                 && node.gets.is_empty()
                 && node.puts.is_empty()
                 && node.writes.is_empty();

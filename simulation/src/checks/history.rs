@@ -39,12 +39,11 @@ pub struct PutEntry {
     /// True if a process that remembered it has ended. If another coordinator made a version of it,
     /// that version may stand beside the one that superseded the first.
     pub forgotten: bool,
-    /// True if a new replica received a record that supersedes it, but not its id.
-    pub missed_in_transfer: bool,
     /// Number of its attempts that have reached a coordinator, including resent messages.
     pub attempts: u32,
     /// True if a node knew its version as superseded before it ended, and could not tell if an
     /// earlier write had won: the node got that from another node's record, or has restarted since.
+    /// Never true with an idempotency key, because such a put reads first.
     pub is_loss_hidden: bool,
     /// Time when a coordinator last made a version of it.
     pub last_minted: Mono,
@@ -73,7 +72,6 @@ impl PutEntry {
             expires: false,
             minted: 0,
             forgotten: false,
-            missed_in_transfer: false,
             attempts: 0,
             is_loss_hidden: false,
             last_minted: Mono(0),
@@ -117,6 +115,9 @@ pub struct History {
     pub edits: BTreeMap<PutId, Edit>,
     /// In such a run: the value of each key after everything has healed.
     pub values: BTreeMap<Key, Option<String>>,
+    /// The keys that a host has coordinated as the last resort, with a wrong clock that it had been
+    /// unable to compare.
+    pub served_with_wrong_clock: BTreeSet<Key>,
     /// True if deleted and expired records are removed after a while.
     pub reaps: bool,
     /// Reads that went backwards for one client, and the number of reads that were compared.

@@ -98,31 +98,35 @@ pub fn check_last_write_survives(history: &History, lossless: bool) -> Result<()
     Ok(())
 }
 
-/// Checks the order of last-write-wins writes, whatever the clocks show. The remaining write must
-/// not have been acknowledged before another acknowledged write began.
+/// Checks the order of last-write-wins writes, whatever the clocks show. No acknowledged write may
+/// lose against one that was acknowledged before it began. That applies to the write that remains in
+/// the end, and to the winner at the time of each acknowledgement, which a later write may hide.
 ///
 /// # Errors
 /// A write that lost against an earlier one.
 pub fn check_last_write_is_last(history: &History) -> Result<Findings, String> {
     let mut findings = Findings::new();
-    for key in history.last.keys() {
-        for winner in last(history, *key) {
-            let Some(won) = history.puts.get(&winner).filter(|put| put.end == Some(PutEnd::Ok))
-            else {
-                continue;
+    for (id, lost) in history.promised() {
+        let key = lost.key;
+        let winner_then = history
+            .puts
+            .iter()
+            .filter(|(_, put)| put.key == key && put.began <= lost.ended)
+            .max_by_key(|(_, put)| (put.stamps.1, put.ended))
+            .map(|(winner, _)| *winner);
+        for winner in last(history, key).into_iter().chain(winner_then) {
+            let is_earlier =
+                |put: &&PutEntry| put.end == Some(PutEnd::Ok) && put.ended < lost.began;
+            let Some(won) = history.puts.get(&winner).filter(is_earlier) else { continue };
+            let what = format!("put {id} of key {key} lost against {winner}, an earlier one");
+            let issue = if won.attempts > 1 && won.minted > 1 {
+                KnownIssue::RetryAppliedTwice
+            } else if lost.is_loss_hidden {
+                KnownIssue::RetriedWriteLoses
+            } else {
+                return Err(what);
             };
-            let is_later = |put: &PutEntry| put.key == *key && won.ended < put.began;
-            for (id, lost) in history.promised().filter(|(_, put)| is_later(put)) {
-                let what = format!("put {id} of key {key} lost against {winner}, an earlier one");
-                let issue = if won.attempts > 1 && won.minted > 1 {
-                    KnownIssue::RetryAppliedTwice
-                } else if lost.is_loss_hidden {
-                    KnownIssue::RetriedWriteLoses
-                } else {
-                    return Err(what);
-                };
-                findings.entry(issue).or_insert(what);
-            }
+            findings.entry(issue).or_insert(what);
         }
     }
     Ok(findings)
@@ -160,12 +164,10 @@ pub fn check_superseded_gone(history: &History) -> Result<Findings, String> {
                 format!("resurrected version: {back} is back, although put {id} superseded it");
             // The first attempt of a delete may have found nothing, and so made no version.
             let is_second = |back: &PutEntry| back.minted > 1 || back.last_minted > back.ended;
-            let issue = match history.puts.get(back).filter(|back| is_second(back)) {
-                Some(back) if back.forgotten => KnownIssue::ReplacedValueReturns,
-                Some(back) if back.missed_in_transfer => KnownIssue::NewReplicaKeepsDuplicate,
-                _ => return Err(what),
-            };
-            findings.entry(issue).or_insert(what);
+            if !history.puts.get(back).is_some_and(|back| is_second(back) && back.forgotten) {
+                return Err(what);
+            }
+            findings.entry(KnownIssue::ReplacedValueReturns).or_insert(what);
         }
     }
     Ok(findings)

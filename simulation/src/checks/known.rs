@@ -48,8 +48,6 @@ known_issues! {
     RetryAppliedTwice = "retry-applied-twice",
     /// The second version of a retried put outlives the write that replaced the put.
     ReplacedValueReturns = "replaced-value-returns",
-    /// The same on a new replica, which has received the replacing write by anti-entropy.
-    NewReplicaKeepsDuplicate = "new-replica-keeps-duplicate",
     /// An increment that two coordinators took counts twice.
     IncrementCountsTwice = "increment-counts-twice",
     /// The second attempt of a change outlives the removal that saw the change.
@@ -68,7 +66,7 @@ known_issues! {
     ConversionUndoesDelete = "conversion-undoes-delete",
     /// A Redis change replaces a shorter expiry, or none, with the bucket's TTL.
     BucketTtlReplacesExpire = "bucket-ttl-replaces-expire",
-    /// A host uses its wrong clock until it has compared enough clocks.
+    /// A host that starts without its peers uses its wrong clock where no other host can coordinate.
     WrongExpiryAfterStart = "wrong-expiry-after-start",
     /// An old snapshot passes its check at a peer that knows of no removed tombstones.
     SnapshotServesDeletedValues = "snapshot-serves-deleted-values",

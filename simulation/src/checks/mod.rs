@@ -7,9 +7,11 @@
 //! | `liveness` | every membership change completes once faults stop |
 //! | `ending` | the quiet period, and the comparison of all replicas |
 //! | [`history`], [`invariants`], [`edits`] | the operations as clients saw them, and their checks |
+//! | `cases` | the situations that regression seeds must reach |
 //! | [`known`] | the violations that are expected until they are fixed |
 
 pub mod audit;
+mod cases;
 pub mod edits;
 pub(crate) mod ending;
 pub mod history;

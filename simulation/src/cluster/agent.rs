@@ -76,6 +76,11 @@ impl Agent {
         self.view.as_ref().map(|view| view.version()).unwrap_or_default()
     }
 
+    /// True if none of its rounds is running.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.rounds.is_empty()
+    }
+
     pub(crate) fn stop(&mut self) {
         self.gossip = Gossip::new();
         self.reservation = Reservation::default();
@@ -107,12 +112,13 @@ impl World {
         let interval = u64::try_from(self.config.gossip.as_micros()).unwrap_or(u64::MAX);
         let first = Duration::from_micros(self.rng.below(interval));
         self.after(first, Event::GossipTick { node: at, generation });
+        self.greet(at);
     }
 
     pub(crate) fn gossip_tick(&mut self, at: usize) {
         let now = self.now;
         self.note_agreement();
-        self.follow_time(at);
+        self.review_status(at);
         self.try_replacement(at);
         if let Some(delta) = self.nodes[at].agent.membership.refresh(now) {
             self.learn(at, delta);
@@ -129,7 +135,7 @@ impl World {
         self.after(pause, Event::GossipTick { node: at, generation });
     }
 
-    fn gossip_event(&mut self, at: usize, event: GossipEvent) {
+    pub(crate) fn gossip_event(&mut self, at: usize, event: GossipEvent) {
         let now = self.now;
         let agent = &mut self.nodes[at].agent;
         let effects = agent.gossip.on_event(&agent.membership, event, now, &mut self.rng);
@@ -149,7 +155,8 @@ impl World {
                     }
                 }
                 GossipEffect::Accept(judged) => self.accept(at, judged),
-                GossipEffect::HostFound | GossipEffect::Done { .. } => {}
+                GossipEffect::Done { .. } => self.nodes[at].status.agent.on_round_done(),
+                GossipEffect::HostFound => {}
             }
         }
     }
@@ -195,6 +202,7 @@ impl World {
             None => GossipEvent::Failed { round },
         };
         self.gossip_event(at, event);
+        self.review_status(at);
     }
 
     pub(crate) fn gossip_timed_out(&mut self, at: usize, round: RoundId, number: u64) {

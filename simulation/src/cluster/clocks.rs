@@ -5,7 +5,7 @@
 //! clocks ([`ClusterTime`]), as the real ones do.
 
 use crate::cluster::world::{WALL_START_MS, World};
-use crate::config::SimConfig;
+use crate::config::{ClockErrors, SimConfig};
 use crate::mutant::Mutant;
 use dynamo_core::cluster_time::{ClusterTime, Reading};
 use dynamo_core::entropy::{Entropy, SplitMix};
@@ -25,13 +25,13 @@ pub(crate) struct HostClock {
     off_ms: u64,
     /// Millionths by which the clock is too fast, plus [`DRIFT_MAX`].
     drift: u64,
-    others: ClusterTime,
+    pub(crate) others: ClusterTime,
     /// Milliseconds by which the time of the processes leads that of the simulation.
     lead_ms: u64,
 }
 
 impl HostClock {
-    pub(crate) fn new(config: &SimConfig, rng: &mut SplitMix) -> Self {
+    pub(crate) fn new(host: usize, config: &SimConfig, rng: &mut SplitMix) -> Self {
         let mut clock = Self {
             off_ms: DAY_MS,
             drift: DRIFT_MAX,
@@ -39,7 +39,7 @@ impl HostClock {
             lead_ms: WALL_START_MS + DAY_MS,
         };
         if config.skew {
-            clock.set(rng);
+            clock.set(host, config.clock_errors, rng);
             clock.drift = rng.below(2 * DRIFT_MAX);
         }
         clock.restart(Mono(0));
@@ -47,12 +47,19 @@ impl HostClock {
     }
 
     /// Sets the clock to a time that may be wrong.
-    fn set(&mut self, rng: &mut SplitMix) {
+    fn set(&mut self, host: usize, errors: ClockErrors, rng: &mut SplitMix) {
         self.off_ms = match rng.below(3) {
+            _ if errors == ClockErrors::WithinTolerance => DAY_MS + rng.below(CLOCK_TOLERANCE_MS),
+            _ if errors == ClockErrors::AtFirstHost && host > 0 => DAY_MS,
+            _ if errors == ClockErrors::AtFirstHost => rng.below(2 * DAY_MS),
             0 => DAY_MS,
             1 => DAY_MS - 60_000 + rng.below(120_000),
             _ => rng.below(2 * DAY_MS),
         };
+    }
+
+    pub(crate) fn advance(&mut self, ms: u64) {
+        self.off_ms += ms;
     }
 
     fn shown(&self, now: Mono) -> WallMs {
@@ -73,6 +80,11 @@ impl HostClock {
 }
 
 impl World {
+    /// The time on a correct clock.
+    pub(crate) fn true_time(&self) -> WallMs {
+        WallMs(WALL_START_MS + DAY_MS + self.now.0 / 1_000)
+    }
+
     /// The time that the processes of a node use.
     pub(crate) fn wall(&self, node: usize) -> WallMs {
         self.wall_at(node, self.now)
@@ -100,11 +112,8 @@ impl World {
         let peers = self.nodes[at].agent.membership.peers();
         let clock = &mut self.nodes[at].clock;
         let own = clock.shown(now);
-        let time = if self.config.mutant == Some(Mutant::OwnClockOnly) {
-            own
-        } else {
-            clock.others.compare(&peers, own, now).time
-        };
+        let compared = clock.others.compare(&peers, own, now).time;
+        let time = if self.config.is(Mutant::OwnClockOnly) { own } else { compared };
         clock.follow(time, now);
         if self.wall(at).0.abs_diff(before.0) > CLOCK_TOLERANCE_MS {
             self.covered("time of a host set");
@@ -116,13 +125,13 @@ impl World {
         if !self.config.skew {
             return;
         }
-        if self.rng.chance(1, 4) {
+        if self.config.clock_errors == ClockErrors::Any && self.rng.chance(1, 4) {
             self.covered("all clocks jumped");
             let off = self.rng.below(2 * DAY_MS);
             self.nodes.iter_mut().for_each(|node| node.clock.off_ms = off);
         } else {
             self.covered("a clock jumped");
-            self.nodes[at].clock.set(&mut self.rng);
+            self.nodes[at].clock.set(at, self.config.clock_errors, &mut self.rng);
         }
     }
 }

@@ -109,7 +109,9 @@ impl World {
                     (side, Work::Keys { class, leaves, after })
                 }
                 ExchangeEffect::ReadRecords { side, reads } => (side, Work::Records(reads)),
-                ExchangeEffect::Merge { side, records } => (side, Work::Merge { records, ring }),
+                ExchangeEffect::Merge { side, records, puts } => {
+                    (side, Work::Merge { records, puts, ring })
+                }
                 ExchangeEffect::Wait { until } => {
                     let generation = self.nodes[at].generation;
                     let timer = Event::ExchangeTimer { node: at, generation, exchange: id };
@@ -184,6 +186,9 @@ impl World {
             // A node that has nothing of the partition any more has released it since.
             let has_let_go = !self.nodes[other].accepts(*key);
             let is_delivered = *is_hint && !self.nodes[source].store.peek(*key).contains(record);
+            if is_delivered {
+                self.covered("hinted copy left during a comparison");
+            }
             if has_crashed || has_let_go || is_delivered || self.may_be_reaped(other, record) {
                 continue;
             }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::cluster::founding::object;
-use crate::cluster::network::{Answer, Merge, Request};
+use crate::cluster::network::{Answer, Request};
 use crate::cluster::node::{AfterCommit, GetRun, Purpose, PutRun, Requester};
 use crate::cluster::serve::shown;
 use crate::cluster::store::{Key, Ticket};
@@ -12,7 +12,7 @@ use crate::cluster::world::{Event, World};
 use crate::cluster::writing::Terms;
 use crate::mutant::Mutant;
 use crate::workloads::sizes::weightless;
-use dynamo_core::id::{NodeId, PutId};
+use dynamo_core::id::PutId;
 use dynamo_core::params::Durability;
 use dynamo_core::requests::quorum::{
     GetEffect, GetEvent, GetFailure, GetFailureKind, GetOp, GetOutcome, GetPlan, LocalFailure,
@@ -137,6 +137,7 @@ impl World {
                     let outcome = match outcome.settled(rules, puts, self.wall(at)) {
                         Ok(outcome) => outcome,
                         Err(failure) => {
+                            self.covered("superseded duplicate on a fallback confirmed no absence");
                             effects.push_front(GetEffect::Fail(failure));
                             continue;
                         }
@@ -166,7 +167,7 @@ impl World {
                     if node == me {
                         self.merge(at, key, &record, Durability::Fsync);
                     } else {
-                        let merge = self.merge_request(at, key, record, None, Durability::Fsync);
+                        let merge = self.copy_request(at, key, record);
                         self.call(at, node, Request::Merge(merge), Purpose::Repair);
                     }
                 }
@@ -282,8 +283,10 @@ impl Epochs for EpochsOf<'_> {
 /// Puts.
 impl World {
     pub(crate) fn start_put(&mut self, at: usize, write: u64, terms: Terms, command: PutCommand) {
-        let (node, Terms { key, stand_in, deadline, .. }) = (&self.nodes[at], terms);
-        let (n, _, w) = self.quorums(node.agent.view.as_deref(), key);
+        let Terms { key, stand_in, deadline, .. } = terms;
+        let (n, _, w) = self.quorums(self.nodes[at].agent.view.as_deref(), key);
+        self.note_put_case(at, key, w);
+        let node = &self.nodes[at];
         let plan = PutPlan {
             me: node.id,
             n,
@@ -371,9 +374,7 @@ impl World {
                     };
                     let record = minted.delta.clone();
                     let mut merge = self.merge_request(at, key, record, hint_for, durability);
-                    if !self.config.is(Mutant::EmptyDeleteForgotten) {
-                        merge.puts = minted.forwarded_ids(run.command.put_id);
-                    }
+                    merge.puts = self.forwarded_ids(at, &run, hint_for.unwrap_or(node));
                     self.call(at, node, Request::Merge(merge), Purpose::Put(id));
                 }
                 PutEffect::KeepHint { .. }
@@ -450,6 +451,10 @@ impl World {
         }
         if local.is_empty() && self.reaped.contains_key(&key) {
             self.covered("put made anew after the reap");
+        } else if !self.reaped.contains_key(&key)
+            && minted.dot.counter > local.clock().highest(minted.dot.actor) + 1
+        {
+            self.covered("first dot follows the reaped counters of another key");
         }
         let context = command.context.as_ref();
         let noted = self.audit.minted(key, command.put_id, &minted, &local, context);
@@ -475,19 +480,5 @@ impl World {
         if entry.minted > 1 {
             self.covered("retry made a second version");
         }
-    }
-
-    /// The request that sends a record to another replica.
-    pub(crate) fn merge_request(
-        &self,
-        at: usize,
-        key: Key,
-        record: Record,
-        hint_for: Option<NodeId>,
-        durability: Durability,
-    ) -> Merge {
-        let (puts, ring) = (Vec::new(), self.nodes[at].agent.version());
-        let buckets_changed = self.nodes[at].agent.view.as_ref().and_then(|v| v.buckets_changed());
-        Merge { key, record, hint_for, durability, puts, ring, buckets_changed }
     }
 }

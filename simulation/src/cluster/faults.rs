@@ -70,6 +70,9 @@ impl World {
         if self.config.blackouts && self.rng.chance(1, 2) {
             return self.power_loss();
         }
+        if self.config.has_one_wrong_clock() && self.rng.chance(1, 4) {
+            return self.restart_with_wrong_clock();
+        }
         if self.config.full_disks && self.rng.chance(1, 2) {
             self.nodes[node].full_until =
                 self.now.plus(Duration::from_millis(self.rng.below(4_000)));
@@ -142,6 +145,7 @@ impl World {
         if !clean {
             self.covered("epoch ended: unclean start");
         }
+        self.note_clock_at_start(at);
         self.start_ticking(at);
         self.restart_agent(at);
         for peer in (0..self.nodes.len()).filter(|peer| *peer != at) {

@@ -66,7 +66,9 @@ impl World {
             }
         }
         let until = WallMs(now.wall.0 - SHED_DELAY.as_millis() as u64);
-        let has_timers = self.config.expiry && !self.config.is(Mutant::ExpiryMovesNoRow);
+        let has_timers = self.config.expiry
+            && self.has_cluster_time(at)
+            && !self.config.is(Mutant::ExpiryMovesNoRow);
         for (object, record) in store.records().filter(|_| has_timers) {
             table
                 .of_mut(object.bucket())

@@ -45,6 +45,10 @@ impl World {
                 };
                 if is_safe {
                     self.audit.stored(*key, record);
+                } else if target.is_some() {
+                    self.covered("hint flushed for a disk that loses data");
+                } else {
+                    self.covered("stray copy flushed");
                 }
             }
         }

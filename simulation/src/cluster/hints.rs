@@ -2,7 +2,6 @@
 //! owners.
 
 use crate::checks::audit::Audit;
-use crate::cluster::founding::object;
 use crate::cluster::network::Request;
 use crate::cluster::node::{Delivery, HintDelivery, Node, Purpose};
 use crate::cluster::store::{Hint, Key};
@@ -80,9 +79,7 @@ impl World {
             delivery.insert(key, out);
         }
         for node in others {
-            let mut merge = self.merge_request(at, key, record.clone(), None, Durability::Fsync);
-            let puts = self.nodes[at].memory.of(object(key).position());
-            merge.puts = puts.superseded(&record);
+            let merge = self.copy_request(at, key, record.clone());
             self.call(at, node, Request::Merge(merge), Purpose::Hint { owed, key });
         }
     }
@@ -169,7 +166,7 @@ impl World {
 
     /// Removes an own record that does not belong here and was kept only for a hint. If it stayed,
     /// the owners could never remove theirs. A record that has changed since the delivery stays.
-    fn clear_away(&mut self, at: usize, key: Key, sent: RecordDigest) {
+    pub(crate) fn clear_away(&mut self, at: usize, key: Key, sent: RecordDigest) {
         let node = &self.nodes[at];
         let owed = node.store.hints().any(|(_, other)| other == key);
         let same = RecordDigest::of(&node.store.peek(key)) == sent;
@@ -184,18 +181,23 @@ impl World {
     /// for other receivers. That hint was delivered, although the record is gone when the hint is.
     pub(crate) fn note_passed_on(&mut self, at: usize, key: Key, record: &Record) {
         let id = self.nodes[at].id;
+        let mut was_receiver = false;
         for Node { deliveries, store, .. } in &mut self.nodes {
             for (owed, delivery) in deliveries {
                 let Some(out) = delivery.get_mut(&key) else { continue };
                 if store.hinted(*owed, key).is_some_and(|hint| record.contains(&hint)) {
+                    was_receiver |= out.to.contains(&id);
                     out.to.retain(|receiver| *receiver != id);
                 }
             }
         }
+        if was_receiver {
+            self.covered("receiver of a running hint passed its record on");
+        }
     }
 
     /// Removes a hint. Every node that it was sent to must have its data on disk.
-    fn forget_hint(&mut self, at: usize, owed: NodeId, key: Key, to: &[NodeId]) {
+    pub(crate) fn forget_hint(&mut self, at: usize, owed: NodeId, key: Key, to: &[NodeId]) {
         let Some(record) = self.nodes[at].store.hinted(owed, key) else { return };
         self.note(|| format!("node {at} key {key}: hint for {owed} dropped"));
         for target in to.iter().map(|node| index_of(*node)).filter(|target| *target != at) {

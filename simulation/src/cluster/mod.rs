@@ -5,11 +5,11 @@
 //! | `world`, `event`, `faults`, `changes` | the event loop, the faults, the membership changes |
 //! | `network`, `store`, `node`, `router` | the simulated parts |
 //! | `agent`, `founding` | the membership agent beside each storage node |
-//! | `serve`, `flushing`, `peers`, `hints`, `coordinate`, `writing`, `repeats` | the driver of a storage node |
+//! | `serve`, `flushing`, `peers`, `hints`, `hint_expiry`, `coordinate`, `writing`, `repeats` | the driver of a storage node |
 //! | `worker`, `compare`, `reaping`, `work` | the background worker of each storage node |
 //! | `volumes` | hosts that lose their volume and replace themselves |
 //! | `shedding` | expired values that release their space |
-//! | `clocks` | wrong clocks, and the time that a node uses |
+//! | `clocks`, `starting` | wrong clocks, the time that a node uses, and when it trusts that time |
 
 pub(crate) mod agent;
 pub(crate) mod changes;
@@ -21,6 +21,7 @@ pub(crate) mod faults;
 pub(crate) mod feeds;
 pub(crate) mod flushing;
 pub(crate) mod founding;
+pub(crate) mod hint_expiry;
 pub(crate) mod hints;
 pub(crate) mod network;
 pub(crate) mod node;
@@ -30,6 +31,7 @@ pub(crate) mod repeats;
 pub(crate) mod router;
 pub(crate) mod serve;
 pub(crate) mod shedding;
+pub(crate) mod starting;
 pub(crate) mod store;
 pub(crate) mod volumes;
 pub(crate) mod work;

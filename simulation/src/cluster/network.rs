@@ -60,6 +60,8 @@ pub(crate) enum Body {
     ClientOp {
         request: u64,
         ask: Box<ClientOp>,
+        /// True if the router prefers another coordinator to one that is not current.
+        may_decline: bool,
     },
     Answer {
         request: u64,
@@ -168,6 +170,8 @@ pub(crate) enum Answer {
     NotOwner(RingVersion),
     /// The node refuses for a reason of its own, so another one may do better.
     Unable(Outcome),
+    /// The node has done nothing, because its host is not current.
+    Declined,
     /// The request itself is refused.
     Refused(Outcome),
     /// Nobody listens at the other end.

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use crate::cluster::agent::Agent;
 use crate::cluster::clocks::HostClock;
+use crate::cluster::hint_expiry::HintExpiry;
 use crate::cluster::network::{Answer, Endpoint};
+use crate::cluster::starting::Status;
 use crate::cluster::store::{Key, Store, Ticket};
 use crate::cluster::work::{Job, WorkResponse};
 use crate::cluster::worker::Worker;
@@ -44,6 +46,11 @@ pub(crate) enum Purpose {
     Repair,
     /// A hint for `owed`, on its way to that node or to an owner in its place.
     Hint {
+        owed: NodeId,
+        key: Key,
+    },
+    /// An expired hint for `owed`, on its way to an heir.
+    Heir {
         owed: NodeId,
         key: Key,
     },
@@ -175,6 +182,7 @@ pub(crate) struct Node {
     pub(crate) view: FailureDetector,
     pub(crate) schedule: HintSchedule,
     pub(crate) deliveries: BTreeMap<NodeId, Delivery>,
+    pub(crate) hint_expiry: HintExpiry,
     pub(crate) calls: BTreeMap<u64, Call>,
     pub(crate) gets: BTreeMap<u64, GetRun>,
     pub(crate) puts: BTreeMap<u64, PutRun>,
@@ -188,6 +196,7 @@ pub(crate) struct Node {
     /// Acknowledged hints: target, key and digest.
     pub(crate) taken: BTreeSet<(NodeId, Key, RecordDigest)>,
     pub(crate) clock: HostClock,
+    pub(crate) status: Status,
 }
 
 impl Node {
@@ -222,6 +231,7 @@ impl Node {
             view: FailureDetector::new(),
             schedule: HintSchedule::new(),
             deliveries: BTreeMap::new(),
+            hint_expiry: HintExpiry::default(),
             calls: BTreeMap::new(),
             gets: BTreeMap::new(),
             puts: BTreeMap::new(),
@@ -232,6 +242,7 @@ impl Node {
             lost_writes: LostWrites::default(),
             taken: BTreeSet::new(),
             clock,
+            status: Status::new(Mono(0)),
         }
     }
 
@@ -245,6 +256,7 @@ impl Node {
         self.view = FailureDetector::new();
         self.schedule = HintSchedule::new();
         self.deliveries.clear();
+        self.hint_expiry.offers.clear();
         self.calls.clear();
         self.gets.clear();
         self.puts.clear();
@@ -264,6 +276,7 @@ impl Node {
     pub(crate) fn start(&mut self, now: Mono, keeps_epoch: bool) {
         self.life = ProcessState::Running;
         self.clock.restart(now);
+        self.status = Status::new(now);
         self.actor = if self.clean || keeps_epoch {
             Actor::resumed(self.id, self.epoch)
         } else {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::cluster::founding::object;
-use crate::cluster::network::{Answer, Body, Endpoint, Reply, Request};
+use crate::cluster::network::{Answer, Body, Endpoint, Merge, Reply, Request};
 use crate::cluster::node::{Call, Purpose, Requester};
 use crate::cluster::store::Key;
 use crate::cluster::work::WorkResponse;
@@ -12,10 +12,12 @@ use crate::mutant::Mutant;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::params::Durability;
 use dynamo_core::requests::failure_detector::{FailureKind, PeerChange};
 use dynamo_core::requests::quorum::{
     GetEvent, OwnersReport, PutEvent, ReplicaFailure, reported_owners,
 };
+use dynamo_core::versions::record::Record;
 
 /// Time that a node waits for a peer's response.
 const CALL_TIMEOUT: Duration = Duration::from_millis(600);
@@ -28,7 +30,12 @@ impl World {
             self.call(at, peer, Request::Ping, Purpose::Probe);
         }
         self.write_journal(at);
+        self.greet(at);
+        if self.is_starting(at) {
+            return self.report(at);
+        }
         self.deliver_due(at);
+        self.expire_hints(at);
         self.report(at);
         self.work_on(at);
         self.note_given_up(at);
@@ -118,6 +125,7 @@ impl World {
         self.peer_changed(at, change);
         match (purpose, reply) {
             (Purpose::Get(op), Reply::Read(reply)) => {
+                self.note_reply_case(at, op, from, &reply);
                 self.get_event(at, op, GetEvent::Reply { from, reply });
             }
             (Purpose::Put(op), Reply::Merged { later }) => {
@@ -125,6 +133,9 @@ impl World {
             }
             (Purpose::Hint { owed, key }, Reply::Merged { .. }) => {
                 self.hint_answered(at, owed, key, None)
+            }
+            (Purpose::Heir { owed, key }, Reply::Merged { .. }) => {
+                self.heir_answered(at, owed, key, true)
             }
             (Purpose::Work(job), Reply::Work(answer)) => self.worked(at, job, answer),
             (Purpose::Probe, _) => {
@@ -190,11 +201,32 @@ impl World {
             Purpose::Repair | Purpose::Announcement => {}
             Purpose::Work(job) => self.worked(at, job, WorkResponse::Refused),
             Purpose::Hint { owed, key } => self.hint_answered(at, owed, key, Some(from)),
+            Purpose::Heir { owed, key } => self.heir_answered(at, owed, key, false),
             Purpose::Probe => {
                 let (now, rng) = (self.now, &mut self.rng);
                 let change = self.nodes[at].view.on_probe(from, now, false, rng);
                 self.peer_changed(at, change);
             }
         }
+    }
+
+    /// The request that sends a record to another replica.
+    pub(crate) fn merge_request(
+        &self,
+        at: usize,
+        key: Key,
+        record: Record,
+        hint_for: Option<NodeId>,
+        durability: Durability,
+    ) -> Merge {
+        let (puts, ring) = (Vec::new(), self.nodes[at].agent.version());
+        let buckets_changed = self.nodes[at].agent.view.as_ref().and_then(|v| v.buckets_changed());
+        Merge { key, record, hint_for, durability, puts, ring, buckets_changed }
+    }
+
+    /// The request that sends a whole record with its superseded puts, as a hint or a read repair.
+    pub(crate) fn copy_request(&self, at: usize, key: Key, record: Record) -> Merge {
+        let puts = self.superseded_puts(at, key, &record);
+        Merge { puts, ..self.merge_request(at, key, record, None, Durability::Fsync) }
     }
 }

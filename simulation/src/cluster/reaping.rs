@@ -9,6 +9,7 @@ use crate::cluster::node::{AfterCommit, Purpose};
 use crate::cluster::store::Key;
 use crate::cluster::work::{Job, Work, WorkResponse};
 use crate::cluster::world::World;
+use crate::config::SimConfig;
 use crate::mutant::Mutant;
 use dynamo_core::id::{NodeId, PartitionId};
 use dynamo_core::key::ObjectKey;
@@ -20,6 +21,23 @@ use dynamo_core::replica::reap::{Reaped, reap};
 use dynamo_core::ring::RingVersion;
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
+
+impl SimConfig {
+    /// A reaping run without restarts, so that nodes write again in the epoch in which they have reaped.
+    #[must_use]
+    pub fn reaping_in_one_epoch(seed: u64) -> Self {
+        Self {
+            restarts: false,
+            crashes: false,
+            freezes: false,
+            cuts: false,
+            keys: 4,
+            clients: 1,
+            requests: 60,
+            ..Self::reaping(seed).settled()
+        }
+    }
+}
 
 /// A round under way.
 #[derive(Debug)]
@@ -34,7 +52,7 @@ impl World {
     /// whose first owner is this node. Its partners have just been found equal.
     pub(crate) fn begin_reap(&mut self, at: usize, after: Option<PartitionId>) {
         let Some(grace) = self.config.reap else { return };
-        if self.nodes[at].worker.reaping.is_some() {
+        if self.nodes[at].worker.reaping.is_some() || !self.has_cluster_time(at) {
             return;
         }
         let (me, now) = (self.nodes[at].id, self.wall(at));
@@ -198,7 +216,7 @@ impl World {
         ring: RingVersion,
         items: &[ReapItem],
     ) -> WorkResponse {
-        if ring != self.nodes[at].agent.version() {
+        if ring != self.nodes[at].agent.version() || !self.has_cluster_time(at) {
             return WorkResponse::Refused;
         }
         let mut results = Vec::with_capacity(items.len());

@@ -1,10 +1,11 @@
 //! The deduplication cache of a simulated node, and its journal.
 
 use crate::cluster::founding::object;
+use crate::cluster::node::PutRun;
 use crate::cluster::store::Key;
 use crate::cluster::world::World;
 use crate::mutant::Mutant;
-use dynamo_core::id::{KeyHash, PutId};
+use dynamo_core::id::{KeyHash, NodeId, PutId};
 use dynamo_core::time::Mono;
 use dynamo_core::versions::crdt::stored::fingerprint;
 use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
@@ -35,7 +36,8 @@ impl World {
         for put in before.puts() {
             if let Some(entry) = self.history.puts.get_mut(&put) {
                 entry.forgotten |= !kept.contains(&put);
-                entry.is_loss_hidden |= entry.end.is_none();
+                entry.is_loss_hidden |=
+                    entry.end.is_none() && !self.config.has_idempotency_key(put);
             }
         }
     }
@@ -50,24 +52,37 @@ impl World {
         }
     }
 
-    /// Notes the superseded puts whose ids a new replica does not receive with `incoming`.
-    pub(crate) fn note_missed_in_transfer(&mut self, at: usize, key: Key, incoming: &Record) {
-        let node = &self.nodes[at];
-        if self.config.changes == 0 || node.confirms(key) {
-            return;
-        }
-        let known = node.memory.of(object(key).position());
-        for put in self.audit.puts_superseded_unseen(key, &node.store.peek(key), incoming) {
-            if let Some(entry) = self.history.puts.get_mut(&put) {
-                entry.missed_in_transfer |=
-                    !known.versions(put).any(|version| version.is_hidden_in(put, incoming));
+    /// The puts that a node sends with `record`, which reflects them without naming them.
+    pub(crate) fn superseded_puts(
+        &self,
+        at: usize,
+        key: Key,
+        record: &Record,
+    ) -> Vec<(PutId, AppliedPut)> {
+        self.nodes[at].memory.of(object(key).position()).superseded(record)
+    }
+
+    /// The puts that a coordinator sends with a new version that is meant for `replica`.
+    pub(crate) fn forwarded_ids(
+        &self,
+        at: usize,
+        run: &PutRun,
+        replica: NodeId,
+    ) -> Vec<(PutId, AppliedPut)> {
+        let put = run.command.put_id;
+        match run.minted.as_ref().filter(|_| !self.config.is(Mutant::EmptyDeleteForgotten)) {
+            Some(minted) if self.sets(at, run.key).pending.contains(&replica) => {
+                let puts = self.nodes[at].memory.of(object(run.key).position());
+                minted.ids_for_pending_owner(put, puts)
             }
+            Some(minted) => minted.forwarded_ids(put),
+            None => Vec::new(),
         }
     }
 
     pub(crate) fn note_hidden_loss(&mut self, put: PutId) {
         if let Some(entry) = self.history.puts.get_mut(&put) {
-            entry.is_loss_hidden |= entry.end.is_none();
+            entry.is_loss_hidden |= entry.end.is_none() && !self.config.has_idempotency_key(put);
         }
     }
 

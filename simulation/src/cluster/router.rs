@@ -172,6 +172,7 @@ impl World {
             Answer::NotOwner(theirs) => AttemptEnd::NotOwner { has_other_ring: theirs != ring },
             Answer::Unable(outcome) => AttemptEnd::Unable { refusal: outcome, outcome },
             Answer::Refused(outcome) => AttemptEnd::Refused { refusal: outcome, outcome },
+            Answer::Declined => AttemptEnd::Declined,
             Answer::Unreachable => AttemptEnd::NotSent,
         };
         forward.answer = Some(answer);
@@ -285,9 +286,15 @@ impl World {
 
     fn send_attempt(&mut self, client: usize, forward: &mut Forward, running: Running) {
         let (request, to, ask) = (self.number(), index_of(running.node), running.ask.clone());
+        let may_decline = !forward.race.is_last_resort(running.node)
+            && self.prefers_current(self.clients[client].router.host);
         forward.running.insert(request, running);
         self.note(|| format!("client {client} to node {to}: {ask:?}"));
-        self.send(self.nodes.len() + client, to, Body::ClientOp { request, ask: Box::new(ask) });
+        self.send(
+            self.nodes.len() + client,
+            to,
+            Body::ClientOp { request, ask: Box::new(ask), may_decline },
+        );
         let lasts = self.connection_breaks().unwrap_or(ATTEMPT);
         self.after(lasts, Event::AttemptLost { client, request });
     }

@@ -56,8 +56,18 @@ impl World {
             return;
         }
         match body {
-            Body::ClientOp { request, ask } => {
-                self.serve_ask(at, Requester { client: from, request }, *ask)
+            Body::ClientOp { request, ask, may_decline } => {
+                let asker = Requester { client: from, request };
+                match self.refusal_by_status(at, &ask, may_decline) {
+                    Some(refusal) => self.answer(at, asker, refusal),
+                    None => self.serve_ask(at, asker, *ask),
+                }
+            }
+            Body::Request { call, request }
+                if self.is_starting(at)
+                    && !matches!(request, Request::Ping | Request::Merge(_)) =>
+            {
+                self.reply(at, from, call, Reply::Failed);
             }
             Body::Request { call, request } => self.serve_peer(at, from, call, request),
             Body::Reply { call, reply, view } => {

@@ -21,7 +21,7 @@ impl World {
     /// Sheds what is due at a node. The node sees the clock of the first host ahead. That host goes
     /// by its own clock, as after a start.
     pub(crate) fn shed_expired(&mut self, at: usize) {
-        if !self.config.expiry || self.config.skew {
+        if !self.config.expiry || self.config.skew || !self.has_cluster_time(at) {
             return;
         }
         let hosts = self.nodes.len();

@@ -19,7 +19,7 @@ use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::repair::transfer::{Inventory, Ticket as MoveTicket};
 use dynamo_core::replica::accept::Accepted;
 use dynamo_core::ring::RingVersion;
-use dynamo_core::versions::messages::replica::RecentPuts;
+use dynamo_core::versions::messages::replica::{PutsByKey, RecentPuts};
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
 
@@ -37,7 +37,7 @@ pub(crate) enum Work {
     Digests { class: Class, prefixes: Vec<Prefix> },
     Keys { class: Class, leaves: Vec<Leaf>, after: Option<ObjectKey> },
     Records(Vec<RecordRead>),
-    Merge { records: Vec<(ObjectKey, Record)>, ring: RingVersion },
+    Merge { records: Vec<(ObjectKey, Record)>, puts: PutsByKey, ring: RingVersion },
     ReapCheck(Vec<ObjectKey>),
     Reap { ring: RingVersion, items: Vec<ReapItem> },
 }
@@ -173,8 +173,8 @@ impl World {
                 let answer = self.reap_items(at, ring, &items);
                 return (answer, Some(self.nodes[at].store.last_ticket()));
             }
-            Work::Merge { records, ring } => {
-                let answers = self.merge_all(at, records, ring);
+            Work::Merge { records, puts, ring } => {
+                let answers = self.merge_all(at, records, &puts, ring);
                 return (WorkResponse::Merged(answers), Some(self.nodes[at].store.last_ticket()));
             }
         };
@@ -250,7 +250,10 @@ impl World {
             Err(()) => ReadResponse::Refused,
             Ok(record) if record.is_empty() => ReadResponse::Absent,
             Ok(record) if read.unless == Some(RecordDigest::of(&record)) => ReadResponse::Same,
-            Ok(record) => ReadResponse::Record(record),
+            Ok(record) => {
+                let puts = RecentPuts(self.superseded_puts(at, key, &record));
+                ReadResponse::Record(record, puts)
+            }
         }
     }
 
@@ -258,6 +261,7 @@ impl World {
         &mut self,
         at: usize,
         records: Vec<(ObjectKey, Record)>,
+        puts: &PutsByKey,
         ring: RingVersion,
     ) -> Vec<MergeResponse> {
         let mut answers = Vec::with_capacity(records.len());
@@ -266,11 +270,13 @@ impl World {
                 answers.push(MergeResponse::Refused);
                 continue;
             };
+            if let Some(puts) = puts.get(&object).filter(|puts| !puts.is_empty()) {
+                self.remember(at, key, &record, &puts.0);
+            }
             let merge = self.merge_request(at, key, record, None, Durability::Fsync);
             let merge = Merge { ring, buckets_changed: None, ..merge };
             let accepted = self.accept_record(at, &merge);
             if accepted == Ok(Accepted::Merge) {
-                self.note_missed_in_transfer(at, key, &merge.record);
                 self.merge(at, key, &merge.record, merge.durability);
             }
             answers.push(accepted.map_or(MergeResponse::Refused, |_| MergeResponse::Merged));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::cluster::compare::RunningExchange;
-use crate::cluster::founding::{PARTITIONS, key_of, object, partition_of};
+use crate::cluster::founding::{PARTITIONS, object, partition_of};
 use crate::cluster::network::Request;
 use crate::cluster::node::{AfterCommit, Purpose};
 use crate::cluster::reaping::Reaping;
@@ -16,14 +16,12 @@ use crate::mutant::Mutant;
 use dynamo_core::by_bucket::ByBucket;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::{NodeId, PartitionId};
-use dynamo_core::key::ObjectKey;
 use dynamo_core::params::Durability;
 use dynamo_core::repair::merkle::exchange::{ExchangeMode, ExchangePlan, ExchangeWitness};
 use dynamo_core::repair::merkle::partners::partners;
 use dynamo_core::repair::reap::must_end_epoch;
 use dynamo_core::repair::transfer::{MoveEffect, MoveEvent, Progress, Ticket, TransferScheduler};
 use dynamo_core::time::Mono;
-use dynamo_core::versions::messages::replica::PutsByKey;
 use dynamo_core::versions::record::Record;
 
 /// Time between two rounds of comparisons once everything has healed.
@@ -212,8 +210,10 @@ impl World {
                 None
             }
             MoveEffect::Merge { ticket, records, puts } => {
-                self.receive_page(at, &records, &puts);
-                let (answer, durable) = self.do_work(at, Work::Merge { records, ring });
+                if !records.is_empty() {
+                    self.covered("page of a partition merged");
+                }
+                let (answer, durable) = self.do_work(at, Work::Merge { records, puts, ring });
                 let job = Job::Move { life, ticket };
                 let durable = durable.unwrap_or_default();
                 self.when_durable(at, durable, AfterCommit::Worked { job, answer });
@@ -263,17 +263,6 @@ impl World {
             MoveEffect::Forget { partition } => {
                 self.nodes[at].progress.remove(&partition);
                 None
-            }
-        }
-    }
-
-    fn receive_page(&mut self, at: usize, records: &[(ObjectKey, Record)], puts: &PutsByKey) {
-        for (object, record) in records {
-            self.covered("page of a partition merged");
-            if let Some((key, puts)) =
-                key_of(object).zip(puts.get(object)).filter(|(_, puts)| !puts.is_empty())
-            {
-                self.remember(at, key, record, &puts.0);
             }
         }
     }

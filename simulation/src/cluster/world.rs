@@ -94,7 +94,12 @@ impl World {
         let count = config.nodes + config.candidates;
         let nodes = (0..count).map(|index| {
             let agent = Agent::new(truth.membership(index, &config));
-            Node::new(id_of(index), first_store(index), agent, HostClock::new(&config, &mut rng))
+            Node::new(
+                id_of(index),
+                first_store(index),
+                agent,
+                HostClock::new(index, &config, &mut rng),
+            )
         });
         let nodes = nodes.collect();
         let client = |index: usize| Client::new(index % config.nodes, config.requests);

@@ -202,7 +202,10 @@ impl World {
                 self.covered("change asked the other replicas")
             }
             WriteEffect::Put(command) if command.after.is_some() => {
-                self.covered("last write made again")
+                self.covered("last write made again");
+                if !self.sets(at, run.terms.key).is_at_rest() {
+                    self.covered("last write made again during a move");
+                }
             }
             WriteEffect::Put(command) => {
                 let Some(seen) = run.seen.take() else { return };

@@ -17,6 +17,7 @@ use dynamo_core::repair::messages::reap::{ReapAction, ReapCheckResponse, ReapIte
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::repair::reap::{Candidate, ReapEffect, ReapEvent, ReapRound};
 use dynamo_core::time::WallMs;
+use dynamo_core::versions::messages::replica::RecentPuts;
 use dynamo_core::versions::record::Record;
 
 use super::RegionMutant;
@@ -321,14 +322,15 @@ impl World {
             }
             ExchangeEffect::ReadRecords { side, reads } => {
                 let read = |RecordRead { object, .. }: &RecordRead| {
-                    Some(ReadResponse::Record(node(side, object.position())?.record(object)))
+                    let record = node(side, object.position())?.record(object);
+                    Some(ReadResponse::Record(record, RecentPuts::default()))
                 };
                 ExchangeEvent::Records {
                     side,
                     answers: reads.iter().map(read).collect::<Option<_>>()?,
                 }
             }
-            ExchangeEffect::Merge { side, records } => {
+            ExchangeEffect::Merge { side, records, .. } => {
                 assert_eq!(side, Side::Far, "a comparison with a region only pushes");
                 self.covered.insert("comparison sent a record");
                 let all = records.iter().map(|(object, record)| (object, record));

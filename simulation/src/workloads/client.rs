@@ -24,6 +24,9 @@ use dynamo_core::versions::messages::coordinate::Condition;
 use dynamo_core::versions::record::Content;
 use dynamo_core::versions::record::digest::Etag;
 
+/// Interval at which a client checks whether its router, or the new cluster, is ready.
+const READY_POLL: Duration = Duration::from_millis(50);
+
 /// A client's knowledge of one key.
 #[derive(Debug, Clone, Default)]
 struct Session {
@@ -92,6 +95,12 @@ impl World {
     pub(crate) fn client_step(&mut self, client: usize) {
         if self.clients[client].left == 0 {
             return;
+        }
+        let is_founding = self.clients[client].left == self.config.requests
+            && (0..self.config.nodes)
+                .any(|at| self.nodes[at].generation == 0 && self.is_starting(at));
+        if is_founding || self.is_starting(self.clients[client].router.host) {
+            return self.after(READY_POLL, Event::ClientStep { client });
         }
         self.clients[client].left -= 1;
         let resent = self.clients[client].to_resend.take_if(|_| self.rng.chance(1, 3));
@@ -170,6 +179,7 @@ impl World {
             Answer::Unable(Outcome::NotApplied)
             | Answer::Refused(Outcome::NotApplied)
             | Answer::NotOwner(_)
+            | Answer::Declined
             | Answer::Unreachable => self.finish(client, PutEnd::Fail),
             Answer::Got { versions, context, etag, primaries, began } => {
                 let key = current.key;

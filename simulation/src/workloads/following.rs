@@ -252,7 +252,11 @@ impl World {
         let nodes = [sets.read_targets(), sets.fallbacks].concat();
         let to = index_of(nodes[self.rng.below(nodes.len() as u64) as usize]);
         let (request, ask) = (self.await_call(consumer, TIMEOUT), Box::new(ClientOp::Get { key }));
-        self.send(self.first_consumer() + consumer, to, Body::ClientOp { request, ask });
+        self.send(
+            self.first_consumer() + consumer,
+            to,
+            Body::ClientOp { request, ask, may_decline: false },
+        );
     }
 
     fn end_poll(&mut self, index: usize) {

@@ -7,6 +7,7 @@
 //! | `listing`, `watching` | listings, and waiting for changes |
 //! | `following` | consumers of change feeds |
 //! | `retrying` | writes that are sent again, and deletes without a context |
+//! | `ordering` | last-write-wins writes with majorities, under wrong clocks |
 //! | `sizes`, `copies` | large records, and buckets with different N |
 
 pub(crate) mod cart;
@@ -15,6 +16,7 @@ pub(crate) mod copies;
 pub(crate) mod editing;
 pub(crate) mod following;
 pub(crate) mod listing;
+pub(crate) mod ordering;
 pub(crate) mod retrying;
 pub(crate) mod sizes;
 pub(crate) mod watching;

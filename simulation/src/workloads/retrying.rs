@@ -10,7 +10,7 @@ use crate::checks::known::KnownIssue;
 use crate::cluster::founding::object;
 use crate::cluster::node::{Node, ProcessState};
 use crate::cluster::store::Key;
-use crate::cluster::world::World;
+use crate::cluster::world::{World, index_of};
 use crate::config::{SimConfig, Workload};
 use dynamo_core::id::PutId;
 use dynamo_core::params::{Durability, Reconciliation};
@@ -61,7 +61,8 @@ impl SimConfig {
 
     /// True if the client has sent an idempotency key with this write.
     pub(crate) fn has_idempotency_key(&self, put: PutId) -> bool {
-        self.is_sent_again(put) || (self.edits() && put.0.is_multiple_of(4))
+        let is_ordered = self.reconciliation == Reconciliation::Lww && self.orders_its_writes();
+        self.is_sent_again(put) || ((self.edits() || is_ordered) && put.0.is_multiple_of(4))
     }
 
     /// True if the client may send this write again after it was acknowledged.
@@ -126,7 +127,9 @@ impl World {
                     .versions(id)
                     .any(|put| !self.duplicates.contains(&(key, put.dot)))
             };
-            let running = self.nodes.iter().filter(|node| node.life == ProcessState::Running);
+            let running = self.nodes.iter().filter(|node| {
+                node.life == ProcessState::Running && !self.is_starting(index_of(node.id))
+            });
             let running = running.filter(|node| remembers(node)).count();
             let is_out_of_reach = if self.config.loses_power() {
                 // A node may have learned it again from a record, but a quorum can miss that node.
@@ -136,6 +139,11 @@ impl World {
                 self.config.w == 1 && running == 0 && self.nodes.iter().any(remembers)
             };
             if is_out_of_reach {
+                if running > 0 {
+                    self.covered("retry missed the node that had learned its put again");
+                } else if !self.config.loses_power() {
+                    self.covered("retry while all nodes that remember it are down");
+                }
                 self.findings.entry(KnownIssue::RetryAppliedTwice).or_insert(what);
             } else {
                 self.violate(what);

@@ -88,7 +88,7 @@ impl World {
         self.send(
             self.watcher_endpoint(watcher),
             to,
-            Body::ClientOp { request, ask: Box::new(ask) },
+            Body::ClientOp { request, ask: Box::new(ask), may_decline: false },
         );
         self.after(NOTICE, Event::WatchLook { watcher, request });
     }

@@ -16,11 +16,6 @@ fn calm_run(seed: u64, workload: Workload, clients: usize, requests: usize) -> S
     report
 }
 
-/// The siblings that each replica has in the end.
-fn siblings(history: &History) -> Vec<usize> {
-    history.last.values().flatten().map(Vec::len).collect()
-}
-
 /// With clocks per node siblings would explode here. Two clients take turns, and every put carries
 /// the context of the client's last one.
 #[test]
@@ -29,7 +24,7 @@ fn two_clients_that_take_turns_leave_two_siblings() {
         let report = calm_run(seed, Workload::Interleaved, 2, 50);
         let acked = report.history.puts.values().filter(|put| put.end == Some(PutEnd::Ok)).count();
         assert_eq!(acked, 100, "nothing stands in the way of a put");
-        assert_eq!(siblings(&report.history), vec![2; 3], "seed {seed}");
+        check_one_sibling_for_each_put(&report.history, 2);
     }
 }
 

@@ -31,7 +31,6 @@ fn good() -> History {
         expires: false,
         minted: 1,
         forgotten: false,
-        missed_in_transfer: false,
         attempts: 1,
         is_loss_hidden: false,
         last_minted: Mono(1),
@@ -75,7 +74,7 @@ fn bad() -> [(&'static str, &'static str, Spoil); 13] {
         }),
         ("superseded and back", "resurrected version", |h| {
             // That excuses only a second version.
-            h.puts.get_mut(&PutId(1)).expect("put").missed_in_transfer = true;
+            h.puts.get_mut(&PutId(1)).expect("put").forgotten = true;
             let back = (PutId(1), Some("one".to_owned()));
             h.last.get_mut(&0).expect("key").iter_mut().for_each(|one| one.push(back.clone()));
         }),
@@ -174,6 +173,23 @@ fn last_write_that_lost_against_an_earlier_one_is_noticed() {
     history.puts.get_mut(&PutId(2)).expect("put").end = Some(PutEnd::Info);
     let findings = invariants::check_last_write_is_last(&history);
     assert_eq!(findings, Ok(Findings::new()), "nobody was told that it was taken");
+}
+
+#[test]
+fn a_later_write_does_not_hide_that_a_write_has_lost() {
+    let check = |third_began| {
+        let mut history = good();
+        history.last = BTreeMap::from([(0, vec![vec![(PutId(3), Some("three".to_owned()))]])]);
+        for (id, began, stamp) in [(1, 0, 5), (2, 20, 4), (3, third_began, 6)] {
+            let put = history.puts.get_mut(&PutId(id)).expect("put");
+            put.began = Mono(began);
+            put.ended = Mono(began + 10);
+            put.stamps = (Hlc(stamp), Hlc(stamp));
+        }
+        invariants::check_last_write_is_last(&history)
+    };
+    check(25).expect("a concurrent write may win");
+    check(40).expect_err("the first write won until the third began");
 }
 
 /// The audit notices stored records that break its rules.

@@ -1,7 +1,7 @@
 //! The known issues, and their page in the manual.
 
 use simulation::checks::known::KnownIssue;
-use simulation::{SimConfig, run, scripted};
+use simulation::{SimConfig, run};
 
 const PAGE: &str = include_str!("../../../docs/known-issues.md");
 const UPGRADE: &str = include_str!("../../../docs/upgrade.md");
@@ -57,9 +57,12 @@ fn replaced_value_returns() {
 }
 
 #[test]
-fn new_replica_keeps_duplicate() {
-    let siblings = scripted::duplicate_after_anti_entropy();
-    assert_eq!(siblings, [1, 2], "if it no longer occurs, delete its variant, section and test");
+fn wrong_expiry_after_start() {
+    check_still_occurs(
+        KnownIssue::WrongExpiryAfterStart,
+        |seed| SimConfig::starting(3 * seed + 2),
+        0,
+    );
 }
 
 #[test]
@@ -69,19 +72,4 @@ fn small_quorum_misses_move() {
         |seed| SimConfig::strict(8 * seed + 1),
         34,
     );
-}
-
-#[test]
-fn a_stray_copy_does_not_block_reaping() {
-    assert_eq!(run(&SimConfig::reaping(33)).violation, None);
-}
-
-#[test]
-fn a_force_removed_node_undoes_no_delete() {
-    assert_eq!(run(&SimConfig::reaping(11_415)).violation, None);
-}
-
-#[test]
-fn a_superseded_duplicate_on_a_fallback_confirms_no_absence() {
-    assert_eq!(run(&SimConfig::deleting(16)).violation, None);
 }

@@ -15,6 +15,7 @@ mod edit_checks;
 mod known;
 mod overload;
 mod regions;
+mod regressions;
 mod search;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,13 +23,11 @@ use std::time::Duration;
 
 use simulation::checks::history::{History, PutEnd};
 use simulation::{
-    COPIES_MUST_COVER, EDITING_MUST_COVER, FOLLOWING_MUST_COVER, LARGE_MUST_COVER,
-    LISTING_MUST_COVER, MUST_COVER, Mutant, REAPING_MUST_COVER, REPLACING_MUST_COVER,
-    RETRYING_MUST_COVER, SimConfig, SimReport, WATCHING_MUST_COVER, run,
+    COPIES_MUST_COVER, EDITING_MUST_COVER, EXPIRING_HINTS_MUST_COVER, FOLLOWING_MUST_COVER,
+    LARGE_MUST_COVER, LISTING_MUST_COVER, MUST_COVER, Mutant, ORDERING_MUST_COVER,
+    REAPING_MUST_COVER, REPLACING_MUST_COVER, RETRYING_MUST_COVER, STARTING_MUST_COVER, SimConfig,
+    SimReport, WATCHING_MUST_COVER, run,
 };
-
-/// Seeds that once showed a bug, or lie in a corner; each runs every time.
-const REGRESSIONS: &[u64] = &[0, 1, 15, 213, 10_188, 106_688, 113_872];
 
 /// Random seeds of a plain test run. Each harder kind runs a sixth of them. `just nightly` runs
 /// more.
@@ -65,32 +64,6 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
     (Mutant::ResponseBeforeHint, 251),
     (Mutant::RetryAsksNobody, 9),
     (Mutant::TouchWithNewStamp, 14),
-];
-
-/// Seeds of a kind that reach a rare behaviour, or once showed a bug.
-const ALSO_RUN: &[(&str, u64)] = &[
-    ("random", 303_307_926),
-    ("moving", 971),
-    ("rebuilding", 368_902_582),
-    ("reaping", 10_169),
-    ("reaping", 303_307_955),
-    ("reaping", 647_791_927),
-    ("buffered", 12_562),
-    ("buffered", 303_308_786),
-    ("editing", 10_092),
-    ("editing", 11_258),
-    ("editing", 11_546),
-    ("editing", 11_655),
-    ("editing", 13_295),
-    ("retrying", 10_174),
-    ("retrying", 303_308_274),
-    ("retrying", 303_309_453),
-    ("copies", 10_467),
-    ("copies", 11_822),
-    ("copies", 303_308_157),
-    ("copies", 303_309_774),
-    ("watching", 10_076),
-    ("following", 10_131),
 ];
 
 /// A kind of run.
@@ -163,6 +136,19 @@ const LAST_WRITE: Kind = Kind {
     must_cover: &["last write made again"],
 };
 
+const ORDERING: Kind =
+    Kind { name: "ordering", of: SimConfig::ordering, one_of: 10, must_cover: ORDERING_MUST_COVER };
+
+const EXPIRING_HINTS: Kind = Kind {
+    name: "expiring_hints",
+    of: SimConfig::expiring_hints,
+    one_of: 10,
+    must_cover: EXPIRING_HINTS_MUST_COVER,
+};
+
+const STARTING: Kind =
+    Kind { name: "starting", of: SimConfig::starting, one_of: 10, must_cover: STARTING_MUST_COVER };
+
 const LISTING: Kind =
     Kind { name: "listing", of: SimConfig::listing, one_of: 6, must_cover: LISTING_MUST_COVER };
 
@@ -183,8 +169,28 @@ const FOLLOWING: Kind = Kind {
 };
 
 const KINDS: &[Kind] = &[
-    RANDOM, HARSH, DELETING, BUFFERED, MOVING, STRICT, FULL_DISK, REPLACING, REBUILDING, REAPING,
-    REPEATING, RETRYING, LARGE, LAST_WRITE, LISTING, COPIES, WATCHING, EDITING, FOLLOWING,
+    RANDOM,
+    HARSH,
+    DELETING,
+    BUFFERED,
+    MOVING,
+    STRICT,
+    FULL_DISK,
+    REPLACING,
+    REBUILDING,
+    REAPING,
+    REPEATING,
+    RETRYING,
+    LARGE,
+    LAST_WRITE,
+    LISTING,
+    COPIES,
+    WATCHING,
+    EDITING,
+    FOLLOWING,
+    ORDERING,
+    EXPIRING_HINTS,
+    STARTING,
 ];
 
 #[expect(clippy::disallowed_methods, reason = "switches of the test, not inputs of the core")]
@@ -283,8 +289,7 @@ fn check_kind(kind: &Kind) {
     let base = setting("ATOLL_SIM_BASE").unwrap_or(10_000);
     let seeds = setting("ATOLL_SIM_SEEDS").unwrap_or(SEEDS) / kind.one_of;
     let mut batch = Batch::default();
-    let own = ALSO_RUN.iter().filter(|(name, _)| *name == kind.name).map(|(_, seed)| *seed);
-    for seed in REGRESSIONS.iter().copied().chain(own).chain(base..base + seeds) {
+    for seed in base..base + seeds {
         batch.add(seed, run_seed(kind, seed));
     }
     let mut next = base + seeds;
@@ -381,6 +386,21 @@ fn invariants_hold_in_large_runs() {
 #[test]
 fn invariants_hold_in_last_write_runs() {
     check_kind(&LAST_WRITE);
+}
+
+#[test]
+fn invariants_hold_in_ordering_runs() {
+    check_kind(&ORDERING);
+}
+
+#[test]
+fn invariants_hold_in_runs_with_expiring_hints() {
+    check_kind(&EXPIRING_HINTS);
+}
+
+#[test]
+fn invariants_hold_in_starting_runs() {
+    check_kind(&STARTING);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use simulation::regions;
 use super::{KINDS, run_seed, setting, with_seed};
 
 /// Tries every kind of run from `ATOLL_SIM_BASE` on, for `ATOLL_SIM_SECONDS`. Once a failure is
-/// fixed, its seed belongs in [`super::ALSO_RUN`].
+/// fixed, its seed belongs in [`super::regressions`].
 #[test]
 #[ignore = "run by `just sim`"]
 fn new_seeds_show_no_violation() {

@@ -251,7 +251,8 @@ impl Get {
             });
             return;
         }
-        let op = ReplicaOp::Merge { object, record, hint_for: None, durability, puts: Vec::new() };
+        let puts = node.store.superseded_puts(&object, &record);
+        let op = ReplicaOp::Merge { object, record, hint_for: None, durability, puts };
         let deadline = node.clock.deadline(BACKGROUND_WRITE_TIMEOUT);
         let reply = Box::new(move |_| drop(slice));
         node.peers.send(to, op, deadline, None, reply);

@@ -199,7 +199,12 @@ impl Put {
         }
         let record: Record = minted.delta.clone();
         let object = self.request.object.clone();
-        let puts = minted.forwarded_ids(self.id);
+        let puts = if self.request.replicas.pending.contains(&hint_for.unwrap_or(to)) {
+            let cache = run.node().store.dedup_cache();
+            minted.ids_for_pending_owner(self.id, cache.of(object.position()))
+        } else {
+            minted.forwarded_ids(self.id)
+        };
         let op = ReplicaOp::Merge { object, record, hint_for, durability, puts };
         let reply = Box::new(run.listener(move |result| Event::Op(event_of(to, result))));
         let event = |report| Event::Op(PutEvent::Owners(report));

@@ -85,7 +85,7 @@ impl Cluster {
         self.all_have_latest_ring().await;
     }
 
-    async fn all_have_latest_ring(&self) {
+    pub(crate) async fn all_have_latest_ring(&self) {
         until("every node has the latest ring", || {
             let latest = self.agents.view().version().number as f64;
             let running = self.nodes.iter().zip(1..).filter(|(node, _)| node.is_some());

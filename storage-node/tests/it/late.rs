@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use dynamo_core::id::PutId;
 use dynamo_core::key::ObjectKey;
-use dynamo_core::params::Reconciliation;
+use dynamo_core::params::{Quorum, Reconciliation};
 use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::apply::put::{Minted, coordinate_put};
 use dynamo_core::versions::clock::actor::Actor;
@@ -15,9 +15,10 @@ use dynamo_core::versions::messages::replica::ReplicaResult;
 use dynamo_core::versions::record::digest::Etag;
 use dynamo_core::versions::record::{Content, Record, Value};
 use service_kit::time::Clock;
+use test_support::wait::Deadline;
 
-use crate::client::{Ask, Client, r};
-use crate::cluster::{Cluster, SECRET, node};
+use crate::client::{Ask, Client, r, w};
+use crate::cluster::{Cluster, SECRET, node, number};
 
 const KEY: &str = "k";
 
@@ -89,4 +90,56 @@ async fn tag_of_a_put_is_good_for_the_next_one_at_another_node() {
     let ask = Ask { condition, context: answer.versions.context, ..Ask::default() };
     client.put(cluster.address(1), KEY, "third", ask).await.unwrap();
     assert_eq!(client.get(cluster.address(2), KEY, r(3)).await.unwrap().texts(), ["third"]);
+}
+
+/// The superseded puts that a node returns with its record, or `None` if it has no record.
+async fn superseded_at(
+    cluster: &Cluster,
+    client: &Client,
+    at: usize,
+    work: Option<&'static str>,
+) -> Option<Vec<PutId>> {
+    match client.read_replica(cluster.address(at), KEY, work).await {
+        ReplicaResult::Record { puts, .. } => Some(puts.0.iter().map(|(id, _)| *id).collect()),
+        _ => None,
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repairs_carry_the_puts_that_their_record_has_replaced() {
+    let cluster = Cluster::start(3).await;
+    let client = Client::new(53);
+    let first = put(8, PutId(90), "first", &Record::default());
+    store(&cluster, &client, 1, &first).await;
+    store(&cluster, &client, 1, &put(8, PutId(91), "second", &first.record)).await;
+    assert_eq!(superseded_at(&cluster, &client, 1, Some("exchange")).await, Some(vec![PutId(90)]));
+    assert_eq!(superseded_at(&cluster, &client, 1, None).await, Some(vec![]));
+
+    let deadline = Deadline::start();
+    while client.replica(cluster.address(3), KEY).await.is_empty() {
+        deadline.check();
+        client.get(cluster.address(1), KEY, r(3)).await.unwrap();
+    }
+    store(&cluster, &client, 3, &put(9, PutId(90), "first", &Record::default())).await;
+    assert_eq!(client.replica(cluster.address(3), KEY).await, ["second"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_tells_a_pending_owner_which_put_it_replaces() {
+    let cluster = Cluster::start(4).await;
+    let client = Client::new(54);
+    let before = cluster.replicas(KEY);
+    let coordinator = number(before.owners[0]);
+    let new_owner = number(before.fallbacks[0]);
+    let first = put(8, PutId(90), "first", &Record::default());
+    store(&cluster, &client, coordinator, &first).await;
+    cluster.agents.remove(before.owners[2]);
+    cluster.all_have_latest_ring().await;
+    assert_eq!(cluster.replicas(KEY).pending, [node(new_owner)]);
+
+    let context = if_match(&first, read_context(&first.record, None)).context;
+    let ask = Ask { context, pw: Some(Quorum::All), ..w(3) };
+    client.put(cluster.address(coordinator), KEY, "second", ask).await.unwrap();
+    store(&cluster, &client, new_owner, &put(9, PutId(90), "first", &Record::default())).await;
+    assert_eq!(client.replica(cluster.address(new_owner), KEY).await, ["second"]);
 }

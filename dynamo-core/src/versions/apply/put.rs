@@ -1,7 +1,7 @@
 //! Applies a client's write to its coordinator's record, and mints the new version.
 
 use crate::id::PutId;
-use crate::limits::{RECORD_BYTES_MAX, SIBLINGS_MAX};
+use crate::limits::{FORWARDED_IDS_MAX, RECORD_BYTES_MAX, SIBLINGS_MAX};
 use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::apply::command::{Action, PutCommand};
@@ -48,6 +48,16 @@ impl Minted {
         let change = is_aliased.then_some(AppliedPut { dot: self.dot, content: self.request });
         let outcome = change.or_else(|| self.found_nothing().then(AppliedPut::nothing_to_delete));
         outcome.map(|applied| (put, applied)).into_iter().collect()
+    }
+
+    /// As [`Self::forwarded_ids`], for an owner that is still copying the partition. It also gets the
+    /// remembered `puts` that the delta supersedes. It may have missed them, and once the delta has
+    /// made its record equal to the others, no repair would bring them.
+    pub fn ids_for_pending_owner(&self, put: PutId, puts: PutsOf<'_>) -> Vec<(PutId, AppliedPut)> {
+        let mut ids = self.forwarded_ids(put);
+        ids.extend(puts.superseded(&self.delta));
+        ids.truncate(FORWARDED_IDS_MAX);
+        ids
     }
 
     /// True if the version of the put is a sibling at its coordinator. Only then is it made again

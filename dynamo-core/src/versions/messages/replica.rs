@@ -92,6 +92,9 @@ pub enum ReplicaResult {
         token: Option<String>,
         /// The version that the replica remembers of the put that was asked for.
         applied: Option<AppliedPut>,
+        /// For background work, the remembered puts that the record reflects without naming them.
+        /// Releases before 0.7.0 omit and ignore them.
+        puts: RecentPuts,
         /// As in [`Self::Absent`].
         holds: bool,
     },
@@ -170,6 +173,8 @@ struct ResultDto {
     code: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     later: Option<Hlc>,
+    #[serde(default, skip_serializing_if = "RecentPuts::is_empty")]
+    puts: RecentPuts,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -193,6 +198,7 @@ impl ResultDto {
             holds: None,
             code: None,
             later: None,
+            puts: RecentPuts::default(),
         }
     }
 }
@@ -221,8 +227,8 @@ impl AppliedDto {
     }
 }
 
-/// Up to [`FORWARDED_IDS_MAX`] cached puts of one object. They accompany its record to a new owner or
-/// to another region, so that a retry is recognized there.
+/// Up to [`FORWARDED_IDS_MAX`] cached puts of one object. They accompany its record to another replica
+/// or region, so that a retry is recognized there.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "RecentDto", try_from = "RecentDto")]
 pub struct RecentPuts(pub Vec<(PutId, AppliedPut)>);
@@ -325,7 +331,7 @@ pub fn encode_response_with_owners<'a>(
             ReplicaResult::Merged { later } => {
                 ResultDto { later: *later, ..ResultDto::of(ResultName::Merged) }
             }
-            ReplicaResult::Record { record, token, applied, holds } => {
+            ReplicaResult::Record { record, token, applied, puts, holds } => {
                 let (record, values) = record_to_wire(record);
                 parts.extend(values);
                 let (record, token) = (Some(record), token.clone());
@@ -336,6 +342,7 @@ pub fn encode_response_with_owners<'a>(
                     token,
                     applied,
                     alias,
+                    puts: puts.clone(),
                     holds,
                     ..ResultDto::of(ResultName::Record)
                 }
@@ -381,7 +388,13 @@ pub fn decode_response_with_owners(
                 let record = result.record.ok_or(FrameError::Body)?;
                 let record = record_from_wire(record, &mut parts)?;
                 let applied = result.applied.map(|put| put.read(result.alias)).transpose()?;
-                ReplicaResult::Record { record, token: result.token, applied, holds }
+                ReplicaResult::Record {
+                    record,
+                    token: result.token,
+                    applied,
+                    puts: result.puts,
+                    holds,
+                }
             }
             ResultName::Same => ReplicaResult::Same { holds },
             ResultName::Absent => {

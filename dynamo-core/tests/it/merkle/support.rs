@@ -21,6 +21,7 @@ use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
+use dynamo_core::versions::messages::replica::RecentPuts;
 use dynamo_core::versions::record::digest::RecordDigest;
 use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 use simulation::values::node;
@@ -326,7 +327,7 @@ impl World {
                 ExchangeEvent::Timer
             }
             ExchangeEffect::ReadRecords { side, reads } => self.read(side, &reads),
-            ExchangeEffect::Merge { side, records } => self.take(side, records),
+            ExchangeEffect::Merge { side, records, .. } => self.take(side, records),
             ExchangeEffect::Done(_) => unreachable!("the end is not performed"),
         }
     }
@@ -343,7 +344,7 @@ impl World {
                 Some(record) => {
                     bytes += record.payload_bytes();
                     sent.push(object.clone());
-                    ReadResponse::Record(record)
+                    ReadResponse::Record(record, RecentPuts::default())
                 }
             });
         }

@@ -19,7 +19,8 @@ use dynamo_core::versions::messages::coordinate::{
 };
 use dynamo_core::versions::messages::record::{ClockDto, clock_from_wire, clock_to_wire};
 use dynamo_core::versions::messages::replica::{
-    ReplicaOp, ReplicaResult, decode_request, decode_response, encode_request, encode_response,
+    RecentPuts, ReplicaOp, ReplicaResult, decode_request, decode_response, encode_request,
+    encode_response,
 };
 use dynamo_core::versions::record::codec::{decode_record, encode_record};
 use dynamo_core::versions::record::digest::{Etag, RecordDigest};
@@ -90,10 +91,11 @@ fn replica_results() -> impl Strategy<Value = ReplicaResult> {
             strategy::records(),
             proptest::option::of("[a-zA-Z0-9_-]{1,40}"),
             proptest::option::of(applied_puts()),
+            proptest::collection::vec((any::<u128>().prop_map(PutId), applied_puts()), 0..4),
             any::<bool>()
         )
-            .prop_map(|(record, token, applied, holds)| {
-                ReplicaResult::Record { record, token, applied, holds }
+            .prop_map(|(record, token, applied, puts, holds)| {
+                ReplicaResult::Record { record, token, applied, puts: RecentPuts(puts), holds }
             }),
     ]
 }

@@ -23,8 +23,8 @@ use dynamo_core::versions::messages::coordinate::{
     SiblingView, VersionsView,
 };
 use dynamo_core::versions::messages::replica::{
-    ReplicaOp, ReplicaResult, decode_request, decode_response, decode_response_with_owners,
-    encode_request, encode_response, encode_response_with_owners,
+    RecentPuts, ReplicaOp, ReplicaResult, decode_request, decode_response,
+    decode_response_with_owners, encode_request, encode_response, encode_response_with_owners,
 };
 use dynamo_core::versions::record::codec::{decode_record, encode_record};
 use dynamo_core::versions::record::digest::{Etag, RecordDigest};
@@ -183,12 +183,14 @@ fn replica_messages_v1() {
             record: record(),
             token: Some("token".into()),
             applied: None,
+            puts: RecentPuts::default(),
             holds: true,
         },
         ReplicaResult::Record {
             record: Record::default(),
             token: None,
             applied: None,
+            puts: RecentPuts::default(),
             holds: true,
         },
         ReplicaResult::Same { holds: true },
@@ -204,11 +206,32 @@ fn replica_messages_v1() {
 fn replies_of_an_incomplete_replica_v1() {
     let (name, holds) = ("replica_incomplete_response_v1.hex", false);
     let results = vec![
-        ReplicaResult::Record { record: record(), token: None, applied: None, holds },
+        ReplicaResult::Record {
+            record: record(),
+            token: None,
+            applied: None,
+            puts: RecentPuts::default(),
+            holds,
+        },
         ReplicaResult::Same { holds },
     ];
     check_bytes(name, &encode_response(&results).expect("short"));
     assert_eq!(decode_response(stored(name), results.len()).expect("a response"), results);
+}
+
+#[test]
+fn a_record_with_its_superseded_puts_v1() {
+    let name = "replica_superseded_response_v1.hex";
+    let dot = Dot { actor: ActorId { node: B, epoch: 3 }, counter: 9 };
+    let put = (PutId(0x78), AppliedPut { dot, content: Fingerprint::exact(0xabc) });
+    let results = |count| {
+        let puts = RecentPuts(vec![put; count]);
+        [ReplicaResult::Record { record: record(), token: None, applied: None, puts, holds: true }]
+    };
+    check_bytes(name, &encode_response(&results(1)).expect("short"));
+    assert_eq!(decode_response(stored(name), 1).expect("a response"), results(1));
+    let too_many = results(dynamo_core::limits::FORWARDED_IDS_MAX + 1);
+    assert!(decode_response(encode_response(&too_many).expect("short"), 1).is_err());
 }
 
 #[test]
@@ -249,8 +272,13 @@ fn check_questions(name: &str, content: Fingerprint) {
     check_bytes(&request, &encode_request(&ops).expect("short"));
     assert_eq!(decode_request(stored(&request)).expect("a request"), ops);
     let applied = Some(told);
-    let results =
-        vec![ReplicaResult::Record { record: record(), token: None, applied, holds: true }];
+    let results = vec![ReplicaResult::Record {
+        record: record(),
+        token: None,
+        applied,
+        puts: RecentPuts::default(),
+        holds: true,
+    }];
     check_bytes(&response, &encode_response(&results).expect("short"));
     let read = decode_response(stored(&response), results.len());
     assert_eq!(read.expect("a response"), results);

@@ -149,6 +149,15 @@ impl World {
             let seems_reused = self.config.has_idempotency_key(duplicate.put)
                 && duplicate.at < increment.at
                 && !duplicate.is_same_write(increment);
+            match increment.effect {
+                Effect::Add if seems_reused => {
+                    self.covered("idempotency key of a cart's increment looked reused")
+                }
+                Effect::Increment(_) if seems_idle => {
+                    self.covered("share of a repeated increment looked idle")
+                }
+                _ => {}
+            }
             if seems_reused
                 || (seems_idle && increment.effect != Effect::Add)
                 || folding.is_some_and(|folding| !folding.has(duplicate))

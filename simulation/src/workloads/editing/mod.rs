@@ -1,6 +1,7 @@
 //! Changes and touches: the clients that send them, and the record of their versions.
 //!
-//! Each key has one [`Role`]. Expiries lie beyond the end of the run, whatever the clocks show.
+//! Each key has one [`Role`]. Expiries lie beyond the end of the run. Only in [`SimConfig::starting`]
+//! can a wrong clock be past them.
 
 mod causes;
 
@@ -177,7 +178,7 @@ impl World {
         let (effect, mut command) = match (role, self.draw_request(key, !shown.is_empty())) {
             (Role::Counter, 0) | (Role::Set | Role::Cart | Role::Session, 0..TOUCH) => return None,
             (_, TOUCH) | (Role::Session, TOUCH..6) => {
-                let expires_at = Some(WallMs(self.wall(host).0 + TTL_MS));
+                let expires_at = self.short_expiry().or(Some(WallMs(self.wall(host).0 + TTL_MS)));
                 (Effect::Touch, PutCommand::new(id, Action::Touch { expires_at }))
             }
             (Role::Counter, _) => {
@@ -207,6 +208,9 @@ impl World {
             ),
             (Role::Session, _) => (Effect::Login, change(id, &format!(r#"{{"set":{}}}"#, id.0))),
         };
+        if let Action::Change(change) = &mut command.action {
+            change.expires_at = self.short_expiry();
+        }
         command.reconciliation = self.config.reconciliation;
         self.history.edits.insert(id, Entry::new(effect));
         Some(command)

@@ -10,6 +10,7 @@ use crate::repair::merkle::prefix::{Leaf, Prefix};
 use crate::repair::messages::tree::TreeState;
 use crate::ring::RingVersion;
 use crate::time::Mono;
+use crate::versions::messages::replica::{PutsByKey, RecentPuts};
 use crate::versions::record::Record;
 use crate::versions::record::digest::RecordDigest;
 
@@ -37,8 +38,8 @@ pub struct RecordRead {
 /// Result of one read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReadResponse {
-    /// The replica's record.
-    Record(Record),
+    /// The replica's record, and the remembered puts that it reflects without naming them.
+    Record(Record, RecentPuts),
     /// Its record has the digest that `unless` named.
     Same,
     /// It has nothing under the key.
@@ -154,6 +155,8 @@ pub enum ExchangeEffect {
         /// At most [`crate::limits::REPLICA_BATCH_MAX`] records, together within
         /// [`crate::limits::EXCHANGE_BATCH_BYTES`] unless a single one is larger.
         records: Vec<(ObjectKey, Record)>,
+        /// The puts that the other side returned with these records.
+        puts: PutsByKey,
     },
     /// The exchange is over; no response is awaited any more.
     Done(ExchangeResult),

@@ -401,9 +401,9 @@ impl Exchange {
     /// Sends the next merges of the batch, or begins the next batch if none are left.
     fn merge(&mut self, effects: &mut Vec<ExchangeEffect>) {
         for side in Side::BOTH {
-            let records = self.repairs.merge(side, &mut self.ledger);
+            let (records, puts) = self.repairs.merge(side, &mut self.ledger);
             if !records.is_empty() {
-                self.ask(ExchangeEffect::Merge { side, records }, effects);
+                self.ask(ExchangeEffect::Merge { side, records, puts }, effects);
             }
         }
         if !self.is_merging() {

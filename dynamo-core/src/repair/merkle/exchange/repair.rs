@@ -4,6 +4,9 @@
 //! write was in flight, and nothing is transferred. The far record is read next, unless it now
 //! equals the near record. Each side then merges the versions it lacks. Merging is a join, so the
 //! replicas converge despite concurrent writes.
+//!
+//! Invariant: a record travels with the superseded puts that its source remembers. The receiver may
+//! soon be the only replica, and needs them to recognize a retry or a duplicate of such a put.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -15,11 +18,22 @@ use crate::repair::merkle::exchange::event::{
 use crate::repair::merkle::exchange::outcome::{
     ClassPart, ExchangeCounts, ExchangeFailure, ExchangeMode,
 };
+use crate::versions::messages::replica::{PutsByKey, RecentPuts};
 use crate::versions::record::Record;
 use crate::versions::record::digest::RecordDigest;
 
 /// Approximate size of a version or a clock entry beside its value, in bytes.
 const ENTRY_BYTES: usize = 64;
+
+/// Largest size of a remembered put in a message, in bytes.
+const PUT_BYTES: usize = 192;
+
+/// A record as one side has returned it.
+#[derive(Debug)]
+struct Fetched {
+    record: Record,
+    puts: RecentPuts,
+}
 
 /// A key that differed in the lists.
 #[derive(Debug)]
@@ -33,14 +47,14 @@ pub(super) struct Suspect {
 #[derive(Debug)]
 struct Candidate {
     suspect: Suspect,
-    near: Option<(RecordDigest, Record)>,
+    near: Option<(RecordDigest, Fetched)>,
 }
 
 #[derive(Debug)]
 struct Repair {
     part: ClassPart,
     object: ObjectKey,
-    record: Record,
+    fetched: Fetched,
 }
 
 /// Results of the pass so far.
@@ -173,25 +187,33 @@ impl Repairs {
         Ok(())
     }
 
-    /// The next records for `side`; empty if none are left.
-    pub(super) fn merge(&mut self, side: Side, ledger: &mut Ledger) -> Vec<(ObjectKey, Record)> {
+    /// The next records for `side` with their puts; empty if none are left.
+    pub(super) fn merge(
+        &mut self,
+        side: Side,
+        ledger: &mut Ledger,
+    ) -> (Vec<(ObjectKey, Record)>, PutsByKey) {
+        let mut puts = PutsByKey::new();
         let queue = self.merges.get_mut(side);
         let (mut records, mut sent, mut bytes) = (Vec::new(), Vec::new(), 0_usize);
         while let Some(repair) = queue.front() {
-            bytes = bytes.saturating_add(record_bytes(&repair.record));
+            bytes = bytes.saturating_add(record_bytes(&repair.fetched));
             let fits = records.len() < REPLICA_BATCH_MAX && bytes <= EXCHANGE_BATCH_BYTES;
             if !fits && !records.is_empty() {
                 break;
             }
             let Some(repair) = queue.pop_front() else { break };
             if side == Side::Far {
-                ledger.counts.bytes_pushed += wide(record_bytes(&repair.record));
+                ledger.counts.bytes_pushed += wide(record_bytes(&repair.fetched));
             }
             sent.push(repair.part);
-            records.push((repair.object, repair.record));
+            if !repair.fetched.puts.is_empty() {
+                puts.insert(repair.object.clone(), repair.fetched.puts);
+            }
+            records.push((repair.object, repair.fetched.record));
         }
         *self.sent.get_mut(side) = sent;
-        records
+        (records, puts)
     }
 
     /// True if the response to a merge of `side` is awaited.
@@ -253,26 +275,26 @@ impl Repairs {
     fn plan_merges(
         &mut self,
         suspect: Suspect,
-        near: Option<Record>,
-        far: Option<Record>,
+        near: Option<Fetched>,
+        far: Option<Fetched>,
         ledger: &mut Ledger,
     ) {
         let Suspect { part, object, .. } = suspect;
-        let lacks = |have: &Option<Record>, other: &Option<Record>| match (have, other) {
+        let lacks = |have: &Option<Fetched>, other: &Option<Fetched>| match (have, other) {
             (_, None) => false,
             (None, Some(_)) => true,
-            (Some(have), Some(other)) => !have.contains(other),
+            (Some(have), Some(other)) => !have.record.contains(&other.record),
         };
         let push = self.mode.fills(Side::Far) && lacks(&far, &near);
         let pull = self.mode.fills(Side::Near) && lacks(&near, &far);
         if !push && !pull {
             ledger.counts.settled += 1;
         }
-        if let Some(record) = near.filter(|_| push) {
-            self.merges.far.push_back(Repair { part, object: object.clone(), record });
+        if let Some(fetched) = near.filter(|_| push) {
+            self.merges.far.push_back(Repair { part, object: object.clone(), fetched });
         }
-        if let Some(record) = far.filter(|_| pull) {
-            self.merges.near.push_back(Repair { part, object, record });
+        if let Some(fetched) = far.filter(|_| pull) {
+            self.merges.near.push_back(Repair { part, object, fetched });
         }
     }
 
@@ -294,7 +316,7 @@ enum RemoteRecord {
     Same,
     Absent,
     Refused,
-    Record(RecordDigest, Record),
+    Record(RecordDigest, Fetched),
 }
 
 /// Reads a response to a read. A record equal to the one named counts as the same, even if the side
@@ -310,23 +332,24 @@ fn as_found(
         )),
         ReadResponse::Same => Ok(RemoteRecord::Same),
         ReadResponse::Absent => Ok(RemoteRecord::Absent),
-        ReadResponse::Record(record) if record.is_empty() => Ok(RemoteRecord::Absent),
-        ReadResponse::Record(record) => {
+        ReadResponse::Record(record, _) if record.is_empty() => Ok(RemoteRecord::Absent),
+        ReadResponse::Record(record, puts) => {
             let digest = RecordDigest::of(&record);
             Ok(if asked == Some(digest) {
                 RemoteRecord::Same
             } else {
-                RemoteRecord::Record(digest, record)
+                RemoteRecord::Record(digest, Fetched { record, puts })
             })
         }
     }
 }
 
 /// Approximate size of a record in a message.
-fn record_bytes(record: &Record) -> usize {
+fn record_bytes(Fetched { record, puts }: &Fetched) -> usize {
     let clock = record.clock();
     let entries = record.sibling_count() + clock.vector().count() + clock.loose().count();
-    record.payload_bytes().saturating_add(entries.saturating_mul(ENTRY_BYTES))
+    let metadata = entries.saturating_mul(ENTRY_BYTES).saturating_add(puts.0.len() * PUT_BYTES);
+    record.payload_bytes().saturating_add(metadata)
 }
 
 fn wide(bytes: usize) -> u64 {

@@ -333,7 +333,7 @@ impl PutsOf<'_> {
     }
 
     /// The last [`FORWARDED_IDS_MAX`] cached puts that are hidden in a record. They are sent with a
-    /// hint or a partition, because the receiver does not know that they were applied.
+    /// hint, a repair or a partition, because the receiver does not know that they were applied.
     pub fn superseded(&self, record: &Record) -> Vec<(PutId, AppliedPut)> {
         let Some(memory) = self.memory else { return Vec::new() };
         memory
