@@ -67,7 +67,7 @@ pub async fn run(
 ) -> Result<(), RunError> {
     context.readiness.require(RING_READY);
     for (name, settings) in &context.config.regions {
-        let usable = settings.access().and_then(|access| Routers::new(0).set(access));
+        let usable = settings.access().and_then(|access| Routers::check(&access));
         usable.map_err(|why| Invalid::new(format!("regions.{name}"), why))?;
     }
     let listeners = context.bind()?;

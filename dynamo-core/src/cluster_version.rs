@@ -48,6 +48,8 @@ pub enum Format {
     TouchInterval,
     /// The bucket property `feed_s`, and the feed index.
     Feed,
+    /// Registers with the force-removed nodes of linked regions.
+    RemovedNodes,
 }
 
 impl Format {
@@ -61,6 +63,7 @@ impl Format {
             | Self::Generations => ClusterVersion::V0_4,
             Self::ClusterKeys => ClusterVersion::V0_5,
             Self::TouchInterval | Self::Feed => ClusterVersion::V0_6,
+            Self::RemovedNodes => ClusterVersion::V0_7,
         }
     }
 }

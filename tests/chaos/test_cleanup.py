@@ -114,6 +114,7 @@ def test_another_region_refuses_a_force_removed_host(binary, tmp_path):
         delete_without_host_5(regions)
         regions.clusters["eu"].cut([5], [1, 2, 3, 4])
         let_minutes_pass(regions)
-        back = resurrected(regions.clusters["us"])
-        with pytest.raises(AssertionError, match="removed-host-undoes-delete"):
-            assert not back, "removed-host-undoes-delete"
+        eu = regions.clusters["eu"]
+        assert eu.metric(5, "membership", "atoll_membership_removed") == 0
+        eventually("the host is refused", lambda: "was force-removed" in request("GET", f"{eu.url(5)}/v1/regions").text)
+        assert not resurrected(regions.clusters["us"])

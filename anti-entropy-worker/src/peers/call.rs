@@ -163,7 +163,7 @@ impl Caller {
 
     /// The routers of the region `name`.
     pub fn routers(&self, name: &str) -> Arc<Routers> {
-        let new = || Arc::new(Routers::new(self.me.0 as usize));
+        let new = || Arc::new(Routers::new(self.me));
         Arc::clone(self.regions.lock().entry(name.to_owned()).or_insert_with(new))
     }
 

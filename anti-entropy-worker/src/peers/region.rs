@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use bytes::{Bytes, BytesMut};
+use dynamo_core::id::NodeId;
 use dynamo_core::limits::RECORD_MESSAGE_BYTES_MAX;
 use dynamo_core::regions::linking::Access;
-use dynamo_core::regions::messages::{CALLER_HEADER, Caller};
+use dynamo_core::regions::messages::{CALLER_HEADER, CALLER_NODE_HEADER, Caller};
 use dynamo_core::wire::headers::BACKGROUND;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
@@ -26,14 +27,23 @@ use crate::limits::{REGION_CONNECT_TIMEOUT, REGION_HANDSHAKE_TIMEOUT, REGION_SIL
 /// The routers of one region. Calls stay with a router until it fails.
 #[derive(Debug)]
 pub struct Routers {
+    me: NodeId,
     target: ArcSwapOption<(Access, reqwest::Client)>,
     current: AtomicUsize,
 }
 
 impl Routers {
-    /// `first` spreads the hosts of this cluster over the routers.
-    pub fn new(first: usize) -> Self {
-        Self { target: ArcSwapOption::empty(), current: AtomicUsize::new(first) }
+    /// For calls of the node `me`. Its ID also spreads the hosts of this cluster over the routers.
+    pub fn new(me: NodeId) -> Self {
+        Self { me, target: ArcSwapOption::empty(), current: AtomicUsize::new(me.0 as usize) }
+    }
+
+    /// Checks credentials without using them.
+    ///
+    /// # Errors
+    /// As [`Self::set`].
+    pub fn check(access: &Access) -> Result<(), String> {
+        client(access).map(drop)
     }
 
     /// The credentials in use.
@@ -98,7 +108,8 @@ impl Routers {
         loop {
             let turn = self.current.load(Ordering::Relaxed);
             let url = format!("{}{path}", routers[turn % routers.len()].trim_end_matches('/'));
-            let request = limit.into_iter().fold(client.post(url), RequestBuilder::timeout);
+            let request = client.post(url).header(CALLER_NODE_HEADER, self.me.to_string());
+            let request = limit.into_iter().fold(request, RequestBuilder::timeout);
             let error = match Self::once(request, caller, ask).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
@@ -200,7 +211,7 @@ mod tests {
         tokio::spawn(async move { axum::serve(good, app).await });
 
         let (access, routers) =
-            (Access { routers: routers.into(), ca: None, key: None }, Routers::new(0));
+            (Access { routers: routers.into(), ca: None, key: None }, Routers::new(NodeId(0)));
         routers.set(access).unwrap();
         let handshake =
             tokio::time::timeout(REGION_SILENCE_MAX, routers.json::<String>("/hello", None, &()));

@@ -1,9 +1,9 @@
-//! The handshake with a region, every few seconds and after each change of a bucket. The link is up if
-//! both clusters have linked each other.
+//! The handshake with a region, every few seconds and after each change of a bucket or the ring.
+//! The link is up if both clusters have linked each other.
 
 use std::sync::Arc;
 
-use dynamo_core::id::ClusterId;
+use dynamo_core::id::{ClusterId, NodeId};
 use dynamo_core::limits::REGION_RETRY;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::links::notes_second_crdt;
@@ -12,9 +12,9 @@ use dynamo_core::operators::usage::estimate::buckets_in_use;
 use dynamo_core::regions::far::{LinkRefusal, mesh};
 use dynamo_core::regions::linking::{LINK_PROFILE_PATH, Probe, Profile, clock_skew_ms};
 use dynamo_core::regions::messages::{
-    Caller, HandshakeRequest, HandshakeResponse, LINK_HELLO_PATH, LinkRequest, REGIONS_PATH,
+    Caller, HandshakeResponse, LINK_HELLO_PATH, LinkRequest, REGIONS_PATH,
 };
-use dynamo_core::regions::mismatch;
+use dynamo_core::regions::{mismatch, removed};
 use http::{Method, StatusCode};
 use service_kit::http::error::{ErrorCode, Outcome};
 use tokio::task::JoinSet;
@@ -62,7 +62,8 @@ impl Regions {
         let view = self.view.load_full().ok_or("this host has no ring yet")?;
         self.load_access(&view, region).await?;
         let (linked, sent) = (self.linked(&view, region), self.runner.clock.wall());
-        let hello = handshake(&region.routers, &view, linked).await;
+        let me = self.runner.stores.caller().me();
+        let hello = handshake(&region.routers, &view, me, linked).await;
         let is_forgotten = linked.is_some() && hello.as_ref().is_err_and(says_forgotten);
         region.progress.lock().is_forgotten_there = is_forgotten;
         if is_forgotten {
@@ -148,13 +149,14 @@ impl Regions {
     pub async fn probe(&self, probe: Probe) -> Result<(), String> {
         let view = self.view.load_full().ok_or("this host has no ring yet")?;
         let mut calls = JoinSet::new();
+        let me = self.runner.stores.caller().me();
         for url in probe.access.routers.clone() {
             let (routers, view, mut access) =
-                (Routers::new(0), Arc::clone(&view), probe.access.clone());
+                (Routers::new(me), Arc::clone(&view), probe.access.clone());
             access.routers = vec![url.clone()];
             routers.set(access)?;
             calls.spawn(async move {
-                let hello = handshake(&routers, &view, None).await.map_err(explain)?;
+                let hello = handshake(&routers, &view, me, None).await.map_err(explain)?;
                 let is_right = hello.cluster == probe.cluster;
                 is_right.then_some(()).ok_or(format!("{url} leads to another cluster"))
             });
@@ -167,10 +169,11 @@ impl Regions {
 async fn handshake(
     routers: &Routers,
     view: &ClusterView,
+    me: NodeId,
     linked: Option<ClusterId>,
 ) -> Result<HandshakeResponse, CallError> {
     let caller = linked.map(|to| Caller { from: view.cluster(), to, mesh: mesh(view) });
-    routers.json(LINK_HELLO_PATH, caller, &HandshakeRequest { from: view.cluster() }).await
+    routers.json(LINK_HELLO_PATH, caller, &removed::handshake(view, me)).await
 }
 
 /// A router has no other reason for a `conflict` in a handshake. An error of a proxy has no known outcome.

@@ -29,6 +29,7 @@ use dynamo_core::regions::messages::{HandshakeResponse, RegionStatus};
 use dynamo_core::regions::mismatched_links::MismatchedLinks;
 use dynamo_core::regions::outages::Outages;
 use dynamo_core::regions::outbox::Lane;
+use dynamo_core::regions::removed;
 use dynamo_core::ring::Partitions;
 use dynamo_core::time::{Mono, WallMs};
 use parking_lot::Mutex;
@@ -177,8 +178,11 @@ impl Regions {
             let all = self.all();
             let is_gone = |(region, _): &mut (_, _)| !all.iter().any(|of| Arc::ptr_eq(of, region));
             running.extract_if(.., is_gone).for_each(|(_, task)| task.abort());
-            let revision =
-                self.view.load().as_ref().map(|v| (v.buckets_changed(), v.links_revision()));
+            let revision = self
+                .view
+                .load()
+                .as_ref()
+                .map(|v| (v.version(), v.buckets_changed(), v.links_revision()));
             for region in all {
                 if !running.iter().any(|(of, _)| Arc::ptr_eq(of, &region)) {
                     running
@@ -238,10 +242,15 @@ impl Regions {
         self.all().into_iter().filter_map(|region| region.far().map(|far| (region, far)))
     }
 
-    /// True if every region that `view` is linked with is reachable.
+    /// True if every region that `view` is linked with is reachable, and refuses the force-removed
+    /// nodes of the others. Tombstones are kept until then.
     pub fn are_up(&self, view: &ClusterView) -> bool {
-        let is_up = |cluster| self.reachable().any(|(_, far)| far.cluster == cluster);
+        let hellos: Vec<_> =
+            self.reachable().filter_map(|(region, _)| region.hello.load_full()).collect();
+        let hellos: Vec<&HandshakeResponse> = hellos.iter().map(Arc::as_ref).collect();
+        let is_up = |cluster| hellos.iter().any(|hello| hello.cluster == cluster);
         view.links().all(|link| is_up(link.cluster))
+            && removed::are_refused_everywhere(view, &hellos)
     }
 
     /// Notes the tombstones that the last scan of a partition has left for a region.

@@ -77,7 +77,7 @@ pub const LINK_ROUTERS_MAX: usize = 32;
 /// Valid keys of one link. There are several only until a run of `atoll region link` completes.
 pub const LINK_KEYS_MAX: usize = 8;
 
-/// Registers about links. Each link has six, and the rest is room for links that were never completed.
+/// Registers about links. Each link has seven, and the rest is room for links that were never completed.
 pub const LINK_REGISTERS_MAX: usize = 8 * LINKS_KNOWN_MAX;
 
 /// Buckets in one message of properties. With the longest versions it stays below 1 MiB.

@@ -3,7 +3,7 @@
 //! *Facts* describe a link: that it was made, that the other region reads CRDTs in their second
 //! format, and that it was forgotten. A fact is a register of
 //! a bucket without properties, under a name that no bucket can have. So it is stored and gossiped as
-//! these are.
+//! these are. One more register has the nodes that the other region has force-removed.
 //!
 //! Invariant: facts are only added. A forgotten cluster stays forgotten, in any order of gossip.
 
@@ -17,8 +17,11 @@ use super::registers::{BucketEntry, Registers};
 use super::view::{Delta, Membership};
 use crate::cluster_version::{ClusterVersion, Format};
 use crate::id::{ClusterId, NodeId};
-use crate::limits::{LINK_ACCESS_BYTES_MAX, LINKS_KNOWN_MAX, LINKS_MAX, REGION_NAME_BYTES_MAX};
+use crate::limits::{
+    LINK_ACCESS_BYTES_MAX, LINKS_KNOWN_MAX, LINKS_MAX, NODES_EVER_MAX, REGION_NAME_BYTES_MAX,
+};
 use crate::time::WallMs;
+use crate::versions::clock::hlc::Hlc;
 
 /// The fact `_linked.CLUSTER.NAME`.
 const LINKED: &str = "_linked.";
@@ -28,6 +31,9 @@ const SECOND_CRDT: &str = "_crdt2.";
 
 /// The fact `_forgotten.CLUSTER`.
 const FORGOTTEN: &str = "_forgotten.";
+
+/// The register `_removed.CLUSTER`, from [`Format::RemovedNodes`] on.
+const REMOVED: &str = "_removed.";
 
 /// Another region.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +50,9 @@ pub struct Link {
     /// True if both clusters were finalized when it was made, so it has always replicated properties.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub made_finalized: bool,
+    /// Its nodes that are [refused](crate::regions::removed) here; at most [`NODES_EVER_MAX`].
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub force_removed: BTreeSet<NodeId>,
 }
 
 impl Link {
@@ -110,10 +119,14 @@ fn second_crdt(register: &str) -> Option<ClusterId> {
     register.strip_prefix(SECOND_CRDT)?.parse().ok()
 }
 
+fn removed(register: &str) -> Option<ClusterId> {
+    register.strip_prefix(REMOVED)?.parse().ok()
+}
+
 /// True if the register with this name describes regions rather than a bucket.
 pub(super) fn is_fact(register: &str) -> bool {
     linked(register).is_some()
-        || forgotten(register).or(second_crdt(register)).is_some()
+        || forgotten(register).or(second_crdt(register)).or(removed(register)).is_some()
         || Slot::parse(register).is_some()
         || register == DEFAULTS
 }
@@ -131,12 +144,17 @@ pub(super) fn links(registers: &Registers) -> Vec<Link> {
     let is_linked_with_second_crdt = |cluster: ClusterId, name: &str| {
         stamp(format!("{SECOND_CRDT}{cluster}")) == stamp(format!("{LINKED}{cluster}.{name}"))
     };
+    let force_removed = |cluster: ClusterId| {
+        let entry = registers.buckets.get(&format!("{REMOVED}{cluster}"))?;
+        (!gone.contains(&cluster)).then(|| entry.force_removed.clone())
+    };
     let link = |(cluster, name): (ClusterId, &str)| Link {
         name: name.to_owned(),
         cluster,
         forgotten: gone.contains(&cluster),
         made_finalized: is_linked_with_second_crdt(cluster, name),
         reads_second_crdt: registers.buckets.contains_key(&format!("{SECOND_CRDT}{cluster}")),
+        force_removed: force_removed(cluster).unwrap_or_default(),
     };
     let mut links: Vec<Link> = names().filter_map(|name| linked(name)).map(link).collect();
     links.dedup_by_key(|link| link.cluster);
@@ -195,6 +213,32 @@ pub fn forget(view: &Membership, name: &str, wall: WallMs) -> Result<Option<Delt
     let active = known.iter().filter(|link| !link.forgotten);
     let erased = active.clone().flat_map(|link| credentials::names(view.registers(), link.cluster));
     Ok(facts(view, active.map(|link| format!("{FORGOTTEN}{}", link.cluster)).chain(erased), wall))
+}
+
+/// Stores the force-removed `nodes` of `cluster`, as its node `sender` states them. `None` if they are
+/// known, or if the statement does not count.
+pub fn set_removed(
+    view: &Membership,
+    cluster: ClusterId,
+    sender: NodeId,
+    nodes: BTreeSet<NodeId>,
+    wall: WallMs,
+) -> Option<Delta> {
+    let name = format!("{REMOVED}{cluster}");
+    let mut all = links(view.registers()).into_iter();
+    let known = all.find(|link| link.cluster == cluster && !link.forgotten)?.force_removed;
+    let is_allowed =
+        view.cluster_version().allows(Format::RemovedNodes) && nodes.len() <= NODES_EVER_MAX;
+    if !is_allowed || known == nodes || known.contains(&sender) {
+        return None;
+    }
+    let mut stamp = view.stamp(wall);
+    if nodes.is_subset(&known) {
+        // The least stamp, so that it loses against a removal that this agent has not received.
+        stamp.at = Hlc::after(view.registers().buckets.get(&name)?.stamp.at, WallMs(0));
+    }
+    let entry = BucketEntry { force_removed: nodes, ..BucketEntry::empty(stamp) };
+    Some(Delta { buckets: [(name, entry)].into(), ..Delta::default() })
 }
 
 fn facts(

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::buckets::DEFAULTS;
@@ -15,7 +15,7 @@ use super::credentials::Credential;
 use super::member::{Addresses, MemberError, check_weight, check_zone};
 use super::shared_buckets::Version;
 use crate::id::{ClusterId, NodeId};
-use crate::limits::{CHANGES_MAX, FEED_MARGIN_S_MAX};
+use crate::limits::{CHANGES_MAX, FEED_MARGIN_S_MAX, NODES_EVER_MAX};
 use crate::params::{BucketProps, Regions};
 use crate::time::WallMs;
 use crate::versions::clock::hlc::Hlc;
@@ -94,6 +94,18 @@ pub struct BucketEntry {
     /// Only in the registers of [`super::credentials`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credential: Option<Credential>,
+    /// Only in the register behind [`Link::force_removed`](super::links::Link::force_removed).
+    #[serde(
+        default,
+        skip_serializing_if = "BTreeSet::is_empty",
+        deserialize_with = "bounded_nodes"
+    )]
+    pub force_removed: BTreeSet<NodeId>,
+}
+
+fn bounded_nodes<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeSet<NodeId>, D::Error> {
+    let nodes = BTreeSet::deserialize(from)?;
+    if nodes.len() > NODES_EVER_MAX { Err(de::Error::custom("too many nodes")) } else { Ok(nodes) }
 }
 
 impl BucketEntry {
@@ -113,6 +125,7 @@ impl BucketEntry {
             feed: None,
             version: Version::new(),
             credential: None,
+            force_removed: BTreeSet::new(),
         }
     }
 }

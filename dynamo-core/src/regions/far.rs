@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::messages::{Caller, HandshakeResponse, Rules};
+use super::messages::{CALLER_NODE_HEADER, Caller, HandshakeResponse, Rules};
 use crate::class::Class;
 use crate::id::{ClusterId, KeyHash, NodeId, StoreId};
 use crate::key::{Bucket, ObjectKey};
@@ -34,6 +34,16 @@ pub enum LinkRefusal {
     Unlinked(ClusterId),
     #[error("the two clusters are not linked with the same regions")]
     OtherLinks,
+    #[error(
+        "the node {0} was force-removed from its cluster, and may have objects that were deleted \
+         since; shut its host down"
+    )]
+    Removed(NodeId),
+    #[error(
+        "the request has no header {CALLER_NODE_HEADER}, so it may come from a force-removed host; \
+         upgrade the host, and let proxies pass the header"
+    )]
+    Unnamed,
 }
 
 /// A hash of this cluster and all that it is linked with. It is the same in each of them if all are
@@ -77,6 +87,7 @@ pub fn hello(view: &ClusterView, from: ClusterId) -> HandshakeResponse {
         is_linked: view.links().any(|link| link.cluster == from),
         cluster_version: view.cluster_version(),
         links: Some(view.links().chain(view.forgotten_links()).cloned().collect()),
+        force_removed: super::removed::of_cluster(view),
     }
 }
 

@@ -167,6 +167,12 @@ pub enum AgentRequest {
     /// A router leaves these for the worker of its host.
     ApiKeys(KeyStates),
     Update(ClusterId, Update),
+    /// See [`set_removed`](crate::membership::links::set_removed).
+    Removed {
+        cluster: ClusterId,
+        sender: NodeId,
+        nodes: BTreeSet<NodeId>,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

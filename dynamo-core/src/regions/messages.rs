@@ -13,7 +13,7 @@ use super::sync::{Backlog, LINK_SYNC_PATH};
 use crate::by_bucket::BucketSet;
 use crate::class::Class;
 use crate::cluster_version::ClusterVersion;
-use crate::id::ClusterId;
+use crate::id::{ClusterId, NodeId};
 use crate::limits::{
     OUTBOX_PAGE_BYTES_MIN, REGION_CLOCK_SKEW_MS_MAX, REGION_LAG_MS_MAX, REGION_TROUBLE_MAX,
 };
@@ -48,6 +48,9 @@ pub const OUTBOX_PATH: &str = "/v1/outbox";
 
 /// The header with the [`Caller`], in every request of a link. It is optional in the handshake.
 pub const CALLER_HEADER: &str = "x-atoll-link";
+
+/// The header with the calling node. Releases before 0.7.0 omit it, and refuse a longer [`Caller`].
+pub const CALLER_NODE_HEADER: &str = "x-atoll-link-node";
 
 /// The route of a region for a route of storage nodes.
 pub fn link_path(of_node: &str) -> Option<&'static str> {
@@ -93,9 +96,12 @@ impl FromStr for Caller {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HandshakeRequest {
     pub from: ClusterId,
+    /// The nodes of that cluster to [refuse](super::removed). Only members state them, from 0.7.0 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub force_removed: Option<BTreeSet<NodeId>>,
 }
 
 /// The properties of a bucket that should be the same in all regions.
@@ -137,6 +143,9 @@ pub struct HandshakeResponse {
     /// Releases before 0.5.0 do not state them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub links: Option<Vec<Link>>,
+    /// Its nodes that other regions must [refuse](super::removed).
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub force_removed: BTreeSet<NodeId>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

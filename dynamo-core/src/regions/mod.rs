@@ -16,6 +16,7 @@
 //! | [`outages`] | the comparisons that follow the loss of a third region |
 //! | [`far`] | a whole cluster that answers as one node |
 //! | [`recovery`] | the return of a region from snapshots |
+//! | [`removed`] | the refusal of nodes that another region has force-removed |
 //! | [`restore`] | the check of any restored store, at its start |
 //! | [`messages`], [`sync`] | between regions, and for operators |
 //! | [`linking`] | making a link, and keeping it configured |
@@ -33,6 +34,7 @@ pub mod mismatched_links;
 pub mod outages;
 pub mod outbox;
 pub mod recovery;
+pub mod removed;
 pub mod restore;
 pub mod sending;
 pub mod sync;

@@ -43,6 +43,7 @@ fn links() -> Vec<Link> {
         cluster,
         forgotten,
         made_finalized: false,
+        force_removed: [].into(),
         reads_second_crdt: false,
     };
     vec![link("us", LINKED, false), link("asia", FORGOTTEN, true)]
@@ -111,7 +112,7 @@ fn region_messages_v1() {
     let text = [
         format!("routes {LINK_HELLO_PATH} {}\n", of_nodes.map(|p| link_path(p).unwrap()).join(" ")),
         format!("{CALLER_HEADER}: {caller}\n"),
-        line("greeting", &HandshakeRequest { from: LINKED }),
+        line("greeting", &HandshakeRequest { from: LINKED, force_removed: None }),
         line("hello", &HandshakeResponse { links: None, ..far::hello(&view, LINKED) }),
         line("check answer", &presence(&view, object("carts"))),
         line("link request", &LinkRequest { cluster: LINKED, cluster_version: Default::default() }),

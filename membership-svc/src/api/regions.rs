@@ -58,6 +58,15 @@ pub async fn registers(
     match request {
         AgentRequest::Read => {}
         AgentRequest::ApiKeys(keys) => *state.api_keys.lock() = keys,
+        AgentRequest::Removed { cluster, sender, nodes } => {
+            let count = nodes.len();
+            let wall = state.agent.clock.wall();
+            if change(&state, |view| Ok(links::set_removed(view, cluster, sender, nodes, wall)))
+                .await?
+            {
+                tracing::info!(%cluster, count, "the force-removed nodes of a region have changed");
+            }
+        }
         AgentRequest::Update(cluster, update) => {
             let (is_link, wall) = (matches!(update, Update::Link { .. }), state.agent.clock.wall());
             change(&state, |view| credentials::update(view, cluster, update, wall)).await?;

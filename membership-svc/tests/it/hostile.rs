@@ -67,6 +67,7 @@ async fn forged_gossip_changes_nothing() {
         feed: None,
         version: [].into(),
         credential: None,
+        force_removed: [].into(),
     };
     let skewed = Delta { buckets: [("carts".to_owned(), entry)].into(), ..Delta::default() };
     let message = seal(Some(cluster), NodeId(5), stamp, push(skewed));

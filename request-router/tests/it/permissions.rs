@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use dynamo_core::id::ClusterId;
+use dynamo_core::id::{ClusterId, NodeId};
 use dynamo_core::membership::links::Link;
-use dynamo_core::regions::messages::{CALLER_HEADER, Caller, LINK_HELLO_PATH};
+use dynamo_core::regions::messages::{
+    CALLER_HEADER, CALLER_NODE_HEADER, Caller, LINK_HELLO_PATH, LINK_RECORDS_PATH,
+};
 use dynamo_core::time::WallMs;
 use request_router::routes;
 use request_router::routes::Need;
@@ -247,7 +249,7 @@ fn every_route_has_its_entry_here() {
 }
 
 #[test]
-fn only_a_forgotten_region_learns_why_its_key_is_refused() {
+fn forgotten_regions_and_removed_nodes_learn_why_they_are_refused() {
     let root = Who::new("root", &Scope::ALL, "*");
     let (cluster, _dir) = guarded(vec![root.entry()]);
     let (mut ring, gone, live) = (cluster.agent.snapshot(), ClusterId(20), ClusterId(21));
@@ -256,6 +258,7 @@ fn only_a_forgotten_region_learns_why_its_key_is_refused() {
         cluster,
         forgotten: cluster == gone,
         made_finalized: false,
+        force_removed: [NodeId(7)].into(),
         reads_second_crdt: false,
     };
     ring.links = vec![link("ap", gone), link("us", live)];
@@ -270,6 +273,19 @@ fn only_a_forgotten_region_learns_why_its_key_is_refused() {
     while !ask(&cluster, &root.text, "GET", "/v1/ring", &[]).text().contains("forgotten") {
         assert!(Instant::now() < deadline, "the router does not get the ring");
         std::thread::sleep(Duration::from_millis(50));
+    }
+    let caller = Caller { from: live, to: ring.cluster, mesh: 0 }.to_string();
+    let nodes = [
+        (NodeId(7).to_string(), "gone"),
+        (NodeId(8).to_string(), "bad_frame"),
+        ("host-7".to_owned(), "bad_header"),
+    ];
+    for (node, code) in nodes {
+        let headers = [(CALLER_HEADER, caller.as_str()), (CALLER_NODE_HEADER, &node)];
+        assert_eq!(
+            ask(&cluster, &root.text, "POST", LINK_RECORDS_PATH, &headers).json()["code"],
+            code
+        );
     }
     assert_eq!(status(LINK_HELLO_PATH, gone, ring.cluster), 409);
     assert_eq!(status(LINK_HELLO_PATH, gone, live), 401);

@@ -74,8 +74,6 @@ known_issues! {
     SmallQuorumMissesMove = "small-quorum-misses-move",
     /// A force-removed node that still coordinates acknowledges writes that the cluster refuses.
     RemovedHostAcknowledgesWrites = "removed-host-acknowledges-writes",
-    /// A force-removed node that does not know it yet sends deleted values to another region.
-    RemovedHostUndoesDelete = "removed-host-undoes-delete",
     /// A partitioned host changes a CRDT that has expired by a TTL which it has not received.
     ChangeMissesExpiry = "change-misses-expiry",
     /// A CRDT drops an expired life with its removals, although another host has kept renewing it.

@@ -87,6 +87,7 @@ impl Region {
             cluster: cluster_id(other),
             forgotten: false,
             made_finalized: false,
+            force_removed: [].into(),
             reads_second_crdt: true,
         };
         let lww = BucketProps { reconciliation: Reconciliation::Lww, ..BucketProps::default() };

@@ -49,6 +49,7 @@ pub(crate) fn first_entries(config: &SimConfig) -> BTreeMap<String, BucketEntry>
         feed: None,
         version: [].into(),
         credential: None,
+        force_removed: [].into(),
     };
     let all = buckets().zip(COPIES).skip(1).filter(|_| config.copies);
     all.map(|(bucket, n)| (bucket.to_string(), entry(n))).collect()

@@ -111,6 +111,7 @@ fn delta() -> Delta {
                     feed: None,
                     version: [].into(),
                     credential: None,
+                    force_removed: [].into(),
                 },
             ),
             (
@@ -124,6 +125,7 @@ fn delta() -> Delta {
                     feed: None,
                     version: [].into(),
                     credential: None,
+                    force_removed: [].into(),
                 },
             ),
         ]
@@ -174,6 +176,7 @@ fn messages(protocol: u32) -> Vec<GossipMessage> {
         feed: None,
         version: [].into(),
         credential: None,
+        force_removed: [].into(),
     };
     let delta = Delta { buckets: [("drafts".to_owned(), local)].into(), ..Delta::default() };
     let bodies = match protocol {

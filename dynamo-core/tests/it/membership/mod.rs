@@ -15,6 +15,7 @@ mod host_addresses;
 mod links;
 mod majority;
 mod plan;
+mod removed;
 mod replacement;
 mod shared;
 mod support;

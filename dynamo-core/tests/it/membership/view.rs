@@ -42,6 +42,7 @@ fn entry(at: Hlc, by: usize, n: Option<u8>) -> BucketEntry {
         feed: None,
         version: [].into(),
         credential: None,
+        force_removed: [].into(),
     }
 }
 

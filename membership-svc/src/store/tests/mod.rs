@@ -82,6 +82,7 @@ fn delta() -> Delta {
                 feed: None,
                 version: [].into(),
                 credential: None,
+                force_removed: [].into(),
             },
         )]
         .into(),

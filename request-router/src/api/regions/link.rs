@@ -9,8 +9,14 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
+use dynamo_core::id::NodeId;
+use dynamo_core::limits::NODES_EVER_MAX;
 use dynamo_core::regions::far::{self, LinkRefusal};
-use dynamo_core::regions::messages::{CALLER_HEADER, Caller, HandshakeRequest, HandshakeResponse};
+use dynamo_core::regions::linking::AgentRequest;
+use dynamo_core::regions::messages::{
+    CALLER_HEADER, CALLER_NODE_HEADER, Caller, HandshakeRequest, HandshakeResponse,
+};
+use dynamo_core::regions::removed;
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::time::WallMs;
@@ -22,11 +28,13 @@ use http::header::CONTENT_TYPE;
 use serde::de::DeserializeOwned;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::parse_strict;
+use tokio::time::timeout;
 
 use super::nodes::Nodes;
+use super::setup::agent_links;
 use crate::api::call::Call;
 use crate::api::fresh_json;
-use crate::limits::{LINK_JSON_BYTES_MAX, MERGE_BODY_BYTES_MAX};
+use crate::limits::{LINK_CONFIG_TIMEOUT, LINK_JSON_BYTES_MAX, MERGE_BODY_BYTES_MAX};
 use crate::request::query::Query;
 use crate::request::{bad_header, bad_parameter};
 use crate::state::App;
@@ -37,12 +45,19 @@ use crate::state::App;
 #[utoipa::path(post, operation_id = "link_hello", path = "/v1/link/hello", tag = "regions",
     request_body(content = Object), responses(
         (status = 200, description = "The cluster, its partitions and its buckets", body = Object),
-        (status = 409, description = "The caller's cluster was forgotten")))]
+        (status = 409, description = "The caller's cluster was forgotten"),
+        (status = 410, description = "The calling node was force-removed")))]
 pub async fn hello(State(app): State<App>, request: Request) -> Response {
     let (call, body) = Call::begin(&app, request);
     let result = async {
-        let (HandshakeRequest { from }, ring) = (json(&call, body).await?, app.ring()?);
+        let request: HandshakeRequest = json(&call, body).await?;
+        let from = request.from;
+        let node = calling_node(call.headers())?;
+        let ring = app.ring()?;
         far::check_remembered(&ring.view, from).map_err(unwelcome)?;
+        removed::admit(&ring.view, from, node).map_err(unwelcome)?;
+        store_removed(&app, node, request).await?;
+        let ring = app.ring()?;
         Ok::<_, Problem>(fresh_json(HandshakeResponse {
             time_ms: Some(app.clock.wall()),
             without_quorum: far::without_quorum(&ring.view, |node| {
@@ -53,6 +68,28 @@ pub async fn hello(State(app): State<App>, request: Request) -> Response {
     };
     let result = result.await;
     call.conclude(result)
+}
+
+/// Passes the force-removed nodes in a handshake to the agent. If that fails, the link stays up:
+/// tombstones are kept, and the next handshake tries again.
+async fn store_removed(
+    app: &App,
+    sender: Option<NodeId>,
+    request: HandshakeRequest,
+) -> Result<(), Problem> {
+    let cluster = request.from;
+    let Some((sender, nodes)) = sender.zip(request.force_removed) else { return Ok(()) };
+    if nodes.len() > NODES_EVER_MAX {
+        let detail = format!("force_removed has more than {NODES_EVER_MAX} nodes");
+        return Err(Problem::new(ErrorCode::Unprocessable, detail));
+    }
+    if removed::is_news(&app.ring()?.view, cluster, &nodes) {
+        let storing = agent_links(app, AgentRequest::Removed { cluster, sender, nodes });
+        if !matches!(timeout(LINK_CONFIG_TIMEOUT, storing).await, Ok(Ok(_))) {
+            tracing::warn!(%cluster, "the agent has not stored the force-removed nodes of a region");
+        }
+    }
+    Ok(())
 }
 
 /// Digests of subtrees in this region
@@ -165,6 +202,7 @@ pub async fn reap(State(app): State<App>, request: Request) -> Response {
 pub(super) fn admitted<'a>(call: &Call<'a>, is_removal: bool) -> Result<Nodes<'a>, Problem> {
     let (caller, ring) = (caller(call.headers())?, call.app.ring()?);
     far::admit(&ring.view, caller, is_removal).map_err(unwelcome)?;
+    removed::admit(&ring.view, caller.from, calling_node(call.headers())?).map_err(unwelcome)?;
     Ok(Nodes { app: call.app, ring: Arc::clone(&ring), caller: caller.from })
 }
 
@@ -181,9 +219,17 @@ fn caller(headers: &HeaderMap) -> Result<Caller, Problem> {
     text.unwrap_or_default().parse().map_err(|why| bad_header(CALLER_HEADER, why))
 }
 
+fn calling_node(headers: &HeaderMap) -> Result<Option<NodeId>, Problem> {
+    let node =
+        headers.get(CALLER_NODE_HEADER).map(|value| value.to_str().unwrap_or_default().parse());
+    node.transpose().map_err(|_| bad_header(CALLER_NODE_HEADER, "expected the ID of a node"))
+}
+
 #[expect(clippy::needless_pass_by_value, reason = "used as the function of map_err")]
 fn unwelcome(why: LinkRefusal) -> Problem {
-    Problem::new(ErrorCode::Conflict, why.to_string())
+    // Workers take a conflict in a handshake to mean that their whole region was forgotten.
+    let is_of_node = matches!(why, LinkRefusal::Removed(_) | LinkRefusal::Unnamed);
+    Problem::new(if is_of_node { ErrorCode::Gone } else { ErrorCode::Conflict }, why.to_string())
 }
 
 pub(super) async fn json<T: DeserializeOwned>(call: &Call<'_>, body: Body) -> Result<T, Problem> {

@@ -206,7 +206,7 @@ async fn agent<T: DeserializeOwned>(
     app.peers.json(&app.config.membership, route, body, AGENT_TIMEOUT).await
 }
 
-async fn agent_links(app: &App, request: AgentRequest) -> Result<AgentLinks, Problem> {
+pub(super) async fn agent_links(app: &App, request: AgentRequest) -> Result<AgentLinks, Problem> {
     agent(app, (Method::POST, LINKS_PATH), &request).await
 }
 
