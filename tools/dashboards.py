@@ -249,6 +249,8 @@ REPLICATION = {
     ], [
         Panel("Tombstone removal overdue", "s", "By host: the longest time for which a partition has waited for the removal of its old tombstones.",
               ("{{pod}}", "max by (pod) (atoll_reap_overdue_seconds{@})"), alerts=("AtollTombstonesNotReaped",)),
+        Panel("Tombstones retained by feeds", "short", "Deleted or expired keys that change feeds keep beyond the grace period.",
+              ("keys", "sum(atoll_feed_retained_tombstones{@})")),
         Panel("Vector clocks waiting for truncation", "short", "By host: keys whose truncation met a concurrent write or a failure, and will be retried.",
               ("{{pod}}", "max by (pod) (atoll_reap_retry_keys{@})")),
     ]],

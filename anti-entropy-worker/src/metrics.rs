@@ -156,6 +156,9 @@ metrics! {
             "Keys not confirmed safe to purge.";
         pub retries: IntGauge = "atoll_reap_retry_keys",
             "Keys waiting for another attempt to truncate their vector clocks.";
+        pub retained: IntGauge = "atoll_feed_retained_tombstones",
+            "Deleted or expired keys that change feeds keep beyond the grace period, as of the last \
+             scans. Each key counts at one host.";
         pub overdue: IntGauge = "atoll_reap_overdue_seconds",
             "Longest time for which a partition has waited for a scan that removes all its old \
              tombstones.";

@@ -56,6 +56,8 @@ struct Visit {
     clocks: Mono,
     /// The time at which a scan was due, if it and all later ones have failed or left records.
     blocked_since: Option<Mono>,
+    /// Deleted or expired records that change feeds retained in the last complete scan.
+    retained: u64,
 }
 
 /// Garbage-collects tombstones, expired objects and old vector clock entries.
@@ -66,6 +68,8 @@ pub struct Reaper {
     regions: Arc<Regions>,
     /// Deleted or expired records that the current scan kept because a region is unreachable.
     kept: AtomicU64,
+    /// Deleted or expired records that the current scan kept because a change feed retains them.
+    retained: AtomicU64,
     /// True if the current scan kept a deleted or expired record that no change feed retains.
     has_left_dead: AtomicBool,
     grace: Duration,
@@ -96,6 +100,7 @@ impl Reaper {
             rounds,
             regions,
             kept: AtomicU64::new(0),
+            retained: AtomicU64::new(0),
             has_left_dead: AtomicBool::new(false),
             grace,
             fresh,
@@ -195,6 +200,8 @@ impl Reaper {
         let due = self.visits.values().map(|visit| visit.blocked_since.unwrap_or(visit.dead));
         let overdue = now.since(due.fold(now, Mono::min));
         self.metrics.overdue.set(i64::try_from(overdue.as_secs()).unwrap_or(i64::MAX));
+        let retained: u64 = self.visits.values().map(|visit| visit.retained).sum();
+        self.metrics.retained.set(i64::try_from(retained).unwrap_or(i64::MAX));
         self.metrics.retries.set(i64::try_from(self.postponed.lock().len()).unwrap_or(i64::MAX));
     }
 
@@ -211,6 +218,7 @@ impl Reaper {
                 dead: now.plus(jittered(dead_interval, 100, &mut OsEntropy)),
                 clocks: now.plus(jittered(CLOCKS_INTERVAL, 100, &mut OsEntropy)),
                 blocked_since: None,
+                retained: 0,
             });
         }
         let due = |visit: &Visit| visit.dead.min(visit.clocks) <= now;
@@ -247,6 +255,7 @@ impl Reaper {
         let clocks = self.visits.get(&partition).is_some_and(|visit| visit.clocks <= now);
         let looked = self.scan(view, partition, clocks).await;
         let has_left_dead = self.has_left_dead.swap(false, Ordering::Relaxed);
+        let retained = self.retained.swap(0, Ordering::Relaxed);
         self.regions.note_dead_kept(partition, self.kept.swap(0, Ordering::Relaxed));
         let now = self.runner.clock.mono();
         let Some(visit) = self.visits.get(&partition).copied() else { return };
@@ -258,6 +267,7 @@ impl Reaper {
                 dead: next(self.dead_interval()),
                 clocks: if clocks { next(CLOCKS_INTERVAL) } else { visit.clocks },
                 blocked_since,
+                retained,
             },
             Err(error) => {
                 tracing::debug!(
@@ -270,6 +280,7 @@ impl Reaper {
                     dead: visit.dead.max(retry),
                     clocks: visit.clocks.max(retry),
                     blocked_since,
+                    ..visit
                 }
             }
         };
@@ -311,7 +322,9 @@ impl Reaper {
             (CandidatesRequest { partition, kind, cursor: None }, Vec::new());
         loop {
             self.runner.pause.passes().await;
-            let (keys, cursor) = self.runner.stores.candidates(&request).await?;
+            let page = self.runner.stores.candidates(&request).await?;
+            let (keys, _) = page.found.parse().map_err(CallError::bad)?;
+            self.retained.fetch_add(page.retained.unwrap_or(0), Ordering::Relaxed);
             for entry in keys {
                 found.extend(match kind {
                     CandidateKind::DeadBefore(_) => {
@@ -325,10 +338,10 @@ impl Reaper {
                     self.reap(view, partition, std::mem::take(&mut found)).await?;
                 }
             }
-            if cursor.is_none() {
+            if page.cursor.is_none() {
                 return self.reap(view, partition, found).await.map(drop);
             }
-            request.cursor = cursor;
+            request.cursor = page.cursor;
         }
     }
 
@@ -383,6 +396,7 @@ impl Reaper {
                     let allowed = result.as_ref().map_or(0, |counts| counts.allowed);
                     self.has_left_dead
                         .fetch_or(allowed + round.retained() < dead, Ordering::Relaxed);
+                    self.retained.fetch_add(round.retained() as u64, Ordering::Relaxed);
                     self.postpone(round.postponed());
                     return self.conclude(partition, count, result);
                 }

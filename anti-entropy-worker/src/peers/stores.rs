@@ -240,10 +240,8 @@ impl Stores {
     pub async fn candidates(
         &self,
         request: &CandidatesRequest,
-    ) -> Result<(Vec<KeyEntry>, Option<Vec<u8>>), CallError> {
-        let page: CandidatesResponse =
-            self.post(self.caller.me(), REAP_CANDIDATES_PATH, request).await?;
-        Ok((page.found.parse().map_err(CallError::bad)?.0, page.cursor))
+    ) -> Result<CandidatesResponse, CallError> {
+        self.post(self.caller.me(), REAP_CANDIDATES_PATH, request).await
     }
 
     /// The data that a node has of each object, hints included.

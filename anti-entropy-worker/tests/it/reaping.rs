@@ -34,6 +34,9 @@ async fn records_that_are_dead_on_all_nodes_are_removed_on_all_nodes() {
     assert_eq!(removed(0) + removed(1), OBJECTS / 2 - 1);
     let overdue = |index: usize| workers[index].metric("atoll_reap_overdue_seconds", "");
     until("the tombstone with a hint is overdue", || overdue(0).max(overdue(1)) >= 6.0).await;
+    let retained =
+        |index: usize| workers[index].metric("atoll_feed_retained_tombstones", "") as usize;
+    until("retained tombstones are counted once", || retained(0) + retained(1) == 7).await;
     for worker in workers {
         worker.stop().await.unwrap();
     }

@@ -18,8 +18,8 @@ use dynamo_core::repair::messages::partition::{
     encode_page,
 };
 use dynamo_core::repair::messages::reap::{
-    CandidatesRequest, CandidatesResponse, ReapAction, ReapCheckRequest, ReapCheckResponse,
-    ReapPresence, ReapRequest, ReapResponse, ReapResult,
+    CandidateKind, CandidatesRequest, CandidatesResponse, ReapAction, ReapCheckRequest,
+    ReapCheckResponse, ReapPresence, ReapRequest, ReapResponse, ReapResult,
 };
 use dynamo_core::repair::messages::tree::{
     DigestsRequest, DigestsResponse, KeysRequest, KeysResponse, TreeState,
@@ -162,11 +162,17 @@ impl Store {
         KeysResponse::new(&entries, None)
     }
 
-    /// All keys of the partition: the worker must not rely on the index.
+    /// All keys of the partition: the worker must not rely on the index. A feed retains seven more
+    /// in the first partition.
     fn candidates(&self, request: &CandidatesRequest) -> CandidatesResponse {
         let leaves: Vec<_> =
             Prefix::of_partition(partitions(), request.partition).leaves().map(Leaf).collect();
-        CandidatesResponse { found: self.keys_of(&leaves, None), cursor: None }
+        let is_first = request.partition.0 == 0 && request.kind != CandidateKind::LongClock;
+        CandidatesResponse {
+            found: self.keys_of(&leaves, None),
+            cursor: None,
+            retained: is_first.then_some(7),
+        }
     }
 
     fn batch(&self, message: Bytes) -> Bytes {

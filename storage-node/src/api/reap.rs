@@ -51,8 +51,13 @@ pub async fn candidates(
             view.feed(bucket).is_some_and(|feed| now.since(died) <= feed.retention())
         })
     });
-    let (keys, cursor) = page.await?.map_err(store_problem)?;
-    Ok(JsonResponse(CandidatesResponse { found: KeysResponse::new(&keys, None), cursor }))
+    let page = page.await?.map_err(store_problem)?;
+    let found = KeysResponse::new(&page.keys, None);
+    Ok(JsonResponse(CandidatesResponse {
+        found,
+        cursor: page.cursor,
+        retained: Some(page.retained),
+    }))
 }
 
 /// `POST /v1/reap/check`.

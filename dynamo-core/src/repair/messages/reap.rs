@@ -49,6 +49,9 @@ pub struct CandidatesResponse {
     pub found: KeysResponse,
     /// `None` after the last page.
     pub cursor: Option<Vec<u8>>,
+    /// The number of dead records that this page leaves out because a change feed retains them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retained: Option<u64>,
 }
 
 /// See [`crate::repair::reap::age`].

@@ -253,7 +253,19 @@ fn candidate_messages_have_the_golden_form() {
         line("clocks", &request(CandidateKind::LongClock, Some(vec![1]))),
         line(
             "page",
-            &CandidatesResponse { found: KeysResponse::new([], None), cursor: Some(vec![1]) },
+            &CandidatesResponse {
+                found: KeysResponse::new([], None),
+                cursor: Some(vec![1]),
+                retained: None,
+            },
+        ),
+        line(
+            "retained",
+            &CandidatesResponse {
+                found: KeysResponse::new([], None),
+                cursor: None,
+                retained: Some(7),
+            },
         ),
     ];
     assert_eq!(lines.concat(), include_str!("../../../testdata/golden/reap_candidates_v1.txt"));

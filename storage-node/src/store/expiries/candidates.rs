@@ -19,8 +19,15 @@ use crate::limits::{BACKGROUND_READERS_MAX, SCAN_BYTES_MAX};
 use crate::store::Store;
 use crate::store::tables::{EXPIRIES, RECORDS};
 
-/// Keys, and the cursor of the next page.
-type Page = (Vec<KeyEntry>, Option<Vec<u8>>);
+/// A page of candidates.
+#[derive(Debug, Default)]
+pub struct Page {
+    pub keys: Vec<KeyEntry>,
+    /// The cursor of the next page; `None` at the end.
+    pub cursor: Option<Vec<u8>>,
+    /// The number of records that were left out because a feed retains them.
+    pub retained: u64,
+}
 
 impl Store {
     /// A page of the candidates with positions from `first` to `last`. While the index is being built,
@@ -51,15 +58,17 @@ impl Store {
             rows.retain(|(row, _)| {
                 record_key(row).first_chunk().is_none_or(|at| (first..=last).contains(at))
             });
-            rows.retain(|(row, _)| {
+            let (retained, due): (Rows, Rows) = rows.into_iter().partition(|(row, _)| {
                 let died = row.get(2..).and_then(<[u8]>::first_chunk).filter(|_| kind == DEAD);
                 let found = ObjectKey::from_storage_key(record_key(row)).ok().zip(died);
-                !found.is_some_and(|(it, died)| {
+                found.is_some_and(|(it, died)| {
                     retains(it.bucket(), WallMs(u64::from_be_bytes(*died)))
                 })
             });
-            let (keys, cursor) = self.read_candidates(&rows)?;
-            return Ok((keys, cursor.or(Some(end))));
+            let Page { keys, cursor, .. } = self.read_candidates(&due)?;
+            let end = cursor.unwrap_or(end);
+            let retained = retained.iter().filter(|(row, _)| *row <= end).count() as u64;
+            return Ok(Page { keys, cursor: Some(end), retained });
         }
         Ok(Page::default())
     }
@@ -92,6 +101,6 @@ impl Store {
             }
         }
         self.correct_expiries(&stale)?;
-        Ok((keys, cursor))
+        Ok(Page { keys, cursor, retained: 0 })
     }
 }

@@ -65,12 +65,12 @@ impl Scene {
         for partition in partitions.iter() {
             let mut cursor = Some(Vec::new());
             while cursor.is_some() {
-                let keys;
-                (keys, cursor) = self
+                let page = self
                     .store
                     .candidates(kind, partitions.range(partition), cursor, |_, _| false)
                     .unwrap();
-                assert!(keys.into_iter().all(|key| all.insert(key.object)), "listed twice");
+                cursor = page.cursor;
+                assert!(page.keys.into_iter().all(|key| all.insert(key.object)), "listed twice");
             }
         }
         all
@@ -164,4 +164,21 @@ fn a_stale_row_is_not_listed_and_the_scrub_restores_a_lost_one() {
     assert!(scene.listed(ALL_DEAD, 64).is_empty() && scene.index().is_empty());
     scene.store.scrub(ScrubStep::Suspect(Leaf::of(object("2").position()))).unwrap();
     scene.check();
+}
+
+#[test]
+fn each_retained_record_is_counted_once() {
+    let mut scene = Scene::new();
+    (0..400).for_each(|key| scene.write(key, 1));
+    let is_retained = |died: WallMs| died.0.is_multiple_of(2);
+    let mut cursor = Some(Vec::new());
+    let mut retained = 0;
+    while cursor.is_some() {
+        let all = (KeyHash(0), KeyHash(u128::MAX));
+        let page =
+            scene.store.candidates(ALL_DEAD, all, cursor, |_, died| is_retained(died)).unwrap();
+        retained += page.retained;
+        cursor = page.cursor;
+    }
+    assert_eq!(retained, scene.scanned(|it| dead_at(it).is_some_and(is_retained)).len() as u64);
 }
