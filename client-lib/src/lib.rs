@@ -10,11 +10,9 @@
 //! let add = Change::update([("book", Change::increment(2))]);
 //! carts.change("alice", Change::update([("lines", add)])).await?;
 //! let read = carts.get("alice").await?;
-//! // Checkout turns the lines into an order, named by the ETag, unless the cart has changed.
-//! let etag = read.etag.unwrap_or_default();
-//! let order = Change::add([format!("{etag} 2 book")]);
-//! let checkout = [("lines", Change::drop(["book"])), ("orders", order)];
-//! carts.change("alice", Change::update(checkout)).context(read.context).if_match(etag).await?;
+//! // This removes the books that the read has shown. Books added since then stay.
+//! let remove = Change::update([("lines", Change::drop(["book"]))]);
+//! carts.change("alice", remove).context(read.context).await?;
 //! # Ok(()) }
 //! ```
 //!

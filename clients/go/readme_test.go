@@ -12,7 +12,7 @@ import (
 )
 
 const readmeProgram = `package main
-import ("context"; "errors"; "fmt"; "os"; "slices"; "strings"; "time"; atoll "atoll.example/source/clients/go")
+import ("context"; "crypto/sha256"; "errors"; "fmt"; "os"; "slices"; "strings"; "time"; atoll "atoll.example/source/clients/go")
 func check(err error) { if err != nil { panic(err) } }
 func examples(ctx context.Context) { %s }
 %s`

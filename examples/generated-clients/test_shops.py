@@ -1,6 +1,7 @@
 """The Java shop, built with the commands of docs/generated-clients.md, behind proxies that fail."""
 
 import contextlib
+import hashlib
 import json
 import re
 import shutil
@@ -160,6 +161,10 @@ def test_a_cart_and_a_session(shop: Shop, http: httpx.Client, document: Document
     run = shop(key, lambda _, real: real)
     assert run.process.stdout == OUTPUT, run.process.stderr
     assert cart(http, key) == ORDERED
+    (checkout,) = (response.request for response in run.traffic if "if-match" in response.request.headers)
+    etag = checkout.headers["if-match"].strip('"')
+    order_id = hashlib.sha256(f"{key} {etag}".encode()).hexdigest()[:32]
+    assert f'"{order_id} 1 pen"' in checkout.content.decode()
     assert len({response.request.url.port for response in run.traffic}) == 1
     for response in run.traffic:
         document.check(response)

@@ -2,11 +2,12 @@
 
 A cart is one map:
 
-    {"lines": {"book:hardcover": 2}, "merged": ["guest-7f3a"], "orders": ["57b40a68f92c7e6f 3 pen:blue"]}
+    {"lines": {"book:hardcover": 2}, "merged": ["guest-7f3a"], "orders": ["9c1d03e6b7a2485f60de41c8a93b7f25 3 pen:blue"]}
 
 A line is named after its product and options. A member of `orders` has an order ID, a quantity and a line.
 """
 
+import hashlib
 import secrets
 from dataclasses import dataclass
 
@@ -24,11 +25,17 @@ CHECKOUT_RESTARTS = 3
 
 @dataclass(frozen=True)
 class Cart:
+    owner: str
     lines: dict[str, int]
     merged: list[str]
     orders: dict[str, dict[str, int]]
     context: str | None
     etag: str | None
+
+    @property
+    def order_id(self) -> str:
+        """The ID that a checkout of this version of the cart gets. It includes the owner, because ETags repeat across keys."""
+        return hashlib.sha256(f"{self.owner} {self.etag}".encode()).hexdigest()[:32]
 
 
 class Store:
@@ -57,7 +64,7 @@ class Store:
         # `notfound_ok` lets a new customer shop during a network partition. A guest cart is merged only once, so it must not be missed.
         read = self.carts.get(owner, notfound_ok=not owner.startswith(GUEST))
         cart = read.json(default={})
-        return Cart(cart.get("lines", {}), cart.get("merged", []), parse_orders(cart.get("orders", [])), read.context, read.etag)
+        return Cart(owner, cart.get("lines", {}), cart.get("merged", []), parse_orders(cart.get("orders", [])), read.context, read.etag)
 
     def add(self, owner: str, line: str, request: str) -> None:
         """Concurrent adds all count. A repetition of one `request` counts once."""
@@ -90,14 +97,14 @@ class Store:
     def check_out(self, user: str, shown: dict[str, int], order: str | None = None, restarts: int = CHECKOUT_RESTARTS) -> bool:
         """Orders the cart, unless it differs from the quantities that were `shown`. Returns whether these are ordered.
 
-        The ID of the order is the cart's ETag. With that of the page as `order`, a retry recognizes a finished checkout."""
+        With the page's `order_id` as `order`, a retry recognizes a finished checkout, and the form of another cart is refused."""
         cart = self.cart(user)
         if order in cart.orders:
             return shown == cart.orders[order]
-        if not shown or shown != cart.lines or order not in (None, cart.etag):
+        if not shown or shown != cart.lines or order not in (None, cart.order_id):
             return False
         # One change, so an item is never both in the cart and in an order, or in neither.
-        members = [f"{cart.etag} {quantity} {line}" for line, quantity in shown.items()]
+        members = [f"{cart.order_id} {quantity} {line}" for line, quantity in shown.items()]
         move: MapChange = {"update": {"lines": {"drop": list(shown)}, "orders": {"add": members}}}
         try:
             self.carts.change(user, move, context=cart.context, if_match=cart.etag)
@@ -105,7 +112,7 @@ class Store:
             if error.code != "precondition_failed" or not restarts:
                 raise
             # The cart has changed since the read. After a double click, it has this order.
-            return self.check_out(user, shown, cart.etag, restarts - 1)
+            return self.check_out(user, shown, cart.order_id, restarts - 1)
         return True
 
 

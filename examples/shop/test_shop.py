@@ -175,7 +175,7 @@ def test_only_what_was_shown_is_ordered_and_only_once(tab, store):
 def test_a_checkout_that_is_retried_after_a_failure_orders_once(store, is_applied):
     user = f"retry{is_applied}"
     store.add(user, "book", "click")
-    order = store.cart(user).etag
+    order = store.cart(user).order_id
     with failing(store.carts, "change", is_applied):
         store.check_out(user, {"book": 1}, order)
     assert store.check_out(user, {"book": 1}, order)
@@ -201,6 +201,27 @@ def test_a_cart_that_starts_again_does_not_repeat_an_order_id(store):
     assert len(ids) == 3
 
 
+def test_a_form_does_not_order_another_cart_with_the_same_etag(store):
+    by_etag = {}
+    for number in range(100):
+        user = f"twin{number}"
+        store.add(user, "book", "click")
+        own = store.cart(user)
+        other = by_etag.setdefault(own.etag, own)
+        if other is not own:
+            break
+    assert other.order_id != own.order_id
+    assert not store.check_out(user, other.lines, other.order_id)
+    assert store.check_out(user, own.lines, own.order_id)
+
+
+def test_an_order_that_is_stored_under_an_etag_keeps_its_id(store):
+    store.carts.change("nina", {"update": {"orders": {"add": ["57b40a68f92c7e6f 1 book"]}}})
+    store.add("nina", "book", "later")
+    assert store.check_out("nina", {"book": 1}, "57b40a68f92c7e6f")
+    assert store.cart("nina").orders == {"57b40a68f92c7e6f": {"book": 1}}
+
+
 def check_out_after(read, store, user, order):
     """A checkout that others have overtaken since its first read."""
     reads, real = [read], store.cart
@@ -213,7 +234,7 @@ def test_an_add_during_a_checkout_shows_the_cart_again(store):
     store.add("carol", "book", "first")
     read = store.cart("carol")
     store.add("carol", "book", "later")
-    assert not check_out_after(read, store, "carol", read.etag)
+    assert not check_out_after(read, store, "carol", read.order_id)
     assert (cart(store, "carol"), orders(store, "carol")) == ({"book": 2}, [])
 
 
@@ -222,7 +243,7 @@ def test_a_checkout_that_another_overtakes_orders_nothing_twice(store):
     read = store.cart("leo")
     store.add("leo", "pen", "later")
     assert store.check_out("leo", {"book": 1, "pen": 1})
-    is_ordered = check_out_after(read, store, "leo", read.etag)
+    is_ordered = check_out_after(read, store, "leo", read.order_id)
     assert (is_ordered, orders(store, "leo")) == (False, [{"book": 1, "pen": 1}])
 
 
@@ -231,8 +252,8 @@ def test_the_slower_half_of_a_double_click_succeeds(store, has_id):
     user = f"double{has_id}"
     store.add(user, "book", "click")
     read = store.cart(user)
-    assert store.check_out(user, read.lines, read.etag)
-    assert check_out_after(read, store, user, read.etag if has_id else None)
+    assert store.check_out(user, read.lines, read.order_id)
+    assert check_out_after(read, store, user, read.order_id if has_id else None)
     assert (cart(store, user), orders(store, user)) == ({}, [{"book": 1}])
 
 
@@ -242,7 +263,7 @@ def test_a_checkout_gives_up_if_its_reads_stay_stale(store, monkeypatch):
     store.add("mia", "book", "later")
     monkeypatch.setattr(store, "cart", lambda _: read)
     with pytest.raises(AtollError, match="precondition_failed"):
-        store.check_out("mia", read.lines, read.etag)
+        store.check_out("mia", read.lines, read.order_id)
 
 
 def test_a_session_slides_and_ends_with_the_logout(tab, store):

@@ -34,7 +34,7 @@ class Tab(NamedTuple):
     user: str
     number: int
     context: str
-    etag: str
+    order_id: str
 
     def add(self) -> None:
         self.store.add(self.user, BOOK, f"tab-{self.number}")
@@ -61,16 +61,16 @@ class Tab(NamedTuple):
         self.store.merge(f"guest-{self.user}", self.user)
 
     def check_out(self) -> None:
-        assert self.store.check_out(self.user, {BOOK: 3}, self.etag), f"the checkout of {self.user} was refused"
+        assert self.store.check_out(self.user, {BOOK: 3}, self.order_id), f"the checkout of {self.user} was refused"
 
     def add_pen_and_check_out(self) -> None:
         """A customer who is told that the cart has changed looks at it, and checks out again."""
         self.store.add(self.user, "pen", "pen")
         while (cart := self.store.cart(self.user)).lines:
-            self.store.check_out(self.user, cart.lines, cart.etag)
+            self.store.check_out(self.user, cart.lines, cart.order_id)
 
     def try_check_out(self) -> None:
-        self.store.check_out(self.user, {BOOK: 3}, self.etag)
+        self.store.check_out(self.user, {BOOK: 3}, self.order_id)
 
 
 Action = Callable[[Tab], None]
@@ -119,7 +119,7 @@ def prepare(title: str, user: str, stores: list) -> Trial:
         for click in range(2):
             stores[click].add(f"guest-{user}", BOOK, f"before-{click}")
     pages = [store.cart(user) for store in stores]
-    return Trial(title, tuple(Tab(stores[number], user, number, page.context, page.etag) for number, page in enumerate(pages)))
+    return Trial(title, tuple(Tab(stores[number], user, number, page.context, page.order_id) for number, page in enumerate(pages)))
 
 
 def act(trial: Trial) -> None:

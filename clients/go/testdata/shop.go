@@ -43,6 +43,10 @@ func main() {
 		}
 		shopping.Wait()
 	}
+	all := slices.Concat(confirmed[:]...)
+	if slices.Sort(all); len(slices.Compact(all)) != len(all) {
+		panic(fmt.Sprintf("order IDs repeat: %q", confirmed))
+	}
 	for user, orders := range confirmed {
 		var cart struct {
 			Lines  map[string]int
@@ -74,7 +78,8 @@ func orderBook(ctx context.Context, carts *atoll.Bucket, user string) string {
 	for {
 		shown, err := click(ctx, func() (atoll.Object, error) { return carts.Get(ctx, user) })
 		check(err)
-		buy := func() ([]string, error) { return checkout(ctx, carts, user, shown.ETag) }
+		id := orderID(user, shown.ETag)
+		buy := func() ([]string, error) { return checkout(ctx, carts, user, id) }
 		first, err := click(ctx, buy)
 		if errors.Is(err, errCartChanged) {
 			continue
@@ -85,6 +90,6 @@ func orderBook(ctx context.Context, carts *atoll.Bucket, user string) string {
 		if !slices.Equal(first, []string{"1 book"}) || !slices.Equal(first, second) {
 			panic(fmt.Sprintf("two clicks ordered %q and %q", first, second))
 		}
-		return shown.ETag
+		return id
 	}
 }

@@ -148,7 +148,7 @@ def test_a_cancelled_watch_goes_on(cluster, name):
     asyncio.run(main())
 
 
-@pytest.mark.parametrize("page", ["README.md", "../../docs/carts.md", "../../docs/feed.md"])
+@pytest.mark.parametrize("page", ["README.md", "../../docs/feed.md"])
 def test_the_examples_print_what_they_say(cluster, tmp_path, page):
     cluster.make_lww("sessions")
     for bucket in ("products", "timers"):

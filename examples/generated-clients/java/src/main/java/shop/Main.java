@@ -27,9 +27,9 @@ public final class Main {
     shop.remove(id(), key, "pen", shown);
     Shop.Cart confirmed = shop.cart(key);
     show("removed", confirmed);
-    System.out.println("ordered from an old page: " + shop.checkout(key, shown.etag()));
-    System.out.println("ordered: " + shop.checkout(key, confirmed.etag()));
-    System.out.println("clicked again: " + shop.checkout(key, confirmed.etag()));
+    System.out.println("ordered from an old page: " + shop.checkout(key, Shop.orderId(key, shown)));
+    System.out.println("ordered: " + shop.checkout(key, Shop.orderId(key, confirmed)));
+    System.out.println("clicked again: " + shop.checkout(key, Shop.orderId(key, confirmed)));
     System.out.println("listed: " + shop.users(key).contains(key));
 
     shop.login(id(), key, new byte[] {(byte) 0xff, 0, '"'});

@@ -3,7 +3,10 @@ package shop;
 import com.google.gson.Gson;
 import java.net.URLDecoder;
 import java.nio.charset.StandardCharsets;
+import java.security.MessageDigest;
+import java.security.NoSuchAlgorithmException;
 import java.util.ArrayList;
+import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -52,20 +55,29 @@ record Shop(Routers routers) {
     }
   }
 
+  /** Returns the ID for the checkout form. ETags repeat across keys, so it is a hash of the cart's key and its ETag. */
+  static String orderId(String user, Cart shown) {
+    try {
+      byte[] hash = MessageDigest.getInstance("SHA-256").digest((user + " " + shown.etag()).getBytes(StandardCharsets.UTF_8));
+      return HexFormat.of().formatHex(hash, 0, 16);
+    } catch (NoSuchAlgorithmException missing) {
+      throw new IllegalStateException("every Java platform has SHA-256", missing);
+    }
+  }
+
   /**
-   * Orders the cart whose ETag the customer saw, and returns the items, or none if the cart has changed.
-   * After a failure or a double click, call it again with the same ETag, which is the order's ID.
+   * Orders the cart that the customer saw, and returns the items, or none if the cart has changed.
+   * After a failure or a double click, call it again with the same order ID.
    */
-  List<String> checkout(String user, String etag) throws Failure {
-    String prefix = etag + " ";
+  List<String> checkout(String user, String orderId) throws Failure {
     for (int round = 1; ; round++) {
       Cart cart = cart(user);
-      var ordered = cart.orders().stream().filter(member -> member.startsWith(prefix)).map(member -> member.substring(prefix.length())).toList();
-      if (!ordered.isEmpty() || !cart.etag().equals(etag) || cart.lines().isEmpty()) {
+      var ordered = cart.orders().stream().map(member -> member.split(" ", 2)).filter(parts -> parts[0].equals(orderId)).map(parts -> parts[1]).toList();
+      if (!ordered.isEmpty() || !orderId(user, cart).equals(orderId) || cart.lines().isEmpty()) {
         return ordered;
       }
       try {
-        return moveToOrder(user, cart);
+        return moveToOrder(user, cart, orderId);
       } catch (Failure failure) {
         if (!failure.code.equals("precondition_failed") || round == CHECKOUT_ROUNDS) {
           throw failure;
@@ -74,11 +86,11 @@ record Shop(Routers routers) {
     }
   }
 
-  private List<String> moveToOrder(String user, Cart cart) throws Failure {
+  private List<String> moveToOrder(String user, Cart cart, String orderId) throws Failure {
     var items = cart.lines().entrySet().stream().map(line -> line.getValue() + " " + line.getKey()).sorted().toList();
     var change = new Change(new MapChange()
         .putUpdateItem("lines", new FieldChange(new MapChange().drop(List.copyOf(cart.lines().keySet()))))
-        .putUpdateItem("orders", new FieldChange(new SetChange().add(items.stream().map(item -> cart.etag() + " " + item).toList()))));
+        .putUpdateItem("orders", new FieldChange(new SetChange().add(items.stream().map(item -> orderId + " " + item).toList()))));
     String id = UUID.randomUUID().toString();
     routers.write(a -> a.api().changeObject("carts", user, change)
         .xAtollContext(cart.context()).ifMatch('"' + cart.etag() + '"')
