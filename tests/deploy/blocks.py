@@ -59,10 +59,10 @@ READ = {
 }
 # Blocks that a test runs in its own words, with the sum of the text that it had in mind.
 TOLD = {
-    ("docker/README.md", "docker/supply_chain.py"): ("dockerfile", "b72cfe4d"),
+    ("docker/README.md", "docker/supply_chain.py"): ("dockerfile", "9712f2b2"),
     ("docker/README.md", "sudo docker/make-secrets"): ("compose", "4205c630"),
     ("docker/README.md", "docker compose"): ("compose", "395ecd2e"),
-    ("docker/README.md", "docker run"): ("compose", "335918e4"),
+    ("docker/README.md", "docker run"): ("compose", "a4e58fea"),
     ("docs/redis.md", "atoll import"): ("migration", "2b780131"),
     ("helm/atoll/README.md", "helm install"): ("kubernetes", "44c7a552"),
     ("helm/atoll/README.md", "helm upgrade"): ("kubernetes", "bdc0b2d1"),
