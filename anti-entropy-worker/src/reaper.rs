@@ -21,6 +21,7 @@ use dynamo_core::repair::messages::reap::{CandidateKind, CandidatesRequest};
 use dynamo_core::repair::reap::{Candidate, NotNow, ReapEffect, ReapEvent, ReapRound};
 use dynamo_core::time::{Mono, WallMs};
 use parking_lot::Mutex;
+use service_kit::ring_watch::OwnStatus;
 use service_kit::rng::{OsEntropy, jittered};
 use service_kit::shutdown::Shutdown;
 use tokio::task::JoinSet;
@@ -64,6 +65,7 @@ struct Visit {
 #[derive(Debug)]
 pub struct Reaper {
     runner: Runner,
+    status: OwnStatus,
     rounds: Arc<Rounds>,
     regions: Arc<Regions>,
     /// Deleted or expired records that the current scan kept because a region is unreachable.
@@ -87,6 +89,7 @@ impl Reaper {
     /// most `fresh` ago.
     pub fn new(
         runner: Runner,
+        status: OwnStatus,
         rounds: Arc<Rounds>,
         regions: Arc<Regions>,
         grace: Duration,
@@ -97,6 +100,7 @@ impl Reaper {
             postponed: Mutex::default(),
             next_retry: runner.clock.mono(),
             runner,
+            status,
             rounds,
             regions,
             kept: AtomicU64::new(0),
@@ -187,12 +191,14 @@ impl Reaper {
         })
     }
 
-    /// False while paused, or while a node that may hold data is unreachable: a round needs a
-    /// response from each.
+    /// False while paused, without the cluster's time, or while a node that may hold data is
+    /// unreachable: a round needs a response from each.
     fn may_reap(&self, view: &ClusterView) -> bool {
         let reach = self.runner.stores.caller().reach();
         let mut holders = view.nodes().filter(|node| node.status.may_hold());
-        !self.runner.pause.is_paused() && holders.all(|node| reach.reachable(node.id))
+        !self.runner.pause.is_paused()
+            && self.status.has_cluster_time()
+            && holders.all(|node| reach.reachable(node.id))
     }
 
     fn update_gauges(&self) {

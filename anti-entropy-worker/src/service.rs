@@ -139,6 +139,7 @@ impl Parts {
         let status = OwnStatus::new(clock.clone());
         let reaper = Reaper::new(
             runner(Kind::Reap),
+            status.clone(),
             Arc::clone(&rounds),
             Arc::clone(&regions),
             config.tombstone_grace(),

@@ -12,6 +12,7 @@ mod gossip;
 mod health;
 mod history;
 mod host_addresses;
+mod host_status;
 mod links;
 mod majority;
 mod plan;
