@@ -7,7 +7,7 @@ from typing import Self
 
 GROUPS = {
     "v1": [("secrets", "Secret"), ("configmaps", "ConfigMap"), ("services", "Service"), ("pods", "Pod"),
-           ("serviceaccounts", "ServiceAccount")],
+           ("serviceaccounts", "ServiceAccount"), ("persistentvolumeclaims", "PersistentVolumeClaim")],
     "apps/v1": [("statefulsets", "StatefulSet")],
     "batch/v1": [("jobs", "Job"), ("cronjobs", "CronJob")],
     "policy/v1": [("poddisruptionbudgets", "PodDisruptionBudget")],

@@ -41,6 +41,13 @@ def test_rules_are_those_of_the_file_for_one_release(chart, tmp_path):
     assert not originals
 
 
+def test_documented_setup_matches_the_selectors_of_kube_prometheus_stack(chart):
+    (command,) = [block.text for block in blocks.blocks(ROOT, "docs/monitoring.md") if block.text.startswith("helm upgrade")]
+    r = chart.render("--set", ",".join(re.findall(r"--set (\S+)", command)), "-a", MONITORING)
+    for kind in ("PodMonitor", "PrometheusRule"):
+        assert r.one(kind)["metadata"]["labels"]["release"] == "kube-prometheus-stack"
+
+
 def test_single_alerts_can_be_disabled(chart):
     options = MONITORED, "-a", MONITORING, "--set-json"
     r = chart.render(*options, 'metrics.prometheusRule.disabled={"AtollReadsStale":true,"AtollShedding":false}')

@@ -12,9 +12,11 @@ from collections.abc import Callable
 import pytest
 import yaml
 
+from tests.deploy.blocks import blocks
 from tests.deploy.devcluster import CONTAINERS
 from tests.deploy.monitoring import JOINED, Lab, exercised, metrics_page
 from tests.deploy.sources import selectors_of
+from tests.support.harness import until
 from tests.support.tools import ROOT
 from tools import commands, settings
 from tools import metrics as reference
@@ -66,6 +68,18 @@ def test_alerts(lab: Lab) -> None:
     dead = [f"{name}: {selector}" for name, selector in sorted(asked) if not lab.prometheus.samples(f"count({selector})")]
     assert not dead, "no such series:\n" + "\n".join(dead)
     print(f"{len(rules)} rules, {len(asked)} selectors, firing in the end: {firing(lab)}")
+
+
+@pytest.mark.needs("curl")
+def test_check_of_the_setup(lab: Lab) -> None:
+    """The commands that end the setup in docs/monitoring.md print what the page says."""
+    (script,) = [block.text for block in blocks(ROOT, "docs/monitoring.md") if block.text.startswith("curl")]
+
+    def check() -> bool | str:
+        output = subprocess.getoutput(script.replace("localhost:9090", f"127.0.0.1:{lab.prometheus.port}"))
+        return output.endswith(f',"{JOINED}"]\n"name":"AtollClusterDown"') or output
+
+    until("the check passes", 60, check)
 
 
 def firing(lab: Lab) -> str:

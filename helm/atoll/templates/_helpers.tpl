@@ -222,27 +222,65 @@ volumes:
 {{- join "," $urls -}}
 {{- end -}}
 
-{{/* The running StatefulSet, as JSON; empty if there is none, or when rendering offline. */}}
+{{/* What exists of the cluster, as JSON. Every decision about its size starts here, because a missing StatefulSet does
+not mean a new cluster: pods and claims outlive it. `hosts` is the StatefulSet's replica count. Without one, `hosts` and
+`claims` are the highest ordinal of the pods and of the claims, plus one. Both are 0 when rendering offline. */}}
 {{- define "atoll.live" -}}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "atoll.fullname" .) -}}{{ toJson . }}{{- end -}}
+{{- $fullname := include "atoll.fullname" . -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $fullname -}}
+{{- $live := dict "hasStatefulSet" (not (empty $set)) "hosts" (dig "spec" "replicas" 0 $set) "claims" 0 -}}
+{{- if not $set -}}
+{{- $_ := set $live "hosts" (include "atoll.ordinals" (dict "root" . "kind" "Pod" "prefix" $fullname)) -}}
+{{- $_ := set $live "claims" (include "atoll.ordinals" (dict "root" . "kind" "PersistentVolumeClaim" "prefix" (printf "data-%s" $fullname))) -}}
+{{- end -}}
+{{- toJson $live -}}
+{{- end -}}
+
+{{/* The highest ordinal of the objects named <prefix>-<ordinal>, plus one. Labels do not matter: a StatefulSet uses any
+claim that has the right name. */}}
+{{- define "atoll.ordinals" -}}
+{{- $count := 0 -}}
+{{- range (lookup "v1" .kind .root.Release.Namespace "").items -}}
+{{- if regexMatch (printf "^%s-[0-9]+$" (regexQuoteMeta $.prefix)) .metadata.name -}}
+{{- $count = splitList "-" .metadata.name | last | atoi | add1 | max $count -}}
+{{- end -}}
+{{- end -}}
+{{- $count -}}
 {{- end -}}
 
 {{/* Number of hosts. An upgrade that omits it must not shrink the cluster. */}}
 {{- define "atoll.replicas" -}}
-{{- $live := dig "spec" "replicas" "" (include "atoll.live" . | default "{}" | fromJson) | toString -}}
 {{- if not (kindIs "invalid" .Values.replicaCount) -}}
-{{- int .Values.replicaCount -}}
-{{- else if eq $live "0" -}}
-{{- fail "replicaCount: all pods are stopped: say how many hosts the cluster has" -}}
+  {{- int .Values.replicaCount -}}
 {{- else -}}
-{{- default "3" $live -}}
+  {{- $live := include "atoll.live" . | fromJson -}}
+  {{- $hosts := int $live.hosts -}}
+  {{- $claims := int $live.claims -}}
+  {{- if $live.hasStatefulSet -}}
+    {{- if not $hosts }}{{ fail "replicaCount: all pods are stopped: say how many hosts the cluster has" }}{{ end -}}
+    {{- $hosts -}}
+  {{- else if or $hosts $claims -}}
+    {{- /* A claim beyond these belongs either to a member whose pod is gone, or to a host that has left. */ -}}
+    {{- $certain := max $hosts (int .Values.ring.replicationFactor) -}}
+    {{- if gt $claims $certain -}}
+      {{- fail (printf "replicaCount: the StatefulSet is missing, and the claim data-%s-%d has no pod: say how many hosts the cluster has (%d, unless it was scaled down)" (include "atoll.fullname" .) (sub $claims 1) $claims) -}}
+    {{- end -}}
+    {{- $certain -}}
+  {{- else -}}
+    3
+  {{- end -}}
 {{- end -}}
 {{- end -}}
 
 {{/* Rejects changes that a rolling update cannot apply. Omitted values revert to the chart's defaults, which could
 silently disable TLS. */}}
 {{- define "atoll.validateLive" -}}
-{{- $replicas := dig "spec" "replicas" 0 (include "atoll.live" . | default "{}" | fromJson) | int -}}
+{{- $live := include "atoll.live" . | fromJson -}}
+{{- $replicas := int $live.hosts -}}
+{{- /* The Job could miss a member whose pod is gone, and an install runs no Job. */ -}}
+{{- if and (not $live.hasStatefulSet) $replicas (gt $replicas (int (include "atoll.replicas" .))) -}}
+{{- fail (printf "replicaCount: the StatefulSet is missing, and the pod %s-%d would be deleted: keep the current number of hosts now, and scale down in another upgrade" (include "atoll.fullname" .) (sub $replicas 1)) -}}
+{{- end -}}
 {{- $running := lookup "v1" "ConfigMap" .Release.Namespace (include "atoll.configMapName" .) -}}
 {{- if and $running (gt $replicas 0) (not .Values.existingConfigMap) -}}
 {{- $old := get $running.data "membership.toml" -}}

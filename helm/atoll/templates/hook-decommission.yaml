@@ -13,8 +13,7 @@ run time. */ -}}
 {{- if $always }}
 {{- $_ := set $jobs "pre-upgrade" $find }}
 {{- else }}
-{{- $live := (lookup "apps/v1" "StatefulSet" .Release.Namespace $fullname | default dict).spec | default dict }}
-{{- $replicas := int (get $live "replicas" | default 0) }}
+{{- $replicas := int (include "atoll.live" . | fromJson).hosts }}
 {{- if gt $replicas $target }}
 {{- $names := list }}
 {{- range $ordinal := untilStep $target $replicas 1 }}
