@@ -347,7 +347,7 @@ NODE = {
         Panel("Credentials refused", "cps", "Failed API key and peer authentication.",
               ("clients {{reason}}", per_second("atoll_auth_refused_total", "reason")),
               ("hosts {{container}} {{reason}}", per_second("atoll_peer_auth_refused_total", "container, reason")),
-              alerts=("AtollPeersNotBelieved",)),
+              alerts=("AtollClientsLockedOut", "AtollApiKeyRefused", "AtollPeersNotBelieved")),
         Panel("Key and certificate reloads", "none", "1 if a file failed to reload, so that its last valid version is in use.",
               ("{{pod}} {{container}} {{file}}", "max by (pod, container, file) (atoll_file_stale{@})"), maximum=1, alerts=("AtollKeysStale",)),
     ], [
@@ -416,12 +416,15 @@ NODE = {
     ], [
         Panel("Connections", "none", "Open connections by process.",
               ("{{pod}} {{container}}", "sum by (pod, container) (atoll_http_connections{@})")),
+        Panel("Connections refused", "cps", "New connections over the limit of their listener or address.",
+              ("{{pod}} {{container}} {{listener}}", per_second("atoll_http_connections_over_cap_total", "pod, container, listener")),
+              alerts=("AtollConnectionsRefused",)),
+    ], [
         Panel("Requests in flight", "none", "HTTP requests in progress, by process.",
               ("{{pod}} {{container}}", "sum by (pod, container) (atoll_http_requests_in_flight{@})"), alerts=("AtollShedding",)),
         Panel("Panics and refused clients", "cps",
-              "Handler panics, connections over the limit or too slow, and rate-limited requests.",
+              "Handler panics, connections that are too slow, and rate-limited requests.",
               ("{{container}} panics", per_second("atoll_http_panics_total", "container")),
-              ("{{container}} over the cap", per_second("atoll_http_connections_over_cap_total", "container")),
               ("{{container}} dropped", per_second("atoll_http_connections_dropped_total", "container")),
               ("address over its rate", per_second("atoll_http_address_over_rate_total")), alerts=("AtollHandlerPanics",)),
     ]],

@@ -1,4 +1,4 @@
-# As rules_test.yaml, for alerts that wait for days. Evaluating every minute would take long.
+# As rules_test.yaml, for alerts that wait for hours or days. Evaluating every minute would take long.
 rule_files: [../../helm/atoll/rules/atoll.rules.yaml]
 evaluation_interval: 1h
 tests:
@@ -50,4 +50,60 @@ tests:
     alert_rule_test:
       - eval_time: 169h
         alertname: AtollUpgradeUnfinalized
+        exp_alerts: []
+  - name: AtollSpaceReclaimable fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_store_reclaimable_bytes{namespace="shop",pod="atoll-0"}', values: '6442450944x420'}
+      - {series: 'atoll_store_data_bytes{namespace="shop",pod="atoll-0"}', values: '10737418240x420'}
+      - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '21474836480x420'}
+    alert_rule_test:
+      - eval_time: 400m
+        alertname: AtollSpaceReclaimable
+        exp_alerts:
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+            exp_annotations:
+              summary: "Compaction would reclaim significant space"
+              description: "6GiB of the data files on atoll-0 are unused. Reclaim the space with `atoll compact`."
+              runbook_url: docs/runbooks/AtollSpaceReclaimable.md
+  - name: AtollSpaceReclaimable rests while most pages are in use
+    interval: 1m
+    input_series:
+      - {series: 'atoll_store_reclaimable_bytes{namespace="shop",pod="atoll-0"}', values: '4294967296x420'}
+      - {series: 'atoll_store_data_bytes{namespace="shop",pod="atoll-0"}', values: '10737418240x420'}
+      - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '21474836480x420'}
+    alert_rule_test:
+      - eval_time: 400m
+        alertname: AtollSpaceReclaimable
+        exp_alerts: []
+  - name: AtollSpaceReclaimable rests on a disk that is nearly empty
+    interval: 1m
+    input_series:
+      - {series: 'atoll_store_reclaimable_bytes{namespace="shop",pod="atoll-0"}', values: '6442450944x420'}
+      - {series: 'atoll_store_data_bytes{namespace="shop",pod="atoll-0"}', values: '10737418240x420'}
+      - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '107374182400x420'}
+    alert_rule_test:
+      - eval_time: 400m
+        alertname: AtollSpaceReclaimable
+        exp_alerts: []
+  - name: AtollTreeIncomplete fires
+    interval: 1m
+    input_series:
+      - {series: 'atoll_tree_built{namespace="shop",pod="atoll-0"}', values: '0x200'}
+    alert_rule_test:
+      - eval_time: 180m
+        alertname: AtollTreeIncomplete
+        exp_alerts:
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+            exp_annotations:
+              summary: "A Merkle tree is incomplete"
+              description: "The Merkle tree of atoll-0 has been incomplete for two hours. The host cannot run anti-entropy or receive partitions."
+              runbook_url: docs/runbooks/AtollTreeIncomplete.md
+  - name: AtollTreeIncomplete rests
+    interval: 1m
+    input_series:
+      - {series: 'atoll_tree_built{namespace="shop",pod="atoll-0"}', values: '0x60 1x140'}
+    alert_rule_test:
+      - eval_time: 180m
+        alertname: AtollTreeIncomplete
         exp_alerts: []

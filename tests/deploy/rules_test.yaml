@@ -70,22 +70,6 @@ tests:
               summary: "More than 1 % of the object requests fail"
               description: "10% of object requests and batch items fail with 5xx or 429 `overloaded`. See `atoll_router_refusals_total` for error codes, and `atoll health` for partitions without a quorum."
               runbook_url: docs/runbooks/AtollRequestsRefused.md
-  - name: AtollRequestsRefused fires for routers of 0.5.0
-    interval: 1m
-    input_series:
-      - {series: 'atoll_http_requests_total{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET",status="2xx"}', values: '0+900x60'}
-      - {series: 'atoll_http_requests_total{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET",status="5xx"}', values: '0+40x60'}
-      - {series: 'atoll_http_requests_total{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET",status="4xx"}', values: '0+60x60'}
-      - {series: 'atoll_http_overloaded_total{namespace="shop",route="/v1/kv/{bucket}/{*key}",method="GET"}', values: '0+60x60'}
-    alert_rule_test:
-      - eval_time: 20m
-        alertname: AtollRequestsRefused
-        exp_alerts:
-          - exp_labels: {namespace: shop, severity: critical}
-            exp_annotations:
-              summary: "More than 1 % of the object requests fail"
-              description: "10% of object requests and batch items fail with 5xx or 429 `overloaded`. See `atoll_router_refusals_total` for error codes, and `atoll health` for partitions without a quorum."
-              runbook_url: docs/runbooks/AtollRequestsRefused.md
   - name: AtollRequestsRefused rests
     interval: 1m
     input_series:
@@ -110,21 +94,6 @@ tests:
               summary: "More than 1 % of the Redis commands fail"
               description: "10% of Redis commands fail with a server error. `atoll health` lists partitions without a quorum."
               runbook_url: docs/runbooks/AtollRedisCommandsFail.md
-  - name: AtollRedisCommandsFail fires for routers of 0.5.0
-    interval: 1m
-    input_series:
-      - {series: 'atoll_redis_commands_total{namespace="shop",command="get",result="ok"}', values: '0+900x60'}
-      - {series: 'atoll_redis_commands_total{namespace="shop",command="get",result="unavailable"}', values: '0+60x60'}
-      - {series: 'atoll_redis_commands_total{namespace="shop",command="set",result="unknown"}', values: '0+40x60'}
-    alert_rule_test:
-      - eval_time: 20m
-        alertname: AtollRedisCommandsFail
-        exp_alerts:
-          - exp_labels: {namespace: shop, severity: critical}
-            exp_annotations:
-              summary: "More than 1 % of the Redis commands fail"
-              description: "10% of Redis commands fail with a server error. `atoll health` lists partitions without a quorum."
-              runbook_url: docs/runbooks/AtollRedisCommandsFail.md
   - name: AtollRedisCommandsFail rests
     interval: 1m
     input_series:
@@ -135,6 +104,68 @@ tests:
       - eval_time: 20m
         alertname: AtollRedisCommandsFail
         exp_alerts: []
+  - name: AtollConnectionsRefused fires, but not for a burst or the metrics port
+    interval: 1m
+    input_series:
+      - {series: 'atoll_http_connections_over_cap_total{namespace="shop",container="request-router",listener="redis"}', values: '0+10x10'}
+      - {series: 'atoll_http_connections_over_cap_total{namespace="burst",container="request-router",listener="api"}', values: '0 0 0 500 1000x6'}
+      - {series: 'atoll_http_connections_over_cap_total{namespace="metrics",container="request-router",listener="admin"}', values: '0+10x10'}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: AtollConnectionsRefused
+        exp_alerts:
+          - exp_labels: {namespace: shop, container: request-router, severity: critical}
+            exp_annotations:
+              summary: "A client listener keeps refusing connections"
+              description: "request-router has been refusing new connections for 5 minutes because too many are open. Look for an application that leaks them."
+              runbook_url: docs/runbooks/AtollConnectionsRefused.md
+  - name: AtollClientsLockedOut fires if requests halve or are absent, and AtollApiKeyRefused otherwise
+    interval: 1m
+    input_series:
+      # After 40 minutes, 60% of the requests are refused.
+      - {series: 'atoll_auth_refused_total{namespace="halved",reason="expired"}', values: '0x40 60+60x35'}
+      - {series: 'atoll_coordinator_seconds_count{namespace="halved"}', values: '0+100x40 4040+40x35'}
+      # The same, until the application gets a new key 15 minutes later.
+      - {series: 'atoll_auth_refused_total{namespace="repaired",reason="expired"}', values: '0x40 60+60x14 900x20'}
+      - {series: 'atoll_coordinator_seconds_count{namespace="repaired"}', values: '0+100x40 4040+40x14 4700+100x20'}
+      # No request has ever been served.
+      - {series: 'atoll_auth_refused_total{namespace="absent",reason="revoked"}', values: '0+1x75'}
+      - {series: 'atoll_coordinator_seconds_count{namespace="absent"}', values: '0x75'}
+      # A leaked key is refused far more often than requests are served, and these fall by 40%.
+      - {series: 'atoll_auth_refused_total{namespace="leaked",reason="revoked"}', values: '0+5000x75'}
+      - {series: 'atoll_coordinator_seconds_count{namespace="leaked"}', values: '0+100x40 4060+60x35'}
+      # In an idle cluster, a rotation closes some connections, and a stranger guesses keys.
+      - {series: 'atoll_auth_refused_total{namespace="idle",reason="revoked"}', values: '0x45 20x30'}
+      - {series: 'atoll_auth_refused_total{namespace="idle",reason="unknown"}', values: '0+100x75'}
+      - {series: 'atoll_coordinator_seconds_count{namespace="idle"}', values: '0x75'}
+    alert_rule_test:
+      - eval_time: 52m
+        alertname: AtollClientsLockedOut
+        exp_alerts:
+          - exp_labels: {namespace: halved, severity: critical}
+            exp_annotations: &locked-out
+              summary: "Clients are locked out by an expired or revoked API key"
+              description: "Expired or revoked API keys are refused, and served requests have halved or stopped. Search the logs for `credentials were refused` to find the key."
+              runbook_url: docs/runbooks/AtollClientsLockedOut.md
+          - exp_labels: {namespace: repaired, severity: critical}
+            exp_annotations: *locked-out
+          - exp_labels: {namespace: absent, severity: critical}
+            exp_annotations: *locked-out
+      - eval_time: 58m
+        alertname: AtollApiKeyRefused
+        exp_alerts:
+          - exp_labels: {namespace: leaked, reason: revoked, severity: warning}
+            exp_annotations:
+              summary: "An expired or revoked API key is still in use"
+              description: "Clients keep presenting revoked API keys. Search the logs for `credentials were refused` to find the key and the address."
+              runbook_url: docs/runbooks/AtollApiKeyRefused.md
+      - eval_time: 75m
+        alertname: AtollClientsLockedOut
+        exp_alerts:
+          - exp_labels: {namespace: halved, severity: critical}
+            exp_annotations: *locked-out
+          - exp_labels: {namespace: absent, severity: critical}
+            exp_annotations: *locked-out
   - name: AtollRequestsAbandoned fires for writes among many reads
     interval: 1m
     input_series:
@@ -1332,41 +1363,6 @@ tests:
       - eval_time: 240m
         alertname: AtollDiskFillsUp
         exp_alerts: []
-  - name: AtollSpaceReclaimable fires
-    interval: 1m
-    input_series:
-      - {series: 'atoll_store_reclaimable_bytes{namespace="shop",pod="atoll-0"}', values: '6442450944x420'}
-      - {series: 'atoll_store_data_bytes{namespace="shop",pod="atoll-0"}', values: '10737418240x420'}
-      - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '21474836480x420'}
-    alert_rule_test:
-      - eval_time: 400m
-        alertname: AtollSpaceReclaimable
-        exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
-            exp_annotations:
-              summary: "Compaction would reclaim significant space"
-              description: "6GiB of the data files on atoll-0 are unused. Reclaim the space with `atoll compact`."
-              runbook_url: docs/runbooks/AtollSpaceReclaimable.md
-  - name: AtollSpaceReclaimable rests while most pages are in use
-    interval: 1m
-    input_series:
-      - {series: 'atoll_store_reclaimable_bytes{namespace="shop",pod="atoll-0"}', values: '4294967296x420'}
-      - {series: 'atoll_store_data_bytes{namespace="shop",pod="atoll-0"}', values: '10737418240x420'}
-      - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '21474836480x420'}
-    alert_rule_test:
-      - eval_time: 400m
-        alertname: AtollSpaceReclaimable
-        exp_alerts: []
-  - name: AtollSpaceReclaimable rests on a disk that is nearly empty
-    interval: 1m
-    input_series:
-      - {series: 'atoll_store_reclaimable_bytes{namespace="shop",pod="atoll-0"}', values: '6442450944x420'}
-      - {series: 'atoll_store_data_bytes{namespace="shop",pod="atoll-0"}', values: '10737418240x420'}
-      - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '107374182400x420'}
-    alert_rule_test:
-      - eval_time: 400m
-        alertname: AtollSpaceReclaimable
-        exp_alerts: []
   - name: AtollFilesSetAside fires
     interval: 1m
     input_series:
@@ -1466,27 +1462,6 @@ tests:
     alert_rule_test:
       - eval_time: 90m
         alertname: AtollScrubOverdue
-        exp_alerts: []
-  - name: AtollTreeIncomplete fires
-    interval: 1m
-    input_series:
-      - {series: 'atoll_tree_built{namespace="shop",pod="atoll-0"}', values: '0x200'}
-    alert_rule_test:
-      - eval_time: 180m
-        alertname: AtollTreeIncomplete
-        exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
-            exp_annotations:
-              summary: "A Merkle tree is incomplete"
-              description: "The Merkle tree of atoll-0 has been incomplete for two hours. The host cannot run anti-entropy or receive partitions."
-              runbook_url: docs/runbooks/AtollTreeIncomplete.md
-  - name: AtollTreeIncomplete rests
-    interval: 1m
-    input_series:
-      - {series: 'atoll_tree_built{namespace="shop",pod="atoll-0"}', values: '0x60 1x140'}
-    alert_rule_test:
-      - eval_time: 180m
-        alertname: AtollTreeIncomplete
         exp_alerts: []
   - name: AtollRingStale fires
     interval: 1m

@@ -7,7 +7,11 @@ import contextlib
 import json
 import os
 import re
+import resource
+import socket
+import ssl
 import subprocess
+import tempfile
 import threading
 import time
 import uuid
@@ -16,14 +20,16 @@ from unittest import mock
 
 import pytest
 
-from tests.deploy.devcluster import Prometheus, in_clear
-from tests.support.harness import PORTS_PER_HOST, until
+from tests.deploy.devcluster import Prometheus
+from tests.support.harness import PORTS_PER_HOST, Dev, free_base, until
 from tests.support.http import request
+from tests.support.resp import OK, Connection
 from tests.support.tools import ROOT
 
 pytestmark = [pytest.mark.incidents, pytest.mark.needs("promtool")]
 
 SPEED = 20
+ROUTER_CONNECTIONS = 4096
 SECONDS = {"m": 60, "h": 3600, "d": 86400}
 # Other suites fill the disk that the hosts share.
 OF_THIS_MACHINE = {"DiskFillsUp", "DiskAlmostFull"}
@@ -31,7 +37,7 @@ OF_THIS_MACHINE = {"DiskFillsUp", "DiskAlmostFull"}
 
 def faster_rules():
     text = (ROOT / "helm/atoll/rules/atoll.rules.yaml").read_text()
-    text = re.sub(r"(\[|for: )(\d+)([mhd])\b", lambda found: f"{found[1]}{int(found[2]) * SECONDS[found[3]] // SPEED}s", text)
+    text = re.sub(r"(\[|for: |offset )(\d+)([mhd])\b", lambda found: f"{found[1]}{int(found[2]) * SECONDS[found[3]] // SPEED}s", text)
     # This age grows in real time while a host is down.
     assert "lag_seconds) > 1800" in text
     return text.replace("lag_seconds) > 1800", f"lag_seconds) > {1800 // SPEED}")
@@ -43,9 +49,13 @@ class Monitor(Prometheus):
     def config(self):
         self.targets = self.cluster.folder / "targets.json"
         config = super().config()
-        self.all_targets = config["scrape_configs"][0]["static_configs"]
+        (job,) = config["scrape_configs"]
+        self.all_targets = job.pop("static_configs")
         self.forget()
-        return config | {"scrape_configs": [{"job_name": "atoll", "file_sd_configs": [{"files": [str(self.targets)]}]}]}
+        job["file_sd_configs"] = [{"files": [str(self.targets)]}]
+        if not self.cluster.tls:
+            del job["scheme"], job["tls_config"]
+        return config
 
     def forget(self, *hosts):
         gone = [f"host-{host}" for host in hosts]
@@ -59,12 +69,16 @@ class Monitor(Prometheus):
 class Site(contextlib.ExitStack):
     """A cluster whose disks can be slowed, and its clients."""
 
-    def __init__(self, binary, folder, hosts):
+    def __init__(self, binary, folder, hosts, is_secure=False):
         super().__init__()
         self.binary, self.hosts, self.slow, library = binary, hosts, folder / "slow", folder / "slow_sync.so"
         subprocess.run(["cc", "-shared", "-fPIC", "-Wall", "-Werror", "-o", library, Path(__file__).with_name("slow_sync.c")], check=True)
+        self.base = free_base(hosts)
+        self.folder = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="atoll-incident-")))
         with mock.patch.dict(os.environ, LD_PRELOAD=str(library), SLOW_PROCESSES=str(self.slow)):
-            self.base, self.folder = self.enter_context(in_clear(binary, hosts))
+            self.enter_context(Dev(binary, self.folder / "data", "--hosts", hosts, "--base-port", self.base, *["--secure"] * is_secure))
+        self.tls = ssl.create_default_context(cafile=self.folder / "data/ca.crt") if is_secure else None
+        self.url = f"{'https' if is_secure else 'http'}://127.0.0.1:{self.base}"
         self.callback(self.slow.unlink, missing_ok=True)
 
     def router(self, host):
@@ -77,19 +91,37 @@ class Site(contextlib.ExitStack):
         for host in hosts:
             self.dev("stop", host, "--kill")
 
-    def write(self, bucket="carts", query="", value=b"v", timeout=10):
-        """Starts a client that writes new keys."""
+    def keys(self, *words):
+        access = ["--endpoint", self.url, "--ca", self.folder / "data/ca.crt", "--api-key-file", self.folder / "data/admin-key", "--timeout-ms=20000"]
+        return subprocess.check_output([self.binary, *access, "keys", *words], text=True, timeout=120).strip()
+
+    def new_key(self, name, expires="90d"):
+        return self.keys("new", name, "--scope=read,write", f"--expires={expires}")
+
+    def repeat(self, action):
+        """Starts a client, and returns a function that stops it."""
         is_over = threading.Event()
 
         def run():
             while not is_over.wait(0.1):
                 with contextlib.suppress(OSError):
-                    request("PUT", f"http://127.0.0.1:{self.base}/v1/kv/{bucket}/{uuid.uuid4()}{query}", value, timeout=timeout)
+                    action()
+
+        def stop():
+            is_over.set()
+            thread.join()
 
         thread = threading.Thread(target=run)
         thread.start()
-        self.callback(thread.join)
-        self.callback(is_over.set)
+        return self.callback(stop)
+
+    def write(self, bucket="carts", query="", value=b"v", timeout=10, key=None):
+        """Starts a client that writes new keys."""
+        headers = key and {"Authorization": f"Bearer {key}"}
+        return self.repeat(lambda: request("PUT", f"{self.url}/v1/kv/{bucket}/{uuid.uuid4()}{query}", value, headers, timeout, self.tls))
+
+    def redis(self):
+        return Connection("127.0.0.1", self.base + 2, self.tls)
 
     def flood(self, *options):
         command = [self.binary, "bench", f"--endpoint=http://127.0.0.1:{self.base}", "--clients=600", "--duration=600", "--warmup=0", "--no-preload", *options]
@@ -143,6 +175,51 @@ def rolling_restart(site, monitor):
         until("all processes are back", 60, lambda: monitor.up() == 4 * site.hosts)
 
 
+def leaked_connections(site, _):
+    _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
+    for _ in range(ROUTER_CONNECTIONS):
+        site.enter_context(socket.create_connection(("127.0.0.1", site.base + 2), 60)).sendall(b"PING\r\n")
+    # The leak continues, and takes any slot that another client frees.
+    site.repeat(lambda: site.enter_context(site.redis()).ask("PING"))
+    site.write()
+
+
+def expired_key(site, _):
+    site.write(key=site.new_key("shop", time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 20))))
+
+
+def revoked_redis_password(site, _):
+    key = site.new_key("shop")
+
+    def save_session():
+        with site.redis() as link:
+            return link.pipeline([("AUTH", key), ("SET", "session", "alice")])
+
+    until("the key works", 60, lambda: save_session() == [OK, OK])
+    site.repeat(save_session)
+    site.keys("revoke", "shop")
+
+
+def leaked_key(site, _):
+    site.write(key=site.new_key("shop"))
+    key = site.new_key("leaked")
+    site.keys("revoke", "leaked")
+    site.write(key=key)
+
+
+def key_rotation(site, _):
+    """As in docs/security.md. An idle connection with the old version stays behind."""
+    old = site.new_key("app")
+    stop_old = site.write(key=old)
+    idle = site.enter_context(site.redis())
+    until("the key works", 60, lambda: idle.ask("AUTH", old) == OK)
+    site.write(key=site.keys("new", "app", "--expires", "90d"))
+    stop_old()
+    site.keys("revoke", "app", "--version", "1")
+
+
+WITH_KEYS = (expired_key, revoked_redis_password, leaked_key, key_rotation)
 SLOWNESS = "RequestsSlow ReplicationSlow ReadsStale"
 # The incident, its hosts and minutes, the alerts that must fire, and those that may. No other may.
 INCIDENTS = [
@@ -153,6 +230,11 @@ INCIDENTS = [
     (slow_disks, 3, 15, "RequestsAbandoned RequestsSlow", SLOWNESS),
     (overload, 3, 15, "RequestsRefused Shedding ClusterBusy", SLOWNESS),
     (rolling_restart, 3, 15, "", ""),
+    (leaked_connections, 3, 10, "ConnectionsRefused", ""),
+    (expired_key, 3, 15, "ClientsLockedOut", ""),
+    (revoked_redis_password, 3, 10, "ClientsLockedOut", ""),
+    (leaked_key, 3, 20, "ApiKeyRefused", ""),
+    (key_rotation, 3, 25, "", ""),
 ]
 
 
@@ -160,7 +242,7 @@ INCIDENTS = [
 def test_alerts(binary, tmp_path, row):
     incident, hosts, minutes, must, may = row
     (tmp_path / "rules.yaml").write_text(faster_rules())
-    with Site(binary, tmp_path, hosts) as site, Monitor(site, hosts, tmp_path / "rules.yaml") as monitor:
+    with Site(binary, tmp_path, hosts, incident in WITH_KEYS) as site, Monitor(site, hosts, tmp_path / "rules.yaml") as monitor:
         # Until its first scrape, Prometheus sees an outage.
         until("the start is over", 60, lambda: not monitor.api("query", query='ALERTS{alertname="AtollClusterDown"}')["result"])
         monitor.begun = time.time()

@@ -62,7 +62,8 @@ NIGHTLY = [
     [
         system("backups", 45, "-k 'not test_earlier'"),
         system("monitoring", 20),
-        Suite("incidents", f"{PYTEST} --bin={BIN} -m incidents", 25, runs_alone=True),
+        Suite("incidents", f"{PYTEST} --bin={BIN} -m incidents", 35, runs_alone=True),
+        system("volumes", 20),
         system("openapi", 20),
         Suite("generated-clients", f"ATOLL_BINARY={BIN}/atoll examples/generated-clients/check", 20),
         system("upgrade", 25),

@@ -28,14 +28,9 @@ groups:
           description: "{{ with $labels.container }}{{ . }} on {{ end }}{{ $labels.pod }} has been down for 2 minutes. Requests succeed while enough replicas remain."
           runbook_url: docs/runbooks/AtollProcessDown.md
       - alert: AtollRequestsRefused
-        # The second half, here and in the next rule, covers routers of 0.5.0.
         expr: |
           sum by (namespace) (rate(atoll_client_requests_total{protocol!="redis",result="failed"}[5m]))
             / sum by (namespace) (rate(atoll_client_requests_total{protocol!="redis"}[5m])) > 0.01
-          or sum by (namespace) (
-              (rate(atoll_http_requests_total{route=~"/v1/kv/.*",status="5xx"}[5m]) or rate(atoll_http_overloaded_total{route=~"/v1/kv/.*"}[5m]))
-                unless on (namespace, pod) atoll_client_requests_total
-            ) / sum by (namespace) (rate(atoll_http_requests_total{route=~"/v1/kv/.*"}[5m])) > 0.01
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -47,8 +42,6 @@ groups:
         expr: |
           sum by (namespace) (rate(atoll_client_requests_total{protocol="redis",result="failed"}[5m]))
             / sum by (namespace) (rate(atoll_client_requests_total{protocol="redis"}[5m])) > 0.01
-          or sum by (namespace) (rate(atoll_redis_commands_total{result=~"unavailable|unknown"}[5m]) unless on (namespace, pod) atoll_client_requests_total)
-            / sum by (namespace) (rate(atoll_redis_commands_total[5m])) > 0.01
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -70,6 +63,32 @@ groups:
           summary: Clients give up on more than 20 % of their reads or writes
           description: "Clients disconnect before the response to {{ $value | humanizePercentage }} of the requests of one kind. Search the logs for `slow operation`."
           runbook_url: docs/runbooks/AtollRequestsAbandoned.md
+      - alert: AtollConnectionsRefused
+        # The range is shorter than `for`, here and in the next rule, so that one burst pages nobody.
+        expr: sum by (namespace, container) (rate(atoll_http_connections_over_cap_total{container=~"request-router|storage-node",listener!="admin"}[2m])) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A client listener keeps refusing connections
+          description: "{{ $labels.container }} has been refusing new connections for 5 minutes because too many are open. Look for an application that leaks them."
+          runbook_url: docs/runbooks/AtollConnectionsRefused.md
+      - alert: AtollClientsLockedOut
+        # Routers count a 401 as `ok`, so served requests are counted at the coordinators, which it never reaches.
+        # The last part keeps the alert firing when the earlier rate is itself that of the outage.
+        expr: |
+          sum by (namespace) (rate(atoll_auth_refused_total{reason=~"expired|revoked"}[2m])) > 0
+            unless (
+              sum by (namespace) (rate(atoll_coordinator_seconds_count[5m])) > 0
+                unless sum by (namespace) (rate(atoll_coordinator_seconds_count[5m])) <= sum by (namespace) (rate(atoll_coordinator_seconds_count[30m] offset 15m)) / 2
+            )
+          or sum by (namespace) (rate(atoll_auth_refused_total{reason=~"expired|revoked"}[2m])) > sum by (namespace) (rate(atoll_coordinator_seconds_count[5m]))
+            and on (namespace) ALERTS{alertname="AtollClientsLockedOut",alertstate="firing"}
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Clients are locked out by an expired or revoked API key
+          description: "Expired or revoked API keys are refused, and served requests have halved or stopped. Search the logs for `credentials were refused` to find the key."
+          runbook_url: docs/runbooks/AtollClientsLockedOut.md
       - alert: AtollRouterNotServing
         expr: atoll_router_not_serving == 1
         for: 5m
@@ -618,6 +637,17 @@ groups:
           summary: An API key expires within a week
           description: "Version {{ $labels.version }} of the API key {{ $labels.key }} expires in {{ $value | humanizeDuration }}. Its requests will then fail."
           runbook_url: docs/runbooks/AtollApiKeyExpires.md
+      - alert: AtollApiKeyRefused
+        # `for` outlasts the range, because even an orderly rotation can refuse idle Redis connections once.
+        expr: |
+          sum by (namespace, reason) (rate(atoll_auth_refused_total{reason=~"expired|revoked"}[15m])) > 0
+          unless on (namespace) ALERTS{alertname="AtollClientsLockedOut",alertstate="firing"}
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: An expired or revoked API key is still in use
+          description: "Clients keep presenting {{ $labels.reason }} API keys. Search the logs for `credentials were refused` to find the key and the address."
+          runbook_url: docs/runbooks/AtollApiKeyRefused.md
       - alert: AtollPeersNotBelieved
         expr: >-
           sum by (namespace, pod, reason) (rate(atoll_peer_auth_refused_total{reason!="other_receiver"}[5m])) > 0
