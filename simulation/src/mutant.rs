@@ -1,7 +1,9 @@
 //! Deliberate bugs of the simulated driver. The checks must notice each of them: a simulation that
 //! misses them checks nothing.
 
-use crate::config::SimConfig;
+use dynamo_core::params::Reconciliation;
+
+use crate::config::{SimConfig, Workload};
 
 /// A bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -194,7 +196,17 @@ impl Mutant {
     #[must_use]
     pub fn run_of(self, seed: u64) -> SimConfig {
         let config = match self {
-            Self::ResponseBeforeHint | Self::DropChangedHint => {
+            Self::ResponseBeforeHint => SimConfig {
+                nodes: 6,
+                keys: 12,
+                clients: 6,
+                reconciliation: Reconciliation::Siblings,
+                workload: Workload::Blind,
+                requests: 60,
+                blackouts: true,
+                ..SimConfig::harsh(seed).settled()
+            },
+            Self::DropChangedHint => {
                 SimConfig { blackouts: true, ..SimConfig::harsh(seed).settled() }
             }
             Self::DropBeforeConfirmed

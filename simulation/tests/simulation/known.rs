@@ -53,7 +53,7 @@ fn retry_applied_twice() {
 
 #[test]
 fn replaced_value_returns() {
-    check_still_occurs(KnownIssue::ReplacedValueReturns, SimConfig::retrying, 29);
+    check_still_occurs(KnownIssue::ReplacedValueReturns, SimConfig::retrying, 44);
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn wrong_expiry_after_start() {
     check_still_occurs(
         KnownIssue::WrongExpiryAfterStart,
         |seed| SimConfig::starting(3 * seed + 2),
-        0,
+        4,
     );
 }
 
@@ -70,6 +70,6 @@ fn small_quorum_misses_move() {
     check_still_occurs(
         KnownIssue::SmallQuorumMissesMove,
         |seed| SimConfig::strict(8 * seed + 1),
-        34,
+        20,
     );
 }

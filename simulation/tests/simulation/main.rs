@@ -40,31 +40,34 @@ const SEEDS_MAX: u64 = 1_000;
 /// Seeds that notice a mutant which the first seeds miss. They are tried first. If a change of the
 /// core makes other runs of them, the test only takes longer.
 const NOTICED_AT: &[(Mutant, u64)] = &[
-    (Mutant::DeleteReadsTooFew, 13),
+    (Mutant::DropChangedHint, 5),
     (Mutant::EmptyDeleteForgotten, 46),
-    (Mutant::HintWaitsForAllOwners, 11),
-    (Mutant::KeepsEpochOnRemoval, 90),
-    (Mutant::LeaverDropsAll, 71),
-    (Mutant::LossReportedOnce, 216),
-    (Mutant::LostLastWriteAcknowledged, 125),
-    (Mutant::NewDiskOldEpoch, 85),
-    (Mutant::NewHolderSkipsWalk, 19),
-    (Mutant::NewOwnerReadsEarly, 38),
-    (Mutant::NoNewEpoch, 107),
-    (Mutant::OtherRingsIgnored, 17),
-    (Mutant::PendingOwnerLists, 12),
-    (Mutant::PollReadsOneReplica, 9),
-    (Mutant::PositionsIgnoreRuns, 10),
-    (Mutant::PutsForgotten, 22),
-    (Mutant::ReadersAloneConfirm, 367),
-    (Mutant::ReapForgetsCounters, 279),
-    (Mutant::ReapWithoutEvidence, 8),
-    (Mutant::RefusalForgetsFirstCopy, 39),
-    (Mutant::ReplacesUnconfirmed, 148),
-    (Mutant::ResponseBeforeHint, 251),
-    (Mutant::RetryAsksNobody, 9),
-    (Mutant::TouchWithNewStamp, 14),
+    (Mutant::ExpiresUndeliveredHint, 12),
+    (Mutant::FallbackConfirmsDelete, 12),
+    (Mutant::FirstVersionRemembered, 12),
+    (Mutant::HintWaitsForAllOwners, 15),
+    (Mutant::KeepsEpochOnRemoval, 89),
+    (Mutant::LeaverDropsAll, 70),
+    (Mutant::LeavesUnreserved, 4),
+    (Mutant::LossReportedOnce, 194),
+    (Mutant::NewDiskOldEpoch, 34),
+    (Mutant::NewHolderSkipsWalk, 78),
+    (Mutant::NewOwnerReadsEarly, 10),
+    (Mutant::OtherRingsIgnored, 69),
+    (Mutant::OwnClockOnly, 55),
+    (Mutant::PendingOwnerLists, 16),
+    (Mutant::PutsForgotten, 21),
+    (Mutant::RaisedCountsAsHeld, 17),
+    (Mutant::RefusalForgetsFirstCopy, 69),
+    (Mutant::ReplacesUnconfirmed, 151),
+    (Mutant::ResponseBeforeHint, 43),
+    (Mutant::RetryAsksNobody, 15),
+    (Mutant::TouchWithNewStamp, 5),
+    (Mutant::WatchBeginsAfterRead, 12),
 ];
+
+/// Seeds of a kind that reach a required behaviour which its first seeds miss. They only save time too.
+const REACHED_AT: &[(&str, u64)] = &[("following", 10_027), ("following", 10_052)];
 
 /// A kind of run.
 struct Kind {
@@ -289,7 +292,8 @@ fn check_kind(kind: &Kind) {
     let base = setting("ATOLL_SIM_BASE").unwrap_or(10_000);
     let seeds = setting("ATOLL_SIM_SEEDS").unwrap_or(SEEDS) / kind.one_of;
     let mut batch = Batch::default();
-    for seed in base..base + seeds {
+    let pinned = REACHED_AT.iter().filter(|(name, _)| *name == kind.name).map(|(_, seed)| *seed);
+    for seed in pinned.chain(base..base + seeds) {
         batch.add(seed, run_seed(kind, seed));
     }
     let mut next = base + seeds;

@@ -1,6 +1,106 @@
 //! Runs that reach a case in which the core or a check once had a bug.
+//!
+//! A change of the core can turn a seed into a different run, which passes without testing
+//! anything. Each seed therefore names its case, and fails if it no longer reaches it.
 
-use simulation::scripted;
+use simulation::{SimConfig, SimReport, scripted};
+
+use super::{
+    BUFFERED, COPIES, EDITING, Kind, RANDOM, REAPING, REBUILDING, RETRYING, SEEDS_MAX, STRICT,
+    replays, run_seed, setting,
+};
+
+/// A kind of run, a seed, and the behaviours or known issues that the run must show.
+type Regression = (Kind, u64, &'static [&'static str]);
+
+/// Kinds that make a rare case more likely. The test of this module replays their pinned seeds.
+const ONE_EPOCH: Kind =
+    Kind { name: "regressions", of: SimConfig::reaping_in_one_epoch, ..REAPING };
+const SKEWED_EDITS: Kind = Kind {
+    name: "regressions",
+    of: |seed| SimConfig { keys: 3, skew: true, loss: 300, ..SimConfig::editing(seed).settled() },
+    ..EDITING
+};
+const BUFFERED_AT_FALLBACKS: Kind = Kind {
+    name: "regressions",
+    of: |seed| SimConfig {
+        nodes: 6,
+        clients: 6,
+        loss: 0,
+        delay_us: 500,
+        ..SimConfig::buffered(seed).settled()
+    },
+    ..BUFFERED
+};
+const RETRIES_AFTER_POWER_LOSS: Kind = Kind {
+    name: "regressions",
+    of: |seed| SimConfig { clients: 8, ..SimConfig::retrying(10 * seed + 4) },
+    ..RETRYING
+};
+const RETRIES_AFTER_RESTART: Kind = Kind {
+    name: "regressions",
+    of: |seed| SimConfig { clients: 8, ..SimConfig::retrying(30 * seed + 3) },
+    ..RETRYING
+};
+
+const REAPED: &str = "dead record reaped everywhere";
+const BUFFER_LOST: &str = "buffered write lost with all its copies";
+
+const REGRESSIONS: &[Regression] = &[
+    (RANDOM, 9, &["duplicate taken out"]),
+    (RANDOM, 106_688, &["write with w=any at a node that substitutes for no replica"]),
+    (STRICT, 22, &["supposed holder returned a record of an incomplete partition"]),
+    (EDITING, 10_021, &["receiver of a running hint passed its record on"]),
+    (REBUILDING, 368_902_582, &["strict write reaches only half of the old and new replicas"]),
+    (REAPING, 15, &["stray copy handed over", REAPED]),
+    (REAPING, 10_169, &["older by its stamp than it is"]),
+    (ONE_EPOCH, 0, &["first dot follows the reaped counters of another key"]),
+    (BUFFERED, 35, &["hint flushed for a disk that loses data", BUFFER_LOST]),
+    (BUFFERED_AT_FALLBACKS, 6, &["stray copy flushed", BUFFER_LOST]),
+    (EDITING, 24, &["idempotency key of a cart's increment looked reused"]),
+    (SKEWED_EDITS, 39, &["share of a repeated increment looked idle"]),
+    (EDITING, 74, &["logout saw one of two attempts of a plain login"]),
+    (RETRIES_AFTER_POWER_LOSS, 26, &["retry missed the node that had learned its put again"]),
+    (RETRIES_AFTER_RESTART, 30, &["retry while all nodes that remember it are down"]),
+    (COPIES, 13, &["hinted copy left during a comparison"]),
+    (COPIES, 11, &["strict write without a known holder"]),
+    (COPIES, 2, &["strict write misses a quorum of former holders"]),
+];
+
+fn reaches(report: &SimReport, case: &[&str]) -> bool {
+    let is_finding = |what: &str| report.findings.keys().any(|issue| issue.name() == what);
+    case.iter().all(|what| report.coverage.contains_key(what) || is_finding(what))
+}
+
+/// Describes the failure of a regression. For a seed that has lost its case, it looks for another
+/// among the first `ATOLL_SIM_SEEDS`.
+fn failure((kind, seed, case): &Regression) -> Option<String> {
+    let report = run_seed(kind, *seed);
+    let what = match &report.violation {
+        Some(violation) => violation.clone(),
+        None if reaches(&report, case) => return None,
+        None => {
+            let seeds = setting("ATOLL_SIM_SEEDS").unwrap_or(SEEDS_MAX);
+            match (0..seeds).find(|other| reaches(&run_seed(kind, *other), case)) {
+                Some(other) => format!("misses {case:?}; replace it with {other}"),
+                None => format!("misses {case:?}, and so do the first {seeds} seeds"),
+            }
+        }
+    };
+    Some(format!("{} seed {seed}: {what}", kind.name))
+}
+
+#[test]
+fn every_seed_reaches_its_case_without_a_violation() {
+    if let Some(wanted) = setting("ATOLL_SIM_SEED") {
+        for (kind, ..) in REGRESSIONS.iter().filter(|(_, seed, _)| *seed == wanted) {
+            replays(kind);
+        }
+        return;
+    }
+    let failures: Vec<String> = REGRESSIONS.iter().filter_map(failure).collect();
+    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
+}
 
 #[test]
 fn a_new_replica_removes_the_duplicate_of_a_replaced_put() {

@@ -188,6 +188,9 @@ impl World {
             if is_taken && duplicate.is_crdt {
                 self.covered("removal saw one of two attempts");
             } else {
+                if !duplicate.is_crdt {
+                    self.covered("logout saw one of two attempts of a plain login");
+                }
                 self.history.edits.entry(removal.put).and_modify(|entry| {
                     entry.half_seen.insert(put);
                 });
