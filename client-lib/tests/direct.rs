@@ -122,6 +122,7 @@ async fn answer(
                     record: state.record.clone(),
                     token: Some(format!("token-{}", id.0)),
                     applied: None,
+                    puts: RecentPuts::default(),
                 },
                 ReplicaOp::Merge { .. } => panic!("a client brings no records"),
             };
