@@ -60,7 +60,7 @@ async fn publish_losses(app: &App) {
         while events.is_closed() {
             sleep(HEARTBEAT_TICK).await;
         }
-        let mut heartbeats = Heartbeats::new(target, &app);
+        let mut heartbeats = Heartbeats::new(target, &app.peers);
         while !events.is_closed() {
             heartbeats.advance(app.watch.current().as_deref()).await;
             if app.serving.borrow().is_confirmed {

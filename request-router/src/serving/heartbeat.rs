@@ -11,8 +11,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::{MemberStatus, NodeInfo};
-use dynamo_core::membership::host_status::SettingsHash;
-use dynamo_core::wire::headers::IF_CURRENT;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -20,7 +18,6 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use serde_json::Value;
 use service_kit::http::error::ErrorCode;
 use service_kit::peer::{PeerClient, PeerRequest, PeerResponse};
-use service_kit::ring_watch::OwnStatus;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::http::REQUIRE_SERVING;
@@ -30,7 +27,6 @@ use crate::limits::{
     HEARTBEAT_TICK, HEARTBEAT_TIMEOUT,
 };
 use crate::ring_view::RingView;
-use crate::state::App;
 
 /// The process that is pinged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,8 +36,7 @@ pub(crate) enum Target {
 }
 
 enum Pulse {
-    /// With the settings of a storage node whose agent confirms them.
-    Alive(Option<SettingsHash>),
+    Alive,
     Missed,
     Rejected(String),
 }
@@ -71,7 +66,6 @@ pub(crate) struct Reach {
 pub(crate) struct Heartbeats {
     target: Target,
     peers: PeerClient,
-    status: OwnStatus,
     /// Chooses the node of each group. It differs between routers, which spreads the pings.
     choice: usize,
     tick: Interval,
@@ -83,13 +77,12 @@ pub(crate) struct Heartbeats {
 }
 
 impl Heartbeats {
-    pub(crate) fn new(target: Target, app: &App) -> Self {
+    pub(crate) fn new(target: Target, peers: &PeerClient) -> Self {
         let mut tick = interval(HEARTBEAT_TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (peers, pings) = (app.peers.for_long_polls(1), FuturesUnordered::new());
+        let (peers, pings) = (peers.for_long_polls(1), FuturesUnordered::new());
         let choice = peers.identity().node().0.to_le_bytes()[0].into();
-        let status = app.status.clone();
-        Self { target, choice, peers, status, tick, ticks: 0, hosts: BTreeMap::new(), pings }
+        Self { target, choice, peers, tick, ticks: 0, hosts: BTreeMap::new(), pings }
     }
 
     /// Waits for the next tick, or until a host that was silent responds. Safe to cancel.
@@ -111,7 +104,6 @@ impl Heartbeats {
         nodes.sort_by_key(|info| &info.zone);
         let most = if self.target == Target::Storage { HEARTBEAT_NODES_MAX } else { nodes.len() };
         let mut before = std::mem::take(&mut self.hosts);
-        let settings = self.status.known().confirmed_settings();
         for group in groups(&nodes, most) {
             let info = group[self.choice % group.len()];
             let host = before.remove(&info.id).unwrap_or_default();
@@ -125,8 +117,7 @@ impl Heartbeats {
             };
             if let Some(address) = address.as_ref().filter(|_| is_due && !host.is_pinged) {
                 host.is_pinged = true;
-                let ping =
-                    ping(self.peers.clone(), self.target, info.id, address.clone(), settings);
+                let ping = ping(self.peers.clone(), self.target, info.id, address.clone());
                 self.pings.push(Box::pin(ping));
             }
         }
@@ -137,11 +128,8 @@ impl Heartbeats {
         let Some(host) = self.hosts.get_mut(&node) else { return false };
         let was_recent = host.is_recent();
         (host.is_pinged, host.rejection) = (false, None);
-        if let Pulse::Alive(Some(settings)) = pulse {
-            self.status.on_peer(settings);
-        }
         match pulse {
-            Pulse::Alive(_) => (host.silent, host.has_responded) = (0, true),
+            Pulse::Alive => (host.silent, host.has_responded) = (0, true),
             Pulse::Rejected(why) => host.rejection = Some(why),
             Pulse::Missed => {}
         }
@@ -177,22 +165,12 @@ impl Host {
     }
 }
 
-async fn ping(
-    peers: PeerClient,
-    target: Target,
-    node: NodeId,
-    address: String,
-    settings: Option<SettingsHash>,
-) -> (NodeId, Pulse) {
+async fn ping(peers: PeerClient, target: Target, node: NodeId, address: String) -> (NodeId, Pulse) {
     let pulse = match target {
         Target::Storage => {
-            let mut request = request(node, &address);
-            if let Some(SettingsHash(hash)) = settings {
-                request.headers.insert(IF_CURRENT, hash.into());
-            }
-            peers.call(request).await.map_or(Pulse::Missed, storage_pulse)
+            peers.call(request(node, &address)).await.map_or(Pulse::Missed, storage_pulse)
         }
-        Target::Router if serves(&peers, node, &address, "true").await => Pulse::Alive(None),
+        Target::Router if serves(&peers, node, &address, "true").await => Pulse::Alive,
         Target::Router => Pulse::Missed,
     };
     (node, pulse)
@@ -244,11 +222,10 @@ fn storage_pulse(response: PeerResponse) -> Pulse {
         Ok(response) => {
             let document: Value = serde_json::from_slice(&response.body).unwrap_or_default();
             let is_closed = matches!(document["store"].as_str(), Some("reopening" | "quarantined"));
-            let settings = document["settings"].as_u64().map(SettingsHash);
-            if is_closed { Pulse::Missed } else { Pulse::Alive(settings) }
+            if is_closed { Pulse::Missed } else { Pulse::Alive }
         }
         // Moving clients to another router would not relieve the node.
-        Err(problem) if problem.code() == ErrorCode::Overloaded => Pulse::Alive(None),
+        Err(problem) if problem.code() == ErrorCode::Overloaded => Pulse::Alive,
         Err(problem) => Pulse::Rejected(problem.detail().to_owned()),
     }
 }

@@ -4,14 +4,12 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use dynamo_core::id::{ClusterId, Incarnation, NodeId, StoreId};
 use dynamo_core::limits::{PEER_SIGHT_WINDOW_S, TREE_LEAF_BITS};
-use dynamo_core::membership::host_status::SettingsHash;
 use dynamo_core::operators::messages::load::LoadDocument;
 use dynamo_core::operators::messages::peers::PeersDocument;
 use dynamo_core::operators::messages::upgrade::ProcessVersion;
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::WallMs;
-use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 use service_kit::http::error::Problem;
 use service_kit::peer::ProcessRole;
@@ -35,9 +33,6 @@ pub struct PingDocument {
     /// The result of `/readyz`.
     #[serde(default)]
     pub ready: bool,
-    /// The settings of this host, if its agent confirms them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub settings: Option<SettingsHash>,
 }
 
 /// The store of a node.
@@ -87,14 +82,12 @@ pub struct TreeDocument {
 pub async fn ping(
     State(api): State<Api>,
     Extension(peer): Extension<PeerContext>,
-    headers: HeaderMap,
 ) -> Result<Json<PingDocument>, Problem> {
     let node = &api.node;
     node.check_identity()?;
     if let Some(peer) = peer.sender.filter(|peer| peer.role == ProcessRole::Storage) {
         node.health.on_heard(peer.node, node.clock.mono());
     }
-    node.status.on_peer_headers(&headers);
     let file = node.epochs.file();
     Ok(Json(PingDocument {
         node: node.me,
@@ -103,7 +96,6 @@ pub async fn ping(
         ring: node.view.load().as_deref().map(|view| view.version()),
         store: node.store_status().to_owned(),
         ready: node.standing.is_ready(),
-        settings: node.status.known().confirmed_settings(),
     }))
 }
 
