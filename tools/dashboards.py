@@ -357,8 +357,9 @@ NODE = {
               alerts=("AtollPeersNotBelieved",)),
         Panel("Clocks", "s", "Each host's clock offset from the median; negative if it is behind.",
               ("{{pod}}", "max by (pod) (atoll_clock_offset_seconds{@})"), minimum=None, alerts=("AtollClockWrong",)),
-        Panel("Hosts that are not current", "short", "Hosts that have not compared clocks, or cannot apply a change of the settings. They coordinate last.",
+        Panel("Hosts that are not current", "none", "Hosts that have not compared clocks, or cannot apply a change of the settings. They coordinate last.",
               ("{{pod}} {{status}}", 'max by (pod, status) (atoll_host_status{@,status!="current"})')),
+    ], [
         Panel("Certificate expiry", "s", "Time until the certificate in use, or its CA, expires.",
               ("{{pod}} {{container}}", "min by (pod, container) (atoll_tls_certificate_expires_timestamp_seconds{@}) - time()"),
               ("lifetime", "min(atoll_tls_certificate_lifetime_seconds{@})"), minimum=None, alerts=("AtollCertificateExpires",)),
