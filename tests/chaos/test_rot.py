@@ -2,12 +2,13 @@
 keeps its identity, no wrong byte reaches a client or another replica, everything is repaired."""
 
 import random
+import subprocess
 
 import pytest
 
 from tests.support.harness import eventually
 from tests.support.hosts import MEMBERSHIP, ROUTER, SERVICES, Hosts
-from tests.support.http import Client, get_json
+from tests.support.http import Client, fetch, get_json
 
 pytestmark = [pytest.mark.chaos, pytest.mark.isolated]
 
@@ -132,3 +133,23 @@ def test_corrupt_files(binary, seed, flips=60, cuts=6):
         for k in hosts.numbers():
             assert read_all(hosts, k) == 0
         print(f"{len(rounds)} rounds: no wrong byte, every start succeeded, everything repaired")
+
+
+def test_a_loss_is_reported_after_a_later_write(binary):
+    with Hosts(binary, 2) as hosts:
+        hosts.atoll("bucket", "set", "carts", "--n", "1", "--wait")
+        carts = [f"{hosts.url(1)}/v1/kv/carts/{n}?timeout_ms=20000" for n in range(20)]
+        for cart in carts:
+            fetch("PUT", cart, "a fragile book")
+        hosts.stop(2)
+        file = hosts.data_dir(2, "storage-node") / "records.redb"
+        assert b"a fragile book" in file.read_bytes()
+        file.write_bytes(file.read_bytes().replace(b"a fragile book", b"a damaged book"))
+        for cart in carts:
+            fetch("PUT", cart, "a pen")
+        hosts.start(2)
+        hosts.ready(2)
+        eventually("the hints are delivered", lambda: hosts.hints() == 0)
+        verify = subprocess.run([binary, "--endpoint", hosts.url(1), "verify"], capture_output=True, check=False)
+        with pytest.raises(AssertionError, match="write-hides-unreadable-record"):
+            assert verify.returncode == 1, "write-hides-unreadable-record"

@@ -266,7 +266,9 @@ fn unreadable_records_are_named_and_keep_their_copies_until_they_are_replaced() 
     }
     assert_eq!(document(cluster, "backup prune b --keep-last 1")["kept"], 3);
     let poll = || Http::new().get(&format!("{}/v1/feeds/s", cluster.router(1)));
-    eventually("the feed names the key", TIMEOUT, || poll().text().contains("the key s/saved"));
+    eventually("the feed names the key", TIMEOUT, || {
+        poll().text().contains("URL-encoded key s/saved")
+    });
 
     check(cluster, "restore b --bucket s --key saved", 0);
     assert_eq!(check(cluster, "get s saved", 0).trim(), "earlier");

@@ -232,7 +232,7 @@ fn report(found: &Comparison, job: &Job, output: Output) -> Done {
             complain(format!("{}\n{REMEDY}", unreadable.describe()));
         }
         if !job.quick && job.view.cluster_version() < ClusterVersion::V0_7 {
-            output.note("hosts before 0.7.0 report an unreadable record as absent; check atoll_corrupt_keys");
+            output.note("the upgrade is not finalized: if a host still runs 0.6.0, its unreadable records count as absent");
         }
         if found.pending > 0 {
             let count = found.pending;

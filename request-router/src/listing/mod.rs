@@ -181,7 +181,7 @@ pub(crate) async fn read_key(
 fn name_unreadable(problem: Problem, object: &ObjectKey) -> Problem {
     problem.with_detail(format!(
         "too few replicas can read a record; if `atoll verify` finds it unreadable, run `atoll \
-         restore` or `atoll delete --unreadable` for the key {}/{}",
+         restore` or `atoll delete --unreadable` for the URL-encoded key {}/{}",
         object.bucket(),
         object.key_text()
     ))

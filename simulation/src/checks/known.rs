@@ -80,6 +80,8 @@ known_issues! {
     RenewalUndoesRemoval = "renewal-undoes-removal",
     /// A proxy's retry is rejected as `not_applied`, although its first attempt was applied.
     ProxyHidesEarlierAttempt = "proxy-hides-earlier-attempt",
+    /// A write through a fallback replaces a record that no replica can read, so nothing reports it.
+    WriteHidesUnreadableRecord = "write-hides-unreadable-record",
     /// Concurrent writes each count the initial value of a counter.
     InitialValueCountsTwice = "initial-value-counts-twice",
 }
