@@ -5,8 +5,9 @@
 //! are stored relative to monotonic time, so they stay valid while a peer is down, and a clock jump
 //! affects only one reading.
 //!
-//! Invariant: among three or more hosts, one wrong clock never sets the time of another host. This
-//! also holds for an agent that has just started and has read only that clock.
+//! Invariant: one wrong clock among three or more hosts, or two among five or more, never set the
+//! time of another host, nor that of their own once it [has compared](ClusterTime::is_compared).
+//! This also holds for an agent that has just started and has read only those clocks.
 //!
 //! Nothing here makes a decision about versions: those follow causality whatever the clocks show.
 
@@ -14,7 +15,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::id::NodeId;
-use crate::limits::{CLOCK_READING_MS_MAX, CLOCK_TOLERANCE_MS, CLOCKS_COMPARED_MIN};
+use crate::limits::{
+    CLOCK_READING_MS_MAX, CLOCK_TOLERANCE_MS, CLOCKS_AGREE_MS, CLOCKS_COMPARED_MIN,
+    WRONG_CLOCKS_MAX,
+};
 use crate::time::{Mono, WallMs};
 
 /// Lead of a clock over the monotonic time of this process, in milliseconds.
@@ -76,8 +80,8 @@ impl ClusterTime {
         Reading { shown: own, median: is_enough.then(|| wall(self.median(lead(own, now)), now)) }
     }
 
-    /// True once one wrong clock can no longer decide the result of [`Self::compare`]: three clocks
-    /// are read, two agree, or a peer has stated its median.
+    /// True once wrong clocks can no longer decide the result of [`Self::compare`]: enough clocks
+    /// are read to outvote them, more agree than can be wrong, or a peer has stated its median.
     pub fn is_compared(&self) -> bool {
         self.is_compared
     }
@@ -87,21 +91,31 @@ impl ClusterTime {
         self.leads.retain(|node, _| peers.contains(node));
         self.peers = peers.len();
         let mine = lead(own, now);
-        self.is_compared |= self.leads.len() + 1 >= CLOCKS_COMPARED_MIN
-            || self.leads.values().any(|theirs| theirs.abs_diff(mine) <= CLOCK_TOLERANCE_MS);
+        self.is_compared = self.is_compared || self.has_enough(mine);
         self.last_median = self.median(mine);
         let ahead_ms = mine.saturating_sub(self.last_median);
         let is_right = ahead_ms.unsigned_abs() <= CLOCK_TOLERANCE_MS;
         Comparison { time: if is_right { own } else { wall(self.last_median, now) }, ahead_ms }
     }
 
+    /// The number of wrong clocks that this cluster outvotes.
+    fn wrong_max(&self) -> usize {
+        (self.peers / 2).min(WRONG_CLOCKS_MAX)
+    }
+
+    fn has_enough(&self, mine: Lead) -> bool {
+        let wrong = self.wrong_max().max(1);
+        let median = self.median(mine);
+        let leads = self.leads.values().copied().chain([mine]);
+        let agreeing = leads.filter(|lead| lead.abs_diff(median) <= CLOCKS_AGREE_MS);
+        self.leads.len() >= 2 * wrong || agreeing.count() > wrong
+    }
+
     /// With an even number of clocks the later of the two in the middle, so that two hosts choose
     /// the same one.
     fn median(&self, mine: Lead) -> Lead {
         let mut leads: Vec<Lead> = self.leads.values().copied().chain([mine]).collect();
-        if leads.len() < CLOCKS_COMPARED_MIN && self.peers + 1 >= CLOCKS_COMPARED_MIN {
-            leads.resize(CLOCKS_COMPARED_MIN, self.last_median);
-        }
+        leads.resize(leads.len().max(2 * self.wrong_max() + 1), self.last_median);
         leads.sort_unstable();
         leads.get(leads.len() / 2).copied().unwrap_or(mine)
     }
@@ -239,8 +253,21 @@ mod tests {
     }
 
     #[test]
+    fn two_wrong_clocks_of_six_do_not_confirm_each_other() {
+        let mut wrong = Agent::start(DAY_MS, 6);
+        let mut right = Agent::start(0, 6);
+        for peer in 1..=4 {
+            wrong.read(peer, if peer == 1 { DAY_MS } else { 0 });
+            right.read(peer, if peer <= 2 { DAY_MS } else { 0 });
+            assert_eq!(right.error(0), 0);
+            assert_eq!(wrong.error(DAY_MS) == 0, peer == 4);
+            assert_eq!(wrong.time.is_compared(), peer == 4);
+        }
+    }
+
+    #[test]
     fn two_clocks_are_compared_only_if_they_agree() {
-        for (off, expected) in [(-DAY_MS, false), (DAY_MS, false), (900, true)] {
+        for (off, expected) in [(-DAY_MS, false), (DAY_MS, false), (3_000, true)] {
             let mut agent = Agent::start(off, 3);
             agent.error(off);
             assert!(!agent.time.is_compared());

@@ -223,6 +223,13 @@ pub const WATCH_RETRY: Duration = Duration::from_millis(500);
 /// The same pause while the process waits for its agent to start. It adds to the time of a restart.
 pub const WATCH_START_RETRY: Duration = Duration::from_millis(50);
 
+/// Pause between two requests to the agent of another host, while the own agent is silent. Several
+/// fit into the wait of a start.
+pub const OTHER_AGENT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Agents that are tried after each such pause, until one is current.
+pub const OTHER_AGENTS_ASKED_MAX: usize = 4;
+
 /// Bytes of a secret file; larger ones are a mistake in the path.
 pub const SECRET_FILE_BYTES_MAX: u64 = 64 * 1024;
 

@@ -30,7 +30,6 @@ impl Node {
     /// Checks that this node may coordinate a request with these `headers`.
     pub(crate) fn check_coordinator(&self, headers: &HeaderMap) -> Result<(), error::Problem> {
         self.check_identity()?;
-        self.status.on_peer_headers(headers);
         if !headers.contains_key(header_name!(IF_CURRENT)) {
             return Ok(());
         }

@@ -8,7 +8,7 @@ import pytest
 
 from tests.chaos.faults import Faults, fill, mount_new, state
 from tests.support.harness import eventually
-from tests.support.hosts import ROUTER, SERVICES, STORAGE, Hosts
+from tests.support.hosts import ROUTER, SERVICES, STORAGE, WORKER, Hosts
 from tests.support.http import fetch, get_json, request
 from tests.support.resp import Connection
 
@@ -35,7 +35,7 @@ def add_to_carts(hosts, item):
 
 
 def test_start_with_a_fast_clock(binary, tmp_path):
-    """By that clock all carts have expired. The host starts with its agent, and then without."""
+    """By that clock all carts have expired. The host starts with its agent, and then while all agents are down."""
     faults = Faults(tmp_path)
     with Hosts(binary, 3, environment=faults.environment) as hosts:
         hosts.atoll("bucket", "set", "carts", "--ttl-s", "1h", "--feed-s", "1h")
@@ -54,6 +54,8 @@ def test_start_with_a_fast_clock(binary, tmp_path):
             started.result()
         assert poll() != 410
 
+        hosts.kill(1, "membership")
+        hosts.kill(2, "membership")
         hosts.stop(3)
         hosts.start(3)
         hosts.kill(3, "membership")
@@ -65,8 +67,9 @@ def test_start_with_a_fast_clock(binary, tmp_path):
             assert send(hosts, 3, "GET", f"carts/{n}?r=all").json() == ["book", "cup", "pen"]
             send(hosts, 1, "PUT", f"single/{n}", "only copy")
             assert "pen" in hosts.atoll("get", "carts", str(n), "--mode", "partition-aware")
-        hosts.start(3)
-        eventually("it judges cursors", lambda: poll() == 200)
+        hosts.start(1)
+        hosts.start(2)
+        eventually("it takes the time of another host", lambda: poll() == 200 and has_status(hosts, 3, "current"))
 
 
 @pytest.mark.parametrize("count", [1, 3])
@@ -95,7 +98,7 @@ def test_missed_change(binary, tmp_path, fault):
             agent.send_signal(signal.SIGSTOP)
         hosts.atoll("bucket", "set", "sessions", "--delete-wins")
         eventually("its router says why", lambda: "outdated" in serving(hosts, 3).text)
-        eventually("its storage node knows", lambda: has_status(hosts, 3, "outdated"))
+        eventually("its other processes know", lambda: has_status(hosts, 3, "outdated") and has_status(hosts, 3, "outdated", WORKER))
         for n in range(30):
             send(hosts, 1, "PUT", f"sessions/{n}", "alice")
             send(hosts, 2, "PATCH", f"sessions/{n}?ttl_s=60")

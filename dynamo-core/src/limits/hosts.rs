@@ -37,5 +37,12 @@ pub const START_PEERS_MAX: usize = 4;
 pub const OUTDATED_AFTER_MS: u64 = 10_000;
 
 /// Time after its last response for which a current host counts as reached: several intervals of
-/// gossip and of heartbeats.
+/// gossip.
 pub const CURRENT_PEER_MS: u64 = 5_000;
+
+/// Wrong clocks that a starting host outvotes, if its cluster is large enough. More would need more
+/// peers to be up.
+pub const WRONG_CLOCKS_MAX: usize = 2;
+
+/// Difference up to which clocks confirm each other at a start. Beyond it, AtollClockWrong fires.
+pub const CLOCKS_AGREE_MS: u64 = 5_000;

@@ -250,7 +250,7 @@ impl<'a> Diagnosis<'a> {
             ),
             Problem::RouterUnavailable => format!(
                 "the router of {name} does not serve at {}: see its log, and start it; if it runs, \
-                 check that the other hosts can reach it",
+                 its /servingz says why, or else the other hosts cannot reach it",
                 addresses.router.as_deref().unwrap_or_default()
             ),
             Problem::WorkerUnresponsive => format!(

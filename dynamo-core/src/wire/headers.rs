@@ -70,8 +70,7 @@ pub const HOST_CLOCK: &str = "x-atoll-clock";
 /// The [status](crate::membership::host_status) of a host. An agent sends it with the ring and with
 /// its gossip, and a coordinator when it declines. A poll of the ring has the last one received.
 pub const HOST_STATUS: &str = "x-atoll-host-status";
-/// To a coordinator: decline unless the host is current. The value is the hash of the sender's
-/// settings if its agent confirms them, or else `true`. A heartbeat has it only for that hash.
+/// To a coordinator: decline unless the host is current.
 pub const IF_CURRENT: &str = "x-atoll-if-current";
 /// Between processes: the kind of background work that a request is part of
 /// ([`crate::repair::admission::Kind`]). Its handler first waits for a permit.

@@ -27,7 +27,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
-use dynamo_core::membership::host_status::SettingsHash;
 use dynamo_core::params::WriteQuorum;
 use dynamo_core::requests::failure_detector::FailureKind;
 use dynamo_core::requests::routing::{CoordinatorOrder, Purpose};
@@ -146,8 +145,6 @@ struct Receiver {
     node: NodeId,
     /// True if it is to decline unless its host is current.
     may_decline: bool,
-    /// The settings of this host, if its agent confirms them.
-    settings: Option<SettingsHash>,
 }
 
 impl Router {
@@ -155,7 +152,7 @@ impl Router {
         let reaches_quorums = self.serving.borrow().is_confirmed;
         let status = self.status.known();
         let may_decline = !is_last_resort && status.prefers_current(reaches_quorums);
-        Receiver { node, may_decline, settings: status.confirmed_settings() }
+        Receiver { node, may_decline }
     }
 }
 
@@ -172,7 +169,7 @@ fn request<'a>(
     headers.insert(CONTENT_TYPE, content_type);
     headers.insert(const { http::HeaderName::from_static(RING_VERSION) }, ring.version.clone());
     if receiver.may_decline {
-        let value = receiver.settings.map_or(HeaderValue::from_static("true"), |it| it.0.into());
+        let value = const { HeaderValue::from_static("true") };
         headers.insert(const { http::HeaderName::from_static(IF_CURRENT) }, value);
     }
     // Reads have no effect, and writes carry a put id.

@@ -14,7 +14,7 @@ use crate::state::App;
 
 /// Runs until it is dropped. `databases` are the buckets of the Redis listener.
 pub(crate) async fn run(app: App, databases: Vec<Bucket>) {
-    let mut heartbeats = Heartbeats::new(Target::Storage, &app);
+    let mut heartbeats = Heartbeats::new(Target::Storage, &app.peers);
     let mut rings = app.watch.subscribe();
     let (mut ring, mut reach, mut own) = (None, Reach::default(), None);
     loop {

@@ -9,6 +9,7 @@
 //! [starting](HostStatus::Starting), no snapshot is parsed or handed on, so nothing acts on it.
 
 mod cache;
+mod peers;
 mod status;
 
 use std::fmt::Display;
@@ -146,6 +147,8 @@ impl<T: Send + Sync + 'static> RingWatch<T> {
         let (publish, latest) = watch::channel(None);
         let wake = Arc::<Notify>::default();
         let confirmed = Arc::new(Confirmed { clock: deps.clock.clone(), at_us: AtomicU64::new(0) });
+        let agents = watch::Sender::default();
+        let asking_peers = peers::run(client.clone(), deps.clone(), agents.subscribe());
         let mut poller = Poller {
             config,
             client,
@@ -158,6 +161,7 @@ impl<T: Send + Sync + 'static> RingWatch<T> {
             address: 0,
             healthy: true,
             cache,
+            agents,
             withheld: None,
             stated: None,
             shown: HostStatus::Starting,
@@ -170,7 +174,9 @@ impl<T: Send + Sync + 'static> RingWatch<T> {
         let asked = Arc::clone(&wake);
         let shutdown = deps.shutdown;
         let task = tokio::spawn(async move {
-            shutdown.unless_requested(poller.run(asked)).await;
+            shutdown
+                .unless_requested(async { tokio::join!(poller.run(asked), asking_peers) })
+                .await;
         });
         Self { latest, wake, confirmed, task: Arc::new(task) }
     }
@@ -228,6 +234,7 @@ struct Poller<T, C: Connector> {
     etag: Option<HeaderValue>,
     address: usize,
     healthy: bool,
+    agents: watch::Sender<peers::Agents>,
     cache: Option<watch::Sender<Bytes>>,
     /// The newest snapshot while the host is starting.
     withheld: Option<Document>,
@@ -346,6 +353,7 @@ impl<T: Send + Sync + 'static, C: Connector> Poller<T, C> {
     fn note_ring(&self, bytes: &[u8]) {
         if let Ok(ring) = serde_json::from_slice::<RingSummary>(bytes) {
             self.deps.status.known().on_ring(ring.members(), ring.settings());
+            self.agents.send_replace(ring.agents());
         }
     }
 
@@ -380,11 +388,12 @@ impl<T: Send + Sync + 'static, C: Connector> Poller<T, C> {
         match status {
             HostStatus::Starting => {}
             HostStatus::Unchecked => tracing::warn!(
-                "this host has not compared clocks with its peers: it coordinates last until it has"
+                "this host is unchecked: it has reached too few others to check its clock, and \
+                 goes by that clock until it does"
             ),
             HostStatus::Outdated => tracing::warn!(
-                "this host cannot apply a change of the ring, a bucket or an API key: check its \
-                 disk and its membership agent"
+                "this host is outdated: it cannot apply a change of the ring, a bucket or an API \
+                 key; check its disk and its membership agent"
             ),
             HostStatus::Current => tracing::info!("this host is current"),
         }

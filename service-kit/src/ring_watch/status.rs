@@ -4,12 +4,11 @@
 
 use std::sync::Arc;
 
-use dynamo_core::membership::host_status::{HostStatus, ProcessStatus, SettingsHash};
-use dynamo_core::wire::headers::{HOST_STATUS, IF_CURRENT, number};
+use dynamo_core::membership::host_status::{HostStatus, ProcessStatus};
+use dynamo_core::wire::headers::HOST_STATUS;
 use http::HeaderMap;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::header_name;
 use crate::http::error::{ErrorCode, Outcome, Problem};
 use crate::time::Clock;
 
@@ -36,32 +35,20 @@ impl OwnStatus {
         self.known().status(self.clock.mono())
     }
 
-    /// See [`ProcessStatus::on_peer`].
-    pub fn on_peer(&self, theirs: SettingsHash) {
-        self.known().on_peer(theirs, self.clock.mono());
-    }
-
-    /// The same for the settings in the request of a router, if it states any.
-    pub fn on_peer_headers(&self, headers: &HeaderMap) {
-        let stated = headers.get(header_name!(IF_CURRENT));
-        if let Some(theirs) = stated.and_then(|value| number(value.to_str().ok()?)) {
-            self.on_peer(SettingsHash(theirs));
-        }
-    }
-
     /// See [`ProcessStatus::has_cluster_time`].
     pub fn has_cluster_time(&self) -> bool {
         self.known().has_cluster_time()
     }
 
-    /// Fails with `not_ready` without the cluster's time.
+    /// Fails with `quorum_unavailable` without the cluster's time.
     pub fn require_cluster_time(&self) -> Result<(), Problem> {
         if self.has_cluster_time() {
             return Ok(());
         }
-        let detail = "this host has not yet compared its clock with the other hosts; try again, or \
-                      at another host";
-        Err(Problem::new(ErrorCode::NotReady, detail).retry_after_s(1).outcome(Outcome::NotApplied))
+        let detail = "this host has reached too few others to check its clock; try again, or at another host";
+        Err(Problem::new(ErrorCode::QuorumUnavailable, detail)
+            .retry_after_s(1)
+            .outcome(Outcome::NotApplied))
     }
 }
 

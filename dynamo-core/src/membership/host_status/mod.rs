@@ -2,7 +2,7 @@
 //! membership history, the bucket properties and the API keys.
 //!
 //! The agent decides ([`AgentStatus`]), and states the result with the ring. The other processes
-//! follow it, and decide for themselves only while it is silent ([`ProcessStatus`]).
+//! follow it, and ask the agent of another host only while it is silent ([`ProcessStatus`]).
 //!
 //! | status | has a ring | coordinates | reaps, expires, judges cursors | `/servingz` |
 //! |---|---|---|---|---|
@@ -22,13 +22,15 @@ mod process;
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use xxhash_rust::xxh3::xxh3_64;
 
 pub use self::agent::AgentStatus;
 pub use self::process::ProcessStatus;
 use super::api_keys::KeyFacts;
 use super::member::MemberStatus;
+use super::messages::ring::NodeInfo;
+use crate::id::NodeId;
 use crate::limits::{CLOCKS_COMPARED_MIN, CURRENT_PEER_MS, OUTDATED_AFTER_MS};
 use crate::ring::RingVersion;
 use crate::time::Mono;
@@ -64,8 +66,7 @@ impl HostStatus {
 }
 
 /// A hash of the settings. It shows that two hosts differ, but not which one is behind.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SettingsHash(pub u64);
 
 /// The parts of a [`RingDocument`](super::messages::ring::RingDocument) that the status depends on.
@@ -75,17 +76,18 @@ pub struct RingSummary {
     version: RingVersion,
     buckets_changed: u64,
     api_keys: KeyFacts,
-    nodes: Vec<ListedNode>,
-}
-
-#[derive(Debug, Deserialize)]
-struct ListedNode {
-    status: MemberStatus,
+    nodes: Vec<NodeInfo>,
 }
 
 impl RingSummary {
     pub fn members(&self) -> usize {
         self.nodes.iter().filter(|node| node.status == MemberStatus::Member).count()
+    }
+
+    /// The members, with the addresses of their agents.
+    pub fn agents(self) -> Vec<(NodeId, String)> {
+        let members = self.nodes.into_iter().filter(|node| node.status == MemberStatus::Member);
+        members.filter_map(|node| Some((node.id, node.addresses.membership?))).collect()
     }
 
     pub fn settings(&self) -> SettingsHash {

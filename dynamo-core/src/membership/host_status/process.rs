@@ -12,6 +12,8 @@ pub struct ProcessStatus {
     began: Mono,
     has_started: bool,
     has_time: bool,
+    /// True once its own agent has compared clocks. Until then, its ring may be of any age.
+    was_confirmed: bool,
     /// The agent's last statement; `None` while it does not respond.
     stated: Option<HostStatus>,
     is_small: bool,
@@ -33,6 +35,7 @@ impl ProcessStatus {
             began: now,
             has_started: false,
             has_time: false,
+            was_confirmed: false,
             stated: None,
             is_small: false,
             settings: None,
@@ -58,6 +61,8 @@ impl ProcessStatus {
     pub fn on_agent(&mut self, stated: HostStatus) {
         self.has_started |= stated != HostStatus::Starting;
         self.has_time |= has_compared(stated);
+        self.was_confirmed |= has_compared(stated);
+        self.difference.take_if(|_| has_compared(stated));
         self.stated = Some(stated);
     }
 
@@ -65,19 +70,16 @@ impl ProcessStatus {
         self.stated = None;
     }
 
-    /// A process of another host has sent its [`Self::confirmed_settings`].
-    pub fn on_peer(&mut self, theirs: SettingsHash, now: Mono) {
-        if self.settings != Some(theirs) {
-            let first = self.difference.map_or(now, |difference| difference.first);
-            self.difference = Some(Difference { first, last: now });
-        } else {
-            self.difference.take_if(|difference| !is_recent(difference.last, now));
-        }
+    pub fn is_agent_silent(&self) -> bool {
+        self.stated.is_none()
     }
 
-    /// The settings of this process, if its agent says that they are current.
-    pub fn confirmed_settings(&self) -> Option<SettingsHash> {
-        self.settings.filter(|_| self.stated == Some(HostStatus::Current))
+    /// The agent of a current host has stated its settings. The process has already taken its time.
+    pub fn on_peer(&mut self, theirs: SettingsHash, now: Mono) {
+        self.has_time = true;
+        let first = self.difference.map_or(now, |difference| difference.first);
+        self.difference =
+            (self.settings != Some(theirs)).then_some(Difference { first, last: now });
     }
 
     /// True if the process may act on its time for good: reap, expire a hint or a timer, or judge
@@ -92,7 +94,9 @@ impl ProcessStatus {
     }
 
     pub fn status(&self, now: Mono) -> HostStatus {
-        let is_lasting = |it: Difference| is_overdue(it.first, now) && is_recent(it.last, now);
+        let is_lasting = |it: Difference| {
+            (!self.was_confirmed || is_overdue(it.first, now)) && is_recent(it.last, now)
+        };
         let is_outdated = match self.stated {
             Some(HostStatus::Outdated) => true,
             Some(HostStatus::Current) => false,

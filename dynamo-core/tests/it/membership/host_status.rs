@@ -108,6 +108,12 @@ fn a_process_without_its_agent_serves_after_a_wait() {
     assert!(!large.has_cluster_time() && !large.prefers_current(false));
     assert!(large.prefers_current(true));
     assert_eq!(process(2).status(at(0)), Current);
+    for (theirs, expected) in [(1, Current), (2, Outdated)] {
+        let mut process = process(3);
+        process.on_peer(SettingsHash(theirs), at(3));
+        assert_eq!(process.status(at(4)), expected);
+        assert!(process.has_cluster_time());
+    }
 }
 
 #[test]
@@ -120,7 +126,7 @@ fn a_process_with_a_silent_agent_compares_its_settings_with_current_hosts() {
         if is_silent {
             process.on_agent_silent();
         }
-        assert_eq!(process.confirmed_settings().is_none(), is_silent);
+        assert_eq!(process.is_agent_silent(), is_silent);
         for seconds in 0..10 {
             process.on_peer(SettingsHash(theirs), at(seconds));
             assert_eq!(process.status(at(seconds)), Current);

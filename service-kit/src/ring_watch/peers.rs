@@ -1,0 +1,64 @@
+//! While the agent of this host is silent, a process asks the agent of another host for the time,
+//! and whether the settings have changed. It takes no ring from there.
+
+use std::time::Duration;
+
+use dynamo_core::cluster_time::corrected;
+use dynamo_core::entropy::Entropy;
+use dynamo_core::id::NodeId;
+use dynamo_core::limits::CLOCK_READING_MS_MAX;
+use dynamo_core::membership::host_status::{HostStatus, RingSummary};
+use dynamo_core::membership::messages::ring::RING_PATH;
+use dynamo_core::wire::headers::TIME;
+use tokio::sync::watch;
+
+use super::{RingWatchDeps, stated_status, stated_time};
+use crate::limits::{OTHER_AGENT_INTERVAL, OTHER_AGENTS_ASKED_MAX};
+use crate::peer::{Connector, PeerClient, PeerRequest};
+use crate::rng::OsEntropy;
+
+/// The members, with the addresses of their agents.
+pub(super) type Agents = Vec<(NodeId, String)>;
+
+/// Runs until it is dropped. It stays with one agent for as long as that is current.
+pub(super) async fn run<C: Connector>(
+    client: PeerClient<C>,
+    deps: RingWatchDeps,
+    agents: watch::Receiver<Agents>,
+) {
+    let mut turn = usize::from(OsEntropy.next_u64().to_le_bytes()[0]);
+    loop {
+        tokio::time::sleep(OTHER_AGENT_INTERVAL).await;
+        if !deps.status.known().is_agent_silent() {
+            continue;
+        }
+        let agents = agents.borrow().clone();
+        for _ in 0..agents.len().min(OTHER_AGENTS_ASKED_MAX) {
+            if ask(&client, &deps, &agents[turn % agents.len()]).await.is_some() {
+                break;
+            }
+            turn += 1;
+        }
+    }
+}
+
+/// `None` unless the agent responds in time, and is current.
+async fn ask<C: Connector>(
+    client: &PeerClient<C>,
+    RingWatchDeps { clock, status, .. }: &RingWatchDeps,
+    (node, address): &(NodeId, String),
+) -> Option<()> {
+    let timeout = Duration::from_millis(CLOCK_READING_MS_MAX);
+    let asked = clock.mono();
+    let response = client.call(PeerRequest::get(address, RING_PATH, timeout).to(*node)).await;
+    let response = response.ok()?.into_success().ok()?;
+    let took = clock.mono().since(asked);
+    let stated = stated_status(&response.headers).unwrap_or(HostStatus::Current);
+    if stated != HostStatus::Current || took > timeout {
+        return None;
+    }
+    clock.follow(corrected(clock.wall(), stated_time(&response.headers, TIME)?, took));
+    let ring: RingSummary = serde_json::from_slice(&response.body).ok()?;
+    status.known().on_peer(ring.settings(), clock.mono());
+    Some(())
+}
