@@ -57,13 +57,13 @@ const REGRESSIONS: &[Regression] = &[
     (ONE_EPOCH, 0, &["first dot follows the reaped counters of another key"]),
     (BUFFERED, 35, &["hint flushed for a disk that loses data", BUFFER_LOST]),
     (BUFFERED_AT_FALLBACKS, 6, &["stray copy flushed", BUFFER_LOST]),
-    (EDITING, 24, &["idempotency key of a cart's increment looked reused"]),
-    (SKEWED_EDITS, 39, &["share of a repeated increment looked idle"]),
+    (EDITING, 236, &["idempotency key of a cart's increment looked reused"]),
+    (SKEWED_EDITS, 60, &["share of a repeated increment looked idle"]),
     (EDITING, 74, &["logout saw one of two attempts of a plain login"]),
     (RETRIES_AFTER_POWER_LOSS, 26, &["retry missed the node that had learned its put again"]),
     (RETRIES_AFTER_RESTART, 30, &["retry while all nodes that remember it are down"]),
-    (COPIES, 13, &["hinted copy left during a comparison"]),
-    (COPIES, 11, &["strict write without a known holder"]),
+    (COPIES, 16, &["hinted copy left during a comparison"]),
+    (COPIES, 111, &["strict write without a known holder"]),
     (COPIES, 2, &["strict write misses a quorum of former holders"]),
 ];
 
