@@ -1,6 +1,7 @@
 //! Puts a router together and runs it: ring watch, probes, listeners.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::Router as HttpRouter;
@@ -132,16 +133,17 @@ fn open_audit_log(context: &ServiceContext<RouterConfig>) -> Result<AuditLog, In
         .map_err(|error| Invalid::new("audit_file", error.to_string()))
 }
 
+/// The path of the cached ring, in a directory that exists.
+fn ring_cache(config: &RouterConfig) -> Result<Option<PathBuf>, RunError> {
+    let Some(dir) = &config.data_dir else { return Ok(None) };
+    create_private_dir(dir).map_err(|e| RunError::io("data_dir", e))?;
+    Ok(Some(dir.join(RING_CACHE)))
+}
+
 /// The shared state, with the ring watch running.
 fn assemble(context: &ServiceContext<RouterConfig>, http: HttpMetrics) -> Result<App, RunError> {
     let config = Arc::clone(&context.config);
-    let cache_file = match &config.data_dir {
-        Some(dir) => {
-            create_private_dir(dir).map_err(|e| RunError::io("data_dir", e))?;
-            Some(dir.join(RING_CACHE))
-        }
-        None => None,
-    };
+    let cache_file = ring_cache(&config)?;
     // A router is no node of the ring. Its id only distinguishes its messages from those of others.
     let me = NodeId::random(&mut { context.entropy });
     let identity = PeerIdentity::new(me, Incarnation(0), ProcessRole::Router, None)
