@@ -76,7 +76,7 @@ def finalize(cluster: Cluster, identity_format: int) -> None:
 def stays_finalized(cluster: Cluster) -> None:
     """A restart keeps the version, and finalizing again changes nothing."""
     assert not json.loads(cluster.atoll("status", "--json"))["upgrade_unfinalized"]
-    assert json.loads(cluster.atoll("upgrade", "finalize", "--json")) == {"cluster_version": 4, "changed": False}
+    assert json.loads(cluster.atoll("upgrade", "finalize", "--json")) == {"cluster_version": 5, "changed": False}
     assert formats(cluster) == [3] * 2 * len(HOSTS)
 
 
