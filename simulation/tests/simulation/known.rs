@@ -70,6 +70,6 @@ fn small_quorum_misses_move() {
     check_still_occurs(
         KnownIssue::SmallQuorumMissesMove,
         |seed| SimConfig::strict(8 * seed + 1),
-        20,
+        43,
     );
 }

@@ -43,7 +43,7 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
     (Mutant::DropChangedHint, 17),
     (Mutant::EmptyDeleteForgotten, 46),
     (Mutant::ExpiresUndeliveredHint, 12),
-    (Mutant::FallbackConfirmsDelete, 12),
+    (Mutant::FallbackConfirmsDelete, 6),
     (Mutant::FirstVersionRemembered, 42),
     (Mutant::HintWaitsForAllOwners, 15),
     (Mutant::KeepsEpochOnRemoval, 89),
@@ -64,6 +64,8 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
     (Mutant::RetryAsksNobody, 15),
     (Mutant::TouchWithNewStamp, 5),
     (Mutant::WatchBeginsAfterRead, 12),
+    (Mutant::DeleteReadsTooFew, 3),
+    (Mutant::ReapWithoutEvidence, 15),
 ];
 
 /// Seeds of a kind that reach a required behaviour which its first seeds miss. They only save time too.
