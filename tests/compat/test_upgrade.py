@@ -193,8 +193,11 @@ def test_finalization(early_binary, old_binary, binary):
     """A cluster that was never finalized upgrades from the last release, goes back, upgrades again and finalizes."""
     early, old, new = str(early_binary), str(old_binary), str(binary)
     with Served(early, 3) as hosts:
-        for k in (1, 2, 3):
-            hosts.change(k, old)
+        # These two releases are no peers, so all hosts change at once.
+        hosts.binary = old
+        for step in (hosts.stop, hosts.start, hosts.ready):
+            for k in (1, 2, 3):
+                step(k)
         hosts.atoll("bucket", "set", workloads.Registers.bucket, "--reconciliation", "lww")
         time.sleep(PAUSE_S)
         for tag, (program, what) in enumerate([(new, "to this build"), (old, "back to the release")]):
