@@ -1,12 +1,13 @@
 """Expected failures. A check names the known issue that explains a violation, if there is one. The violation is expected only while
-docs/known-issues.md or docs/upgrade.md has a section of that name, or docs/reliability.md a limit, so the scenarios fail on it once a fix has deleted the section."""
+docs/known-issues.md or docs/upgrade-earlier.md has a section of that name, or docs/reliability.md a limit,
+so the scenarios fail on it once a fix has deleted the section."""
 
 import re
 from collections.abc import Collection
 
 from tests.support.tools import ROOT
 
-PAGES = [ROOT / "docs/known-issues.md", ROOT / "docs/upgrade.md"]
+PAGES = [ROOT / "docs/known-issues.md", ROOT / "docs/upgrade-earlier.md"]
 LIMITS = ROOT / "docs/reliability.md"
 
 

@@ -4,7 +4,7 @@ use simulation::checks::known::KnownIssue;
 use simulation::{SimConfig, run};
 
 const PAGE: &str = include_str!("../../../docs/known-issues.md");
-const UPGRADE: &str = include_str!("../../../docs/upgrade.md");
+const UPGRADE: &str = include_str!("../../../docs/upgrade-earlier.md");
 const LIMITS: &str = include_str!("../../../docs/reliability.md");
 
 #[test]
