@@ -77,7 +77,7 @@ NOWHERE = {
     ("README.md", "cargo run -- dev"): "compiles; the sessions of the page run on what it starts",
     ("README.md", "cargo test"): "is the first part of continuous integration itself",
     ("docs/errors.md", "json"): "an answer; `cargo test -p service-kit` writes the page",
-    ("docs/regions.md", "toml"): "needs two sites; `atoll dev --regions 2` writes such a table",
+    ("docs/failover-reference.md", "toml"): "needs two sites; `atoll dev --regions 2` writes such a table",
     ("docs/sizing.md", "bytes per host"): "formulas",
     ("docs/sizing.md", "busy cores"): "formulas",
     ("docs/sizing.md", "writes per volume"): "formulas",
