@@ -1,0 +1,42 @@
+package example.atoll;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Objects;
+
+/**
+ * Some operations of a batch have failed. The outcome is {@link Outcome#NOT_APPLIED} only if
+ * nothing can have been written. The cause is the failure of a whole request, if there was one.
+ */
+public final class BatchException extends AtollException {
+  private static final long serialVersionUID = 1;
+
+  private final transient List<OperationResult> results;
+
+  BatchException(List<OperationResult> results, boolean maybeApplied, AtollException cause) {
+    super(summarize(results, maybeApplied, cause));
+    this.results = results;
+  }
+
+  /** Returns the results of all operations, in their order. They are not serialized. */
+  public List<OperationResult> results() {
+    return Objects.requireNonNullElse(results, List.of());
+  }
+
+  private static Problem summarize(
+      List<OperationResult> results, boolean maybeApplied, AtollException cause) {
+    List<AtollException> errors = new ArrayList<>();
+    for (OperationResult result : results) {
+      if (result instanceof OperationResult.Failed failed) {
+        errors.add(failed.error());
+      }
+    }
+    AtollException first = errors.get(0);
+    String detail =
+        "%s of %s operations failed, the first with %s: %s"
+            .formatted(errors.size(), results.size(), first.code(), first.detail());
+    // Repeating the whole batch would make new idempotency keys, and apply its writes twice.
+    return Problem.local(ErrorCodes.BATCH_FAILED, detail, maybeApplied, cause)
+        .withRetryable(!maybeApplied && errors.stream().allMatch(AtollException::isRetryable));
+  }
+}

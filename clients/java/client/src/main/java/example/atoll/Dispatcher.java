@@ -1,0 +1,33 @@
+package example.atoll;
+
+import java.util.function.Function;
+
+/** What the calls of one client share. */
+record Dispatcher(
+    Regions regions, Transport transport, Prober prober, RetryBudget budget, RetryLog retryLog) {
+  Dispatcher(Regions regions, Transport transport) {
+    this(regions, transport, new Prober(regions, transport), new RetryBudget(), new RetryLog());
+  }
+
+  <T> T send(Request request, Function<Response, T> parser) {
+    return new Call<>(this, request, parser).execute();
+  }
+
+  /** Sleeps between calls, and throws if the client is closed or the thread is interrupted. */
+  void sleep(long duration) {
+    if (!transport.pause(duration)) {
+      throw new AtollException(interruption());
+    }
+  }
+
+  /** Returns why the current thread must stop calling, or null. */
+  Problem interruption() {
+    if (transport.isClosed()) {
+      return Problem.local(ErrorCodes.CLOSED, "the client is closed");
+    }
+    if (Thread.currentThread().isInterrupted()) {
+      return Problem.local(ErrorCodes.CANCELED, "the thread was interrupted");
+    }
+    return null;
+  }
+}

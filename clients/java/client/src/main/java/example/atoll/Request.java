@@ -1,0 +1,85 @@
+package example.atoll;
+
+import java.time.Duration;
+import java.util.Locale;
+import java.util.Map;
+import java.util.StringJoiner;
+import java.util.TreeMap;
+
+/**
+ * What a call sends, to any endpoint and any number of times. It belongs to the caller's thread: an
+ * attempt copies what it sends.
+ */
+final class Request {
+  final String method;
+  final String path;
+  final Map<String, String> query = new TreeMap<>();
+  final Map<String, String> headers = new TreeMap<>();
+  byte[] body;
+  long timeout;
+  boolean isWrite;
+  boolean isWatch;
+  boolean isProbe;
+
+  /** Whether it concerns many values, and is therefore hedged late. */
+  boolean isBulk;
+
+  /** Whether an earlier call may have applied the write. */
+  boolean isRepeated;
+
+  /** Whether not_found is a result. */
+  boolean mayBeAbsent;
+
+  private boolean hasEmptyContext;
+
+  Request(String method, String path, long timeout) {
+    this.method = method;
+    this.path = path;
+    this.timeout = timeout;
+  }
+
+  String pathAndQuery() {
+    var parameters = new StringJoiner("&", "?", "").setEmptyValue("");
+    query.forEach((name, value) -> parameters.add(name + "=" + Keys.escape(value)));
+    return path + parameters;
+  }
+
+  /** Sets a query parameter, or removes it if the value is empty. */
+  Request parameter(String name, Object value) {
+    String text = value.toString();
+    if (text.isEmpty()) {
+      query.remove(name);
+    } else {
+      query.put(name, text);
+    }
+    return this;
+  }
+
+  void header(String name, String value) {
+    headers.put(name.toLowerCase(Locale.ROOT), Headers.checked(name, value));
+  }
+
+  void context(String context) {
+    hasEmptyContext = context.isEmpty();
+    if (hasEmptyContext) {
+      headers.remove(Headers.CONTEXT);
+    } else {
+      header(Headers.CONTEXT, context);
+    }
+  }
+
+  /** Refuses a removal that would lack its context, and so remove what the caller has not read. */
+  void checkRemoval() {
+    Arguments.check(!hasEmptyContext, "the context is empty: the read found nothing to remove");
+  }
+
+  void ttl(Duration ttl) {
+    Arguments.check(ttl.compareTo(Duration.ZERO) > 0, "a TTL must be positive");
+    parameter("ttl_s", ttl.minusNanos(1).toSeconds() + 1);
+  }
+
+  /** Returns the idempotency key, or null for a read or a batch. */
+  String idempotencyKey() {
+    return headers.get(Headers.IDEMPOTENCY_KEY);
+  }
+}

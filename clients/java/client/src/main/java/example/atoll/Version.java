@@ -1,0 +1,105 @@
+package example.atoll;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import com.fasterxml.jackson.core.type.TypeReference;
+import com.fasterxml.jackson.databind.annotation.JsonSerialize;
+import java.io.UncheckedIOException;
+import java.time.Instant;
+import java.util.Arrays;
+import java.util.Collections;
+import java.util.Map;
+import java.util.Optional;
+
+/** One value of a key. It is immutable. */
+@JsonSerialize(using = Json.Refusal.class)
+public final class Version {
+  record Attributes(
+      String contentType,
+      String type,
+      Map<String, String> metadata,
+      String etag,
+      Optional<Instant> lastModified,
+      Optional<Instant> expiresAt) {}
+
+  private final byte[] value;
+  private final Attributes attributes;
+  private final Json json;
+
+  Version(byte[] value, Attributes attributes, Json json) {
+    this.value = value;
+    this.attributes = attributes;
+    this.json = json;
+  }
+
+  /** Returns a copy of the value. The value of a CRDT is JSON. */
+  public byte[] bytes() {
+    return value.clone();
+  }
+
+  /** Returns the value, decoded as UTF-8. */
+  public String text() {
+    return new String(value, UTF_8);
+  }
+
+  /**
+   * Returns the value, decoded as JSON. JSON's {@code null} becomes null.
+   *
+   * @throws UncheckedIOException if the value is not the JSON of this type
+   */
+  public <T> T json(Class<T> type) {
+    return json.decode(value, type);
+  }
+
+  /** Like {@link #json(Class)}, for a generic type. */
+  public <T> T json(TypeReference<T> type) {
+    return json.decode(value, type.getType());
+  }
+
+  /** Returns the content type. */
+  public String contentType() {
+    return attributes.contentType;
+  }
+
+  /** Returns {@code counter}, {@code set}, {@code register} or {@code map} for a CRDT. */
+  public Optional<String> type() {
+    return Parser.nonEmpty(attributes.type);
+  }
+
+  /** Returns the metadata, with its names in lower case. */
+  public Map<String, String> metadata() {
+    return Collections.unmodifiableMap(attributes.metadata);
+  }
+
+  /** Returns the ETag, without quotes. ETags repeat across keys. */
+  public String etag() {
+    return attributes.etag;
+  }
+
+  /** Returns the time of the write. */
+  public Optional<Instant> lastModified() {
+    return attributes.lastModified;
+  }
+
+  /** Returns when the version expires, if it does. */
+  public Optional<Instant> expiresAt() {
+    return attributes.expiresAt;
+  }
+
+  @Override
+  public boolean equals(Object other) {
+    return other instanceof Version version
+        && Arrays.equals(value, version.value)
+        && attributes.equals(version.attributes);
+  }
+
+  @Override
+  public int hashCode() {
+    return 31 * Arrays.hashCode(value) + attributes.hashCode();
+  }
+
+  @Override
+  public String toString() {
+    return "Version[" + value.length + " bytes of " + contentType() + ", etag=" + etag() + "]";
+  }
+}

@@ -1,0 +1,202 @@
+package example.atoll;
+
+import static org.junit.jupiter.api.Assertions.assertArrayEquals;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.nio.file.Path;
+import java.time.Duration;
+import java.time.Instant;
+import java.time.temporal.ChronoUnit;
+import java.util.Iterator;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.UUID;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.AutoClose;
+import org.junit.jupiter.api.Tag;
+import org.junit.jupiter.api.Test;
+
+/** The client against a secured cluster, which tests/java starts. */
+@Tag("cluster")
+class ClusterTest {
+  private static final Duration HOUR = Duration.ofHours(1);
+
+  record Order(String item, Instant time) {}
+
+  @AutoClose
+  private final AtollClient client = trusting().apiKey(System.getenv("ATOLL_API_KEY")).build();
+
+  private final Bucket bucket = client.bucket("b" + UUID.randomUUID());
+
+  private static AtollClient.Builder builder() {
+    return AtollClient.builder()
+        .endpoints(System.getenv("ATOLL_ENDPOINTS").split(","))
+        .timeout(Scene.PATIENCE);
+  }
+
+  private static AtollClient.Builder trusting() {
+    return builder().caFile(Path.of(System.getenv("ATOLL_CA_FILE")));
+  }
+
+  private static void checkFails(String code, Runnable call) {
+    assertEquals(code, assertThrows(AtollException.class, call::run).code());
+  }
+
+  @Test
+  void needsTheCaAndTheKey() {
+    try (AtollClient untrusting = builder().build();
+        AtollClient anonymous = trusting().build()) {
+      checkFails("unreachable", () -> untrusting.bucket("b").get("k"));
+      checkFails("unauthorized", () -> anonymous.bucket("b").get("k"));
+    }
+  }
+
+  @Test
+  void keysAreArbitraryBytes() {
+    List<String> keys =
+        List.of(
+            ".", "..", "/eu/../a b//Zoë 東京 🛒+%2F?#&;", Keys.fromBytes(new byte[] {-1, 0, -61}));
+    for (String key : keys) {
+      bucket.put(key, Keys.toBytes(key));
+      assertArrayEquals(Keys.toBytes(key), bucket.get(key).bytes().orElseThrow());
+      assertEquals(key, bucket.list(key).findFirst().orElseThrow());
+    }
+    assertEquals(keys, bucket.list("", o -> o.pageSize(1)).toList());
+    assertEquals(keys, bucket.listDetails("").map(KeyDetails::key).toList());
+    assertEquals(
+        keys,
+        bucket
+            .listValues("")
+            .map(entry -> Keys.fromBytes(entry.state().bytes().orElseThrow()))
+            .toList());
+    assertEquals(
+        List.of(keys.get(2), ".."),
+        bucket.list("", o -> o.start("..").end(keys.get(3)).reverse()).toList());
+  }
+
+  @Test
+  void valuesKeepTheirAttributes() {
+    var order = new Order("book", Instant.now());
+    Instant expiry = Instant.now().plus(HOUR).truncatedTo(ChronoUnit.SECONDS);
+    WriteResult written =
+        bucket.put(
+            "k",
+            order,
+            o ->
+                o.ifAbsent()
+                    .expiresAt(expiry)
+                    .metadata(Map.of("Shop", "eu"))
+                    .writeQuorum(Quorum.ALL)
+                    .primaryWriteQuorum(Quorum.of(2))
+                    .durability(Durability.FSYNC));
+    KeyState read =
+        bucket.get(
+            "k", o -> o.readQuorum(Quorum.MAJORITY).primaryReadQuorum(Quorum.of(1)).notFoundOk());
+    for (KeyState state : List.of(read, bucket.listValues("").toList().get(0).state())) {
+      Version version = state.version().orElseThrow();
+      assertEquals(order, version.json(Order.class));
+      assertEquals("application/json", version.contentType());
+      assertEquals(Map.of("shop", "eu"), version.metadata());
+      assertEquals(Optional.of(expiry), version.expiresAt());
+      assertEquals(written.etag(), version.etag());
+      assertTrue(version.lastModified().isPresent());
+    }
+    checkFails("precondition_failed", () -> bucket.put("k", "v", PutOptions::ifAbsent));
+    bucket.delete("k", o -> o.ifMatch(read.etag()));
+    assertTrue(bucket.get("k").deleted());
+  }
+
+  @Test
+  void updateMergesSiblingsAndKeepsTheExpiry() {
+    bucket.put("k", "a", o -> o.ttl(HOUR));
+    bucket.put("k", "b", o -> o.ttl(HOUR));
+    KeyState both = bucket.get("k");
+    checkFails("siblings", both::text);
+    bucket.update(
+        "k",
+        siblings -> siblings.stream().map(Version::text).sorted().collect(Collectors.joining()),
+        o -> o.writeQuorum(Quorum.ALL));
+    bucket.update("k", siblings -> UpdateAction.KEEP);
+    assertEquals(Optional.of("ab"), bucket.get("k").text());
+    assertEquals(both.expiresAt().orElseThrow(), bucket.get("k").expiresAt().orElseThrow());
+    bucket.update("k", siblings -> UpdateAction.DELETE);
+    assertFalse(bucket.get("k").exists());
+  }
+
+  @Test
+  void changesCountOnce() {
+    assertFalse(bucket.changeAndGet("absent", Change.remove("a")).exists());
+    assertFalse(bucket.touch("absent", o -> o.ttl(HOUR)));
+    bucket.put("k", Map.of("n", 1, "old", true, "s", List.of("a")));
+    Change change =
+        Change.update("n", Change.increment(2))
+            .andUpdate("r", Change.assign(null))
+            .andUpdate("s", Change.add("b").andRemove("a"))
+            .andDrop("old");
+    for (int i = 0; i < 2; i++) {
+      bucket.change("k", change, o -> o.convert().ttl(HOUR).idempotencyKey("click"));
+    }
+    KeyState state = bucket.touchAndGet("k", TouchOptions::withoutExpiry);
+    assertEquals(Optional.of("{\"n\":3,\"r\":null,\"s\":[\"b\"]}"), state.text());
+    assertEquals(Optional.empty(), state.expiresAt());
+    checkFails("wrong_type", () -> bucket.update("k", siblings -> "plain"));
+  }
+
+  @Test
+  void batchHasOneResultForEachOperation() {
+    String name = bucket.name();
+    client.batch(
+        List.of(
+            Operation.put(name, "a b", new byte[0], o -> o.ttl(HOUR).metadata(Map.of("m", "1"))),
+            Operation.put(name, "plain", "v"),
+            Operation.put(name, "old", "v"),
+            Operation.change(name, "n", Change.increment(1))));
+    List<Operation> mixed =
+        List.of(
+            Operation.get(name, "a b"),
+            Operation.get(name, "absent"),
+            Operation.touch(name, "n", o -> o.ttl(HOUR)),
+            Operation.change(name, "plain", Change.increment(1)),
+            Operation.delete(name, "old"));
+    List<OperationResult> results =
+        assertThrows(BatchException.class, () -> client.batch(mixed)).results();
+    Version version = ((KeyState) results.get(0)).version().orElseThrow();
+    assertEquals("", version.text());
+    assertEquals(Map.of("m", "1"), version.metadata());
+    assertTrue(version.expiresAt().isPresent());
+    assertFalse(((KeyState) results.get(1)).exists());
+    assertEquals(new OperationResult.Touched(true), results.get(2));
+    assertEquals("wrong_type", ((OperationResult.Failed) results.get(3)).error().code());
+    assertFalse(bucket.get("old").exists());
+  }
+
+  @Test
+  void watchSeesWriteAndDelete() {
+    Iterator<KeyState> states = bucket.watch("k").iterator();
+    assertFalse(states.next().exists());
+    bucket.put("k", "v");
+    assertTrue(Stream.generate(states::next).anyMatch(KeyState::exists));
+    bucket.delete("k");
+    assertTrue(Stream.generate(states::next).anyMatch(KeyState::deleted));
+  }
+
+  @Test
+  void feedDeliversItsPage() {
+    Bucket prices = client.bucket("prices");
+    prices.put("dune", "9.99", o -> o.writeQuorum(Quorum.ALL));
+    Iterator<FeedPage> pages = prices.feed("", o -> o.shard(1, 1).pageSize(10)).iterator();
+    KeyEntry change =
+        Stream.generate(pages::next)
+            .flatMap(page -> page.changes().stream())
+            .findFirst()
+            .orElseThrow();
+    assertEquals("dune", change.key());
+    assertEquals(Optional.of("9.99"), change.state().text());
+    checkFails("feed_disabled", () -> bucket.feed("").iterator().next());
+  }
+}

@@ -1,0 +1,271 @@
+package example.atoll.spring;
+
+import example.atoll.AtollException;
+import example.atoll.Bucket;
+import example.atoll.Change;
+import example.atoll.ErrorCodes;
+import example.atoll.KeyState;
+import java.time.Duration;
+import java.time.Instant;
+import java.time.temporal.ChronoUnit;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.Set;
+import java.util.UUID;
+import org.springframework.session.Session;
+
+/**
+ * One request's copy of a session. Like Spring's other sessions, it is not thread-safe.
+ *
+ * <p>Only the first write of a new, random ID lacks a causal context. Every later write has one, or
+ * is a touch, so it loses to a delete. A copy that has noticed the end of its session writes
+ * nothing more.
+ */
+public final class AtollSession implements Session {
+  private final Bucket bucket;
+  private final AttributeCodec codec;
+  private final Instant creationTime;
+
+  /** The encoded attributes, as this copy has read or last saved them. */
+  private final Map<String, String> saved = new HashMap<>();
+
+  /** The attributes that have been decoded or set. */
+  private final Map<String, Object> values = new HashMap<>();
+
+  /** The names of the attributes that have been set or removed since the last save. */
+  private final Set<String> modified = new HashSet<>();
+
+  /** Null until the first save. */
+  private String context;
+
+  private String id;
+  private Instant lastAccessedTime;
+  private Duration ttl;
+  private Duration savedTtl;
+  private boolean needsTouch = true;
+  private boolean hasEnded;
+
+  AtollSession(Bucket bucket, AttributeCodec codec, Duration ttl) {
+    this.bucket = bucket;
+    this.codec = codec;
+    this.ttl = ttl;
+    id = newId();
+    creationTime = Instant.now().truncatedTo(ChronoUnit.MILLIS);
+    lastAccessedTime = creationTime;
+  }
+
+  AtollSession(Bucket bucket, AttributeCodec codec, String id, StoredSession stored) {
+    this.bucket = bucket;
+    this.codec = codec;
+    this.id = id;
+    creationTime = stored.createdAt();
+    lastAccessedTime = stored.lastAccessedAt();
+    ttl = stored.ttl();
+    savedTtl = ttl;
+    context = stored.context();
+    saved.putAll(stored.attributes());
+  }
+
+  @Override
+  public String getId() {
+    return id;
+  }
+
+  /**
+   * Moves the stored session to a new ID at once, so that the old ID is invalid even if this copy
+   * is never saved. If another request has deleted or moved the session, nothing is stored under
+   * the new ID.
+   */
+  @Override
+  public String changeSessionId() {
+    String newId = newId();
+    if (context != null && !hasEnded) {
+      moveTo(newId);
+    }
+    id = newId;
+    return id;
+  }
+
+  @Override
+  @SuppressWarnings("unchecked") // The interface lets the caller choose the type.
+  public <T> T getAttribute(String name) {
+    if (saved.containsKey(name) && !modified.contains(name)) {
+      values.computeIfAbsent(name, absent -> codec.decode(saved.get(absent)));
+    }
+    return (T) values.get(name);
+  }
+
+  @Override
+  public Set<String> getAttributeNames() {
+    Set<String> names = new HashSet<>(saved.keySet());
+    names.removeAll(modified);
+    names.addAll(values.keySet());
+    return names;
+  }
+
+  @Override
+  public void setAttribute(String name, Object value) {
+    modified.add(Objects.requireNonNull(name, "name"));
+    if (value == null) {
+      values.remove(name);
+    } else {
+      values.put(name, value);
+    }
+  }
+
+  @Override
+  public void removeAttribute(String name) {
+    setAttribute(name, null);
+  }
+
+  @Override
+  public Instant getCreationTime() {
+    return creationTime;
+  }
+
+  @Override
+  public Instant getLastAccessedTime() {
+    return lastAccessedTime;
+  }
+
+  /** Makes the next save renew the session. The cluster counts the TTL from that save. */
+  @Override
+  public void setLastAccessedTime(Instant time) {
+    lastAccessedTime = Objects.requireNonNull(time, "time");
+    needsTouch = true;
+  }
+
+  @Override
+  public Duration getMaxInactiveInterval() {
+    return ttl;
+  }
+
+  /** Sets the session's TTL. With a negative one it never expires, and with zero it ends. */
+  @Override
+  public void setMaxInactiveInterval(Duration interval) {
+    ttl = Objects.requireNonNull(interval, "interval");
+  }
+
+  @Override
+  public boolean isExpired() {
+    return hasEnded || (!ttl.isNegative() && !Instant.now().isBefore(lastAccessedTime.plus(ttl)));
+  }
+
+  void save() {
+    if (hasEnded) {
+      return;
+    }
+    if (ttl.isZero()) {
+      bucket.delete(id);
+      hasEnded = true;
+      return;
+    }
+    Map<String, String> assigned = new HashMap<>();
+    Set<String> removed = new HashSet<>();
+    for (String name : modified) {
+      if (values.containsKey(name)) {
+        assigned.put(name, codec.encode(values.get(name)));
+      } else if (saved.containsKey(name)) {
+        removed.add(name);
+      }
+    }
+    // Frameworks often set an attribute to the value that it already has.
+    assigned.entrySet().removeIf(entry -> entry.getValue().equals(saved.get(entry.getKey())));
+    store(assigned, removed);
+    saved.putAll(assigned);
+    saved.keySet().removeAll(removed);
+    savedTtl = ttl;
+    modified.clear();
+    needsTouch = false;
+  }
+
+  private void store(Map<String, String> assigned, Set<String> removed) {
+    Change.OfMap change = StoredSession.modification(assigned, removed);
+    if (context == null) {
+      adopt(write(id, StoredSession.creation(creationTime, ttl, assigned), "", ttl));
+    } else if (!ttl.equals(savedTtl)) {
+      adopt(write(id, StoredSession.withTtl(change, ttl), context, ttl));
+    } else if (!assigned.isEmpty() || !removed.isEmpty()) {
+      adopt(write(id, change, context, ttl));
+    } else if (needsTouch) {
+      followStoredTtl(id, touch(id, ttl), ttl);
+    }
+  }
+
+  private void moveTo(String newId) {
+    // This read notices a logout, and finds the attributes that parallel requests have saved.
+    Optional<StoredSession> moved =
+        StoredSession.of(bucket.get(id))
+            .flatMap(
+                current ->
+                    write(
+                        newId,
+                        StoredSession.creation(creationTime, current.ttl(), current.attributes()),
+                        "",
+                        current.ttl()));
+    bucket.delete(id);
+    adopt(moved);
+  }
+
+  private void adopt(Optional<StoredSession> written) {
+    hasEnded = written.isEmpty();
+    written.ifPresent(stored -> context = stored.context());
+  }
+
+  /** Returns the session after the change, unless it has ended. */
+  private Optional<StoredSession> write(String key, Change change, String seen, Duration newTtl) {
+    KeyState state;
+    try {
+      state =
+          bucket.changeAndGet(
+              key,
+              change,
+              options -> {
+                options.context(seen);
+                if (!newTtl.isNegative()) {
+                  options.ttl(newTtl);
+                }
+              });
+    } catch (AtollException e) {
+      if (e.hasCode(ErrorCodes.KEY_DELETED)) {
+        return Optional.empty();
+      }
+      throw e;
+    }
+    followStoredTtl(key, state, newTtl);
+    return StoredSession.of(state);
+  }
+
+  /**
+   * Corrects the expiry if a parallel request has given the session another TTL than the one that
+   * was sent, or if the session must not expire. Only a touch can remove an expiry.
+   */
+  private void followStoredTtl(String key, KeyState state, Duration sent) {
+    StoredSession.of(state)
+        .filter(
+            stored ->
+                stored.ttl().isNegative()
+                    ? stored.expiresAt().isPresent()
+                    : !stored.ttl().equals(sent))
+        .ifPresent(stored -> touch(key, stored.ttl()));
+  }
+
+  private KeyState touch(String key, Duration newTtl) {
+    return bucket.touchAndGet(
+        key,
+        options -> {
+          if (newTtl.isNegative()) {
+            options.withoutExpiry();
+          } else {
+            options.ttl(newTtl);
+          }
+        });
+  }
+
+  private static String newId() {
+    return UUID.randomUUID().toString();
+  }
+}

@@ -1,0 +1,83 @@
+package example.atoll.spring;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import example.atoll.Change;
+import example.atoll.KeyState;
+import example.atoll.Version;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+
+/**
+ * A session as the cluster has it: a map with a register for each attribute, so that changes of
+ * different attributes merge.
+ *
+ * <pre>{@code
+ * {"format":1, "created_ms":1700000000000, "ttl_s":1800, "attributes":{"name":"BASE64"}}
+ * }</pre>
+ *
+ * <p>Only {@link #creation} writes the creation time. A late save can leave a map behind after an
+ * expiry or a delete, but that map has no creation time, and is therefore no session.
+ */
+record StoredSession(
+    Instant createdAt,
+    Duration ttl,
+    Map<String, String> attributes,
+    Optional<Instant> expiresAt,
+    String context) {
+  private static final int CURRENT_FORMAT = 1;
+  private static final String FORMAT = "format";
+  private static final String CREATED = "created_ms";
+  private static final String TTL = "ttl_s";
+  private static final String ATTRIBUTES = "attributes";
+
+  static Optional<StoredSession> of(KeyState state) {
+    if (state.version().flatMap(Version::type).filter("map"::equals).isEmpty()) {
+      return Optional.empty();
+    }
+    JsonNode map = state.json(JsonNode.class).orElseThrow();
+    if (!map.has(CREATED) || map.path(FORMAT).asInt() != CURRENT_FORMAT) {
+      return Optional.empty();
+    }
+    Map<String, String> attributes = new HashMap<>();
+    map.path(ATTRIBUTES)
+        .properties()
+        .forEach(field -> attributes.put(field.getKey(), field.getValue().asText()));
+    return Optional.of(
+        new StoredSession(
+            Instant.ofEpochMilli(map.path(CREATED).asLong()),
+            Duration.ofSeconds(map.path(TTL).asLong()),
+            attributes,
+            state.expiresAt(),
+            state.context()));
+  }
+
+  static Change creation(Instant createdAt, Duration ttl, Map<String, String> attributes) {
+    return withTtl(modification(attributes, Set.of()), ttl)
+        .andUpdate(FORMAT, Change.assign(CURRENT_FORMAT))
+        .andUpdate(CREATED, Change.assign(createdAt.toEpochMilli()));
+  }
+
+  static Change.OfMap modification(Map<String, String> assigned, Set<String> removed) {
+    Map<String, Change> fields = new HashMap<>();
+    assigned.forEach((name, value) -> fields.put(name, Change.assign(value)));
+    return Change.update(ATTRIBUTES, Change.update(fields).andDrop(removed));
+  }
+
+  static Change.OfMap withTtl(Change.OfMap change, Duration ttl) {
+    // It is rounded up, as the TTL of the key is.
+    long seconds = ttl.isNegative() ? -1 : ttl.minusNanos(1).toSeconds() + 1;
+    return change.andUpdate(TTL, Change.assign(seconds));
+  }
+
+  /** A touch stores only the expiry. A session without one reports its creation time. */
+  Instant lastAccessedAt() {
+    return expiresAt
+        .filter(expiry -> !ttl.isNegative())
+        .map(expiry -> expiry.minus(ttl))
+        .orElse(createdAt);
+  }
+}

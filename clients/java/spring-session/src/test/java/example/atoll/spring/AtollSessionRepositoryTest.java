@@ -1,0 +1,200 @@
+package example.atoll.spring;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import example.atoll.AtollClient;
+import example.atoll.Bucket;
+import example.atoll.Change;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.List;
+import java.util.Optional;
+import java.util.Set;
+import java.util.UUID;
+import org.junit.jupiter.api.AutoClose;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Tag;
+import org.junit.jupiter.api.Test;
+
+/** The repository against a secured cluster, which tests/java starts. */
+@Tag("cluster")
+class AtollSessionRepositoryTest {
+  @AutoClose
+  private static final AtollClient CLIENT =
+      AtollClient.builder()
+          .endpoints(System.getenv("ATOLL_ENDPOINTS").split(","))
+          .caFile(Path.of(System.getenv("ATOLL_CA_FILE")))
+          .apiKey(System.getenv("ATOLL_API_KEY"))
+          .timeout(Duration.ofMinutes(1))
+          .build();
+
+  private final Bucket bucket = CLIENT.bucket("sessions");
+  private final AtollSessionRepository repository = new AtollSessionRepository(bucket);
+  private final AtollSession created = repository.createSession();
+  private final String id = created.getId();
+
+  @BeforeEach
+  void logIn() {
+    save(created, "user", "alice");
+  }
+
+  private void save(AtollSession session, String name, Object value) {
+    session.setAttribute(name, value);
+    repository.save(session);
+  }
+
+  private AtollSession find() {
+    return repository.findById(id);
+  }
+
+  @Test
+  void formatMatchesTheGoldenFile() throws IOException {
+    assertEquals(created.getCreationTime(), find().getCreationTime());
+    bucket.change(id, Change.update("created_ms", Change.assign(1_700_000_000_000L)));
+    assertEquals(
+        Files.readString(Path.of("src/test/resources/session-1.json")).strip(),
+        bucket.get(id).text().orElseThrow());
+    assertEquals("alice", find().getAttribute("user"));
+  }
+
+  @Test
+  void parallelChangesOfDifferentAttributesAreKept() {
+    List<AtollSession> copies = List.of(find(), find(), find());
+    save(copies.get(0), "theme", "dark");
+    save(copies.get(1), "user", null);
+    save(copies.get(2), "language", "nb");
+    assertEquals(Set.of("theme", "language"), find().getAttributeNames());
+  }
+
+  @Test
+  void copyRemovesWhatItHasSaved() {
+    save(created, "flash", "hello");
+    save(created, "flash", null);
+    assertEquals(Set.of("user"), find().getAttributeNames());
+  }
+
+  @Test
+  void settingTheSameValueOverwritesNothing() {
+    AtollSession view = find();
+    save(find(), "user", "bob");
+    save(view, "user", "alice");
+    assertEquals("bob", find().getAttribute("user"));
+  }
+
+  @Test
+  void noSaveUndoesLogout() {
+    checkStaysGone(() -> repository.deleteById(id));
+  }
+
+  @Test
+  void noSaveUndoesChangeOfId() {
+    checkStaysGone(() -> find().changeSessionId());
+  }
+
+  private void checkStaysGone(Runnable end) {
+    List<AtollSession> copies = List.of(created, find(), find(), find(), find());
+    end.run();
+    copies.get(0).setAttribute("late", 1);
+    copies.get(1).removeAttribute("user");
+    copies.get(2).setMaxInactiveInterval(Duration.ofDays(1));
+    copies.get(3).changeSessionId();
+    for (AtollSession copy : copies) {
+      repository.save(copy);
+      save(copy, "later", 2);
+      assertFalse(bucket.get(id).exists());
+      assertFalse(bucket.get(copy.getId()).exists());
+    }
+  }
+
+  @Test
+  void changeOfIdKeepsParallelAndUnsavedChanges() {
+    AtollSession login = find();
+    save(find(), "theme", "dark");
+    login.removeAttribute("user");
+    String newId = login.changeSessionId();
+    save(login, "role", "admin");
+    assertEquals(Set.of("theme", "role"), repository.findById(newId).getAttributeNames());
+    assertNull(find());
+  }
+
+  @Test
+  void saveAfterExpiryLeavesNoSession() throws InterruptedException {
+    bucket.touch(id, o -> o.ttl(Duration.ofSeconds(1)));
+    Thread.sleep(2000);
+    assertNull(find());
+    save(created, "late", 1);
+    assertNull(find());
+  }
+
+  @Test
+  void lastAccessFollowsFromTheExpiryAndOnlySaveRenews() {
+    Instant expiry =
+        bucket.touchAndGet(id, o -> o.ttl(Duration.ofMinutes(10))).expiresAt().orElseThrow();
+    assertEquals(expiry.minus(Duration.ofMinutes(30)), find().getLastAccessedTime());
+    assertEquals(Optional.of(expiry), bucket.get(id).expiresAt());
+    repository.save(find());
+    assertTrue(find().getLastAccessedTime().isAfter(expiry.minus(Duration.ofMinutes(11))));
+  }
+
+  @Test
+  void ownTtlSurvivesParallelRequests() {
+    for (long hours : new long[] {48, 2, -1, 5}) {
+      List<AtollSession> copies = List.of(find(), find(), find());
+      copies.get(0).setMaxInactiveInterval(Duration.ofHours(hours));
+      copies.get(1).setAttribute("hours", hours);
+      for (AtollSession copy : copies) {
+        repository.save(copy);
+        Instant earlier = Instant.now().minus(Duration.ofMinutes(10));
+        assertEquals(
+            hours,
+            bucket
+                .get(id)
+                .expiresAt()
+                .map(expiry -> Duration.between(earlier, expiry).toHours())
+                .orElse(-1L));
+      }
+    }
+    created.setMaxInactiveInterval(Duration.ZERO);
+    repository.save(created);
+    assertNull(find());
+  }
+
+  @Test
+  void inventedIdIsNoSession() {
+    String partial = UUID.randomUUID().toString();
+    bucket.change(partial, Change.update("format", Change.assign(1)));
+    for (String invented : List.of("", "x".repeat(5000), UUID.randomUUID().toString(), partial)) {
+      assertNull(repository.findById(invented));
+    }
+  }
+
+  @Test
+  void refusesBucketWithoutDeleteWins() {
+    var unsafe = new AtollSessionRepository(CLIENT.bucket("plain"));
+    for (Runnable use :
+        List.<Runnable>of(
+            unsafe::afterPropertiesSet,
+            () -> unsafe.findById(id),
+            () -> unsafe.save(unsafe.createSession()))) {
+      assertTrue(
+          assertThrows(IllegalStateException.class, use::run)
+              .getMessage()
+              .endsWith("atoll bucket set plain --delete-wins"));
+    }
+  }
+
+  @Test
+  void propertiesShowNoApiKey() {
+    assertFalse(
+        new AtollProperties(List.of(), List.of(), "secret", null, null, null)
+            .toString()
+            .contains("secret"));
+  }
+}
