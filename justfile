@@ -26,13 +26,14 @@ test-rust *ARGS:
 test +ARGS:
     @.ci/venv pytest "$@"
 
-# Tests the Python, JavaScript and Go clients and the examples against BINARY.
+# Tests the Python, JavaScript, Go and Java clients and the examples against BINARY.
 test-clients BINARY:
     ATOLL_BINARY="$1" clients/python/check
     ATOLL_BINARY="$1" clients/javascript/check
     ATOLL_BINARY="$1" clients/go/check
+    clients/java/check
     ATOLL_BINARY="$1" examples/shop/check
-    ATOLL_BINARY="$1" examples/generated-clients/check -k "schemas or page"
+    ATOLL_BINARY="$1" examples/generated-clients/check
 
 # Runs formatting, lints and unit tests for the crates changed since COMMIT.
 quick *COMMIT:

@@ -47,7 +47,9 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ matrix.name }}
-          cache-directories: ~/.cache/atoll-tests
+          cache-directories: |
+            ~/.cache/atoll-tests
+            ~/.m2/repository
           save-if: ${{ github.ref == 'refs/heads/main' }}
       - run: ${{ matrix.command }}
       - if: failure()

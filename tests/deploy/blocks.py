@@ -57,8 +57,6 @@ READ = {
     ("helm/atoll/UPGRADING.md", "kubectl delete"): "volumes",
     ("helm/atoll/README.md", "atoll keys new"): "gitops",
     ("helm/atoll/README.md", "yaml replicaCount"): "gitops",
-    ("docs/generated-clients.md", "java"): "generated",
-    ("docs/generated-clients.md", "sh"): "generated",
 }
 # Blocks that a test runs in its own words, with the sum of the text that it had in mind.
 TOLD = {
@@ -83,7 +81,7 @@ NOWHERE = {
     ("docs/sizing.md", "writes per volume"): "formulas",
     ("helm/atoll/README.md", "yaml apiVersion"): "needs cert-manager",
     ("helm/atoll/UPGRADING.md", "helm uninstall"): "needs a cluster of Kubernetes with a wrong storage class",
-    ("docs/retries.md", "text"): "pseudocode; examples/generated-clients implements it",
+    ("docs/retries.md", "text"): "pseudocode",
 }
 
 

@@ -65,7 +65,7 @@ NIGHTLY = [
         Suite("incidents", f"{PYTEST} --bin={BIN} -m incidents", 35, runs_alone=True),
         system("volumes", 20),
         system("openapi", 20),
-        Suite("generated-clients", f"ATOLL_BINARY={BIN}/atoll examples/generated-clients/check", 20),
+        system("java", 40),
         system("upgrade", 25),
         # With a loopback of its own, because these tests ignore the port reservations of the others.
         # Alone, because they allow no timeout, and the load of other suites can stall their debug build for seconds.

@@ -1,0 +1,36 @@
+"""Builds the Java modules once, in a copy of their sources."""
+
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.java.cluster import Cluster, start
+from tests.java.projects import block, build_shop, resolve_client, shell
+from tests.support.tools import ROOT
+
+
+@pytest.fixture(scope="session")
+def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The sources from which the README's command has installed the jars."""
+    clone = tmp_path_factory.mktemp("clone")
+    shutil.copytree(ROOT / "clients/java", clone / "clients/java", ignore=shutil.ignore_patterns("target"))
+    shell(block("sh", "install"), clone, ATOLL=str(clone))
+    return clone / "clients/java"
+
+
+@pytest.fixture(scope="session")
+def classpath(installed: Path, tmp_path_factory: pytest.TempPathFactory) -> str:
+    return resolve_client(tmp_path_factory.mktemp("program"))
+
+
+@pytest.fixture(scope="session", params=["3.5.16", "4.2.0"])
+def shop_jar(installed: Path, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return build_shop(tmp_path_factory.mktemp("shop"), request.param)
+
+
+@pytest.fixture
+def cluster(binary: Path, tmp_path: Path) -> Iterator[Cluster]:
+    with start(binary, tmp_path, hosts=3) as started:
+        yield started
