@@ -219,6 +219,10 @@ impl<'a> Attempts<'a> {
             let theirs = refusal.headers.get(RING_VERSION);
             let has_other_ring = theirs.is_some_and(|ring| *ring != self.forward.ring.version);
             AttemptEnd::NotOwner { has_other_ring }
+        } else if refusal.problem.code() == ErrorCode::StoreUnavailable
+            && outcome == Applied::NotApplied
+        {
+            AttemptEnd::Unwritable(refusal)
         } else if refusal.problem.code().may_differ_elsewhere() {
             AttemptEnd::Unable { refusal, outcome }
         } else {

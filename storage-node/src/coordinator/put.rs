@@ -25,7 +25,7 @@ use super::timeline::Stage;
 use crate::freshness::Answers;
 use crate::limits::{KEEP_HINT_TIME, SIZE_WARNING_INTERVAL};
 use crate::node::{Node, store_code};
-use crate::store::put::{PutError, PutProgress, PutRequest};
+use crate::store::put::{PutError, PutProgress, PutRequest, Withdrawal};
 
 /// Events of a put.
 enum Event {
@@ -42,6 +42,7 @@ pub async fn write(
     request: &Arc<Request>,
     plan: &PutPlan<'_>,
     command: PutCommand,
+    withdrawal: Option<Withdrawal>,
 ) -> Result<(PutOutcome, Arc<Minted>), PutFailure> {
     let (now, bytes) = (node.clock.mono(), command.action.length());
     let (op, effects) = node.health.with(|h| {
@@ -53,6 +54,7 @@ pub async fn write(
         durability: plan.durability,
         id: command.put_id,
         command: Some(command),
+        withdrawal,
         op,
         is_strict: plan.pw > 0,
         minted: None,
@@ -69,6 +71,7 @@ struct Put {
     id: PutId,
     /// Taken by the local write.
     command: Option<PutCommand>,
+    withdrawal: Option<Withdrawal>,
     op: PutOp,
     is_strict: bool,
     minted: Option<Arc<Minted>>,
@@ -165,6 +168,7 @@ impl Put {
             command,
             durability: self.durability,
             deadline: Some(self.request.deadline),
+            withdrawal: self.withdrawal.take(),
         };
         let listener = run.listener(|progress| match progress {
             PutProgress::Minted(minted) => Event::Minted(minted),

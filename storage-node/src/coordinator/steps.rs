@@ -1,23 +1,30 @@
 //! Performs the effects of one [`WriteOp`].
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use dynamo_core::id::NodeId;
-use dynamo_core::limits::LOOKUP_WAIT_MS;
+use dynamo_core::limits::{LOOKUP_WAIT_MS, WITHDRAWAL_DELAY};
 use dynamo_core::params::Durability;
 use dynamo_core::requests::quorum::{GetFailureKind, PutPlan, WriteGoal};
 use dynamo_core::requests::write::{
     Now, OwnReplica, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan,
-    Written, quorums_overlap,
+    Written, quorums_overlap, withdrawal_time,
 };
+use dynamo_core::time::Mono;
+use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::crdt::Format;
 use dynamo_core::versions::idempotency::cache::DedupCache;
 use dynamo_core::versions::record::Record;
+use service_kit::http::error::ErrorCode;
+use tokio::time::timeout;
 
 use super::get::gather;
 use super::put;
 use super::request::Request;
 use crate::node::{Node, store_code};
+use crate::store::put::Withdrawal;
 
 /// Runs a write to its end. The caller has preloaded the object.
 pub(super) async fn run(
@@ -44,6 +51,8 @@ pub(super) async fn run(
         quorums_overlap,
         format: Format::allowed(request.view.allows_second_crdt()),
     };
+    let state = |peer| node.health.with(|h| h.state(peer));
+    let withdraw_at = withdrawal_time(&write, put_plan, plan.delete_wins, state, request.started);
     let now = || Now { mono: node.clock.mono(), wall: node.clock.wall() };
     let mut own = Own { node, request };
     let (mut op, mut effect) = WriteOp::start(write, plan, &mut own, now());
@@ -52,18 +61,59 @@ pub(super) async fn run(
         let event = match effect {
             WriteEffect::Read(needs) => Box::pin(read(node, request, needs)).await,
             WriteEffect::Merge { record, precedes_delete } => {
-                Box::pin(merge(node, request, record, precedes_delete)).await
+                let merged = Box::pin(merge(node, request, record, precedes_delete));
+                match withdraw_at {
+                    // The merge may still happen. It has only what other replicas have stored.
+                    Some(at) => Box::pin(timeout(wait(node, at), merged))
+                        .await
+                        .map_err(|_| withdrawn(node))?,
+                    None => merged.await,
+                }
             }
             WriteEffect::Put(command) => {
                 if command.after.is_some() {
                     node.metrics.coordinator.outdone.inc();
                 }
-                WriteEvent::Put(put::write(node, request, put_plan, command).await)
+                match withdraw_at {
+                    Some(at) => {
+                        Box::pin(put_or_withdraw(node, request, put_plan, command, at)).await?
+                    }
+                    None => {
+                        WriteEvent::Put(put::write(node, request, put_plan, command, None).await)
+                    }
+                }
             }
             WriteEffect::Respond(result) => return result,
         };
         effect = op.on_event(event, &mut own, now());
     }
+}
+
+/// Puts, unless the store has not begun the put by the time `at`.
+async fn put_or_withdraw(
+    node: &Arc<Node>,
+    request: &Arc<Request>,
+    plan: &PutPlan<'_>,
+    command: PutCommand,
+    at: Mono,
+) -> Result<WriteEvent, WriteFailure> {
+    let withdrawal = Withdrawal::default();
+    let mut put = pin!(put::write(node, request, plan, command, Some(withdrawal.clone())));
+    match timeout(wait(node, at), &mut put).await {
+        Ok(result) => Ok(WriteEvent::Put(result)),
+        Err(_) if withdrawal.withdraw() => Err(withdrawn(node)),
+        Err(_) => Ok(WriteEvent::Put(put.await)),
+    }
+}
+
+/// The time that the store gets for a step. A slow read of the replicas does not use it all up.
+fn wait(node: &Node, withdraw_at: Mono) -> Duration {
+    withdraw_at.since(node.clock.mono()).max(WITHDRAWAL_DELAY / 2)
+}
+
+fn withdrawn(node: &Node) -> WriteFailure {
+    node.metrics.coordinator.withdrawn.inc();
+    WriteFailure::Store(ErrorCode::StoreUnavailable.as_str().to_owned())
 }
 
 struct Own<'a> {

@@ -1,7 +1,7 @@
 //! A client put at its coordinator. It reads, decides and writes in one transaction of the writer,
 //! so that nothing else changes the key in between.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use dynamo_core::id::KeyHash;
 use dynamo_core::key::ObjectKey;
@@ -33,6 +33,27 @@ pub struct PutRequest {
     pub durability: Durability,
     /// The time after which no caller waits for the result.
     pub deadline: Option<Mono>,
+    /// Set if the caller may take the put back.
+    pub withdrawal: Option<Withdrawal>,
+}
+
+/// Decides whether a queued put is withdrawn or applied. Whoever comes first wins: the caller or
+/// the writer.
+#[derive(Debug, Clone, Default)]
+pub struct Withdrawal {
+    is_withdrawn: Arc<OnceLock<bool>>,
+}
+
+impl Withdrawal {
+    /// Returns true if the put will never be applied, and false if the writer has begun it.
+    pub fn withdraw(&self) -> bool {
+        *self.is_withdrawn.get_or_init(|| true)
+    }
+
+    /// Returns true if the writer may apply the put.
+    fn begin(&self) -> bool {
+        !self.is_withdrawn.get_or_init(|| false)
+    }
 }
 
 /// The reason why a put was not applied here.
@@ -91,6 +112,9 @@ impl PutJob {
     }
 
     fn decide(&mut self, local: &Record) -> Result<Minted, PutError> {
+        if !self.request.withdrawal.as_ref().is_none_or(Withdrawal::begin) {
+            return Err(StoreError::Unavailable.into());
+        }
         let (mut shared, PutRequest { object, command, .. }) = (&*self.shared, &self.request);
         let (mut cache, now) = (shared.dedup_cache(), (shared.clock.mono(), shared.clock.wall()));
         let minted = apply_put((object.position(), local), command, &mut shared, &mut cache, now)?;

@@ -24,10 +24,12 @@
 mod needs;
 mod op;
 mod renewal;
+mod withdrawal;
 
 use std::sync::Arc;
 
 pub use self::op::WriteOp;
+pub use self::withdrawal::withdrawal_time;
 use super::failure_detector::PeerState;
 use super::quorum::{
     GetFailure, GetFailureKind, GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind,

@@ -139,7 +139,8 @@ pub(super) fn put(
         PutProgress::Minted(minted) => *told.lock().unwrap() = Some(*minted),
         PutProgress::Done(result) => sender.send(result).unwrap(),
     });
-    let request = PutRequest { object: object(key), command, durability, deadline: None };
+    let request =
+        PutRequest { object: object(key), command, durability, deadline: None, withdrawal: None };
     store.put(request, listener);
     receiver.recv_timeout(Duration::from_secs(30)).unwrap()?;
     let minted = minted.lock().unwrap().take();

@@ -48,7 +48,8 @@ pub enum RaceKind {
     /// A put or a delete, with the bytes of its value.
     Write(usize),
     /// A change or a touch, with its bytes. It is not hedged: if two coordinators take a change, a
-    /// checkout may see only one of the two.
+    /// checkout may see only one of the two. Its coordinator may
+    /// [withdraw](crate::requests::write::withdrawal_time) it instead.
     Edit(usize),
 }
 
@@ -74,6 +75,9 @@ pub enum AttemptEnd<R> {
         refusal: R,
         outcome: Outcome,
     },
+    /// The node has not applied the write, because its disk is stalled or has failed. That is no sign
+    /// of load, so the next attempt needs no budget.
+    Unwritable(R),
     /// The request itself was refused.
     Refused {
         refusal: R,
@@ -88,7 +92,9 @@ impl<R> AttemptEnd<R> {
         let outcome = Outcome::Unknown;
         match self {
             Self::NotSent | Self::NotOwner { .. } => Self::Lost,
-            Self::Unable { refusal, .. } => Self::Unable { refusal, outcome },
+            Self::Unable { refusal, .. } | Self::Unwritable(refusal) => {
+                Self::Unable { refusal, outcome }
+            }
             Self::Refused { refusal, .. } => Self::Refused { refusal, outcome },
             Self::Answered | Self::Declined | Self::Lost | Self::Unusable => self,
         }
@@ -322,6 +328,13 @@ impl<R> Race<R> {
                 };
                 let has_another = || self.next_at(nodes, now).is_some_and(is_worth);
                 if self.running.is_empty() && !has_another() {
+                    return Some(self.give_up(now));
+                }
+            }
+            AttemptEnd::Unwritable(refusal) => {
+                self.refusal.get_or_insert(refusal);
+                let is_up = |next| nodes.state(next) != PeerState::Down;
+                if self.running.is_empty() && !self.next_at(nodes, now).is_some_and(is_up) {
                     return Some(self.give_up(now));
                 }
             }

@@ -142,6 +142,13 @@ fn check(setting: Setting, script: &[(u64, Event, &[Effect])]) {
 }
 
 #[test]
+fn a_withdrawn_change_is_retried_without_budget() {
+    let withdrawn = || ended(1, AttemptEnd::Unwritable("disk"));
+    check(Setting { budget: 0, ..EDIT }, &[(1, withdrawn(), &[again(2, Retry)])]);
+    check(Setting { down: &[2], ..EDIT }, &[(1, withdrawn(), &[pass_on("disk", NotApplied)])]);
+}
+
+#[test]
 fn a_late_coordinator_is_hedged_and_the_first_answer_wins() {
     let hedged = [overdue(1), again(2, Hedge)];
     check(READ, &[(1, ended(1, Answered), &[answer(First, 1)])]);

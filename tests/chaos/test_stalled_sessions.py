@@ -1,0 +1,67 @@
+"""Commands on sessions succeed while one disk stalls, and nothing is undone or repeated when it resumes."""
+
+import concurrent.futures
+
+import pytest
+
+from tests.chaos.faults import Faults
+from tests.chaos.test_health import is_healthy
+from tests.sessions.stories import REDIS, SETTINGS
+from tests.support.harness import eventually
+from tests.support.hosts import STORAGE, Hosts
+from tests.support.http import fetch, get_json, request
+from tests.support.resp import Connection
+
+pytestmark = [pytest.mark.chaos, pytest.mark.isolated, pytest.mark.needs("gcc")]
+
+USERS = 24
+EXPIRY = 4_000_000_000
+# The command that meets the stall, and a later one that it must not undo.
+PAIRS = [
+    ("HMSET {} name old", "HSET {} name new"),
+    ("HMSET {} token old", "HDEL {} token"),
+    (f"EXPIREAT {{}} {EXPIRY + 99}", f"EXPIREAT {{}} {EXPIRY}"),
+    ("HINCRBY {} views 1", "HINCRBY {} views 1"),
+]
+
+
+def key_of(user):
+    return f"spring:session:sessions:{user}"
+
+
+def run(hosts, user, commands):
+    with Connection(hosts.ip(user % 3 + 1), REDIS) as redis:
+        replies = [redis.ask(*command.format(key_of(user)).split()) for command in commands]
+    assert not any(reply.is_error() for reply in replies), (commands, replies)
+    return replies
+
+
+def visit(hosts, user):
+    first = user % len(PAIRS)
+    commands = [command for pair in PAIRS[first:] + PAIRS[:first] for command in pair]
+    run(hosts, user, commands + ["DEL {}"] * (user % 5 == 0))
+
+
+def test_stalled_coordinator(binary, tmp_path):
+    faults = Faults(tmp_path)
+    with Hosts(binary, 3, settings=SETTINGS, environment=faults.environment) as hosts:
+        hosts.atoll("bucket", "set", "redis-0", "--delete-wins")
+        eventually("the cluster is healthy", lambda: is_healthy(hosts))
+        for user in range(USERS):
+            run(hosts, user, ["HMSET {} creationTime 1"])
+
+        faults.file("sync", 3).write_text("2")
+        run(hosts, USERS, ["SET {} blocks-the-writer"])
+        with concurrent.futures.ThreadPoolExecutor(USERS) as pool:
+            list(pool.map(lambda user: visit(hosts, user), range(USERS)))
+        faults.file("sync", 3).write_text("0")
+        eventually("the writer has resumed", lambda: request("PUT", f"{hosts.url(3)}/v1/kv/b/k?w=all", b"v").status == 204)
+
+        assert "atoll_coordinator_withdrawn_total 0\n" not in fetch("GET", f"{hosts.url(3, STORAGE + 1)}/metrics").text
+        for user in range(USERS):
+            url = f"{hosts.url(3)}/v1/kv/redis-0/{key_of(user)}?r=all"
+            if user % 5 == 0:
+                assert request("GET", url).status == 404
+            else:
+                assert get_json(url) == {"creationTime": "1", "name": "new", "views": 2}
+                assert int(run(hosts, user, ["EXPIRETIME {}"])[0].body) == EXPIRY
