@@ -57,6 +57,8 @@ pub(super) struct Expected<'a> {
 pub(super) struct Opened {
     pub(super) records: Box<dyn Records>,
     pub(super) encoding: &'static Encoding,
+    /// The key's column, if the header has it in another letter case.
+    pub(super) spelling: Option<String>,
     /// Warnings about the file as a whole.
     pub(super) notes: Vec<String>,
 }
@@ -95,22 +97,24 @@ pub(super) fn recognize(input: impl Read + 'static, expected: Expected<'_>) -> i
     let has_preamble = header.as_ref().is_some_and(|header| header.follows_text);
     let mut text = Cursor::new(head).chain(text);
     let mut notes = Vec::new();
-    let records: Box<dyn Records> = match (header.zip(expected.column), first) {
-        (Some((Candidate { separator, line, .. }, key)), _) => {
-            if has_preamble {
-                notes.push(format!(
-                    "the header is in line {line}, and the lines above it are skipped; \
+    let spelling = header.as_ref().and_then(|header| header.spelling.clone());
+    let records: Box<dyn Records> =
+        match (header.zip(spelling.as_deref().or(expected.column)), first) {
+            (Some((Candidate { separator, line, .. }, key)), _) => {
+                if has_preamble {
+                    notes.push(format!(
+                        "the header is in line {line}, and the lines above it are skipped; \
                      --header-line overrides this"
-                ));
+                    ));
+                }
+                skip_lines(&mut text, line - 1)?;
+                let rows = Rows::new(text, separator, options.quoting, skipped + line);
+                Box::new(Table::open(rows, key, options, encoding, &mut notes)?)
             }
-            skip_lines(&mut text, line - 1)?;
-            let rows = Rows::new(text, separator, options.quoting, skipped + line);
-            Box::new(Table::open(rows, key, options, encoding, &mut notes)?)
-        }
-        (None, Some(b'[')) => Box::new(Elements::new(text, expected.bytes_max)?),
-        (None, _) => Box::new(Lines::new(text, expected.bytes_max)),
-    };
-    Ok(Opened { records, encoding, notes })
+            (None, Some(b'[')) => Box::new(Elements::new(text, expected.bytes_max)?),
+            (None, _) => Box::new(Lines::new(text, expected.bytes_max)),
+        };
+    Ok(Opened { records, encoding, spelling, notes })
 }
 
 /// The header of the table that begins with `head`, or else what the file is.

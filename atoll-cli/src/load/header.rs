@@ -2,6 +2,7 @@
 //!
 //! The header is the first row that has the key's column and is wider than all rows above it, or
 //! else follows an empty line. If another row could be the header as well, the user has to choose.
+//! If no header has the column, one that has it exactly once in another letter case counts.
 
 use std::collections::HashSet;
 
@@ -32,6 +33,8 @@ pub(super) struct Candidate {
     pub(super) line: u64,
     /// True if there are rows above it.
     pub(super) follows_text: bool,
+    /// The key's column as this header spells it, if that differs from the option.
+    pub(super) spelling: Option<String>,
     cells: ByteRecord,
     /// Cells that are not empty.
     width: usize,
@@ -43,6 +46,13 @@ pub(super) struct Candidate {
 impl Candidate {
     fn position(&self, key: &str) -> Option<usize> {
         self.cells.iter().position(|cell| name(cell) == key.as_bytes())
+    }
+
+    /// The names that equal `key` in any letter case.
+    fn spellings(&self, key: &str) -> Vec<String> {
+        let key = key.to_lowercase();
+        let names = self.cells.iter().filter_map(|cell| str::from_utf8(name(cell)).ok());
+        names.filter(|name| name.to_lowercase() == key).map(str::to_owned).collect()
     }
 
     /// True if this may be a line of a preamble that mentions the key, and `later` the header.
@@ -89,9 +99,10 @@ pub(super) fn find(
     };
     let found: Vec<_> =
         separators.iter().flat_map(|it| rows(it).filter(has_key).take(CANDIDATES_MAX)).collect();
-    let headers = found.iter().filter(|row| is_given || row.is_widest || row.follows_gap);
+    let may_be_header = |row: &Candidate| is_given || row.is_widest || row.follows_gap;
     // With a wrong separator, a lone cell may look like the header of one column.
-    let best = headers.min_by_key(|row| (row.width == 1, !row.is_widest, row.line, !row.width));
+    let rank = |row: &Candidate| (row.width == 1, !row.is_widest, row.line, !row.width);
+    let best = found.iter().filter(|row| may_be_header(row)).min_by_key(|row| rank(row));
     if let Some(best) = best {
         return match found.iter().find(|later| best.may_precede(later, key)) {
             None => Ok(best.clone()),
@@ -101,6 +112,14 @@ pub(super) fn find(
                 best.line
             )),
         };
+    }
+    let others = separators.iter().flat_map(rows).filter(may_be_header);
+    let other = others.filter(|row| !row.spellings(key).is_empty()).min_by_key(rank);
+    if let Some([spelling]) = other.map(|row| row.spellings(key)).as_deref()
+        && !found.iter().any(|row| row.position(spelling).is_some())
+    {
+        let header = find(head, spelling, options, encoding)?;
+        return Ok(Candidate { spelling: Some(spelling.clone()), ..header });
     }
     let samples: Vec<Vec<_>> =
         separators.iter().map(|separator| rows(separator).take(SAMPLE_ROWS).collect()).collect();
@@ -122,6 +141,7 @@ fn candidates(
             separator,
             line,
             follows_text: last_filled > 0,
+            spelling: None,
             // A clone would be as large as the longest row so far.
             cells: rows.cells.iter().collect(),
             width,

@@ -115,7 +115,12 @@ impl Source {
 
     /// Sends the item of each wanted line while `send` returns true. Gives the last item.
     fn pass_on(&mut self, opened: Opened, runtime: &Handle, send: impl Fn(Item) -> bool) -> Item {
-        let Opened { mut records, encoding, notes } = opened;
+        let Opened { mut records, encoding, spelling, notes } = opened;
+        if let Meaning::Value { key_field, .. } = &mut self.meaning
+            && let Some(spelling) = spelling
+        {
+            *key_field = spelling;
+        }
         for note in notes {
             send(Item::Note(note));
         }

@@ -364,13 +364,23 @@ fn an_ambiguous_header_is_left_to_the_user() {
 }
 
 #[test]
+fn a_column_matches_in_another_case_unless_one_matches_exactly() {
+    check(plain(), &[("ID;name\n1;a", &["2 {ID:1,name:a}"])]);
+    for (text, spelling) in [("v,ÖL\n1,2", Some("ÖL")), ("ÖL,öl\n1,2", None)] {
+        let expected =
+            Expected { bytes_max: 999, encoding: None, column: Some("öl"), table: plain() };
+        assert_eq!(recognize(Cursor::new(text), expected).unwrap().spelling.as_deref(), spelling);
+    }
+}
+
+#[test]
 fn a_table_without_the_column_is_refused() {
     check(
         plain(),
         &[
             (
-                "ID;name\n1;a",
-                &["this is a table…no column id; its columns: [ID, name]; use --key 'ID'"],
+                "ID;Id\n1;a",
+                &["this is a table…no column id; its columns: [ID, Id]; use --key 'ID'"],
             ),
             ("No,v\n1,a\n2,b,c", &["this is a table…its columns: [No, v]"]),
             ("1\tAnn\n2\tBob", &["this is a table…add a header line"]),
