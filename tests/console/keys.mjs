@@ -14,7 +14,7 @@ const NAMES = [
 
 // The buckets that all steps find: photos, orders, and visits, which has properties and no objects.
 export async function fillBuckets(cluster) {
-  for (const [bucket, props] of Object.entries({ visits: { reconciliation: 'lww', ttl_s: 86_400 }, sessions: { reconciliation: 'lww' }, web_logins: { reconciliation: 'lww', delete_wins: true } })) {
+  for (const [bucket, props] of Object.entries({ visits: { reconciliation: 'lww', ttl_s: 86_400 }, sessions: { delete_wins: true, touch_interval_s: '10m' }, web_logins: { delete_wins: true, feed_s: '1d' } })) {
     await cluster.request(`/v1/buckets/${bucket}`, { method: 'PUT', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(props) });
   }
   const order = (key, more) => ({ op: 'put', bucket: 'orders', key, content_type: 'application/json', value: JSON.stringify({ order: key, note: 'x'.repeat(key.at(-1) * 90) }), ...more });
@@ -40,9 +40,10 @@ export function keySteps(browser) {
   return [
     ['the page opens on the buckets, and a listing has size, age, expiry and siblings', async () => {
       await browser.goTo('keys');
-      await browser.sees('#bucket-table tr', /^photos2547(\.\d)? KiB3quorum, quorumsiblingsfsyncunlimited$/);
-      await browser.sees('#bucket-table tr', /^visits00 B3.*last write wins.*24 h$/);
-      await browser.sees('#bucket-table tr', /^web_logins.*last write wins, deletes win/);
+      await browser.sees('#bucket-table tr', /^photos2547(\.\d)? KiB3quorum, quorumsiblingsfsyncunlimitedoffoff$/);
+      await browser.sees('#bucket-table tr', /^visits00 B3.*last write wins.*24 hoffoff$/);
+      await browser.sees('#bucket-table tr', /^web_logins.*last write wins, deletes win.*off24 h$/);
+      await browser.sees('#bucket-table tr', /^sessions.*10 minoff$/);
       await browser.shoot('buckets');
       await browser.illustrate('console-buckets', page, { fullPage: true, clip: await browser.downTo('#key-view', '.place') });
       await browser.press('Objects');

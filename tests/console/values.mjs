@@ -143,8 +143,8 @@ export function valueSteps(browser, cluster) {
     }],
     ['siblings show where they differ, and a merge begins with one of them, whole', async () => {
       const versions = ['{"id":9007199254740993,"city":"Oslo","zip":"0150","items":["book"],"coupon":"SPRING"}', '{"id":9007199254740993,"city":"Bergen","zip":"5003","items":["book","pen"]}'];
-      for (const [index, text] of versions.entries()) await putEarlier(`carts/bob?ttl_s=${1200 / (index + 1)}`, text, { ...JSON_TYPE, [`X-Atoll-Meta-Device${index}`]: 'yes' }, index + 1);
-      await browser.openKeys('/carts/bob');
+      for (const [index, text] of versions.entries()) await putEarlier(`drafts/bob?ttl_s=${1200 / (index + 1)}`, text, { ...JSON_TYPE, [`X-Atoll-Meta-Device${index}`]: 'yes' }, index + 1);
+      await browser.openKeys('/drafts/bob');
       await browser.sees('.differences', /They differ in city zip items coupon $/);
       const marked = (version) => page.locator(`.sibling:nth-child(${version}) pre mark`).allTextContents().then((all) => all.join('').replace(/\s/g, ''));
       assert.equal(await marked(1), '"city":"Bergen","zip":"5003","pen"');
@@ -156,7 +156,7 @@ export function valueSteps(browser, cluster) {
       await page.getByRole('button', { name: 'Start from this' }).last().click();
       await browser.sees('#editor-title', /version 2/);
       await save('Replace the 2 versions with this');
-      const merged = await get('carts/bob');
+      const merged = await get('drafts/bob');
       assert.equal(await merged.text(), versions[0]);
       assert.deepEqual([0, 1].map((index) => merged.headers.get(`x-atoll-meta-device${index}`)), ['yes', null]);
       assert.ok(Date.parse(merged.headers.get('x-atoll-expires-at')) - Date.now() > 900_000, 'the longer life is kept');

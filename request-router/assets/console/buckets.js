@@ -17,6 +17,8 @@ const COLUMNS = [
   { head: 'Concurrent writes', by: (entry) => entry.props.reconciliation },
   { head: 'Durability', by: (entry) => entry.props.durability },
   { head: 'Time to live', by: (entry) => entry.props.ttl_s },
+  { head: 'Touch interval', by: (entry) => touchInterval(entry.bucket) },
+  { head: 'Change feed', by: (entry) => feed(entry.bucket) },
   { head: 'Regions', by: (entry) => Number(atHome(entry.bucket)) },
 ];
 
@@ -29,6 +31,9 @@ function reconciliation(props) {
   return props.delete_wins ? 'last write wins, deletes win' : 'last write wins';
 }
 const deleteWins = (bucket) => sources.ring.data?.delete_wins?.includes(bucket) ?? false;
+const touchInterval = (bucket) => sources.ring.data?.touch_interval_s?.[bucket] ?? 0;
+const feed = (bucket) => sources.ring.data?.feeds?.[bucket]?.seconds ?? 0;
+const unlessOff = (seconds) => (seconds > 0 ? h('b', {}, duration(seconds * 1000)) : h('span.quiet', {}, 'off'));
 const life = (props) => (props.ttl_s > 0 ? duration(props.ttl_s * 1000) : 'unlimited');
 
 // Without regions, the last column is left out.
@@ -89,6 +94,7 @@ function row({ bucket, objects, bytes: size, props: own }) {
     cells: [
       h('a.entry.bucket', { href: address(bucket) }, bucket), number(known ? objects : null), bytes(known ? size : null),
       ...[({ n }) => number(n), quorums, reconciliation, ({ durability }) => durability, life].map(property),
+      unlessOff(touchInterval(bucket)), unlessOff(feed(bucket)),
       ...(hasRegions() ? [atHome(bucket) ? h('b', {}, 'region-local') : h('span.quiet', {}, 'all')] : []),
     ],
   };
