@@ -9,6 +9,9 @@ use dynamo_core::operators::messages::backup::{
 };
 use dynamo_core::operators::messages::compaction::COMPACTION_PATH;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
+use dynamo_core::operators::messages::operations::{
+    PARTITION_DIGEST_PATH, PARTITION_KEYS_PATH, PARTITION_RECORDS_PATH,
+};
 use dynamo_core::operators::messages::top::TOP_PATH;
 use dynamo_core::operators::messages::upgrade::UPGRADE_PATH;
 use dynamo_core::regions::linking::{
@@ -174,9 +177,9 @@ fn of_cluster() -> Vec<Route> {
         route("/v1/anti-entropy", Admin).get(Operator, anti_entropy::anti_entropy),
         route("/v1/anti-entropy/repair", Admin).post(Operator, anti_entropy::repair),
         route("/v1/anti-entropy/repair/{id}", Admin).get(Operator, anti_entropy::repair_status),
-        route("/v1/admin/partitions/{partition}/records", Admin).post(Operator, bulk::records),
-        route("/v1/admin/partitions/{partition}/keys", Admin).post(Operator, bulk::keys),
-        route("/v1/admin/partitions/{partition}/digest", Admin).post(Operator, bulk::digest),
+        route(PARTITION_RECORDS_PATH, Admin).post(Operator, bulk::records),
+        route(PARTITION_KEYS_PATH, Admin).post(Operator, bulk::keys),
+        route(PARTITION_DIGEST_PATH, Admin).post(Operator, bulk::digest),
         route("/v1/admin/merge", Admin).post(Operator, bulk::merge),
         route(COMPACTION_PATH, Admin)
             .get(Operator, compaction::status)

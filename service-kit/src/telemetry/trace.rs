@@ -33,7 +33,7 @@ pub(super) static EXPORTING: AtomicBool = AtomicBool::new(false);
 
 /// A span for the request with these headers; `None` if nothing is exported or the sampler
 /// declines. The span continues the caller's trace. The request's `traceparent` becomes that of the
-/// span, so that [`propagate`] passes on the new position.
+/// span, so that [`traceparent`] returns the new position.
 pub(crate) fn request_span(method: &Method, path: &str, headers: &mut HeaderMap) -> Option<Span> {
     let is_root = || ROOT_PATHS.iter().any(|root| path.starts_with(root));
     if !EXPORTING.load(Ordering::Relaxed) || !(is_sampled(headers) || is_root()) {
@@ -192,13 +192,6 @@ pub fn traceparent(headers: &HeaderMap) -> Option<&HeaderValue> {
     headers.get(TRACEPARENT).filter(|value| is_traceparent(value.as_bytes()))
 }
 
-/// Copies a well-formed trace from one message to the next.
-pub fn propagate(from: &HeaderMap, to: &mut HeaderMap) {
-    if let Some(value) = traceparent(from) {
-        to.insert(TRACEPARENT, value.clone());
-    }
-}
-
 /// True if the caller records this trace.
 pub fn is_sampled(headers: &HeaderMap) -> bool {
     let flags = traceparent(headers).and_then(|value| value.as_bytes().get(53..55));
@@ -254,9 +247,7 @@ mod tests {
         for (value, good, sampled) in cases {
             let mut from = HeaderMap::new();
             from.insert(TRACEPARENT, HeaderValue::from_str(&value).unwrap());
-            let mut to = HeaderMap::new();
-            propagate(&from, &mut to);
-            assert_eq!(to.contains_key(TRACEPARENT), good, "{value}");
+            assert_eq!(traceparent(&from).is_some(), good, "{value}");
             assert_eq!(is_sampled(&from), sampled, "{value}");
         }
     }

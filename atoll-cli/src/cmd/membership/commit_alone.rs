@@ -201,7 +201,7 @@ async fn attempt(
             return Err(NotCommitted::Stale(Failure::new(exit::CONFLICT, message)));
         }
     }
-    if let Err(failure) = check(cluster, &plan, apply, output).await {
+    if let Err(failure) = check(&plan, apply, output) {
         // Only our own changes are staged, so this drops nobody else's.
         cluster.unstage().await?;
         return Err(NotCommitted::Failed(failure));
@@ -230,27 +230,11 @@ fn not_now(error: atoll_client::Error) -> NotCommitted {
 }
 
 /// Checks that the plan may be committed.
-async fn check(
-    cluster: &Cluster,
-    planned: &PlanDocument,
-    apply: &Apply,
-    output: Output,
-) -> Result<(), Failure> {
+fn check(planned: &PlanDocument, apply: &Apply, output: Output) -> Result<(), Failure> {
     if !output.is_json() {
         plan::print(planned, output)?;
     }
     plan::check(planned, apply.force)?;
-    // Hosts before 0.5.0 do not refuse this themselves.
-    let copies = usize::from(cluster.status().await?.spacing.unwrap_or(0));
-    let leaves = planned.changes.iter().any(|c| matches!(c, Change::Leave { forced: false, .. }));
-    if leaves && planned.members_after < copies && !apply.force {
-        let message = format!(
-            "only {} nodes would be left for {copies} copies of each object; use --force to \
-             commit anyway",
-            planned.members_after
-        );
-        return Err(Failure::new(exit::CONFLICT, message));
-    }
     if apply.yes || is_agreed(COMMIT)? {
         return Ok(());
     }
