@@ -12,7 +12,7 @@ from tests.compat.cluster import HOSTS, Cluster, ask, shown
 from tests.support.harness import eventually
 from tests.support.tools import faketime_library
 
-pytestmark = [pytest.mark.ci, pytest.mark.isolated, pytest.mark.needs("xz", "faketime")]
+pytestmark = [pytest.mark.upgrade, pytest.mark.isolated, pytest.mark.needs("xz", "faketime")]
 
 
 def listed(host: int, bucket: str) -> list[str]:
@@ -91,7 +91,12 @@ def unpack(archive, folder):
     return json.loads((folder / "want.json").read_text(encoding="utf-8"))
 
 
-@pytest.mark.parametrize("archive", ARCHIVES, ids=lambda path: path.name)
+def archives(*in_ci):
+    """The data of every release. CI has time only for some, and the nightly suite opens all."""
+    return [pytest.param(path, id=path.name, marks=[pytest.mark.ci] if path.name.startswith(in_ci) else []) for path in ARCHIVES]
+
+
+@pytest.mark.parametrize("archive", archives("cbe88f96"))
 def test_data_after_the_grace_period(binary, tmp_path, archive):
     """By the real clock, the hosts were offline for days. They may remove a tombstone at any moment."""
     want = unpack(archive, tmp_path)
@@ -99,7 +104,7 @@ def test_data_after_the_grace_period(binary, tmp_path, archive):
         check(cluster, want, may_reap=True)
 
 
-@pytest.mark.parametrize("archive", ARCHIVES, ids=lambda path: path.name)
+@pytest.mark.parametrize("archive", archives("e23218d", "cbe88f96"))
 def test_data_of_a_release(binary, tmp_path, archive, monkeypatch):
     """The clocks are set to an hour after the data was written, so every tombstone must still exist."""
     want = unpack(archive, tmp_path)

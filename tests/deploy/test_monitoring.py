@@ -109,6 +109,10 @@ def test_metrics_page(lab: Lab) -> None:
     assert page.splitlines() == written, "docs/metrics.md is out of date (just generate metrics):\n" + "\n".join(differ)
 
 
+def test_rules_on_made_up_series():
+    subprocess.run(["promtool", "test", "rules", "rules_test.yaml", "rules_slow_test.yaml"], cwd=ROOT / "tests/deploy", check=True)
+
+
 @pytest.mark.ci
 def test_settings_page(binary) -> None:
     """docs/settings.md has every setting of every service, with its default and meaning."""
