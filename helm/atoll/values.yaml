@@ -124,6 +124,8 @@ redis:
   databases: null
   ## @param redis.relaxedPrefixes [array,nullable] Key prefixes that allow non-atomic SET NX, RENAME and INCR; defaults to the session prefixes of Django, Spring and Authelia. `[]` matches no keys, `["*"]` all
   relaxedPrefixes: null
+  ## @param redis.distinctErrors Give refused commands error prefixes for which PHP throws; set it for PHP and Laravel
+  distinctErrors: false
 
 ## @section Regions
 

@@ -298,6 +298,10 @@ pub const REDIS_LENGTH_MAX: i64 = 512 * 1024 * 1024;
 /// more: the connection ends. The handshake of every known client fits.
 pub const REDIS_STRANGER_COMMANDS_MAX: usize = 16;
 
+/// Least time between two log lines about refusals of one Redis command. An application may send
+/// it with every request.
+pub const REDIS_REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
+
 /// Time in which a Redis client must show an API key; later: the connection ends.
 pub const REDIS_STRANGER_TIMEOUT: Duration = Duration::from_secs(10);
 

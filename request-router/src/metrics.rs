@@ -105,6 +105,8 @@ metrics! {
         pub commands: IntCounterVec = "atoll_redis_commands_total",
             "Redis commands by result: ok, refused, denied, unavailable (nothing was applied), or \
              unknown.", by(&["command", "result"]);
+        pub unsupported: IntCounter = "atoll_redis_unsupported_total",
+            "Data commands that Redis would run and Atoll has refused.";
         let seconds: HistogramVec = "atoll_redis_command_seconds",
             "Latency of Redis data commands.",
             by(&["operation"]);

@@ -104,6 +104,20 @@ tests:
       - eval_time: 20m
         alertname: AtollRedisCommandsFail
         exp_alerts: []
+  - name: AtollRedisCommandsRefused fires for a single command
+    interval: 1m
+    input_series:
+      - {series: 'atoll_redis_unsupported_total{namespace="shop"}', values: '0 0 1x8'}
+      - {series: 'atoll_redis_unsupported_total{namespace="earlier"}', values: '5x10'}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: AtollRedisCommandsRefused
+        exp_alerts:
+          - exp_labels: {namespace: shop, severity: warning}
+            exp_annotations:
+              summary: "An application sends Redis commands that Atoll does not support"
+              description: "Atoll has refused commands that Redis would run, and the application may ignore that. Search the logs for `a Redis command was refused`."
+              runbook_url: docs/runbooks/AtollRedisCommandsRefused.md
   - name: AtollConnectionsRefused fires, but not for a burst or the metrics port
     interval: 1m
     input_series:

@@ -185,6 +185,11 @@ def leaked_connections(site, _):
     site.write()
 
 
+def misplaced_queue(site, _):
+    redis = site.enter_context(site.redis())
+    site.repeat(lambda: redis.ask("RPUSH", "queues:default", "job"))
+
+
 def expired_key(site, _):
     site.write(key=site.new_key("shop", time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 20))))
 
@@ -231,6 +236,7 @@ INCIDENTS = [
     (overload, 3, 15, "RequestsRefused Shedding ClusterBusy", SLOWNESS),
     (rolling_restart, 3, 15, "", ""),
     (leaked_connections, 3, 10, "ConnectionsRefused", ""),
+    (misplaced_queue, 3, 5, "RedisCommandsRefused", ""),
     (expired_key, 3, 15, "ClientsLockedOut", ""),
     (revoked_redis_password, 3, 10, "ClientsLockedOut", ""),
     (leaked_key, 3, 20, "ApiKeyRefused", ""),

@@ -57,6 +57,9 @@ pub struct ClusterArgs {
     /// this run. May be repeated.
     #[arg(long, value_name = "PREFIX")]
     pub relaxed_prefix: Vec<String>,
+    /// Give refused Redis commands error prefixes for which PHP throws, for this run.
+    #[arg(long)]
+    pub distinct_errors: bool,
     /// Delete the directory's cluster first.
     #[arg(long)]
     pub fresh: bool,

@@ -68,6 +68,9 @@ pub struct ClusterFile {
     /// Further relaxed prefixes of the Redis listeners. They are not stored.
     #[serde(skip)]
     pub relaxed_prefixes: Vec<String>,
+    /// The setting `redis.distinct_errors`. It is not stored.
+    #[serde(skip)]
+    pub distinct_errors: bool,
     /// The region that it is linked with. It is not stored.
     #[serde(skip)]
     pub other_region: Option<OtherRegion>,
@@ -112,6 +115,7 @@ impl DataDir {
         let cluster = ClusterFile {
             origins: args.allow_origin.clone(),
             relaxed_prefixes: args.relaxed_prefix.clone(),
+            distinct_errors: args.distinct_errors,
             ..stored
         };
         for (name, asked, there) in
@@ -265,6 +269,7 @@ fn create(args: &ClusterArgs) -> Result<ClusterFile, Failure> {
     Ok(ClusterFile {
         origins: Vec::new(),
         relaxed_prefixes: Vec::new(),
+        distinct_errors: false,
         other_region: None,
         kind: MARKER.to_owned(),
         format: FORMAT,
@@ -288,6 +293,7 @@ mod tests {
         ClusterArgs {
             allow_origin: Vec::new(),
             relaxed_prefix: Vec::new(),
+            distinct_errors: false,
             regions: None,
             round_trip_ms: 0,
             hosts: None,

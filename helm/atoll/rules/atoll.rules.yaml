@@ -648,6 +648,15 @@ groups:
           summary: An expired or revoked API key is still in use
           description: "Clients keep presenting {{ $labels.reason }} API keys. Search the logs for `credentials were refused` to find the key and the address."
           runbook_url: docs/runbooks/AtollApiKeyRefused.md
+      - alert: AtollRedisCommandsRefused
+        # One refusal is enough: it can be a lost job.
+        expr: sum by (namespace) (increase(atoll_redis_unsupported_total[30m])) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: An application sends Redis commands that Atoll does not support
+          description: "Atoll has refused commands that Redis would run, and the application may ignore that. Search the logs for `a Redis command was refused`."
+          runbook_url: docs/runbooks/AtollRedisCommandsRefused.md
       - alert: AtollPeersNotBelieved
         expr: >-
           sum by (namespace, pod, reason) (rate(atoll_peer_auth_refused_total{reason!="other_receiver"}[5m])) > 0

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use dynamo_core::cluster_version::Format;
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::buckets::{BucketOptions, BucketPatch};
+use dynamo_core::membership::messages::membership::BucketDocument;
 use dynamo_core::params::BucketProps;
 use http::{Method, StatusCode};
 use serde_json::{Map, Value, json};
@@ -142,7 +143,28 @@ async fn send(
     let query = if query.is_empty() { query } else { format!("?{query}") };
     let path = format!("{}{bucket}{query}", path::BUCKETS_PREFIX);
     let ask = AgentRequest { method, path: &path, body, if_match: None, id: call.id() };
+    if ask.method == Method::PUT {
+        return send_change(call.app, bucket, ask, options).await;
+    }
     call.app.ask_agent(ask).await
+}
+
+/// Passes on a change, and adds the warning for a Redis database, which the agent does not know.
+async fn send_change(
+    app: &App,
+    bucket: &Bucket,
+    ask: AgentRequest<'_>,
+    options: BucketOptions,
+) -> Result<Response, Refused> {
+    if !app.config.redis.databases.iter().any(|name| name == bucket.as_str()) {
+        return app.ask_agent(ask).await;
+    }
+    let response = app.call_agent(ask).await?;
+    let mut changed: BucketDocument = serde_json::from_slice(&response.body).map_err(|_| {
+        Problem::new(ErrorCode::Internal, "the membership agent sent an unreadable response")
+    })?;
+    changed.warnings.extend(DatabaseSetup::warning(&changed, options.delete_wins.is_some()));
+    Ok(fresh_json(changed))
 }
 
 async fn send_patch(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
@@ -159,7 +181,7 @@ async fn send_patch(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
     let body = to_json(&patch)?.into();
     let ask =
         AgentRequest { method: Method::PATCH, path: &path, body, if_match: None, id: call.id() };
-    call.app.ask_agent(ask).await
+    send_change(call.app, &bucket, ask, patch.options()).await
 }
 
 fn parse_patch(mut given: Map<String, Value>) -> Result<BucketPatch, Problem> {

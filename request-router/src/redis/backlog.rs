@@ -59,7 +59,7 @@ impl<'r> Backlog<'r> {
 
     /// The reply to each command that is dropped because the backlog stayed full.
     pub(super) fn refusal(&self) -> Failure {
-        Failure::refused(format_args!(
+        Failure::unsupported(format_args!(
             "the pipeline is too long, and this command was not run: send it in parts, or raise \
              limits.body_bytes (up to {} bytes are buffered while replies are unread)",
             self.bytes_max

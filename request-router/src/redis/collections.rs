@@ -11,6 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dynamo_core::limits::CRDT_NAME_BYTES_MAX;
 use dynamo_core::time::WallMs;
+use dynamo_core::versions::apply::delete_wins::SessionHints;
 use dynamo_core::versions::crdt::change::{Change, Kind};
 use dynamo_core::versions::record::expiry::expiry_of_put;
 use serde::Deserialize;
@@ -21,6 +22,7 @@ use super::command::{Addition, HashRead, SetRead};
 use super::failure::Failure;
 use super::reply::Reply;
 use super::run::{Found, Run};
+use super::spring;
 use super::wire::integer;
 use crate::operations::Action;
 
@@ -113,7 +115,7 @@ fn field_json(field: &Change) -> Value {
 fn name(bytes: &[u8]) -> Result<&str, Failure> {
     let text = std::str::from_utf8(bytes).ok().filter(|text| text.len() <= CRDT_NAME_BYTES_MAX);
     text.ok_or_else(|| {
-        Failure::refused(format_args!(
+        Failure::unsupported(format_args!(
             "the name of a field and a member of a set are UTF-8 of at most \
              {CRDT_NAME_BYTES_MAX} bytes"
         ))
@@ -271,6 +273,10 @@ impl Run<'_> {
             // Its type and its expiry must not pass to the new value.
             self.write_unless_deleted(key, Action::Delete, emptied.context, false).await?;
         }
+        if spring::is_session_update(key, addition) {
+            let context = found.and_then(|found| found.context);
+            return self.update_session(key, change, context).await.map(|()| reply);
+        }
         let counts = matches!(addition, Addition::Increment(_) | Addition::FieldIncrement(..));
         // `HSET` also replaces the increments that came since the read.
         let replaces = matches!(addition, Addition::Fields { .. });
@@ -286,6 +292,21 @@ impl Run<'_> {
             _ => value.as_i64(),
         });
         Ok(number.map_or(reply, Reply::Number))
+    }
+
+    /// Writes a change that loses to the delete of its session, whether the read that gave
+    /// `context` has seen that delete or not. It then counts as written just before the delete.
+    async fn update_session(
+        &self,
+        key: &Bytes,
+        change: Action,
+        context: Option<String>,
+    ) -> Result<(), Failure> {
+        let hints = SessionHints { unless_deleted: context.is_none(), ..SessionHints::default() };
+        match self.write_with(key, change, context, false, hints).await? {
+            Err(problem) if problem.code() != ErrorCode::KeyDeleted => Err(problem.into()),
+            _ => Ok(()),
+        }
     }
 
     /// Removes fields or members. The key goes with the last one.
@@ -324,7 +345,7 @@ impl Run<'_> {
     fn encoded(&self, change: &Value) -> Result<Bytes, Failure> {
         let (json, most) = (change.to_string(), self.app().config.limits.value_bytes);
         if json.len() > most {
-            return Err(Failure::refused(format_args!(
+            return Err(Failure::unsupported(format_args!(
                 "a hash or set has at most {most} bytes as JSON, with binary values in base64"
             )));
         }

@@ -144,7 +144,7 @@ impl<'r> Connection<'r> {
         Self {
             redis,
             session: Session::new(redis, source, dialed),
-            pipeline: Pipeline::new(redis),
+            pipeline: Pipeline::new(redis, source),
             parser: Parser::default(),
             input: BytesMut::new(),
             backlog: Backlog::new(&redis.app),

@@ -82,7 +82,7 @@ impl Run<'_> {
         };
         let found = self.app().get(&get, origin).await.map_err(|e| self.read_failure(e))?;
         found.values.into_iter().next().ok_or_else(|| {
-            Failure::refused("invalid cursor: it is unknown or has expired; begin again with 0")
+            Failure::unsupported("invalid cursor: it is unknown or has expired; begin again with 0")
         })
     }
 }

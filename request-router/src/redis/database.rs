@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use dynamo_core::cluster_version::{ClusterVersion, Format};
 use dynamo_core::key::Bucket;
+use dynamo_core::membership::messages::membership::BucketDocument;
 use dynamo_core::params::{BucketProps, Reconciliation};
 use dynamo_core::time::Mono;
 use http::Method;
@@ -52,6 +53,21 @@ impl DatabaseSetup {
         Ok(is_lww.then(|| Self::of(&ring)))
     }
 
+    /// The warning for a Redis database that an administrator's change has left without `delete_wins`.
+    /// Its first write will no longer set it up. `is_intended` if the change named that property.
+    pub(crate) fn warning(changed: &BucketDocument, is_intended: bool) -> Option<String> {
+        let effect = match changed.props.reconciliation {
+            Reconciliation::Siblings => "Redis clients cannot write to it while it keeps siblings",
+            Reconciliation::Lww if changed.delete_wins || is_intended => return None,
+            Reconciliation::Lww => "a concurrent write can undo a logout in it",
+        };
+        let bucket = &changed.bucket;
+        Some(format!(
+            "{bucket} is a Redis database, and {effect}; for sessions, run: \
+             atoll bucket set {bucket} --delete-wins"
+        ))
+    }
+
     /// The option of `atoll bucket set` that does the same.
     pub fn flag(self) -> &'static str {
         if self.delete_wins { "--delete-wins" } else { "--reconciliation lww" }
@@ -77,7 +93,7 @@ impl Database {
     /// The refusal for a bucket that keeps siblings.
     pub(super) fn keeps_siblings(&self, ring: &RingView) -> Failure {
         let (bucket, flag) = (&self.bucket, DatabaseSetup::of(ring).flag());
-        Failure::refused(format_args!(
+        Failure::unsupported(format_args!(
             "this database is the bucket '{bucket}', which keeps siblings; if the last write \
              shall win there, run: atoll bucket set {bucket} {flag}"
         ))

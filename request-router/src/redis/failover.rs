@@ -49,7 +49,7 @@ impl Failover {
 /// Clients treat `LOADING` as a temporary failure of the server, and try again or elsewhere.
 fn not_serving(outage: &Outage) -> Failure {
     let text = format!("LOADING this Atoll router cannot serve ({outage})");
-    Failure { cause: Cause::Unavailable, text }
+    Failure { cause: Cause::Unavailable, text, is_unsupported: false }
 }
 
 impl Redis {

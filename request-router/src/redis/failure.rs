@@ -37,6 +37,8 @@ pub(super) struct Failure {
     pub(super) cause: Cause,
     /// The error as the client gets it.
     pub(super) text: String,
+    /// True if Redis would have run the command, and Atoll never will.
+    pub(super) is_unsupported: bool,
 }
 
 impl Failure {
@@ -45,9 +47,15 @@ impl Failure {
         Self::of_kind("ERR", reason)
     }
 
+    /// The refusal of a data command that Redis would run. The first sentence of `reason` is
+    /// logged, so it must not contain a key: that may be a session ID.
+    pub(super) fn unsupported(reason: impl Display) -> Self {
+        Self { is_unsupported: true, ..Self::refused(reason) }
+    }
+
     /// A refusal whose first word is `kind`.
     pub(super) fn of_kind(kind: &str, reason: impl Display) -> Self {
-        Self { cause: Cause::Refused, text: format!("{kind} {reason}") }
+        Self { cause: Cause::Refused, text: format!("{kind} {reason}"), is_unsupported: false }
     }
 
     pub(super) fn denied(kind: &str, reason: impl Display) -> Self {
@@ -84,9 +92,31 @@ impl Failure {
         if self.cause == Cause::Unknown {
             return self;
         }
-        let reason = self.text.split_once(' ').map_or("", |(_, reason)| reason);
-        let text = format!("ERR the command may have been applied in part: {reason}");
-        Self { cause: Cause::Unknown, text }
+        let reason = format!("the command may have been applied in part: {}", self.reason());
+        Self { cause: Cause::Unknown, ..Self::refused(reason) }
+    }
+
+    /// The text after the first word.
+    fn reason(&self) -> &str {
+        self.text.split_once(' ').map_or("", |(_, reason)| reason)
+    }
+
+    /// The first sentence of the reason.
+    pub(super) fn summary(&self) -> &str {
+        self.reason().split(". ").next().unwrap_or_default()
+    }
+
+    /// The same failure as `redis.distinct_errors` reports it. phpredis returns `false` for `ERR`,
+    /// and throws for prefixes that it does not know.
+    pub(super) fn with_distinct_prefix(self) -> Self {
+        let prefix = match self.cause {
+            _ if !self.text.starts_with("ERR ") => return self,
+            _ if self.is_unsupported => "UNSUPPORTED",
+            Cause::Unknown => "UNKNOWN",
+            Cause::Unavailable => "UNAVAILABLE",
+            Cause::Refused | Cause::Denied => return self,
+        };
+        Self { text: format!("{prefix} {}", self.reason()), ..self }
     }
 }
 
@@ -98,14 +128,17 @@ impl From<Problem> for Failure {
             ErrorCode::Forbidden => Self::denied("NOPERM", detail),
             ErrorCode::TooManyRequests => Self::denied("TRYAGAIN", detail),
             ErrorCode::WrongType => Self::wrong_type(),
-            _ if problem.status().is_client_error() => Self::refused(detail),
+            ErrorCode::KeyDeleted => Self::refused(detail),
+            _ if problem.status().is_client_error() => Self::unsupported(detail),
             _ if problem.known_outcome() == Outcome::Unknown => Self {
                 cause: Cause::Unknown,
                 text: format!("ERR the write may or may not have been applied: {detail} ({code})"),
+                is_unsupported: false,
             },
             _ => {
                 let kind = if problem.is_retryable() { "TRYAGAIN" } else { "ERR" };
-                Self { cause: Cause::Unavailable, text: format!("{kind} {detail} ({code})") }
+                let text = format!("{kind} {detail} ({code})");
+                Self { cause: Cause::Unavailable, text, is_unsupported: false }
             }
         }
     }
@@ -114,6 +147,18 @@ impl From<Problem> for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn distinct_errors_leave_err_only_to_a_deleted_key() {
+        for code in ErrorCode::ALL {
+            for outcome in [Outcome::NotApplied, Outcome::Unknown] {
+                let problem = Problem::new(*code, "why").outcome(outcome);
+                let Failure { cause, text, .. } = Failure::from(problem).with_distinct_prefix();
+                assert_eq!(text.starts_with("ERR "), *code == ErrorCode::KeyDeleted, "{text}");
+                assert_eq!(text.starts_with("UNKNOWN "), cause == Cause::Unknown, "{text}");
+            }
+        }
+    }
 
     #[test]
     fn only_a_command_without_effect_may_be_tried_again() {

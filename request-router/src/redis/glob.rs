@@ -27,7 +27,7 @@ impl Pattern {
     pub(super) fn new(mut text: &[u8]) -> Result<Self, Failure> {
         if text.len() > REDIS_PATTERN_BYTES_MAX {
             let reason = format!("a pattern has at most {REDIS_PATTERN_BYTES_MAX} bytes");
-            return Err(Failure::refused(reason));
+            return Err(Failure::unsupported(reason));
         }
         let mut parts = Vec::new();
         loop {

@@ -7,7 +7,9 @@
 //! | `table`, `command`, `unsupported` | the commands and their arguments; the reasons for refusals |
 //! | `connection`, `backlog`, `memory` | reads, writes, and the limits of time and memory |
 //! | `session`, `transaction` | the key, database and `MULTI` of a connection |
-//! | `pipeline` | the order of commands and of their replies |
+//! | `pipeline`, `permit` | the order of commands and of their replies; their scopes and rates |
+//! | `refusals` | the log and the metric of refused commands |
+//! | `spring` | the writes of Spring Session that must not create a key |
 //! | `run`, `strings`, `collections`, `scan`, `cursors`, `glob` | a command as operations |
 //! | `sentinel`, `failover`, `switch` | discovery for Sentinel clients; when clients must change routers |
 //! | `reads` | the last reads of each key, in place of contexts |
@@ -26,13 +28,16 @@ mod failover;
 mod failure;
 mod glob;
 mod memory;
+mod permit;
 mod pipeline;
 mod reads;
+mod refusals;
 mod reply;
 mod run;
 mod scan;
 mod sentinel;
 mod session;
+mod spring;
 mod strings;
 pub(crate) mod switch;
 mod table;
@@ -58,6 +63,7 @@ use self::failover::Failover;
 use self::failure::{Cause, Failure};
 pub use self::glob::key_matches;
 use self::reads::RecentReads;
+use self::refusals::RefusalLog;
 use self::reply::Reply;
 use self::table::{COMMANDS, Name};
 use crate::state::App;
@@ -74,6 +80,7 @@ pub struct Redis {
     rate: AddressRate,
     cursors: Cursors,
     reads: RecentReads,
+    refusal_log: RefusalLog,
     /// Number of connections so far.
     connections: AtomicI64,
     /// The counter of successes for each row of [`COMMANDS`].
@@ -100,6 +107,7 @@ impl Redis {
             successes: successes.collect(),
             cursors: Cursors::default(),
             reads: RecentReads::default(),
+            refusal_log: RefusalLog::default(),
             connections: AtomicI64::new(0),
             rate,
             app,

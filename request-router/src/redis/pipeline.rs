@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::IpAddr;
 
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
@@ -14,8 +15,9 @@ use service_kit::telemetry::trace;
 
 use super::Redis;
 use super::failure::Failure;
+use super::permit::Permit;
 use super::reply::{Reply, Version};
-use super::run::{self, Permit};
+use super::run;
 use super::session::{Job, Task};
 use super::table::Name;
 use crate::limits::{
@@ -57,6 +59,7 @@ enum Stage<'r> {
 
 pub(super) struct Pipeline<'r> {
     redis: &'r Redis,
+    source: IpAddr,
     entries: VecDeque<Entry<'r>>,
     /// Number of the first entry.
     first: usize,
@@ -68,9 +71,10 @@ pub(super) struct Pipeline<'r> {
 }
 
 impl<'r> Pipeline<'r> {
-    pub(super) fn new(redis: &'r Redis) -> Self {
+    pub(super) fn new(redis: &'r Redis, source: IpAddr) -> Self {
         Self {
             redis,
+            source,
             entries: VecDeque::new(),
             first: 0,
             waiting: 0,
@@ -213,7 +217,13 @@ impl<'r> Pipeline<'r> {
             }
         }
         match &job.folded {
-            Some(folded) => self.conclude(index, folded.reply(result)),
+            Some(folded) => {
+                // The failure may become an element of the reply.
+                let name = self.entries[index].arrival.name;
+                let result =
+                    result.map_err(|failure| self.redis.report(name, self.source, failure));
+                self.conclude(index, folded.reply(result));
+            }
             None => self.conclude(index, result),
         }
     }
@@ -223,7 +233,9 @@ impl<'r> Pipeline<'r> {
         if let Some(measurement) = entry.measurement.take() {
             measurement.end(result.as_ref().is_err_and(Failure::is_server_error));
         }
-        let reply = self.redis.conclude(entry.arrival.name, result);
+        let name = entry.arrival.name;
+        let result = result.map_err(|failure| self.redis.report(name, self.source, failure));
+        let reply = self.redis.conclude(name, result);
         self.reply_bytes += reply.size();
         entry.stage = Stage::Done(reply);
     }

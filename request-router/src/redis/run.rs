@@ -1,5 +1,5 @@
-//! Runs one command: its admission, the operations that all commands are made of, and the commands
-//! for expiries and whole keys.
+//! Runs one command: the operations that all commands are made of, and the commands for expiries
+//! and whole keys.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use dynamo_core::versions::crdt::change::Kind;
 use dynamo_core::versions::messages::coordinate::SiblingView;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use http::HeaderValue;
-use service_kit::auth::api_keys::{Admitted, ApiKeys, Principal};
+use service_kit::auth::api_keys::{ApiKeys, Principal};
 use service_kit::auth::scope::Scope;
 use service_kit::http::body::ByteReservation;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
@@ -21,6 +21,7 @@ use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use super::Redis;
 use super::command::{Command, Verb};
 use super::failure::Failure;
+use super::permit::Permit;
 use super::reply::Reply;
 use super::session::Job;
 use super::strings::range;
@@ -30,48 +31,6 @@ use crate::metrics::OperationKind;
 use crate::operations::{Action, Get, Origin, Value, Write};
 use crate::refused::Refused;
 use crate::state::App;
-
-/// The right to run a command: its slot in its API key.
-#[derive(Debug)]
-pub(super) struct Permit {
-    _slot: Option<Admitted>,
-    caller: Option<Arc<Principal>>,
-}
-
-impl Permit {
-    /// Checks and counts a command as HTTP would a request for each of its keys. `None` if its API
-    /// key has no slot and it `may_wait` for one.
-    pub(super) fn ask(
-        redis: &Redis,
-        job: &Job<'_>,
-        may_wait: bool,
-    ) -> Result<Option<Self>, Failure> {
-        let run = Run { redis, job, caller: None, trace: None };
-        let caller = run.permit(job.command.scopes())?;
-        let of_key = match &caller {
-            Some((keys, who)) => match keys.slot(who) {
-                None if may_wait => return Ok(None),
-                None => return Err(keys.no_slot().into()),
-                slot => slot,
-            },
-            None => None,
-        };
-        let requests = job.command.keys().count().max(1);
-        let bursts = [redis.rate.burst(job.source), caller.as_ref().and_then(|c| c.1.burst())];
-        // It would never pass, and would use up the rate each time.
-        if let Some(most) = bursts.into_iter().flatten().find(|most| requests > *most as usize) {
-            let reason = format!("at its rate, this client may name {most} keys in a command");
-            return Err(Failure::denied("ERR", reason));
-        }
-        for _ in 0..requests {
-            redis.rate.admit(job.source)?;
-            if let Some((keys, who)) = &caller {
-                keys.count_request(who)?;
-            }
-        }
-        Ok(Some(Self { _slot: of_key, caller: caller.map(|c| c.1) }))
-    }
-}
 
 /// Runs an admitted command.
 pub(super) async fn run(
@@ -132,8 +91,8 @@ impl Found {
 pub(super) struct Run<'a> {
     pub(super) redis: &'a Redis,
     pub(super) job: &'a Job<'a>,
-    caller: Option<&'a Principal>,
-    trace: Option<&'a HeaderValue>,
+    pub(super) caller: Option<&'a Principal>,
+    pub(super) trace: Option<&'a HeaderValue>,
 }
 
 impl<'a> Run<'a> {
@@ -183,7 +142,7 @@ impl<'a> Run<'a> {
     }
 
     fn object(&self, key: &Bytes) -> Result<ObjectKey, Failure> {
-        ObjectKey::new(self.job.database.bucket.clone(), key.clone()).map_err(Failure::refused)
+        ObjectKey::new(self.job.database.bucket.clone(), key.clone()).map_err(Failure::unsupported)
     }
 
     /// Reads a key, also an emptied one.
@@ -224,6 +183,18 @@ impl<'a> Run<'a> {
         context: Option<String>,
         return_body: bool,
     ) -> Result<Result<Coordinated, Problem>, Failure> {
+        self.write_with(key, action, context, return_body, SessionHints::default()).await
+    }
+
+    /// As [`Self::write`], with what the caller knows about earlier deletes.
+    pub(super) async fn write_with(
+        &self,
+        key: &Bytes,
+        action: Action,
+        context: Option<String>,
+        return_body: bool,
+        hints: SessionHints,
+    ) -> Result<Result<Coordinated, Problem>, Failure> {
         let origin = self.origin();
         let deadline = origin.started.plus(self.timeout());
         let (object, now) = (self.object(key)?, self.app().clock.wall());
@@ -238,7 +209,7 @@ impl<'a> Run<'a> {
             alive_at = alive_at.map(|at| WallMs(at.0.saturating_sub(overlap)));
         }
         let overlap_ms = alive_at.and(has_regions.then(|| overlap.try_into().unwrap_or(u16::MAX)));
-        let session = SessionHints { alive_at, overlap_ms, is_partial, ..SessionHints::default() };
+        let session = SessionHints { alive_at, overlap_ms, is_partial, ..hints };
         let write = Write { context, return_body, session, ..Write::new(object, deadline) };
         let written = self.app().write(&write, action, origin).await.map_err(|e| self.problem(e));
         match &written {
@@ -476,7 +447,7 @@ impl<'a> Replies<'a> {
     pub(super) fn push(&mut self, reply: Reply) -> Result<(), Failure> {
         self.bytes += reply.size();
         if self.bytes > REDIS_REPLY_BYTES_MAX {
-            return Err(Failure::refused(format_args!(
+            return Err(Failure::unsupported(format_args!(
                 "the reply would have more than {REDIS_REPLY_BYTES_MAX} bytes; ask for fewer keys"
             )));
         }

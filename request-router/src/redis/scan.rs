@@ -77,7 +77,7 @@ impl Run<'_> {
             let page = self.page(b"", after.as_deref()).await?;
             count += page.candidates.len();
             if count > REDIS_KEYS_MAX {
-                return Err(Failure::refused(format_args!(
+                return Err(Failure::unsupported(format_args!(
                     "DBSIZE counts no more than {REDIS_KEYS_MAX} keys; use `atoll bucket list`"
                 )));
             }
@@ -96,7 +96,7 @@ impl Run<'_> {
             seen += page.candidates.len();
             if seen > REDIS_KEYS_MAX {
                 let reason = format!("KEYS looks at no more than {REDIS_KEYS_MAX} keys; use SCAN");
-                return Err(Failure::refused(reason));
+                return Err(Failure::unsupported(reason));
             }
             for key in Self::matching(&page, pattern).await {
                 keys.push(Reply::Bulk(key))?;

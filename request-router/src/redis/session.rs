@@ -22,6 +22,7 @@ use super::reply::{Reply, Version};
 use super::sentinel::{self, Sentinel};
 use super::table::{Name, is, wrong_arity};
 use super::transaction::{Folded, Transaction, aborted};
+use super::unsupported::check_atomic;
 use super::wire::{Limits, integer};
 use crate::limits::{
     REDIS_ARGUMENTS_MAX, REDIS_EXTRA_BYTES_MAX, REDIS_LINE_BYTES_MAX, REDIS_SMALL_COMMAND_BYTES,
@@ -129,7 +130,7 @@ impl<'r> Session<'r> {
             return Failure::no_key();
         }
         let Limits { arguments, argument_bytes, command_bytes } = self.limits();
-        Failure::refused(format_args!(
+        Failure::unsupported(format_args!(
             "the command is too large: it has at most {arguments} arguments of {argument_bytes} \
              bytes each, and {command_bytes} bytes in all"
         ))
@@ -186,14 +187,15 @@ impl<'r> Session<'r> {
                 name.as_str()
             )));
         }
+        let now = self.redis.app.clock.wall();
         if let Some(transaction) = &mut self.transaction
             && !matches!(name.as_str(), "multi" | "exec" | "discard" | "quit")
         {
             name.check(&words)?;
-            transaction.queue(name, words, std::mem::take(memory));
+            transaction.queue(name, words, std::mem::take(memory))?;
+            transaction.check(&self.redis.app.config.redis, now)?;
             return Ok(Task::Reply(Reply::Status("QUEUED")));
         }
-        let now = self.redis.app.clock.wall();
         let request = name.read(&words, now);
         if name == Name::Refused("watch") {
             self.watch = request.clone().err();
@@ -205,17 +207,7 @@ impl<'r> Session<'r> {
     }
 
     fn job(&self, command: Command, folded: Option<Folded>) -> Result<Task<'r>, Failure> {
-        let settings = &self.redis.app.config.redis;
-        if let Some(race) = command.race()
-            && let Some(key) = command.keys().find(|key| !settings.is_relaxed(key))
-        {
-            return Err(Failure::refused(format_args!(
-                "this command is not atomic in Atoll: {race}. Keep locks, limits and caches in a \
-                 real Redis. If the key '{}' is a session, add its prefix to the \
-                 setting redis.relaxed_prefixes (atoll dev --relaxed-prefix)",
-                escape_echo(key)
-            )));
-        }
+        check_atomic(&command, &self.redis.app.config.redis)?;
         let (database, source, password) = (self.database, self.source, self.password.clone());
         let (connection, client_gone) = (self.id, self.client_gone.clone());
         Ok(Task::Run(Job { command, database, source, connection, password, folded, client_gone }))

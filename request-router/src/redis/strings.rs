@@ -20,7 +20,7 @@ impl Run<'_> {
     fn action_of_set(&self, value: &Bytes, at: Option<WallMs>) -> Result<Action, Failure> {
         let most = self.app().config.limits.value_bytes;
         if value.len() > most {
-            return Err(Failure::refused(format_args!("a value has at most {most} bytes")));
+            return Err(Failure::unsupported(format_args!("a value has at most {most} bytes")));
         }
         if self.is_past(at) {
             self.permit(&[Scope::Delete])?;
@@ -52,7 +52,7 @@ impl Run<'_> {
         let action = self.action_of_set(value, at)?;
         let bucket = &self.job.database.bucket;
         if !self.app().ring()?.view.delete_wins(bucket) {
-            return Err(Failure::refused(format_args!(
+            return Err(Failure::unsupported(format_args!(
                 "SET XX could undo a DEL in this bucket; run: atoll bucket set {bucket} --delete-wins"
             )));
         }

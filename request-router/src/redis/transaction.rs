@@ -13,7 +13,9 @@ use super::command::{Command, Request, Verb};
 use super::failure::{Cause, Failure};
 use super::reply::Reply;
 use super::table::Name;
+use super::unsupported::check_atomic;
 use super::wire;
+use crate::config::RedisConfig;
 use crate::limits::{REDIS_QUEUED_DELETE_BYTES_MAX, REDIS_QUEUED_MAX};
 
 /// The commands since `MULTI`. They are read at `EXEC`, from which their times count.
@@ -22,6 +24,7 @@ pub(super) struct Transaction {
     queued: Vec<(Name, Vec<Bytes>)>,
     /// The memory that the queued deletes take.
     delete_bytes: usize,
+    has_other_than_deletes: bool,
     pub(super) memory: Vec<ByteReservation>,
     /// The first reason for which `EXEC` will be refused.
     doom: Option<Failure>,
@@ -37,20 +40,45 @@ pub(super) enum Folded {
 }
 
 impl Transaction {
-    pub(super) fn queue(&mut self, name: Name, words: Vec<Bytes>, memory: Vec<ByteReservation>) {
-        if matches!(name.as_str(), "del" | "unlink") {
+    /// Adds a command within the limits. After an error, the caller dooms the transaction.
+    pub(super) fn queue(
+        &mut self,
+        name: Name,
+        words: Vec<Bytes>,
+        memory: Vec<ByteReservation>,
+    ) -> Result<(), Failure> {
+        if self.doom.is_some() {
+            return Ok(());
+        }
+        let is_delete = matches!(name.as_str(), "del" | "unlink");
+        self.has_other_than_deletes |= !is_delete;
+        if self.has_other_than_deletes && self.queued.len() >= REDIS_QUEUED_MAX {
+            return Err(not_one_write());
+        }
+        if is_delete {
             self.delete_bytes += wire::size(&words);
             if self.delete_bytes > REDIS_QUEUED_DELETE_BYTES_MAX {
-                self.doom(&Failure::refused(format_args!(
-                    "its deletes take more than {REDIS_QUEUED_DELETE_BYTES_MAX} bytes; send fewer"
+                return Err(Failure::unsupported(format_args!(
+                    "the deletes of a transaction take at most {REDIS_QUEUED_DELETE_BYTES_MAX} bytes; send fewer"
                 )));
             }
-        } else if self.queued.len() >= REDIS_QUEUED_MAX {
-            self.doom(&not_one_write());
         }
-        if self.doom.is_none() {
-            self.queued.push((name, words));
-            self.memory.extend(memory);
+        self.queued.push((name, words));
+        self.memory.extend(memory);
+        Ok(())
+    }
+
+    /// Fails if the last command has made the transaction unsupported. This cannot wait for `EXEC`:
+    /// phpredis hangs if that fails after every command was queued. A wrong argument does wait for
+    /// `EXEC`, as in Redis.
+    pub(super) fn check(&self, settings: &RedisConfig, now: WallMs) -> Result<(), Failure> {
+        if !self.has_other_than_deletes {
+            return Ok(());
+        }
+        match self.fold_queued(now) {
+            Ok(Some((command, _))) => check_atomic(&command, settings),
+            Err(failure) if failure.is_unsupported => Err(failure),
+            Ok(None) | Err(_) => Ok(()),
         }
     }
 
@@ -64,9 +92,12 @@ impl Transaction {
         if let Some(failure) = &self.doom {
             return Err(aborted(failure));
         }
+        self.fold_queued(now).map_err(|failure| aborted(&failure))
+    }
+
+    fn fold_queued(&self, now: WallMs) -> Result<Option<(Command, Folded)>, Failure> {
         let requests = self.queued.iter().map(|(name, words)| name.read(words, now));
-        let requests = requests.collect::<Result<Vec<_>, _>>();
-        requests.and_then(|requests| fold(requests, now)).map_err(|failure| aborted(&failure))
+        fold(requests.collect::<Result<_, _>>()?, now)
     }
 }
 
@@ -93,7 +124,7 @@ pub(super) fn aborted(failure: &Failure) -> Failure {
 }
 
 fn not_one_write() -> Failure {
-    Failure::refused(
+    Failure::unsupported(
         "Atoll runs a transaction only if it is one command on one key, a write of one key \
          followed by its expiry, or nothing but deletes",
     )

@@ -2,18 +2,21 @@
 
 use service_kit::text::escape_echo;
 
+use super::command::Command;
 use super::failure::Failure;
 use super::table::is;
+use crate::config::RedisConfig;
 
 const COMPARES: &str =
     "hosts accept writes without consensus, so there is no lock and no compare-and-set";
 
-/// Reasons, and the commands that they are for.
+/// Reasons, and the data commands that they are for.
 const REFUSED: &[(&str, &str)] = &[
     (COMPARES, "watch getset getdel delifeq hsetnx msetnx renamenx"),
     (
         "nothing is atomic over several keys; send one command for each key",
-        "mset copy move smove sdiff sinter sunion sdiffstore sinterstore sunionstore sort swapdb",
+        "mset copy move smove sdiff sinter sunion sdiffstore sinterstore sunionstore sort swapdb \
+         sort_ro sintercard",
     ),
     (
         "scripts need one server that runs them alone; keep them in a real Redis",
@@ -25,7 +28,9 @@ const REFUSED: &[(&str, &str)] = &[
          blmpop llen lrange lindex linsert lset lrem ltrim lpos spop xadd xread xreadgroup xgroup \
          xack xlen xrange xrevrange xdel xtrim xpending xclaim xautoclaim xinfo zadd zrem zcard \
          zcount zscore zincrby zrange zrevrange zrangebyscore zrevrangebyscore zremrangebyscore \
-         zremrangebyrank zrank zpopmin zpopmax bzpopmin bzpopmax zscan",
+         zremrangebyrank zrank zpopmin zpopmax bzpopmin bzpopmax zscan zrevrank zmscore zmpop bzmpop \
+         zrandmember zrangestore zrangebylex zrevrangebylex zremrangebylex zlexcount zdiff zinter \
+         zunion zdiffstore zinterstore zunionstore zintercard",
     ),
     (
         "a string is written as a whole, and counters have whole numbers",
@@ -35,12 +40,21 @@ const REFUSED: &[(&str, &str)] = &[
         "pub/sub and keyspace notifications are not available",
         "publish spublish ssubscribe sunsubscribe pubsub monitor",
     ),
+    ("the write quorum is a bucket property", "wait waitaof"),
+    ("use FLUSHDB for each database", "flushall"),
+    (
+        "only the commands of session stores are implemented",
+        "getbit bitcount bitpos bitfield_ro lcs substr pfcount hrandfield srandmember randomkey dump \
+         restore geoadd geodist geohash geopos georadius georadiusbymember geosearch geosearchstore",
+    ),
+];
+
+/// Commands about the server. Clients try them when they connect, and expect `ERR` if they are missing.
+const PROBES: &[(&str, &str)] = &[
     (
         "every router serves every key; connect as to a single server",
         "cluster readonly readwrite asking replicaof slaveof sync psync",
     ),
-    ("the write quorum is a bucket property", "wait waitaof"),
-    ("use FLUSHDB for each database", "flushall"),
     (
         "use the atoll CLI and Atoll's own settings",
         "config acl command debug memory object save bgsave bgrewriteaof shutdown slowlog",
@@ -49,7 +63,11 @@ const REFUSED: &[(&str, &str)] = &[
 
 /// The name and the reason of a refused command.
 pub(super) fn find(word: &[u8]) -> Option<(&'static str, &'static str)> {
-    REFUSED.iter().find_map(|(reason, names)| {
+    find_in(REFUSED, word).or_else(|| find_in(PROBES, word))
+}
+
+fn find_in<'t>(table: &[(&'t str, &'t str)], word: &[u8]) -> Option<(&'t str, &'t str)> {
+    table.iter().find_map(|(reason, names)| {
         names.split(' ').find(|name| is(word, name)).map(|name| (name, *reason))
     })
 }
@@ -57,7 +75,10 @@ pub(super) fn find(word: &[u8]) -> Option<(&'static str, &'static str)> {
 /// The refusal of a command that is not in the table of supported ones.
 pub(super) fn refusal(word: &[u8]) -> Failure {
     match find(word) {
-        Some((name, reason)) => not_supported(&name.to_ascii_uppercase(), reason),
+        Some((name, reason)) => Failure {
+            is_unsupported: find_in(PROBES, word).is_none(),
+            ..not_supported(&name.to_ascii_uppercase(), reason)
+        },
         None => Failure::refused(format_args!(
             "unknown command '{}'; Atoll has only the commands of session stores",
             escape_echo(word)
@@ -81,6 +102,21 @@ pub(super) fn option_of_expire(word: &[u8]) -> Failure {
     }
 }
 
+/// Refuses a command that is not atomic here, unless its keys have a relaxed prefix.
+pub(super) fn check_atomic(command: &Command, settings: &RedisConfig) -> Result<(), Failure> {
+    if let Some(race) = command.race()
+        && let Some(key) = command.keys().find(|key| !settings.is_relaxed(key))
+    {
+        return Err(Failure::unsupported(format_args!(
+            "this command is not atomic in Atoll: {race}. Keep locks, limits and caches in a \
+             real Redis. If the key '{}' is a session, add its prefix to the \
+             setting redis.relaxed_prefixes (atoll dev --relaxed-prefix)",
+            escape_echo(key)
+        )));
+    }
+    Ok(())
+}
+
 fn not_supported(what: &str, reason: &str) -> Failure {
-    Failure::refused(format_args!("{what} is not supported by Atoll: {reason}"))
+    Failure::unsupported(format_args!("{what} is not supported by Atoll: {reason}"))
 }

@@ -1,5 +1,5 @@
 //! The known issues: faults of Atoll that are not fixed yet. Each has a section under its name in
-//! `docs/known-issues.md`, or in `docs/upgrade.md` if an upgrade ends it. The limits that cannot be
+//! `docs/known-issues.md`, or in `docs/upgrade-earlier.md` if an upgrade ends it. The limits that cannot be
 //! fixed are treated alike, and have an anchor in `docs/reliability.md`.
 //!
 //! A check that finds a violation with the cause of a known issue records it in [`Findings`], and

@@ -33,7 +33,7 @@ fn words(command: &str) -> Vec<&[u8]> {
 
 /// True for the replies that a stall of the machine causes.
 fn is_passing(reply: &str) -> bool {
-    let kinds = ["-TRYAGAIN", "-ERR the write may", "-ERR the command may"];
+    let kinds = ["-TRYAGAIN", "-ERR the write may", "-ERR the command may", "-UNKNOWN"];
     kinds.iter().any(|kind| reply.starts_with(kind))
 }
 

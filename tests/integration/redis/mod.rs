@@ -6,6 +6,7 @@
 mod api_keys;
 mod client;
 mod failover;
+mod frameworks;
 mod guards;
 mod import_race;
 mod known;
@@ -28,6 +29,7 @@ fn commands_mean_what_the_page_says() {
     only_an_unused_bucket_becomes_a_database(cluster, redis);
     a_new_database_is_a_session_bucket(cluster, redis);
     refusals_keep_the_connection_and_change_nothing(redis);
+    frameworks::an_update_of_spring_loses_to_a_logout(redis);
     a_pipeline_keeps_the_order_of_each_key(redis);
     a_scan_continues_at_another_router(cluster, redis);
     too_much_is_refused_at_once(cluster, redis);
@@ -122,7 +124,17 @@ fn both_protocols_see_the_same(cluster: &Cluster, redis: &mut Client) {
 
 fn only_an_unused_bucket_becomes_a_database(cluster: &Cluster, redis: &mut Client) {
     over_http(cluster, "PUT", "redis-1/k", "a");
-    cluster.atoll_ok(&["bucket", "set", "redis-2", "--w", "1"]);
+    for (bucket, option, warns) in [
+        ("redis-2", "--w=1", true),
+        ("redis-3", "--reconciliation=lww", true),
+        ("redis-3", "--delete-wins=false", false),
+        ("carts", "--w=1", false),
+    ] {
+        let output = cluster.atoll(&["bucket", "set", bucket, option]);
+        let notes = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{notes}");
+        assert_eq!(notes.contains(&format!("set {bucket} --delete-wins")), warns, "{notes}");
+    }
     let knows = |word: &str| {
         let ring = || cluster.http.get(&(cluster.router(1) + "/v1/ring")).text();
         eventually("the router knows the bucket", TIMEOUT, || ring().contains(word));
@@ -162,7 +174,7 @@ fn refusals_keep_the_connection_and_change_nothing(redis: &mut Client) {
         ("RENAME spring:session:a lock", "-ERR this command is not atomic"),
         ("MULTI", "+OK"),
         ("SET lock 1", "+QUEUED"),
-        ("SET other 1", "+QUEUED"),
+        ("SET other 1", "-ERR Atoll runs a transaction only"),
         ("EXEC", "-EXECABORT"),
         ("MULTI", "+OK"),
         ("LPUSH lock 1", "-ERR LPUSH is not supported"),

@@ -46,6 +46,8 @@ pub struct Cluster {
     base: u16,
     secure: bool,
     has_regions: bool,
+    /// Further options of `atoll dev`.
+    options: &'static [&'static str],
     env: Vec<(&'static str, String)>,
     dev: Option<Child>,
     /// A client for requests to it.
@@ -91,6 +93,16 @@ impl Cluster {
         cluster.launched()
     }
 
+    /// Like [`Self::start`], with further options of `atoll dev`.
+    ///
+    /// # Panics
+    /// If the cluster does not come up.
+    pub fn start_with(binary: &str, hosts: u16, options: &'static [&'static str]) -> Self {
+        let mut cluster = Self::unlaunched(binary, hosts, free_block(hosts));
+        cluster.options = options;
+        cluster.launched()
+    }
+
     fn launched(mut self) -> Self {
         self.launch();
         self
@@ -105,6 +117,7 @@ impl Cluster {
             base,
             secure: false,
             has_regions: false,
+            options: &[],
             env: Vec::new(),
             dev: None,
             http: Http::new(),
@@ -222,6 +235,7 @@ impl Cluster {
             .arg("--data")
             .arg(self.data())
             .args(self.secure.then_some("--secure"))
+            .args(self.options)
             .args(
                 self.has_regions.then_some(["--regions=2", "--round-trip-ms=80"]).iter().flatten(),
             )

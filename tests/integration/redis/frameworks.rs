@@ -1,0 +1,59 @@
+//! What PHP and Spring rely on, in the commands that they send.
+
+use tests::harness::{Cluster, Service, eventually};
+
+use super::client::{Client, TIMEOUT};
+use crate::scene::ATOLL;
+
+#[test]
+fn distinct_errors_mark_what_redis_would_run() {
+    let cluster = Cluster::start_with(ATOLL, 1, &["--distinct-errors"]);
+    let redis = &mut Client::new(&cluster, 1);
+    let long_key = "k".repeat(2000);
+    redis.check(&[
+        ("SET k v", "+OK"),
+        ("EVAL return 0", "-UNSUPPORTED EVAL"),
+        ("EVAL return 0", "-UNSUPPORTED EVAL"),
+        ("INCR secret-id", "-UNSUPPORTED this command is not atomic"),
+        (&format!("SET k {}", "v".repeat(1024 * 1024 + 1)), "-UNSUPPORTED"),
+        ("MULTI", "+OK"),
+        ("SETEX a 60 1", "+QUEUED"),
+        ("SETEX b 60 2", "-UNSUPPORTED Atoll runs a transaction only"),
+        ("EXEC", "-EXECABORT"),
+        ("MULTI", "+OK"),
+        ("INCR a", "-UNSUPPORTED this command is not atomic"),
+        ("EXEC", "-EXECABORT"),
+        ("EXISTS a b", ":0"),
+        ("NOPE", "-ERR unknown command"),
+        ("CONFIG GET save", "-ERR CONFIG"),
+        ("SET k v EX 0", "-ERR invalid expire time"),
+        ("MULTI", "+OK"),
+        (&format!("SET {long_key} v"), "+QUEUED"),
+    ]);
+    let reply = redis.call("EXEC");
+    assert!(reply.starts_with("[-UNSUPPORTED"), "{reply}");
+
+    let metrics = cluster.http.get(&(cluster.url(1, 1) + "/metrics")).text();
+    assert!(metrics.contains("atoll_redis_unsupported_total 7\n"));
+    let log = || cluster.log_of(1, Service::Router);
+    eventually("the refusals are logged", TIMEOUT, || log().contains("not atomic"));
+    assert_eq!(log().matches("EVAL is not supported").count(), 1);
+    assert!(!log().contains("secret-id"));
+}
+
+pub(super) fn an_update_of_spring_loses_to_a_logout(redis: &mut Client) {
+    for key in ["spring:session:sessions:1", "shop:sessions:1"] {
+        // The second round logs in with the ID of a deleted session.
+        for _ in 0..2 {
+            redis.check(&[
+                (&format!("HMSET {key} creationTime 1 lastAccessedTime 1"), "+OK"),
+                (&format!("HMSET {key} lastAccessedTime 2"), "+OK"),
+                (&format!("HGET {key} lastAccessedTime"), "2"),
+                (&format!("DEL {key}"), ":1"),
+                (&format!("HMSET {key} lastAccessedTime 3 sessionAttr:user ann"), "+OK"),
+                (&format!("EXISTS {key}"), ":0"),
+            ]);
+        }
+    }
+    redis.check(&[("HMSET shop:sessions:1 user ann", "+OK"), ("DEL shop:sessions:1", ":1")]);
+}
