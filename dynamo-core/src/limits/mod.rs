@@ -246,7 +246,7 @@ pub const DEDUP_JOURNAL_PENDING_MAX: usize = 60_000;
 /// replicas first. Attempts that are repeated earlier find the first one there.
 pub const LATE_PUT_MS: u64 = 500;
 
-/// Time for which a change or touch of a session waits for its coordinator's disk, before another
+/// Time for which a write to a session bucket waits for its coordinator's disk, before another
 /// coordinator gets it. A busy disk is faster, and most of the default timeout is left.
 pub const WITHDRAWAL_DELAY: std::time::Duration = std::time::Duration::from_millis(500);
 

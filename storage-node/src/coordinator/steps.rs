@@ -33,26 +33,10 @@ pub(super) async fn run(
     put_plan: &PutPlan<'_>,
     write: Write,
 ) -> Result<Written, WriteFailure> {
-    let (props, w) = (&request.props, put_plan.w.count());
-    let bucket_w = WriteGoal::resolve(props.w, props.n).map_or(w, WriteGoal::count);
-    let quorums_overlap = node
-        .health
-        .with(|h| quorums_overlap(node.me, &request.replicas, w, bucket_w, |peer| h.state(peer)));
-    let plan = WritePlan {
-        key: request.object.position(),
-        reconciliation: props.reconciliation,
-        r: props.r.resolve(props.n).unwrap_or(props.n),
-        pr: props.pr,
-        w,
-        bucket_w,
-        pw: put_plan.pw,
-        delete_wins: request.view.delete_wins(request.object.bucket()),
-        touch_interval_s: request.view.touch_interval_s(request.object.bucket()),
-        quorums_overlap,
-        format: Format::allowed(request.view.allows_second_crdt()),
-    };
+    let plan = write_plan(node, request, put_plan);
     let state = |peer| node.health.with(|h| h.state(peer));
-    let withdraw_at = withdrawal_time(&write, put_plan, plan.delete_wins, state, request.started);
+    let mut withdraw_at =
+        withdrawal_time(write.attempt, put_plan, plan.delete_wins, state, request.started);
     let now = || Now { mono: node.clock.mono(), wall: node.clock.wall() };
     let mut own = Own { node, request };
     let (mut op, mut effect) = WriteOp::start(write, plan, &mut own, now());
@@ -85,7 +69,32 @@ pub(super) async fn run(
             }
             WriteEffect::Respond(result) => return result,
         };
+        if matches!(event, WriteEvent::Put(Ok(_))) {
+            // The put may be made again, but its first version is stored.
+            withdraw_at = None;
+        }
         effect = op.on_event(event, &mut own, now());
+    }
+}
+
+fn write_plan(node: &Node, request: &Request, put_plan: &PutPlan<'_>) -> WritePlan {
+    let (props, w) = (&request.props, put_plan.w.count());
+    let bucket_w = WriteGoal::resolve(props.w, props.n).map_or(w, WriteGoal::count);
+    let quorums_overlap = node
+        .health
+        .with(|h| quorums_overlap(node.me, &request.replicas, w, bucket_w, |peer| h.state(peer)));
+    WritePlan {
+        key: request.object.position(),
+        reconciliation: props.reconciliation,
+        r: props.r.resolve(props.n).unwrap_or(props.n),
+        pr: props.pr,
+        w,
+        bucket_w,
+        pw: put_plan.pw,
+        delete_wins: request.view.delete_wins(request.object.bucket()),
+        touch_interval_s: request.view.touch_interval_s(request.object.bucket()),
+        quorums_overlap,
+        format: Format::allowed(request.view.allows_second_crdt()),
     }
 }
 

@@ -204,7 +204,7 @@ metrics! {
         pub touches_skipped: IntCounter = "atoll_touches_skipped_total",
             "Touches that wrote nothing, because of the bucket's touch interval.";
         pub withdrawn: IntCounter = "atoll_coordinator_withdrawn_total",
-            "Changes and touches of sessions that were left to another coordinator, because the disk was late.";
+            "Writes to session buckets that were left to another coordinator, because the disk was late.";
         pub acks: Histogram = "atoll_coordinator_acks",
             "Replica replies or acknowledgements received when the response was sent.",
             buckets(&COUNT_BUCKETS);

@@ -1,31 +1,32 @@
-//! How a change or touch of a session leaves a coordinator whose disk has stalled.
+//! How a write to a session bucket leaves a coordinator whose disk has stalled.
 //!
-//! Routers do not hedge these writes: an attempt that resumed after its hedge would be applied to
-//! an old record, and could undo a later write. Instead the coordinator *withdraws* a write that its
-//! store has not begun. It refuses the write as not applied, and the router asks the next one.
-//! A write that the store has begun is already on its way to the other replicas, and succeeds there.
+//! Routers hedge puts and deletes only within a budget, and never hedge changes and touches: an
+//! attempt that resumed after its hedge would be applied to an old record, and could undo a later
+//! write. So the coordinator *withdraws* a write that its store has not begun. It refuses the write as
+//! not applied, and the router asks the next coordinator. A write that the store has begun is already
+//! on its way to the other replicas, and succeeds there.
 //!
 //! Invariants:
 //! - a withdrawn attempt is never applied;
 //! - only a first attempt is withdrawn, so a write still succeeds if all disks are slow.
 
-use super::Write;
 use crate::id::NodeId;
 use crate::limits::WITHDRAWAL_DELAY;
 use crate::requests::failure_detector::PeerState;
 use crate::requests::quorum::PutPlan;
 use crate::time::Mono;
+use crate::versions::apply::command::Attempt;
 
-/// The time at which a write that arrived at `started` is withdrawn. `None` if it is hedged, or if
-/// no other coordinator could complete it.
+/// The time at which a write that arrived at `started` is withdrawn. `None` if it must stay, for
+/// example because no other coordinator could complete it.
 pub fn withdrawal_time(
-    write: &Write,
+    attempt: Attempt,
     plan: &PutPlan<'_>,
     is_session_bucket: bool,
     state: impl Fn(NodeId) -> PeerState,
     started: Mono,
 ) -> Option<Mono> {
-    if !is_session_bucket || !write.action.is_edit() || write.attempt.is_retry {
+    if !is_session_bucket || attempt.is_retry {
         return None;
     }
     let can_store = |node: &&NodeId| **node != plan.me && state(**node) != PeerState::Down;
@@ -40,12 +41,9 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::id::PutId;
     use crate::params::Durability;
     use crate::requests::quorum::WriteGoal;
     use crate::ring::ReplicaSets;
-    use crate::versions::apply::command::{Action, Attempt};
-    use crate::versions::apply::delete_wins::SessionHints;
 
     #[test]
     fn only_a_first_attempt_that_others_can_complete_is_withdrawn() {
@@ -61,23 +59,15 @@ mod tests {
             replicas: &replicas,
             deadline: Mono(0).plus(Duration::from_secs(2)),
         };
-        let touch = || Write {
-            id: PutId(1),
-            action: Action::Touch { expires_at: None },
-            context: None,
-            condition: None,
-            attempt: Attempt::default(),
-            session: SessionHints::default(),
-        };
-        let time = |write, plan| withdrawal_time(&write, &plan, true, |_| PeerState::Up, Mono(0));
+        let first = Attempt::default();
+        let time =
+            |attempt, plan| withdrawal_time(attempt, &plan, true, |_| PeerState::Up, Mono(0));
         let due = Mono(0).plus(WITHDRAWAL_DELAY);
-        assert_eq!(time(touch(), plan.clone()), Some(due));
+        assert_eq!(time(first, plan.clone()), Some(due));
 
-        let attempt = Attempt { is_retry: true, ..Attempt::default() };
-        assert_eq!(time(Write { attempt, ..touch() }, plan.clone()), None);
-        assert_eq!(time(Write { action: Action::Delete, ..touch() }, plan.clone()), None);
-        assert_eq!(time(touch(), PutPlan { pw: 3, ..plan }), None);
-        assert_eq!(time(touch(), PutPlan { deadline: due, ..plan }), None);
-        assert_eq!(withdrawal_time(&touch(), &plan, true, |_| PeerState::Down, Mono(0)), None);
+        assert_eq!(time(Attempt { is_retry: true, ..first }, plan.clone()), None);
+        assert_eq!(time(first, PutPlan { pw: 3, ..plan }), None);
+        assert_eq!(time(first, PutPlan { deadline: due, ..plan }), None);
+        assert_eq!(withdrawal_time(first, &plan, true, |_| PeerState::Down, Mono(0)), None);
     }
 }
