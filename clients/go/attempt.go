@@ -108,7 +108,7 @@ func (c *Client) newHTTPRequest(ctx context.Context, r *request, a *attempt) (*h
 		return nil, err
 	}
 	message.URL.RawQuery = r.query.Encode()
-	maps.Copy(message.Header, c.header)
+	maps.Copy(message.Header, c.header())
 	maps.Copy(message.Header, r.header)
 	maps.Copy(message.Header, a.header)
 	message.Header.Set(headerTimeout, strconv.FormatInt(max(time.Until(a.deadline).Milliseconds(), 1), 10))

@@ -60,6 +60,7 @@ func (b *Bucket) Touch(ctx context.Context, key string, options ...Option) (bool
 }
 
 // TouchAndGet is like [Bucket.Touch], and returns the key's state. It also needs the read scope.
+// An absent key is not an error, so a session check must test [Object.Exists].
 func (b *Bucket) TouchAndGet(ctx context.Context, key string, options ...Option) (Object, error) {
 	r := objectRequest(forTouch, http.MethodPatch, b.name, key, options)
 	object, err := send(ctx, b.client, r.withQuery("return_body", "true"), parseObject)

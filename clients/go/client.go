@@ -14,6 +14,8 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/url"
@@ -43,18 +45,35 @@ type Config struct {
 	// CheckRedirect are ignored. Its transport should not retry; see [NewTransport].
 	// It sees the header "idempotency-key" in lower case, which keeps net/http from retrying.
 	HTTPClient *http.Client
+	// Logger gets a warning with the cause while a feed or watch is retrying: at once, and then
+	// every 30 seconds. The default is [slog.Default].
+	Logger *slog.Logger
 }
+
+// Format prints the settings without the API key.
+func (c Config) Format(state fmt.State, verb rune) {
+	type redactedConfig Config // It has no Format method.
+	if c.APIKey != "" {
+		c.APIKey = "REDACTED"
+	}
+	fmt.Fprintf(state, fmt.FormatString(state, verb), redactedConfig(c))
+}
+
+// LogValue keeps the API key out of structured logs.
+func (c Config) LogValue() slog.Value { return slog.StringValue(fmt.Sprintf("%+v", c)) }
 
 // Client makes calls to a cluster. It is safe for concurrent use.
 type Client struct {
 	http          http.Client
 	ownsTransport bool
-	header        http.Header
+	warnings      retryWarnings
 	timeout       time.Duration
 	regions       *regions
 	budget        budget
 	isProbing     atomic.Bool
 	probeRounds   atomic.Uint64
+	// header returns the headers of all requests. They include the API key, which no printer finds in a function.
+	header func() http.Header
 	// lifetime ends with Close.
 	lifetime context.Context
 	stop     context.CancelFunc
@@ -62,11 +81,16 @@ type Client struct {
 
 // New checks the configuration and returns a client. It sends nothing.
 func New(config Config) (*Client, error) {
-	c := &Client{timeout: cmp.Or(config.Timeout, defaultTimeout), header: http.Header{"User-Agent": {"atoll-client-go"}, "Accept-Encoding": {"identity"}}}
+	header := http.Header{"User-Agent": {"atoll-client-go"}, "Accept-Encoding": {"identity"}}
 	if key := strings.TrimSpace(config.APIKey); key != "" {
-		c.header.Set("Authorization", "Bearer "+key)
+		header.Set("Authorization", "Bearer "+key)
 	}
-	if err := cmp.Or(checkTimeout(c.timeout), checkHeader(c.header), c.setRegions(config), c.setHTTP(config)); err != nil {
+	c := &Client{
+		timeout:  cmp.Or(config.Timeout, defaultTimeout),
+		header:   func() http.Header { return header },
+		warnings: retryWarnings{logger: config.Logger},
+	}
+	if err := cmp.Or(checkTimeout(c.timeout), checkHeader(header), c.setRegions(config), c.setHTTP(config)); err != nil {
 		return nil, err
 	}
 	c.lifetime, c.stop = context.WithCancel(context.Background())

@@ -23,8 +23,9 @@ type FeedPage struct {
 // Feed yields the pages of the change feed after cursor. With an empty cursor, it starts with all existing keys.
 // Once it has caught up, it yields a page every second, which may be empty. The bucket needs the property feed_s.
 //
-// Once a router has responded, it retries transient failures. Any other error ends it, as does the end of ctx, which
-// is yielded as an error. After [ErrCursorExpired], start again with an empty copy and an empty cursor.
+// Once a router has responded, it retries transient failures, and logs them to [Config.Logger]. Any other error
+// ends it, as does the end of ctx, which is yielded as an error. After [ErrCursorExpired], start again with an empty
+// copy and an empty cursor.
 func (b *Bucket) Feed(ctx context.Context, cursor string, options ...Option) iter.Seq2[FeedPage, error] {
 	return func(yield func(FeedPage, error) bool) {
 		r := newRequest(forFeed, http.MethodGet, "/v1/feeds/"+escape(b.name), options)
@@ -45,6 +46,7 @@ func (b *Bucket) Feed(ctx context.Context, cursor string, options ...Option) ite
 					err = b.client.sleep(ctx, time.Until(dueAt))
 				}
 			case err.Retryable && (hasReachedRouter || err.RequestID != ""):
+				b.client.warnings.report(ctx, "feed", b.name, err)
 				err = b.client.sleep(ctx, min(max(err.RetryAfter, feedPause), maxTimeout))
 			}
 			if err != nil {

@@ -90,4 +90,6 @@ const (
 	watchPollWithFallback = 5 * time.Second
 	// The pause of a feed that has caught up or failed. Each poll asks all hosts.
 	feedPause = time.Second
+	// A stuck feed or watch repeats its warning this often, so that an outage does not flood the log.
+	warningInterval = 30 * time.Second
 )

@@ -12,7 +12,7 @@ import (
 )
 
 const readmeProgram = `package main
-import ("context"; "crypto/sha256"; "errors"; "fmt"; "os"; "slices"; "strings"; "time"; atoll "atoll.example/source/clients/go")
+import ("context"; "crypto/rand"; "crypto/sha256"; "errors"; "fmt"; "os"; "slices"; "strings"; "time"; atoll "atoll.example/source/clients/go")
 func check(err error) { if err != nil { panic(err) } }
 func examples(ctx context.Context) { %s }
 %s`
@@ -53,7 +53,14 @@ func testReadme(t *testing.T, c *cluster) {
 	for bucket, property := range map[string]string{"sessions": `"delete_wins":true`, "products": `"feed_s":86400`} {
 		c.setBucket(t, bucket, inReadme(t, "`atoll bucket set "+bucket+" (.*?)`")[0], property)
 	}
-	program := buildWithReadme(t, c, []byte(`package main; import "context"; func main() { examples(context.Background()) }`))
+	c.setBucket(t, "followed", "--feed-s 600", `"feed_s":600`)
+	program := buildWithReadme(t, c, must(os.ReadFile("testdata/readme.go"))(t))
+	for page, err := range connect(t, c.config).Bucket("followed").Feed(t.Context(), "") {
+		program.Env = append(program.Env, "EXPIRED_CURSOR="+must(page, err)(t).Cursor)
+		break
+	}
+	// A change of feed_s expires the cursor.
+	c.setBucket(t, "followed", "--feed-s 700", `"feed_s":700`)
 	equal(t, string(must(program.Output())(t)), strings.Join(inReadme(t, `fmt\.Println.* // (.*\n)`), ""))
 }
 
@@ -71,4 +78,22 @@ func testShopCountsOrdersOnce(t *testing.T, c *cluster) {
 	}
 	input.Close()
 	check(t, shop.Wait())
+}
+
+// TestExamples runs a copy of example_test.go on a cluster. There, "Prints:" becomes "Output:", which `go test` checks.
+func TestExamples(t *testing.T) {
+	c := startCluster(t, []int{0}, "--hosts", "1")
+	c.setBucket(t, "sessions", "--delete-wins", `"delete_wins":true`)
+	c.setBucket(t, "products", "--feed-s 1d", `"feed_s":86400`)
+	source := strings.NewReplacer(
+		"// Prints:", "// Output:",
+		"http://127.0.0.1:7700", c.config.Endpoints[0],
+		"atoll.Config{", "atoll.Config{Timeout: time.Minute,",
+	).Replace(string(must(os.ReadFile("example_test.go"))(t)))
+	equal(t, strings.Count(source, "// Output:"), strings.Count(source, "\nfunc Example"))
+	file := filepath.Join(t.TempDir(), "example_test.go")
+	check(t, os.WriteFile(file, []byte(source), 0o600))
+	if output, err := command(t, ".", "go", "test", "-race", "-vet", "off", "-count", "1", file).Output(); err != nil {
+		t.Fatalf("%v\n%s", err, output)
+	}
 }

@@ -11,25 +11,25 @@ import (
 // Watch yields the state of a key, and then each update. With [WithCausalContext], it starts at the first state
 // that this does not cover. It can skip or repeat a state, but never misses the latest.
 //
-// After the first state, it retries transient failures. Any other error ends it, as does the end of ctx, which is
-// yielded as an error. Each watch holds a connection.
+// After the first state, it retries transient failures, and logs them to [Config.Logger]. Any other error ends it,
+// as does the end of ctx, which is yielded as an error. Each watch holds a connection.
 func (b *Bucket) Watch(ctx context.Context, key string, options ...Option) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		r := objectRequest(forWatch, http.MethodGet, b.name, key, options)
 		var state Object
 		var err *Error
 		if seen := r.header.Get(headerContext); seen != "" {
-			state, err = b.client.nextState(ctx, r, seen)
+			state, err = b.client.nextState(ctx, b.name, r, seen)
 		} else {
 			state, err = send(ctx, b.client, r, parseRead)
 		}
 		for yield(state, err.orNil()) && err == nil {
-			state, err = b.client.nextState(ctx, r, state.Context)
+			state, err = b.client.nextState(ctx, b.name, r, state.Context)
 		}
 	}
 }
 
-func (c *Client) nextState(ctx context.Context, get *request, seen string) (Object, *Error) {
+func (c *Client) nextState(ctx context.Context, bucket string, get *request, seen string) (Object, *Error) {
 	longest := watchPoll
 	if c.regions.fallback != nil {
 		longest = watchPollWithFallback
@@ -47,6 +47,7 @@ func (c *Client) nextState(ctx context.Context, get *request, seen string) (Obje
 		})
 		switch {
 		case err != nil && err.Retryable:
+			c.warnings.report(ctx, "watch", bucket, err)
 			if err := c.sleep(ctx, min(err.RetryAfter+backoff(failures), maxTimeout)); err != nil {
 				return Object{}, err
 			}

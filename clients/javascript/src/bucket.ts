@@ -186,18 +186,19 @@ export class Bucket {
 
   /**
    * Yields the pages of the change feed, indefinitely. Once it has caught up, there is one a second, which may be empty.
-   * After `cursor_expired`, start again with an empty copy. Once a router has responded, transient failures are retried.
+   * After `cursor_expired`, start again with an empty copy. Once a router has responded, transient failures are
+   * retried, and reported to the client's `onWarning`.
    */
   feed(options: FeedOptions = {}): AsyncGenerator<FeedPage, void> {
-    return feedPages(this.#transport, this.#path.replace('/kv/', '/feeds/'), options);
+    return feedPages(this.#transport, this.name, options);
   }
 
   /**
    * Yields the current state of an object, then each update. Updates may be coalesced, but the last is never missed.
-   * After the first state, host and connection failures are retried.
+   * After the first state, host and connection failures are retried, and reported to the client's `onWarning`.
    */
   watch(key: Key, options: WatchOptions = {}): AsyncGenerator<ReadResult, void> {
-    return watchStates(this.#transport, () => this.#getRequest(key, options), options);
+    return watchStates(this.#transport, this.name, () => this.#getRequest(key, options), options);
   }
 
   #getRequest(key: Key, { r, pr, notfoundOk }: GetOptions): ApiRequest {

@@ -1,4 +1,4 @@
-import { parseObject, textOf } from './encoding.js';
+import { bucketPath, parseObject, textOf } from './encoding.js';
 import { AtollError, badAnswer } from './error.js';
 import { FEED_PAUSE_MS } from './limits.js';
 import type { FeedOptions } from './options.js';
@@ -18,8 +18,9 @@ export interface FeedPage {
   readonly lagSeconds: number;
 }
 
-export async function* feedPages(transport: Transport, path: string, options: FeedOptions) {
+export async function* feedPages(transport: Transport, bucket: string, options: FeedOptions) {
   checkSpelling.feed(options);
+  const path = bucketPath(bucket).replace('/kv/', '/feeds/');
   const query = { cursor: options.cursor ?? undefined, shard: options.shard, limit: options.pageSize };
   let hasReachedRouter = false;
   for (;;) {
@@ -30,6 +31,7 @@ export async function* feedPages(transport: Transport, path: string, options: Fe
       if (!(error instanceof AtollError && error.retryable)) throw error;
       hasReachedRouter ||= error.requestId !== undefined;
       if (!hasReachedRouter) throw error;
+      transport.warnings.report('feed', bucket, error);
       await pause(Math.max(error.retryAfterMs ?? 0, FEED_PAUSE_MS), options.signal);
       continue;
     }

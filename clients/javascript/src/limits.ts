@@ -106,6 +106,9 @@ export const BATCH_TIMEOUT_FACTOR = 10;
 /** The pause after a poll of a feed that has caught up or failed. Each poll asks all hosts. */
 export const FEED_PAUSE_MS = 1_000;
 
+/** A stuck feed or watch repeats its warning this often, so that an outage does not flood the log. */
+export const WARNING_INTERVAL_MS = 30_000;
+
 /** Time that a watch waits at one router. A router that hangs is noticed after it. */
 export const WATCH_POLL_MS = 20_000;
 

@@ -52,7 +52,7 @@ const LINE = ['context', 'idempotencyKey'] as const;
 
 /** Each call checks only its own options: `ttl` does no harm to a get. */
 export const checkSpelling = {
-  client: checkOf<ClientOptions>('endpoints', 'fallbackEndpoints', 'apiKey', 'ca', 'timeoutMs'),
+  client: checkOf<ClientOptions>('endpoints', 'fallbackEndpoints', 'apiKey', 'ca', 'timeoutMs', 'onWarning'),
   get: checkOf<GetOptions>(...READ),
   put: checkOf<PutOptions>(...DELETE, ...VALUE, 'expiresAt'),
   delete: checkOf<DeleteOptions>(...DELETE),

@@ -8,6 +8,7 @@ import { exchange } from './exchange.js';
 import { GRACE_MS, HEDGE_MS_MIN, SLOW_GRACE_MS, TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX } from './limits.js';
 import type { CallOptions } from './options.js';
 import { Regions } from './regions.js';
+import { RetryWarnings, type WarningHandler } from './warnings.js';
 
 const REQUIRE_SERVING = 'x-atoll-require-serving';
 
@@ -21,6 +22,11 @@ export interface ClientOptions {
   ca?: string | undefined;
   /** Timeout for a call, retries included: 1 to 60,000. The default is 5,000. */
   timeoutMs?: number | undefined;
+  /**
+   * Is told why a feed or watch is retrying: at once, and then every 30 seconds. The default is `console.warn`.
+   * If it throws, that feed or watch ends with its error.
+   */
+  onWarning?: WarningHandler | undefined;
 }
 
 export interface ApiRequest {
@@ -40,12 +46,15 @@ export interface ApiRequest {
 export class Transport {
   readonly timeoutMs: number;
   readonly regions: Regions;
+  readonly warnings: RetryWarnings;
   readonly #budget = new RetryBudget();
   readonly #authorization: Record<string, string>;
   readonly #ca: string | undefined;
   #fetchWithCa: Promise<typeof fetch> | undefined;
 
-  constructor({ endpoints, fallbackEndpoints = [], apiKey, ca, timeoutMs = TIMEOUT_MS_DEFAULT }: ClientOptions) {
+  constructor(options: ClientOptions) {
+    const { endpoints, fallbackEndpoints = [], apiKey, ca, timeoutMs = TIMEOUT_MS_DEFAULT } = options;
+    this.warnings = new RetryWarnings(options.onWarning);
     this.timeoutMs = checkedTimeout(timeoutMs);
     this.regions = new Regions(endpoints, fallbackEndpoints, async (url, required, signal) => {
       const headers = { ...this.#authorization, [REQUIRE_SERVING]: required };

@@ -12,6 +12,7 @@ import type { ApiRequest, Transport } from './transport.js';
 
 export function watchStates(
   transport: Transport,
+  bucket: string,
   request: () => ApiRequest,
   options: WatchOptions,
 ): AsyncGenerator<ReadResult, void> {
@@ -29,7 +30,7 @@ export function watchStates(
       try {
         state = isFirst
           ? readResult(await transport.send(get, { ...options, signal: stop.signal }))
-          : await nextState(transport, get, context, stop.signal);
+          : await nextState(transport, bucket, get, context, stop.signal);
       } catch (error) {
         if (error === returned) return;
         throw error;
@@ -53,6 +54,7 @@ export function watchStates(
 
 async function nextState(
   transport: Transport,
+  bucket: string,
   get: ApiRequest,
   seen: string | undefined,
   signal: AbortSignal,
@@ -72,6 +74,7 @@ async function nextState(
       failures = 0;
     } catch (error) {
       if (!(error instanceof AtollError && error.retryable)) throw error;
+      transport.warnings.report('watch', bucket, error);
       await pause(backoffMs(++failures, error.retryAfterMs), signal);
     }
   }

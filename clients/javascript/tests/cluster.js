@@ -107,6 +107,10 @@ export class Cluster {
     return this.#set(bucket, ['--reconciliation', 'lww'], /"lww"/);
   }
 
+  makeSessions(bucket) {
+    return this.#set(bucket, ['--delete-wins', '--touch-interval-s', '10m'], /"delete_wins":true/);
+  }
+
   enableFeed(bucket, seconds = 600) {
     return this.#set(bucket, ['--feed-s', String(seconds)], new RegExp(`"feed_s":${seconds}`));
   }

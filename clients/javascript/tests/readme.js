@@ -5,10 +5,17 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
 import { PATIENT_MS, run } from './cluster.js';
 
+const readme = await readFile(new URL('../README.md', import.meta.resolve('atoll-client')), 'utf8');
+
+/** Defines a function of the README, with these variables in its scope. */
+export function readmeFunction(name, variables = {}) {
+  const [source] = readme.match(new RegExp(`^async function ${name}\\(.*?^}`, 'ms'));
+  return new Function(...Object.keys(variables), `return ${source}`)(...Object.values(variables));
+}
+
 export async function runExamples(cluster, { secure }) {
-  if (!secure) await cluster.makeLww('sessions');
+  if (!secure) await cluster.makeSessions('sessions');
   if (!secure) await cluster.enableFeed('products');
-  const readme = await readFile(new URL('../README.md', import.meta.resolve('atoll-client')), 'utf8');
   const blocks = [...readme.matchAll(/^```js\n(.*?)^```/gms)].map((match) => match[1]);
   const program = blocks
     .filter((block) => block.includes('https://') === secure)

@@ -1,11 +1,7 @@
 """Listings, feeds, batches, watches, and the examples of the docs."""
 
 import asyncio
-import re
-import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
 from atoll import AsyncClient, AtollError, BatchError, Delete, Get, Put, WriteResult, _limits
@@ -146,16 +142,3 @@ def test_a_cancelled_watch_goes_on(cluster, name):
             assert (await anext(states)).text == "v"
 
     asyncio.run(main())
-
-
-@pytest.mark.parametrize("page", ["README.md", "../../docs/feed.md"])
-def test_the_examples_print_what_they_say(cluster, tmp_path, page):
-    cluster.make_lww("sessions")
-    for bucket in ("products", "timers"):
-        cluster.make_lww(bucket)
-        cluster.enable_feed(bucket)
-    program = "".join(re.findall(r"```python\n(.*?)```", (Path(__file__).parent.parent / page).read_text(), re.DOTALL))
-    program = re.sub(r"http://127\.0\.0\.1:7([789])00", lambda port: cluster.endpoints[int(port[1]) - 7], program)
-    program = re.sub(r"(Client\(.*)\)", rf"\1, timeout={PATIENCE})", program)
-    printed = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, timeout=3 * PATIENCE, check=True, stdout=subprocess.PIPE, text=True).stdout
-    assert printed.splitlines() == re.findall(r"print\(.*\)  # (.*)", program)

@@ -5,7 +5,7 @@ import traceback
 
 import httpx
 import pytest
-from atoll import AtollError, Change, Get, Put
+from atoll import AsyncClient, AtollError, Change, Client, Get, Put
 from cluster import PATIENCE
 from proxy import Proxy
 from scripted import Scene
@@ -75,3 +75,11 @@ def test_errors_of_connections_quote_nothing_secret(connect, step):
     with Scene() as scene, pytest.raises(AtollError) as raised:
         connect(scene.add([step]), api_key=API_KEY).bucket("b").get(KEY)
     assert SECRET not in all_texts(raised.value)
+
+
+@pytest.mark.parametrize("kind", [Client, AsyncClient])
+def test_printing_a_client_shows_no_api_key(kind, closed_port):
+    client = kind(closed_port, api_key=API_KEY)
+    bucket = client.bucket("b")
+    for printed in (client, bucket, bucket.feed(), bucket.watch("k")):
+        assert SECRET not in f"{printed} {printed!r} {vars(printed)}"

@@ -20,6 +20,7 @@ from ._errors import AtollError
 from ._probes import Pings, note_result
 from ._regions import Regions, Target
 from ._steps import Done, Lane, Plan, Send, Wait
+from ._warnings import RetryWarnings
 
 T = TypeVar("T")
 
@@ -35,6 +36,7 @@ class Caller:
         self.regions = regions
         self.headers = headers
         self.budget = RetryBudget()
+        self.warnings = RetryWarnings()
 
     def timeout_or_default(self, timeout: float | None) -> float:
         return self.timeout if timeout is None else _checked(timeout)

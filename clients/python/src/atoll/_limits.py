@@ -133,6 +133,9 @@ WATCH_KEEPALIVE = {"TCP_KEEPIDLE": 3, "TCP_KEEPINTVL": 1, "TCP_KEEPCNT": 3}
 # The pause after a poll of a feed that has caught up or failed. Each poll asks all hosts.
 FEED_PAUSE = 1.0
 
+# A stuck feed or watch repeats its warning this often, so that an outage does not flood the log.
+WARNING_INTERVAL = 30.0
+
 # Routers take no larger batch in one request.
 BATCH_LINES_MAX = 1000
 BATCH_BYTES_MAX = 16 * 1024 * 1024

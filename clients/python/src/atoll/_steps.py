@@ -11,7 +11,7 @@ import json
 import math
 import socket
 from collections.abc import Generator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
 from ._endpoints import Endpoint
@@ -56,7 +56,8 @@ class Send:
     lane: Lane
     method: str
     target: str
-    headers: Mapping[str, str]
+    # They include the API key.
+    headers: Mapping[str, str] = field(repr=False)
     body: bytes | None
     deadline: float
     # When the request got its connection slot.

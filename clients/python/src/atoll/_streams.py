@@ -86,7 +86,7 @@ def feed(
     """Yields the pages of the bucket's change feed after `cursor`, indefinitely. Without a cursor, it starts with all existing keys.
 
     Once it has caught up, there is a page a second, which may be empty. `shard="2/8"` selects the second of eight parts of the keys.
-    After the error `cursor_expired`, start again with an empty copy. Once a router has responded, transient failures are retried.
+    After the error `cursor_expired`, start again with an empty copy. Once a router has responded, transient failures are logged and retried.
     """
     return _Feed(bucket, {"cursor": cursor, "shard": shard, "limit": page_size}, timeout)
 
@@ -94,7 +94,7 @@ def feed(
 def watch(bucket: BaseBucket, key: Key, *, context: str | None = None, r: Quorum | None = None) -> Stream[GetResult]:
     """Yields the current state of a key, then each update, indefinitely. With `context`, it starts at the first state not covered by it.
 
-    Updates may be coalesced, but the last state is never missed. After the first state, transient failures are retried.
+    Updates may be coalesced, but the last state is never missed. After the first state, transient failures are logged and retried.
     """
     return _Watch(bucket, key, context, r)
 
@@ -135,6 +135,7 @@ class _Listing(Generic[T]):
 class _Feed:
     def __init__(self, bucket: BaseBucket, query: dict[str, object], timeout: float | None) -> None:
         self._caller = bucket._caller
+        self._bucket_name = bucket.name
         self._path = f"/v1/feeds/{encode_key(bucket.name)}"
         self._query = query
         self._timeout = timeout
@@ -152,6 +153,7 @@ class _Feed:
                 self._has_reached_router |= error.request_id is not None
                 if not (error.retryable and self._has_reached_router):
                     raise
+                self._caller.warnings.report("feed", self._bucket_name, error)
                 continue
             self._query["cursor"], self._has_reached_router = page.cursor, True
             self._due = time.monotonic() + (0 if page.more else limits.FEED_PAUSE)
@@ -182,6 +184,7 @@ class _Watch:
             except AtollError as error:
                 if not error.retryable:
                     raise
+                self._bucket._caller.warnings.report("watch", self._bucket.name, error)
                 yield sleep(min(backoff(next(failures), error.retry_after), limits.TIMEOUT_MAX))
                 continue
             if changed:
