@@ -4,8 +4,8 @@
 #   docker build -f docker/Dockerfile -t atoll:0.7.0 \
 #     --target prebuilt --build-arg BIN_DIR=dist .                     packs static binaries from ./dist
 #
-# Both come out the same: static binaries on nothing, for a user that is not root. Both need what
-# docker/supply_chain.py writes: the bill of materials, and the licences of others.
+# Both contain static binaries on an empty base, for a user that is not root, with the licences and the
+# bill of materials. The first needs only Docker. Before the second, run docker/supply_chain.py.
 ARG RUST_IMAGE=rust:1.95-bookworm
 
 # What both have besides binaries.
@@ -22,11 +22,7 @@ LABEL org.opencontainers.image.title="Atoll" \
 COPY docker/rootfs/etc/ /etc/
 # A new volume takes over owner and mode of what it is mounted on.
 COPY --chown=65532:65532 docker/rootfs/var/lib/atoll/ /var/lib/atoll/
-# Not there? Run docker/supply_chain.py first: no image without the licences of what is in it.
-COPY LICENSE \
-     docker/rootfs/usr/share/doc/atoll/THIRD-PARTY.txt \
-     docker/rootfs/usr/share/doc/atoll/atoll.cdx.json \
-     /usr/share/doc/atoll/
+COPY LICENSE /usr/share/doc/atoll/
 ENV PATH=/usr/local/bin
 WORKDIR /var/lib/atoll
 USER 65532:65532
@@ -39,19 +35,28 @@ CMD ["/usr/local/bin/atoll", "--help"]
 
 FROM base AS prebuilt
 ARG BIN_DIR=dist
+# If these are missing, run docker/supply_chain.py.
+COPY docker/rootfs/usr/share/doc/atoll/THIRD-PARTY.txt \
+     docker/rootfs/usr/share/doc/atoll/atoll.cdx.json \
+     /usr/share/doc/atoll/
 COPY ${BIN_DIR}/atoll ${BIN_DIR}/membership-svc ${BIN_DIR}/storage-node ${BIN_DIR}/request-router ${BIN_DIR}/anti-entropy-worker /usr/local/bin/
 
 # The downloaded crates and what has been compiled stay in cache mounts: a change of one file
 # compiles what depends on it, with no layer per dependency to keep in step with the manifests.
 FROM ${RUST_IMAGE} AS builder
+# The Cargo profile. `dist` adds link-time optimization, and uses docker/atoll.profdata if that exists.
+ARG BUILD_PROFILE=release
+ARG TARGETARCH
 WORKDIR /src
 COPY . .
-RUN --mount=type=cache,target=/usr/local/cargo/registry \
-    --mount=type=cache,target=/src/target \
-    RUSTFLAGS="-C target-feature=+crt-static" \
+RUN --mount=type=cache,target=/usr/local/cargo/registry,id=atoll-registry-${TARGETARCH} \
+    --mount=type=cache,target=/src/target,id=atoll-target-${TARGETARCH} \
+    docker/supply_chain.py /out/doc \
+    && RUSTFLAGS="-C target-feature=+crt-static" \
        docker/compile atoll membership-svc storage-node request-router anti-entropy-worker >/tmp/binaries \
-    && xargs install -D -s -t /out </tmp/binaries \
-    && /out/atoll version
+    && xargs install -D -s -t /out/bin </tmp/binaries \
+    && /out/bin/atoll version
 
 FROM base AS runtime
-COPY --from=builder /out/ /usr/local/bin/
+COPY --from=builder /out/doc/ /usr/share/doc/atoll/
+COPY --from=builder /out/bin/ /usr/local/bin/

@@ -60,7 +60,7 @@ READ = {
 }
 # Blocks that a test runs in its own words, with the sum of the text that it had in mind.
 TOLD = {
-    ("docker/README.md", "docker/supply_chain.py"): ("dockerfile", "9712f2b2"),
+    ("docker/README.md", "docker build"): ("dockerfile", "7977de09"),
     ("docker/README.md", "sudo docker/make-secrets"): ("compose", "4205c630"),
     ("docker/README.md", "docker compose"): ("compose", "395ecd2e"),
     ("docker/README.md", "docker run"): ("compose", "a4e58fea"),

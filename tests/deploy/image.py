@@ -96,10 +96,10 @@ def contents(engine: Engine, image: str, allocator: bytes) -> str:
         assert not special, f"others than root may change them, or they have its rights: {special}"
         data = tar.getmember("var/lib/atoll")
         assert (data.uid, data.gid) == (USER, USER), f"the data directory is {data.uid}:{data.gid}'s"
-        packed = engine.folder / "context/docker/rootfs/usr/share/doc/atoll"
-        for name in ("THIRD-PARTY.txt", "atoll.cdx.json"):
-            text = tar.extractfile(f"usr/share/doc/atoll/{name}").read()
-            assert text and text == (packed / name).read_bytes(), name
+        licences = tar.extractfile("usr/share/doc/atoll/THIRD-PARTY.txt").read().decode()
+        components = json.load(tar.extractfile("usr/share/doc/atoll/atoll.cdx.json"))["components"]
+        third_party = [f"\n{crate['name']} {crate['version']} " for crate in components if "hashes" in crate]
+        assert third_party and all(crate in licences for crate in third_party), "the licences do not cover the bill of materials"
         for name in BINARIES:
             assert allocator in tar.extractfile(f"usr/local/bin/{name}").read(), f"{name} has the allocator of the system"
         size = sum(m.size for m in members.values())

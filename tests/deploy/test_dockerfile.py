@@ -5,7 +5,6 @@ import pathlib
 import re
 import shutil
 import subprocess
-import sys
 import time
 
 import pytest
@@ -25,7 +24,7 @@ SETTINGS = {"PATH": "/usr/local/bin:/usr/bin:/bin", "CARGO_HOME": "/usr/local/ca
 
 def builder(root: pathlib.Path, folder: pathlib.Path) -> None:
     """What the published image has that the Dockerfile uses, and the crates, as there is no network in the build."""
-    run("mmdebstrap", "--quiet", "--variant=minbase", "--include=gcc,libc6-dev,make,ca-certificates,libjemalloc-dev", SUITE, folder, MIRROR)
+    run("mmdebstrap", "--quiet", "--variant=minbase", "--include=gcc,libc6-dev,make,python3,ca-certificates,libjemalloc-dev", SUITE, folder, MIRROR)
     allocator(next(folder.glob("usr/lib/*/libjemalloc.a")), folder / ALLOCATOR)
     toolchain = pathlib.Path(run("rustc", "--print", "sysroot", cwd=root).strip())
     for part in ("bin", "lib"):
@@ -34,7 +33,7 @@ def builder(root: pathlib.Path, folder: pathlib.Path) -> None:
     cargo.mkdir()
     source = run("cargo", "vendor", "--locked", folder / "vendor", cwd=root)
     assert "vendored-sources" in source, source
-    (cargo / "config.toml").write_text("\n".join([*image.QUICK, source.replace(str(folder), "")]))
+    (cargo / "config.toml").write_text("\n".join(["profile.release.opt-level = 0", source.replace(str(folder), "")]))
 
 
 def allocator(debian: pathlib.Path, ours: pathlib.Path) -> None:
@@ -46,11 +45,10 @@ def allocator(debian: pathlib.Path, ours: pathlib.Path) -> None:
 
 
 def sources(root: pathlib.Path, context: pathlib.Path) -> None:
-    """What a clean checkout has, and what a release adds to it."""
+    """What a clean checkout has."""
     for name in run("git", "ls-files", "-z", cwd=root).split("\0")[:-1]:
         (context / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(root / name, context / name, follow_symlinks=False)
-    run(sys.executable, root / "docker/supply_chain.py", context / "docker/rootfs/usr/share/doc/atoll")
 
 
 @pytest.fixture

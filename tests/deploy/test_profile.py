@@ -1,6 +1,7 @@
 """Profile-guided optimization: the training workload, and the release scripts on a miniature workspace with the same crate names."""
 
 import os
+import re
 import shutil
 import subprocess
 
@@ -53,9 +54,54 @@ def test_a_release_needs_a_profile_that_applies(tmp_path):
     write(tmp_path / "Cargo.toml", WORKSPACE % "1.0.0")
     run(".ci/release packages", "there is no profile")
     run(".ci/release image registry.example", "there is no profile")
-    run("cargo generate-lockfile --offline && .ci/release profile && docker/compile atoll")
+    run("cargo generate-lockfile --offline && docker/make-profile --any-compiler && docker/compile atoll")
     run(f"RUSTFLAGS='-C target-feature=+crt-static' docker/compile atoll {' '.join(SERVICES)}")
     # Rust's default linker on Arm.
     run("RUSTFLAGS='-C link-arg=-fuse-ld=bfd' docker/compile atoll")
     write(tmp_path / "Cargo.toml", WORKSPACE % "1.1.0")
     run("cargo generate-lockfile --offline && .ci/release packages", "the profile does not apply")
+
+
+LINUX = "x86_64-unknown-linux-gnu"
+IMAGE_RUST = re.search(r"RUST_IMAGE=rust:(\d+\.\d+)", (ROOT / "docker/Dockerfile").read_text())[1] + ".0"
+RUSTC = """case "$*" in
+--version) echo "rustc $VERSION" ;;
+*host-tuple) echo "$HOST" ;;
+*target-libdir) echo "$PWD/bin" ;;
+esac"""
+CARGO = """echo "cargo $* ${RUSTFLAGS:-without flags}" >>builds
+folder="${CARGO_TARGET_DIR:-target}/$HOST/$3"
+mkdir -p "$folder" && touch "$folder/atoll"
+"""
+
+
+@pytest.mark.ci
+def test_another_compiler_is_refused_before_any_build(tmp_path):
+    """The tools are stubs, so that several compilers can be tried."""
+
+    def run(command, version=IMAGE_RUST, host=LINUX, error=None):
+        write(tmp_path / "builds", "")
+        env = {"PATH": f"{tmp_path}/bin:{os.environ['PATH']}", "VERSION": version, "HOST": host}
+        done = subprocess.run(command, shell=True, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
+        builds = (tmp_path / "builds").read_text()
+        assert (done.returncode and error in done.stderr and not builds) if error else not done.returncode, f"{command}: {done.stderr}"
+        return builds
+
+    shutil.copytree(ROOT / "docker", tmp_path / "docker", ignore=shutil.ignore_patterns("secrets", "*.profdata*"))
+    symbols = " ".join(LIBRARIES).replace("-", "_")
+    stubs = {"rustc": RUSTC, "cargo": CARGO, "python3": "", "objdump": f"echo {symbols}", "llvm-profdata": '[ "$1" != merge ] || touch "$3"'}
+    for name, script in stubs.items():
+        write(tmp_path / "bin" / name, f"#!/bin/sh\n{script}\n")
+        (tmp_path / "bin" / name).chmod(0o755)
+
+    run("docker/make-profile", version="1.999.0", error="set RUSTUP_TOOLCHAIN")
+    run("docker/make-profile", host="aarch64-apple-darwin", error="from Linux")
+    run("docker/make-profile")
+    assert re.search("--profile dist .*profile-use", run("docker/compile atoll"))
+    run("docker/compile atoll", host="aarch64-unknown-linux-gnu", error=f"for {LINUX}, but")
+    run("docker/make-profile --any-compiler", version="1.999.0")
+    run("docker/compile atoll", error="is from rustc 1.999.0")
+    run("rm docker/atoll.profdata.compiler && docker/compile atoll", error="an unknown compiler")
+    run("BUILD_PROFILE=dev docker/compile atoll", error="dist or release")
+    default = re.search(r"^ARG (BUILD_PROFILE=.*)", (ROOT / "docker/Dockerfile").read_text(), re.MULTILINE)[1]
+    assert re.search("--profile release .*without flags", run(f"{default} docker/compile atoll"))
