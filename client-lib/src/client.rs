@@ -15,6 +15,7 @@ use crate::kv::get::GetResult;
 use crate::kv::operation::{GetOperation, PutOperation};
 use crate::kv::put::PutResult;
 use crate::kv::routed;
+use crate::kv::warnings::RetryWarnings;
 use crate::limits::{ENDPOINTS_MAX, TIMEOUT_DEFAULT, TIMEOUT_MAX};
 use crate::regions::{Regions, Target};
 use crate::transport::call::{Caller, Route};
@@ -181,7 +182,14 @@ impl ClientBuilder {
         tasks.push(runtime.spawn(Arc::clone(&regions).keep_returning()).abort_handle());
         let pings = Arc::clone(&regions).keep_pinging(direct.is_some());
         tasks.push(runtime.spawn(pings).abort_handle());
-        Ok(Client(Arc::new(ClientState { regions, direct, timeout, _tasks: Tasks(tasks) })))
+        let warnings = RetryWarnings::default();
+        Ok(Client(Arc::new(ClientState {
+            regions,
+            direct,
+            timeout,
+            warnings,
+            _tasks: Tasks(tasks),
+        })))
     }
 }
 
@@ -195,6 +203,7 @@ struct ClientState {
     regions: Arc<Regions>,
     direct: Option<Direct>,
     timeout: Duration,
+    warnings: RetryWarnings,
     _tasks: Tasks,
 }
 
@@ -256,6 +265,10 @@ impl Client {
     /// ```
     pub fn batch(&self) -> Batch {
         Batch::new(self.clone())
+    }
+
+    pub(crate) fn warnings(&self) -> &RetryWarnings {
+        &self.0.warnings
     }
 
     /// The cluster: its members, ring, plans and health.

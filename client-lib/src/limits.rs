@@ -186,3 +186,6 @@ pub(crate) const REGION_SYNC_TIMEOUT: Duration = Duration::from_secs(20);
 /// Pause between two polls of a feed that has caught up, or has failed. More frequent polls would more
 /// often fall between the replicas of a write, and deliver it twice.
 pub const FEED_PAUSE: Duration = Duration::from_secs(1);
+
+/// A stuck feed or watch repeats its warning this often, so that an outage does not flood the log.
+pub const WARNING_INTERVAL: Duration = Duration::from_secs(30);

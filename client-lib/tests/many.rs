@@ -2,7 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on shall end")]
 
+mod readme;
 mod server;
+mod warnings;
 
 use std::time::Duration;
 

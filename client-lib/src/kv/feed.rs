@@ -87,12 +87,12 @@ impl Feed {
     ///
     /// # Errors
     /// After `cursor_expired`, start again with an empty copy. Once a router has responded, transient
-    /// failures are retried indefinitely.
+    /// failures are retried indefinitely, and logged as `tracing` warnings.
     pub async fn next(&mut self) -> Result<FeedPage, Error> {
         loop {
             match self.try_next().await {
                 Err(error) if error.retryable() && self.has_reached_router => {
-                    tracing::debug!(%error, "cannot poll a feed; retrying");
+                    self.client.warnings().report("feed", self.bucket()?, &error);
                 }
                 result => return result,
             }
@@ -117,12 +117,16 @@ impl Feed {
         result
     }
 
+    fn bucket(&self) -> Result<&BucketName, NameError> {
+        self.bucket.as_ref().map_err(|error| *error)
+    }
+
     fn request(&self) -> Result<Request, Error> {
         let mut query = Query::default();
         query.add("cursor", Some(Escaped(self.cursor.as_bytes())));
         query.add("shard", self.shard.as_ref().map(|shard| Escaped(shard.as_bytes())));
         query.add("limit", self.page_size);
-        let bucket = self.bucket.as_ref().map_err(|error| *error)?;
+        let bucket = self.bucket()?;
         let request =
             Request::new(Method::GET, query.behind(format!("/v1/feeds/{bucket}")), Kind::Read);
         Ok(Request { deadline: DeadlineHeader::Client, pace: Pace::Batch, ..request })

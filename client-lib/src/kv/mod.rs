@@ -9,6 +9,7 @@
 //! | [`batch`] | many calls in one request |
 //! | [`keys`], [`watch`] | the keys of a bucket, and the states of an object, one after the other |
 //! | [`feed`], [`entry`] | the changes of a bucket; a key with its state |
+//! | [`warnings`] | the log of a feed or watch that is retrying |
 //! | [`operation`] | the calls as plain values, once built |
 //! | [`routed`], [`query`] | their form on the router's HTTP API |
 
@@ -26,4 +27,5 @@ pub(crate) mod query;
 pub(crate) mod routed;
 pub(crate) mod update;
 pub(crate) mod version;
+pub(crate) mod warnings;
 pub(crate) mod watch;

@@ -27,7 +27,8 @@ use crate::transport::exchange::{DeadlineHeader, Kind, Pace, Request};
 /// [`Watch::next`], or use it as a [`Stream`].
 ///
 /// An expiry counts as a change, as does an older value after a restore. The watch retries through
-/// host failures, lost connections and temporary unavailability.
+/// host failures, lost connections and temporary unavailability, and logs them as `tracing`
+/// warnings.
 #[must_use = "a watch does nothing until it is polled"]
 pub struct Watch {
     client: Client,
@@ -83,7 +84,10 @@ impl Watch {
             let request = request(&self.object, self.r, &self.known);
             let client = self.client.clone();
             match self.known {
-                Known::State(_) => Box::pin(async move { change(&client, request?).await }),
+                Known::State(_) => {
+                    let object = self.object.clone();
+                    Box::pin(async move { change(&client, &object?, request?).await })
+                }
                 _ => Box::pin(async move { present(&client, &request?).await }),
             }
         });
@@ -123,7 +127,11 @@ async fn present(client: &Client, request: &Request) -> Result<GetResult, Error>
 
 /// Polls until the state has changed. A poll that fails is repeated at another host, after a pause
 /// that grows with the number of failures.
-async fn change(client: &Client, mut request: Request) -> Result<GetResult, Error> {
+async fn change(
+    client: &Client,
+    object: &ObjectKey,
+    mut request: Request,
+) -> Result<GetResult, Error> {
     let mut failures = 0;
     loop {
         // Otherwise watches that have moved to a router together would stay in step.
@@ -141,7 +149,7 @@ async fn change(client: &Client, mut request: Request) -> Result<GetResult, Erro
         };
         match polled {
             Err(error) if error.retryable() => {
-                tracing::debug!(failures, %error, "a watch is interrupted; polling again");
+                client.warnings().report("watch", object.bucket(), &error);
                 tokio::time::sleep(error.retry_after()).await;
                 client.pause(failures).await;
                 failures += 1;

@@ -1,0 +1,65 @@
+//! A feed or watch that keeps retrying says why.
+
+use std::fmt::Debug;
+use std::sync::mpsc::{Sender, channel};
+
+use atoll_client::Context;
+use tracing::field::Field;
+use tracing::{Event, Level, Metadata, Subscriber, span};
+
+use crate::server::{Reaction, Server, client};
+
+const PAGE: Reaction = Reaction::Answer(
+    200,
+    &[("x-atoll-context", "C1")],
+    r#"{"changes":[],"cursor":"c","more":true,"lag_s":0}"#,
+);
+const FAILING: Reaction = Reaction::Answer(
+    503,
+    &[],
+    r#"{"status":503,"code":"not_ready","outcome":"not_applied","retryable":true}"#,
+);
+
+struct Warnings(Sender<String>);
+
+impl Subscriber for Warnings {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        *metadata.level() == Level::WARN
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        let mut fields = Vec::new();
+        event.record(&mut |name: &Field, value: &dyn Debug| {
+            fields.push(format!("{name}={value:?}"))
+        });
+        self.0.send(fields.join(" ")).ok();
+    }
+
+    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
+        span::Id::from_u64(1)
+    }
+
+    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
+    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
+    fn enter(&self, _: &span::Id) {}
+    fn exit(&self, _: &span::Id) {}
+}
+
+#[tokio::test]
+async fn a_stuck_feed_or_watch_says_why_once() {
+    let (sender, log) = channel();
+    // The subscriber is global, because `tracing` caches for all threads whether an event is wanted.
+    tracing::subscriber::set_global_default(Warnings(sender)).unwrap();
+    let two_failed_polls = || std::iter::repeat_n(FAILING, 6).chain([PAGE]);
+    let server = Server::start(two_failed_polls()).await;
+    let bucket = client(&[server.url()]).bucket("stuck");
+    bucket.feed().timeout(atoll_client::limits::TIMEOUT_MAX).next().await.unwrap();
+    server.play(two_failed_polls());
+    bucket.watch("secret").after(Context::from_token("C0")).next().await.unwrap();
+
+    let lines: Vec<_> = log.try_iter().filter(|line| line.contains("bucket=stuck")).collect();
+    let expected = ["feed", "watch"].map(|operation| {
+        format!("message=an Atoll {operation} is retrying bucket=stuck error=not_ready (503)")
+    });
+    assert_eq!(lines, expected);
+}
