@@ -6,6 +6,11 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.net.Socket;
+import java.net.URI;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
@@ -15,6 +20,8 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AutoClose;
@@ -54,6 +61,41 @@ class ClusterTest {
       checkFails("unreachable", () -> untrusting.bucket("b").get("k"));
       checkFails("unauthorized", () -> anonymous.bucket("b").get("k"));
     }
+  }
+
+  @Test
+  void refusesCertificateOfAnotherHost() throws IOException {
+    URI router = URI.create(System.getenv("ATOLL_ENDPOINTS").split(",")[0]);
+    try (var scene = new Scene();
+        var relay = new ServerSocket(0, 8, InetAddress.getByName("127.0.0.99"));
+        AtollClient misled =
+            trusting().endpoints("https://127.0.0.99:" + relay.getLocalPort()).build()) {
+      scene.threads.submit(
+          () -> {
+            while (true) {
+              Socket near = relay.accept();
+              var far = new Socket(router.getHost(), router.getPort());
+              scene.threads.submit(() -> copy(near, far));
+              scene.threads.submit(() -> copy(far, near));
+            }
+          });
+      AtollException error = assertThrows(AtollException.class, () -> misled.bucket("b").get("k"));
+      assertTrue(error.detail().contains("subject alternative names"), error.detail());
+    }
+  }
+
+  private static long copy(Socket from, Socket to) throws IOException {
+    try (to) {
+      return from.getInputStream().transferTo(to.getOutputStream());
+    }
+  }
+
+  @Test
+  void closingEndsWatch() {
+    Iterator<KeyState> states = bucket.watch("k").iterator();
+    states.next();
+    CompletableFuture.delayedExecutor(1, TimeUnit.SECONDS).execute(client::close);
+    checkFails("closed", () -> states.forEachRemaining(state -> {}));
   }
 
   @Test
@@ -103,11 +145,12 @@ class ClusterTest {
       assertEquals("application/json", version.contentType());
       assertEquals(Map.of("shop", "eu"), version.metadata());
       assertEquals(Optional.of(expiry), version.expiresAt());
-      assertEquals(written.etag(), version.etag());
+      assertFalse(version.etag().isEmpty());
       assertTrue(version.lastModified().isPresent());
     }
     checkFails("precondition_failed", () -> bucket.put("k", "v", PutOptions::ifAbsent));
-    bucket.delete("k", o -> o.ifMatch(read.etag()));
+    // If two hosts have taken the put, a read can show another ETag, but this one still matches.
+    bucket.delete("k", o -> o.ifMatch(written.etag()));
     assertTrue(bucket.get("k").deleted());
   }
 
