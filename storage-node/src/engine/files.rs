@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use dynamo_core::cluster_version::ClusterVersion;
 use prometheus::Gauge;
 use redb::{DatabaseError, StorageError};
 use rustix::fs::statvfs;
@@ -13,12 +14,11 @@ use service_kit::disk::synced_file::Unsynced;
 use super::aside::sync_dir;
 use super::disk_file::DiskFile;
 use super::error::EngineError;
-use super::logged::{LoggedEngine, OpenSegment, SEGMENTS};
+use super::logged::{Budget, LoggedEngine, OpenSegment, SEGMENTS};
 use super::memory::MemoryEngine;
 use super::redb_engine::RedbEngine;
 use super::space::{DirVolume, ReservedFile};
-use crate::engine::{Commit, Engine};
-use crate::limits::{LOG_BYTES_MAX, LOG_BYTES_MIN, LOG_PART_OF_CACHE, LOG_PART_OF_DISK};
+use crate::engine::Engine;
 
 /// The tables of the main file. redb finds them by name. The commit log has only their places in
 /// this list, so a new one comes last: an earlier build then skips its changes in the log.
@@ -75,16 +75,16 @@ pub fn open_records(
     kind: EngineKind,
     data_dir: &Path,
     cache_bytes: usize,
+    version: ClusterVersion,
     checked: Option<&Gauge>,
 ) -> Result<Arc<dyn Engine>, EngineError> {
     let path = data_dir.join(RECORDS_FILE);
-    let logged = || open_logged(path.clone(), data_dir, cache_bytes, checked);
+    let logged = || open_logged(path.clone(), data_dir, cache_bytes, version, checked);
     match kind {
         EngineKind::Logged => return Ok(Arc::new(logged()?)),
-        // Some changes of an earlier run may be only in the log. Opening the engine with its log
-        // brings them into the file.
-        EngineKind::Redb if log_path(data_dir, 0).exists() => {
-            logged()?.transact(Commit::Durable, &mut |_| Ok(()))?;
+        // Some changes of an earlier run may be only in the log.
+        EngineKind::Redb if (0..SEGMENTS).any(|segment| log_path(data_dir, segment).exists()) => {
+            logged()?.close_by(None)?
         }
         EngineKind::Redb => {}
         EngineKind::Memory => return open_engine(kind, path, cache_bytes, TABLES),
@@ -97,6 +97,7 @@ fn open_logged(
     path: PathBuf,
     data_dir: &Path,
     cache_bytes: usize,
+    version: ClusterVersion,
     checked: Option<&Gauge>,
 ) -> Result<LoggedEngine, EngineError> {
     let base = open_redb(DiskFile::paced(path), cache_bytes, LOGGED_TABLES, checked)?;
@@ -112,9 +113,7 @@ fn open_logged(
         Ok(Box::new(ReservedFile { file, volume: DirVolume::of_file(&path) }))
     });
     let disk = statvfs(data_dir).map_or(u64::MAX, |disk| disk.f_blocks * disk.f_frsize);
-    let bytes = (cache_bytes as u64 / LOG_PART_OF_CACHE).min(disk / LOG_PART_OF_DISK);
-    let bytes = bytes.clamp(LOG_BYTES_MIN, LOG_BYTES_MAX);
-    LoggedEngine::open(base, TABLES.len(), open, bytes)
+    LoggedEngine::open(base, TABLES.len(), open, Budget::new(cache_bytes as u64, disk), version)
 }
 
 fn io_error(error: DatabaseError) -> io::Error {

@@ -48,6 +48,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynamo_core::cluster_version::ClusterVersion;
 
 use self::error::EngineError;
 use self::redb_engine::RedbEngine;
@@ -213,6 +214,13 @@ pub trait Engine: Debug + Send + Sync {
         0
     }
 
+    /// Notes the cluster's version, on which the length of the log depends. It does not block.
+    fn raise_version(&self, _version: ClusterVersion) {}
+
+    /// Notes the bytes that the disk can spare. If they are few, the log returns most of its space,
+    /// at this call or at the first one after its next checkpoint.
+    fn fit_log(&self, _spare_bytes: u64) {}
+
     /// Time for which the last commit waited for a checkpoint; `None` if none was behind.
     fn checkpoint_wait(&self) -> Option<Duration> {
         None
@@ -242,6 +250,7 @@ pub trait Engine: Debug + Send + Sync {
     }
 
     /// Writes the changes that only the commit log has into the file, so that they free its pages.
+    /// It returns early if the process stops.
     ///
     /// Returns [`EngineError`], if the engine accepts no writes.
     fn flush(&self) -> Result<(), EngineError> {

@@ -15,10 +15,12 @@ pub const STORE_QUEUE_BYTES_MAX: usize = 128 * 1024 * 1024;
 pub const COMMIT_JOBS_MAX: usize = 1024;
 
 /// Bytes of records in one commit. This limits the time of one commit, too. It is at most half of
-/// the default log: a commit that doubles the log waits for a whole checkpoint.
+/// the default short log: a commit that doubles the log waits for a whole checkpoint.
 pub const COMMIT_BYTES_MAX: usize = 4 * 1024 * 1024;
-const _: () =
-    assert!(2 * COMMIT_BYTES_MAX as u64 <= STORE_CACHE_BYTES_DEFAULT as u64 / LOG_PART_OF_CACHE);
+const _: () = assert!(
+    2 * COMMIT_BYTES_MAX as u64
+        <= STORE_CACHE_BYTES_DEFAULT as u64 / MEMTABLE_PART_OF_CACHE / SHORT_LOG_PART_OF_MEMTABLE
+);
 
 /// Longest time for which the writer lets a batch grow before it syncs, while several jobs arrive
 /// at a time. It is a fraction of the time of a sync under load. It saves CPU time. Under load it
@@ -32,28 +34,46 @@ pub const BUFFER_AGE_MAX: Duration = Duration::from_millis(50);
 /// be enough.
 pub const BUFFER_JOBS_MAX: usize = 1_000;
 
-/// Size of the commit log at which a checkpoint begins, as a part of the page cache. The checkpoint
-/// writes the changes of the log into the main file. Larger checkpoints cost less per change. But
-/// until then the changes are in memory, up to four times this size, and a start after a crash
-/// reads them.
-pub const LOG_PART_OF_CACHE: u64 = 8;
+/// Size of the memtable at which a checkpoint begins, as a part of the page cache. Larger checkpoints
+/// cost less per change. But while they are behind, the changes take up to four times this size.
+pub const MEMTABLE_PART_OF_CACHE: u64 = 4;
 
-/// Bytes of commit log at which a checkpoint begins in any case. A start after a crash then takes
-/// seconds.
-pub const LOG_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// That size is at most this part of the disk, which reserves space for the pages of the changes.
+pub const MEMTABLE_PART_OF_DISK: u64 = 64;
 
-/// Largest part of the disk that the commit log may have at that point.
-pub const LOG_PART_OF_DISK: u64 = 64;
+/// Bounds of that size.
+pub const MEMTABLE_BYTES: RangeInclusive<u64> = 256 * 1024..=128 * 1024 * 1024;
 
-/// Bytes of commit log on the smallest disks.
-pub const LOG_BYTES_MIN: u64 = 256 * 1024;
+/// Memory of a row in the memtable beyond its key and value: its entry in a partly filled node of the
+/// map, and the rounding of two allocations.
+pub const MEMTABLE_ROW_BYTES: u64 = 160;
+
+/// Size of the commit log at which a checkpoint begins, as a multiple of the memtable. So many writes
+/// of a row can share one write of its page.
+pub const LOG_TIMES_MEMTABLE: u64 = 8;
+
+/// Largest part of the disk that a file of the log has at that point.
+pub const LOG_PART_OF_DISK: u64 = 16;
+
+/// Bytes of commit log at which a checkpoint begins in any case. A start reads both files, which
+/// takes four to six seconds at the 125 MB/s of a cloud volume.
+pub const LOG_BYTES_MAX: u64 = 256 * 1024 * 1024;
+
+/// Size of a short log, as a part of the memtable. It is the size that 0.6.0 uses.
+pub const SHORT_LOG_PART_OF_MEMTABLE: u64 = 2;
+
+/// Bytes of one read of a replay, unless a frame is larger.
+pub const LOG_READ_BYTES: usize = 4 * 1024 * 1024;
+
+/// Time after which a stop abandons its checkpoint. The next start then replays the log.
+pub const CHECKPOINT_STOP_TIME: Duration = Duration::from_secs(3);
 
 /// A file of the log grows to this part of the main file, over several checkpoints, before the main
 /// file must have its changes durably. That saves the allocator's state, which writes up to a 3,000th
 /// of the file. It matters from 64 GiB on. A start after a crash replays this much.
 pub const LOG_PART_OF_FILE: u64 = 8 * 1024;
 
-/// Largest size that a file of the log gets for that reason, as a start reads both into memory. So
+/// Largest size that a file of the log gets for that reason, as a start keeps its rows in memory. So
 /// writes cost more again beyond 1 TiB.
 pub const LOG_FILE_BYTES_MAX: u64 = 128 * 1024 * 1024;
 
@@ -95,16 +115,20 @@ pub const CHECKPOINT_ROOM_BYTES: u64 =
 /// long.
 pub const CHECKPOINT_CALM_BYTES: u64 = 256 * 1024;
 
-/// See [`CHECKPOINT_CALM_BYTES`]. With the default cache it means up to 400 commits a second.
-pub const CHECKPOINT_CALM_TIME: Duration = Duration::from_millis(2_500);
+/// See [`CHECKPOINT_CALM_BYTES`]. With the default cache it means up to 500 changed rows of 1 KiB a
+/// second.
+pub const CHECKPOINT_CALM_TIME: Duration = Duration::from_secs(12);
 
-/// Part of the time in which the log filled up that a checkpoint may take. So it ends well before
-/// the log is full again. If writes come faster, the checkpoint runs without pauses.
+/// Time by which such a checkpoint may be late before it hurries. The disk is then the limit.
+pub const CHECKPOINT_LAG: Duration = Duration::from_secs(1);
+
+/// Part of the time in which the memtable or the log filled up that a checkpoint may take. So it ends
+/// well before the next one is due. If writes come faster, the checkpoint runs without pauses.
 pub const CHECKPOINT_PART_OF_TIME: u32 = 2;
 
 /// Longest time that a checkpoint takes if nothing waits for it. Until it ends, its changes are in
 /// memory, and a start after a crash reads them.
-pub const CHECKPOINT_TIME_MAX: Duration = Duration::from_secs(5);
+pub const CHECKPOINT_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// Bounds of a checkpoint's estimated remaining time, as multiples of its elapsed time. Its progress
 /// is zero at the start, and too high before a large durable commit.

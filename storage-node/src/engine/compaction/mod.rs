@@ -147,7 +147,7 @@ impl Compactor {
             .engines
             .iter()
             .filter_map(|engine| engine.file())
-            .for_each(RedbEngine::end_checks);
+            .for_each(RedbEngine::begin_stop);
         self.upkeep.changed.notify_all();
         if let Some(Err(_)) = self.thread.lock().take().map(JoinHandle::join) {
             tracing::error!("the compactor thread panicked");

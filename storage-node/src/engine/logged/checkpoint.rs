@@ -16,7 +16,7 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::sync::{Arc, Weak, mpsc};
+use std::sync::{Arc, OnceLock, Weak, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -35,7 +35,7 @@ use super::window::window;
 use crate::engine::{Commit, Engine, TableId, Tables};
 use crate::limits::{
     CHECKPOINT_AHEAD_ROWS, CHECKPOINT_CALM_BYTES, CHECKPOINT_CALM_TIME, CHECKPOINT_HURRY_BYTES,
-    CHECKPOINT_READERS, CHECKPOINT_TIME_LEFT, SPACE_RESERVE_BYTES,
+    CHECKPOINT_LAG, CHECKPOINT_READERS, CHECKPOINT_TIME_LEFT, SPACE_RESERVE_BYTES,
 };
 
 /// The version of the form of a [`Position`].
@@ -52,7 +52,7 @@ pub(super) struct Position {
     pub(super) log: u64,
     /// The first frame that the main file does not have.
     pub(super) next: u64,
-    /// True if the engine was closed cleanly, so that the log is not needed.
+    /// True if the engine was closed with all changes in the main file, so that the log is not needed.
     pub(super) is_closed: bool,
 }
 
@@ -89,6 +89,11 @@ impl Position {
         Ok(Self { log, next, is_closed })
     }
 
+    /// Stores the position in the engine's own `table`.
+    pub(super) fn write(self, tables: &mut dyn Tables, table: TableId) -> Result<(), EngineError> {
+        tables.put(table, POSITION_KEY, &self.encode())
+    }
+
     /// The position that a main file names; `None` if it has never had a log.
     pub(super) fn read(base: &RedbEngine, table: TableId) -> Result<Option<Self>, EngineError> {
         let stored = base.get(table, POSITION_KEY)?;
@@ -99,6 +104,23 @@ impl Position {
                 EngineError::Damaged(format!("the position of the log cannot be read: {error}"))
             }
         })
+    }
+}
+
+/// How a checkpoint goes on after a commit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Next {
+    Continue,
+    /// With fewer and longer syncs.
+    Hurry,
+    /// It ends with [`EngineError::Closed`]. The log still has its changes.
+    Abandon,
+}
+
+impl Next {
+    /// For a checkpoint that must end at `deadline`. A long sync would overrun it.
+    pub(super) fn until(deadline: Instant) -> Self {
+        if Instant::now() < deadline { Self::Continue } else { Self::Abandon }
     }
 }
 
@@ -136,8 +158,8 @@ impl Checkpoint {
     }
 
     /// Writes the changes. Between two commits it calls `between` with the finished
-    /// fraction, which returns true if the checkpoint is in a hurry. After an error the main file may have some of the changes.
-    pub(super) fn run(&self, between: impl Fn(f64) -> bool) -> Result<(), EngineError> {
+    /// fraction. After an error the main file may have some of the changes.
+    pub(super) fn run(&self, between: impl Fn(f64) -> Next) -> Result<(), EngineError> {
         let total: usize = self.changes.iter().map(|rows| rows.len()).sum();
         let (mut done, mut read_to, mut is_hurried) = (0usize, 0, false);
         let mut planner = Planner::new(&self.base, &self.changes);
@@ -159,7 +181,7 @@ impl Checkpoint {
                 if !is_last {
                     return Ok(());
                 }
-                tables.put(TableId(self.changes.len()), POSITION_KEY, &self.position.encode())
+                self.position.write(tables, TableId(self.changes.len()))
             };
             left = left.map(|left| left - count as u64);
             if left == Some(0) || (is_last && (self.ends_durably || left.is_some())) {
@@ -174,7 +196,10 @@ impl Checkpoint {
             if left.is_none_or(|left| left == 0) {
                 left = window(self.regain(&mut room)?, done as u64, self.base.written() - written);
             }
-            is_hurried = between(done as f64 / total as f64);
+            is_hurried = match between(done as f64 / total as f64) {
+                Next::Abandon => return Err(EngineError::Closed),
+                next => next == Next::Hurry,
+            };
         }
     }
 }
@@ -184,6 +209,8 @@ pub(super) struct Running {
     thread: JoinHandle<Result<(), EngineError>>,
     /// Dropped to end the pauses between commits.
     rests: Option<mpsc::Sender<Infallible>>,
+    /// See [`Self::end_by`].
+    deadline: Arc<OnceLock<Instant>>,
     /// The finished fraction after each commit, and the last one that was received.
     progress: mpsc::Receiver<f64>,
     done: f64,
@@ -203,23 +230,36 @@ impl Running {
         let builder = std::thread::Builder::new().name("store-checkpoint".to_owned());
         let (life, begun) = (Arc::new(()), Instant::now());
         let alive = Arc::downgrade(&life);
+        let deadline = Arc::new(OnceLock::new());
+        let stop = Arc::clone(&deadline);
+        let lag = if time < CHECKPOINT_CALM_TIME { Duration::ZERO } else { CHECKPOINT_LAG };
         let thread = builder.spawn(move || {
             let _life = life;
             work.run(|part| {
                 // Fails if no caller waits for this checkpoint any more.
                 report.send(part).ok();
-                let early = time.mul_f64(part).saturating_sub(begun.elapsed());
-                let Err(ended) = hurry.recv_timeout(early);
-                let is_late = early.is_zero() && time < CHECKPOINT_CALM_TIME;
-                is_late || ended == mpsc::RecvTimeoutError::Disconnected
+                let due = time.mul_f64(part);
+                let is_late = begun.elapsed() >= due + lag;
+                let Err(ended) = hurry.recv_timeout(due.saturating_sub(begun.elapsed()));
+                match stop.get() {
+                    Some(deadline) => Next::until(*deadline),
+                    None if is_late || ended == mpsc::RecvTimeoutError::Disconnected => Next::Hurry,
+                    None => Next::Continue,
+                }
             })
         })?;
-        Ok(Self { thread, rests: Some(rests), progress, done: 0.0, begun, alive })
+        Ok(Self { thread, rests: Some(rests), deadline, progress, done: 0.0, begun, alive })
     }
 
     /// Makes it continue without pauses.
     pub(super) fn hurry(&mut self) {
         self.rests = None;
+    }
+
+    /// Makes it continue without pauses, and give up at `deadline`.
+    pub(super) fn end_by(&mut self, deadline: Instant) {
+        self.deadline.get_or_init(|| deadline);
+        self.hurry();
     }
 
     /// Waits until the fraction `part` is written or the checkpoint has ended, at most for `time`.
@@ -329,7 +369,7 @@ mod tests {
             let mut work =
                 Checkpoint { base: Arc::new(base), commit_bytes: 1 << 20, ..checkpoint() };
             work.changes[0] = Arc::new(rows.collect());
-            work.run(|_| true).unwrap();
+            work.run(|_| Next::Hurry).unwrap();
         };
         write(disk.open_alone(LOGGED_TABLES).unwrap());
         let cold = disk.open_alone(LOGGED_TABLES).unwrap();

@@ -139,15 +139,24 @@ fn read_change(reader: &mut Reader, table: TableId) -> Result<Change, DecodeErro
     Ok((table, key, value))
 }
 
+/// Bytes that a frame of `log` at the start of `block` takes, by its unverified header.
+pub(super) fn claimed_size(block: &[u8], log: u64) -> Option<usize> {
+    let header = header_at(block, 0, log)?;
+    let length = u32::from_be_bytes(*header[24..].first_chunk()?);
+    Some((HEADER + length as usize).next_multiple_of(BLOCK))
+}
+
+fn header_at(file: &[u8], at: usize, log: u64) -> Option<&[u8]> {
+    let header = file.get(at..at + HEADER)?;
+    (header.starts_with(MAGIC) && header[8..16] == log.to_be_bytes()).then_some(header)
+}
+
 /// The frame of `log` that begins at `at`; `None` if there is none, or if it is incomplete or
 /// damaged.
 ///
 /// Returns [`EngineError::Format`] for a frame that a newer build wrote.
 pub(super) fn read_frame(file: &Bytes, at: usize, log: u64) -> Result<Option<Frame>, EngineError> {
-    let Some(header) = file.get(at..at + HEADER) else { return Ok(None) };
-    if !header.starts_with(MAGIC) || header[8..16] != log.to_be_bytes() {
-        return Ok(None);
-    }
+    let Some(header) = header_at(file, at, log) else { return Ok(None) };
     let number = |range: Range<usize>| {
         header[range].iter().fold(0, |sum: u64, byte| sum << 8 | u64::from(*byte))
     };

@@ -7,14 +7,16 @@
 //! last one can be torn, and it was not acknowledged. Any other missing frame means damage.
 
 use std::io;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use redb::StorageBackend;
 
 use super::super::error::EngineError;
 use super::super::redb_engine::errors::{read_error, write_error};
-use super::frame::{BLOCK, Change, Frame, FrameBuffer, read_frame};
+use super::frame::{BLOCK, Frame, FrameBuffer, claimed_size, read_frame};
+use crate::limits::LOG_READ_BYTES;
 
 /// Number of files.
 pub(crate) const SEGMENTS: usize = 2;
@@ -30,6 +32,54 @@ pub(crate) type OpenSegment =
 struct Segment {
     file: Box<dyn StorageBackend>,
     length: u64,
+    /// The end of the last frame that the main file may lack. Nothing before it is overwritten or
+    /// cut off.
+    end: u64,
+}
+
+/// The consecutive frames of one file that the main file lacks.
+struct Span {
+    file: usize,
+    numbers: Range<u64>,
+    bytes: Range<u64>,
+}
+
+impl Segment {
+    /// Calls `each` with every intact frame of `log` and its offset. It reads to the end of the
+    /// file, because only a later frame tells a damaged frame from a torn one.
+    fn scan(
+        &self,
+        log: u64,
+        mut each: impl FnMut(u64, Frame) -> Result<(), EngineError>,
+    ) -> Result<(), EngineError> {
+        let mut at = 0;
+        let mut buffer = Bytes::new();
+        while at < self.length {
+            let left = usize::try_from(self.length - at).unwrap_or(usize::MAX);
+            let wanted = claimed_size(&buffer, log).unwrap_or(BLOCK).min(left);
+            if buffer.len() < wanted {
+                let mut bytes = vec![0; wanted.max(LOG_READ_BYTES).min(left)];
+                self.file.read(at, &mut bytes).map_err(read_error)?;
+                buffer = bytes.into();
+                continue;
+            }
+            let frame = read_frame(&buffer, 0, log)?;
+            let size = frame.as_ref().map_or(BLOCK, Frame::size);
+            if let Some(frame) = frame {
+                each(at, frame)?;
+            }
+            buffer.advance(size.min(left));
+            at += size as u64;
+        }
+        Ok(())
+    }
+}
+
+fn expect_frame(expected: u64, found: u64) -> Result<(), EngineError> {
+    if found == expected {
+        return Ok(());
+    }
+    Err(EngineError::Damaged(format!("commit {expected} is missing in the log")))
 }
 
 /// An open log.
@@ -40,11 +90,11 @@ pub(super) struct Log {
     pub(super) id: u64,
     /// Number of the next frame.
     pub(super) next: u64,
-    /// The file that is written, and the offset of its next frame.
+    /// The file that is written.
     current: usize,
-    end: u64,
-    /// The offset in that file at which the last checkpoint began, and the time.
+    /// The start of the current generation: its offset in that file, its first frame, and the time.
     mark: u64,
+    pub(super) marked_frame: u64,
     begun: Instant,
 }
 
@@ -54,10 +104,18 @@ impl Log {
         let segment = |number| {
             let file = open(number).map_err(read_error)?;
             let length = file.len().map_err(read_error)?;
-            Ok(Segment { file, length })
+            Ok(Segment { file, length, end: 0 })
         };
         let segments = [segment(0)?, segment(1)?];
-        Ok(Self { segments, id, next, current: 0, end: 0, mark: 0, begun: Instant::now() })
+        Ok(Self {
+            segments,
+            id,
+            next,
+            current: 0,
+            mark: 0,
+            marked_frame: next,
+            begun: Instant::now(),
+        })
     }
 
     /// True if a file of the log is empty. A file that was ever in use is not.
@@ -65,74 +123,88 @@ impl Log {
         self.segments.iter().any(|segment| segment.length == 0)
     }
 
-    /// Grows empty files, so that a later start notices if one is missing.
+    /// Grows empty files, so that a later start notices if one is missing. Syncs both, because the
+    /// last process may have ended before the sync of its last frame.
     pub(super) fn settle(&mut self) -> Result<(), EngineError> {
-        for segment in self.segments.iter_mut().filter(|segment| segment.length == 0) {
-            segment.file.set_len(GROWTH).map_err(write_error)?;
+        for segment in &mut self.segments {
+            if segment.length == 0 {
+                segment.file.set_len(GROWTH).map_err(write_error)?;
+                segment.length = GROWTH;
+            }
             segment.file.sync_data().map_err(write_error)?;
-            segment.length = GROWTH;
         }
         Ok(())
     }
 
-    /// The changes of the frames from number `next`, in order. New frames get the numbers after
-    /// them.
+    /// Calls `each` with the frames from number `next` and their file, in order within each file.
+    /// Returns the file with the last frame, after which new frames are appended.
     ///
-    /// Returns [`EngineError::Damaged`] if one is missing.
-    pub(super) fn read(&mut self) -> Result<Vec<Vec<Change>>, EngineError> {
-        let mut frames = Vec::new();
-        for segment in &self.segments {
-            let mut file = vec![0; usize::try_from(segment.length).unwrap_or(usize::MAX)];
-            segment.file.read(0, &mut file).map_err(read_error)?;
-            let file = Bytes::from(file);
-            let mut at = 0;
-            while at < file.len() {
-                let frame = read_frame(&file, at, self.id)?;
-                at += frame.as_ref().map_or(BLOCK, Frame::size);
-                frames.extend(frame.filter(|frame| frame.number >= self.next));
-            }
+    /// Returns [`EngineError::Damaged`] if a frame is missing.
+    pub(super) fn read(
+        &mut self,
+        each: &mut dyn FnMut(usize, Frame) -> Result<(), EngineError>,
+    ) -> Result<usize, EngineError> {
+        let mut spans = Vec::new();
+        for (file, segment) in self.segments.iter().enumerate() {
+            let mut span = None;
+            segment.scan(self.id, |at, frame| {
+                if frame.number < self.next {
+                    return Ok(());
+                }
+                let numbers = frame.number..frame.number;
+                let span = span.get_or_insert(Span { file, numbers, bytes: at..at });
+                expect_frame(span.numbers.end, frame.number)?;
+                span.numbers.end += 1;
+                span.bytes.end = at + frame.size() as u64;
+                each(file, frame)
+            })?;
+            spans.extend(span);
         }
-        frames.sort_by_key(|frame| frame.number);
-        for frame in &frames {
-            if frame.number != self.next {
-                let what = format!("commit {} is missing in the log", self.next);
-                return Err(EngineError::Damaged(what));
-            }
-            self.next += 1;
+        spans.sort_by_key(|span| span.numbers.start);
+        for Span { file, numbers, bytes } in spans {
+            expect_frame(self.next, numbers.start)?;
+            self.segments[file].end = bytes.end;
+            self.current = file;
+            self.mark = bytes.start;
+            self.marked_frame = numbers.start;
+            self.next = numbers.end;
         }
-        frames.into_iter().map(Frame::changes).collect()
+        Ok(self.current)
     }
 
     /// Writes and syncs a frame. After an error no further frame may be written.
     pub(super) fn append(&mut self, frame: &mut FrameBuffer) -> Result<(), EngineError> {
         let bytes = frame.seal(self.id, self.next)?;
         let segment = &mut self.segments[self.current];
-        let end = self.end + bytes.len() as u64;
+        let end = segment.end + bytes.len() as u64;
         if segment.length < end {
             let length = end.next_multiple_of(GROWTH);
             segment.file.set_len(length).map_err(write_error)?;
             segment.length = length;
         }
-        segment.file.write(self.end, bytes).map_err(write_error)?;
+        segment.file.write(segment.end, bytes).map_err(write_error)?;
         segment.file.sync_data().map_err(write_error)?;
         frame.clear();
-        (self.end, self.next) = (end, self.next + 1);
+        segment.end = end;
+        self.next += 1;
         Ok(())
     }
 
     /// Bytes written since the last switch of files.
     pub(super) fn written(&self) -> u64 {
-        self.end
+        self.segments[self.current].end
     }
 
     /// Bytes written since the last checkpoint began.
     pub(super) fn unmarked(&self) -> u64 {
-        self.end - self.mark
+        self.written() - self.mark
     }
 
     /// Notes that a checkpoint begins.
     pub(super) fn mark(&mut self) {
-        (self.mark, self.begun) = (self.end, Instant::now());
+        self.mark = self.written();
+        self.marked_frame = self.next;
+        self.begun = Instant::now();
     }
 
     /// Time since the last checkpoint began.
@@ -140,15 +212,37 @@ impl Log {
         self.begun.elapsed()
     }
 
-    /// Switches to the other file and overwrites it from its start. The main file must have all of
-    /// its changes durably. A file longer than `bytes` is shortened.
-    pub(super) fn turn(&mut self, bytes: u64) -> Result<(), EngineError> {
-        (self.current, self.end) = (1 - self.current, 0);
+    /// True until the main file durably has the changes of the file that is not written.
+    pub(super) fn needs_other_file(&self) -> bool {
+        self.segments[1 - self.current].end > 0
+    }
+
+    /// Notes that the main file durably has the changes of the file that is not written.
+    pub(super) fn release_other_file(&mut self) {
+        self.segments[1 - self.current].end = 0;
+    }
+
+    /// Notes that the main file durably has all changes.
+    pub(super) fn release_all(&mut self) {
+        self.segments.iter_mut().for_each(|segment| segment.end = 0);
         self.mark();
-        let segment = &mut self.segments[self.current];
-        if segment.length > bytes.next_multiple_of(GROWTH) {
-            segment.length = bytes.next_multiple_of(GROWTH);
-            segment.file.set_len(segment.length).map_err(write_error)?;
+    }
+
+    /// Switches to the other file, which must be released, and overwrites it from its start.
+    pub(super) fn turn(&mut self) {
+        debug_assert!(!self.needs_other_file());
+        self.current = 1 - self.current;
+        self.mark();
+    }
+
+    /// Shortens each file to `bytes`, or to the frames that are still needed.
+    pub(super) fn shorten(&mut self, bytes: u64) -> Result<(), EngineError> {
+        for segment in &mut self.segments {
+            let length = bytes.max(segment.end).next_multiple_of(GROWTH);
+            if segment.length > length {
+                segment.file.set_len(length).map_err(write_error)?;
+                segment.length = length;
+            }
         }
         Ok(())
     }

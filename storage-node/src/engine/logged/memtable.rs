@@ -20,6 +20,7 @@ use super::super::error::EngineError;
 use super::super::memory::is_empty_range;
 use super::super::space::page_bytes_of_row;
 use crate::engine::{KeyRange, Rows, Snapshot, TableId};
+use crate::limits::MEMTABLE_ROW_BYTES;
 
 /// The key of a row. Its first bytes are stored inline. Most keys differ in them, and comparing the
 /// rest costs another memory access.
@@ -46,55 +47,103 @@ impl RowKey {
 /// The changed rows of a table: the new value, or `None` if the key is removed.
 pub(super) type Changes = BTreeMap<RowKey, Option<Bytes>>;
 
+/// The changes between the beginnings of two checkpoints.
+#[derive(Debug, Clone)]
+pub(super) struct Generation {
+    pub(super) tables: Vec<Arc<Changes>>,
+    /// Estimated bytes that the changes take in memory, and as pages of the main file.
+    memory: u64,
+    page_bytes: u64,
+    /// Number of rows by table at its end. Empty if that is not known.
+    final_rows: Vec<u64>,
+}
+
+impl Generation {
+    pub(super) fn new(tables: usize) -> Self {
+        let tables = (0..tables).map(|_| Arc::default()).collect();
+        Self { tables, memory: 0, page_bytes: 0, final_rows: Vec::new() }
+    }
+
+    /// Adds a change. The log may have changes of unknown tables, which are ignored.
+    pub(super) fn set(&mut self, table: TableId, row: RowKey, to: Option<Bytes>) {
+        let Some(changes) = self.tables.get_mut(table.0) else { return };
+        let key = row.key.len();
+        let length = |to: &Option<Bytes>| key + to.as_ref().map_or(0, Bytes::len);
+        self.memory += length(&to) as u64 + MEMTABLE_ROW_BYTES;
+        self.page_bytes += page_bytes_of_row(length(&to));
+        if let Some(replaced) = Arc::make_mut(changes).insert(row, to) {
+            self.memory -= length(&replaced) as u64 + MEMTABLE_ROW_BYTES;
+            self.page_bytes -= page_bytes_of_row(length(&replaced));
+        }
+    }
+}
+
 /// The memtable. A copy is cheap, but the next change must then copy all changes in memory.
 #[derive(Debug, Clone)]
 pub(super) struct Memtable {
     /// Changes with every checkpoint and every opening.
     pub(super) generation: u64,
-    /// Changes of this generation, by table.
-    pub(super) new: Vec<Arc<Changes>>,
-    /// Changes of the previous generation, until the main file has them.
-    pub(super) old: Vec<Arc<Changes>>,
+    new: Generation,
+    /// The previous generation, until the main file has it.
+    pub(super) old: Option<Generation>,
     /// Number of rows by table, including those in the main file.
     pub(super) rows: Vec<u64>,
-    /// Estimated bytes of the pages that `new` and `old` need in the main file.
-    new_bytes: u64,
-    old_bytes: u64,
 }
 
 impl Memtable {
-    /// An empty memtable over tables with this many rows.
-    pub(super) fn none(generation: u64, rows: Vec<u64>) -> Self {
-        let new = rows.iter().map(|_| Arc::default()).collect();
-        Self { generation, new, old: Vec::new(), rows, new_bytes: 0, old_bytes: 0 }
+    /// A memtable whose `rows` are yet to be set.
+    pub(super) fn new(generation: u64, new: Generation, old: Option<Generation>) -> Self {
+        Self { generation, new, old, rows: Vec::new() }
     }
 
     /// Begins the next generation. The changes of this one are read until [`Self::forget_old`].
     pub(super) fn turn(&mut self, generation: u64) {
-        let next = Self::none(generation, self.rows.clone());
-        let last = std::mem::replace(self, next);
-        (self.old, self.old_bytes) = (last.new, last.new_bytes);
+        self.generation = generation;
+        self.new.final_rows.clone_from(&self.rows);
+        self.old = Some(std::mem::replace(&mut self.new, Generation::new(self.rows.len())));
     }
 
-    /// Drops the changes of the previous generation, after the main file has them.
-    pub(super) fn forget_old(&mut self) -> Vec<Arc<Changes>> {
-        self.old_bytes = 0;
-        std::mem::take(&mut self.old)
+    /// Drops the previous generation, after which the main file has `stored` rows. These correct
+    /// numbers that damage has made wrong, which the log would otherwise pass from start to start.
+    pub(super) fn forget_old(&mut self, stored: &[u64]) -> Option<Generation> {
+        let old = self.old.take()?;
+        for ((rows, stored), expected) in self.rows.iter_mut().zip(stored).zip(&old.final_rows) {
+            *rows = rows.saturating_add(*stored).saturating_sub(*expected);
+        }
+        Some(old)
+    }
+
+    /// The newest change of each row, by table.
+    pub(super) fn into_changes(self) -> Vec<Arc<Changes>> {
+        let Some(Generation { mut tables, .. }) = self.old else { return self.new.tables };
+        for (all, newer) in tables.iter_mut().zip(self.new.tables) {
+            Arc::make_mut(all).extend(Arc::unwrap_or_clone(newer));
+        }
+        tables
+    }
+
+    fn generations(&self) -> impl Iterator<Item = &Generation> {
+        std::iter::once(&self.new).chain(&self.old)
+    }
+
+    /// Bytes of memory that the current generation takes.
+    pub(super) fn memory(&self) -> u64 {
+        self.new.memory
     }
 
     /// Bytes by which the changes may make the main file grow.
     pub(super) fn page_bytes(&self) -> u64 {
-        self.new_bytes + self.old_bytes
+        self.generations().map(|generation| generation.page_bytes).sum()
     }
 
     /// A value that differs if changes were dropped since. It may also differ without that.
     pub(super) fn mark(&self) -> (u64, bool) {
-        (self.generation, self.old.is_empty())
+        (self.generation, self.old.is_none())
     }
 
     /// The changes of a table, the newest first.
     pub(super) fn layers(&self, table: TableId) -> impl Iterator<Item = &Changes> {
-        [&self.new, &self.old].into_iter().filter_map(move |all| all.get(table.0)).map(Arc::as_ref)
+        self.generations().filter_map(move |all| all.tables.get(table.0)).map(Arc::as_ref)
     }
 
     /// Applies the changes to `below`, which are the last `rows` of `range` in the main file. Returns the
@@ -129,21 +178,14 @@ impl Memtable {
     }
 
     /// Takes over the changes of a transaction, after which the tables have so many `rows`.
-    pub(super) fn apply(&mut self, changes: Vec<Changes>, rows: Vec<u64>) {
-        for (all, changes) in self.new.iter_mut().zip(changes) {
-            if changes.is_empty() {
-                continue;
-            }
-            let all = Arc::make_mut(all);
-            for (row, to) in changes {
-                let key = row.key.len();
-                let bytes =
-                    |to: &Option<Bytes>| page_bytes_of_row(key + to.as_ref().map_or(0, Bytes::len));
-                self.new_bytes += bytes(&to);
-                self.new_bytes -= all.insert(row, to).as_ref().map_or(0, bytes);
-            }
+    /// Returns the bytes of memory that this adds.
+    pub(super) fn apply(&mut self, changes: Vec<Changes>, rows: Vec<u64>) -> u64 {
+        let before = self.memory();
+        for (table, changes) in changes.into_iter().enumerate() {
+            changes.into_iter().for_each(|(row, to)| self.new.set(TableId(table), row, to));
         }
         self.rows = rows;
+        self.memory().saturating_sub(before)
     }
 }
 
@@ -161,12 +203,13 @@ pub(super) type Row = (Bytes, Option<Bytes>);
 /// A source of changes that hide rows of the main file.
 pub(super) trait Over {
     /// The changes of a table in `range`, in order. Stops after `rows` changes that are not
-    /// removals.
+    /// removals. Unless `with_removals`, it may omit those: a table that serves as a queue has many.
     fn changes(
         &self,
         table: TableId,
         range: &KeyRange,
         rows: usize,
+        with_removals: bool,
     ) -> Result<Vec<Row>, EngineError>;
 }
 
@@ -176,18 +219,26 @@ impl Over for Memtable {
         table: TableId,
         range: &KeyRange,
         rows: usize,
+        with_removals: bool,
     ) -> Result<Vec<Row>, EngineError> {
-        Ok(changes(&self.layers(table).collect::<Vec<_>>(), range, rows))
+        Ok(changes(&self.layers(table).collect::<Vec<_>>(), range, rows, with_removals))
     }
 }
 
 /// As [`Over::changes`]. The first of `layers` is the newest.
-pub(super) fn changes(layers: &[&Changes], range: &KeyRange, rows: usize) -> Vec<Row> {
+pub(super) fn changes(
+    layers: &[&Changes],
+    range: &KeyRange,
+    rows: usize,
+    with_removals: bool,
+) -> Vec<Row> {
     let key = |key: &Vec<u8>| RowKey::of(key);
     let range = (range.0.as_ref().map(key), range.1.as_ref().map(key));
     let mut merged: Box<dyn Iterator<Item = Row>> = Box::new(std::iter::empty());
-    for layer in layers.iter().rev() {
-        let upper = layer.range(range.clone()).map(|(row, to)| (row.key.clone(), to.clone()));
+    for (depth, layer) in layers.iter().rev().enumerate() {
+        let may_hide = with_removals || depth > 0;
+        let upper = layer.range(range.clone()).filter(move |(_, to)| may_hide || to.is_some());
+        let upper = upper.map(|(row, to)| (row.key.clone(), to.clone()));
         merged = Box::new(Merged { upper: upper.peekable(), lower: merged.peekable() });
     }
     let mut left = rows;
@@ -219,7 +270,7 @@ pub(super) fn page(
         // There may be more rows after the last of these. The next round reads them.
         let last = found.last().map(|(key, _)| key.to_vec());
         let within = (from, last.clone().map_or(to.clone(), Bound::Included));
-        let upper = over.changes(table, &within, left)?.into_iter().peekable();
+        let upper = over.changes(table, &within, left, !found.is_empty())?.into_iter().peekable();
         let lower = found.into_iter().map(|(key, value)| (key, Some(value))).peekable();
         for (key, value) in (Merged { upper, lower }) {
             let Some(value) = value else { continue };

@@ -6,49 +6,66 @@
 //! | module | what |
 //! |---|---|
 //! | `frame` | the format of the log |
-//! | `log` | its two files |
+//! | `log`, `counts` | its two files; the numbers of rows in each frame |
 //! | `memtable` | the memtable: changes that are not in the main file yet, and reads over both |
 //! | `transaction` | the changes of a write until it is committed |
 //! | `checkpoint` | writing the memtable into the main file |
 //! | `plan`, `window` | its commits; their size on a nearly full disk |
-//! | `schedule` | the times of checkpoints |
+//! | `schedule`, `budget` | the times of checkpoints; the sizes that cause them |
+//! | `lifecycle`, `replay` | start and stop; reading the log into the memtable |
 //!
 //! ```text
 //! transact ─► log, synced ─► memtable ─► checkpoint, on a thread of its own ─► main file
 //! reads    ◄──────────────── memtable ◄─────────────────────────────────────── main file
 //! ```
 //!
-//! Invariants: a write is acknowledged, and visible to readers, only after it is in the log.
-//! Buffered writes are the exception: the next durable write takes them to the log. When the engine
-//! is opened, it replays the log into the main file before the first write. A log is replayed only
-//! into the main file it was written for.
+//! Invariants:
+//! - A write is acknowledged, and visible to readers, only after it is in the log. Buffered writes
+//!   are the exception: the next durable write, or a stop, takes them to the log.
+//! - A start appends after the last frame that the main file lacks. No frame is overwritten or cut
+//!   off before a durable checkpoint covers it.
+//! - The main file says `is_closed` only if it has all changes. That is durably cleared before the
+//!   first append, so a log that is needed and missing is detected.
+//! - A log is replayed only over the main file it was written for, without looking up its rows there.
+//!   They count as [`Engine::unflushed`], for which the writer reserves space before its first job.
+//! - The memtable has at most two generations, each within the [`Budget`] and one commit, however
+//!   often the process crashes. Writes slow down before that bound, and wait at it. Only a replay
+//!   over a large file adds to it: the rows of the checkpoints that were not durable yet.
 //!
 //! After a failure the engine accepts no writes until it is reopened, as with redb alone.
 
+mod budget;
 mod checkpoint;
+mod counts;
 mod frame;
+mod lifecycle;
 mod log;
 mod memtable;
 mod plan;
+mod replay;
 mod schedule;
+#[cfg(test)]
+mod tests;
 mod transaction;
 mod window;
 
 use std::fmt;
 use std::ops::Bound;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use dynamo_core::cluster_version::ClusterVersion;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
 
-use self::checkpoint::{Position, Running};
-use self::frame::{Change, FrameBuffer};
+pub(crate) use self::budget::Budget;
+use self::checkpoint::Running;
+use self::frame::FrameBuffer;
 use self::log::Log;
 pub(crate) use self::log::{OpenSegment, SEGMENTS};
-use self::memtable::{Changes, Memtable, Over, Row, RowKey, change, page};
+use self::memtable::{Memtable, Over, Row, RowKey, change, page};
 use self::transaction::Transaction;
 use super::error::EngineError;
 use super::memory::is_empty_range;
@@ -56,15 +73,19 @@ use super::redb_engine::RedbEngine;
 use crate::engine::{
     Commit, Engine, Headroom, KeyRange, Look, Newest, Rows, Snapshot, TableId, Work,
 };
-use crate::limits::{COMMIT_BYTES_MAX, COMPACTION_ROOM_BYTES};
+use crate::limits::COMMIT_BYTES_MAX;
+
+/// The first cluster version at which the log may be long.
+const LONG_LOG_SINCE: ClusterVersion = ClusterVersion::V0_7;
 
 /// A redb file behind a commit log.
 pub(crate) struct LoggedEngine {
     /// The main file. Its last table is the engine's own, see [`checkpoint`].
     base: Arc<RedbEngine>,
     open_segment: OpenSegment,
-    /// Size of the log in bytes at which a checkpoint begins.
-    log_bytes: u64,
+    budget: Budget,
+    /// True once the host cannot be downgraded to a release that needs a short log.
+    is_finalized: AtomicBool,
     /// Number of tables, without the engine's own.
     tables: usize,
     /// `None` while the engine is closed. Change it only while holding the journal.
@@ -74,7 +95,7 @@ pub(crate) struct LoggedEngine {
     journal: Mutex<Journal>,
     /// Number of times that the memtable was dropped before the main file had its changes.
     withdrawals: AtomicU64,
-    /// Can be upgraded while a checkpoint runs although the log is nearly full again.
+    /// Can be upgraded while a checkpoint runs although the next one is nearly due.
     behind: Mutex<Weak<()>>,
 }
 
@@ -85,6 +106,11 @@ struct Journal {
     /// Changes that are not in the log yet: buffered ones, and those of the current transaction.
     frame: FrameBuffer,
     checkpoint: Option<Running>,
+    /// True if the current generation may have a long log. It is cleared only when a generation
+    /// begins, since writes would otherwise find the log beyond its bound.
+    is_long: bool,
+    /// True while the disk has no room for a long log.
+    is_disk_low: bool,
     /// See [`Engine::checkpoint_wait`].
     waited: Option<Duration>,
     /// See [`Engine::note_waited`].
@@ -95,6 +121,26 @@ impl Journal {
     /// Bytes of the log since the last checkpoint began.
     fn unmarked(&self) -> u64 {
         self.log.as_ref().map_or(0, Log::unmarked)
+    }
+
+    /// Changes the log. After an error it accepts nothing more.
+    fn change_log(
+        &mut self,
+        change: impl FnOnce(&mut Log, &mut FrameBuffer) -> Result<(), EngineError>,
+    ) -> Result<(), EngineError> {
+        let log = self.log.as_mut().map_err(|error| error.clone())?;
+        change(log, &mut self.frame).inspect_err(|error| self.log = Err(error.clone()))
+    }
+
+    /// Writes and syncs the pending changes, after which the tables have so many `rows`.
+    fn append(&mut self, rows: &[u64]) -> Result<(), EngineError> {
+        self.change_log(|log, frame| {
+            if frame.len() == 0 {
+                return Ok(());
+            }
+            counts::write(frame, rows)?;
+            log.append(frame)
+        })
     }
 }
 
@@ -111,19 +157,24 @@ impl LoggedEngine {
         base: RedbEngine,
         tables: usize,
         open_segment: OpenSegment,
-        log_bytes: u64,
+        budget: Budget,
+        version: ClusterVersion,
     ) -> Result<Self, EngineError> {
+        let is_finalized = version >= LONG_LOG_SINCE;
         let journal = Journal {
             log: Err(EngineError::Closed),
             frame: FrameBuffer::new(),
             checkpoint: None,
+            is_long: is_finalized,
+            is_disk_low: false,
             waited: None,
             waited_bytes: 0,
         };
         let engine = Self {
             base: Arc::new(base),
             open_segment,
-            log_bytes,
+            budget,
+            is_finalized: is_finalized.into(),
             tables,
             memtable: RwLock::new(None),
             generations: AtomicU64::new(0),
@@ -132,7 +183,7 @@ impl LoggedEngine {
             behind: Mutex::default(),
         };
         // Unlock the journal first: the code below locks it again.
-        let loaded = engine.load(&mut engine.journal());
+        let loaded = engine.load(&mut engine.journal(), false);
         match loaded {
             // The existing data can be read on a full disk too. The next write reports the full
             // disk.
@@ -164,76 +215,9 @@ impl LoggedEngine {
         self.generations.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Replays the log into the main file, and begins with an empty memtable.
-    fn load(&self, journal: &mut Journal) -> Result<(), EngineError> {
-        let (mut log, replayed) = self.read_log()?;
-        log.settle()?;
-        // Nothing is looked up: the checkpoint reads the pages, many at once.
-        let mut changes = vec![Changes::new(); self.tables];
-        for (table, key, to) in replayed {
-            if let Some(changes) = changes.get_mut(table.0) {
-                changes.insert(RowKey::new(key), to);
-            }
-        }
-        let position = Position { log: log.id, next: log.next, is_closed: false };
-        self.checkpoint(changes.into_iter().map(Arc::new).collect(), position).run(|_| true)?;
-        // A commit that found the disk full has left its pages in the file.
-        if self.base.room() < COMPACTION_ROOM_BYTES && self.base.can_release() {
-            self.base.release(&|| true)?;
-        }
-        *self.recent_mut() = Some(self.empty_memtable()?);
-        journal.frame.clear();
-        journal.log = Ok(log);
-        Ok(())
-    }
-
-    /// Replays the log into the memtable only, for a disk that cannot be written. The main file is
-    /// reopened first, because redb refuses reads after a failed write.
-    fn load_for_reads(&self, journal: &mut Journal, why: String) -> Result<(), EngineError> {
-        self.suspend(journal);
-        self.base.reopen_for_reads()?;
-        let (mut memtable, mut frame) = (self.empty_memtable()?, FrameBuffer::new());
-        let mut transaction = Transaction::new(&self.base, &memtable, &mut frame);
-        for (table, key, to) in self.read_log()?.1 {
-            transaction.set(table, &key, to)?;
-        }
-        let Transaction { changes, rows, .. } = transaction;
-        memtable.apply(changes, rows);
-        *self.recent_mut() = Some(memtable);
-        journal.log = Err(EngineError::Full(why));
-        Ok(())
-    }
-
-    fn empty_memtable(&self) -> Result<Memtable, EngineError> {
-        let rows = (0..self.tables).map(|table| self.base.rows(TableId(table)));
-        Ok(Memtable::none(self.next_generation(), rows.collect::<Result<_, _>>()?))
-    }
-
-    /// The log of the main file, and the changes that only the log has, in order.
-    fn read_log(&self) -> Result<(Log, Vec<Change>), EngineError> {
-        let table = TableId(self.tables);
-        let Some(position) = Position::read(self.base.as_ref(), table)? else {
-            // A new main file, or one that had no log so far.
-            let position = Position::new();
-            return Ok((Log::open(&self.open_segment, position.log, position.next)?, Vec::new()));
-        };
-        let mut log = Log::open(&self.open_segment, position.log, position.next)?;
-        if log.is_missing() && !position.is_closed {
-            return Err(EngineError::Damaged("its commit log is missing".to_owned()));
-        }
-        let changes = log.read()?.into_iter().flatten().collect();
-        Ok((log, changes))
-    }
-
-    /// Ends all writes before the main file is reopened. If that may undo commits, it ends the reads
-    /// too, until the log is replayed.
-    fn suspend(&self, journal: &mut Journal) {
-        self.end_checkpoint(journal, true);
-        journal.log = Err(EngineError::Closed);
-        if self.base.has_unsynced() {
-            *self.recent_mut() = None;
-            self.withdrawals.fetch_add(1, Ordering::SeqCst);
-        }
+    /// Takes the buffered writes to the log.
+    fn sync_log(&self, journal: &mut Journal) -> Result<(), EngineError> {
+        journal.append(&self.with(|memtable| Ok(memtable.rows.clone()))?)
     }
 
     /// True if a checkpoint began after `memtable` was copied. The main file may then have later
@@ -249,8 +233,9 @@ impl Over for LoggedEngine {
         table: TableId,
         range: &KeyRange,
         rows: usize,
+        with_removals: bool,
     ) -> Result<Vec<Row>, EngineError> {
-        self.with(|memtable| memtable.changes(table, range, rows))
+        self.with(|memtable| memtable.changes(table, range, rows, with_removals))
     }
 }
 
@@ -326,7 +311,7 @@ impl Engine for LoggedEngine {
         self.end_checkpoint(&mut guard, false);
         let journal = &mut *guard;
         journal.waited = None;
-        let log = journal.log.as_mut().map_err(|error| error.clone())?;
+        journal.log.as_ref().map_err(Clone::clone)?;
         if self.base.take_doubt() {
             self.base.transact(Commit::Durable, &mut |_| Ok(()))?;
         }
@@ -340,18 +325,13 @@ impl Engine for LoggedEngine {
         let (changes, rows) = worked.inspect_err(|_| journal.frame.truncate(before))?;
         let length = journal.frame.len();
         let is_due = commit == Commit::Durable || length >= COMMIT_BYTES_MAX;
-        if is_due
-            && length > 0
-            && let Err(error) = log.append(&mut journal.frame)
-        {
-            journal.log = Err(error.clone());
-            return Err(error);
-        }
-        if let Some(memtable) = self.recent_mut().as_mut() {
-            memtable.apply(changes, rows);
-        }
         if is_due {
-            let bytes = (length as u64).saturating_sub(std::mem::take(&mut journal.waited_bytes));
+            journal.append(&rows)?;
+        }
+        let grown = self.recent_mut().as_mut().map_or(0, |memtable| memtable.apply(changes, rows));
+        if is_due {
+            let waited = std::mem::take(&mut journal.waited_bytes);
+            let bytes = grown.max(length as u64).saturating_sub(waited);
             self.checkpoint_if_due(journal, bytes);
         }
         Ok(())
@@ -361,7 +341,7 @@ impl Engine for LoggedEngine {
         let mut journal = self.journal();
         self.suspend(&mut journal);
         self.base.reopen()?;
-        self.load(&mut journal)
+        self.load(&mut journal, true)
     }
 
     fn reopen_for_reads(&self) -> Result<(), EngineError> {
@@ -388,6 +368,15 @@ impl Engine for LoggedEngine {
 
     fn log_bytes(&self) -> u64 {
         self.journal().unmarked()
+    }
+
+    fn raise_version(&self, version: ClusterVersion) {
+        self.is_finalized.fetch_or(version >= LONG_LOG_SINCE, Ordering::Relaxed);
+    }
+
+    fn fit_log(&self, spare_bytes: u64) {
+        // The journal keeps an error, and the next commit reports it.
+        self.fit_log_into(&mut self.journal(), spare_bytes).ok();
     }
 
     fn checkpoint_wait(&self) -> Option<Duration> {
@@ -419,17 +408,16 @@ impl Engine for LoggedEngine {
     }
 
     fn close(&self) {
-        let mut journal = self.journal();
-        self.end_checkpoint(&mut journal, true);
-        let memtable = self.recent_mut().take();
-        if let (Ok(log), Some(memtable)) = (&journal.log, memtable) {
-            let position = Position { log: log.id, next: log.next, is_closed: true };
-            if let Err(error) = self.checkpoint(memtable.new, position).run(|_| true) {
-                tracing::warn!(%error, "the last commits stay in the commit log until the next start");
+        let was_open = self.journal().log.is_ok();
+        match self.close_by(Instant::now().checked_add(self.budget.stop_time)) {
+            Err(EngineError::Closed) if was_open => {
+                tracing::info!("the last commits stay in the commit log until the next start");
             }
+            Err(error) if was_open => {
+                tracing::warn!(%error, "the last checkpoint failed; the commit log has its changes");
+            }
+            _ => {}
         }
-        journal.log = Err(EngineError::Closed);
-        self.base.close();
     }
 }
 

@@ -153,7 +153,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::super::super::files::LOGGED_TABLES;
-    use super::super::checkpoint::{Checkpoint, Position};
+    use super::super::checkpoint::{Checkpoint, Next, Position};
     use super::*;
     use crate::engine::test_disk::FaultyDisk;
 
@@ -168,7 +168,7 @@ mod tests {
         changes[..2].fill(Arc::new(rows.collect()));
         let (base, position) = (Arc::clone(base), Position::new());
         let work = Checkpoint { base, changes, position, commit_bytes, ends_durably: true };
-        work.run(|_| true).unwrap();
+        work.run(|_| Next::Hurry).unwrap();
     }
 
     #[test]

@@ -1,12 +1,15 @@
 //! The times at which checkpoints begin and end, and at which the log switches files.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::super::error::EngineError;
+use super::budget::Fill;
 use super::checkpoint::{Checkpoint, Position, Running};
 use super::frame::BLOCK;
-use super::memtable::{Changes, Memtable};
+use super::log::{Log, SEGMENTS};
+use super::memtable::Changes;
 use super::{Journal, LoggedEngine};
 use crate::engine::Headroom;
 use crate::limits::{
@@ -15,7 +18,7 @@ use crate::limits::{
     UPKEEP_PAUSE,
 };
 
-/// The bytes per second at which the `room` in the log outlasts the time that is `left` of the
+/// The bytes per second at which the `room` of a generation outlasts the time that is `left` of the
 /// checkpoint, however slow the disk is.
 fn rate(room: u64, left: Duration) -> u64 {
     ((room as f64 / (CHECKPOINT_TIME_MARGIN * left.as_secs_f64())) as u64).max(1)
@@ -30,7 +33,7 @@ fn wait_of_commit(bytes: u64, room: u64, left: Duration) -> Duration {
 impl LoggedEngine {
     /// A checkpoint that ends durably.
     pub(super) fn checkpoint(&self, changes: Vec<Arc<Changes>>, position: Position) -> Checkpoint {
-        let commit_bytes = self.log_bytes.min(CHECKPOINT_BYTES);
+        let commit_bytes = self.budget.short_log_bytes.min(CHECKPOINT_BYTES);
         Checkpoint {
             base: Arc::clone(&self.base),
             changes,
@@ -44,78 +47,140 @@ impl LoggedEngine {
     pub(super) fn end_checkpoint(&self, journal: &mut Journal, must_end: bool) {
         let is_due = |running: &mut Running| must_end || running.is_finished();
         let Some(running) = journal.checkpoint.take_if(is_due) else { return };
-        match running.end() {
-            Ok(()) => {
+        match running.end().and_then(|()| self.stored_rows()) {
+            Ok(stored) => {
+                // If the other file was needed, this checkpoint was for it, and has ended durably.
+                journal.log.iter_mut().for_each(Log::release_other_file);
                 // Drop the old changes after unlocking, since that takes a while.
-                let _old = self.recent_mut().as_mut().map(Memtable::forget_old);
+                let _old = self.recent_mut().as_mut().map(|memtable| memtable.forget_old(&stored));
             }
             Err(error) => journal.log = Err(error),
         }
     }
 
-    /// Slows writes down if the previous checkpoint still runs, and the log is `excess` bytes beyond
-    /// its size after a commit of `bytes`. Many short waits let the checkpoint end at one and a half
-    /// times that size. Only at twice the size does a write wait for all the rest.
-    fn yield_to_checkpoint(&self, journal: &mut Journal, excess: u64, bytes: u64) {
+    fn fill(&self, journal: &Journal) -> Fill {
+        let memory = self.with(|memtable| Ok(memtable.memory())).unwrap_or(0);
+        self.budget.fill(journal.is_long, memory, journal.unmarked() + journal.frame.len() as u64)
+    }
+
+    /// Bytes in a file of the log from which the next checkpoint is durable, and switches files.
+    fn file_bytes_min(&self) -> u64 {
+        (self.base.length() / LOG_PART_OF_FILE).min(LOG_FILE_BYTES_MAX)
+    }
+
+    /// Bytes that a file of the log keeps for reuse.
+    pub(super) fn file_bytes_max(&self, is_long: bool) -> u64 {
+        self.file_bytes_min() + self.budget.log_bytes_max(is_long)
+    }
+
+    fn may_be_long(&self, journal: &Journal) -> bool {
+        self.is_finalized.load(Ordering::Relaxed) && !journal.is_disk_low
+    }
+
+    /// See [`Engine::fit_log`](crate::engine::Engine::fit_log).
+    pub(super) fn fit_log_into(
+        &self,
+        journal: &mut Journal,
+        spare: u64,
+    ) -> Result<(), EngineError> {
+        self.end_checkpoint(journal, false);
+        // The space that the log has returned must not make it long again.
+        let growth = SEGMENTS as u64 * self.budget.log_bytes_max(true);
+        let wanted = self.budget.long_log_bytes + if journal.is_disk_low { growth } else { 0 };
+        journal.is_disk_low = spare < wanted;
+        journal.is_long |= self.may_be_long(journal);
+        if !journal.is_disk_low {
+            return Ok(());
+        }
+        let bytes = self.file_bytes_max(false);
+        journal.change_log(|log, _| log.shorten(bytes))?;
+        let is_due = journal.is_long && journal.unmarked() >= self.budget.short_log_bytes;
+        if is_due && journal.checkpoint.is_none() {
+            self.sync_log(journal)?;
+            self.begin_checkpoint(journal, Duration::ZERO);
+        }
+        Ok(())
+    }
+
+    /// Slows writes down if the previous checkpoint still runs, and the current generation is full
+    /// after a commit of `bytes`. Many short waits let the checkpoint end at one and a half times
+    /// that size. Only at twice the size does a write wait for all the rest.
+    fn yield_to_checkpoint(&self, journal: &mut Journal, fill: Fill, bytes: u64) {
         let Some(running) = &mut journal.checkpoint else { return };
-        let (begun, room) = (Instant::now(), self.log_bytes.saturating_sub(excess));
-        let wait = wait_of_commit(bytes, room, running.time_left());
-        running.wait_for(2.0 * excess as f64 / self.log_bytes as f64, wait);
-        self.end_checkpoint(journal, excess >= self.log_bytes);
+        let begun = Instant::now();
+        let wait = wait_of_commit(bytes, fill.room(), running.time_left());
+        running.wait_for(2.0 * (fill.bytes - fill.full) as f64 / fill.full as f64, wait);
+        self.end_checkpoint(journal, fill.room() == 0);
         journal.waited = Some(begun.elapsed());
     }
 
     /// The writes that [`Self::yield_to_checkpoint`] would let pass.
     pub(super) fn headroom_of(&self, journal: &mut Journal) -> Option<Headroom> {
-        let used = journal.unmarked() + journal.frame.len() as u64;
+        let fill = self.fill(journal);
         let running = journal.checkpoint.as_mut().filter(|running| !running.is_finished())?;
-        let allowed = self.log_bytes as f64 * (1.0 + running.done() / 2.0);
-        let room = (2 * self.log_bytes).saturating_sub(used);
-        let free = (allowed as u64).saturating_sub(used);
+        let allowed = fill.full as f64 * (1.0 + running.done() / 2.0);
+        let free = (allowed as u64).saturating_sub(fill.bytes);
         (free < COMMIT_BYTES_MAX as u64)
-            .then(|| Headroom { free, bytes_per_s: rate(room, running.time_left()) })
+            .then(|| Headroom { free, bytes_per_s: rate(fill.room(), running.time_left()) })
     }
 
-    /// Starts a checkpoint if the log is large enough after a commit of `bytes`. All changes must be in
-    /// the log.
+    /// Starts a checkpoint if the memtable or the log is full after a commit of `bytes`. All changes
+    /// must be in the log.
     pub(super) fn checkpoint_if_due(&self, journal: &mut Journal, bytes: u64) {
-        let unmarked = journal.unmarked();
+        self.resume_checkpoint(journal);
+        let fill = self.fill(journal);
         if let Some(running) = &mut journal.checkpoint
-            && unmarked >= self.log_bytes - self.log_bytes / LOG_PART_FOR_REQUESTS
+            && fill.bytes >= fill.full - fill.full / LOG_PART_FOR_REQUESTS
         {
             running.hurry();
             *self.behind.lock() = running.alive.clone();
         }
-        if unmarked < self.log_bytes {
+        if fill.bytes < fill.full {
             return;
         }
-        self.yield_to_checkpoint(journal, unmarked - self.log_bytes, bytes);
+        self.yield_to_checkpoint(journal, fill, bytes);
         let Ok(log) = &journal.log else { return };
         let time = (log.age() / CHECKPOINT_PART_OF_TIME).min(CHECKPOINT_TIME_MAX);
         self.begin_checkpoint(journal, time);
     }
 
-    /// Starts a checkpoint that is spread over `time`, unless one runs.
+    /// Repeats the checkpoint that the last process did not finish. It follows the first commit,
+    /// so that damage which it finds does not fail the start, but reaches the writer's recovery.
+    fn resume_checkpoint(&self, journal: &mut Journal) {
+        if journal.log.as_ref().is_ok_and(Log::needs_other_file) {
+            self.spawn_checkpoint(journal, Duration::ZERO);
+        }
+    }
+
+    /// Begins a generation, and a checkpoint that is spread over `time`, unless one is unfinished.
     fn begin_checkpoint(&self, journal: &mut Journal, time: Duration) {
-        let Journal { log: Ok(log), checkpoint: checkpoint @ None, .. } = journal else { return };
-        let file_bytes = (self.base.length() / LOG_PART_OF_FILE).min(LOG_FILE_BYTES_MAX);
-        // The checkpoint that began with the last switch has ended durably. So the other file is
-        // not needed any more.
-        let ends_durably = log.written() >= file_bytes;
-        log.mark();
-        if ends_durably && let Err(error) = log.turn(file_bytes + 2 * self.log_bytes) {
-            journal.log = Err(error);
+        self.resume_checkpoint(journal);
+        if journal.checkpoint.is_some() {
             return;
         }
-        let position = Position { log: log.id, next: log.next, is_closed: false };
-        let changes = match self.recent_mut().as_mut() {
-            Some(memtable) => {
-                memtable.turn(self.next_generation());
-                memtable.old.clone()
+        journal.is_long = self.may_be_long(journal);
+        let kept = self.file_bytes_max(journal.is_long);
+        let marked = journal.change_log(|log, _| {
+            if log.written() >= self.file_bytes_min() {
+                log.turn();
+            } else {
+                log.mark();
             }
-            None => return,
-        };
-        let work = Checkpoint { ends_durably, ..self.checkpoint(changes, position) };
+            log.shorten(kept)
+        });
+        if marked.is_ok() {
+            self.recent_mut().iter_mut().for_each(|memtable| memtable.turn(self.next_generation()));
+            self.spawn_checkpoint(journal, time);
+        }
+    }
+
+    /// Starts to write the previous generation, unless a checkpoint runs.
+    fn spawn_checkpoint(&self, journal: &mut Journal, time: Duration) {
+        let Journal { log: Ok(log), checkpoint: checkpoint @ None, .. } = journal else { return };
+        let Ok(Some(old)) = self.with(|memtable| Ok(memtable.old.clone())) else { return };
+        let position = Position { log: log.id, next: log.marked_frame, is_closed: false };
+        let ends_durably = log.needs_other_file();
+        let work = Checkpoint { ends_durably, ..self.checkpoint(old.tables, position) };
         match Running::start(work, time) {
             Ok(running) => *checkpoint = Some(running),
             Err(error) => journal.log = Err(EngineError::Io(error.to_string())),
@@ -124,24 +189,18 @@ impl LoggedEngine {
 
     /// See [`Engine::flush`](crate::engine::Engine::flush).
     pub(super) fn checkpoint_now(&self) -> Result<(), EngineError> {
+        self.resume_checkpoint(&mut self.journal());
         self.await_checkpoint()?;
-        let mut guard = self.journal();
-        let journal = &mut *guard;
-        let log = journal.log.as_mut().map_err(|error| error.clone())?;
-        if journal.frame.len() > 0
-            && let Err(error) = log.append(&mut journal.frame)
-        {
-            journal.log = Err(error.clone());
-            return Err(error);
+        let mut journal = self.journal();
+        self.sync_log(&mut journal)?;
+        if journal.unmarked() > 0 {
+            self.begin_checkpoint(&mut journal, Duration::ZERO);
         }
-        if log.unmarked() > 0 {
-            self.begin_checkpoint(journal, Duration::ZERO);
-        }
-        drop(guard);
+        drop(journal);
         self.await_checkpoint()
     }
 
-    /// Hurries the current checkpoint and waits for its end. Writes go on meanwhile.
+    /// Hurries the current checkpoint and waits for its end, or for a stop. Writes go on meanwhile.
     fn await_checkpoint(&self) -> Result<(), EngineError> {
         let generation = || self.with(|memtable| Ok(memtable.generation));
         let awaited = generation()?;
@@ -149,7 +208,9 @@ impl LoggedEngine {
             let mut journal = self.journal();
             self.end_checkpoint(&mut journal, false);
             match &mut journal.checkpoint {
-                Some(running) if generation()? == awaited => running.hurry(),
+                Some(running) if generation()? == awaited && !self.base.is_stopping() => {
+                    running.hurry()
+                }
                 _ => return journal.log.as_ref().map(drop).map_err(Clone::clone),
             }
             drop(journal);
@@ -182,7 +243,7 @@ mod tests {
     #[test]
     fn a_checkpoint_is_reported_as_behind_before_a_write_waits_for_it() {
         let (engine, gate) =
-            (FaultyDisk::default().open_with_log(1 << 20).unwrap(), Barrier::new(2));
+            (FaultyDisk::default().open_with_memtable(1 << 20).unwrap(), Barrier::new(2));
         std::thread::scope(|scope| {
             // No checkpoint can end while this commit lasts.
             scope.spawn(|| {

@@ -45,12 +45,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// Sets the value of `key`, or removes the key.
-    pub(super) fn set(
-        &mut self,
-        table: TableId,
-        key: &[u8],
-        to: Option<Bytes>,
-    ) -> Result<(), EngineError> {
+    fn set(&mut self, table: TableId, key: &[u8], to: Option<Bytes>) -> Result<(), EngineError> {
         let (key, was_there) = match self.seen.take() {
             Some((of, seen, was_there)) if of == table && seen.key == key => (seen, was_there),
             _ => {
@@ -112,8 +107,9 @@ impl Over for Transaction<'_> {
         table: TableId,
         range: &KeyRange,
         rows: usize,
+        with_removals: bool,
     ) -> Result<Vec<Row>, EngineError> {
-        Ok(changes(&self.layers(table).collect::<Vec<_>>(), range, rows))
+        Ok(changes(&self.layers(table).collect::<Vec<_>>(), range, rows, with_removals))
     }
 }
 

@@ -22,7 +22,7 @@ pub(super) struct Suspicion {
     checked: Option<Gauge>,
     /// See [`RedbEngine::note_failure`].
     is_raised: AtomicBool,
-    /// See [`RedbEngine::end_checks`].
+    /// See [`RedbEngine::begin_stop`].
     is_stopping: AtomicBool,
 }
 
@@ -79,9 +79,14 @@ impl RedbEngine {
         self.suspicion.is_raised.swap(false, Ordering::AcqRel)
     }
 
+    /// True after [`Self::begin_stop`].
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.suspicion.is_stopping.load(Ordering::Acquire)
+    }
+
     /// Ends a running check and all later ones with [`EngineError::Closed`]. For a process that
-    /// stops, since a check may take hours.
-    pub(crate) fn end_checks(&self) {
+    /// stops, since a check may take hours. Flushes no longer wait for their checkpoint either.
+    pub(crate) fn begin_stop(&self) {
         self.suspicion.is_stopping.store(true, Ordering::Release);
     }
 }

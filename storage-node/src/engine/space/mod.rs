@@ -140,6 +140,8 @@ pub struct Space {
     working: AtomicU64,
     /// The sum of all [`Claim`]s.
     claimed: AtomicU64,
+    /// See [`Self::spare`].
+    spare: AtomicU64,
     is_stalled: AtomicBool,
     inner: Mutex<Inner>,
 }
@@ -182,6 +184,7 @@ impl Space {
             level: AtomicU8::new(Level::Ample as u8),
             working: AtomicU64::new(0),
             claimed: AtomicU64::new(0),
+            spare: AtomicU64::new(u64::MAX),
             is_stalled: AtomicBool::new(false),
             inner: Mutex::new(Inner { checked: now, granted: now, blind: false }),
         };
@@ -197,6 +200,11 @@ impl Space {
             1 => Level::Low,
             _ => Level::Exhausted,
         }
+    }
+
+    /// Bytes that could be used at the last check without coming close to refusing values.
+    pub(crate) fn spare(&self) -> u64 {
+        if self.level() == Level::Ample { self.spare.load(Ordering::Relaxed) } else { 0 }
     }
 
     /// Makes values leave twice `working` bytes free, which the commits of a large file need.
@@ -338,6 +346,7 @@ impl Space {
             tracing::warn!(files, "the disk is nearly full: files set aside were removed");
             balance = self.balance()?;
         }
+        self.spare.store(balance.unclaimed().saturating_sub(2 * marks.low), Ordering::Relaxed);
         let is_reserved = self.fill_reserve(balance)?;
         match self.level() {
             Level::Ample if is_reserved && balance.unclaimed() >= marks.low => {}

@@ -6,7 +6,9 @@ mod main_file;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::time::Mono;
 use redb::StorageBackend;
@@ -16,7 +18,7 @@ use self::main_file::TestFile;
 use super::aside::Place;
 use super::error::EngineError;
 use super::files::LOGGED_TABLES;
-use super::logged::{LoggedEngine, SEGMENTS};
+use super::logged::{Budget, LoggedEngine, SEGMENTS};
 use super::redb_engine::RedbEngine;
 use super::slow_reads::SlowReads;
 use super::space::{ReservedFile, Room, Space, Volume};
@@ -87,8 +89,17 @@ pub(crate) enum Fault {
 /// The main file and its copy have index 0 and this one. The files of the log are between them.
 const SPARE: usize = 1 + SEGMENTS;
 
-/// Size of the log in bytes at which a checkpoint begins. It is small, so that tests have many.
-const LOG_BYTES: u64 = 64 * 1024;
+/// The memtable is small, so that tests have many checkpoints.
+const MEMTABLE_BYTES: u64 = 64 * 1024;
+
+fn budget(bytes: u64) -> Budget {
+    Budget {
+        memtable_bytes: bytes,
+        long_log_bytes: 2 * bytes,
+        short_log_bytes: bytes,
+        stop_time: Duration::MAX,
+    }
+}
 
 #[derive(Debug, Default)]
 struct Content {
@@ -153,26 +164,27 @@ impl FaultyDisk {
         &self,
         tables: &'static [&'static str],
     ) -> Result<Arc<dyn Engine>, EngineError> {
-        self.open_logged(tables, LOG_BYTES)
+        Ok(Arc::new(self.open_logged(tables, budget(MEMTABLE_BYTES), ClusterVersion::LATEST)?))
     }
 
-    /// Opens a store's engine whose checkpoints begin at this size of the log.
-    pub(crate) fn open_with_log(&self, bytes: u64) -> Result<Arc<dyn Engine>, EngineError> {
-        self.open_logged(LOGGED_TABLES, bytes)
+    /// Opens a store's engine whose checkpoints begin at this size of the memtable.
+    pub(crate) fn open_with_memtable(&self, bytes: u64) -> Result<Arc<dyn Engine>, EngineError> {
+        Ok(Arc::new(self.open_logged(LOGGED_TABLES, budget(bytes), ClusterVersion::LATEST)?))
     }
 
-    fn open_logged(
+    pub(crate) fn open_logged(
         &self,
         tables: &'static [&'static str],
-        log_bytes: u64,
-    ) -> Result<Arc<dyn Engine>, EngineError> {
+        budget: Budget,
+        version: ClusterVersion,
+    ) -> Result<LoggedEngine, EngineError> {
         let (disk, unsynced) = (self.clone(), <[Unsynced; SEGMENTS]>::default());
         let open = Box::new(move |segment: usize| -> io::Result<Box<dyn StorageBackend>> {
             let file = unsynced[segment].guard(disk.session(1 + segment))?;
             Ok(Box::new(ReservedFile { file, volume: disk.clone() }))
         });
         let base = self.open_alone(tables)?;
-        Ok(Arc::new(LoggedEngine::open(base, tables.len() - 1, open, log_bytes)?))
+        LoggedEngine::open(base, tables.len() - 1, open, budget, version)
     }
 
     /// Opens the main file without a log.

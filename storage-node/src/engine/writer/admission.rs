@@ -38,6 +38,7 @@ impl Loop {
         self.claim.settle(if keeps { 0 } else { u64::MAX }, self.engine.unflushed());
         let level = self.shared.space.check(now);
         self.show_level(level);
+        self.engine.fit_log(self.shared.space.spare());
         // Early checkpoints keep the log from growing into the room for deletes.
         if level == Level::Low && self.engine.log_bytes() >= SPACE_COMMIT_BYTES {
             self.flush();
@@ -53,9 +54,13 @@ impl Loop {
     }
 
     /// Writes the changes of the log into the file, which turns the estimate of their pages into fact.
+    /// The log then returns its space.
     fn flush(&mut self) {
         match self.engine.flush() {
-            Ok(()) => self.claim.settle(0, self.engine.unflushed()),
+            Ok(()) => {
+                self.engine.fit_log(0);
+                self.claim.settle(0, self.engine.unflushed());
+            }
             Err(error) => self.fail(error, Vec::new()),
         }
     }

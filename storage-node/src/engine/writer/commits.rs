@@ -44,8 +44,15 @@ pub(super) struct Loop {
 
 impl Loop {
     pub(super) fn new(shared: Arc<WriterState>, parts: WriterParts) -> Self {
+        let mut claim = Claim::new(parts.home.space);
+        // The replayed rows get their part of the reserve before any job is accepted.
+        let replayed = parts.engine.unflushed();
+        if replayed > 0 {
+            claim.settle(0, replayed);
+            shared.space.check_now();
+        }
         Self {
-            claim: Claim::new(parts.home.space),
+            claim,
             shared,
             engine: parts.engine,
             place: parts.home.place,

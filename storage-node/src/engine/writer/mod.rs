@@ -313,7 +313,7 @@ impl Writer {
     pub(crate) fn stop(&self) -> bool {
         self.shared.queue.close();
         if let Some(file) = self.engine.file() {
-            file.end_checks();
+            file.begin_stop();
         }
         let thread = self.thread.lock().take();
         let joined = thread.is_none_or(|thread| thread.join().is_ok());

@@ -4,6 +4,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::time::WallMs;
 use proptest::prelude::*;
@@ -342,6 +343,8 @@ fn an_earlier_build_opens_the_file_after_a_crash_and_so_does_this_one_again() {
     put(&engine, NAMES, b"logged");
     disk.lose_power(&mut random);
     let earlier = disk.open_with(EARLIER).unwrap();
+    // That release drains the log when it starts.
+    earlier.flush().unwrap();
     assert!(is_there(&earlier, RECORDS, b"checkpointed") && is_there(&earlier, RECORDS, b"logged"));
     assert_eq!(earlier.rows(RECORDS), Ok(2));
     put(&earlier, RECORDS, b"earlier");
@@ -354,7 +357,9 @@ fn an_earlier_build_opens_the_file_after_a_crash_and_so_does_this_one_again() {
 #[test]
 fn a_store_can_switch_between_engines_with_and_without_a_log() {
     let dir = tempfile::tempdir().unwrap();
-    let open = |kind| open_records(kind, dir.path(), 4 * 1024 * 1024, None).unwrap();
+    let open = |kind| {
+        open_records(kind, dir.path(), 4 * 1024 * 1024, ClusterVersion::LATEST, None).unwrap()
+    };
     let keys = [EngineKind::Redb, EngineKind::Logged, EngineKind::Redb, EngineKind::Logged];
     for (number, kind) in (0u8..).zip(keys) {
         let engine = open(kind);

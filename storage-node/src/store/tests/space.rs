@@ -100,7 +100,7 @@ fn a_full_disk_takes_deletes_and_everything_again_when_it_has_space() {
 
 /// A store whose log has room for several MiB, so that much is acknowledged before it has pages.
 fn store_with_large_log(disk: &FaultyDisk, dir: &std::path::Path) -> (Store, Metrics) {
-    let engine = disk.open_with_log(8 * MIB).unwrap();
+    let engine = disk.open_with_memtable(8 * MIB).unwrap();
     store_at(engine, dir, Actor::restarted(ME, 0), |metrics| disk.home(metrics))
 }
 
@@ -136,7 +136,7 @@ fn small_values_between_large_ones_are_deleted_on_a_full_disk() {
     for has_holes in [false, true] {
         let (disk, dir) = (FaultyDisk::default(), tempfile::tempdir().unwrap());
         disk.set_capacity(256 * MIB, 160 * MIB);
-        let engine = disk.open_with_log(8 * MIB).unwrap();
+        let engine = disk.open_with_memtable(8 * MIB).unwrap();
         let (store, metrics) =
             store_at(Arc::clone(&engine), dir.path(), Actor::restarted(ME, 0), |m| disk.home(m));
         let small = || (0..200).map(|n| (n, format!("small{n}")));
@@ -186,8 +186,12 @@ fn a_log_that_the_disk_has_no_room_for_is_read_after_a_crash() {
     // The first half is in the main file, and larger than the cache. The second is only in the log.
     for half in [0..values / 2, values / 2..values] {
         let (store, _) = store_with_large_log(&disk, dir.path());
+        let is_first = half.start == 0;
         for n in half {
             put(&store, &format!("big{n}"), command(n, &big, None), Durability::Fsync).unwrap();
+        }
+        if is_first {
+            store.engine.flush().unwrap();
         }
         disk.lose_power(&mut SplitMix::new(1));
     }
@@ -199,6 +203,27 @@ fn a_log_that_the_disk_has_no_room_for_is_read_after_a_crash() {
     assert!(can_read(&store, values), "a refused write interrupts no read");
     disk.set_capacity(256 * MIB, 0);
     eventually("a delete", || delete(&store, "big0", 1_000).ok());
+}
+
+#[test]
+fn replayed_rows_have_their_reserve_before_the_first_write() {
+    let disk = FaultyDisk::default();
+    let dir = tempfile::tempdir().unwrap();
+    disk.set_capacity(128 * MIB, 0);
+    let (crashed, _) = store_with_large_log(&disk, dir.path());
+    let big = "x".repeat(66_000);
+    for n in 0..100 {
+        put(&crashed, &format!("big{n}"), command(n, &big, None), Durability::Fsync).unwrap();
+    }
+    disk.lose_power(&mut SplitMix::new(1));
+    drop(crashed);
+    disk.release(u64::MAX).unwrap();
+    let (store, metrics) = store_with_large_log(&disk, dir.path());
+    // Their pages take more than the room for deletes.
+    assert!(store.engine.unflushed() > 12 * MIB && disk.reserved().unwrap() > 20 * MIB);
+    disk.fill_up();
+    store.engine.flush().unwrap();
+    check_reads_and_deletes(&store, &metrics, 100, || ());
 }
 
 #[test]

@@ -1,0 +1,96 @@
+//! The sizes of the memtable and of the log at which a checkpoint begins.
+//!
+//! A row that is written many times takes memory once, and one page at the checkpoint. So the log
+//! may be much longer than the memtable. It is *short* only while the disk is low on space, and
+//! while the host can be downgraded to 0.6.0, which reads the whole log into memory.
+
+use std::time::Duration;
+
+use crate::limits::{
+    CHECKPOINT_STOP_TIME, LOG_BYTES_MAX, LOG_PART_OF_DISK, LOG_TIMES_MEMTABLE, MEMTABLE_BYTES,
+    MEMTABLE_PART_OF_CACHE, MEMTABLE_PART_OF_DISK, SHORT_LOG_PART_OF_MEMTABLE,
+};
+
+/// The limits of one engine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Budget {
+    /// Memory of the rows of one generation.
+    pub(crate) memtable_bytes: u64,
+    /// Bytes of the frames of one generation.
+    pub(crate) long_log_bytes: u64,
+    pub(crate) short_log_bytes: u64,
+    /// Time for which a stop writes the memtable into the main file.
+    pub(crate) stop_time: Duration,
+}
+
+/// How full the current generation is, on one scale for the memtable and the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Fill {
+    pub(super) bytes: u64,
+    /// A checkpoint is due at this many bytes. No write is accepted at twice as many.
+    pub(super) full: u64,
+}
+
+impl Fill {
+    /// Bytes until writes have to wait for the end of the previous checkpoint.
+    pub(super) fn room(self) -> u64 {
+        (2 * self.full).saturating_sub(self.bytes)
+    }
+}
+
+impl Budget {
+    /// The limits for a page cache and a volume of these sizes.
+    pub(crate) fn new(cache_bytes: u64, disk_bytes: u64) -> Self {
+        let (least, most) = MEMTABLE_BYTES.into_inner();
+        let wanted = (cache_bytes / MEMTABLE_PART_OF_CACHE).min(most);
+        let fit = |bytes: u64| bytes.min(disk_bytes / MEMTABLE_PART_OF_DISK).max(least);
+        let memtable_bytes = fit(wanted);
+        let longest = (disk_bytes / LOG_PART_OF_DISK).clamp(least, LOG_BYTES_MAX);
+        Self {
+            memtable_bytes,
+            long_log_bytes: longest.min(LOG_TIMES_MEMTABLE * memtable_bytes),
+            short_log_bytes: fit(wanted / SHORT_LOG_PART_OF_MEMTABLE),
+            stop_time: CHECKPOINT_STOP_TIME,
+        }
+    }
+
+    fn log_bytes(self, is_long: bool) -> u64 {
+        if is_long { self.long_log_bytes } else { self.short_log_bytes }
+    }
+
+    /// The fill of a generation that takes `memory` and `logged` bytes. The smaller limit is the
+    /// scale. Of the larger one, only as many last bytes count.
+    pub(super) fn fill(self, is_long: bool, memory: u64, logged: u64) -> Fill {
+        let log_bytes = self.log_bytes(is_long);
+        let full = self.memtable_bytes.min(log_bytes);
+        let of_memory = memory.saturating_sub(self.memtable_bytes - full);
+        let of_log = logged.saturating_sub(log_bytes - full);
+        Fill { bytes: of_memory.max(of_log), full }
+    }
+
+    /// Bytes of the frames of a generation that has no room left.
+    pub(super) fn log_bytes_max(self, is_long: bool) -> u64 {
+        self.log_bytes(is_long) + self.fill(is_long, 0, 0).full
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sizes_follow_the_cache_and_the_volume() {
+        // In MiB: cache, volume; memtable, long log, short log. The last is the log of 0.6.0.
+        let rows = [
+            (64, 10_240, [16, 128, 8]),
+            (192, 10_240, [48, 256, 24]),
+            (192, 1_024, [16, 64, 16]),
+            (4_096, 1 << 20, [128, 256, 64]),
+        ];
+        for (cache, disk, expected) in rows {
+            let budget = Budget::new(cache << 20, disk << 20);
+            let sizes = [budget.memtable_bytes, budget.long_log_bytes, budget.short_log_bytes];
+            assert_eq!(sizes.map(|bytes| bytes >> 20), expected, "{cache} {disk}");
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Opening and closing the engine.
+//!
+//! A start leaves the replayed changes in the memtable. It first *drains* the log, which means that
+//! it writes all changes into the main file, only if it could not accept a write otherwise: the disk
+//! may lack the room for their pages, or the memtable or the log is at its bound. Reopening after a
+//! failure always drains the log, which proves that the failure is over.
+
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use super::super::error::EngineError;
+use super::checkpoint::{Next, Position};
+use super::log::Log;
+use super::memtable::{Generation, Memtable};
+use super::{Journal, LoggedEngine};
+use crate::engine::{Commit, Engine, TableId};
+use crate::limits::COMPACTION_ROOM_BYTES;
+
+impl LoggedEngine {
+    /// Replays the log, and prepares it for appends.
+    pub(super) fn load(&self, journal: &mut Journal, must_drain: bool) -> Result<(), EngineError> {
+        let mut log = self.open_log()?;
+        let position = Position { log: log.id, next: log.next, is_closed: false };
+        log.settle()?;
+        let mut memtable = self.replay(&mut log)?;
+        let fill = self.budget.fill(journal.is_long, memtable.memory(), log.unmarked());
+        let is_at_bound = log.needs_other_file() && fill.room() == 0;
+        let lacks_room = self.base.room() < memtable.page_bytes() + COMPACTION_ROOM_BYTES;
+        if must_drain || is_at_bound || lacks_room {
+            log.shorten(self.file_bytes_max(false))?;
+            let next = || if self.base.is_stopping() { Next::Abandon } else { Next::Hurry };
+            self.drain(&mut log, memtable, false, next)?;
+            // A commit that found the disk full has left its pages in the file.
+            if self.base.room() < COMPACTION_ROOM_BYTES && self.base.can_release() {
+                self.base.release(&|| true)?;
+            }
+            memtable = Memtable::new(self.next_generation(), Generation::new(self.tables), None);
+            memtable.rows = self.stored_rows()?;
+        } else {
+            let table = TableId(self.tables);
+            self.base.transact(Commit::Durable, &mut |tables| position.write(tables, table))?;
+            // A full generation must not grow with every start.
+            if fill.bytes >= fill.full && !log.needs_other_file() {
+                log.turn();
+                memtable.turn(self.next_generation());
+            }
+        }
+        *self.recent_mut() = Some(memtable);
+        journal.frame.clear();
+        journal.log = Ok(log);
+        Ok(())
+    }
+
+    /// Replays the log on a disk that cannot be written. The main file is reopened first, because
+    /// redb refuses reads after a failed write.
+    pub(super) fn load_for_reads(
+        &self,
+        journal: &mut Journal,
+        why: String,
+    ) -> Result<(), EngineError> {
+        self.suspend(journal);
+        self.base.reopen_for_reads()?;
+        let memtable = self.replay(&mut self.open_log()?)?;
+        *self.recent_mut() = Some(memtable);
+        journal.log = Err(EngineError::Full(why));
+        Ok(())
+    }
+
+    /// The log of the main file, or a new one if that had none so far.
+    fn open_log(&self) -> Result<Log, EngineError> {
+        let position = Position::read(self.base.as_ref(), TableId(self.tables))?;
+        let position = position.unwrap_or_else(Position::new);
+        let log = Log::open(&self.open_segment, position.log, position.next)?;
+        if log.is_missing() && !position.is_closed {
+            return Err(EngineError::Damaged("its commit log is missing".to_owned()));
+        }
+        Ok(log)
+    }
+
+    /// Ends all writes before the main file is reopened. If that may undo commits, it ends the reads
+    /// too, until the log is replayed.
+    pub(super) fn suspend(&self, journal: &mut Journal) {
+        self.end_checkpoint(journal, true);
+        journal.log = Err(EngineError::Closed);
+        if self.base.has_unsynced() {
+            *self.recent_mut() = None;
+            self.withdrawals.fetch_add(1, Ordering::SeqCst);
+        }
+    }
+
+    /// Writes all of `memtable` into the main file, durably. No checkpoint may be running.
+    fn drain(
+        &self,
+        log: &mut Log,
+        memtable: Memtable,
+        is_closed: bool,
+        next: impl Fn() -> Next,
+    ) -> Result<(), EngineError> {
+        let position = Position { log: log.id, next: log.next, is_closed };
+        self.checkpoint(memtable.into_changes(), position).run(|_| next())?;
+        log.release_all();
+        log.shorten(self.file_bytes_max(false))
+    }
+
+    /// Syncs the log, drains it until `deadline`, and closes the files.
+    ///
+    /// Succeeds only if the main file has all changes. Returns [`EngineError::Closed`] if the time
+    /// was too short, or if the engine was closed before.
+    pub(crate) fn close_by(&self, deadline: Option<Instant>) -> Result<(), EngineError> {
+        let mut journal = self.journal();
+        let synced = self.sync_log(&mut journal);
+        if let (Some(running), Some(deadline)) = (&mut journal.checkpoint, deadline) {
+            running.end_by(deadline);
+        }
+        self.end_checkpoint(&mut journal, true);
+        let memtable = self.recent_mut().take().ok_or(EngineError::Closed);
+        let log = std::mem::replace(&mut journal.log, Err(EngineError::Closed));
+        let next = || deadline.map_or(Next::Hurry, Next::until);
+        let drained =
+            synced.and(log).and_then(|mut log| self.drain(&mut log, memtable?, true, next));
+        self.base.close();
+        drained
+    }
+}
