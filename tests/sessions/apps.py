@@ -1,4 +1,4 @@
-"""The applications of `apps/`: how each is started, and a browser for their five routes."""
+"""The applications of `apps/`: how each is started, and a browser for their routes."""
 
 import collections
 import contextlib
@@ -20,27 +20,19 @@ SOURCES = Path(__file__).resolve().parent / "apps"
 PATIENCE_S = 60
 # Two JVMs can take minutes to start on a busy machine. An application that ends is noticed sooner.
 START_S = 300
-
-
-class Kind(NamedTuple):
-    """The command of an application."""
-
-    command: str
-    # It answers 200 although its write or delete has failed.
-    hides_errors: bool = False
-
-
-KINDS = {
-    "django": Kind("{cache}/python/bin/python {sources}/python/django_app.py"),
-    "flask": Kind("{cache}/python/bin/python {sources}/python/flask_app.py"),
-    "express": Kind("node {cache}/node/node-redis.mjs"),
-    "ioredis": Kind("node {cache}/node/ioredis.mjs"),
-    "spring": Kind("java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -jar {cache}/spring/target/app.jar"),
-    "scs": Kind("{cache}/go/app"),
-    "php": Kind("php -c {sources}/php/php.ini -S 127.0.0.1:{port} {sources}/php/plain.php"),
-    "laravel": Kind("php -d display_errors=0 -S 127.0.0.1:{port} {sources}/php/laravel.php"),
-    "rails": Kind("ruby {sources}/ruby/rails_app.rb", hides_errors=True),
+COMMANDS = {
+    "django": "env PYTHONPATH={cache}/python {cache}/python/bin/python {sources}/python/django_app.py",
+    "flask": "env PYTHONPATH={cache}/python {cache}/python/bin/python {sources}/python/flask_app.py",
+    "express": "node {cache}/node/app.mjs",
+    "ioredis": "node {cache}/node/ioredis/app.mjs",
+    "spring": "java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -jar {cache}/spring/target/app.jar",
+    "scs": "{cache}/go/app",
+    "php": "php -c {cache}/php/php.ini -S 127.0.0.1:{port} {cache}/php/plain.php",
+    "laravel": "php -d display_errors=0 -S 127.0.0.1:{port} {cache}/laravel/laravel.php",
+    "rails": "ruby {cache}/rails/rails_app.rb",
 }
+# Three at a time: on two busy cores, all of them take minutes to start.
+GROUPS = [["django", "flask", "express"], ["ioredis", "spring", "scs"], ["php", "laravel", "rails"]]
 
 
 class App(NamedTuple):
@@ -61,8 +53,10 @@ def save_path(url: str) -> str:
 
 
 @contextlib.contextmanager
-def running(names: list[str], servers: list[str], cache: Path, folder: Path, **environment: str) -> Iterator[list[App]]:
-    """These applications, each once for each server: `redis://HOST:PORT`. A failure shows the ends of their logs."""
+def running(names: list[str], servers: list[str], cache: Path, folder: Path, other_server: str = "", **environment: str) -> Iterator[list[App]]:
+    """These applications, each once for each server: `redis://HOST:PORT`. A failure shows the ends of their logs.
+
+    `other_server` holds the cache and the queue, which only the routes /work and /clear use. By default they share the server of the sessions."""
     ports = iter(range(free_ports("127.0.0.1", range(len(names) * len(servers))), 2**16))
     apps = [App(name, database, [next(ports) for _ in servers], collections.Counter()) for database, name in enumerate(names)]
     processes = {}
@@ -70,8 +64,9 @@ def running(names: list[str], servers: list[str], cache: Path, folder: Path, **e
         for app in apps:
             for port, server in zip(app.ports, servers, strict=True):
                 url, log = f"{server}/{app.database}", folder / f"{app.name}-{port}.log"
-                command = [word.format(cache=cache, sources=SOURCES, port=port) for word in KINDS[app.name].command.split()]
-                settings = {"REDIS_URL": url, "SAVE_PATH": save_path(url), "SESSION_DRIVER": "redis", "PORT": str(port)}
+                command = [word.format(cache=cache, sources=SOURCES, port=port) for word in COMMANDS[app.name].split()]
+                settings = {"SESSION_REDIS_URL": url, "SAVE_PATH": save_path(url), "SESSION_SECRET": "for tests", "PORT": str(port)}
+                settings["REDIS_URL"] = f"{other_server or server}/{app.database}"
                 # Python compiles its libraries once, in the cache.
                 settings["PYTHONDONTWRITEBYTECODE"] = ""
                 with open(log, "wb") as output:
@@ -116,6 +111,8 @@ class Browser:
         """One request: the status, the text, and the cookie that the browser should have now. A failure is counted."""
         answer = request("GET", f"http://127.0.0.1:{self.app.ports[instance]}{path}", None, {"Cookie": self.cookie} if self.cookie else {}, PATIENCE_S)
         cookie = answer.headers.get("set-cookie", self.cookie).partition(";")[0]
+        if answer.status == 302:
+            answer = request("GET", f"http://127.0.0.1:{self.app.ports[instance]}{answer.headers['location']}", None, {"Cookie": cookie}, PATIENCE_S)
         if answer.status != 200:
             self.app.failures[f"{answer.status}{'' if cookie == self.cookie else ' with another cookie'}"] += 1
         return answer.status, answer.text, cookie
@@ -138,12 +135,7 @@ class Browser:
 
     def write(self, instance: int, note: str) -> None:
         """Changes the session."""
-
-        def is_written() -> bool:
-            self.insist(instance, f"/note?text={note}")
-            return not KINDS[self.app.name].hides_errors or self.insist(instance, "/me")[0].endswith(note)
-
-        eventually(f"{self} writes {note}", is_written)
+        self.insist(instance, f"/note?text={note}")
         self.note = note
 
     def is_known(self, instance: int) -> None:

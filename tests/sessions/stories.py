@@ -1,6 +1,7 @@
 """Logged-in users, and the proxy in front of the routers."""
 
 import contextlib
+import json
 import re
 import ssl
 import subprocess
@@ -8,7 +9,7 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from tests.sessions.apps import KINDS, App, Browser
+from tests.sessions.apps import App, Browser
 from tests.support.harness import eventually, free_ports
 from tests.support.hosts import SUBNET, Hosts
 from tests.support.resp import Connection, Reply
@@ -21,6 +22,14 @@ NEAR, FAR = 0, 1
 DOCS = ROOT / "docs"
 BEGUN = time.monotonic()
 Ask = Callable[..., Reply]
+
+
+def settings_for(names: list[str]) -> dict[str, dict[str, object]]:
+    """The settings of Atoll that the recipes of these applications ask for."""
+    if {"php", "laravel"}.isdisjoint(names):
+        return SETTINGS
+    name, value = re.search(r"`--set (\S+)=(\w+)`", (DOCS / "redis.md").read_text()).groups()
+    return {"router": SETTINGS["router"] | {name: json.loads(value)}}
 
 
 def passed(what: str, apps: list[App]) -> None:
@@ -87,9 +96,7 @@ class User(Browser):
 
         def is_done() -> bool:
             status, _, _ = self.ask(instance, "/logout")
-            if status == 200:
-                return not KINDS[self.app.name].hides_errors or self.ask(instance, "/me")[0] == 401
-            return status == 401 and not self.is_stored(ask)
+            return status == 200 or (status == 401 and not self.is_stored(ask))
 
         eventually(f"{self} logs out", is_done)
 

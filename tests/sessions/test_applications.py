@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.sessions.apps import App, each, running
+from tests.sessions.apps import GROUPS, App, each, running
 from tests.sessions.install import install
-from tests.sessions.stories import DOCS, FAR, NEAR, REDIS, SETTINGS, Ask, User, haproxy, passed, server
+from tests.sessions.stories import DOCS, FAR, NEAR, REDIS, Ask, User, haproxy, passed, server, settings_for
 from tests.support.harness import PORTS_PER_REGION, Dev, eventually, free_base
 from tests.support.hosts import Hosts
 from tests.support.http import get_json
@@ -25,8 +25,10 @@ from tests.support.http import get_json
 pytestmark = [pytest.mark.sessions, pytest.mark.isolated]
 
 
-# Three at a time: on two busy cores, all of them take minutes to start.
-GROUPS = [["django", "flask", "express"], ["ioredis", "spring", "scs"], ["php", "laravel", "rails"]]
+@pytest.fixture(autouse=True)
+def sliding_flask_sessions(monkeypatch):
+    """These tests check renewals, which the recipe for Flask turns off."""
+    monkeypatch.setenv("FLASK_SESSION_REFRESH_EACH_REQUEST", "true")
 
 
 @pytest.fixture(params=GROUPS, ids="-".join)
@@ -79,7 +81,7 @@ def settled(hosts: Hosts) -> None:
 def cluster(binary: Path, cache: Path, names: list[str], count: int, far: int) -> Iterator[tuple[Hosts, list[App], list[Ask]]]:
     """Hosts, the applications at the first of them and at `far`, and all routers."""
     with (
-        Hosts(binary, count, settings=SETTINGS) as hosts,
+        Hosts(binary, count, settings=settings_for(names)) as hosts,
         running(names, [f"redis://{hosts.address(k, REDIS)}" for k in (1, far)], cache, Path(hosts.folder.name)) as apps,
     ):
         yield hosts, apps, [server(hosts.ip(k)) for k in hosts.numbers()]
@@ -274,7 +276,7 @@ def test_regions(binary: Path, cache: Path, names: list[str]) -> None:
 @pytest.mark.needs("haproxy")
 def test_balancer(binary: Path, cache: Path, names: list[str]) -> None:
     """Behind HAProxy each host dies in turn, and then hangs: so does the one that an application is connected to."""
-    with Hosts(binary, 3, settings=SETTINGS) as hosts, haproxy(hosts) as port:
+    with Hosts(binary, 3, settings=settings_for(names)) as hosts, haproxy(hosts) as port:
         ask = server("127.0.0.1", port)
         with running(names, [f"redis://127.0.0.1:{port}"], cache, Path(hosts.folder.name)) as apps:
             users = each(apps, lambda app: User(app, "alice", ask))

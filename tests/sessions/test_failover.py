@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import re
 import secrets
 import select
 import signal
@@ -16,7 +15,7 @@ import pytest
 
 from tests.sessions.apps import SOURCES, each, running
 from tests.sessions.install import install
-from tests.sessions.stories import DOCS, NEAR, REDIS, SETTINGS, User, haproxy, passed, server
+from tests.sessions.stories import NEAR, REDIS, SETTINGS, User, haproxy, passed, server
 from tests.support import proxies
 from tests.support.harness import Dev, eventually, free_base, free_ports
 from tests.support.hosts import ROUTER, SUBNET, Hosts, sh
@@ -110,11 +109,10 @@ def test_proxies(binary: Path, cache: Path) -> None:
 
 def test_retries(binary: Path, cache: Path) -> None:
     """With the retry options of docs/redis.md, Django keeps its users during the failover too."""
-    options = re.search(r"## When a host fails.*?```python\n(.*?)```", (DOCS / "redis.md").read_text(), re.DOTALL)[1]
     with (
         Hosts(binary, 3, settings=SETTINGS) as hosts,
         haproxy(hosts) as port,
-        running(["django"], [f"redis://127.0.0.1:{port}"], cache, Path(hosts.folder.name), MORE_SETTINGS=options) as apps,
+        running(["django"], [f"redis://127.0.0.1:{port}"], cache, Path(hosts.folder.name)) as apps,
     ):
         users = [User(apps[0], f"user{number}", server(hosts.ip(1))) for number in range(6)]
         cut_off(hosts, 3)

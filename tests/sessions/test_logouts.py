@@ -1,10 +1,11 @@
-"""A Flask logout beside three parallel requests of the same browser, on Atoll and on Valkey. bench/README.md has the rates that this prints."""
+"""A logout beside three parallel requests of the same browser. bench/README.md has the rates that the test for Flask prints."""
 
 import pytest
 
 from tests.sessions.apps import Browser, each, running
 from tests.sessions.install import install
 from tests.sessions.servers import LOOPBACK, atoll, valkey
+from tests.support.harness import Dev, free_base
 
 pytestmark = pytest.mark.sessions
 
@@ -28,3 +29,13 @@ def test_logout_is_final_without_refresh(binary, tmp_path, refresh):
     in_atoll, in_valkey = map(sum, zip(*rounds, strict=True))
     print(f"SESSION_REFRESH_EACH_REQUEST={refresh}: of {LOGOUTS} logouts, {in_atoll} are undone in Atoll and {in_valkey} in Valkey")
     assert refresh == "true" or in_atoll == 0
+
+
+def test_spring_logout_fails_no_request(binary, tmp_path):
+    """A save that recreated the deleted session would leave it without `creationTime`, and Spring would answer 500 for that cookie."""
+    cache = install("spring")
+    base = free_base(3)
+    with Dev(binary, tmp_path / "data", "--base-port", base), running(["spring"], [f"redis://{LOOPBACK}:{base + 2}"], cache, tmp_path) as (app,):
+        for _ in range(LOGOUTS):
+            assert not is_undone(app, 0)
+        assert all(answer.startswith("401") for answer in app.failures), app.failures

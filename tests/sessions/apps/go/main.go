@@ -1,24 +1,26 @@
-// scs with its store for redigo.
+// scs. install.py writes the recipe to sessions.go.
 package main
 
 import (
+	"errors"
 	"fmt"
 	"log"
 	"net/http"
 	"os"
-	"time"
 
-	"github.com/alexedwards/scs/redisstore"
-	"github.com/alexedwards/scs/v2"
-	"github.com/gomodule/redigo/redis"
+	"github.com/redis/go-redis/v9"
 )
 
 func main() {
-	url := os.Getenv("REDIS_URL")
-	pool := &redis.Pool{MaxIdle: 10, Dial: func() (redis.Conn, error) { return redis.DialURL(url) }}
-	sessions := scs.New()
-	sessions.Store = redisstore.New(pool)
-	sessions.IdleTimeout = 30 * time.Minute
+	sessions, err := newSessions()
+	if err != nil {
+		log.Fatal(err)
+	}
+	options, err := redis.ParseURL(os.Getenv("REDIS_URL"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	otherServer := redis.NewClient(options)
 
 	route := func(path string, needsUser bool, handle func(http.ResponseWriter, *http.Request) error) {
 		http.Handle(path, sessions.LoadAndSave(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -50,6 +52,12 @@ func main() {
 	})
 	route("/logout", true, func(_ http.ResponseWriter, r *http.Request) error {
 		return sessions.Destroy(r.Context())
+	})
+	route("/work", true, func(_ http.ResponseWriter, r *http.Request) error {
+		return errors.Join(otherServer.Set(r.Context(), "price", 5, 0).Err(), otherServer.RPush(r.Context(), "jobs", "mail").Err())
+	})
+	route("/clear", true, func(_ http.ResponseWriter, r *http.Request) error {
+		return otherServer.FlushDB(r.Context()).Err()
 	})
 	log.Fatal(http.ListenAndServe("127.0.0.1:"+os.Getenv("PORT"), nil))
 }

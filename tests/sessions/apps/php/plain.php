@@ -1,9 +1,18 @@
 <?php
-// PHP's own sessions. php.ini beside this file has their settings.
+// PHP's own sessions. install.py adds the recipe to PHP's php.ini for production, and writes sessions.php.
 
-// Some failures of a store are only warnings.
-set_error_handler(fn ($level, $message) => throw new ErrorException($message, 0, $level));
-session_start();
+require __DIR__ . '/sessions.php';
+
+function other_server(): Redis
+{
+    $url = parse_url(getenv('REDIS_URL'));
+    $redis = new Redis();
+    $redis->connect($url['host'], $url['port']);
+    $redis->select((int) substr($url['path'], 1));
+    return $redis;
+}
+
+start_session();
 
 $path = parse_url($_SERVER['REQUEST_URI'], PHP_URL_PATH);
 $answer = '';
@@ -20,6 +29,13 @@ if ($path === '/form') {
     $_SESSION['note'] = $_GET['text'];
 } elseif ($path === '/logout') {
     session_destroy();
+} elseif ($path === '/work') {
+    other_server()->set('price', 5);
+    other_server()->rPush('jobs', 'mail');
+} elseif ($path === '/clear') {
+    other_server()->flushDb();
+} elseif ($path === '/oversized') {
+    $_SESSION['note'] = str_repeat('x', 1_500_000);
 }
 session_write_close();
 echo $answer;

@@ -1,27 +1,22 @@
-"""Django, with its own cache for Redis."""
+"""Django, with the settings of `startproject`. install.py adds a cache and the recipe to them."""
 
 import os
 
+import redis
 from django.conf import settings
+from django.core.cache import cache
 from django.core.management import execute_from_command_line
 from django.http import HttpResponse
 from django.urls import path
 
-url = os.environ["REDIS_URL"]
-
-CACHES = {"default": {"BACKEND": "django.core.cache.backends.locmem.LocMemCache"}}
-CACHES["sessions"] = {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": url}
-# The failover test passes the retry options of docs/redis.md.
-exec(os.environ.get("MORE_SETTINGS", ""))  # noqa: S102
-SESSION_ENGINE = "django.contrib.sessions.backends.cache"
-SESSION_CACHE_ALIAS = "sessions"
+os.environ["DJANGO_SETTINGS_MODULE"] = "shop.settings"
 # Without it, sessions of Django do not slide.
-SESSION_SAVE_EVERY_REQUEST = True
-MIDDLEWARE = ["django.contrib.sessions.middleware.SessionMiddleware"]
-ALLOWED_HOSTS = ["127.0.0.1"]
-ROOT_URLCONF = __name__
-SECRET_KEY = "for tests"
-LOGGING = {"version": 1, "handlers": {"all": {"class": "logging.StreamHandler"}}, "root": {"handlers": ["all"]}}
+settings.SESSION_SAVE_EVERY_REQUEST = True
+settings.DEBUG = False
+settings.DATABASES = {}
+settings.ALLOWED_HOSTS = ["127.0.0.1"]
+settings.ROOT_URLCONF = __name__
+settings.LOGGING = {"version": 1, "handlers": {"all": {"class": "logging.StreamHandler"}}, "root": {"handlers": ["all"]}}
 
 
 def logged_in(view):
@@ -56,6 +51,16 @@ def logout(request):
     return HttpResponse()
 
 
-urlpatterns = [path("form", form), path("login", login), path("me", me), path("note", note), path("logout", logout)]
-settings.configure(**{name: value for name, value in globals().items() if name.isupper()})
+def work(_request):
+    cache.set("price", 5)
+    redis.from_url(os.environ["REDIS_URL"]).rpush("jobs", "mail")
+    return HttpResponse()
+
+
+def clear(_request):
+    cache.clear()
+    return HttpResponse()
+
+
+urlpatterns = [path("form", form), path("login", login), path("me", me), path("note", note), path("logout", logout), path("work", work), path("clear", clear)]
 execute_from_command_line([__file__, "runserver", "--noreload", f"127.0.0.1:{os.environ['PORT']}"])

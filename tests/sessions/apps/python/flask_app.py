@@ -1,17 +1,15 @@
-"""Flask with Flask-Session."""
+"""Flask with Flask-Session. install.py writes `flask_shop`, which is a new application and the recipe."""
 
 import os
 
 import redis
-from flask import Flask, abort, request, session
-from flask_session import Session
+from cachelib import RedisCache
+from flask import abort, request, session
+from flask_shop import app
 
-url = os.environ["REDIS_URL"]
-
-app = Flask(__name__)
-app.config.update(SESSION_TYPE="redis", SESSION_REDIS=redis.from_url(url))
 app.config.from_prefixed_env()
-Session(app)
+other_server = redis.from_url(os.environ["REDIS_URL"])
+cache = RedisCache(other_server)
 
 
 @app.before_request
@@ -47,6 +45,19 @@ def note():
 @app.get("/logout")
 def logout():
     session.clear()
+    return ""
+
+
+@app.get("/work")
+def work():
+    cache.set("price", 5)
+    other_server.rpush("jobs", "mail")
+    return ""
+
+
+@app.get("/clear")
+def clear():
+    cache.clear()
     return ""
 
 

@@ -4,15 +4,28 @@ import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpSession;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
+import org.springframework.cache.CacheManager;
+import org.springframework.cache.annotation.EnableCaching;
+import org.springframework.data.redis.core.StringRedisTemplate;
 import org.springframework.http.HttpStatus;
 import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.RequestParam;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.server.ResponseStatusException;
 
+/** install.py writes the recipe to SessionConfiguration.java. */
 @SpringBootApplication
+@EnableCaching
 @RestController
 public class App {
+    private final CacheManager caches;
+    private final StringRedisTemplate redis;
+
+    App(CacheManager caches, StringRedisTemplate redis) {
+        this.caches = caches;
+        this.redis = redis;
+    }
+
     public static void main(String[] arguments) {
         SpringApplication.run(App.class, arguments);
     }
@@ -42,6 +55,17 @@ public class App {
     @GetMapping("/logout")
     void logout(HttpServletRequest request) {
         loggedIn(request).invalidate();
+    }
+
+    @GetMapping("/work")
+    void work() {
+        caches.getCache("shop").put("price", 5);
+        redis.opsForList().rightPush("jobs", "mail");
+    }
+
+    @GetMapping("/clear")
+    void clear() {
+        caches.getCache("shop").invalidate();
     }
 
     private static HttpSession loggedIn(HttpServletRequest request) {
