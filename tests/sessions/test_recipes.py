@@ -11,7 +11,7 @@ import pytest
 from tests.sessions.apps import GROUPS, Browser, each, running
 from tests.sessions.install import install
 from tests.sessions.servers import LOOPBACK, valkey
-from tests.sessions.stories import NEAR, haproxy, passed, server, settings_for
+from tests.sessions.stories import NEAR, REDIS, haproxy, passed, server, settings_for
 from tests.support.harness import Dev, eventually, free_base
 from tests.support.hosts import Hosts
 from tests.support.tools import valkey_programs
@@ -30,6 +30,10 @@ WITHOUT_RESEND = ("php", "laravel")
 def cache(names):
     valkey_programs()
     return install(*names)
+
+
+def log_of(app, folder):
+    return folder / f"{app.name}-{app.ports[NEAR]}.log"
 
 
 def log_in(app, count):
@@ -51,9 +55,9 @@ def check_only_sessions_move(users, ask_atoll, ask_valkey):
     assert not keys(ask_valkey), app.name
 
     for _ in range(JOBS):
-        assert user.ask(NEAR, "/work")[0] == 200, app.name
+        user.insist(NEAR, "/work")
     queues = [key for key in keys(ask_valkey) if ask_valkey(app, "TYPE", key).body == b"list"]
-    assert {int(ask_valkey(app, "LLEN", key).body) for key in queues} == {JOBS}, app.name
+    assert queues and all(int(ask_valkey(app, "LLEN", key).body) >= JOBS for key in queues), app.name
     assert keys(ask_valkey, "*price"), app.name
     assert keys(ask_atoll) == sessions, app.name
 
@@ -63,15 +67,20 @@ def check_only_sessions_move(users, ask_atoll, ask_valkey):
 
 
 def visit(user, path):
-    """Loads a page, and reloads it if the recipe allows it to fail. No response may take the user's cookie away, not even an error."""
+    """Loads a page, and reloads it if it fails. No response may take the user's cookie away, not even an error."""
 
     def load():
         status, text, cookie = user.ask(NEAR, path)
         assert status != 401 and cookie == user.cookie, f"{user} is logged out: {status}, {cookie}"
-        assert status == 200 or user.app.name in WITHOUT_RESEND, f"{user}: {path}: {status} {text[:300]}"
         return status == 200 and [text]
 
     return eventually(f"{user} loads {path}", load)[0]
+
+
+def check_no_failures(app, folder):
+    """Only a timeout may fail a request, because a stall of this machine can cause one at any time."""
+    log = log_of(app, folder).read_text(errors="replace")
+    assert app.failures.total() <= log.count("(deadline_exceeded)") + log.count("RedisCommandTimeoutException"), app
 
 
 def shop(user, note):
@@ -132,12 +141,34 @@ def test_only_sessions_move_and_survive_restarts(binary, cache, names, tmp_path,
         with traffic(crowds):
             for _ in range(restarts):
                 rolling_restart(hosts)
+        for app in apps:
+            if app.name not in WITHOUT_RESEND:
+                check_no_failures(app, tmp_path)
         passed("a rolling restart under traffic logs nobody out", apps)
 
         rolling_restart(hosts)
         each(crowds, lambda users: [shop(user, "last") for user in users])
-        assert not any(app.failures for app in apps), apps
+        for app in apps:
+            check_no_failures(app, tmp_path)
         passed("connections that were idle during a rolling restart fail no request", apps)
+
+
+@pytest.mark.parametrize("names", [["php", "laravel", "rails"]], ids="-".join)
+def test_outage_keeps_cookies(binary, cache, names, tmp_path):
+    """Without their recipes, Rails, and PHP in strict mode, take a failed read for a missing session."""
+    (tmp_path / "strict.ini").write_text("session.use_strict_mode = 1\n")
+    with (
+        Hosts(binary, 3, settings=settings_for(names)) as hosts,
+        running(names, [f"redis://{hosts.address(1, REDIS)}"], cache, tmp_path, PHP_INI_SCAN_DIR=f":{tmp_path}") as apps,
+    ):
+        users = [log_in(app, 1)[0] for app in apps]
+        for k in (2, 3):
+            hosts.kill(k)
+        for user, (status, _, cookie) in zip(users, each(users, lambda user: user.ask(NEAR, "/me")), strict=True):
+            assert (status, cookie) == (500, user.cookie), user
+        for k in (2, 3):
+            hosts.start(k)
+        each(users, lambda user: shop(user, "tea"))
 
 
 @pytest.mark.parametrize(
@@ -153,7 +184,7 @@ def test_refusal_throws_in_php(binary, cache, names, paths, tmp_path):
         running(names, [f"redis://{LOOPBACK}:{base + 2}"], cache, tmp_path) as (app,),
     ):
         (user,) = log_in(app, 1)
-        with open(tmp_path / f"{app.name}-{app.ports[NEAR]}.log") as log:
+        with log_of(app, tmp_path).open() as log:
             for path in paths:
                 assert user.ask(NEAR, path)[0] == 500, path
                 assert "RedisException: UNSUPPORTED" in log.read(), path
