@@ -82,6 +82,12 @@ ABORTS: dict[str, Callable[[tuple[Command, ...], bytes], bool]] = {
     "a transaction that is not one write is aborted": lambda queued, text: NOT_ONE_WRITE in text and not is_one_write(queued),
     "a wrong argument or type aborts a whole transaction, and EXECABORT says why": lambda _, text: NOT_ONE_WRITE not in text and bool(WRONG.search(text)),
 }
+# The same for the commands between MULTI and DISCARD, and their replies.
+EARLY_ABORTS: dict[str, Callable[[tuple[Command, ...], list[Reply]], bool]] = {
+    "the command that makes a transaction more than one write is refused at once": lambda queued, replies: any(
+        NOT_ONE_WRITE in reply.body and not is_one_write(queued[:count]) for count, reply in enumerate(replies, 1)
+    ),
+}
 
 
 def is_other_server(case: Case, theirs: Reply) -> bool:

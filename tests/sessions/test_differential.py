@@ -125,7 +125,7 @@ class Checker:
                 return self.tolerates(known.ABORTS, queued, reply.body)
             if step.commands[-1] == (b"DISCARD",) and reply == OK:
                 cases = [Case(*pair) for pair in zip(queued, replies[1:-1], strict=True) if pair[1].is_error(b"ERR ")]
-                return any(self.tolerates(known.REFUSALS, case) for case in cases)
+                return any(self.tolerates(known.REFUSALS, case) for case in cases) or self.tolerates(known.EARLY_ABORTS, queued, replies[1:-1])
             if len(queued) == 1 and reply.kind == "*" and len(reply.body or ()) == 1:
                 (command,), (reply,) = queued, reply.body
         return reply.is_error(b"ERR ") and self.tolerates(known.REFUSALS, Case(command, reply))
@@ -223,7 +223,7 @@ def test_same_replies_as_valkey(binary, tmp_path, seed, rounds=40):
         failures = [f"round {number}:\n{report(steps, found)}" for number, steps, found in differences(checker, seed, rounds)]
         if found := checker.run(many_keys(random.Random(seed))):
             failures.append(f"many keys:\n{report([], found)}")
-    for difference in (*known.REFUSALS, *known.ABORTS, *known.REPLIES):
+    for difference in (*known.REFUSALS, *known.ABORTS, *known.EARLY_ABORTS, *known.REPLIES):
         print(f"{checker.tolerated[difference]:6} times: {difference}")
     print(f"{checker.compared} replies compared")
     assert not failures, "\n".join(failures)
