@@ -31,11 +31,11 @@ def test_logout_is_final_without_refresh(binary, tmp_path, refresh):
     assert refresh == "true" or in_atoll == 0
 
 
-def test_spring_logout_fails_no_request(binary, tmp_path):
+def test_spring_logout_fails_no_request(binary, tmp_path, logouts=LOGOUTS):
     """A save that recreated the deleted session would leave it without `creationTime`, and Spring would answer 500 for that cookie."""
     cache = install("spring")
     base = free_base(3)
     with Dev(binary, tmp_path / "data", "--base-port", base), running(["spring"], [f"redis://{LOOPBACK}:{base + 2}"], cache, tmp_path) as (app,):
-        for _ in range(LOGOUTS):
+        for _ in range(logouts):
             assert not is_undone(app, 0)
         assert all(answer.startswith("401") for answer in app.failures), app.failures
