@@ -50,6 +50,7 @@ jobs:
       - uses: ./.github/actions/setup
       - run: .ci/release clients
       - run: .ci/release crates
+      - run: for registry in crates pypi npm maven; do .ci/release upload "$registry" --dry-run; done
       - run: .ci/release chart "$REGISTRY"
       - run: just site
       - uses: actions/upload-artifact@v6
@@ -102,6 +103,51 @@ jobs:
       - run: .ci/release publish "$REGISTRY"
         env:
           GH_TOKEN: ${{ github.token }}
+
+  # One job for each registry, so that a failed upload can be repeated alone.
+  upload:
+    needs: publish
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { registry: crates, secret: CRATES_TOKEN }
+          - { registry: pypi, secret: PYPI_TOKEN }
+          - { registry: npm, secret: NPM_TOKEN }
+          - { registry: maven, secret: MAVEN_TOKEN }
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/download-artifact@v7
+        with:
+          name: release-clients-chart
+          path: target/packages
+      - if: matrix.registry == 'crates'
+        run: rustup default 1.95
+      - if: matrix.registry == 'npm'
+        uses: actions/setup-node@v5
+        with:
+          node-version: "20"
+          registry-url: https://registry.npmjs.org
+      - if: matrix.registry == 'maven'
+        uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "17"
+          server-id: central
+          server-username: MAVEN_USERNAME
+          server-password: TOKEN
+      - run: |
+          if [[ -z "$TOKEN" ]]; then
+            echo "::warning::Nothing was uploaded to ${{ matrix.registry }}, because the secret ${{ matrix.secret }} is not set."
+          else
+            CARGO_REGISTRY_TOKEN="$TOKEN" TWINE_PASSWORD="$TOKEN" NODE_AUTH_TOKEN="$TOKEN" .ci/release upload ${{ matrix.registry }}
+          fi
+        env:
+          TOKEN: ${{ secrets[matrix.secret] }}
+          MAVEN_USERNAME: ${{ matrix.registry == 'maven' && secrets.MAVEN_USERNAME || '' }}
+          MAVEN_GPG_KEY: ${{ matrix.registry == 'maven' && secrets.MAVEN_GPG_KEY || '' }}
+          MAVEN_GPG_PASSPHRASE: ${{ matrix.registry == 'maven' && secrets.MAVEN_GPG_PASSPHRASE || '' }}
 
   site:
     needs: publish

@@ -7,6 +7,9 @@ version: 0.7.0
 appVersion: 0.7.0
 # Native sidecars are on by default since 1.29, the preStop `sleep` action since 1.30.
 kubeVersion: ">=1.30.0-0"
+home: https://atoll.example/source
+sources:
+  - https://atoll.example/source
 keywords: [database, key-value, dynamo, eventual-consistency]
 annotations:
   artifacthub.io/license: Apache-2.0

@@ -1,0 +1,211 @@
+"""`.ci/release prepare` and `.ci/release verify`: they set the project's public names, and check them before a release.
+
+The current names are read from the manifests, so `prepare` also serves a fork or a repository that has moved. It computes all edits
+before it writes the first. The `type` URLs of errors never change, because released programs compare them.
+"""
+
+import argparse
+import datetime
+import html
+import json
+import os
+import re
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+# The text of each tracked file, by its path.
+Files = dict[str, str]
+
+CHART = "helm/atoll/Chart.yaml"
+VALUES = "helm/atoll/values.yaml"
+CONTROL = "packaging/debian/control"
+NPM = "clients/javascript/package.json"
+PYPROJECT = "clients/python/pyproject.toml"
+POM = "clients/java/pom.xml"
+# These describe the placeholders or earlier releases.
+VERBATIM = ("tools/publishing.py", "tests/deploy/test_publishing.py", "docs/release.md", "CHANGELOG.md")
+WITH_RUNBOOK_LINKS = ("helm/atoll/rules/", "helm/atoll/dashboards/", "helm/atoll/templates/", "tests/deploy/rules_")
+
+PLACEHOLDER = re.compile(r"atoll\.example/source|(https://|packages@)atoll\.example(?!/errors|\.\w)|\bexample\.atoll\b")
+# A Go module's path allows no port and no upper case in the host.
+ADDRESS = r"https://[a-z0-9-]+(\.[a-z0-9-]+)+(/\w[\w.-]*)+"
+MAINTAINER = r"([^<>\n]+) <([^<>@\s]+@[^<>@\s]+)>"
+JAVA_GROUP = r"[a-z]+(\.[a-z0-9][a-z0-9_-]*)+"
+# Maven Central gives each account on these hosts a namespace.
+MAVEN_NAMESPACES = {"github.com": "io.github", "gitlab.com": "io.gitlab"}
+
+
+def git(*args: str) -> str:
+    return subprocess.run(["git", *args], check=True, stdout=subprocess.PIPE, text=True).stdout
+
+
+def read_files() -> Files:
+    names = git("grep", "-I", "--files-with-matches", "--null", "").split("\0")[:-1]
+    return {name: Path(name).read_bytes().decode(errors="surrogateescape") for name in names}
+
+
+def find(files: Files, name: str, pattern: str) -> re.Match[str]:
+    return re.search(pattern, files[name], re.MULTILINE) or sys.exit(f"{name} has nothing that matches {pattern}")
+
+
+def set_field(files: Files, name: str, pattern: str, value: str) -> None:
+    """Replaces the first group of the first match."""
+    start, end = find(files, name, pattern).span(1)
+    files[name] = files[name][:start] + value + files[name][end:]
+
+
+def replace_everywhere(files: Files, replacements: dict[str, str]) -> None:
+    """Replaces whole names in one pass, so a new name may contain an old one."""
+    pattern = re.compile(rf"(?<![\w.-])({'|'.join(map(re.escape, replacements))})(?![\w-])")
+    for name, text in files.items():
+        if name not in VERBATIM and any(old in text for old in replacements):
+            files[name] = pattern.sub(lambda match: replacements[match[0]], text)
+
+
+def workspace(files: Files, field: str) -> str:
+    return str(tomllib.loads(files["Cargo.toml"])["workspace"]["package"][field])
+
+
+def align(table: str) -> str:
+    """Pads a Markdown table as the generator of the chart's README does."""
+    head, _, *body = ([cell.strip() for cell in line[1:-1].split(" | ")] for line in table.splitlines())
+    widths = [max(map(len, column)) for column in zip(head, *body, strict=True)]
+    rows = [head, ["-" * width for width in widths], *body]
+    return "".join(f"| {' | '.join(map(str.ljust, row, widths))} |\n" for row in rows)
+
+
+def set_address(files: Files, address: str) -> None:
+    replace_everywhere(files, {workspace(files, "repository").removeprefix("https://"): address.removeprefix("https://")})
+    old = find(files, VALUES, r"runbookBaseUrl: (.*)")[1]
+    new = f"{address}/blob/main/docs/runbooks"
+    set_field(files, VALUES, r"runbookBaseUrl: (.*)", new)
+    for name, text in files.items():
+        if name.startswith(WITH_RUNBOOK_LINKS):
+            files[name] = text.replace(old, new)
+    readme = "helm/atoll/README.md"
+    table = r"((?:^\|.*\n)+\| `metrics.prometheusRule.runbookBaseUrl`.*\n(?:\|.*\n)*)"
+    set_field(files, readme, table, align(find(files, readme, table)[1].replace(f"`{old}`", f"`{new}`")))
+
+
+def set_maintainer(files: Files, name: str, email: str) -> None:
+    set_field(files, CONTROL, r"^Maintainer: (.*)", f"{name} <{email}>")
+    set_field(files, POM, r"<developer>\s*<name>(.*)</name>", html.escape(name))
+    set_field(files, POM, r"<email>(.*)</email>", html.escape(email))
+
+
+def default_java_group(address: str) -> str:
+    host, account, *_ = address.removeprefix("https://").lower().split("/")
+    if host not in MAVEN_NAMESPACES:
+        sys.exit(f"for a repository on {host}, pass --java-group with a namespace that you own on Maven Central")
+    return f"{MAVEN_NAMESPACES[host]}.{account}.atoll"
+
+
+def java_package(group: str) -> str:
+    """Checkstyle allows only letters and digits in the parts of a package, and each must begin with a letter."""
+    return re.sub(r"\.(?=\d)", ".x", re.sub("[-_]", "", group))
+
+
+def set_java_group(files: Files, new: str) -> dict[str, str]:
+    """Renames the Maven group and the Java packages. Returns the new path of each file that has to move."""
+
+    def folder(group: str) -> str:
+        return "java/" + java_package(group).replace(".", "/")
+
+    def spellings(group: str) -> list[str]:
+        artifacts = [f"{group}:atoll-client", f"{group}:atoll-spring-session"]
+        return [f"{group}</groupId", *artifacts, java_package(group), folder(group), group.replace(".", "/")]
+
+    old = find(files, POM, r"<groupId>(.*)</groupId>")[1]
+    replace_everywhere(files, dict(zip(spellings(old), spellings(new), strict=True)))
+    paths = {name: name.replace(f"/{folder(old)}/", f"/{folder(new)}/") for name in files}
+    return {name: path for name, path in paths.items() if path != name}
+
+
+def has_release_notes(files: Files) -> bool:
+    return bool(re.search(rf"^## {re.escape(workspace(files, 'version'))}( .*)?\n+(?!## )\S", files["CHANGELOG.md"], re.MULTILINE))
+
+
+def prepare(address: str, maintainer: str, java_group: str | None) -> None:
+    address = address.rstrip("/").removesuffix(".git")
+    if not re.fullmatch(ADDRESS, address, re.ASCII):
+        sys.exit("the address must have the form https://HOST/OWNER/REPOSITORY, without a port or credentials")
+    person = re.fullmatch(MAINTAINER, maintainer) or sys.exit("--maintainer must have the form 'NAME <EMAIL>'")
+    java_group = java_group or default_java_group(address)
+    if not re.fullmatch(JAVA_GROUP, java_group):
+        sys.exit("--java-group must be a reversed domain name in lower case")
+    if placeholder := PLACEHOLDER.search(f"{address} {maintainer} {java_group}"):
+        sys.exit(f"{placeholder[0]} is a placeholder")
+    if git("status", "--porcelain", "--untracked-files=no"):
+        sys.exit("commit or stash your changes first, so that you can review and undo those of this command")
+
+    before = read_files()
+    files = dict(before)
+    set_address(files, address)
+    set_maintainer(files, person[1], person[2])
+    moves = set_java_group(files, java_group)
+    files[NPM] = files[NPM].replace('  "private": true,\n', "")
+    if not has_release_notes(files):
+        today = datetime.datetime.now(datetime.UTC).date()
+        set_field(files, "CHANGELOG.md", r"^## Unreleased()$", f"\n\n## {workspace(files, 'version')} - {today}")
+
+    for name, text in files.items():
+        if text != before[name]:
+            Path(name).write_bytes(text.encode(errors="surrogateescape"))
+    for name, path in moves.items():
+        os.renames(name, path)
+    if moves:
+        git("add", "--", *moves, *moves.values())
+    print(f"The repository is {address}, and the Maven group is {java_group}.")
+
+
+def version_problems(files: Files, tag: str) -> list[str]:
+    versions = [
+        ("Cargo.toml", workspace(files, "version")),
+        (CHART, find(files, CHART, r"^version: (.*)")[1]),
+        (CHART, find(files, CHART, r"^appVersion: (.*)")[1]),
+        ("docker/Dockerfile", find(files, "docker/Dockerfile", r"^ARG VERSION=(.*)")[1]),
+        (NPM, json.loads(files[NPM])["version"]),
+        (PYPROJECT, tomllib.loads(files[PYPROJECT])["project"]["version"]),
+        (POM, find(files, POM, r"<version>(.*)</version>")[1]),
+    ]
+    problems = [f"tag {tag} does not match version {version} in {name}" for name, version in versions if tag != f"v{version}"]
+    if not has_release_notes(files):
+        problems.append(f"CHANGELOG.md has no section for {workspace(files, 'version')}")
+    return problems
+
+
+def name_problems(files: Files) -> list[str]:
+    address = workspace(files, "repository")
+    suspects = [name for name, text in files.items() if name not in VERBATIM and "example" in text]
+    problems = [f"{name} has the placeholder {found[0]}" for name in suspects if (found := PLACEHOLDER.search(files[name]))]
+    if json.loads(files[NPM]).get("private"):
+        problems.append(f"{NPM} is private")
+    if find(files, "clients/go/go.mod", r"^module (.*)")[1] != f"{address.removeprefix('https://')}/clients/go":
+        problems.append(f"the module path in clients/go/go.mod does not match {address}")
+    # The release workflow sets this to the repository in which it runs.
+    if (actual := os.environ.get("SOURCE_URL", address)).lower() != address.lower():
+        problems.append(f"the manifests name {address}, but this repository is {actual}")
+    return [*problems, "run: .ci/release prepare URL --maintainer 'NAME <EMAIL>'"] if problems else []
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog=".ci/release")
+    commands = parser.add_subparsers(dest="command", required=True)
+    commands.add_parser("verify").add_argument("tag")
+    options = commands.add_parser("prepare")
+    options.add_argument("url", help="the repository's address, as https://HOST/OWNER/REPOSITORY")
+    options.add_argument("--maintainer", required=True, metavar="'NAME <EMAIL>'", help="the contact in the Debian and Maven packages")
+    options.add_argument("--java-group", help="the Maven group and Java package; on GitHub, the default is io.github.OWNER.atoll")
+    given = parser.parse_args()
+    if given.command == "prepare":
+        prepare(given.url, given.maintainer, given.java_group)
+        return
+    files = read_files()
+    if problems := version_problems(files, given.tag) + name_problems(files):
+        sys.exit("\n".join(problems))
+
+
+if __name__ == "__main__":
+    main()
