@@ -14,8 +14,12 @@ export function readmeFunction(name, variables = {}) {
 }
 
 export async function runExamples(cluster, { secure }) {
-  if (!secure) await cluster.makeSessions('sessions');
-  if (!secure) await cluster.enableFeed('products');
+  if (!secure) {
+    await cluster.makeSessions('sessions');
+    await cluster.enableFeed('products');
+    // Until the hosts have indexed the bucket, a feed prints warnings.
+    for (const products of cluster.viaEachHost('products')) await products.feed().next();
+  }
   const blocks = [...readme.matchAll(/^```js\n(.*?)^```/gms)].map((match) => match[1]);
   const program = blocks
     .filter((block) => block.includes('https://') === secure)
