@@ -5,6 +5,7 @@ use std::io;
 use atoll_client::{Client, GetResult, Quorum};
 use clap::Args;
 use serde_json::json;
+use service_kit::telemetry::{self, LogFormat, TelemetryConfig};
 
 use crate::cmd::object::{listing, version_json};
 use crate::exit;
@@ -28,6 +29,13 @@ pub struct Watch {
 
 impl Watch {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
+        // The client retries indefinitely, and logs the cause.
+        let config = TelemetryConfig {
+            level: "warn".to_owned(),
+            format: LogFormat::Text,
+            ..TelemetryConfig::default()
+        };
+        let _log = telemetry::init(&config, "atoll").ok();
         let mut watch = client.bucket(&self.bucket).watch(&self.key);
         if let Some(r) = self.r {
             watch = watch.r(r);
