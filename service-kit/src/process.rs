@@ -167,6 +167,7 @@ mod tests {
         assert_eq!(boot_seconds("cpu  1 2\nbtime 1700000000\nprocesses 9\n"), Some(1_700_000_000));
     }
 
+    #[cfg(target_os = "linux")]
     #[test]
     fn the_metrics_describe_this_process() {
         let collector = ProcessCollector::new().unwrap();

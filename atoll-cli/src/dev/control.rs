@@ -95,6 +95,10 @@ fn socket_path(dir: &Path) -> io::Result<(PathBuf, Option<std::fs::File>)> {
     if plain.as_os_str().len() <= SOCKET_PATH_MAX {
         return Ok((plain, None));
     }
+    if !cfg!(target_os = "linux") {
+        let reason = "the path of the data directory is too long; choose a shorter one with --data";
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, reason));
+    }
     let open = std::fs::File::open(dir)?;
     let short = PathBuf::from(format!("/proc/self/fd/{}/{SOCKET}", open.as_raw_fd()));
     Ok((short, Some(open)))
@@ -197,6 +201,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
     async fn a_request_gets_its_answer_also_in_a_deep_directory() {
         let root = tempfile::tempdir().unwrap();
         let deep = root.path().join("d".repeat(120));

@@ -3,6 +3,7 @@
 //! never time. They run in a process of their own, one at a time, so that its memory is that of the
 //! flood.
 
+#![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "a broken assumption is a failed test")]
 
 #[path = "../it/harness.rs"]

@@ -2,11 +2,9 @@
 
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::peer::{PeerConfig, PeerError};
-use socket2::{SockFilter, SockRef};
 use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 
-use crate::peer::{OK, client_with, odd_peer, read_some, request};
+use crate::peer::{client_with, odd_peer, read_some, request};
 
 /// A peer that gives this answer, with a request id as proxies add it too.
 async fn answering(status: u16, body: Vec<u8>) -> String {
@@ -46,7 +44,10 @@ async fn the_refusal_of_a_proxy_is_no_answer() {
 }
 
 /// Keeps a connection open and drops all its packets, like a firewall that has forgotten it.
-fn forget(stream: TcpStream) {
+#[cfg(target_os = "linux")]
+fn forget(stream: tokio::net::TcpStream) {
+    use socket2::{SockFilter, SockRef};
+
     // The program "return 0". Some kernels require root for it. A socket on a missing interface is
     // silent too, until the next packet gets a reset.
     let socket = SockRef::from(&stream);
@@ -61,13 +62,14 @@ fn forget(stream: TcpStream) {
 }
 
 /// The first connection is forgotten after its first answer, or while its second request waits.
+#[cfg(target_os = "linux")]
 async fn check_forgotten(while_waiting: bool) {
     let (forgotten, mut is_forgotten) = tokio::sync::watch::channel(false);
     let address = odd_peer(move |number, mut stream| {
         let forgotten = forgotten.clone();
         async move {
             read_some(&mut stream).await;
-            stream.write_all(OK).await.unwrap();
+            stream.write_all(crate::peer::OK).await.unwrap();
             if number == 0 {
                 if while_waiting {
                     read_some(&mut stream).await;
@@ -85,6 +87,7 @@ async fn check_forgotten(while_waiting: bool) {
     assert_eq!(answer.body, "ok");
 }
 
+#[cfg(target_os = "linux")]
 #[tokio::test]
 async fn a_long_poll_leaves_a_forgotten_connection() {
     tokio::join!(check_forgotten(false), check_forgotten(true));

@@ -344,6 +344,7 @@ async fn names_are_resolved() {
 
 /// The name resolves to an address without a listener, as after the restart of a pod.
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the address 127.0.0.2")]
 async fn the_last_known_address_of_a_host_is_used() {
     let listener = TcpListener::bind("127.0.0.2:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();

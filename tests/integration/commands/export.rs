@@ -95,6 +95,7 @@ fn peak_mib(process: &std::process::Child) -> usize {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn large_values_after_small_ones_keep_to_the_budget() {
     const SMALL: usize = 300;
     const LARGE: usize = 140;
