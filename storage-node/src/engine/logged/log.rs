@@ -173,7 +173,14 @@ impl Log {
     }
 
     /// Writes and syncs a frame. After an error no further frame may be written.
-    pub(super) fn append(&mut self, frame: &mut FrameBuffer) -> Result<(), EngineError> {
+    ///
+    /// If `has_room`, a file grows by zeros instead of a hole. The syncs of the next small frames then
+    /// allocate no blocks, which would cost a commit of the file system's journal each.
+    pub(super) fn append(
+        &mut self,
+        frame: &mut FrameBuffer,
+        has_room: bool,
+    ) -> Result<(), EngineError> {
         let bytes = frame.seal(self.id, self.next)?;
         let segment = &mut self.segments[self.current];
         let end = segment.end + bytes.len() as u64;
@@ -181,6 +188,9 @@ impl Log {
             let length = end.next_multiple_of(GROWTH);
             segment.file.set_len(length).map_err(write_error)?;
             segment.length = length;
+            if has_room && length - end >= 2 * bytes.len() as u64 {
+                segment.file.write(end, &vec![0; (length - end) as usize]).map_err(write_error)?;
+            }
         }
         segment.file.write(segment.end, bytes).map_err(write_error)?;
         segment.file.sync_data().map_err(write_error)?;

@@ -134,12 +134,13 @@ impl Journal {
 
     /// Writes and syncs the pending changes, after which the tables have so many `rows`.
     fn append(&mut self, rows: &[u64]) -> Result<(), EngineError> {
+        let has_room = self.is_long && !self.is_disk_low;
         self.change_log(|log, frame| {
             if frame.len() == 0 {
                 return Ok(());
             }
             counts::write(frame, rows)?;
-            log.append(frame)
+            log.append(frame, has_room)
         })
     }
 }

@@ -121,7 +121,7 @@ fn the_rows_in_the_log_of_an_earlier_release_are_counted() {
         for (key, is_put) in [(0u64, false), (1, true), (7, true), (8, true), (9, false)] {
             frame.add(TABLE, &key.to_be_bytes(), is_put.then_some(b"value"))?;
         }
-        log.append(frame)
+        log.append(frame, false)
     };
     engine.journal().change_log(append).unwrap();
     assert_eq!(crash(&disk, AMPLE).rows(TABLE), Ok(4));
