@@ -80,16 +80,20 @@ pub fn open_records(
 ) -> Result<Arc<dyn Engine>, EngineError> {
     let path = data_dir.join(RECORDS_FILE);
     let logged = || open_logged(path.clone(), data_dir, cache_bytes, version, checked);
+    let alone = || open_redb(DiskFile::new(path.clone()), cache_bytes, TABLES, checked);
     match kind {
-        EngineKind::Logged => return Ok(Arc::new(logged()?)),
-        // Some changes of an earlier run may be only in the log.
-        EngineKind::Redb if (0..SEGMENTS).any(|segment| log_path(data_dir, segment).exists()) => {
-            logged()?.close_by(None)?
+        EngineKind::Logged => Ok(Arc::new(logged()?)),
+        EngineKind::Redb => {
+            let file = alone()?;
+            if !LoggedEngine::is_log_needed(&file, LOGGED_TABLES[TABLES.len()])? {
+                return Ok(Arc::new(file));
+            }
+            drop(file);
+            logged()?.close_by(None)?;
+            Ok(Arc::new(alone()?))
         }
-        EngineKind::Redb => {}
-        EngineKind::Memory => return open_engine(kind, path, cache_bytes, TABLES),
+        EngineKind::Memory => open_engine(kind, path, cache_bytes, TABLES),
     }
-    Ok(Arc::new(open_redb(DiskFile::new(path), cache_bytes, TABLES, checked)?))
 }
 
 /// Opens the main file of a data directory at `path` with its commit log.

@@ -41,7 +41,7 @@ use crate::limits::{
 /// The version of the form of a [`Position`].
 const POSITION_FORMAT: u8 = 1;
 
-const POSITION_KEY: &[u8] = b"position";
+pub(super) const POSITION_KEY: &[u8] = b"position";
 
 /// The position in the commit log up to which the main file has all changes. Stored in the engine's
 /// own table of the main file.
@@ -96,7 +96,10 @@ impl Position {
 
     /// The position that a main file names; `None` if it has never had a log.
     pub(super) fn read(base: &RedbEngine, table: TableId) -> Result<Option<Self>, EngineError> {
-        let stored = base.get(table, POSITION_KEY)?;
+        Self::of_row(base.get(table, POSITION_KEY)?)
+    }
+
+    pub(super) fn of_row(stored: Option<Bytes>) -> Result<Option<Self>, EngineError> {
         let position = stored.map(|stored| Self::decode(&stored)).transpose();
         position.map_err(|error| match error {
             DecodeError::Version(format) => EngineError::Format(format),

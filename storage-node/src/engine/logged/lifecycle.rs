@@ -9,7 +9,8 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use super::super::error::EngineError;
-use super::checkpoint::{Next, Position};
+use super::super::redb_engine::RedbEngine;
+use super::checkpoint::{Next, POSITION_KEY, Position};
 use super::log::Log;
 use super::memtable::{Generation, Memtable};
 use super::{Journal, LoggedEngine};
@@ -17,6 +18,12 @@ use crate::engine::{Commit, Engine, TableId};
 use crate::limits::COMPACTION_ROOM_BYTES;
 
 impl LoggedEngine {
+    /// True if a main file that is open without its log, and without the log's `table`, may lack changes.
+    pub(crate) fn is_log_needed(file: &RedbEngine, table: &str) -> Result<bool, EngineError> {
+        let position = Position::of_row(file.get_by_name(table, POSITION_KEY)?)?;
+        Ok(position.is_some_and(|position| !position.is_closed))
+    }
+
     /// Replays the log, and prepares it for appends.
     pub(super) fn load(&self, journal: &mut Journal, must_drain: bool) -> Result<(), EngineError> {
         let mut log = self.open_log()?;
@@ -71,8 +78,8 @@ impl LoggedEngine {
         let position = Position::read(self.base.as_ref(), TableId(self.tables))?;
         let position = position.unwrap_or_else(Position::new);
         let log = Log::open(&self.open_segment, position.log, position.next)?;
-        if log.is_missing() && !position.is_closed {
-            return Err(EngineError::Damaged("its commit log is missing".to_owned()));
+        if log.is_incomplete() && !position.is_closed {
+            return Err(EngineError::Damaged("its commit log is missing or cut short".to_owned()));
         }
         Ok(log)
     }

@@ -45,6 +45,11 @@ struct Span {
 }
 
 impl Segment {
+    /// The length, rounded up to one that a file in use can have.
+    fn regular_length(&self) -> u64 {
+        self.length.max(1).next_multiple_of(GROWTH)
+    }
+
     /// Calls `each` with every intact frame of `log` and its offset. It reads to the end of the
     /// file, because only a later frame tells a damaged frame from a torn one.
     fn scan(
@@ -118,18 +123,19 @@ impl Log {
         })
     }
 
-    /// True if a file of the log is empty. A file that was ever in use is not.
-    pub(super) fn is_missing(&self) -> bool {
-        self.segments.iter().any(|segment| segment.length == 0)
+    /// True if a file of the log is missing or was cut short by another program.
+    pub(super) fn is_incomplete(&self) -> bool {
+        self.segments.iter().any(|segment| segment.length != segment.regular_length())
     }
 
-    /// Grows empty files, so that a later start notices if one is missing. Syncs both, because the
-    /// last process may have ended before the sync of its last frame.
+    /// Gives the files a regular length, so that a later start notices if one is incomplete. Syncs
+    /// both, because the last process may have ended before the sync of its last frame.
     pub(super) fn settle(&mut self) -> Result<(), EngineError> {
         for segment in &mut self.segments {
-            if segment.length == 0 {
-                segment.file.set_len(GROWTH).map_err(write_error)?;
-                segment.length = GROWTH;
+            let length = segment.regular_length();
+            if segment.length != length {
+                segment.file.set_len(length).map_err(write_error)?;
+                segment.length = length;
             }
             segment.file.sync_data().map_err(write_error)?;
         }

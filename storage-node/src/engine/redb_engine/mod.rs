@@ -363,6 +363,17 @@ impl RedbEngine {
             .is_ok()
     }
 
+    /// The value under `key` in a table that the file may not have.
+    pub(crate) fn get_by_name(&self, name: &str, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.with(|open| {
+            let begun = open.database.begin_read().map_err(|error| transaction_error(&error))?;
+            match begun.open_table(definition(name)) {
+                Err(redb::TableError::TableDoesNotExist(_)) => Ok(None),
+                table => value_of(&table.map_err(table_error)?, key),
+            }
+        })
+    }
+
     /// True if reopening the file may undo commits.
     pub(crate) fn has_unsynced(&self) -> bool {
         self.writing.lock().has_unsynced

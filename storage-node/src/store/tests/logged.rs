@@ -213,7 +213,7 @@ fn only_the_end_of_a_log_may_be_torn() {
     let cases: [(&str, Damage, Result<u8, &str>); 7] = [
         ("nothing", |_| {}, Ok(4)),
         ("the last frame", |log| log[4 * BLOCK + 40] ^= 1, Ok(3)),
-        ("all after the third", |log| log.truncate(3 * BLOCK), Ok(2)),
+        ("all after the third", |log| log.truncate(3 * BLOCK), Err("cut short")),
         ("a frame between others", |log| log[2 * BLOCK + 40] ^= 1, Err("commit 3 is missing")),
         ("the first frame", |log| log[..BLOCK].fill(0), Err("commit 1 is missing")),
         ("the whole file", Vec::clear, Err("its commit log is missing")),
@@ -344,7 +344,7 @@ fn an_earlier_build_opens_the_file_after_a_crash_and_so_does_this_one_again() {
     disk.lose_power(&mut random);
     let earlier = disk.open_with(EARLIER).unwrap();
     // That release drains the log when it starts.
-    earlier.flush().unwrap();
+    earlier.reopen().unwrap();
     assert!(is_there(&earlier, RECORDS, b"checkpointed") && is_there(&earlier, RECORDS, b"logged"));
     assert_eq!(earlier.rows(RECORDS), Ok(2));
     put(&earlier, RECORDS, b"earlier");
@@ -352,6 +352,18 @@ fn an_earlier_build_opens_the_file_after_a_crash_and_so_does_this_one_again() {
     let engine = disk.open().unwrap();
     assert_eq!((engine.rows(RECORDS), engine.rows(NAMES)), (Ok(3), Ok(1)));
     assert!(is_there(&engine, RECORDS, b"earlier") && is_there(&engine, NAMES, b"checkpointed"));
+}
+
+#[test]
+fn both_engines_notice_that_a_needed_log_is_missing() {
+    for kind in [EngineKind::Logged, EngineKind::Redb] {
+        let dir = tempfile::tempdir().unwrap();
+        let copy = tempfile::tempdir().unwrap();
+        let open = |kind, dir| open_records(kind, dir, 1 << 22, ClusterVersion::LATEST, None);
+        let _running = open(EngineKind::Logged, dir.path()).unwrap();
+        std::fs::copy(dir.path().join(RECORDS_FILE), copy.path().join(RECORDS_FILE)).unwrap();
+        assert!(matches!(open(kind, copy.path()), Err(EngineError::Damaged(_))), "{kind:?}");
+    }
 }
 
 #[test]
