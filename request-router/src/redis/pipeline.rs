@@ -217,6 +217,11 @@ impl<'r> Pipeline<'r> {
             }
         }
         match &job.folded {
+            // phpredis waits for a reply to each command, also after an error.
+            Some(folded) if result.is_err() && app.config.redis.distinct_errors => {
+                let error = self.record(index, result);
+                self.set_reply(index, folded.repeat(error));
+            }
             Some(folded) => {
                 // The failure may become an element of the reply.
                 let name = self.entries[index].arrival.name;
@@ -229,15 +234,24 @@ impl<'r> Pipeline<'r> {
     }
 
     fn conclude(&mut self, index: usize, result: Result<Reply, Failure>) {
+        let reply = self.record(index, result);
+        self.set_reply(index, reply);
+    }
+
+    /// Counts the result of an entry, and makes it a reply.
+    fn record(&mut self, index: usize, result: Result<Reply, Failure>) -> Reply {
         let entry = &mut self.entries[index];
         if let Some(measurement) = entry.measurement.take() {
             measurement.end(result.as_ref().is_err_and(Failure::is_server_error));
         }
         let name = entry.arrival.name;
         let result = result.map_err(|failure| self.redis.report(name, self.source, failure));
-        let reply = self.redis.conclude(name, result);
+        self.redis.conclude(name, result)
+    }
+
+    fn set_reply(&mut self, index: usize, reply: Reply) {
         self.reply_bytes += reply.size();
-        entry.stage = Stage::Done(reply);
+        self.entries[index].stage = Stage::Done(reply);
     }
 
     /// Writes the next reply, if it is ready. Returns its shares of budgets.

@@ -252,8 +252,7 @@ impl<'r> Session<'r> {
                 return Err(Failure::refused("MULTI calls can not be nested"));
             }
             Local::Multi => {
-                self.transaction = Some(Transaction::default());
-                self.watch.take().inspect(|failure| self.refused(failure));
+                self.transaction = Some(Transaction::after(self.watch.take()));
                 Reply::OK
             }
             Local::Discard => {

@@ -28,6 +28,8 @@ pub(super) struct Transaction {
     pub(super) memory: Vec<ByteReservation>,
     /// The first reason for which `EXEC` will be refused.
     doom: Option<Failure>,
+    /// The refusal of a `WATCH` before it, until its first command has repeated that.
+    watch: Option<Failure>,
 }
 
 /// How the reply to `EXEC` follows from the result of the one command.
@@ -35,11 +37,16 @@ pub(super) struct Transaction {
 pub(super) enum Folded {
     /// The result is the first reply, and these follow it.
     Before(Vec<Reply>),
-    /// The result has all replies.
-    Whole,
+    /// The result has all replies, which are so many.
+    Whole(usize),
 }
 
 impl Transaction {
+    /// A transaction that relies on a refused `watch` is refused too.
+    pub(super) fn after(watch: Option<Failure>) -> Self {
+        Self { doom: watch.clone(), watch, ..Self::default() }
+    }
+
     /// Adds a command within the limits. After an error, the caller dooms the transaction.
     pub(super) fn queue(
         &mut self,
@@ -48,7 +55,7 @@ impl Transaction {
         memory: Vec<ByteReservation>,
     ) -> Result<(), Failure> {
         if self.doom.is_some() {
-            return Ok(());
+            return self.watch.take().map_or(Ok(()), Err);
         }
         let is_delete = matches!(name.as_str(), "del" | "unlink");
         self.has_other_than_deletes |= !is_delete;
@@ -102,10 +109,19 @@ impl Transaction {
 }
 
 impl Folded {
+    /// A reply to `EXEC` in which every command has failed with `error`.
+    pub(super) fn repeat(&self, error: Reply) -> Reply {
+        let commands = match self {
+            Self::Before(rest) => 1 + rest.len(),
+            Self::Whole(count) => *count,
+        };
+        Reply::Array(vec![error; commands])
+    }
+
     /// The reply to `EXEC`, from the result of the one command.
     pub(super) fn reply(&self, result: Result<Reply, Failure>) -> Result<Reply, Failure> {
         match (result, self) {
-            (Ok(all), Self::Whole) => Ok(all),
+            (Ok(all), Self::Whole(_)) => Ok(all),
             (Ok(first), Self::Before(rest)) => {
                 Ok(Reply::Array([std::slice::from_ref(&first), rest].concat()))
             }
@@ -136,7 +152,8 @@ fn fold(requests: Vec<Request>, now: WallMs) -> Result<Option<(Command, Folded)>
         _ => None,
     });
     if let Some(groups) = deletes.collect::<Option<Vec<_>>>().filter(|all| !all.is_empty()) {
-        return Ok(Some((Command::DelEach(groups), Folded::Whole)));
+        let folded = Folded::Whole(groups.len());
+        return Ok(Some((Command::DelEach(groups), folded)));
     }
     let mut requests = requests.into_iter();
     let mut command = match requests.next() {

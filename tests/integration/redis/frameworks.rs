@@ -29,9 +29,10 @@ fn distinct_errors_mark_what_redis_would_run() {
         ("SET k v EX 0", "-ERR invalid expire time"),
         ("MULTI", "+OK"),
         (&format!("SET {long_key} v"), "+QUEUED"),
+        (&format!("EXPIRE {long_key} 60"), "+QUEUED"),
     ]);
     let reply = redis.call("EXEC");
-    assert!(reply.starts_with("[-UNSUPPORTED"), "{reply}");
+    assert!(reply.starts_with('[') && reply.matches("-UNSUPPORTED").count() == 2, "{reply}");
 
     let metrics = cluster.http.get(&(cluster.url(1, 1) + "/metrics")).text();
     assert!(metrics.contains("atoll_redis_unsupported_total 7\n"));

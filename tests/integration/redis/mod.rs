@@ -182,6 +182,7 @@ fn refusals_keep_the_connection_and_change_nothing(redis: &mut Client) {
         ("EXEC", "-EXECABORT"),
         ("WATCH lock", "-ERR WATCH is not supported"),
         ("MULTI", "+OK"),
+        ("SET lock 1", "-ERR WATCH is not supported"),
         ("SET lock 1", "+QUEUED"),
         ("EXEC", "-EXECABORT"),
         ("EXISTS lock other", ":0"),

@@ -8,7 +8,7 @@
 //!
 //! Invariants:
 //! - a withdrawn attempt is never applied;
-//! - only a first attempt is withdrawn, so a write still succeeds if all disks are slow.
+//! - only a first attempt is withdrawn, so if all disks are slow, a write loses this wait only once.
 
 use crate::id::NodeId;
 use crate::limits::WITHDRAWAL_DELAY;
