@@ -203,6 +203,19 @@ def store_orders_under_one_etag(shop):
         shop.expected[user] = {etag: {"mug": 2}}
 
 
+def decline_twice_beside_an_unreadable_cart(manual):
+    """The recovery passes a cart that is no JSON. While it waits for a payment, another call has long returned the lines."""
+    manual.carts.put("0-legacy", b"no JSON")
+    manual.carts.change("slow", {"update": {"orders": {"add": ["1 2 pen"]}}})
+
+    def decline_late(user, _, lines):
+        manual.carts.change(user, {"update": {"lines": manual.increments(lines), "orders": {"remove": ["1 2 pen"]}}})
+        return False
+
+    manual.recover(decline_late)
+    assert manual.carts.get("slow").json()["lines"] == {"pen": 2}
+
+
 @pytest.fixture(autouse=True)
 def importable_client(python_client, monkeypatch):
     monkeypatch.syspath_prepend(python_client)
@@ -223,6 +236,7 @@ def test_the_recipes_work_together(binary, tmp_path, seed):
         shop.check()
         shop.recover(keep_seconds=0)
         shop.check(is_pruned=True)
+        decline_twice_beside_an_unreadable_cart(manual)
 
 
 @pytest.mark.chaos
