@@ -10,6 +10,7 @@ BENCHMARKS: dict[str, tuple[str, ...]] = {
     **dict.fromkeys(("buckets", "changes", "cold", "feed", "hosts", "large", "paper", "rebuild", "redis", "regions", "secure", "spike", "tail"), ()),
     **dict.fromkeys(("controller", "idle", "upkeep"), ("ip",)),
     "instructions": ("valgrind",),
+    "lives": (),
     "volume": (),
 }
 

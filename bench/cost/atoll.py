@@ -65,7 +65,7 @@ FILL_S_MAX = 3600
 RANDOM_KEYS = """
 local value = %(value)s
 function request() return wrk.format("%(method)s", string.format("/v1/kv/cost/key-%%09d", math.random(0, %(keys)d - 1)), nil, value) end"""
-# A checkpoint that has begun ends within this time.
+# A checkpoint that has begun under full load ends within this time.
 SETTLE_S = 6
 # The bound of the histograms that is nearest to 100 ms.
 SLOW_S = 0.1024

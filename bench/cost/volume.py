@@ -25,7 +25,17 @@ from tests.support.tools import valkey_programs
 CGROUPS = pathlib.Path("/sys/fs/cgroup/blkio")
 SESSIONS, IMAGE_BYTES, BYTES_PER_S = 150_000, 8 << 30, 125_000_000
 # A load is measured after it has run for this long, so that the memtables are full.
-WARM_UP_S = 20
+WARM_UP_S = 40
+# The sessions that visits save again and again. They fit into the memtable of Atoll's default cache.
+ACTIVE_SESSIONS = 10_000
+# Atoll's visits last this many times as long as another load, so that they include several checkpoints.
+VISITS_LENGTH = 4
+
+
+def own_cgroup(controller: str) -> pathlib.Path:
+    """The directory of this process's control group."""
+    lines = pathlib.Path("/proc/self/cgroup").read_text().splitlines()
+    return CGROUPS.with_name(controller) / next(line.split(":/")[1] for line in lines if f":{controller}:" in line)
 
 
 class Volumes:
@@ -36,9 +46,9 @@ class Volumes:
         self.group = CGROUPS / images.name
         self.group.mkdir()
         stack.callback(self.group.rmdir)
-        home = next(line.split(":/")[1] for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines() if ":blkio:" in line)
+        home = own_cgroup("blkio")
         (self.group / "cgroup.procs").write_text(str(os.getpid()))
-        stack.callback((CGROUPS / home / "cgroup.procs").write_text, str(os.getpid()))
+        stack.callback((home / "cgroup.procs").write_text, str(os.getpid()))
         self.devices = [stack.enter_context(mounted(images / str(place), folder)) for place, folder in enumerate(folders)]
 
     def limit(self, iops: int) -> None:
@@ -49,7 +59,14 @@ class Volumes:
 
     def writes(self) -> float:
         """The mean number of writes of a device so far."""
-        return sum(int(pathlib.Path(f"/sys/dev/block/{device}/stat").read_text().split()[4]) for device in self.devices) / len(self.devices)
+        return self._mean(4)
+
+    def reads(self) -> float:
+        """The mean number of reads of a device so far."""
+        return self._mean(0)
+
+    def _mean(self, field: int) -> float:
+        return sum(int(pathlib.Path(f"/sys/dev/block/{device}/stat").read_text().split()[field]) for device in self.devices) / len(self.devices)
 
 
 @contextlib.contextmanager
@@ -77,13 +94,24 @@ def measure(name: str, volumes: Volumes, load: Callable[[float], Seen], seconds:
 
 
 def measure_peer(system: System, hosts: list[str], iops: int, seconds: float) -> None:
-    """Logins and saves of another store, whose data is in the subfolders `hosts`."""
+    """Visits, saves and logins of another store, whose data is in the subfolders `hosts`."""
     with contextlib.ExitStack() as stack:
         volumes = Volumes(stack, [system.folder / host for host in hosts])
         stack.enter_context(system)
         volumes.limit(iops)
+        measure(f"{system.name}: visits", volumes, lambda time: system.load(Row("put", 64, keys=ACTIVE_SESSIONS), time), seconds)
         measure(f"{system.name}: save", volumes, lambda time: system.load(Row("put", 64, keys=SESSIONS), time), seconds)
         measure(f"{system.name}: login", volumes, lambda time: system.load(Row("new", 64), time), seconds)
+
+
+def move_storage(cluster: Atoll) -> None:
+    """Moves the data of each storage node to its volume."""
+    for host in range(1, cluster.hosts + 1):
+        cluster.command("stop", str(host))
+        storage = cluster.folder / f"data/host-{host}/storage"
+        storage.symlink_to(shutil.move(storage, cluster.folder / f"volume-{host}"))
+        cluster.command("start", str(host))
+    eventually("the cluster is healthy", lambda: run(cluster, "health", *["--strict"] * (cluster.hosts > 1)).returncode == 0)
 
 
 def measure_atoll(cluster: Atoll, iops: int, seconds: float, has_feed: bool) -> None:
@@ -92,15 +120,11 @@ def measure_atoll(cluster: Atoll, iops: int, seconds: float, has_feed: bool) -> 
         volumes = Volumes(stack, [cluster.folder / f"volume-{host}" for host in (1, 2, 3)])
         stack.enter_context(cluster)
         stack.callback(volumes.limit, 0)
-        for host in (1, 2, 3):
-            cluster.command("stop", str(host))
-            storage = cluster.folder / f"data/host-{host}/storage"
-            storage.symlink_to(shutil.move(storage, cluster.folder / f"volume-{host}"))
-            cluster.command("start", str(host))
-        eventually("the cluster is healthy", lambda: run(cluster, "health", "--strict").returncode == 0)
+        move_storage(cluster)
         run(cluster, "bucket", "set", "cost", "--delete-wins", "--ttl-s", "1d", *["--feed-s=1d"] * has_feed).check_returncode()
         cluster.preload(SESSIONS)
         volumes.limit(iops)
+        measure("atoll: visits", volumes, lambda time: cluster.load_at_random("PUT", ACTIVE_SESSIONS, time), VISITS_LENGTH * seconds)
         rate = measure("atoll: save", volumes, lambda time: cluster.load_at_random("PUT", SESSIONS, time), seconds)
         measure("atoll: login", volumes, lambda time: cluster.load(Row("new", 64), time), seconds)
         measure("atoll: renewal", volumes, lambda time: cluster.load_at_random("PATCH", SESSIONS, time), seconds)
