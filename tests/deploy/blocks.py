@@ -84,7 +84,7 @@ NOWHERE = {
     ("docs/failover-reference.md", "toml"): "needs two sites; `atoll dev --regions 2` writes such a table",
     ("docs/sizing.md", "bytes per host"): "formulas",
     ("docs/sizing.md", "busy cores"): "formulas",
-    ("docs/sizing.md", "writes per volume"): "formulas",
+    ("docs/sizing.md", "IOPS per volume"): "formulas",
     ("helm/atoll/README.md", "yaml apiVersion"): "needs cert-manager",
     ("helm/atoll/UPGRADING.md", "helm uninstall"): "needs a cluster of Kubernetes with a wrong storage class",
     ("docs/retries.md", "text"): "pseudocode",
