@@ -64,6 +64,16 @@ class ClusterTest {
   }
 
   @Test
+  void refusalOfLargeBodyIsReported() {
+    bucket.put("k", new byte[1 << 20]);
+    checkFails("payload_too_large", () -> bucket.put("k", new byte[32 << 20]));
+    try (AtollClient anonymous = trusting().build()) {
+      checkFails("unauthorized", () -> anonymous.bucket("b").put("k", new byte[1 << 20]));
+    }
+    assertEquals(1 << 20, bucket.get("k").bytes().orElseThrow().length);
+  }
+
+  @Test
   void refusesCertificateOfAnotherHost() throws IOException {
     URI router = URI.create(System.getenv("ATOLL_ENDPOINTS").split(",")[0]);
     try (var scene = new Scene();
