@@ -8,6 +8,7 @@ import example.atoll.KeyState;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.temporal.ChronoUnit;
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.Map;
@@ -22,7 +23,8 @@ import org.springframework.session.Session;
  *
  * <p>Only the first write of a new, random ID lacks a causal context. Every later write has one, or
  * is a touch, so it loses to a delete. A copy that has noticed the end of its session writes
- * nothing more.
+ * nothing more. An incomplete map in the response to a change does not show that end: see {@link
+ * StoredSession}.
  */
 public final class AtollSession implements Session {
   private final Bucket bucket;
@@ -183,22 +185,43 @@ public final class AtollSession implements Session {
   }
 
   private void store(Map<String, String> assigned, Set<String> removed) {
-    Change.OfMap change = StoredSession.modification(assigned, removed);
     if (context == null) {
-      adopt(write(id, StoredSession.creation(creationTime, ttl, assigned), "", ttl));
-    } else if (!ttl.equals(savedTtl)) {
-      adopt(write(id, StoredSession.withTtl(change, ttl), context, ttl));
-    } else if (!assigned.isEmpty() || !removed.isEmpty()) {
-      adopt(write(id, change, context, ttl));
+      create(assigned);
+    } else if (!ttl.equals(savedTtl) || !assigned.isEmpty() || !removed.isEmpty()) {
+      modify(assigned, removed);
     } else if (needsTouch) {
       followStoredTtl(id, touch(id, ttl), ttl);
     }
   }
 
+  private void create(Map<String, String> attributes) {
+    Optional<StoredSession> created =
+        write(id, StoredSession.creation(creationTime, ttl, attributes), "", ttl);
+    hasEnded = created.isEmpty();
+    created.ifPresent(stored -> context = stored.context());
+  }
+
+  private void modify(Map<String, String> assigned, Set<String> removed) {
+    Change.OfMap change = StoredSession.modification(assigned, removed);
+    Optional<StoredSession> result =
+        apply(ttl.equals(savedTtl) ? change : StoredSession.withTtl(change, ttl));
+    // A removal spares a value that a parallel request has saved since this copy was read.
+    if (result.isPresent() && !Collections.disjoint(result.get().attributes().keySet(), removed)) {
+      apply(StoredSession.modification(Map.of(), removed));
+    }
+  }
+
+  private Optional<StoredSession> apply(Change change) {
+    // If the session has expired, the map that this change leaves behind must expire too.
+    Optional<StoredSession> result = write(id, change, context, ttl.isNegative() ? savedTtl : ttl);
+    result.ifPresent(stored -> context = stored.context());
+    return result;
+  }
+
   private void moveTo(String newId) {
     // This read notices a logout, and finds the attributes that parallel requests have saved.
     Optional<StoredSession> moved =
-        StoredSession.of(bucket.get(id))
+        StoredSession.read(bucket, id)
             .flatMap(
                 current ->
                     write(
@@ -207,15 +230,22 @@ public final class AtollSession implements Session {
                         "",
                         current.ttl()));
     bucket.delete(id);
-    adopt(moved);
+    hasEnded = moved.isEmpty();
+    moved.ifPresent(this::refresh);
   }
 
-  private void adopt(Optional<StoredSession> written) {
-    hasEnded = written.isEmpty();
-    written.ifPresent(stored -> context = stored.context());
+  /** Shows the attributes of parallel requests, so that a login can replace or remove them. */
+  private void refresh(StoredSession stored) {
+    Map<String, String> current = stored.attributes();
+    values
+        .keySet()
+        .removeIf(name -> !modified.contains(name) && !saved.get(name).equals(current.get(name)));
+    saved.clear();
+    saved.putAll(current);
+    context = stored.context();
   }
 
-  /** Returns the session after the change, unless it has ended. */
+  /** Returns the session after the change, if the response has all of it. */
   private Optional<StoredSession> write(String key, Change change, String seen, Duration newTtl) {
     KeyState state;
     try {
@@ -231,6 +261,7 @@ public final class AtollSession implements Session {
               });
     } catch (AtollException e) {
       if (e.hasCode(ErrorCodes.KEY_DELETED)) {
+        hasEnded = true;
         return Optional.empty();
       }
       throw e;

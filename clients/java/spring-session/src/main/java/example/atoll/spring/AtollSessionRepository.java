@@ -93,7 +93,7 @@ public class AtollSessionRepository implements SessionRepository<AtollSession>, 
       return null;
     }
     checkBucket();
-    return StoredSession.of(bucket.get(id))
+    return StoredSession.read(bucket, id)
         .map(stored -> new AtollSession(bucket, codec, id, stored))
         .orElse(null);
   }

@@ -1,8 +1,10 @@
 package example.atoll.spring;
 
 import com.fasterxml.jackson.databind.JsonNode;
+import example.atoll.Bucket;
 import example.atoll.Change;
 import example.atoll.KeyState;
+import example.atoll.Quorum;
 import example.atoll.Version;
 import java.time.Duration;
 import java.time.Instant;
@@ -20,7 +22,9 @@ import java.util.Set;
  * }</pre>
  *
  * <p>Only {@link #creation} writes the creation time. A late save can leave a map behind after an
- * expiry or a delete, but that map has no creation time, and is therefore no session.
+ * expiry or a delete, but that map has no creation time, and is therefore no session. During an
+ * outage, fallback nodes can have such a map for a live session, because they have received only
+ * its latest changes. So only the primary replicas can show that such a map is all there is.
  */
 record StoredSession(
     Instant createdAt,
@@ -33,6 +37,14 @@ record StoredSession(
   private static final String CREATED = "created_ms";
   private static final String TTL = "ttl_s";
   private static final String ATTRIBUTES = "attributes";
+
+  static Optional<StoredSession> read(Bucket bucket, String id) {
+    KeyState state = bucket.get(id);
+    if (!state.exists()) {
+      return Optional.empty();
+    }
+    return of(state).or(() -> of(bucket.get(id, o -> o.primaryReadQuorum(Quorum.MAJORITY))));
+  }
 
   static Optional<StoredSession> of(KeyState state) {
     if (state.version().flatMap(Version::type).filter("map"::equals).isEmpty()) {

@@ -89,6 +89,36 @@ class AtollSessionRepositoryTest {
   }
 
   @Test
+  void removalWinsOverEarlierParallelChange() {
+    save(find(), "user", "bob");
+    save(created, "user", null);
+    assertEquals(Set.of(), find().getAttributeNames());
+  }
+
+  @Test
+  void loginReplacesWhatParallelRequestsHaveSaved() {
+    save(find(), "user", "bob");
+    save(find(), "token", "old");
+    String newId = created.changeSessionId();
+    created.removeAttribute("token");
+    save(created, "user", "alice");
+    assertEquals(Set.of("user"), repository.findById(newId).getAttributeNames());
+    assertEquals("alice", repository.findById(newId).getAttribute("user"));
+  }
+
+  @Test
+  void incompleteResponseDoesNotDiscardLaterSaves() {
+    // A fallback node responds with such a map.
+    bucket.change(id, Change.drop("created_ms"));
+    save(created, "theme", "dark");
+    bucket.change(id, Change.update("created_ms", Change.assign(1)));
+    save(created, "language", "nb");
+    assertEquals(Set.of("user", "theme", "language"), find().getAttributeNames());
+    created.changeSessionId();
+    assertNull(find());
+  }
+
+  @Test
   void noSaveUndoesLogout() {
     checkStaysGone(() -> repository.deleteById(id));
   }
@@ -129,8 +159,10 @@ class AtollSessionRepositoryTest {
     bucket.touch(id, o -> o.ttl(Duration.ofSeconds(1)));
     Thread.sleep(2000);
     assertNull(find());
+    created.setMaxInactiveInterval(Duration.ofSeconds(-1));
     save(created, "late", 1);
     assertNull(find());
+    assertTrue(bucket.get(id).expiresAt().isPresent());
   }
 
   @Test
