@@ -11,11 +11,14 @@ from tests.java.projects import JVM_OPTIONS, PACKAGES, block, blocks, imports, s
 from tests.support.harness import eventually
 
 pytestmark = [pytest.mark.java, pytest.mark.needs("javac", "mvn")]
+FOLLOW = 'Executors.newSingleThreadExecutor().submit(() -> { catalog.follow(client.bucket("products")); return null; });'
 
 
 @contextlib.contextmanager
 def program(cluster, classpath, statements):
-    source = f"{imports(PACKAGES)} class Main {{ public static void main(String[] args) {{\n{statements}\n}} }}\n{block('java', 'class Catalog')}"
+    source = (
+        f"{imports(PACKAGES)} class Main {{ public static void main(String[] args) throws Exception {{\n{statements}\n}} }}\n{block('java', 'class Catalog')}"
+    )
     (cluster.folder / "Main.java").write_text(cluster.localize(source))
     command = ["java", *JVM_OPTIONS, "-cp", classpath, "Main.java"]
     with subprocess.Popen(command, cwd=cluster.folder, env=os.environ | cluster.variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
@@ -59,7 +62,7 @@ def test_a_read_succeeds_whichever_host_is_frozen(classpath, cluster):
 
 
 def test_the_feed_loop_outlasts_an_expired_cursor_and_reports_an_outage(classpath, cluster, capfd):
-    setup = 'var catalog = new Catalog(); catalog.prices.put("stale", "1"); new Thread(() -> catalog.follow(client.bucket("products"))).start();'
+    setup = 'var catalog = new Catalog(); catalog.prices.put("stale", "1");' + FOLLOW
     cluster.atoll("put products dune 9.99")
     with evaluating(cluster, classpath, "new TreeMap<>(catalog.prices)", setup) as prices:
         eventually("the first page arrives", lambda: prices() == "{dune=9.99, stale=1}")
@@ -70,3 +73,16 @@ def test_the_feed_loop_outlasts_an_expired_cursor_and_reports_an_outage(classpat
         for host in 1, 2, 3:
             cluster.atoll(f"dev stop {host}")
         eventually("the feed says why it is stuck", lambda: "The feed of bucket products is retrying after unreachable" in capfd.readouterr().err)
+
+
+def test_the_feed_loop_starts_during_an_outage(classpath, cluster, capfd):
+    connect = block("java", "AtollClient.builder()").split("\n\n")[0]
+    report = "while (catalog.prices.isEmpty()) Thread.sleep(100); System.out.print(catalog.prices); System.exit(0);"
+    cluster.atoll("put products dune 9.99")
+    for host in 1, 2, 3:
+        cluster.atoll(f"dev stop {host}")
+    with program(cluster, classpath, f"{connect} var catalog = new Catalog(); {FOLLOW} {report}") as process:
+        eventually("the loop says why it waits", lambda: "Cannot start the feed: unreachable" in capfd.readouterr().err, 300)
+        for host in 1, 2, 3:
+            cluster.atoll(f"dev start {host}")
+        assert process.communicate(timeout=300)[0] == "{dune=9.99}"

@@ -11,6 +11,7 @@ import random
 import re
 import subprocess
 import threading
+import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import unquote, urlencode
@@ -80,8 +81,11 @@ class Browser:
         assert self.get("/logout").status == 200
         return self
 
+    def session_path(self):
+        return "/v1/kv/sessions/" + base64.b64decode(self.cookie.split("=", 1)[1]).decode()
+
     def stored_session(self, cluster):
-        return cluster.get("/v1/kv/sessions/" + base64.b64decode(self.cookie.split("=", 1)[1]).decode())
+        return cluster.get(self.session_path())
 
 
 def test_logins_and_logouts_beside_parallel_requests(shop_jar, cluster, seed, rounds=200):
@@ -135,6 +139,27 @@ def test_views_are_touches_and_parallel_changes_are_kept(shop_jar, cluster):
         assert set("abc") <= set(browser.get("/attributes").json())
 
 
+def test_the_incomplete_copy_of_a_fallback_node_is_no_logout(shop_jar, binary, tmp_path):
+    def make_incomplete(browser):
+        """Saves as a request that began before the outage, and returns whether only fallback nodes have received that."""
+        change = json.dumps({"update": {"attributes": {"update": {"late": {"set": ""}}, "drop": ["flash"]}}})
+        cluster.send("POST", browser.session_path(), change, x_atoll_context=contexts[browser])
+        stored = browser.stored_session(cluster)
+        return stored.status == 200 and "created_ms" not in stored.json()
+
+    with start(binary, tmp_path, hosts=6) as cluster, shop(shop_jar, cluster, PATIENT) as address:
+        browsers = [Browser(address).log_in() for _ in range(40)]
+        contexts = {browser: browser.stored_session(cluster).headers["x-atoll-context"] for browser in browsers}
+        for host in 3, 4, 5, 6:
+            cluster.atoll(f"dev stop {host}")
+        browser = eventually("a session has no primary", lambda: next(filter(make_incomplete, browsers), None))
+        # A redirect would say that the user is logged out, but the session returns with its hosts.
+        assert browser.get("/attributes").status == 500
+        for host in 3, 4, 5, 6:
+            cluster.atoll(f"dev start {host}")
+        eventually("the session is whole", lambda: '"late"' in browser.get("/attributes").text, 120)
+
+
 def test_a_bucket_without_delete_wins_stops_the_start(shop_jar, cluster):
     with shop(shop_jar, cluster, PATIENT, "--atoll.session.bucket=carts") as address:
         assert address is None
@@ -183,7 +208,7 @@ def keep_ordering(browser, stop, orders, errors):
     with ThreadPoolExecutor(2) as pool:
         for number in itertools.takewhile(lambda _: not stop.wait(0.2), itertools.count()):
             assert {response.status for response in double_click("/cart", item=f"item-{number}", click=uuid.uuid4())} == {200}
-            orders.append((browser.user, eventually("the checkout succeeds", check_out), f"1 item-{number}"))
+            orders.append((browser.user, eventually("the checkout succeeds", check_out), f"item-{number}"))
 
 
 def test_every_order_counts_once_with_a_killed_and_a_frozen_host(shop_jar, binary, tmp_path):
@@ -216,10 +241,12 @@ def test_every_order_counts_once_with_a_killed_and_a_frozen_host(shop_jar, binar
             return {unquote(entry["key"]): json.loads(entry["value"]) for entry in cluster.get("/v1/kv/order-history?values&limit=1000").json()["values"]}
 
         eventually("the hints are handed off", lambda: len(history()) >= len(orders), 120, 2, (KeyError,))
-        assert history() == {f"{user}/{order_id}": [item] for user, order_id, item in orders}
+        # The manual's recovery job reads these records.
+        recently = pytest.approx(time.time(), abs=3600)
+        assert history() == {f"{user}/{order_id}": {"id": order_id, "time": recently, "lines": {item: 1}} for user, order_id, item in orders}
         for browser in browsers:
             cart = cluster.get(f"/v1/kv/carts/{browser.user}?r=all")
-            assert cart.json() == {"lines": {}, "orders": sorted(f"{order_id} {item}" for user, order_id, item in orders if user == browser.user)}
+            assert cart.json() == {"lines": {}, "orders": sorted(f"{order_id} 1 {item}" for user, order_id, item in orders if user == browser.user)}
         # The ID is the same as in the manual's Python program.
         customer = Browser(address, "dana").log_in()
         customer.post("/cart", item="book", click="1")

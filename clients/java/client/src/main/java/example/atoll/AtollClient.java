@@ -111,7 +111,7 @@ public final class AtollClient implements AutoCloseable {
 
     /** Like {@link #endpoints(String...)}. */
     public Builder endpoints(Collection<String> urls) {
-      endpoints = normalize(urls);
+      endpoints = normalize("endpoint", urls);
       return this;
     }
 
@@ -125,7 +125,7 @@ public final class AtollClient implements AutoCloseable {
 
     /** Like {@link #fallbackEndpoints(String...)}. */
     public Builder fallbackEndpoints(Collection<String> urls) {
-      fallbackEndpoints = normalize(urls);
+      fallbackEndpoints = normalize("fallback endpoint", urls);
       return this;
     }
 
@@ -205,11 +205,17 @@ public final class AtollClient implements AutoCloseable {
       return new AtollClient(this);
     }
 
-    private static List<String> normalize(Collection<String> urls) {
-      // A URL may contain a password, so it is not shown.
-      Arguments.check(
-          urls.stream().allMatch(Builder::isEndpoint),
-          "an endpoint is http://host:port or https://host:port, without credentials or query");
+    private static List<String> normalize(String role, Collection<String> urls) {
+      int position = 1;
+      for (String url : urls) {
+        // Credentials, a query or a misplaced API key must not be shown.
+        String shown = url.matches("(\\w+://)?[\\w.-]+:\\d{1,5}/?") ? " (" + url + ")" : "";
+        Arguments.check(
+            isEndpoint(url),
+            "%s %s%s must be http://host:port or https://host:port, without credentials or query"
+                .formatted(role, position, shown));
+        position++;
+      }
       return urls.stream().map(url -> url.replaceFirst("/+$", "")).distinct().toList();
     }
 

@@ -98,6 +98,21 @@ class AtollClientTest {
   }
 
   @Test
+  void namesTheInvalidEndpoint() {
+    Map.of(
+            "localhost:7700", "endpoint 2 (localhost:7700) must",
+            "redis://db:7702", "endpoint 2 (redis://db:7702) must",
+            "redis://:secret@db:7702", "endpoint 2 must",
+            "http://db:7700?key=secret", "endpoint 2 must")
+        .forEach(
+            (url, expected) -> {
+              Executable mistake = () -> AtollClient.builder().endpoints("http://db:7700", url);
+              String message = assertThrows(IllegalArgumentException.class, mistake).getMessage();
+              assertTrue(message.startsWith(expected), message);
+            });
+  }
+
+  @Test
   void feedContinuesAtItsCursorAndSaysWhyItIsStuck() throws IOException {
     connect(PAGE, "reset", "reset", "reset", "reset", "reset", "reset", PAGE);
     Iterator<FeedPage> pages = client.bucket("stuck-feed").feed("").iterator();
