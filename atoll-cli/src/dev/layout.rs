@@ -94,12 +94,7 @@ impl Place {
                     let file = host_dir(&self.root, self.host).join("audit.log");
                     line("audit_file", quoted(&file.to_string_lossy()));
                 }
-                line("\n[redis]\nlisten", quoted(self.redis.as_deref().unwrap_or_default()));
-                let of_sessions = RedisConfig::default().relaxed_prefixes;
-                line("relaxed_prefixes", list(of_sessions.iter().chain(&cluster.relaxed_prefixes)));
-                if cluster.distinct_errors {
-                    line("distinct_errors", "true".to_owned());
-                }
+                self.redis_settings(cluster, &mut line);
             }
             Service::StorageNode => {
                 line("membership", quoted(&agent));
@@ -148,6 +143,15 @@ impl Place {
             }
         }
         text
+    }
+
+    fn redis_settings(&self, cluster: &ClusterFile, line: &mut impl FnMut(&str, String)) {
+        line("\n[redis]\nlisten", quoted(self.redis.as_deref().unwrap_or_default()));
+        let of_sessions = RedisConfig::default().relaxed_prefixes;
+        line("relaxed_prefixes", list(of_sessions.iter().chain(&cluster.relaxed_prefixes)));
+        if cluster.distinct_errors {
+            line("distinct_errors", "true".to_owned());
+        }
     }
 }
 
