@@ -54,6 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
     fn reads_the_accounts_of_a_process() {
         let stat = "12 (a b) c) S 1 1 1 0 -1 4194560 9 0 0 0 70 30 0 0 20 0 1 0 5 1 1";
         assert_eq!(cpu_ticks(stat), Some(100));
