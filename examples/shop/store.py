@@ -107,7 +107,7 @@ class Store:
         members = [f"{cart.order_id} {quantity} {line}" for line, quantity in shown.items()]
         move: MapChange = {"update": {"lines": {"drop": list(shown)}, "orders": {"add": members}}}
         try:
-            self.carts.change(user, move, context=cart.context, if_match=cart.etag)
+            self.carts.change(user, move, context=cart.context, if_match=cart.etag, idempotency_key=f"checkout-{cart.order_id}")
         except AtollError as error:
             if error.code != "precondition_failed" or not restarts:
                 raise
