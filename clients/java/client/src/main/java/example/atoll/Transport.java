@@ -107,6 +107,7 @@ final class Transport implements AutoCloseable {
 
   private static HttpClientConnectionManager newPool(SSLContext tls) {
     return PoolingHttpClientConnectionManagerBuilder.create()
+        .setConnectionFactory(QuietConnection::create)
         // The slots of the endpoints limit the connections.
         .setMaxConnTotal(Integer.MAX_VALUE)
         .setMaxConnPerRoute(Integer.MAX_VALUE)

@@ -17,6 +17,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
+import java.util.logging.Level;
 import java.util.logging.Logger;
 import java.util.logging.SimpleFormatter;
 import java.util.logging.StreamHandler;
@@ -57,6 +58,19 @@ class AtollClientTest {
         List.of(client, bucket, error, AtollClient.builder().apiKey("secret"))
             .toString()
             .contains("secret"));
+  }
+
+  @Test
+  void debugLogOfHttpClientHasNoApiKeyOrValue() throws IOException {
+    client =
+        AtollClient.builder()
+            .endpoints(scene.start(List.of(List.of("stored"))))
+            .apiKey("hush-api-key")
+            .timeout(Scene.PATIENCE)
+            .build();
+    String log = logOf("org.apache.hc", () -> client.bucket("logged").put("k", "hush-value"));
+    assertTrue(log.contains("PUT /v1/kv/logged/k"), log);
+    assertFalse(log.contains("hush"), log);
   }
 
   @Test
@@ -130,19 +144,27 @@ class AtollClientTest {
   }
 
   private static void checkOneWarning(String expected, Runnable action) {
+    String log = logOf("example.atoll", action);
+    assertEquals(1, log.lines().filter(line -> line.contains(expected)).count(), log);
+    assertFalse(log.contains("secret"));
+  }
+
+  /** Returns what these loggers write during an action, at any level and for any thread. */
+  private static String logOf(String loggerPrefix, Runnable action) {
     var output = new ByteArrayOutputStream();
     var handler = new StreamHandler(output, new SimpleFormatter());
-    Logger logger = Logger.getLogger("example.atoll");
+    handler.setLevel(Level.ALL);
+    Logger logger = Logger.getLogger(loggerPrefix);
+    logger.setLevel(Level.ALL);
     logger.addHandler(handler);
     try {
       action.run();
     } finally {
       logger.removeHandler(handler);
+      logger.setLevel(null);
       handler.close();
     }
-    String log = output.toString(UTF_8);
-    assertEquals(1, log.lines().filter(line -> line.contains(expected)).count(), log);
-    assertFalse(log.contains("secret"));
+    return output.toString(UTF_8);
   }
 
   @Test

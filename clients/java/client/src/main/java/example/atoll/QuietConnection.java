@@ -1,0 +1,78 @@
+package example.atoll;
+
+import java.io.IOException;
+import java.io.InterruptedIOException;
+import java.net.Socket;
+import javax.net.ssl.SSLSocket;
+import org.apache.hc.client5.http.io.ManagedHttpClientConnection;
+import org.apache.hc.core5.http.config.Http1Config;
+import org.apache.hc.core5.http.impl.io.DefaultBHttpClientConnection;
+import org.apache.hc.core5.http.impl.io.SocketHolder;
+import org.apache.hc.core5.io.CloseMode;
+
+/**
+ * A pooled connection that logs nothing. At the debug level, HttpClient's own connection logs every
+ * header and byte, including the API key, and it has no setting to prevent that.
+ */
+final class QuietConnection extends DefaultBHttpClientConnection
+    implements ManagedHttpClientConnection {
+  private volatile boolean isClosed;
+
+  private QuietConnection() {
+    super(Http1Config.DEFAULT);
+  }
+
+  /** The pool passes no socket, and binds one when it connects. */
+  static ManagedHttpClientConnection create(Socket socket) throws IOException {
+    var connection = new QuietConnection();
+    if (socket != null) {
+      connection.bind(socket);
+    }
+    return connection;
+  }
+
+  @Override
+  public void bind(Socket socket) throws IOException {
+    super.bind(socket);
+    checkNotClosed();
+  }
+
+  @Override
+  public void bind(SSLSocket tlsSocket, Socket socket) throws IOException {
+    super.bind(tlsSocket, socket);
+    checkNotClosed();
+  }
+
+  /** An attempt can be canceled just before it binds a socket, which must then be closed too. */
+  private void checkNotClosed() throws IOException {
+    if (isClosed) {
+      super.close(CloseMode.IMMEDIATE);
+      throw new InterruptedIOException("the connection is closed");
+    }
+  }
+
+  @Override
+  public Socket getSocket() {
+    SocketHolder holder = getSocketHolder();
+    return holder == null ? null : holder.getSocket();
+  }
+
+  // Each request sets its own socket timeout, so there is none to suspend and restore.
+  @Override
+  public void passivate() {}
+
+  @Override
+  public void activate() {}
+
+  @Override
+  public void close() throws IOException {
+    isClosed = true;
+    super.close();
+  }
+
+  @Override
+  public void close(CloseMode mode) {
+    isClosed = true;
+    super.close(mode);
+  }
+}
