@@ -1,6 +1,7 @@
 """Commands on sessions succeed while one disk stalls, and nothing is undone or repeated when it resumes."""
 
 import concurrent.futures
+import time
 
 import pytest
 
@@ -65,3 +66,34 @@ def test_stalled_coordinator(binary, tmp_path):
             else:
                 assert get_json(url) == {"creationTime": "1", "name": "new", "views": 2}
                 assert int(run(hosts, user, ["EXPIRETIME {}"])[0].body) == EXPIRY
+
+
+@pytest.mark.parametrize("stall_s", [0.4, 1.5])
+def test_a_hedged_write_undoes_nothing_when_it_resumes(binary, tmp_path, stall_s):
+    """The stalls end before the deadline of the first attempt, so its coordinator still applies it."""
+    cases = [
+        ("SET {} old", "SET {} new", "GET {}", b"new"),
+        (f"SET {{}} old EXAT {EXPIRY + 99}", f"EXPIREAT {{}} {EXPIRY}", "EXPIRETIME {}", str(EXPIRY).encode()),
+        ("DEL {}", "SET {} new", "GET {}", b"new"),
+        ("DEL {}", "HMSET {} creationTime 2", "HGET {} creationTime", b"2"),
+    ]
+    faults = Faults(tmp_path)
+    with Hosts(binary, 3, settings=SETTINGS, environment=faults.environment) as hosts:
+        hosts.atoll("bucket", "set", "redis-0", "--delete-wins")
+        eventually("the cluster is healthy", lambda: is_healthy(hosts))
+        for user in range(USERS):
+            run(hosts, user, ["SET {} first"])
+
+        faults.file("sync", 3).write_text("2")
+        run(hosts, USERS, ["SET {} blocks-the-writer"])
+        with concurrent.futures.ThreadPoolExecutor(USERS) as pool:
+            visits = pool.map(lambda user: run(hosts, user, cases[user % len(cases)][:2]), range(USERS))
+            time.sleep(stall_s)
+            faults.file("sync", 3).write_text("0")
+            list(visits)
+        eventually("the writer has resumed", lambda: request("PUT", f"{hosts.url(3)}/v1/kv/b/k?w=all", b"v").status == 204)
+
+        for user in range(USERS):
+            request("GET", f"{hosts.url(3)}/v1/kv/redis-0/{key_of(user)}?r=all")
+            *commands, query, expected = cases[user % len(cases)]
+            assert run(hosts, user, [query])[0].body == expected, commands

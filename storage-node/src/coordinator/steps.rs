@@ -24,9 +24,10 @@ use super::get::gather;
 use super::put;
 use super::request::Request;
 use crate::node::{Node, store_code};
+use crate::store::preload::{Access, Urgency};
 use crate::store::put::Withdrawal;
 
-/// Runs a write to its end. The caller has preloaded the object.
+/// Runs a write to its end.
 pub(super) async fn run(
     node: &Arc<Node>,
     request: &Arc<Request>,
@@ -37,6 +38,11 @@ pub(super) async fn run(
     let state = |peer| node.health.with(|h| h.state(peer));
     let mut withdraw_at =
         withdrawal_time(write.attempt, put_plan, plan.delete_wins, state, request.started);
+    if node.store.is_cold() {
+        let access = [(&request.object, Access::write_of(&write.action))];
+        Box::pin(unless_withdrawn(node, withdraw_at, node.store.preload(Urgency::Request, access)))
+            .await?;
+    }
     let now = || Now { mono: node.clock.mono(), wall: node.clock.wall() };
     let mut own = Own { node, request };
     let (mut op, mut effect) = WriteOp::start(write, plan, &mut own, now());
@@ -45,14 +51,9 @@ pub(super) async fn run(
         let event = match effect {
             WriteEffect::Read(needs) => Box::pin(read(node, request, needs)).await,
             WriteEffect::Merge { record, precedes_delete } => {
-                let merged = Box::pin(merge(node, request, record, precedes_delete));
-                match withdraw_at {
-                    // The merge may still happen. It has only what other replicas have stored.
-                    Some(at) => Box::pin(timeout(wait(node, at), merged))
-                        .await
-                        .map_err(|_| withdrawn(node))?,
-                    None => merged.await,
-                }
+                // The merge may still happen. It has only what other replicas have stored.
+                let merged = merge(node, request, record, precedes_delete);
+                Box::pin(unless_withdrawn(node, withdraw_at, merged)).await?
             }
             WriteEffect::Put(command) => {
                 if command.after.is_some() {
@@ -96,6 +97,16 @@ fn write_plan(node: &Node, request: &Request, put_plan: &PutPlan<'_>) -> WritePl
         quorums_overlap,
         format: Format::allowed(request.view.allows_second_crdt()),
     }
+}
+
+/// Waits for a step before the put, or withdraws the write at the time `at`.
+async fn unless_withdrawn<T>(
+    node: &Node,
+    at: Option<Mono>,
+    step: impl Future<Output = T>,
+) -> Result<T, WriteFailure> {
+    let Some(at) = at else { return Ok(step.await) };
+    timeout(wait(node, at), step).await.map_err(|_| withdrawn(node))
 }
 
 /// Puts, unless the store has not begun the put by the time `at`.

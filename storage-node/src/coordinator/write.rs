@@ -20,7 +20,6 @@ use super::request::{Request, parameter};
 use super::steps;
 use crate::metrics::RequestEnd;
 use crate::node::Node;
-use crate::store::preload::{Access, Urgency};
 
 /// The meaning of a [`PutMessage`] and its body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,7 +73,6 @@ async fn answer(
             node.vault.contexts().decode(&request.object, header).map_err(context_problem)
         })
         .transpose()?;
-    node.store.preload(Urgency::Request, [(&request.object, Access::write_of(&action))]).await;
     let write = Write {
         id: message.put_id,
         action,

@@ -14,6 +14,7 @@
 //!
 //! A last-write-wins put without an idempotency key, such as a Redis `SET`, saves the round trip of
 //! the read. If a replica then reports a later version, this put alone is made again.
+//! `dating.rs` keeps a delayed attempt from outranking later writes.
 //!
 //! A `WriteOp` returns one effect at a time. The driver performs it, and passes the result back as
 //! the event of the same name. [`WriteEffect::Respond`] is the last effect.
@@ -21,6 +22,7 @@
 //! Not here: the messages to the replicas ([`super::quorum`]), and the new version
 //! ([`crate::versions::apply::put`]).
 
+mod dating;
 mod needs;
 mod op;
 mod renewal;

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
+use super::dating::written_at;
 use super::needs::{Need, is_late};
 use super::renewal::skip_touch;
 use super::{
     Now, OwnReplica, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WritePlan, Written,
 };
 use crate::id::PutId;
-use crate::limits::{BACKDATE_MS_MAX, LAST_WRITE_TRIES};
+use crate::limits::LAST_WRITE_TRIES;
 use crate::params::Reconciliation;
 use crate::requests::quorum::{
     GetFailure, GetFailureKind, GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind,
     PutLookup, PutOutcome,
 };
-use crate::time::WallMs;
 use crate::versions::apply::blind_delete::{context_to_delete, replies_needed};
 use crate::versions::apply::command::{Action, PutCommand};
 use crate::versions::apply::delete_wins::{DeleteRule, follows_deletes, local_delete};
@@ -79,6 +79,7 @@ impl WriteOp {
         let attempt = &mut command.attempt;
         attempt.is_retry |= attempt.sent.is_some_and(|sent| is_late(sent, now.wall));
         let need = Need::of(&command, condition.is_some(), &plan, || own.record(), now.wall);
+        command.written_at = written_at(&command, need, now.wall);
         let mut op = Self {
             plan,
             command,
@@ -218,12 +219,6 @@ impl WriteOp {
         }
         self.command.has_read = true;
         self.is_refusal_final = self.need == Need::Value || needs == self.ask_all(id);
-        if self.need == Need::Quorum && self.is_last_write_put() {
-            let earliest = WallMs(now.wall.0.saturating_sub(BACKDATE_MS_MAX));
-            let attempt = self.command.attempt;
-            let sent = attempt.sent.filter(|_| attempt.is_from_router);
-            self.command.written_at = sent.map(|sent| sent.clamp(earliest, now.wall));
-        }
         // A delete supersedes plain values by their dots. Copying them could overflow a full disk.
         let local = own.record();
         let needs_no_copy = self.is_delete()

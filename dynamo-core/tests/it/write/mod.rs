@@ -19,7 +19,7 @@ use dynamo_core::requests::write::{
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::apply::command::{Action, Attempt, PutCommand};
 use dynamo_core::versions::apply::delete_wins::{DeleteRule, SessionHints};
-use dynamo_core::versions::apply::merge::merge;
+use dynamo_core::versions::apply::merge::{merge, reconciled};
 use dynamo_core::versions::apply::put::{Minted, PutRefusal, coordinate_put, coordinate_put_in};
 use dynamo_core::versions::client_view::version_set_etag;
 use dynamo_core::versions::clock::actor::Actor;
@@ -228,6 +228,30 @@ fn last_write_that_has_read_is_dated_from_its_first_attempt_and_made_once() {
         let made = coordinate_put(&Record::default(), command, &mut actor, WALL).unwrap();
         assert_eq!(made.record.latest_stamp().wall().0, WALL.0 - dated.unwrap_or(0));
         run.then("put", stored(true)).is("ok");
+    }
+}
+
+#[test]
+fn stalled_attempt_does_not_undo_the_write_that_follows_its_hedge() {
+    let attempt = Attempt { sent: Some(WALL), is_from_router: true, ..Attempt::default() };
+    for action in [value(), Action::Delete] {
+        let mut run = Run::start(Write { attempt, ..write(action) }, Lww);
+        while matches!(run.effect, WriteEffect::Read(_)) {
+            run.effect = run.op.on_event(nothing_found(), &mut run.own, now());
+        }
+        let WriteEffect::Put(command) = &run.effect else { panic!("{}", run.shown()) };
+        let mut command = command.clone();
+        command.deletes.wins = true;
+        let apply = |host, local: &Record, command: &PutCommand, after_ms| {
+            let mut actor = Actor::restarted(node(host), 0);
+            coordinate_put(local, command, &mut actor, WallMs(WALL.0 + after_ms)).unwrap()
+        };
+        let hedge = apply(2, &Record::default(), &command, 100);
+        let next = PutCommand { reconciliation: Lww, ..put(5, None) };
+        let later = apply(2, &hedge.record, &next, 200);
+        let resumed = apply(1, &Record::default(), &command, 400);
+        let joined = reconciled(later.record.sync(&resumed.delta), Lww);
+        assert!(joined.sibling(&later.dot).is_some(), "{:?}", command.action);
     }
 }
 
