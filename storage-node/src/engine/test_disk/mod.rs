@@ -393,6 +393,7 @@ impl Disk {
         if fails.contains(&self.fault) {
             return Err(match self.fault {
                 Fault::Full => io::ErrorKind::StorageFull.into(),
+                Fault::Sync => rustix::io::Errno::IO.into(),
                 _ => io::Error::other("injected"),
             });
         }

@@ -46,11 +46,15 @@ impl Recovery {
         self.damages >= DAMAGES_MAX
     }
 
-    /// The pause before the next attempt.
-    fn pause(&mut self, now: Mono) -> Duration {
+    /// Begins a recovery. Its pauses are short again if the store has worked for a while.
+    fn begin(&mut self, now: Mono) {
         if now.since(self.healthy_since) > REOPEN_CALM {
             self.backoff = None;
         }
+    }
+
+    /// The pause before the next attempt.
+    fn pause(&mut self) -> Duration {
         let pause = self.backoff.unwrap_or(REOPEN_BACKOFF_MIN);
         self.backoff = Some((pause * 2).min(REOPEN_BACKOFF_MAX));
         pause
@@ -116,6 +120,7 @@ impl Loop {
         if matches!(error, EngineError::Damaged(_)) && self.recovery.damaged(self.clock.mono()) {
             return self.quarantine(&error.to_string());
         }
+        self.recovery.begin(self.clock.mono());
         let mut full = matches!(error, EngineError::Full(_));
         // The pages of a failed commit are free in the file, so one more attempt needs no space.
         let mut needs_space = self.is_intact();
@@ -123,7 +128,7 @@ impl Loop {
             if full {
                 self.read_on();
             }
-            let pause = self.recovery.pause(self.clock.mono());
+            let pause = self.recovery.pause();
             if !self.refuse_for(pause) {
                 return false;
             }

@@ -32,7 +32,7 @@ use crate::engine::space::Space;
 use crate::engine::test_disk::{Fault, FaultyDisk};
 use crate::engine::writer::{Location, RenewStep, ReplacementPolicy, StoreState};
 use crate::epoch::EpochKeeper;
-use crate::limits::UNREADABLE_RECORDS_MAX;
+use crate::limits::{UNREADABLE_OPENS_MAX, UNREADABLE_RECORDS_MAX};
 use crate::metrics::Metrics;
 use crate::node_file::{NodeFile, read_node_file};
 
@@ -244,6 +244,24 @@ fn the_file_of_an_unreadable_disk_is_replaced_by_an_empty_one() {
     wait_for(&store, StoreState::Healthy);
     assert_eq!(store.read(&object("k")), Ok(None));
     assert_eq!((store.life(), disk.times_aside()), (1, 1));
+}
+
+#[test]
+fn a_readable_file_is_kept_however_often_its_sync_fails() {
+    let disk = FaultyDisk::default();
+    let dir = tempfile::tempdir().unwrap();
+    let actor = Actor::restarted(ME, 0);
+    let (store, metrics) = store_at(disk.open().unwrap(), dir.path(), actor, |m| disk.home(m));
+    put(&store, "k", command(1, "v", None), Durability::Fsync).unwrap();
+    disk.set_fault(Fault::Sync);
+    put(&store, "k", command(2, "w", None), Durability::Fsync).unwrap_err();
+    test_support::wait::until(|| {
+        disk.times_aside() > 0 || metrics.records_file.reopens.get() > UNREADABLE_OPENS_MAX.into()
+    });
+    disk.set_fault(Fault::None);
+    wait_for(&store, StoreState::Healthy);
+    assert!(store.read(&object("k")).unwrap().is_some());
+    assert_eq!(disk.times_aside(), 0);
 }
 
 #[test]
