@@ -14,6 +14,7 @@ from tests.sessions.servers import LOOPBACK, valkey
 from tests.sessions.stories import NEAR, REDIS, haproxy, passed, server, settings_for
 from tests.support.harness import Dev, eventually, free_base
 from tests.support.hosts import Hosts
+from tests.support.resp import Connection
 from tests.support.tools import valkey_programs
 
 pytestmark = [pytest.mark.sessions, pytest.mark.isolated]
@@ -189,3 +190,13 @@ def test_refusal_throws_in_php(binary, cache, names, paths, tmp_path):
                 assert user.ask(NEAR, path)[0] == 500, path
                 assert "RedisException: UNSUPPORTED" in log.read(), path
                 user.is_known(NEAR)
+
+
+def test_a_transaction_above_the_rate_gets_a_reply_for_each_command(binary):
+    """phpredis waits for that many replies."""
+    settings = {"router": settings_for(["php"])["router"] | {"limits.requests_per_s_per_address": 100}}
+    with Hosts(binary, 3, settings=settings) as hosts, Connection(hosts.ip(1), REDIS) as redis:
+        delete = ["DEL", *map(str, range(400))]
+        *queued, result = redis.pipeline([["MULTI"], delete, delete, ["EXEC"]])
+        assert not any(reply.is_error() for reply in queued)
+        assert result.kind == "*" and [reply.is_error(b"UNSUPPORTED") for reply in result.body] == [True, True], result

@@ -187,7 +187,7 @@ impl<'r> Pipeline<'r> {
                     (number, job, result)
                 }));
             }
-            Err(failure) => self.conclude(index, Err(failure)),
+            Err(failure) => self.conclude_job(index, &job, Err(failure)),
         }
         true
     }
@@ -216,9 +216,13 @@ impl<'r> Pipeline<'r> {
                 }
             }
         }
+        self.conclude_job(index, &job, result);
+    }
+
+    fn conclude_job(&mut self, index: usize, job: &Job<'_>, result: Result<Reply, Failure>) {
         match &job.folded {
             // phpredis waits for a reply to each command, also after an error.
-            Some(folded) if result.is_err() && app.config.redis.distinct_errors => {
+            Some(folded) if result.is_err() && self.redis.app.config.redis.distinct_errors => {
                 let error = self.record(index, result);
                 self.set_reply(index, folded.repeat(error));
             }

@@ -12,11 +12,11 @@ const COMPARES: &str =
 
 /// Reasons, and the data commands that they are for.
 const REFUSED: &[(&str, &str)] = &[
-    (COMPARES, "watch getset getdel delifeq hsetnx msetnx renamenx"),
+    (COMPARES, "watch getset getdel delifeq delex hgetdel hsetnx msetnx renamenx"),
     (
         "nothing is atomic over several keys; send one command for each key",
         "mset copy move smove sdiff sinter sunion sdiffstore sinterstore sunionstore sort swapdb \
-         sort_ro sintercard",
+         sort_ro sintercard msetex migrate",
     ),
     (
         "scripts need one server that runs them alone; keep them in a real Redis",
@@ -26,7 +26,7 @@ const REFUSED: &[(&str, &str)] = &[
         "queues and sorted data need one order of all writes; keep them in a real Redis",
         "lpush rpush lpushx rpushx lpop rpop blpop brpop lmove blmove rpoplpush brpoplpush lmpop \
          blmpop llen lrange lindex linsert lset lrem ltrim lpos spop xadd xread xreadgroup xgroup \
-         xack xlen xrange xrevrange xdel xtrim xpending xclaim xautoclaim xinfo zadd zrem zcard \
+         xack xlen xrange xrevrange xdel xtrim xpending xclaim xautoclaim xinfo xsetid zadd zrem zcard \
          zcount zscore zincrby zrange zrevrange zrangebyscore zrevrangebyscore zremrangebyscore \
          zremrangebyrank zrank zpopmin zpopmax bzpopmin bzpopmax zscan zrevrank zmscore zmpop bzmpop \
          zrandmember zrangestore zrangebylex zrevrangebylex zremrangebylex zlexcount zdiff zinter \
@@ -40,12 +40,18 @@ const REFUSED: &[(&str, &str)] = &[
         "pub/sub and keyspace notifications are not available",
         "publish spublish ssubscribe sunsubscribe pubsub monitor",
     ),
+    (
+        "a hash expires as a whole; use EXPIRE, or a key for each field",
+        "hexpire hpexpire hexpireat hpexpireat hexpiretime hpexpiretime httl hpttl hpersist hsetex \
+         hgetex",
+    ),
     ("the write quorum is a bucket property", "wait waitaof"),
     ("use FLUSHDB for each database", "flushall"),
     (
         "only the commands of session stores are implemented",
         "getbit bitcount bitpos bitfield_ro lcs substr pfcount hrandfield srandmember randomkey dump \
-         restore geoadd geodist geohash geopos georadius georadiusbymember geosearch geosearchstore",
+         restore geoadd geodist geohash geopos georadius georadiusbymember geosearch geosearchstore \
+         georadius_ro georadiusbymember_ro",
     ),
 ];
 
@@ -88,7 +94,10 @@ pub(super) fn refusal(word: &[u8]) -> Failure {
 
 /// The refusal of a word behind the value of a `SET`.
 pub(super) fn option_of_set(word: &[u8]) -> Failure {
-    match ["GET", "KEEPTTL", "IFEQ"].into_iter().find(|name| is(word, name)) {
+    match ["GET", "KEEPTTL", "IFEQ", "IFNE", "IFDEQ", "IFDNE"]
+        .into_iter()
+        .find(|name| is(word, name))
+    {
         Some(name) => not_supported(&format!("SET {name}"), COMPARES),
         None => Failure::syntax(),
     }

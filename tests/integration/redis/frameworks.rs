@@ -14,6 +14,7 @@ fn distinct_errors_mark_what_redis_would_run() {
         ("SET k v", "+OK"),
         ("EVAL return 0", "-UNSUPPORTED EVAL"),
         ("EVAL return 0", "-UNSUPPORTED EVAL"),
+        ("HEXPIRE h 60 FIELDS 1 f", "-UNSUPPORTED HEXPIRE"),
         ("INCR secret-id", "-UNSUPPORTED this command is not atomic"),
         (&format!("SET k {}", "v".repeat(1024 * 1024 + 1)), "-UNSUPPORTED"),
         ("MULTI", "+OK"),
@@ -35,7 +36,7 @@ fn distinct_errors_mark_what_redis_would_run() {
     assert!(reply.starts_with('[') && reply.matches("-UNSUPPORTED").count() == 2, "{reply}");
 
     let metrics = cluster.http.get(&(cluster.url(1, 1) + "/metrics")).text();
-    assert!(metrics.contains("atoll_redis_unsupported_total 7\n"));
+    assert!(metrics.contains("atoll_redis_unsupported_total 8\n"));
     let log = || cluster.log_of(1, Service::Router);
     eventually("the refusals are logged", TIMEOUT, || log().contains("not atomic"));
     assert_eq!(log().matches("EVAL is not supported").count(), 1);
