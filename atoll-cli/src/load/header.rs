@@ -178,8 +178,10 @@ fn why_not(
     }
     let names: Vec<_> =
         header.cells.iter().map(|cell| String::from_utf8_lossy(name(cell))).collect();
-    let similar = names.iter().find(|name| name.to_lowercase() == key.to_lowercase());
-    let similar = similar.map(|name| format!("; use --key '{name}'")).unwrap_or_default();
+    let options: Vec<_> =
+        header.spellings(key).iter().map(|name| format!("--key '{name}'")).collect();
+    let similar =
+        if options.is_empty() { String::new() } else { format!("; use {}", options.join(" or ")) };
     let names = names_text(&names);
     let is_spaced_ruler = |row: &Candidate| {
         let text = row.cells.as_slice();

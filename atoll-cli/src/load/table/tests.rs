@@ -380,7 +380,9 @@ fn a_table_without_the_column_is_refused() {
         &[
             (
                 "ID;Id\n1;a",
-                &["this is a table…no column id; its columns: [ID, Id]; use --key 'ID'"],
+                &[
+                    "this is a table…no column id; its columns: [ID, Id]; use --key 'ID' or --key 'Id'",
+                ],
             ),
             ("No,v\n1,a\n2,b,c", &["this is a table…its columns: [No, v]"]),
             ("1\tAnn\n2\tBob", &["this is a table…add a header line"]),
