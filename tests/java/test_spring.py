@@ -237,13 +237,14 @@ def test_every_order_counts_once_with_a_killed_and_a_frozen_host(shop_jar, binar
             customer.result()
         print(f"{len(orders)} orders, {len(errors)} error pages")
 
-        def history():
-            return {unquote(entry["key"]): json.loads(entry["value"]) for entry in cluster.get("/v1/kv/order-history?values&limit=1000").json()["values"]}
+        def records(bucket):
+            return {unquote(entry["key"]): json.loads(entry["value"]) for entry in cluster.get(f"/v1/kv/{bucket}?values&limit=1000").json()["values"]}
 
-        eventually("the hints are handed off", lambda: len(history()) >= len(orders), 120, 2, (KeyError,))
-        # The manual's recovery job reads these records.
+        eventually("the hints are handed off", lambda: min(len(records("order-history")), len(records("recent-sales"))) >= len(orders), 120, 2, (KeyError,))
+        # The manual's recovery job and sales rank read these records.
+        assert records("recent-sales") == {f"{user}/{order_id}": {item: 1} for user, order_id, item in orders}
         recently = pytest.approx(time.time(), abs=3600)
-        assert history() == {f"{user}/{order_id}": {"id": order_id, "time": recently, "lines": {item: 1}} for user, order_id, item in orders}
+        assert records("order-history") == {f"{user}/{order_id}": {"id": order_id, "time": recently, "lines": {item: 1}} for user, order_id, item in orders}
         for browser in browsers:
             cart = cluster.get(f"/v1/kv/carts/{browser.user}?r=all")
             assert cart.json() == {"lines": {}, "orders": sorted(f"{order_id} 1 {item}" for user, order_id, item in orders if user == browser.user)}

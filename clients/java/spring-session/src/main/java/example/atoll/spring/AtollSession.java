@@ -3,8 +3,10 @@ package example.atoll.spring;
 import example.atoll.AtollException;
 import example.atoll.Bucket;
 import example.atoll.Change;
+import example.atoll.ChangeOptions;
 import example.atoll.ErrorCodes;
 import example.atoll.KeyState;
+import example.atoll.TouchOptions;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.temporal.ChronoUnit;
@@ -16,6 +18,8 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
 import java.util.UUID;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
 import org.springframework.session.Session;
 
 /**
@@ -190,7 +194,7 @@ public final class AtollSession implements Session {
     } else if (!ttl.equals(savedTtl) || !assigned.isEmpty() || !removed.isEmpty()) {
       modify(assigned, removed);
     } else if (needsTouch) {
-      followStoredTtl(id, touch(id, ttl), ttl);
+      touch(id, ttl).ifPresent(state -> followStoredTtl(id, state, ttl));
     }
   }
 
@@ -247,27 +251,29 @@ public final class AtollSession implements Session {
 
   /** Returns the session after the change, if the response has all of it. */
   private Optional<StoredSession> write(String key, Change change, String seen, Duration newTtl) {
-    KeyState state;
+    Consumer<ChangeOptions> settings =
+        options -> {
+          options.context(seen);
+          if (!newTtl.isNegative()) {
+            options.ttl(newTtl);
+          }
+        };
+    Optional<KeyState> state = unlessDeleted(() -> bucket.changeAndGet(key, change, settings));
+    state.ifPresent(written -> followStoredTtl(key, written, newTtl));
+    return state.flatMap(StoredSession::of);
+  }
+
+  /** A write that loses to a logout ends this copy, and is no error. */
+  private Optional<KeyState> unlessDeleted(Supplier<KeyState> write) {
     try {
-      state =
-          bucket.changeAndGet(
-              key,
-              change,
-              options -> {
-                options.context(seen);
-                if (!newTtl.isNegative()) {
-                  options.ttl(newTtl);
-                }
-              });
+      return Optional.of(write.get());
     } catch (AtollException e) {
-      if (e.hasCode(ErrorCodes.KEY_DELETED)) {
-        hasEnded = true;
-        return Optional.empty();
+      if (!e.hasCode(ErrorCodes.KEY_DELETED)) {
+        throw e;
       }
-      throw e;
+      hasEnded = true;
+      return Optional.empty();
     }
-    followStoredTtl(key, state, newTtl);
-    return StoredSession.of(state);
   }
 
   /**
@@ -284,16 +290,16 @@ public final class AtollSession implements Session {
         .ifPresent(stored -> touch(key, stored.ttl()));
   }
 
-  private KeyState touch(String key, Duration newTtl) {
-    return bucket.touchAndGet(
-        key,
+  private Optional<KeyState> touch(String key, Duration newTtl) {
+    Consumer<TouchOptions> settings =
         options -> {
           if (newTtl.isNegative()) {
             options.withoutExpiry();
           } else {
             options.ttl(newTtl);
           }
-        });
+        };
+    return unlessDeleted(() -> bucket.touchAndGet(key, settings));
   }
 
   private static String newId() {

@@ -18,6 +18,7 @@ import java.util.List;
 import java.util.Optional;
 import java.util.Set;
 import java.util.UUID;
+import org.apache.hc.core5.http.HttpRequestInterceptor;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Tag;
@@ -26,19 +27,20 @@ import org.junit.jupiter.api.Test;
 /** The repository against a secured cluster, which tests/java starts. */
 @Tag("cluster")
 class AtollSessionRepositoryTest {
-  @AutoClose
-  private static final AtollClient CLIENT =
-      AtollClient.builder()
-          .endpoints(System.getenv("ATOLL_ENDPOINTS").split(","))
-          .caFile(Path.of(System.getenv("ATOLL_CA_FILE")))
-          .apiKey(System.getenv("ATOLL_API_KEY"))
-          .timeout(Duration.ofMinutes(1))
-          .build();
+  @AutoClose private static final AtollClient CLIENT = builder().build();
 
   private final Bucket bucket = CLIENT.bucket("sessions");
   private final AtollSessionRepository repository = new AtollSessionRepository(bucket);
   private final AtollSession created = repository.createSession();
   private final String id = created.getId();
+
+  private static AtollClient.Builder builder() {
+    return AtollClient.builder()
+        .endpoints(System.getenv("ATOLL_ENDPOINTS").split(","))
+        .caFile(Path.of(System.getenv("ATOLL_CA_FILE")))
+        .apiKey(System.getenv("ATOLL_API_KEY"))
+        .timeout(Duration.ofMinutes(1));
+  }
 
   @BeforeEach
   void logIn() {
@@ -71,6 +73,28 @@ class AtollSessionRepositoryTest {
     save(copies.get(1), "user", null);
     save(copies.get(2), "language", "nb");
     assertEquals(Set.of("theme", "language"), find().getAttributeNames());
+  }
+
+  @Test
+  void touchThatLosesToLogoutIsNoError() {
+    // The cluster refuses a touch with this context as it refuses one that a delete has overtaken.
+    String stale = bucket.get(id).context();
+    HttpRequestInterceptor addContext =
+        (request, entity, context) -> {
+          if (request.getMethod().equals("PATCH")) {
+            request.setHeader("X-Atoll-Context", stale);
+          }
+        };
+    try (AtollClient late =
+        builder().httpCustomizer(http -> http.addRequestInterceptorLast(addContext)).build()) {
+      var slow = new AtollSessionRepository(late.bucket("sessions"));
+      AtollSession view = slow.findById(id);
+      repository.deleteById(id);
+      bucket.change(id, Change.update("other", Change.assign(1)));
+      view.setLastAccessedTime(Instant.now());
+      slow.save(view);
+      assertTrue(view.isExpired());
+    }
   }
 
   @Test
