@@ -26,6 +26,7 @@ PYPROJECT = "clients/python/pyproject.toml"
 POM = "clients/java/pom.xml"
 # These describe the placeholders or earlier releases.
 VERBATIM = ("tools/publishing.py", "tests/deploy/test_publishing.py", "docs/release.md", "CHANGELOG.md")
+WITH_ADDRESS = (CHART, CONTROL, NPM, PYPROJECT, POM, "docker/Dockerfile")
 WITH_RUNBOOK_LINKS = ("helm/atoll/rules/", "helm/atoll/dashboards/", "helm/atoll/templates/", "tests/deploy/rules_")
 
 PLACEHOLDER = re.compile(r"atoll\.example/source|(https://|packages@)atoll\.example(?!/errors|\.\w)|\bexample\.atoll\b")
@@ -170,7 +171,7 @@ def version_problems(files: Files, tag: str) -> list[str]:
         (PYPROJECT, tomllib.loads(files[PYPROJECT])["project"]["version"]),
         (POM, find(files, POM, r"<version>(.*)</version>")[1]),
     ]
-    problems = [f"tag {tag} does not match version {version} in {name}" for name, version in versions if tag != f"v{version}"]
+    problems = [f"tag {tag} does not match version {version} in {name}, whose tag is v{version}" for name, version in versions if tag != f"v{version}"]
     if not has_release_notes(files):
         problems.append(f"CHANGELOG.md has no section for {workspace(files, 'version')}")
     return problems
@@ -182,6 +183,7 @@ def name_problems(files: Files) -> list[str]:
     problems = [f"{name} has the placeholder {found[0]}" for name in suspects if (found := PLACEHOLDER.search(files[name]))]
     if json.loads(files[NPM]).get("private"):
         problems.append(f"{NPM} is private")
+    problems += [f"{name} does not name the repository {address}" for name in WITH_ADDRESS if address not in files[name]]
     if find(files, "clients/go/go.mod", r"^module (.*)")[1] != f"{address.removeprefix('https://')}/clients/go":
         problems.append(f"the module path in clients/go/go.mod does not match {address}")
     # The release workflow sets this to the repository in which it runs.

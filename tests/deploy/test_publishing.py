@@ -67,6 +67,7 @@ def test_prepare_sets_all_names_and_verify_refuses_what_is_left(run, clone):
     for name, old, new, error in [
         ("helm/atoll/Chart.yaml", ADDRESS, "https://atoll.example/source", "Chart.yaml has the placeholder"),
         ("clients/javascript/package.json", '"name"', '"private": true, "name"', "is private"),
+        ("clients/java/pom.xml", ADDRESS, "https://git.test/other/atoll", "pom.xml does not name the repository"),
         ("clients/go/go.mod", "git.test", "other.test", "the module path"),
         ("clients/python/pyproject.toml", VERSION, "0.0.1", "does not match version 0.0.1"),
         ("CHANGELOG.md", f"## {VERSION}", "## Next", "has no section"),
