@@ -18,9 +18,9 @@ lint:
     cargo clippy --manifest-path tests/fuzz/Cargo.toml --target-dir "${CARGO_TARGET_DIR:-target}" --no-default-features --locked -- -D warnings
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
 
-# Runs the Rust tests.
+# Runs the Rust tests with all their random cases. A plain `cargo test` runs a quarter of them.
 test-rust *ARGS:
-    cargo test --workspace --locked "$@"
+    CASES_FACTOR="${CASES_FACTOR:-1}" cargo test --workspace --locked "$@"
 
 # Runs system tests with pytest, for example `just test -m ci`. Most need root. See tests/README.md.
 test +ARGS:

@@ -30,7 +30,7 @@ jobs:
           - name: upgrade
             command: just test --timeout=3000 tests/compat/test_upgrade.py::test_rolling_upgrade
           - name: clients
-            command: cargo build --locked && just test-clients "$PWD/target/debug/atoll"
+            command: cargo build --profile test --locked && just test-clients "$PWD/target/debug/atoll"
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     # The tests need Debian, namespaces and mounts, and a /tmp that is not on overlayfs.

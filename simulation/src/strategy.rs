@@ -18,16 +18,18 @@ use dynamo_core::versions::clock::dvv::{Dvv, Run};
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 
-/// The cases of a random test: `plain` ones, times `CASES_FACTOR` if that is set.
+/// The cases of a random test: `plain` times `CASES_FACTOR`, which is 1 in CI. Without the variable
+/// it is a quarter of `plain`, so that a first `cargo test` is quick.
 ///
 /// # Panics
 /// If the variable is no number.
 #[must_use]
 #[expect(clippy::disallowed_methods, reason = "a switch of tests, not an input of the core")]
 pub fn count(plain: u32) -> u32 {
-    let times =
-        std::env::var("CASES_FACTOR").map_or(1, |n| n.parse().expect("CASES_FACTOR: a number"));
-    plain.saturating_mul(times)
+    match std::env::var("CASES_FACTOR") {
+        Ok(factor) => plain.saturating_mul(factor.parse().expect("CASES_FACTOR: a number")),
+        Err(_) => plain.div_ceil(4),
+    }
 }
 
 /// [`count`] cases, for `proptest!`.

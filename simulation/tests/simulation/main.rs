@@ -1,7 +1,7 @@
 //! Runs of the simulation, its own meta-tests, and the negative tests of its checks.
 //!
-//! - `ATOLL_SIM_SEEDS=n`: number of random seeds to run (default: [`SEEDS`]). More seeds follow
-//!   until every behaviour was reached;
+//! - `ATOLL_SIM_SEEDS=n`: number of random seeds to run (default: [`SEEDS`], scaled by
+//!   [`count`]). More seeds follow until every behaviour was reached;
 //! - `ATOLL_SIM_BASE=n`: the first seed (default: fixed, so that a plain test run is repeatable);
 //! - `ATOLL_SIM_SEED=n`: run only this seed, and print its events and the behaviours that it
 //!   reached.
@@ -22,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use simulation::checks::history::{History, PutEnd};
+use simulation::strategy::count;
 use simulation::{
     COPIES_MUST_COVER, EDITING_MUST_COVER, EXPIRING_HINTS_MUST_COVER, FOLLOWING_MUST_COVER,
     LARGE_MUST_COVER, LISTING_MUST_COVER, MUST_COVER, Mutant, ORDERING_MUST_COVER,
@@ -29,9 +30,8 @@ use simulation::{
     SimReport, WATCHING_MUST_COVER, run,
 };
 
-/// Random seeds of a plain test run. Each harder kind runs a sixth of them. `just nightly` runs
-/// more.
-const SEEDS: u64 = 200;
+/// Random seeds in CI. Each harder kind runs a sixth of them. `just nightly` runs more.
+const SEEDS: u32 = 200;
 
 /// Seeds within which every behaviour must be reached and every mutant noticed. Each harder kind
 /// has a sixth of them.
@@ -292,7 +292,7 @@ fn check_kind(kind: &Kind) {
         return;
     }
     let base = setting("ATOLL_SIM_BASE").unwrap_or(10_000);
-    let seeds = setting("ATOLL_SIM_SEEDS").unwrap_or(SEEDS) / kind.one_of;
+    let seeds = setting("ATOLL_SIM_SEEDS").unwrap_or(count(SEEDS).into()) / kind.one_of;
     let mut batch = Batch::default();
     let pinned = REACHED_AT.iter().filter(|(name, _)| *name == kind.name).map(|(_, seed)| *seed);
     for seed in pinned.chain(base..base + seeds) {
