@@ -55,13 +55,20 @@ impl Kept {
     }
 
     fn sync(&mut self, file: &impl StorageBackend) -> io::Result<()> {
-        let synced = self.restore(file).and_then(|()| file.sync_data());
+        let synced = self.restore(file).and_then(|()| file.sync_data().map_err(sync_error));
         match synced {
             Ok(()) => self.clear(),
             Err(_) => self.is_lost = true,
         }
         synced
     }
+}
+
+/// Hides the error number of a failed sync. Callers take `EIO` for a file that cannot be read, and
+/// replace it, but this file is intact.
+fn sync_error(error: io::Error) -> io::Error {
+    let is_eio = error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error());
+    if is_eio { io::Error::other(error) } else { error }
 }
 
 impl Unsynced {

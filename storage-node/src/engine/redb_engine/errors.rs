@@ -22,12 +22,6 @@ pub(in super::super) fn write_error(error: std::io::Error) -> EngineError {
     storage_error(&StorageError::Io(error))
 }
 
-/// Hides the error number of a failed sync from [`open_error`]. Opening syncs the file, and a file
-/// that can still be read must not be replaced because that fails.
-pub(super) fn sync_error(error: std::io::Error) -> std::io::Error {
-    if error.raw_os_error() == Some(EIO) { std::io::Error::other(error) } else { error }
-}
-
 /// Errors as for opening a file: an unreadable disk means lost data, and a file that ends early is
 /// damaged.
 pub(in super::super) fn read_error(error: std::io::Error) -> EngineError {

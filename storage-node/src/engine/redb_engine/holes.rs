@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use redb::StorageBackend;
 
 use super::super::error::EngineError;
-use super::errors::{sync_error, write_error};
+use super::errors::write_error;
 use super::format::{DurableCommit, bytes_of, pages_of};
 use super::page_set::PageSet;
 use super::{Open, RedbEngine, Writing};
@@ -163,7 +163,7 @@ impl StorageBackend for WatchedFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data().map_err(sync_error)
+        self.file.sync_data()
     }
 
     service_kit::forward_locks!(file);
