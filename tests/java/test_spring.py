@@ -29,7 +29,7 @@ PATIENT = "--atoll.timeout=30s"
 
 
 def new_key(cluster):
-    return cluster.atoll("keys new shop --scope read,write,delete --bucket sessions --bucket carts --bucket order-history").strip()
+    return cluster.atoll("keys new shop --scope read,write,delete --bucket sessions --bucket carts --bucket order-history --bucket recent-sales").strip()
 
 
 @contextlib.contextmanager
