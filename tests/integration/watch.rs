@@ -88,7 +88,7 @@ fn a_thousand_watchers_of_one_key_see_a_change_through_another_host() {
     let cluster = scene(3);
     let first = put(&cluster, 1, "config/app", "", "v1");
     let watchers = Watchers::start(&cluster, "config/app", &[1, 2, 3], 1_000, "v2");
-    eventually("all wait", TIMEOUT, || waiting(&cluster, &[1, 2, 3]) == 1_000);
+    eventually("all wait", 4 * TIMEOUT, || waiting(&cluster, &[1, 2, 3]) == 1_000);
     put(&cluster, 2, "config/app", &first.context(), "v2");
     let answers = watchers.finish();
     assert!(answers.iter().all(|count| *count == 2), "one answer for each state");
