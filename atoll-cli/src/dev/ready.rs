@@ -17,6 +17,16 @@ pub(super) const POLL: Duration = Duration::from_millis(25);
 /// Time for one poll.
 pub(super) const LOOK: Duration = Duration::from_secs(1);
 
+/// What is required of a router. Its `/readyz` is too little: that passes before the first
+/// heartbeats, while the router still refuses Redis connections.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum RouterCheck {
+    /// It can serve. A router learns of the founding a moment later than its membership agent.
+    Serving,
+    /// It has had its first heartbeats. Other hosts may have been stopped on purpose.
+    Started,
+}
+
 /// Waits until every place passes its readiness check, over TLS if there is a `ca_file`.
 /// A storage node need not be a complete member: that may take a command, which needs the cluster.
 ///
@@ -24,6 +34,7 @@ pub(super) const LOOK: Duration = Duration::from_secs(1);
 /// The process that is not ready, and the reason, when `timeout` is over.
 pub(super) async fn wait_until_ready(
     places: &[Place],
+    check: RouterCheck,
     ca_file: Option<&Path>,
     timeout: Duration,
 ) -> Result<(), String> {
@@ -32,7 +43,7 @@ pub(super) async fn wait_until_ready(
     let deadline = Instant::now() + timeout;
     for place in places {
         loop {
-            let Err(reason) = look(&http, scheme, place).await else { break };
+            let Err(reason) = look(&http, scheme, place, check).await else { break };
             if Instant::now() >= deadline {
                 return Err(format!("{} of host {}: {reason}", place.service.name(), place.host));
             }
@@ -57,10 +68,17 @@ pub(super) fn http(
     built.map_err(|error| error.to_string())
 }
 
-async fn look(http: &reqwest::Client, scheme: &str, place: &Place) -> Result<(), String> {
-    // A router passes `/readyz` before its first heartbeats, while it still refuses Redis
-    // connections. `/servingz` would also wait for hosts that were stopped on purpose.
-    let path = if place.service == Service::Router { "servingz/or-last-resort" } else { "readyz" };
+async fn look(
+    http: &reqwest::Client,
+    scheme: &str,
+    place: &Place,
+    check: RouterCheck,
+) -> Result<(), String> {
+    let path = match (place.service, check) {
+        (Service::Router, RouterCheck::Serving) => "servingz",
+        (Service::Router, RouterCheck::Started) => "servingz/or-last-resort",
+        _ => "readyz",
+    };
     let url = format!("{scheme}://{}/{path}", place.metrics);
     let response = http.get(url).send().await.map_err(|error| {
         if error.is_connect() { "not listening yet".to_owned() } else { error.to_string() }

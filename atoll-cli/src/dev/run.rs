@@ -13,7 +13,7 @@ use crate::dev::cluster_file::DataDir;
 use crate::dev::control::{self, ControlCall};
 use crate::dev::founding::{found, wait_for_link};
 use crate::dev::layout::Place;
-use crate::dev::ready::wait_until_ready;
+use crate::dev::ready::{RouterCheck, wait_until_ready};
 use crate::dev::regions;
 use crate::dev::security::{Access, admin_key_file};
 use crate::dev::supervisor::Supervisor;
@@ -203,7 +203,8 @@ async fn found_and_wait(
 ) -> Result<(), String> {
     found(places, founders, access).await?;
     let timeout = if is_new { NEW_TIMEOUT } else { RESTART_TIMEOUT };
-    let ready = wait_until_ready(places, access.ca_file.as_deref(), timeout).await;
+    let check = if is_new { RouterCheck::Serving } else { RouterCheck::Started };
+    let ready = wait_until_ready(places, check, access.ca_file.as_deref(), timeout).await;
     match ready {
         Err(late) if !is_new => output.note(format!("not ready yet: {late}")),
         other => return other,

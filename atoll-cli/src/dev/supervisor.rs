@@ -14,7 +14,7 @@ use crate::dev::child::{self, ChildHandle, Ended, Order};
 use crate::dev::cluster_file::DataDir;
 use crate::dev::control::{ControlCall, ProcessView, Reply, Request, State};
 use crate::dev::layout::Place;
-use crate::dev::ready::wait_until_ready;
+use crate::dev::ready::{RouterCheck, wait_until_ready};
 use crate::dev::security;
 use crate::exit;
 use crate::output::{Failure, Output};
@@ -356,8 +356,13 @@ impl Supervisor {
                 let processes = self.views();
                 let ca_file = self.dir.cluster.secure.then(|| security::ca_file(&self.dir.path));
                 tokio::spawn(async move {
-                    let waiting =
-                        wait_until_ready(&places, ca_file.as_deref(), START_TIMEOUT).await;
+                    let waiting = wait_until_ready(
+                        &places,
+                        RouterCheck::Started,
+                        ca_file.as_deref(),
+                        START_TIMEOUT,
+                    )
+                    .await;
                     let message = match waiting {
                         Ok(()) => message,
                         Err(late) => format!("{message} (not ready yet: {late})"),
