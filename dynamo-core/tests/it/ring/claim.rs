@@ -209,8 +209,11 @@ fn the_largest_ring_moves_little() {
 #[test]
 fn the_outcomes_are_the_golden_ones() {
     let golden = include_str!("golden/claim_v1.txt");
-    let found: String = (0..64).map(|seed| format!("{seed} {:016x}\n", outcomes(seed))).collect();
-    assert_eq!(found, golden);
+    let lines: Vec<&str> = golden.lines().collect();
+    assert_eq!(lines.len(), 64);
+    for (seed, line) in (0..simulation::strategy::count(64)).zip(lines) {
+        assert_eq!(format!("{seed} {:016x}", outcomes(seed.into())), line);
+    }
 }
 
 /// A hash of the owners after each change of a history.

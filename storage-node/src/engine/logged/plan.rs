@@ -182,7 +182,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(48))]
+        #![proptest_config(simulation::strategy::cases(48))]
 
         #[test]
         fn runs_between_other_changes_leave_the_same_rows(

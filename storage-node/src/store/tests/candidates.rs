@@ -117,7 +117,7 @@ impl Scene {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(32))]
+    #![proptest_config(simulation::strategy::cases(32))]
 
     #[test]
     fn the_index_follows_any_writes(steps in prop::collection::vec((0..7u16, 0..9u64), 1..60)) {
