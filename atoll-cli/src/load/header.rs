@@ -2,7 +2,8 @@
 //!
 //! The header is the first row that has the key's column and is wider than all rows above it, or
 //! else follows an empty line. If another row could be the header as well, the user has to choose.
-//! If no header has the column, one that has it exactly once in another letter case counts.
+//! A row that has the column exactly once in another letter case counts too, unless it looks like
+//! data or a preamble, or stands below a header with the exact name.
 
 use std::collections::HashSet;
 
@@ -55,6 +56,24 @@ impl Candidate {
         names.filter(|name| name.to_lowercase() == key).map(str::to_owned).collect()
     }
 
+    /// False for a label with its value, and for numbers below other rows. There, a cell such as
+    /// the country code `ID` is data.
+    fn looks_like_names(&self) -> bool {
+        !(self.is_labeled() || (self.follows_text && has_number(&self.cells)))
+    }
+
+    /// Fails if one of the `rows` with the column `key` may be the header instead.
+    fn check_is_only_header(&self, rows: &[Self], key: &str) -> Result<(), String> {
+        match rows.iter().find(|later| self.may_precede(later, key)) {
+            None => Ok(()),
+            Some(Self { line, .. }) => Err(format!(
+                "lines {} and {line} both have {key:?}, and either may be the header: choose one \
+                 with --header-line",
+                self.line
+            )),
+        }
+    }
+
     /// True if this may be a line of a preamble that mentions the key, and `later` the header.
     fn may_precede(&self, later: &Self, key: &str) -> bool {
         let is_near = (self.line + 1..=self.line + PREAMBLE_LINES_MAX).contains(&later.line);
@@ -93,33 +112,33 @@ pub(super) fn find(
     let rows = |separator: &u8| {
         candidates(head, *separator, options).take(if is_given { 1 } else { usize::MAX })
     };
-    let has_key = |row: &Candidate| {
-        row.position(key).is_some()
-            || (is_given && columns(&row.cells).0.iter().any(|it| it == key))
+    let rows_with = |key: &str| -> Vec<Candidate> {
+        let has_key = |row: &Candidate| {
+            row.position(key).is_some()
+                || (is_given && columns(&row.cells).0.iter().any(|it| it == key))
+        };
+        separators.iter().flat_map(|it| rows(it).filter(has_key).take(CANDIDATES_MAX)).collect()
     };
-    let found: Vec<_> =
-        separators.iter().flat_map(|it| rows(it).filter(has_key).take(CANDIDATES_MAX)).collect();
     let may_be_header = |row: &Candidate| is_given || row.is_widest || row.follows_gap;
     // With a wrong separator, a lone cell may look like the header of one column.
     let rank = |row: &Candidate| (row.width == 1, !row.is_widest, row.line, !row.width);
-    let best = found.iter().filter(|row| may_be_header(row)).min_by_key(|row| rank(row));
-    if let Some(best) = best {
-        return match found.iter().find(|later| best.may_precede(later, key)) {
-            None => Ok(best.clone()),
-            Some(Candidate { line, .. }) => Err(format!(
-                "lines {} and {line} both have {key:?}, and either may be the header: choose one \
-                 with --header-line",
-                best.line
-            )),
-        };
-    }
-    let others = separators.iter().flat_map(rows).filter(may_be_header);
-    let other = others.filter(|row| !row.spellings(key).is_empty()).min_by_key(rank);
-    if let Some([spelling]) = other.map(|row| row.spellings(key)).as_deref()
-        && !found.iter().any(|row| row.position(spelling).is_some())
+    let found = rows_with(key);
+    let exact = found.iter().filter(|row| may_be_header(row)).min_by_key(|row| rank(row));
+    let is_above = |row: &Candidate| {
+        exact.is_none_or(|exact| row.width > 1 && row.line < exact.line && rank(row) < rank(exact))
+    };
+    let others = separators.iter().flat_map(rows).filter(|row| may_be_header(row) && is_above(row));
+    let others = others.filter(|row| is_given || row.looks_like_names());
+    if let Some(other) = others.filter(|row| !row.spellings(key).is_empty()).min_by_key(rank)
+        && let [spelling] = other.spellings(key).as_slice()
     {
-        let header = find(head, spelling, options, encoding)?;
-        return Ok(Candidate { spelling: Some(spelling.clone()), ..header });
+        other.check_is_only_header(&found, key)?;
+        other.check_is_only_header(&rows_with(spelling), spelling)?;
+        return Ok(Candidate { spelling: Some(spelling.clone()), ..other });
+    }
+    if let Some(exact) = exact {
+        exact.check_is_only_header(&found, key)?;
+        return Ok(exact.clone());
     }
     let samples: Vec<Vec<_>> =
         separators.iter().map(|separator| rows(separator).take(SAMPLE_ROWS).collect()).collect();
@@ -178,8 +197,9 @@ fn why_not(
     }
     let names: Vec<_> =
         header.cells.iter().map(|cell| String::from_utf8_lossy(name(cell))).collect();
-    let options: Vec<_> =
+    let mut options: Vec<_> =
         header.spellings(key).iter().map(|name| format!("--key '{name}'")).collect();
+    options.dedup();
     let similar =
         if options.is_empty() { String::new() } else { format!("; use {}", options.join(" or ")) };
     let names = names_text(&names);
@@ -251,8 +271,19 @@ pub(super) fn named_width(row: &ByteRecord) -> usize {
 
 /// True if both rows have the same names in the same order, in upper or lower case.
 pub(super) fn is_same_header(one: &ByteRecord, other: &ByteRecord) -> bool {
-    one.iter().zip(other).all(|(one, other)| name(one).eq_ignore_ascii_case(name(other)))
+    one.iter().zip(other).all(|(one, other)| is_same_name(name(one), name(other)))
         && named_width(one) == named_width(other)
+}
+
+/// True if two names differ at most in their letter case.
+pub(super) fn is_same_name(one: &[u8], other: &[u8]) -> bool {
+    if one.is_ascii() || other.is_ascii() {
+        return one.eq_ignore_ascii_case(other);
+    }
+    match (str::from_utf8(one), str::from_utf8(other)) {
+        (Ok(one), Ok(other)) => one.to_lowercase() == other.to_lowercase(),
+        _ => one == other,
+    }
 }
 
 /// The names in a row, in lower case.

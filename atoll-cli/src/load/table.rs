@@ -23,8 +23,8 @@ use serde::Serializer;
 use super::args::{Quoting, TableOptions};
 use super::decode::was_utf8;
 use super::header::{
-    columns, has_number, has_other_separator, is_label, is_same_header, is_similar, name, name_set,
-    named_width,
+    columns, has_number, has_other_separator, is_label, is_same_header, is_same_name, is_similar,
+    name, name_set, named_width,
 };
 use super::line::{Line, LineError, Next, Records, Warning, invalid, names_text};
 use super::rows::Rows;
@@ -227,7 +227,7 @@ impl<R: Read> Table<R> {
                 .extend(std::mem::take(&mut self.was_sparse).then_some(Warning::TitleStored));
             return Ok(true);
         }
-        if !cells.iter().any(|cell| name(cell).eq_ignore_ascii_case(key)) {
+        if !cells.iter().any(|cell| is_same_name(name(cell), key)) {
             return Ok(false);
         }
         let is_similar = is_similar(&self.header, cells);

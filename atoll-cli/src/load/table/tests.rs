@@ -374,6 +374,26 @@ fn a_column_matches_in_another_case_unless_one_matches_exactly() {
 }
 
 #[test]
+fn the_letter_case_does_not_decide_which_row_is_the_header() {
+    check(
+        plain(),
+        &[
+            (
+                "ID,v\n1,a\n\nid,v\n2,b",
+                &["2 {ID:1,v:a}", "3 blank", "4 header HeaderSkipped", "5 {ID:2,v:b}"],
+            ),
+            ("ID,v\n1,a\nid,v,w\n2,b,c", &["lines 1 and 3 both have id…"]),
+            (",ID,lang\n0,a,id", &["2 {column 1:0,ID:a,lang:id}…"]),
+            (",code,country\n0,a,ID\n1,b,DE", &["this is a table…no column id…"]),
+            ("Sorted by:,Id\n\nID,v\n1,a", &["the header is in line 3…", "4 {ID:1,v:a}"]),
+            ("Sorted by:,ID\n\nid,v\n1,a", &["the header is in line 3…", "4 {id:1,v:a}"]),
+            ("ID,2026\n1,a", &["2 {ID:1,2026:a}"]),
+            ("id,ÖL\nid,öl\n1,a", &["2 header HeaderSkipped", "3 {id:1,ÖL:a}"]),
+        ],
+    );
+}
+
+#[test]
 fn a_table_without_the_column_is_refused() {
     check(
         plain(),
