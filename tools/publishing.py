@@ -30,10 +30,19 @@ WITH_ADDRESS = (CHART, CONTROL, NPM, PYPROJECT, POM, "docker/Dockerfile")
 WITH_RUNBOOK_LINKS = ("helm/atoll/rules/", "helm/atoll/dashboards/", "helm/atoll/templates/", "tests/deploy/rules_")
 
 PLACEHOLDER = re.compile(r"atoll\.example/source|(https://|packages@)atoll\.example(?!/errors|\.\w)|\bexample\.atoll\b")
+# What the manual writes where the user's own names belong.
+TEMPLATE_WORD = re.compile(r"\b(OWNER|REPOSITORY|NAME|EMAIL)\b")
 # A Go module's path allows no port and no upper case in the host.
-ADDRESS = r"https://[a-z0-9-]+(\.[a-z0-9-]+)+(/\w[\w.-]*)+"
+ADDRESS = r"https://[a-z0-9-]+(\.[a-z0-9-]+)+(/\w[\w.-]*){2,}"
+# The address of a page in a repository. Only GitHub never nests repositories in groups.
+PAGE_ADDRESS = r"https://github\.com(/[^/]+){3}|.*/(tree|blob)/"
 MAINTAINER = r"([^<>\n]+) <([^<>@\s]+@[^<>@\s]+)>"
 JAVA_GROUP = r"[a-z]+(\.[a-z0-9][a-z0-9_-]*)+"
+JAVA_KEYWORDS = (
+    "abstract|assert|boolean|break|byte|case|catch|char|class|const|continue|default|do|double|else|enum|extends|false|final|finally|float|for|goto|if|"
+    "implements|import|instanceof|int|interface|long|native|new|null|package|private|protected|public|return|short|static|strictfp|super|switch|"
+    "synchronized|this|throw|throws|transient|true|try|void|volatile|while"
+)
 # Maven Central gives each account on these hosts a namespace.
 MAVEN_NAMESPACES = {"github.com": "io.github", "gitlab.com": "io.gitlab"}
 
@@ -96,7 +105,14 @@ def set_maintainer(files: Files, name: str, email: str) -> None:
     set_field(files, POM, r"<email>(.*)</email>", html.escape(email))
 
 
-def default_java_group(address: str) -> str:
+def current_java_group(files: Files) -> str:
+    return find(files, POM, r"<groupId>(.*)</groupId>")[1]
+
+
+def default_java_group(files: Files, address: str) -> str:
+    """A group that was set before stays, because users' programs import it."""
+    if not PLACEHOLDER.search(current := current_java_group(files)):
+        return current
     host, account, *_ = address.removeprefix("https://").lower().split("/")
     if host not in MAVEN_NAMESPACES:
         sys.exit(f"for a repository on {host}, pass --java-group with a namespace that you own on Maven Central")
@@ -104,8 +120,8 @@ def default_java_group(address: str) -> str:
 
 
 def java_package(group: str) -> str:
-    """Checkstyle allows only letters and digits in the parts of a package, and each must begin with a letter."""
-    return re.sub(r"\.(?=\d)", ".x", re.sub("[-_]", "", group))
+    """Checkstyle allows only letters and digits in the parts of a package, and each must begin with a letter. None may be a keyword."""
+    return re.sub(rf"(?<!\w)(?=\d|({JAVA_KEYWORDS})\b)", "x", re.sub("[-_]", "", group))
 
 
 def set_java_group(files: Files, new: str) -> dict[str, str]:
@@ -118,7 +134,7 @@ def set_java_group(files: Files, new: str) -> dict[str, str]:
         artifacts = [f"{group}:atoll-client", f"{group}:atoll-spring-session"]
         return [f"{group}</groupId", *artifacts, java_package(group), folder(group), group.replace(".", "/")]
 
-    old = find(files, POM, r"<groupId>(.*)</groupId>")[1]
+    old = current_java_group(files)
     replace_everywhere(files, dict(zip(spellings(old), spellings(new), strict=True)))
     paths = {name: name.replace(f"/{folder(old)}/", f"/{folder(new)}/") for name in files}
     return {name: path for name, path in paths.items() if path != name}
@@ -130,18 +146,18 @@ def has_release_notes(files: Files) -> bool:
 
 def prepare(address: str, maintainer: str, java_group: str | None) -> None:
     address = address.rstrip("/").removesuffix(".git")
-    if not re.fullmatch(ADDRESS, address, re.ASCII):
+    if not re.fullmatch(ADDRESS, address, re.ASCII) or re.match(PAGE_ADDRESS, address):
         sys.exit("the address must have the form https://HOST/OWNER/REPOSITORY, without a port or credentials")
     person = re.fullmatch(MAINTAINER, maintainer) or sys.exit("--maintainer must have the form 'NAME <EMAIL>'")
-    java_group = java_group or default_java_group(address)
+    before = read_files()
+    java_group = java_group or default_java_group(before, address)
     if not re.fullmatch(JAVA_GROUP, java_group):
         sys.exit("--java-group must be a reversed domain name in lower case")
-    if placeholder := PLACEHOLDER.search(f"{address} {maintainer} {java_group}"):
+    if placeholder := PLACEHOLDER.search(f"{address} {maintainer} {java_group}") or TEMPLATE_WORD.search(f"{address} {maintainer}"):
         sys.exit(f"{placeholder[0]} is a placeholder")
     if git("status", "--porcelain", "--untracked-files=no"):
         sys.exit("commit or stash your changes first, so that you can review and undo those of this command")
 
-    before = read_files()
     files = dict(before)
     set_address(files, address)
     set_maintainer(files, person[1], person[2])
@@ -199,7 +215,7 @@ def main() -> None:
     options = commands.add_parser("prepare")
     options.add_argument("url", help="the repository's address, as https://HOST/OWNER/REPOSITORY")
     options.add_argument("--maintainer", required=True, metavar="'NAME <EMAIL>'", help="the contact in the Debian and Maven packages")
-    options.add_argument("--java-group", help="the Maven group and Java package; on GitHub, the default is io.github.OWNER.atoll")
+    options.add_argument("--java-group", help="the Maven group and Java package; by default, it stays as it was set before, or becomes io.github.OWNER.atoll on GitHub")
     given = parser.parse_args()
     if given.command == "prepare":
         prepare(given.url, given.maintainer, given.java_group)

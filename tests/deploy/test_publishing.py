@@ -42,14 +42,20 @@ def run(clone):
 @pytest.mark.ci
 def test_prepare_sets_all_names_and_verify_refuses_what_is_left(run, clone):
     run(f"{PREPARE} git@git.test:shops/atoll {OPTIONS}", "must have the form https://")
-    run(f"{PREPARE} https://atoll.example/source {OPTIONS}", "is a placeholder")
+    for address in ("https://github.com/shops", "https://github.com/shops/atoll/issues", f"{ADDRESS}/tree/main"):
+        run(f"{PREPARE} {address} {OPTIONS}", "must have the form https://")
+    for address in ("https://atoll.example/source/atoll", "https://github.com/OWNER/REPOSITORY"):
+        run(f"{PREPARE} {address} {OPTIONS}", "is a placeholder")
     run(f"{PREPARE} {ADDRESS} --maintainer nobody", "must have the form 'NAME")
     run(f"{PREPARE} {ADDRESS} --maintainer 'A <a@shops.test>'", "pass --java-group")
     error_types = run("git grep atoll.example/errors")
 
-    run(f"{PREPARE} https://git.test/former/atoll.git {OPTIONS} --java-group test.1-former")
+    run(f"{PREPARE} https://git.test/former/atoll.git {OPTIONS} --java-group test.1-former.new")
+    assert "package test.x1former.xnew;" in run("git grep -h ^package -- '*/Bucket.java'")
     run(f"{PREPARE} {ADDRESS} {OPTIONS}", "commit or stash")
     run(f"{COMMIT} && {PREPARE} {ADDRESS} {OPTIONS} && {COMMIT} && {VERIFY}")
+    assert "the Maven group is test.my-shops.atoll." in run(f"{PREPARE} https://github.com/moved/atoll --maintainer 'A <a@shops.test>'")
+    run("git reset --quiet --hard")
     assert run("git grep -lE 'git.test/former|1-?former'") == "tests/deploy/test_publishing.py\n"
     assert run("git grep atoll.example/errors") == error_types
     for name, text in {
@@ -91,7 +97,7 @@ def test_prepared_clients_can_be_published(run, clone, tmp_path):
         assert len(list(clone.glob(f"clients/java/*/target/*-{kind}.jar"))) == 2
 
     # Go asks most hosts where a module's repository is, but it knows the layout of GitHub. Git then reads the local copy instead.
-    address = "https://github.com/OWNER/REPOSITORY"
+    address = "https://github.com/no-such-owner/no-such-repository"
     module = f"{address.removeprefix('https://')}/clients/go"
     run(f"{PREPARE} {address} {OPTIONS} && {COMMIT} && git tag clients/go/v{VERSION}")
     program = tmp_path / "program"
