@@ -38,7 +38,8 @@ export function duration(ms) {
   if (s < 60) return `${s} s`;
   if (s < 3600) return `${Math.floor(s / 60)} min ${s % 60 ? `${s % 60} s` : ''}`.trim();
   if (s < 48 * 3600) return `${Math.floor(s / 3600)} h ${Math.floor((s % 3600) / 60) ? `${Math.floor((s % 3600) / 60)} min` : ''}`.trim();
-  return `${Math.floor(s / 86400)} days`;
+  const hours = Math.floor((s % 86400) / 3600);
+  return `${Math.floor(s / 86400)} days${hours ? ` ${hours} h` : ''}`;
 }
 
 export const absolute = (at) => new Date(at).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'long' });
