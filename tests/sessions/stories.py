@@ -72,6 +72,16 @@ class User(Browser):
                 return
         raise AssertionError(f"{self}: a login leaves {new}")
 
+    def arrives(self, asks: list[Ask]) -> None:
+        """Waits until the other region has all of the login. That can be several writes, and the key exists after the first."""
+
+        def content(ask: Ask) -> list[str]:
+            if self.app.name == "spring":
+                return sorted(map(str, ask(self.app, "HGETALL", self.key).body))
+            return [str(ask(self.app, "GET", self.key))]
+
+        eventually(f"{self} reaches the other region", lambda: content(asks[FAR]) == content(asks[NEAR]))
+
     def is_stored(self, ask: Ask) -> bool:
         if self.app.name in ("php", "laravel"):
             # These store an anonymous session under a cookie that they do not know.

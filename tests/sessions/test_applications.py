@@ -217,7 +217,7 @@ def test_linked_by_command(binary: Path, cache: Path, names: list[str]) -> None:
 
         def travel(app: App) -> None:
             user = User(app, "ann", asks[NEAR])
-            eventually(f"{user} is known in the other region", lambda: user.is_stored(asks[FAR]))
+            user.arrives(asks)
             user.slides(FAR, asks[FAR])
             user.log_out(FAR, asks[FAR])
             eventually(f"the logout of {user} arrives", lambda: not user.is_stored(asks[NEAR]))
@@ -240,7 +240,7 @@ def test_regions(binary: Path, cache: Path, names: list[str]) -> None:
 
         def traveller(app: App, user: str) -> User:
             known = User(app, user, asks[NEAR])
-            eventually(f"{known} reaches the other region", lambda: known.is_stored(asks[FAR]))
+            known.arrives(asks)
             return known
 
         def ends(user: User) -> None:
@@ -263,7 +263,6 @@ def test_regions(binary: Path, cache: Path, names: list[str]) -> None:
             each(apps, log_out_often)
             passed("a logout holds against requests that save the session in the other region", apps)
             users = each(apps, lambda app: traveller(app, "ann"))
-            # A login can be several writes, and the key exists after the first.
             each(users, lambda user: user.is_known(FAR))
             run("dev", "cut", "--data", folder / "data")
             each(users, lambda user: user.log_out(NEAR, asks[NEAR]))
