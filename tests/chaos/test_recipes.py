@@ -128,9 +128,13 @@ def act(trial: Trial) -> None:
 
 def conclude(trial: Trial) -> str | None:
     """Takes the later step. Returns what is wrong in either tab, if anything."""
+    if later := RECIPES[trial.title].later:
+        later(trial.tabs[1])
+    return fault_of(trial)
+
+
+def fault_of(trial: Trial) -> str | None:
     recipe = RECIPES[trial.title]
-    if recipe.later:
-        recipe.later(trial.tabs[1])
     expected = {BOOK: recipe.books} if recipe.books else {}
     for store, user, *_ in trial.tabs:
         cart = store.cart(user)
@@ -142,6 +146,21 @@ def conclude(trial: Trial) -> str | None:
 
 def settle(hosts: Hosts) -> None:
     eventually("the hints are delivered and the replicas equal", lambda: hosts.hints() == 0 and not hosts.unequal(), 300, 1)
+
+
+def fallbacks_used(hosts: Hosts) -> float:
+    return sum(hosts.metric(k, "storage-node", "atoll_fallbacks_used_total") for k in hosts.numbers())
+
+
+def conclude_all(hosts: Hosts, trials: list[Trial]) -> list[str | None]:
+    """A read may be stale only if a request has used a fallback, and only until the hints are delivered."""
+    before = fallbacks_used(hosts)
+    faults = each(conclude, trials)
+    if not any(faults) or fallbacks_used(hosts) == before:
+        return faults
+    print(f"reading again after requests with fallbacks: {list(filter(None, faults))[:10]}", flush=True)
+    settle(hosts)
+    return each(fault_of, trials)
 
 
 def run(hosts: Hosts, stores: dict[int, Any], condition: str, count: int) -> list[str]:
@@ -167,7 +186,7 @@ def run(hosts: Hosts, stores: dict[int, Any], condition: str, count: int) -> lis
         hosts.start(VICTIM)
         hosts.ready(VICTIM)
     settle(hosts)
-    faults = each(conclude, trials)
+    faults = conclude_all(hosts, trials)
     for title in RECIPES:
         right = sum(trial.title == title and not fault for trial, fault in zip(trials, faults, strict=True))
         print(f"{condition:13}{title:40}{right} of {count} right", flush=True)
