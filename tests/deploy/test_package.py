@@ -185,7 +185,7 @@ def upgrade(lab: Lab) -> str:
     assert not missing, f"{len(missing)} lost: {missing[:5]}"
     assert settings == [machine.file(SETTINGS).read_bytes() for machine in lab.machines]
     versions = {machine.run("dpkg-query", "-W", "-f=${Version}", "atoll") for machine in lab.machines}
-    assert versions == {lab.newer.name.split("_")[1]}, versions
+    assert versions == {run("dpkg-deb", "--field", lab.newer, "Version").strip()}, versions
     return f"{len(load.acked)} writes, {load.retried} of them at a second host, none refused or lost"
 
 
@@ -270,7 +270,7 @@ def read(lab: Lab) -> str:
 
 
 def packages(root: pathlib.Path, folder: pathlib.Path, binary: list[str]) -> None:
-    """Those of this checkout, and the same program twice more: as the newer version that the page upgrades to, and with one drop-in for
+    """Those of this checkout, and the same program twice more: as a newer version, and with one drop-in for
     the prefix `atoll-`, as released packages have it."""
     run(sys.executable, root / "packaging/build", "--quick", "--out", folder / "old", *binary)
     (deb,) = folder.glob("old/*.deb")
@@ -281,10 +281,10 @@ def packages(root: pathlib.Path, folder: pathlib.Path, binary: list[str]) -> Non
     for drop_ins in list((folder / "prefix/tree" / UNITS).glob("*.service.d")):
         shutil.copytree(drop_ins, drop_ins.with_name("atoll-.service.d"), dirs_exist_ok=True)
         shutil.rmtree(drop_ins)
-    newer = re.search(r"_([\d.]+)_", Reader(root, "package").text(UPGRADE, "export ATOLL_ENDPOINT"))[1]
-    control.write_text(re.sub(r"^Version: .*$", f"Version: {newer}", control.read_text(), flags=re.MULTILINE))
+    control.write_text(re.sub(r"^Version: .*$", r"\g<0>.1", control.read_text(), flags=re.MULTILINE))
+    # Both pages name the file of this version.
     for name in ("new", "prefix"):
-        run("dpkg-deb", "--root-owner-group", "-Znone", "--build", folder / name / "tree", folder / name)
+        run("dpkg-deb", "--root-owner-group", "-Znone", "--build", folder / name / "tree", folder / name / deb.name)
 
 
 @pytest.fixture
