@@ -378,10 +378,7 @@ fn the_letter_case_does_not_decide_which_row_is_the_header() {
     check(
         plain(),
         &[
-            (
-                "ID,v\n1,a\n\nid,v\n2,b",
-                &["2 {ID:1,v:a}", "3 blank", "4 header HeaderSkipped", "5 {ID:2,v:b}"],
-            ),
+            ("ID,v\n1,a\n\nid,v\n2,b", &["2 {ID:1,v:a}", "4 header HeaderSkipped", "5 {ID:2,v:b}"]),
             ("ID,v\n1,a\nid,v,w\n2,b,c", &["lines 1 and 3 both have id…"]),
             (",ID,lang\n0,a,id", &["2 {column 1:0,ID:a,lang:id}…"]),
             (",code,country\n0,a,ID\n1,b,DE", &["this is a table…no column id…"]),
