@@ -14,7 +14,14 @@
 //!
 //! A last-write-wins put without an idempotency key, such as a Redis `SET`, saves the round trip of
 //! the read. If a replica then reports a later version, this put alone is made again.
-//! `dating.rs` keeps a delayed attempt from outranking later writes.
+//!
+//! Invariant: an attempt never outranks a write that followed the acknowledgement of another attempt.
+//! It is dated from the first attempt (`dating.rs`), and looks for other attempts before it takes a
+//! stamp above a later version:
+//!
+//! - If its coordinator has that version, it asks all replicas.
+//! - If a replica has it, the put is made again only if neither that replica nor the coordinator
+//!   remembers another attempt. While write quorums overlap, one of the two does.
 //!
 //! A `WriteOp` returns one effect at a time. The driver performs it, and passes the result back as
 //! the event of the same name. [`WriteEffect::Respond`] is the last effect.

@@ -26,7 +26,7 @@ use crate::versions::crdt::EditRefusal;
 use crate::versions::crdt::stored::is_crdt;
 use crate::versions::crdt::visible::read_context;
 use crate::versions::idempotency::cache::{AppliedPut, DedupCache};
-use crate::versions::idempotency::retry::is_applied;
+use crate::versions::idempotency::retry::{has_other_attempt, is_applied};
 use crate::versions::messages::coordinate::Condition;
 use crate::versions::record::Record;
 
@@ -80,6 +80,7 @@ impl WriteOp {
         attempt.is_retry |= attempt.sent.is_some_and(|sent| is_late(sent, now.wall));
         let need = Need::of(&command, condition.is_some(), &plan, || own.record(), now.wall);
         command.written_at = written_at(&command, need, now.wall);
+        command.asks_if_overtaken = command.written_at.is_some();
         let mut op = Self {
             plan,
             command,
@@ -354,10 +355,19 @@ impl WriteOp {
         if !must_win || outcome.later.is_none() || !minted.is_current() {
             return self.acknowledge(outcome, minted);
         }
-        self.lost += 1;
-        self.command.after = outcome.later;
-        self.command.deletes.lost_in = minted.record.generation();
+        let (later, dot, generation) = (outcome.later, minted.dot, minted.record.generation());
         self.last_lost = Some(Box::new((outcome, minted)));
+        self.command.asks_if_overtaken = false;
+        let (key, id, local) = (self.plan.key, self.command.put_id, own.record());
+        if own.with_cache(|cache| has_other_attempt(&local, id, dot, cache.of(key))) {
+            // That attempt has read its quorum. A replay sends the replicas what became of it.
+            self.need = Need::Quorum;
+            self.command.after = None;
+            return self.put(own);
+        }
+        self.lost += 1;
+        self.command.after = later;
+        self.command.deletes.lost_in = generation;
         // If a later stamp has not helped, the bucket may have had `delete_wins` before.
         if !follows_deletes(&self.command) && self.lost == 1 {
             return self.put(own);
@@ -397,6 +407,11 @@ impl WriteOp {
             failure.kind,
             PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Edit(_)))
         );
+        let unasked = PutFailureKind::Local(LocalFailure::Refused(EditRefusal::Unasked.into()));
+        if failure.kind == unasked && std::mem::take(&mut self.command.asks_if_overtaken) {
+            self.command.attempt.is_retry = true;
+            return self.read(self.needs());
+        }
         // A replica that the read has not asked may have a record that takes the write.
         if is_local_rejection && !self.is_refusal_final {
             return self.read(self.ask_all(id));

@@ -107,6 +107,9 @@ pub struct PutCommand {
     /// The time for its stamp, if that is not the present: that of its first attempt. A delayed
     /// attempt then loses against later writes that it has not seen.
     pub written_at: Option<WallMs>,
+    /// True if the put is refused when the record has a version from after `written_at`. That may be
+    /// the client's next write, so the coordinator first asks the replicas for another attempt.
+    pub asks_if_overtaken: bool,
     /// The latest format of CRDTs that all hosts read.
     pub format: Format,
     pub deletes: DeleteRule,
@@ -124,6 +127,7 @@ impl PutCommand {
             reconciliation: Reconciliation::Siblings,
             after: None,
             written_at: None,
+            asks_if_overtaken: false,
             format: Format::default(),
             deletes: DeleteRule::default(),
         }

@@ -6,6 +6,7 @@ use crate::versions::clock::actor::lost_epoch;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::idempotency::cache::PutsOf;
 use crate::versions::idempotency::duplicate;
+use crate::versions::idempotency::retry::has_other_attempt;
 use crate::versions::record::{Record, Sibling};
 
 /// The result of merging a record of another replica.
@@ -63,10 +64,12 @@ fn merged(
     let record = reconciled(joined(local, incoming, reconciliation), reconciliation);
     let record = settled(record, reconciliation, puts);
     let changed = record != *local;
-    // A put whose other attempt wins has not lost. Writing it again could undo a later delete.
+    // A put whose other attempt has arrived has not lost. That attempt may have been acknowledged,
+    // and writing the put again would undo the client's next write.
     let is_lost = |new: &Sibling| {
         !local.clock().covers(&new.dot)
             && !record.siblings().any(|kept| kept.dot == new.dot || kept.is_same_put(new))
+            && !has_other_attempt(local, new.put_id, new.dot, puts)
     };
     let is_outdone = reconciliation == Reconciliation::Lww && incoming.siblings().any(is_lost);
     let later = is_outdone.then(|| record.latest_stamp());

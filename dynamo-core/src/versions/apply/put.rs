@@ -124,6 +124,10 @@ pub fn coordinate_put_in(
         return Ok(minted);
     }
     delete_wins::check(local, command, now)?;
+    let is_overtaken = command.written_at.is_some_and(|at| at < local.latest_stamp().wall());
+    if command.asks_if_overtaken && is_overtaken {
+        return Err(EditRefusal::Unasked.into());
+    }
     let is_crdt_delete = command.action == Action::Delete
         && !delete_wins::begins(command)
         && is_deleted_as_crdt(local, command.context.as_ref(), now);

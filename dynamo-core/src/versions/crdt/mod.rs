@@ -99,7 +99,8 @@ pub enum EditRefusal {
     )]
     PlainSibling,
     /// The change would create the object or a field. The other replicas may have it with another
-    /// type, or with a later expiry. The caller asks them, and tries again.
+    /// type, or with a later expiry. Or a later write has overtaken a put, and they may have another
+    /// attempt of that put. The caller asks them, and tries again.
     #[error("the other replicas must be queried first")]
     Unasked,
     /// The write has not seen a delete that wins over it.

@@ -19,7 +19,7 @@ use dynamo_core::requests::write::{
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::apply::command::{Action, Attempt, PutCommand};
 use dynamo_core::versions::apply::delete_wins::{DeleteRule, SessionHints};
-use dynamo_core::versions::apply::merge::{merge, reconciled};
+use dynamo_core::versions::apply::merge::{merge, merge_in, reconciled};
 use dynamo_core::versions::apply::put::{Minted, PutRefusal, coordinate_put, coordinate_put_in};
 use dynamo_core::versions::client_view::version_set_etag;
 use dynamo_core::versions::clock::actor::Actor;
@@ -252,6 +252,61 @@ fn stalled_attempt_does_not_undo_the_write_that_follows_its_hedge() {
         let resumed = apply(1, &Record::default(), &command, 400);
         let joined = reconciled(later.record.sync(&resumed.delta), Lww);
         assert!(joined.sibling(&later.dot).is_some(), "{:?}", command.action);
+    }
+}
+
+/// A replica that has applied the put 9 of host 2, and then another put of that host.
+fn after_hedge_and_next_write() -> Own {
+    let (mut own, mut actor) = (Own::default(), Actor::restarted(node(2), 0));
+    for id in [9, 5] {
+        let command = PutCommand { reconciliation: Lww, ..put(id, None) };
+        let made = coordinate_put(&own.record, &command, &mut actor, WALL).expect("a put");
+        own.cache.learn_at(KeyHash(1), &made.delta, &[], Mono(0), WALL);
+        own.record = made.record;
+    }
+    own
+}
+
+#[test]
+fn replica_reports_no_loss_of_a_put_whose_hedge_it_remembers() {
+    let Own { record, cache, .. } = after_hedge_and_next_write();
+    let me = Actor::restarted(node(3), 0).id();
+    let later = |id| merge_in(&record, &minted(id).delta, me, Lww, cache.of(KeyHash(1))).later;
+    assert_eq!(later(9), None);
+    assert_eq!(later(8), Some(record.latest_stamp()));
+}
+
+#[test]
+fn coordinator_that_remembers_the_hedge_of_a_lost_put_only_replays_it() {
+    let mut run = Run::start(write(value()), Lww);
+    run.own = after_hedge_and_next_write();
+    run.then("put", stored(true)).then("put", stored(true)).is("ok");
+}
+
+#[test]
+fn delayed_attempt_asks_for_its_hedge_before_it_outranks_a_later_write() {
+    let (sent, hedge_host) = (Some(WallMs(WALL.0 - 100)), after_hedge_and_next_write());
+    let attempt = Attempt { sent, is_from_router: true, ..Attempt::default() };
+    for (action, is_retry) in [(value(), false), (value(), true), (Action::Delete, false)] {
+        let attempt = Attempt { is_retry, ..attempt };
+        let mut run = Run::start(Write { attempt, ..write(action) }, Lww);
+        while matches!(run.effect, WriteEffect::Read(_)) {
+            run.effect = run.op.on_event(nothing_found(), &mut run.own, now());
+        }
+        // The next write has arrived at this coordinator, and the hedge has not.
+        let apply = |run: &Run| {
+            let WriteEffect::Put(command) = &run.effect else { panic!("{}", run.shown()) };
+            coordinate_put(&hedge_host.record, command, &mut Actor::restarted(node(1), 0), WALL)
+        };
+        let refusal = apply(&run).expect_err("the attempt outranks the next write");
+        let mut run =
+            run.then("put", refused(PutFailureKind::Local(LocalFailure::Refused(refusal))));
+        assert!(run.shown().ends_with(" and all"), "{}", run.shown());
+        while matches!(run.effect, WriteEffect::Read(_)) {
+            run.effect = run.op.on_event(nothing_found(), &mut run.own, now());
+        }
+        // Without another attempt, the two writes are concurrent, or the clocks differ.
+        assert!(apply(&run).expect("a put").is_current());
     }
 }
 
