@@ -1,6 +1,7 @@
 """Commands on sessions succeed while one disk stalls, and nothing is undone or repeated when it resumes."""
 
 import concurrent.futures
+import signal
 import time
 
 import pytest
@@ -97,3 +98,39 @@ def test_a_hedged_write_undoes_nothing_when_it_resumes(binary, tmp_path, stall_s
             request("GET", f"{hosts.url(3)}/v1/kv/redis-0/{key_of(user)}?r=all")
             *commands, query, expected = cases[user % len(cases)]
             assert run(hosts, user, [query])[0].body == expected, commands
+
+
+def test_a_hedged_login_wins_although_its_coordinator_missed_the_logout(binary, tmp_path):
+    # Without hints and anti-entropy, host 3 stays behind.
+    settings = SETTINGS | {"storage-node": {"hints.max": 1}, "anti-entropy-worker": {"exchange_interval_s": 3600}}
+    # These users visit host 3.
+    users = range(2, 3 * USERS, 3)
+    with Hosts(binary, 3, settings=settings) as hosts:
+        hosts.atoll("bucket", "set", "redis-0", "--delete-wins")
+        eventually("the cluster is healthy", lambda: is_healthy(hosts))
+        hosts.kill(3, "storage-node")
+        for user in users:
+            assert request("DELETE", f"{hosts.url(1)}/v1/kv/redis-0/{key_of(user)}").status == 204
+        hosts.start(3)
+        for host in hosts.numbers():
+            hosts.kill(host, "anti-entropy-worker")
+        eventually("host 3 takes writes", lambda: request("PUT", f"{hosts.url(3)}/v1/kv/b/k?w=all", b"v").status == 204)
+
+        def send(number, *targets):
+            for host in targets:
+                hosts.processes[host, "storage-node"].send_signal(number)
+
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            for user in users:
+                # Host 3 begins the login and then freezes, so that only the hedge can finish it.
+                send(signal.SIGSTOP, 1, 2)
+                login = pool.submit(run, hosts, user, ["SET {} new"])
+                time.sleep(0.15)
+                send(signal.SIGSTOP, 3)
+                send(signal.SIGCONT, 1, 2)
+                concurrent.futures.wait([login], timeout=1)
+                send(signal.SIGCONT, 3)
+                login.result()
+                time.sleep(0.5)
+
+        assert [user for user in users if request("GET", f"{hosts.url(1)}/v1/kv/redis-0/{key_of(user)}?r=all").status != 200] == []

@@ -13,7 +13,9 @@
 //! acknowledged, whatever the clocks show. So it is never made again.
 //!
 //! A last-write-wins put without an idempotency key, such as a Redis `SET`, saves the round trip of
-//! the read. If a replica then reports a later version, this put alone is made again.
+//! the read. If a replica then reports a later version, this put alone is made again. Only its
+//! coordinator can do that: another attempt takes the version that lost for a replaced one. So a
+//! put in a session bucket does read, because it would lose to a missed delete even with right clocks.
 //!
 //! Invariant: an attempt never outranks a write that followed the acknowledgement of another attempt.
 //! It is dated from the first attempt (`dating.rs`), and looks for other attempts before it takes a

@@ -59,7 +59,10 @@ impl Need {
                     || has_seen_crdt
                     || may_hide_crdt(&local(), context, now)
             }
-            (Action::Put(_), _) => is_lww && (has_idempotency_key || is_retry || has_condition),
+            (Action::Put(_), _) => {
+                let could_miss_delete = waits && follows_deletes(command);
+                is_lww && (has_idempotency_key || is_retry || has_condition || could_miss_delete)
+            }
         };
         if needs_quorum {
             Self::Quorum
