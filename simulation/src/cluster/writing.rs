@@ -40,6 +40,7 @@ pub(crate) struct WriteRun {
     put: PutId,
     has_condition: bool,
     is_blind_delete: bool,
+    is_plain_put: bool,
     was_refused: bool,
     /// The result of the last read, until the put begins.
     seen: Option<Record>,
@@ -119,6 +120,7 @@ impl World {
             entry.attempts += 1;
         }
         let is_blind_delete = write.action == Action::Delete && write.context.is_none();
+        let is_plain_put = matches!(write.action, Action::Put(_));
         let (id, now) = (self.number(), self.now_at(at));
         let (op, effect) = WriteOp::start(write, plan, &mut Own { world: self, at, key }, now);
         let run = WriteRun {
@@ -127,6 +129,7 @@ impl World {
             put,
             has_condition,
             is_blind_delete,
+            is_plain_put,
             was_refused: false,
             seen: None,
             hint_ticket: 0,
@@ -200,6 +203,12 @@ impl World {
         match effect {
             WriteEffect::Read(_) if run.was_refused => {
                 self.covered("change asked the other replicas")
+            }
+            WriteEffect::Merge { record, .. } if run.is_plain_put => {
+                let local = Own { world: self, at, key: run.terms.key }.record();
+                if record.generation() > local.generation() {
+                    self.covered("login found a logout that its coordinator had missed");
+                }
             }
             WriteEffect::Put(command) if command.after.is_some() => {
                 self.covered("last write made again");

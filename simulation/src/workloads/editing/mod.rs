@@ -49,7 +49,7 @@ pub const EDITING_MUST_COVER: &[&str] = &[
     "edit read first",
     "field dropped",
     "increment taken by two coordinators",
-    "last write made again",
+    "login found a logout that its coordinator had missed",
     "partition gained",
     "plain value touched",
     "put replayed",
