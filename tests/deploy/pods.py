@@ -168,6 +168,9 @@ class Pods:
         """As `podManagementPolicy: Parallel` does, until they are ready."""
         with concurrent.futures.ThreadPoolExecutor() as pool:
             list(pool.map(lambda pod: self.start(r, pod), pods))
+        self.wait_until_ready(r, pods)
+
+    def wait_until_ready(self, r: Rendered, pods: list[str]) -> None:
         for pod in pods:
             for container in r.containers().values():
                 until(f"{pod}, {container['name']}: ready", READY_S, lambda pod=pod, container=container: self.probe(pod, container, "readinessProbe"))
@@ -274,7 +277,10 @@ def grow(lab) -> str:
         assert answer.status == 204, (answer.status, answer.body)
     r = pods.render("--set", "replicaCount=5")
     pods.start_all(r, names(3, 4))
-    until("five members", 60, lambda: pods.settled(names(0, 1, 2, 3, 4)))
+    # A pod is also ready before it joins, while it owns nothing.
+    until("five members", 60, lambda: pods.settled(names(0, 1, 2, 3, 4), whole=False))
+    pods.wait_until_ready(r, names(3, 4))
+    until("the data has moved", 60, lambda: pods.settled(names(0, 1, 2, 3, 4)))
     return "five members"
 
 
