@@ -141,22 +141,16 @@ async fn bad_questions_are_refused_and_background_work_takes_slices() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn scrub_completes_a_full_pass() {
+async fn scrub_completes_a_full_pass_within_its_interval() {
     let cluster = Cluster::start_with(1, |config| config.background.scrub_interval_s = 1).await;
     let client = Client::new(74);
     client.put(cluster.address(1), "k", "v", w(1)).await.unwrap();
-    // A pass has 4,096 steps, so its duration depends on the disk. The timeout applies to one step.
-    let mut scrubbed = 0;
-    let mut deadline = tokio::time::Instant::now() + TIMEOUT;
+    let deadline = tokio::time::Instant::now() + 3 * TIMEOUT;
     loop {
         let store: StoreDocument = client.json(cluster.address(1), "/v1/store").await.unwrap();
         assert_eq!((store.tree.state, store.tree.leaves), (TreeState::Built, 65_536));
         if store.tree.last_full_ms.is_some() {
             break;
-        }
-        if store.tree.scrubbed_leaves > scrubbed {
-            scrubbed = store.tree.scrubbed_leaves;
-            deadline = tokio::time::Instant::now() + TIMEOUT;
         }
         assert!(tokio::time::Instant::now() < deadline, "{store:?}");
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
