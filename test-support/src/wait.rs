@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 /// Generous enough for a busy machine, so it measures nothing.
-const LIMIT: Duration = Duration::from_secs(90);
+pub const LIMIT: Duration = Duration::from_secs(90);
 
 /// The deadline of a loop that does more than [`until`].
 #[derive(Debug)]
@@ -28,5 +28,14 @@ pub fn until(mut condition: impl FnMut() -> bool) {
     while !condition() {
         deadline.check();
         std::thread::sleep(Duration::from_millis(2));
+    }
+}
+
+/// Asks `probe` until it returns true, and panics at the deadline with `what` in the message.
+pub async fn eventually(what: &str, mut probe: impl AsyncFnMut() -> bool) {
+    let start = Instant::now();
+    while !probe().await {
+        assert!(start.elapsed() < LIMIT, "still waiting after {LIMIT:?} until {what}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

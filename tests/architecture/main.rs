@@ -12,6 +12,7 @@ use serde::Deserialize;
 /// Permitted dependencies of each crate of the workspace on other crates.
 const ARROWS: &[(&str, &[&str])] = &[
     ("dynamo-core", &[]),
+    ("dynamo-core-tests", &[]),
     ("simulation", &["dynamo-core"]),
     ("service-kit", &["dynamo-core"]),
     ("atoll-client", &["dynamo-core"]),

@@ -28,7 +28,7 @@ use dynamo_core::versions::clock::hlc::Hlc;
 use crate::membership::support::{founded, node, partitions, state, state_with_buckets, store};
 
 fn path(name: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "testdata", "membership", name].iter().collect()
+    [env!("CARGO_MANIFEST_DIR"), "../testdata", "membership", name].iter().collect()
 }
 
 #[expect(clippy::disallowed_methods, reason = "a switch of the test, not an input of the core")]

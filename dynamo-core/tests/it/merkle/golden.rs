@@ -19,7 +19,7 @@ use crate::merkle::support::object;
 const RECORD: RecordDigest = RecordDigest(0xaac9_6c5f_0136_cecf_102e_51a7_5b37_9e63);
 
 fn path(name: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "testdata", "golden", name].iter().collect()
+    [env!("CARGO_MANIFEST_DIR"), "../testdata", "golden", name].iter().collect()
 }
 
 #[expect(clippy::disallowed_methods, reason = "a switch of the test, not an input of the core")]

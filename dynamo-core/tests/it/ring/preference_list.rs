@@ -9,7 +9,7 @@ use dynamo_core::ring::{ActiveList, Partitions, Ring, RingVersion, Role};
 
 #[test]
 fn data_files() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/preference_list");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/preference_list");
     let mut files = 0;
     for entry in std::fs::read_dir(&folder).unwrap() {
         check(&entry.unwrap().path());

@@ -85,7 +85,7 @@ fn context() -> CausalContext {
 }
 
 fn path(name: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "testdata", "golden", name].iter().collect()
+    [env!("CARGO_MANIFEST_DIR"), "../testdata", "golden", name].iter().collect()
 }
 
 #[expect(clippy::disallowed_methods, reason = "a switch of the test, not an input of the core")]
