@@ -122,7 +122,6 @@ pub async fn follow(
             learn_names(&view);
             node.epochs.join_cluster(view.cluster())?;
             node.epochs.raise_version(view.cluster_version());
-            node.store.raise_version(view.cluster_version());
             identity.set_cluster(view.cluster(), view.cluster_version());
             if let Some((prober, _)) = &unready {
                 let checking = AgeKeeper::start(Arc::clone(&node), prober.client.clone(), &view);

@@ -69,7 +69,6 @@ impl Agents {
             founding_store: None,
             epoch: 0,
             buckets: None,
-            reads_states: true,
         };
         let mut ring = RingSnapshot {
             nodes: (1..=nodes as u128).map(info).collect(),

@@ -118,7 +118,7 @@ export function keySteps(browser) {
     ['a listing that is refused says why, and what to do', async () => {
       const cases = [
         [503, 'absence_unconfirmed', /keys could be missing/], [503, 'not_ready', /not built yet/],
-        [501, 'not_implemented', /Upgrade all hosts first/], [403, 'forbidden', /needs the scope 'list'/],
+        [403, 'forbidden', /needs the scope 'list'/],
       ];
       for (const [status, code, words] of cases) {
         await page.route('**/v1/kv/photos?*', (route) => (route.request().url().includes('notfound_ok')

@@ -221,7 +221,7 @@ impl Set {
     }
 }
 
-/// Changes some properties, also in an outage and at an older host. The result then has a warning.
+/// Changes some properties, also in an outage. The result then has a warning.
 pub(crate) async fn patch_bucket(
     client: &Client,
     bucket: &str,
@@ -229,40 +229,10 @@ pub(crate) async fn patch_bucket(
 ) -> Result<BucketDocument, Error> {
     let cluster = client.cluster();
     // The first call tries all endpoints, one of which may reach a majority.
-    let patched = match cluster.patch_bucket(bucket, patch, false).await {
+    match cluster.patch_bucket(bucket, patch, false).await {
         Err(error) if error.retryable() => cluster.patch_bucket(bucket, patch, true).await,
         other => other,
-    };
-    match patched {
-        Err(error) if error.code() == Some("method_not_allowed") => {
-            read_and_replace(client, bucket, patch).await
-        }
-        other => other,
     }
-}
-
-/// Applies a patch at a host before 0.7.0, which has only `PUT`.
-async fn read_and_replace(
-    client: &Client,
-    bucket: &str,
-    patch: &BucketPatch,
-) -> Result<BucketDocument, Error> {
-    let cluster = client.cluster();
-    let before = cluster.bucket_props(bucket).await?;
-    let props = patch.apply(before.props).validated().map_err(|(name, error)| {
-        Error::Parameter { name: name.to_owned(), reason: error.to_string() }
-    })?;
-    if let Some(regions) = patch.regions {
-        cluster.set_bucket_regions(bucket, regions).await?;
-    }
-    let mut after = cluster.set_bucket_with(bucket, &props, patch.options()).await?;
-    let expired =
-        feed_warning(before.feed_s, after.feed_s).filter(|it| !after.warnings.contains(it));
-    after.warnings.extend(expired);
-    let warning = "the host runs a release before 0.7.0 and does not ask a majority: this can undo a \
-                   change of the bucket that it has not received";
-    after.warnings.push(warning.to_owned());
-    Ok(after)
 }
 
 impl BucketCommand {

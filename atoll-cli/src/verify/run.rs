@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use atoll_client::Client;
 use dynamo_core::class::Class;
-use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{NodeId, PartitionId};
 use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::limits::TREE_LEAVES_MAX;
@@ -230,9 +229,6 @@ fn report(found: &Comparison, job: &Job, output: Output) -> Done {
         }
         if !unreadable.is_empty() {
             complain(format!("{}\n{REMEDY}", unreadable.describe()));
-        }
-        if !job.quick && job.view.cluster_version() < ClusterVersion::V0_7 {
-            output.note("the upgrade is not finalized: if a host still runs 0.6.0, its unreadable records count as absent");
         }
         if found.pending > 0 {
             let count = found.pending;

@@ -103,9 +103,7 @@ pub(super) fn compare(view: &Membership, theirs: &Digest, shared: bool) -> (Delt
 fn lacking_buckets(view: &Membership) -> impl Iterator<Item = NodeId> + '_ {
     let lacks = |state: &&NodeState| {
         let holds = state.store.as_ref().is_some_and(|store| store.holds.is_some());
-        // Those of a candidate show release 0.5.0 that it may join a cluster with regions.
-        let matters = |status: MemberStatus| status.may_hold() || status == MemberStatus::Candidate;
-        let matters = || view.status(state.node).is_some_and(matters);
+        let matters = || view.status(state.node).is_some_and(MemberStatus::may_hold);
         holds && !state.has_buckets() && state.node != view.me() && matters()
     };
     view.states().iter().filter(lacks).map(|state| state.node)

@@ -167,7 +167,6 @@ mod tests {
                 founding_store: None,
                 epoch: 1,
                 buckets: None,
-                reads_states: true,
             }
         };
         let props = |n| BucketProps { n, ..BucketProps::default() };

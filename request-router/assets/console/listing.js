@@ -20,7 +20,6 @@ const BY_NAME = ' A key can still be opened by its name.';
 const TROUBLE = {
   absence_unconfirmed: 'Too few replicas of some keys respond, so keys could be missing here.',
   not_ready: `The key index is not built yet. Each host builds its own after an upgrade.${BY_NAME}`,
-  not_implemented: `Some hosts run a release that cannot list keys. Upgrade all hosts first.${BY_NAME}`,
   forbidden: `This API key may not list the keys of this bucket: it needs the scope 'list'.${BY_NAME}`,
   overloaded: 'Too many listings are running. Try again in a moment.',
 };

@@ -6,7 +6,6 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use dynamo_core::cluster_version::Format;
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::buckets::{BucketOptions, BucketPatch};
 use dynamo_core::membership::messages::membership::BucketDocument;
@@ -129,15 +128,10 @@ async fn send(
     if !method.is_safe() {
         call.app.check_properties_current().await?;
     }
-    // An agent of 0.5.0 refuses these parameters, and has nothing to turn off.
-    let version = call.app.ring().map(|ring| ring.view.cluster_version()).unwrap_or_default();
-    let seconds = |name, seconds: Option<u32>, format| {
-        seconds.filter(|it| *it > 0 || version.allows(format)).map(|it| format!("{name}={it}"))
-    };
     let parameters = [
         options.delete_wins.map(|wins| format!("delete_wins={wins}")),
-        seconds("touch_interval_s", options.touch_interval_s, Format::TouchInterval),
-        seconds("feed_s", options.feed_s, Format::Feed),
+        options.touch_interval_s.map(|seconds| format!("touch_interval_s={seconds}")),
+        options.feed_s.map(|seconds| format!("feed_s={seconds}")),
     ];
     let query = parameters.into_iter().flatten().collect::<Vec<_>>().join("&");
     let query = if query.is_empty() { query } else { format!("?{query}") };

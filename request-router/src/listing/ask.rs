@@ -150,10 +150,6 @@ async fn ask<R: PageRequest>(
 
 fn refusal(problem: &Problem) -> NoPage {
     match problem.code() {
-        ErrorCode::UnknownRoute
-        | ErrorCode::NotFound
-        | ErrorCode::NotImplemented
-        | ErrorCode::Unprocessable => NoPage::OldRelease,
         ErrorCode::NotReady => NoPage::NotReady,
         ErrorCode::Overloaded => NoPage::Overloaded,
         code => {

@@ -98,10 +98,6 @@ async fn ask_holders(
 fn refused(refusal: Refusal) -> Problem {
     let Refusal { reason, required, got } = refusal;
     let problem = match reason {
-        NoPage::OldRelease => {
-            let detail = "some hosts run a release without such listings; upgrade all hosts first";
-            Problem::new(ErrorCode::NotImplemented, detail)
-        }
         NoPage::NotReady => {
             let detail = "the lists of keys are still being built; try again in a while";
             Problem::new(ErrorCode::NotReady, detail).retry_after_s(5)
@@ -110,7 +106,7 @@ fn refused(refusal: Refusal) -> Problem {
             let detail = "too many listings run; try again in a moment";
             Problem::new(ErrorCode::Overloaded, detail).retry_after_s(1)
         }
-        NoPage::Silent => {
+        NoPage::Silent | NoPage::OldRelease => {
             let detail = "too few replicas of some partition respond; with notfound_ok the page lacks \
                  their keys";
             Problem::new(ErrorCode::AbsenceUnconfirmed, detail)

@@ -139,7 +139,6 @@ fn too_few_replicas_are_never_a_shorter_list() {
         (ErrorCode::Internal, 503, "absence_unconfirmed"),
         (ErrorCode::Overloaded, 429, "overloaded"),
         (ErrorCode::NotReady, 503, "not_ready"),
-        (ErrorCode::UnknownRoute, 501, "not_implemented"),
     ];
     for (refusal, status, code) in rows {
         for node in &cluster.nodes[1..] {
@@ -162,7 +161,8 @@ fn too_few_replicas_are_never_a_shorter_list() {
     assert!(partial.text().ends_with("{\"done\":true,\"complete\":false}\n"), "{}", partial.text());
     cluster.nodes[1].set(Mode::Frozen);
     let late = cluster.get("/v1/kv/b?timeout_ms=200");
-    assert_eq!((late.status, late.json()["required"].as_u64()), (501, Some(2)));
+    assert_eq!((late.status, late.json()["required"].as_u64()), (503, Some(2)));
+    assert_eq!(late.json()["code"], "not_ready");
 }
 
 /// A key that one replica has and another has deleted is read. The read decides.

@@ -52,7 +52,7 @@ impl OwnStatus {
     }
 }
 
-/// The status in the headers of a message. Release 0.6.0 states none.
+/// The status in the headers of a message.
 pub fn stated_status(headers: &HeaderMap) -> Option<HostStatus> {
     HostStatus::parse(headers.get(HOST_STATUS)?.as_bytes())
 }

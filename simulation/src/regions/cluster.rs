@@ -60,7 +60,6 @@ fn info(node: &Node) -> NodeInfo {
         founding_store: None,
         epoch: 0,
         buckets: None,
-        reads_states: true,
     }
 }
 

@@ -130,8 +130,7 @@ pub fn open_data_dir(
         let files = std::fs::read_dir(data_dir).into_iter().flatten().flatten();
         files.for_each(|file| drop_cached_pages(&file.path()));
     }
-    let version = known.map_or(ClusterVersion::FIRST, |file| file.cluster_version);
-    let open = || open_main_file(kind, data_dir, settings.cache_bytes, version, checked);
+    let open = || open_main_file(kind, data_dir, settings.cache_bytes, checked);
     let found = open_or_set_aside(&path, now, open)?;
     let (found, before) = match known {
         Some(file) => (found, file),
@@ -257,10 +256,9 @@ fn open_main_file(
     kind: EngineKind,
     data_dir: &Path,
     cache_bytes: usize,
-    version: ClusterVersion,
     checked: Option<&Gauge>,
 ) -> Result<Records, EngineError> {
-    let engine = open_records(kind, data_dir, cache_bytes, version, checked)?;
+    let engine = open_records(kind, data_dir, cache_bytes, checked)?;
     let identity = identify(engine.as_ref())?;
     let node = meta::stored_node(engine.as_ref())?;
     let inventory = meta::stored_inventory(engine.as_ref())?;

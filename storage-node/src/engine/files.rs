@@ -4,7 +4,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use dynamo_core::cluster_version::ClusterVersion;
 use prometheus::Gauge;
 use redb::{DatabaseError, StorageError};
 use rustix::fs::statvfs;
@@ -75,11 +74,10 @@ pub fn open_records(
     kind: EngineKind,
     data_dir: &Path,
     cache_bytes: usize,
-    version: ClusterVersion,
     checked: Option<&Gauge>,
 ) -> Result<Arc<dyn Engine>, EngineError> {
     let path = data_dir.join(RECORDS_FILE);
-    let logged = || open_logged(path.clone(), data_dir, cache_bytes, version, checked);
+    let logged = || open_logged(path.clone(), data_dir, cache_bytes, checked);
     let alone = || open_redb(DiskFile::new(path.clone()), cache_bytes, TABLES, checked);
     match kind {
         EngineKind::Logged => Ok(Arc::new(logged()?)),
@@ -101,7 +99,6 @@ fn open_logged(
     path: PathBuf,
     data_dir: &Path,
     cache_bytes: usize,
-    version: ClusterVersion,
     checked: Option<&Gauge>,
 ) -> Result<LoggedEngine, EngineError> {
     let base = open_redb(DiskFile::paced(path), cache_bytes, LOGGED_TABLES, checked)?;
@@ -117,7 +114,7 @@ fn open_logged(
         Ok(Box::new(ReservedFile { file, volume: DirVolume::of_file(&path) }))
     });
     let disk = statvfs(data_dir).map_or(u64::MAX, |disk| disk.f_blocks * disk.f_frsize);
-    LoggedEngine::open(base, TABLES.len(), open, Budget::new(cache_bytes as u64, disk), version)
+    LoggedEngine::open(base, TABLES.len(), open, Budget::new(cache_bytes as u64, disk))
 }
 
 fn io_error(error: DatabaseError) -> io::Error {

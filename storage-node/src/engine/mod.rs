@@ -48,7 +48,6 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dynamo_core::cluster_version::ClusterVersion;
 
 use self::error::EngineError;
 use self::redb_engine::RedbEngine;
@@ -213,9 +212,6 @@ pub trait Engine: Debug + Send + Sync {
     fn log_bytes(&self) -> u64 {
         0
     }
-
-    /// Notes the cluster's version, on which the length of the log depends. It does not block.
-    fn raise_version(&self, _version: ClusterVersion) {}
 
     /// Notes the bytes that the disk can spare. If they are few, the log returns most of its space,
     /// at this call or at the first one after its next checkpoint.

@@ -59,7 +59,7 @@ pub const LOG_PART_OF_DISK: u64 = 16;
 /// takes four to six seconds at the 125 MB/s of a cloud volume.
 pub const LOG_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
-/// Size of a short log, as a part of the memtable. It is the size that 0.6.0 uses.
+/// Size of a short log, as a part of the memtable.
 pub const SHORT_LOG_PART_OF_MEMTABLE: u64 = 2;
 
 /// Bytes of one read of a replay, unless a frame is larger.

@@ -62,7 +62,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use dynamo_core::class::Class;
-use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::KeyHash;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
@@ -194,11 +193,6 @@ impl Store {
     pub fn disable_tree(&self) {
         self.shared.tree.disable();
         self.reset_tree();
-    }
-
-    /// Notes the cluster's version, on which the length of the commit log depends.
-    pub fn raise_version(&self, version: ClusterVersion) {
-        self.engine.raise_version(version);
     }
 
     /// Resets the tree, without waiting for the result.

@@ -105,9 +105,6 @@ pub struct Want {
     /// The staged changes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub staged: bool,
-    /// Ignored, but release 0.5.0 sends it, and the checksum covers it.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub with_buckets: bool,
     /// All API keys.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub api_keys: bool,

@@ -6,7 +6,7 @@ use crate::id::{NodeId, StoreId};
 use crate::membership::capacity::Disk;
 use crate::operators::messages::operations::NodeReport;
 
-/// `GET` at a storage node; returns a [`HostDocument`]. Hosts of earlier releases return 404.
+/// `GET` at a storage node; returns a [`HostDocument`].
 pub const HOST_PATH: &str = "/v1/host";
 
 /// `GET` at a router; returns [`ClusterHosts`].
@@ -19,7 +19,7 @@ pub struct HostDocument {
     pub version: String,
     /// `healthy`, `full`, `stalled`, `read_only`, `reopening` or `quarantined`.
     pub store: String,
-    /// The id of that store; absent before 0.5.0.
+    /// The id of that store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store_id: Option<StoreId>,
     /// Size of the file system of its data; absent if unknown.

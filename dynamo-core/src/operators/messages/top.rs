@@ -42,7 +42,7 @@ impl std::ops::AddAssign for Traffic {
 /// HTTP requests, batch items and Redis commands, and those of them that did not succeed.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
 pub struct RequestRates {
-    /// The number of routers in the sum. Those of 0.5.0 report no rates.
+    /// The number of routers in the sum.
     pub routers: u64,
     /// The longest time over which one of them has averaged.
     pub window_s: u64,

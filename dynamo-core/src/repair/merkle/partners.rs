@@ -85,7 +85,6 @@ mod tests {
             founding_store: None,
             epoch: 0,
             buckets: None,
-            reads_states: true,
         };
         let two = BucketProps { n: 2, ..BucketProps::default() };
         let snapshot = RingSnapshot {

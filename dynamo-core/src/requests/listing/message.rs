@@ -11,9 +11,8 @@ use crate::ring::{PartitionSet, RingVersion};
 use crate::wire::frame::{FrameError, decode_frame, encode_frame};
 use crate::wire::key_text;
 
-/// `POST` of a [`NamesRequest`]; returns a frame ([`NamesPage::encode`]). Hosts of earlier releases
-/// return 404. A node that is still building its index refuses with 503 `not_ready`, or says that
-/// it holds nothing.
+/// `POST` of a [`NamesRequest`]; returns a frame ([`NamesPage::encode`]). A node that is still
+/// building its index refuses with 503 `not_ready`, or says that it holds nothing.
 pub const NAMES_PAGE_PATH: &str = "/v1/names/page";
 
 /// Asks for the first names of a bucket from `from` on.
@@ -30,7 +29,7 @@ pub struct NamesRequest {
     pub to: Option<Bound>,
     /// Most live keys to return, 1 to [`NAMES_LIVING_MAX`].
     pub living: usize,
-    /// True for the last names, the greatest first. Hosts of 0.5.0 refuse that with 422.
+    /// True for the last names, the greatest first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reverse: bool,
 }

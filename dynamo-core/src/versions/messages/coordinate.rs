@@ -194,8 +194,7 @@ pub struct SiblingView {
     /// The type of a CRDT. Its value is JSON then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<Kind>,
-    /// The stored bytes of a CRDT, with its metadata. Absent in a response with values,
-    /// and from releases before 0.5.0.
+    /// The stored bytes of a CRDT, with its metadata. Absent in a response with values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stored_len: Option<usize>,
 }

@@ -32,7 +32,7 @@ use crate::limits::{
 use crate::time::{Mono, WallMs};
 use crate::wire::frame::FrameError;
 
-/// `POST` of operations; returns a stream of their responses. Earlier releases lack it.
+/// `POST` of operations; returns a stream of their responses.
 pub const COORDINATE_OPERATIONS_PATH: &str = "/v1/coordinate/operations";
 
 /// Media type of both bodies.

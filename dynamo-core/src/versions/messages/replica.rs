@@ -24,7 +24,7 @@ use crate::wire::frame::{FrameError, decode_frame, encode_frame};
 pub const REPLICA_BATCH_PATH: &str = "/v1/replica/batch";
 
 /// The owners of each operation's key, if the request has
-/// [`REPORT_OWNERS`](crate::wire::headers::REPORT_OWNERS). Release 0.5.0 sends none.
+/// [`REPORT_OWNERS`](crate::wire::headers::REPORT_OWNERS).
 pub type OwnerLists = Vec<Vec<NodeId>>;
 
 /// One operation on a replica.
@@ -53,7 +53,7 @@ pub enum ReplicaOp {
         /// it coordinates reads itself, as it cannot sign contexts (paper section 6.4).
         token: bool,
         /// A put to look up in the replica's memory. If the replica remembers it, the response is
-        /// its record, even an empty one. Earlier releases return "same" or "absent" first.
+        /// its record, even an empty one.
         put: Option<PutId>,
     },
 }

@@ -5,8 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::coordinate::{Evidence, GetMessage, VersionsView};
 
-/// `POST` of a [`WatchMessage`] frame (no body bytes); returns a [`WatchResponse`] frame. Hosts of
-/// earlier releases return 404.
+/// `POST` of a [`WatchMessage`] frame (no body bytes); returns a [`WatchResponse`] frame.
 pub const COORDINATE_WATCH_PATH: &str = "/v1/coordinate/watch";
 
 /// Milliseconds before the deadline of the message at which the coordinator stops waiting. In this

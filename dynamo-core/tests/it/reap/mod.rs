@@ -69,7 +69,6 @@ fn view_with_states(holders: &[u128], known: &[u128]) -> Arc<ClusterView> {
         founding_store: None,
         epoch: 1,
         buckets: None,
-        reads_states: true,
     };
     let snapshot = RingSnapshot {
         nodes: (0..5).map(info).collect(),

@@ -40,7 +40,6 @@ use crate::state::App;
         (status = 404, description = "Absent, or deleted: then with X-Atoll-Deleted and the context"),
         (status = 406, description = "Accept allows none of the available media types"),
         (status = 412, description = "If-Match does not hold"),
-        (status = 501, description = "watch: some hosts are not upgraded yet"),
         (status = 503, description = "quorum_unavailable or absence_unconfirmed"),
         (status = 504, description = "deadline_exceeded"),
     ))]

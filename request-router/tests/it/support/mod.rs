@@ -88,7 +88,6 @@ fn info(id: NodeId, address: SocketAddr, partitions: Partitions) -> NodeInfo {
         founding_store: None,
         epoch: 1,
         buckets: None,
-        reads_states: true,
     }
 }
 

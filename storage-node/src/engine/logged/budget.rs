@@ -1,8 +1,7 @@
 //! The sizes of the memtable and of the log at which a checkpoint begins.
 //!
 //! A row that is written many times takes memory once, and one page at the checkpoint. So the log
-//! may be much longer than the memtable. It is *short* only while the disk is low on space, and
-//! while the host can be downgraded to 0.6.0, which reads the whole log into memory.
+//! may be much longer than the memtable. It is *short* only while the disk is low on space.
 
 use std::time::Duration;
 
@@ -80,7 +79,7 @@ mod tests {
 
     #[test]
     fn the_sizes_follow_the_cache_and_the_volume() {
-        // In MiB: cache, volume; memtable, long log, short log. The last is the log of 0.6.0.
+        // In MiB: cache, volume; memtable, long log, short log.
         let rows = [
             (64, 10_240, [16, 128, 8]),
             (192, 10_240, [48, 256, 24]),

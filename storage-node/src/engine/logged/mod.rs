@@ -52,12 +52,11 @@ mod window;
 use std::fmt;
 use std::ops::Bound;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use dynamo_core::cluster_version::ClusterVersion;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
 
 pub(crate) use self::budget::Budget;
@@ -75,17 +74,12 @@ use crate::engine::{
 };
 use crate::limits::COMMIT_BYTES_MAX;
 
-/// The first cluster version at which the log may be long.
-const LONG_LOG_SINCE: ClusterVersion = ClusterVersion::V0_7;
-
 /// A redb file behind a commit log.
 pub(crate) struct LoggedEngine {
     /// The main file. Its last table is the engine's own, see [`checkpoint`].
     base: Arc<RedbEngine>,
     open_segment: OpenSegment,
     budget: Budget,
-    /// True once the host cannot be downgraded to a release that needs a short log.
-    is_finalized: AtomicBool,
     /// Number of tables, without the engine's own.
     tables: usize,
     /// `None` while the engine is closed. Change it only while holding the journal.
@@ -159,14 +153,12 @@ impl LoggedEngine {
         tables: usize,
         open_segment: OpenSegment,
         budget: Budget,
-        version: ClusterVersion,
     ) -> Result<Self, EngineError> {
-        let is_finalized = version >= LONG_LOG_SINCE;
         let journal = Journal {
             log: Err(EngineError::Closed),
             frame: FrameBuffer::new(),
             checkpoint: None,
-            is_long: is_finalized,
+            is_long: true,
             is_disk_low: false,
             waited: None,
             waited_bytes: 0,
@@ -175,7 +167,6 @@ impl LoggedEngine {
             base: Arc::new(base),
             open_segment,
             budget,
-            is_finalized: is_finalized.into(),
             tables,
             memtable: RwLock::new(None),
             generations: AtomicU64::new(0),
@@ -369,10 +360,6 @@ impl Engine for LoggedEngine {
 
     fn log_bytes(&self) -> u64 {
         self.journal().unmarked()
-    }
-
-    fn raise_version(&self, version: ClusterVersion) {
-        self.is_finalized.fetch_or(version >= LONG_LOG_SINCE, Ordering::Relaxed);
     }
 
     fn fit_log(&self, spare_bytes: u64) {

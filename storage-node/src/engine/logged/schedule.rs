@@ -1,7 +1,6 @@
 //! The times at which checkpoints begin and end, and at which the log switches files.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::super::error::EngineError;
@@ -73,10 +72,6 @@ impl LoggedEngine {
         self.file_bytes_min() + self.budget.log_bytes_max(is_long)
     }
 
-    fn may_be_long(&self, journal: &Journal) -> bool {
-        self.is_finalized.load(Ordering::Relaxed) && !journal.is_disk_low
-    }
-
     /// See [`Engine::fit_log`](crate::engine::Engine::fit_log).
     pub(super) fn fit_log_into(
         &self,
@@ -88,8 +83,8 @@ impl LoggedEngine {
         let growth = SEGMENTS as u64 * self.budget.log_bytes_max(true);
         let wanted = self.budget.long_log_bytes + if journal.is_disk_low { growth } else { 0 };
         journal.is_disk_low = spare < wanted;
-        journal.is_long |= self.may_be_long(journal);
         if !journal.is_disk_low {
+            journal.is_long = true;
             return Ok(());
         }
         let bytes = self.file_bytes_max(false);
@@ -158,7 +153,7 @@ impl LoggedEngine {
         if journal.checkpoint.is_some() {
             return;
         }
-        journal.is_long = self.may_be_long(journal);
+        journal.is_long = !journal.is_disk_low;
         let kept = self.file_bytes_max(journal.is_long);
         let marked = journal.change_log(|log, _| {
             if log.written() >= self.file_bytes_min() {

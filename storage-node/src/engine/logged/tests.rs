@@ -24,7 +24,7 @@ const BUDGET: Budget = Budget {
 const AMPLE: Budget = Budget { memtable_bytes: 1 << 30, long_log_bytes: 1 << 30, ..BUDGET };
 
 fn open(disk: &FaultyDisk, budget: Budget) -> Result<LoggedEngine, EngineError> {
-    disk.open_logged(LOGGED_TABLES, budget, ClusterVersion::LATEST)
+    disk.open_logged(LOGGED_TABLES, budget)
 }
 
 fn crash(disk: &FaultyDisk, budget: Budget) -> LoggedEngine {
@@ -64,12 +64,9 @@ fn turn_log(engine: &LoggedEngine) {
 }
 
 #[test]
-fn a_checkpoint_waits_for_a_full_memtable_or_a_long_log_once_the_upgrade_is_finalized() {
+fn a_checkpoint_waits_for_a_full_memtable_or_a_long_log() {
     let disk = FaultyDisk::default();
-    let engine = disk.open_logged(LOGGED_TABLES, BUDGET, ClusterVersion::V0_6).unwrap();
-    assert_eq!(writes_per_checkpoint(&engine, 4), 8, "the short log");
-    engine.raise_version(ClusterVersion::V0_7);
-    engine.fit_log(u64::MAX);
+    let engine = open(&disk, BUDGET).unwrap();
     assert_eq!(writes_per_checkpoint(&engine, 4), 128, "the long log");
     assert_eq!(writes_per_checkpoint(&engine, 1_000), 57, "the memtable");
 }

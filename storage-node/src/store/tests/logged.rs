@@ -4,7 +4,6 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::time::WallMs;
 use proptest::prelude::*;
@@ -359,7 +358,7 @@ fn both_engines_notice_that_a_needed_log_is_missing() {
     for kind in [EngineKind::Logged, EngineKind::Redb] {
         let dir = tempfile::tempdir().unwrap();
         let copy = tempfile::tempdir().unwrap();
-        let open = |kind, dir| open_records(kind, dir, 1 << 22, ClusterVersion::LATEST, None);
+        let open = |kind, dir| open_records(kind, dir, 1 << 22, None);
         let _running = open(EngineKind::Logged, dir.path()).unwrap();
         std::fs::copy(dir.path().join(RECORDS_FILE), copy.path().join(RECORDS_FILE)).unwrap();
         assert!(matches!(open(kind, copy.path()), Err(EngineError::Damaged(_))), "{kind:?}");
@@ -369,9 +368,7 @@ fn both_engines_notice_that_a_needed_log_is_missing() {
 #[test]
 fn a_store_can_switch_between_engines_with_and_without_a_log() {
     let dir = tempfile::tempdir().unwrap();
-    let open = |kind| {
-        open_records(kind, dir.path(), 4 * 1024 * 1024, ClusterVersion::LATEST, None).unwrap()
-    };
+    let open = |kind| open_records(kind, dir.path(), 4 * 1024 * 1024, None).unwrap();
     let keys = [EngineKind::Redb, EngineKind::Logged, EngineKind::Redb, EngineKind::Logged];
     for (number, kind) in (0u8..).zip(keys) {
         let engine = open(kind);

@@ -6,7 +6,7 @@ use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::requests::listing::page::Draft;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::crdt::change::Kind;
-use dynamo_core::versions::messages::coordinate::{SiblingView, VersionsView};
+use dynamo_core::versions::messages::coordinate::VersionsView;
 use serde::Serialize;
 use service_kit::http::error::ErrorCode;
 use service_kit::time::rfc3339;
@@ -66,18 +66,13 @@ impl ListedKey {
             key,
             siblings: Some(versions.sibling_count),
             bytes: Some(siblings().map(|sibling| sibling.len).sum()),
-            stored_bytes: siblings().map(stored_len).sum(),
+            stored_bytes: Some(siblings().map(|it| it.stored_len.unwrap_or(it.len)).sum()),
             content_type: common(siblings().map(content_type)).map(str::to_owned),
             r#type: common(siblings().map(|sibling| sibling.kind)).flatten().map(Kind::as_str),
             last_modified: siblings().map(|sibling| sibling.last_modified).max().map(rfc3339),
             expires_at: expiries.and_then(|all| all.into_iter().max()).map(rfc3339),
         }
     }
-}
-
-/// `None` for a CRDT from a coordinator of an earlier release.
-fn stored_len(sibling: &SiblingView) -> Option<usize> {
-    if sibling.kind.is_some() { sibling.stored_len } else { Some(sibling.len) }
 }
 
 /// The value that all items have.

@@ -115,7 +115,6 @@ impl KeysPage {
             (KeysPage = "application/json"), (ListingLine = "application/x-ndjson"))),
         (status = 400, description = "Malformed request"),
         (status = 406, description = "Accept allows none of the available media types"),
-        (status = 501, description = "Some hosts run a release without reverse listings"),
         (status = 503, description = "absence_unconfirmed: too few replicas of some partition respond; not_ready: \
             their key indexes are not built yet"),
     ))]
