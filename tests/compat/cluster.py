@@ -5,6 +5,7 @@ import os
 import signal
 import subprocess
 import time
+from contextlib import suppress
 from pathlib import Path
 
 from tests.support.harness import Dev
@@ -32,7 +33,8 @@ class Cluster(Dev):
         """Ends all processes of this binary in the namespace without notice."""
         while alive := [int(child.name) for child in Path("/proc").glob("[0-9]*") if runs(child, self.binary)]:
             for process in alive:
-                os.kill(process, signal.SIGKILL)
+                with suppress(ProcessLookupError):
+                    os.kill(process, signal.SIGKILL)
             time.sleep(0.1)
         self.process.wait()
 
