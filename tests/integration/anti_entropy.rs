@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tests::harness::{Cluster, eventually};
+use tests::harness::{Cluster, eventually_within, scaled};
 
 use super::scene::scene;
 
@@ -24,24 +24,19 @@ fn put_all(cluster: &Cluster, bucket: &str, count: usize) -> Vec<String> {
     names
 }
 
-/// The objects that differ between replicas. It reads the replicas directly, so it repairs nothing.
-fn differing(cluster: &Cluster, names: &[String]) -> Vec<String> {
-    let alike = |name: &String| {
-        let first = cluster.replica_digest(1, name);
-        !first.is_empty() && (2..=cluster.hosts()).all(|k| cluster.replica_digest(k, name) == first)
-    };
-    names.iter().filter(|name| !alike(name)).cloned().collect()
+/// True if all replicas have the same record. It reads them directly, so it repairs nothing.
+fn is_alike(cluster: &Cluster, name: &str) -> bool {
+    let first = cluster.replica_digest(1, name);
+    !first.is_empty() && (2..=cluster.hosts()).all(|k| cluster.replica_digest(k, name) == first)
 }
 
 fn converge(cluster: &Cluster, names: &[String]) {
-    // Only the objects that differed are read again, to save time.
     let mut open = names.to_vec();
-    eventually("all replicas are equal", CONVERGED, || {
-        std::thread::sleep(Duration::from_millis(500));
-        open = differing(cluster, &open);
+    eventually_within("all replicas are equal", CONVERGED, || {
+        while open.pop_if(|name| is_alike(cluster, name)).is_some() {}
         open.is_empty()
     });
-    assert_eq!(differing(cluster, names), Vec::<String>::new());
+    assert_eq!(names.iter().find(|name| !is_alike(cluster, name)), None);
 }
 
 /// The counters of a host's worker, by name and labels.
@@ -65,7 +60,7 @@ fn is_quiet(cluster: &Cluster) {
     let hosts = || 1..=cluster.hosts();
     let rounds = |more: f64| {
         let before: Vec<f64> = hosts().map(|host| counter(cluster, host, agreed)).collect();
-        eventually("further rounds", CONVERGED, || {
+        eventually_within("further rounds", CONVERGED, || {
             hosts()
                 .zip(&before)
                 .all(|(host, before)| counter(cluster, host, agreed) >= before + more)
@@ -90,12 +85,12 @@ fn is_quiet(cluster: &Cluster) {
 #[test]
 fn a_lost_disk_is_filled_again_without_a_client() {
     let cluster = &scene(3);
-    let names = put_all(cluster, "disk", 300);
+    let names = put_all(cluster, "disk", scaled(100, 300));
     cluster.dev("stop", 3, &[]);
     std::fs::remove_dir_all(cluster.data().join("host-3/storage")).expect("the disk of host 3");
     cluster.dev("start", 3, &[]);
     converge(cluster, &names);
-    eventually("host 3 holds its partitions", CONVERGED, || {
+    eventually_within("host 3 holds its partitions", CONVERGED, || {
         let url = format!("{}/v1/transfers", cluster.url(3, 30));
         let transfers = cluster.http.get(&url).json();
         let moving = transfers["partitions"].as_array().map_or(1, Vec::len);
@@ -109,7 +104,7 @@ fn lost_hints_are_compensated_without_a_client() {
     let mut cluster = scene(3);
     let mut names = put_all(&cluster, "hints", 50);
     cluster.dev("stop", 3, &[]);
-    names.extend(put_all(&cluster, "more", 150));
+    names.extend(put_all(&cluster, "more", scaled(50, 150)));
     assert!(cluster.shut_down().success(), "{}", cluster.log());
     for host in 1..=2 {
         let hints = cluster.data().join(format!("host-{host}/storage/hints.redb"));

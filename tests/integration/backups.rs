@@ -1,18 +1,13 @@
 //! The safeguards of `atoll backup` and `atoll restore`.
 
-#![allow(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
-
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use tests::harness::{Cluster, Http, Service, eventually};
+use tests::harness::{Answer, Cluster, Http, Process, Service, eventually};
 
-use crate::scene::{ATOLL, scene};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::scene::scene;
 
 /// Enough for some in most parts of a backup.
 const KEYS: usize = 150;
@@ -21,7 +16,7 @@ const KEYS: usize = 150;
 /// succeeds, and otherwise its errors.
 #[track_caller]
 fn check(cluster: &Cluster, line: &str, exit: i32) -> String {
-    let line = format!("{line} --timeout-ms 30000 --endpoint {}", cluster.router(1));
+    let line = format!("{line} --endpoint {}", cluster.router(1));
     let output = cluster.atoll_in(cluster.data(), &line.split(' ').collect::<Vec<_>>());
     let [out, errors] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
     assert_eq!(output.status.code(), Some(exit), "{line:.200}: {out}{errors}");
@@ -34,7 +29,7 @@ fn document(cluster: &Cluster, line: &str) -> Value {
 }
 
 fn await_service(cluster: &Cluster) {
-    eventually("the cluster serves", TIMEOUT, || cluster.atoll(&["list", "s"]).status.success());
+    eventually("the cluster serves", || cluster.atoll(&["list", "s"]).status.success());
 }
 
 fn files(directory: &Path) -> impl Iterator<Item = PathBuf> {
@@ -62,7 +57,7 @@ fn journal_of_a_restore(cluster: &Cluster) -> (PathBuf, Vec<u8>) {
         fs::read(&path).ok().map(|bytes| (path, bytes))
     };
     let mut journal = None;
-    eventually("a restore writes a journal", TIMEOUT, || {
+    eventually("a restore writes a journal", || {
         std::thread::scope(|scope| {
             let restore = scope.spawn(|| check(cluster, "restore b --concurrency 1", 0));
             while !restore.is_finished() {
@@ -126,19 +121,9 @@ fn a_rollback_restores_crdts_that_no_write_could_make() {
     assert_eq!(rolled_back("merged"), saved[0]);
 
     change("cart", json!({"drop": ["note"]}));
-    cluster.kill(1, Service::Router);
-    let mut router = Command::new(ATOLL)
-        .args(["router", "--exit-on-stdin-eof", "--set", "limits.value_bytes=4096", "--config"])
-        .arg(cluster.data().join("host-1/router.toml"))
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
+    let _router = Process::replace_router(cluster, &["limits.value_bytes=4096"]);
     await_service(cluster);
     assert_eq!(rolled_back("cart"), saved[1]);
-    // This closes its input first.
-    router.wait().unwrap();
 }
 
 #[test]
@@ -147,7 +132,7 @@ fn a_rollback_succeeds_only_if_no_later_write_can_return() {
     check(cluster, "put s k good --w all", 0);
     check(cluster, "backup --out b", 0);
     [1, 2].into_iter().for_each(|host| cluster.kill(host, Service::Storage));
-    eventually("host 3 accepts a write alone", TIMEOUT, || {
+    eventually("host 3 accepts a write alone", || {
         cluster.http.put(&cluster.object(3, "s/k?w=1"), "", b"bad").status == 204
     });
     cluster.kill(3, Service::Storage);
@@ -192,24 +177,38 @@ fn damage_is_contained_reported_and_repaired() {
     check(cluster, "backup verify b", 0);
 }
 
+fn call(cluster: &Cluster, method: &str, key: &str, body: &str) -> Answer {
+    cluster.http.call(method, &cluster.object(1, &format!("s/{key}")), &[], body.as_bytes())
+}
+
+/// A cluster with a backup of four carts that expire after `ttl_s`. Before that, one is extended and
+/// one deleted. `None` if the machine was too slow for it.
+fn with_expiring_carts(ttl_s: u64) -> Option<Cluster> {
+    let cluster = scene(3);
+    let call = |method, key: &str, body| call(&cluster, method, key, body);
+    let start = Instant::now();
+    for key in ["deleted", "erased", "live", "expired"] {
+        assert!(call("POST", &format!("{key}?ttl_s={ttl_s}"), r#"{"add":["book"]}"#).status < 300);
+    }
+    let backup = document(&cluster, "backup --out b");
+    assert!(call("POST", "live?ttl_s=6000", r#"{"add":["pen"]}"#).status < 300);
+    assert_eq!(call("DELETE", "deleted", "").status, 204);
+    // An expiry may be rounded to a second.
+    (start.elapsed().as_secs() + 1 < ttl_s).then(|| {
+        assert_eq!(backup["objects"], 4);
+        cluster
+    })
+}
+
 #[test]
 fn a_revival_touches_no_other_object_and_a_large_delete_keeps_its_backup() {
-    let cluster = &scene(3);
-    let call = |method, key: &str, body: &str| {
-        let url = cluster.object(1, &format!("s/{key}"));
-        cluster.http.call(method, &url, &[("x-atoll-timeout-ms", "30000")], body.as_bytes())
-    };
-    for key in ["deleted", "erased", "live", "expired"] {
-        assert!(call("POST", &format!("{key}?ttl_s=25"), r#"{"add":["book"]}"#).status < 300);
-    }
-    assert_eq!(document(cluster, "backup --out b")["objects"], 4);
-    assert!(call("POST", "live?ttl_s=600", r#"{"add":["pen"]}"#).status < 300);
-    assert_eq!(call("DELETE", "deleted", "").status, 204);
+    let cluster = &[8, 25, 75].into_iter().find_map(with_expiring_carts).unwrap();
+    let call = |method, key, body| call(cluster, method, key, body);
     let revive = "restore b --bucket s --revive-expired --yes";
     cluster.kill(3, Service::Storage);
     assert!(check(cluster, revive, 75).contains("nothing was restored"));
     cluster.revive(3, Service::Storage);
-    eventually("the cart expires", TIMEOUT, || call("GET", "expired?r=all", "").status == 404);
+    eventually("the cart expires", || call("GET", "expired?r=all", "").status == 404);
     assert_eq!(call("DELETE", "erased", "").status, 204);
     let done = document(cluster, revive);
     assert_eq!(
@@ -266,9 +265,7 @@ fn unreadable_records_are_named_and_keep_their_copies_until_they_are_replaced() 
     }
     assert_eq!(document(cluster, "backup prune b --keep-last 1")["kept"], 3);
     let poll = || Http::new().get(&format!("{}/v1/feeds/s", cluster.router(1)));
-    eventually("the feed names the key", TIMEOUT, || {
-        poll().text().contains("URL-encoded key s/saved")
-    });
+    eventually("the feed names the key", || poll().text().contains("URL-encoded key s/saved"));
 
     check(cluster, "restore b --bucket s --key saved", 0);
     assert_eq!(check(cluster, "get s saved", 0).trim(), "earlier");
@@ -284,5 +281,5 @@ fn unreadable_records_are_named_and_keep_their_copies_until_they_are_replaced() 
 
     check(cluster, "verify", 0);
     assert_eq!(document(cluster, backup)["pruned"]["kept"], 1);
-    eventually("the feed goes on", TIMEOUT, || poll().json()["more"] == false);
+    eventually("the feed goes on", || poll().json()["more"] == false);
 }

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use tests::harness::{Cluster, Service, eventually};
+use tests::harness::{
+    Cluster, Report, Service, Writers, all_read_back, eventually, hints_drain, scaled,
+};
 
-use super::scene::{Report, Writers, all_read_back, hints_drain, scene};
+use super::scene::scene;
 
 #[test]
 fn two_of_five_hosts_may_stop() {
@@ -27,15 +29,17 @@ fn survive(away: &str, back: &str) -> (Cluster, Report) {
     let cluster = scene(5);
     let old = |index| format!("days/old-{index}");
     for index in 0..60 {
-        let put = cluster.http.put(&cluster.object(1, &old(index)), "", b"old");
+        let put = cluster.http.put(&cluster.object(1, &(old(index) + "?w=all")), "", b"old");
         assert_eq!(put.status, 204, "{}", put.text());
     }
-    let writers = Writers::start(&cluster, "days", &[1, 2, 3], 6);
-    std::thread::sleep(Duration::from_millis(700));
+    // A fallback may have stood in for a late primary.
+    hints_drain(&cluster);
+    let writers = Writers::start(&cluster, "days", &[1, 2, 3], scaled(2, 6));
+    writers.go_on(40);
     for host in [4, 5] {
         cluster.dev(away, host, &[]);
     }
-    std::thread::sleep(Duration::from_secs(3));
+    writers.go_on(60);
     for (round, host) in [1, 2, 3].into_iter().cycle().take(60).enumerate() {
         let url = cluster.object(host, &format!("days/probe-{round}"));
         let put = cluster.http.put(&url, "", b"probe");
@@ -51,58 +55,11 @@ fn survive(away: &str, back: &str) -> (Cluster, Report) {
     for host in [4, 5] {
         cluster.dev(back, host, &[]);
     }
-    writers.reach(200);
+    writers.go_on(40);
     let report = writers.finish();
     assert!(report.refused.is_empty(), "refused: {:?}", &report.refused[..1]);
     assert!(report.acked.len() > 100, "only {} writes", report.acked.len());
     (cluster, report)
-}
-
-#[test]
-fn with_two_of_three_hosts_gone_w1_succeeds_and_w2_is_refused() {
-    let cluster = &scene(3);
-    let http = &cluster.http;
-    assert_eq!(http.put(&cluster.object(1, "days/k"), "", b"before").status, 204);
-    cluster.dev("stop", 2, &[]);
-    cluster.dev("stop", 3, &["--kill"]);
-
-    for w in ["1", "one", "any"] {
-        let url = cluster.object(1, &format!("days/w-{w}"));
-        let put = http.call("PUT", &format!("{url}?w={w}"), &[], b"alone");
-        assert_eq!(put.status, 204, "w={w}: {}", put.text());
-        let get = http.get(&format!("{url}?r=1"));
-        assert_eq!((get.status, get.text().as_str()), (200, "alone"));
-    }
-    for _ in 0..20 {
-        let put = http.call("PUT", &format!("{}?w=2", cluster.object(1, "days/k")), &[], b"two");
-        assert_eq!(put.status, 503, "{}", put.text());
-        let problem = put.json();
-        assert_eq!(problem["code"], "quorum_unavailable", "{problem}");
-        assert_eq!(
-            (problem["required"].as_u64(), problem["retryable"].as_bool()),
-            (Some(2), Some(true))
-        );
-    }
-    let get = http.get(&cluster.object(1, "days/k"));
-    assert_eq!(get.status, 503, "a default get needs two replies: {}", get.text());
-    // If two replies are needed, one primary alone cannot confirm that a key is absent.
-    let absent = http.get(&cluster.object(1, "days/never-written"));
-    assert_eq!(absent.status, 503, "{}", absent.text());
-
-    cluster.dev("start", 2, &[]);
-    cluster.dev("start", 3, &[]);
-    hints_drain(cluster);
-    for w in ["1", "one", "any"] {
-        let name = format!("days/w-{w}");
-        for host in 1..=3 {
-            assert_eq!(http.get(&cluster.object(host, &name)).text(), "alone", "{name} at {host}");
-        }
-        let digest = cluster.replica_digest(1, &name);
-        assert!(!digest.is_empty());
-        for host in 2..=3 {
-            assert_eq!(cluster.replica_digest(host, &name), digest, "{name} at {host}");
-        }
-    }
 }
 
 /// A dead host comes back, and the next one dies as soon as the first says that it is ready. Two of
@@ -115,7 +72,7 @@ fn a_host_that_is_back_counts_at_once() {
         let put = http.put(&cluster.object(1, &name), "", b"new");
         assert_eq!(put.status, 204, "{name}: {}", put.text());
     };
-    for round in 0..2 {
+    for round in 0..scaled(1, 2) {
         for (first, next) in [(2, 3), (3, 2)] {
             cluster.kill(first, Service::Storage);
             // This takes so long that the other hosts probe the dead one only rarely.
@@ -126,7 +83,7 @@ fn a_host_that_is_back_counts_at_once() {
             cluster.revive(first, Service::Storage);
             let url = format!("{}/readyz", cluster.url(first, 11));
             let is_ready = || http.send("GET", &url, &[], b"").is_ok_and(|a| a.status == 200);
-            eventually("it is ready", Duration::from_secs(20), is_ready);
+            eventually("it is ready", is_ready);
             cluster.kill(next, Service::Storage);
             for index in 0..30 {
                 put(format!("days/next-{round}-{first}-{index}"));

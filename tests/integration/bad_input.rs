@@ -2,7 +2,6 @@
 //! router's own tests.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use tests::harness::{Cluster, eventually};
 
@@ -27,7 +26,7 @@ fn bad_input_gets_its_answer_and_stores_nothing() {
     // agree.
     let fingerprint = || {
         let mut counts = [0, 1, 2];
-        eventually("the replicas of all rows are equal", Duration::from_secs(20), || {
+        eventually("the replicas of all rows are equal", || {
             counts = [records(1), records(2), records(3)];
             counts[0] == counts[1] && counts[1] == counts[2]
         });
@@ -42,7 +41,7 @@ fn bad_input_gets_its_answer_and_stores_nothing() {
             assert!(panics.iter().all(|count| count == "0"), "host {host}, {offset}: {panics:?}");
         }
     }
-    eventually("no body is in memory any more", Duration::from_secs(20), || {
+    eventually("no body is in memory any more", || {
         values(cluster, 1, 1, "atoll_router_body_bytes_in_flight") == ["0"]
     });
 }

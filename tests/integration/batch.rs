@@ -1,18 +1,16 @@
 //! Batches while a host dies.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde_json::{Value, json};
-use tests::harness::Cluster;
+use test_support::wait::until;
+use tests::harness::{Cluster, LIMIT, hints_drain};
 
-use super::scene::{hints_drain, scene};
+use super::scene::scene;
 
 /// Items of one batch: many more than are done at once.
 const ITEMS: usize = 200;
-
-/// Time within which the first batch must be stored and the host killed.
-const KILLED_WITHIN: Duration = Duration::from_secs(120);
 
 /// Sends the same operation for all keys of batch `number` through the router of host `k`. Returns
 /// the lines of the answer.
@@ -23,7 +21,7 @@ fn send(cluster: &Cluster, k: u16, op: &str, number: usize) -> Vec<Value> {
         format!("{}\n", json!({"op": op, "bucket": "imports", "key": key, "value": value}))
     };
     let body: String = (0..ITEMS).map(line).collect();
-    let url = format!("{}/v1/batch?timeout_ms=18000", cluster.router(k));
+    let url = format!("{}/v1/batch", cluster.router(k));
     let name = format!("import-{number}");
     let headers = [("idempotency-key", name.as_str())];
     let answer = cluster.http.call("POST", &url, &headers, body.as_bytes());
@@ -38,7 +36,7 @@ fn send(cluster: &Cluster, k: u16, op: &str, number: usize) -> Vec<Value> {
 fn batches_that_are_repeated_after_a_crash_leave_no_sibling() {
     let cluster = &scene(3);
     let is_dead = &AtomicBool::new(false);
-    let deadline = Instant::now() + KILLED_WITHIN;
+    let deadline = Instant::now() + LIMIT;
     let batches = std::thread::scope(|scope| {
         let client = scope.spawn(|| {
             let mut batches = 0;
@@ -52,10 +50,10 @@ fn batches_that_are_repeated_after_a_crash_leave_no_sibling() {
             }
             batches
         });
-        while cluster.http.get(&cluster.object(1, "imports/0/50")).status != 200 {
+        until(|| {
             assert!(!client.is_finished(), "the first batch is not stored");
-            std::thread::yield_now();
-        }
+            cluster.http.get(&cluster.object(1, "imports/0/50")).status == 200
+        });
         cluster.dev("stop", 2, &["--kill"]);
         is_dead.store(true, Ordering::Relaxed);
         client.join().expect("every line has a status")

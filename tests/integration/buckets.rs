@@ -1,17 +1,11 @@
 //! Buckets and hosts are listed with their sizes, while hosts go, crash and join. A key sees only
 //! its own buckets.
 
-#![allow(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
-
-use std::time::Duration;
-
 use serde_json::{Value, json};
 use tests::harness::{Cluster, Service, eventually};
 
 use super::commands::complaint;
 use super::scene::{scene, secure_scene};
-
-const TIMEOUT: Duration = Duration::from_secs(90);
 
 fn get(cluster: &Cluster, target: &str) -> Value {
     cluster.http.get(&format!("{}{target}", cluster.router(1))).json()
@@ -19,14 +13,14 @@ fn get(cluster: &Cluster, target: &str) -> Value {
 
 fn write(cluster: &Cluster, method: &str, name: &str, body: &[u8]) {
     let separator = if name.contains('?') { '&' } else { '?' };
-    let url = cluster.object(1, &format!("{name}{separator}w=all&timeout_ms=20000"));
+    let url = cluster.object(1, &format!("{name}{separator}w=all"));
     let answer = cluster.http.call(method, &url, &[], body);
     assert_eq!(answer.status, 204, "{name}: {}", answer.text());
 }
 
 /// Waits until the list is complete and has these names, objects and bytes.
 fn await_list(cluster: &Cluster, what: &str, expected: &Value, silent: &[&str]) {
-    eventually(what, TIMEOUT, || {
+    eventually(what, || {
         let answer = get(cluster, "/v1/buckets");
         let list = answer["list"].as_array().into_iter().flatten();
         let rows: Value = list.map(|b| json!([b["bucket"], b["objects"], b["bytes"]])).collect();
@@ -56,15 +50,15 @@ fn buckets_are_counted_while_hosts_go_crash_and_join() {
     let expected = &json!([["pairs", 10, 20], ["photos", 9, 45], ["twins", 1, 12]]);
     await_list(cluster, "the buckets are counted", expected, &[]);
 
-    let page = get(cluster, "/v1/kv/twins?details&limit=1&timeout_ms=20000");
+    let page = get(cluster, "/v1/kv/twins?details&limit=1");
     let first = &page["details"][0];
     assert_eq!(json!([first["key"], first["siblings"], first["bytes"]]), json!(["0", 2, 12]));
     assert!(first["last_modified"].is_string() && first["expires_at"].is_null(), "{page}");
     assert_eq!(first["stored_bytes"], 12, "{page}");
-    let url = cluster.object(1, "pairs?details&timeout_ms=20000");
+    let url = cluster.object(1, "pairs?details");
     let lines = cluster.http.call("GET", &url, &[("accept", "application/x-ndjson")], b"").text();
     assert_eq!(lines.lines().filter(|line| line.contains("expires_at")).count(), 10, "{lines}");
-    eventually("the hosts have all copies", TIMEOUT, || {
+    eventually("the hosts have all copies", || {
         let hosts = get(cluster, "/v1/cluster/hosts");
         let hosts = hosts["nodes"].as_array().unwrap().iter();
         let objects: Option<u64> = hosts.map(|host| host["report"]["objects"].as_u64()).sum();
@@ -79,10 +73,10 @@ fn buckets_are_counted_while_hosts_go_crash_and_join() {
 
     let data = cluster.data().display().to_string();
     cluster.atoll_ok(&["dev", "add-host", "--data", &data]);
-    eventually("the candidate is staged", TIMEOUT, || {
+    eventually("the candidate is staged", || {
         cluster.atoll(&["stage", "join", "host-4"]).status.success()
     });
-    eventually("the plan is committed", TIMEOUT, || {
+    eventually("the plan is committed", || {
         let plan = get(cluster, "/v1/cluster/plan");
         plan["plan"].as_str().is_some_and(|plan| cluster.atoll(&["commit", plan]).status.success())
     });
@@ -102,11 +96,11 @@ fn a_key_sees_only_its_own_buckets() {
     };
     for bucket in ["mine", "theirs"] {
         let set = call(&admin, "PUT", &format!("/v1/buckets/{bucket}-set"), r#"{"n":1}"#);
-        let put = call(&admin, "PUT", &format!("/v1/kv/{bucket}-used/k?timeout_ms=20000"), "v");
+        let put = call(&admin, "PUT", &format!("/v1/kv/{bucket}-used/k"), "v");
         assert_eq!((set.status, put.status), (200, 204), "{}", put.text());
     }
     for (target, name) in [("/v1/buckets", "used"), ("/v1/buckets", "set"), ("/v1/ring", "set")] {
-        eventually("each key sees its buckets", TIMEOUT, || {
+        eventually("each key sees its buckets", || {
             call(&admin, "GET", target, "").text().contains(&format!("theirs-{name}"))
                 && call(&app, "GET", target, "").text().contains(&format!("mine-{name}"))
         });
@@ -125,9 +119,7 @@ fn bucket_set_warns_of_expired_cursors_and_of_a_missing_majority() {
     };
     assert!(!set(&["--delete-wins", "--feed-s", "1h"]).contains("cursors"));
     assert!(set(&["--feed-s", "2h"]).contains("cursors"));
-    eventually("host 1 has the change", TIMEOUT, || {
-        get(&cluster, "/v1/buckets/b")["feed_s"] == 7200
-    });
+    eventually("host 1 has the change", || get(&cluster, "/v1/buckets/b")["feed_s"] == 7200);
     cluster.kill(2, Service::Membership);
     cluster.kill(3, Service::Membership);
     let warnings = set(&["--ttl-s", "1m"]);

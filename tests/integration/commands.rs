@@ -5,17 +5,17 @@ mod export;
 mod text;
 
 use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, Command, Output, Stdio};
-use std::time::Duration;
+use std::process::{Child, Output, Stdio};
 
-use tests::harness::{Cluster, eventually};
+use tests::checks;
+use tests::harness::{Cluster, command, eventually};
 
 use crate::scene::{ATOLL, scene};
 
 /// Starts a command that knows the routers of all hosts.
 pub(crate) fn start(cluster: &Cluster, args: &[&str]) -> Child {
     let routers: Vec<String> = (1..=cluster.hosts()).map(|host| cluster.router(host)).collect();
-    Command::new(ATOLL)
+    command(ATOLL)
         .args(args)
         .env("ATOLL_ENDPOINT", routers.join(","))
         .stdin(Stdio::piped())
@@ -50,7 +50,7 @@ pub(crate) fn set_bucket(cluster: &Cluster, bucket: &str, options: &[&str]) {
     cluster.atoll_ok(&[&["bucket", "set", bucket, "--wait"], options].concat());
     for host in 1..=cluster.hosts() {
         let ring = format!("{}/v1/ring", cluster.router(host));
-        eventually("the properties are known", Duration::from_secs(60), || {
+        eventually("the properties are known", || {
             cluster.http.get(&ring).json()["buckets"][bucket].is_object()
         });
     }
@@ -156,23 +156,38 @@ fn writes_that_may_have_happened_are_not_called_undone() {
     }
 }
 
-#[test]
-fn a_put_replaces_all_versions_if_told_to() {
-    let cluster = &scene(1);
+fn a_put_replaces_all_versions_if_told_to(cluster: &Cluster) {
     for value in ["a", "b"] {
-        run(cluster, &["put", "b", "k", value], "");
+        run(cluster, &["put", "versions", "k", value], "");
     }
     for key in ["k", "new"] {
-        run(cluster, &["put", "b", key, "c", "--replace"], "");
-        assert_eq!(run(cluster, &["get", "b", key], ""), "c");
+        run(cluster, &["put", "versions", key, "c", "--replace"], "");
+        assert_eq!(run(cluster, &["get", "versions", key], ""), "c");
     }
 }
 
 #[test]
-fn a_join_of_a_name_that_nobody_has_ends() {
+fn commands_work_on_one_host() {
     let cluster = &scene(1);
-    let mut join = start(cluster, &["join", "hots-2"]);
-    eventually("it ends", Duration::from_secs(120), || join.try_wait().expect("ours").is_some());
+    // It waits for 15 s, in which the other checks run.
+    let join = start(cluster, &["join", "hots-2"]);
+    checks!(
+        cluster,
+        a_put_replaces_all_versions_if_told_to,
+        delete::a_dry_run_and_a_missing_confirmation_delete_nothing,
+        export::an_export_replaces_the_content_of_its_file_and_nothing_else,
+        export::an_export_goes_where_its_name_says,
+        export::an_export_of_a_mistyped_bucket_keeps_the_former_file,
+        text::a_listing_names_each_key_exactly,
+        text::no_message_has_control_characters,
+        text::a_value_is_exact_in_a_pipe_and_escaped_on_a_terminal,
+        text::byte_order_marks_are_harmless
+    );
+    a_join_of_a_name_that_nobody_has_ends(join);
+}
+
+fn a_join_of_a_name_that_nobody_has_ends(mut join: Child) {
+    eventually("it ends", || join.try_wait().expect("ours").is_some());
     let done = join.wait_with_output().expect("it has ended");
     assert_eq!(done.status.code(), Some(3));
     assert!(String::from_utf8_lossy(&done.stderr).contains("nodes that can join: none"));
@@ -199,7 +214,7 @@ fn a_watch_shows_each_value_although_hosts_stop() {
         }
     }
     let mut ended = None;
-    eventually("the watch ends", Duration::from_secs(10), || {
+    eventually("the watch ends", || {
         ended = watch.try_wait().expect("our own child");
         ended.is_some()
     });

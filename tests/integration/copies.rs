@@ -1,14 +1,11 @@
 //! A change of a bucket's N is a move: no key is called absent, it shows, and it ends.
 
-use std::time::Duration;
-
 use serde_json::Value;
-use tests::harness::{Cluster, eventually};
+use tests::harness::{Cluster, eventually, findings};
 
-use super::scene::{findings, scene};
+use super::scene::scene;
 
 const KEYS: usize = 60;
-const TIMEOUT: Duration = Duration::from_secs(90);
 
 fn keys() -> Vec<String> {
     (0..KEYS).map(|number| format!("k{number:02}")).collect()
@@ -24,7 +21,7 @@ fn switch_workers(cluster: &Cluster, word: &str) {
 /// Sets N, and waits until every host knows it.
 fn set_n(cluster: &Cluster, n: &str) {
     cluster.atoll_ok(&["bucket", "set", "b", "--n", n]);
-    eventually("every host knows the new n", TIMEOUT, || {
+    eventually("every host knows the new n", || {
         (1..=cluster.hosts()).all(|host| {
             let ring = cluster.http.get(&format!("{}/v1/ring", cluster.router(host))).json();
             ring["buckets"]["b"]["n"].as_u64() == n.parse().ok()
@@ -40,13 +37,12 @@ fn pending_moves(cluster: &Cluster) -> u64 {
 /// Checks gets and a listing through every host.
 fn check_all_are_there(cluster: &Cluster) {
     for host in 1..=cluster.hosts() {
-        let status = |key: &str| {
-            cluster.http.get(&cluster.object(host, &format!("b/{key}?timeout_ms=20000"))).status
-        };
+        let status =
+            |key: &str| cluster.http.get(&cluster.object(host, &format!("b/{key}"))).status;
         let wrong = findings(&keys(), |key| (status(key) != 200).then(|| key.clone()));
         assert_eq!(wrong, [""; 0], "at host {host}");
         assert_eq!(status("never-written"), 404);
-        let page = cluster.http.get(&cluster.object(host, "b?timeout_ms=20000")).json();
+        let page = cluster.http.get(&cluster.object(host, "b")).json();
         assert_eq!(page["keys"], Value::from(keys()), "at host {host}");
     }
 }
@@ -58,13 +54,13 @@ fn a_bucket_gets_more_copies_and_fewer_while_it_is_read() {
     cluster.atoll_ok(&["bucket", "set", "b", "--n", "1", "--wait"]);
     set_n(cluster, "1");
     for key in keys() {
-        let url = cluster.object(1, &format!("b/{key}?timeout_ms=20000"));
+        let url = cluster.object(1, &format!("b/{key}"));
         assert_eq!(cluster.http.put(&url, "", b"x").status, 204);
     }
 
     switch_workers(cluster, "pause");
     set_n(cluster, "3");
-    eventually("the copies to make show", TIMEOUT, || pending_moves(cluster) == 2 * 64);
+    eventually("the copies to make show", || pending_moves(cluster) == 2 * 64);
     assert!(!cluster.atoll(&["health", "--strict"]).status.success());
     check_all_are_there(cluster);
     let impatient = cluster.atoll(&["bucket", "set", "b", "--wait", "--timeout-s", "1"]);
@@ -78,9 +74,9 @@ fn a_bucket_gets_more_copies_and_fewer_while_it_is_read() {
 
     switch_workers(cluster, "pause");
     set_n(cluster, "2");
-    eventually("the copies to give up show", TIMEOUT, || pending_moves(cluster) == 64);
+    eventually("the copies to give up show", || pending_moves(cluster) == 64);
     check_all_are_there(cluster);
     switch_workers(cluster, "resume");
-    eventually("the move ends", TIMEOUT, || pending_moves(cluster) == 0);
+    eventually("the move ends", || pending_moves(cluster) == 0);
     check_all_are_there(cluster);
 }

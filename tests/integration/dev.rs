@@ -1,7 +1,5 @@
 //! The output of `atoll dev` and of single commands, for people and for programs.
 
-use std::time::Duration;
-
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tests::harness::{Cluster, Service, eventually};
@@ -31,9 +29,11 @@ fn commands_find_the_cluster_of_their_folder() {
     let folder = tempfile::tempdir().expect("a folder");
     std::os::unix::fs::symlink(cluster.data(), folder.path().join(".atoll-dev")).expect("a link");
     cluster.dev("stop", 1, &[]);
-    let status = cluster.atoll_in(folder.path(), &["nodes"]);
-    assert!(status.status.success(), "{status:?}");
-    assert!(String::from_utf8_lossy(&status.stdout).contains("2 of 3 nodes"), "{status:?}");
+    eventually("the two other nodes answer", || {
+        let status = cluster.atoll_in(folder.path(), &["nodes"]);
+        assert!(status.status.success(), "{status:?}");
+        String::from_utf8_lossy(&status.stdout).contains("2 of 3 nodes")
+    });
     cluster.dev("start", 1, &[]);
 }
 
@@ -45,12 +45,12 @@ fn a_process_that_dies_is_reported_and_can_be_started_again() {
     assert_eq!(state, "running");
     let pid = pid.expect("what runs has a pid");
     kill_process(Pid::from_raw(pid).expect("a pid"), Signal::KILL).expect("it is ours");
-    eventually("it is listed as dead", Duration::from_secs(20), || {
+    eventually("it is listed as dead", || {
         listed(cluster, Service::Worker) == ("died".to_owned(), None)
     });
     let report =
         format!("host 1 anti-entropy-worker (pid {pid}) ended with signal 9; start it again with:");
-    assert!(cluster.log().contains(&report), "{}", cluster.log());
+    eventually(&report, || cluster.log().contains(&report));
     cluster.revive(1, Service::Worker);
     assert_eq!(listed(cluster, Service::Worker).0, "running");
 }

@@ -1,9 +1,7 @@
 //! Deletes of clients that bypass the routers.
 
-use std::time::Duration;
-
 use atoll_client::{Client, Mode};
-use tests::harness::Service;
+use tests::harness::{REQUEST_TIMEOUT, Service};
 
 use crate::scene::scene;
 
@@ -13,7 +11,7 @@ fn bulk_deletes_are_audited_in_every_client_mode() {
     cluster.http.parts().0.block_on(async {
         for (bucket, mode) in [("routed", Mode::Routed), ("direct", Mode::PartitionAware)] {
             let client = Client::builder().endpoints([cluster.router(1)]).mode(mode);
-            let client = client.timeout(Duration::from_secs(30)).build().unwrap();
+            let client = client.timeout(REQUEST_TIMEOUT).build().unwrap();
             // Twice the threshold, as the count starts again every minute.
             for key in 0..200 {
                 client.bucket(bucket).delete(key.to_string()).await.unwrap();

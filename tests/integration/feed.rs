@@ -1,23 +1,19 @@
 //! Change feeds and listings with values, through HTTP and the CLI, which uses the Rust client.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use tests::harness::{Cluster, Service, eventually};
 
 use super::scene::scene;
 
-const PATIENCE: Duration = Duration::from_secs(90);
-
 fn write(cluster: &Cluster, method: &str, target: &str, body: &str) {
-    let headers = [("x-atoll-timeout-ms", "18000")];
-    let response = cluster.http.call(method, &cluster.object(1, target), &headers, body.as_bytes());
+    let response = cluster.http.call(method, &cluster.object(1, target), &[], body.as_bytes());
     assert_eq!(response.status, 204, "{}", response.text());
 }
 
 fn get(cluster: &Cluster, target: &str) -> Value {
-    cluster.http.get(&format!("{}/v1/{target}&timeout_ms=18000", cluster.router(1))).json()
+    cluster.http.get(&format!("{}/v1/{target}", cluster.router(1))).json()
 }
 
 fn lines(text: &[u8]) -> Vec<Value> {
@@ -34,7 +30,7 @@ fn a_consumer_follows_a_bucket_and_listings_have_values() {
     let (file, mut copy) = (cluster.data().join("cursor").display().to_string(), BTreeMap::new());
     let command = ["feed", "carts", "--once", "--cursor-file", &file];
     let mut follow = |expected: Value| {
-        eventually(&format!("the copy is {expected}"), PATIENCE, || {
+        eventually(&format!("the copy is {expected}"), || {
             for change in lines(&cluster.atoll(&command).stdout) {
                 let state =
                     change.get("value").or(change.get("expired")).unwrap_or(&change["status"]);
@@ -64,7 +60,7 @@ fn a_consumer_follows_a_bucket_and_listings_have_values() {
     cluster.kill(2, Service::Storage);
     assert_eq!(code("carts?cursor="), "quorum_unavailable");
     cluster.atoll_ok(&["bucket", "set", "carts", "--feed-s", "2h"]);
-    eventually("the cursor expires", PATIENCE, || cluster.atoll(&command).status.code() == Some(3));
+    eventually("the cursor expires", || cluster.atoll(&command).status.code() == Some(3));
     assert_eq!(std::fs::read_to_string(&file).unwrap(), cursor);
 }
 
@@ -83,7 +79,7 @@ fn listings_have_values_in_both_directions(cluster: &Cluster) {
     assert_eq!(get(cluster, &next)["code"], "bad_parameter");
     let range = ["list", "orders", "--reverse", "--start", "a/2", "--end", "b/1"];
     assert_eq!(cluster.atoll_ok(&range), "a/4\na/2\n");
-    let url = cluster.object(1, "orders?values&limit=1&timeout_ms=18000");
+    let url = cluster.object(1, "orders?values&limit=1");
     let streamed =
         cluster.http.call("GET", &url, &[("accept", "application/x-ndjson")], b"").text();
     let listed = cluster.atoll_ok(&["list", "orders", "--values"]) + r#"{"done":true}"#;

@@ -1,12 +1,14 @@
 //! Keys are listed while hosts come and go. A key that is there all the time is in exactly one page.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tests::harness::{Cluster, Http, Service, eventually};
+use tests::harness::{
+    Cluster, Http, LIMIT, Service, Writers, eventually, eventually_within, hints_drain,
+};
 
-use super::scene::{Writers, hints_drain, scene};
+use super::scene::scene;
 
 /// Keys that are there before the first listing begins.
 const OLD: usize = 500;
@@ -29,7 +31,7 @@ fn page(cluster: &Cluster, http: &Http, hosts: &[u16], query: &str) -> Value {
             Ok(answer) => failures.push(answer.text()),
             Err(error) => failures.push(error),
         }
-        assert!(began.elapsed() < Duration::from_secs(20), "no page: {failures:?}");
+        assert!(began.elapsed() < LIMIT, "no page: {failures:?}");
         std::thread::sleep(Duration::from_millis(50));
     }
     unreachable!("there are hosts to ask");
@@ -65,26 +67,29 @@ fn keys_are_listed_once_while_hosts_come_and_go() {
     }
     let writers = Writers::start(cluster, "list", &[1, 2], 2);
     let stop = AtomicBool::new(false);
-    let listings = std::thread::scope(|scope| {
+    let listings = AtomicUsize::new(0);
+    std::thread::scope(|scope| {
         let lister = scope.spawn(|| {
-            let (http, mut listings) = (Http::new(), 0);
+            let http = Http::new();
             while !stop.load(Ordering::Relaxed) {
                 list(cluster, &http, &[1, 2]);
-                listings += 1;
+                listings.fetch_add(1, Ordering::Relaxed);
             }
-            listings
         });
         let end = Ended(&stop);
         come_and_go(cluster);
+        eventually("five listings are done", || {
+            lister.is_finished() || listings.load(Ordering::Relaxed) >= 5
+        });
         drop(end);
-        lister.join().expect("every listing has every old key")
+        lister.join().expect("every listing has every old key");
     });
-    assert!(listings >= 5, "only {listings} listings");
+
     let report = writers.finish();
     assert!(report.refused.is_empty(), "refused: {:?}", report.refused.first());
     hints_drain(cluster);
     let all = OLD + report.acked.len();
-    eventually("everything that was written is listed", Duration::from_secs(20), || {
+    eventually("everything that was written is listed", || {
         list(cluster, &cluster.http, &[1, 2, 4]) == all
     });
 }
@@ -119,9 +124,7 @@ fn come_and_go(cluster: &Cluster) {
 
 /// Stages a change and commits it. Returns the version of the new ring.
 fn change(cluster: &Cluster, stage: &[&str]) -> Value {
-    eventually("the change can be staged", Duration::from_secs(20), || {
-        cluster.atoll(stage).status.success()
-    });
+    eventually("the change can be staged", || cluster.atoll(stage).status.success());
     let document = |args: &[&str]| -> Value {
         serde_json::from_str(&cluster.atoll_ok(args)).expect("a document")
     };
@@ -133,7 +136,7 @@ fn change(cluster: &Cluster, stage: &[&str]) -> Value {
 /// Waits until host 1 knows `ring` and every owner holds its partitions.
 fn settle(cluster: &Cluster, ring: &Value) {
     let get = |path: &str| cluster.http.get(&format!("{}{path}", cluster.router(1))).json();
-    eventually("everything has moved", Duration::from_secs(120), || {
+    eventually_within("everything has moved", Duration::from_secs(120), || {
         get("/v1/ring")["version"] == *ring && get("/v1/cluster/health")["pending_moves"] == 0
     });
 }

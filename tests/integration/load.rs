@@ -5,10 +5,13 @@ mod files;
 mod repeats;
 
 use std::fmt::Write;
-use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::process::Stdio;
 
-use super::scene::{ATOLL, findings, hints_drain, scene};
+use test_support::wait::until;
+
+use tests::harness::{command, findings, hints_drain};
+
+use super::scene::{ATOLL, scene};
 
 /// Lines like package stanzas: one JSON object each, with very different lengths.
 fn stanzas(count: usize) -> Vec<String> {
@@ -33,7 +36,7 @@ fn a_load_survives_a_host_that_stops_half_way() {
     let file = cluster.data().join("packages.ndjson");
     std::fs::write(&file, lines.join("\n") + "\n").expect("writing to a string");
 
-    let load = Command::new(ATOLL)
+    let load = command(ATOLL)
         .args(["load", file.to_str().unwrap(), "--bucket", "packages", "--key", "Package"])
         .env("ATOLL_ENDPOINT", cluster.router(1))
         .stdin(Stdio::null())
@@ -41,7 +44,7 @@ fn a_load_survives_a_host_that_stops_half_way() {
         .stderr(Stdio::piped())
         .spawn()
         .expect("writing to a string");
-    std::thread::sleep(Duration::from_millis(300));
+    until(|| http.get(&cluster.object(1, "packages/package-0")).status == 200);
     cluster.dev("stop", 2, &[]);
     let output = load.wait_with_output().expect("writing to a string");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

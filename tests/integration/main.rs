@@ -1,7 +1,9 @@
 //! Scenarios with real processes. `atoll dev` starts them, and the tests use plain HTTP.
 //!
-//! As many scenarios run at the same time as there are test threads. Each has its own cluster on
-//! its own ports.
+//! Each test has its own cluster on its own ports. Checks that inject no fault share one test.
+//! `#[ignore]` marks the tests of the nightly run.
+
+#![allow(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
 
 mod anti_entropy;
 mod backups;
@@ -26,15 +28,15 @@ mod operators;
 mod proxy;
 mod redis;
 mod regions;
-mod restart;
+
 mod retries;
 mod rolling;
 mod scene;
 mod security;
 mod third_regions;
 mod tls;
-mod tour;
+
 mod tracing;
 mod types;
-mod versions;
+
 mod watch;

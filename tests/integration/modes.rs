@@ -1,11 +1,9 @@
 //! The client library against a real cluster, in each of its modes, with a host that goes away.
 
-#![allow(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
-
 use std::time::Duration;
 
 use atoll_client::{Client, Mode, Update};
-use tests::harness::Cluster;
+use tests::harness::{Cluster, REQUEST_TIMEOUT, hints_drain};
 
 use super::scene::{scene, secure_scene};
 
@@ -57,7 +55,8 @@ fn survive(cluster: &Cluster) {
         (Mode::ClientDriven, "client-driven"),
     ] {
         runtime.block_on(async {
-            let builder = Client::builder().endpoints(endpoints.clone()).mode(mode);
+            let builder =
+                Client::builder().endpoints(endpoints.clone()).mode(mode).timeout(REQUEST_TIMEOUT);
             let builder = if key.is_empty() { builder } else { builder.api_key(&key).ca_pem(ca()) };
             let client = builder.build().unwrap_or_else(|error| panic!("{name}: {error}"));
             let bucket = client.bucket("modes");
@@ -95,6 +94,6 @@ fn survive(cluster: &Cluster) {
         let session = cluster.http.call("GET", &session, headers, b"");
         assert_eq!(session.text(), "2", "{name}");
         assert!(session.headers.contains_key("x-atoll-expires-at"), "{name}: {session:?}");
-        super::scene::hints_drain(cluster);
+        hints_drain(cluster);
     }
 }

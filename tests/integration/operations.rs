@@ -5,9 +5,9 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use tests::harness::{Cluster, Service, eventually};
+use tests::harness::{Cluster, Service, eventually_within, findings, hints_drain};
 
-use super::scene::{findings, hints_drain, scene};
+use super::scene::scene;
 
 /// Time in which the data of a change must have moved. On an idle machine it takes a few seconds.
 const MOVED: Duration = Duration::from_secs(120);
@@ -78,7 +78,7 @@ pub(super) fn verify(cluster: &Cluster) {
 /// Waits until host 1 knows `ring` and every owner holds the partitions that it must have.
 fn settle(cluster: &Cluster, ring: &Value) {
     let get = |path: &str| cluster.http.get(&format!("{}{path}", cluster.router(1))).json();
-    eventually("everything has moved", MOVED, || {
+    eventually_within("everything has moved", MOVED, || {
         get("/v1/ring")["version"] == *ring && get("/v1/cluster/health")["pending_moves"] == 0
     });
 }
@@ -127,7 +127,7 @@ fn a_backup_restores_data_that_every_disk_lost() {
     let partitions =
         http.get(&format!("{}/v1/ring", cluster.router(1))).json()["partitions"].clone();
     let partitions = partitions.as_u64().expect("a ring has partitions");
-    eventually("all hosts know that nobody holds anything", MOVED, || {
+    eventually_within("all hosts know that nobody holds anything", MOVED, || {
         let transfers = http.get(&format!("{}/v1/transfers", cluster.router(1))).json();
         transfers["totals"]["no_holder"].as_u64() == Some(3 * partitions)
     });
@@ -171,7 +171,7 @@ fn hosts_change_and_every_replica_is_where_it_belongs() {
     let data = cluster.data().display().to_string();
     cluster.atoll_ok(&["dev", "add-host", "--data", &data]);
     cluster.dev("stop", 2, &["--kill"]);
-    eventually("the new host is known", MOVED, || {
+    eventually_within("the new host is known", MOVED, || {
         document(cluster, &["status"])["members"]
             .as_array()
             .is_some_and(|members| members.iter().any(|member| member["name"] == "host-5"))

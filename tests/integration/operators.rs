@@ -1,25 +1,24 @@
 //! What operators ask of a secured cluster: who deleted, what is busy, what is large, who is down.
 
-#![allow(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
-
 use std::process::Command;
 
 use serde_json::{Value, json};
 use tests::harness::{Cluster, Service, eventually};
 
+use crate::large::store_siblings;
 use crate::scene::secure_scene;
-use crate::security::{RELOAD, everywhere, keys, metric};
+use crate::security::{everywhere, keys, metric};
 
 /// The exit code of a command, and all its output.
 fn run(cluster: &Cluster, key: &str, line: &str) -> (i32, String) {
-    let line = format!("--timeout-ms 20000 --api-key {key} {line}");
+    let line = format!("--api-key {key} {line}");
     let done = cluster.atoll(&line.split_whitespace().collect::<Vec<_>>());
     (done.status.code().unwrap(), String::from_utf8([done.stdout, done.stderr].concat()).unwrap())
 }
 
 fn admin(cluster: &Cluster, line: &str) -> String {
     let mut result = (1, String::new());
-    eventually(line, RELOAD, || {
+    eventually(line, || {
         result = run(cluster, &cluster.admin_key(), line);
         result.0 != 75
     });
@@ -33,11 +32,7 @@ fn document(cluster: &Cluster, line: &str) -> Value {
 
 fn send(cluster: &Cluster, host: u16, method: &str, path: &str, body: &str) -> u16 {
     let key = format!("Bearer {}", cluster.admin_key());
-    let headers = [
-        ("authorization", &*key),
-        ("content-type", "application/json"),
-        ("x-atoll-timeout-ms", "20000"),
-    ];
+    let headers = [("authorization", &*key), ("content-type", "application/json")];
     cluster.http.call(method, &(cluster.router(host) + path), &headers, body.as_bytes()).status
 }
 
@@ -50,7 +45,7 @@ pub(crate) fn await_audit(cluster: &Cluster, key: &str, bucket: &str, outcome: &
         r#""{key}","source":"127.0.0.1","action":"bulk delete in {bucket}","outcome":"{outcome}""#
     );
     let log = cluster.data().join("host-1/audit.log");
-    eventually(&entry, RELOAD, || std::fs::read_to_string(&log).unwrap().contains(&entry));
+    eventually(&entry, || std::fs::read_to_string(&log).unwrap().contains(&entry));
 }
 
 #[test]
@@ -64,7 +59,7 @@ fn a_secured_cluster_can_be_operated() {
     workers_are_paused(cluster);
 
     cluster.dev("stop", 3, &[]);
-    eventually("only host 3 is marked", RELOAD, || {
+    eventually("only host 3 is marked", || {
         let status = admin(cluster, "status");
         status.contains("host-3  member,down") && status.matches(",down").count() == 1
     });
@@ -77,7 +72,7 @@ fn a_secured_cluster_can_be_operated() {
 }
 
 fn top_sums_all_routers(cluster: &Cluster) {
-    eventually("the key that leads at no router leads the sum", RELOAD, || {
+    eventually("the key that leads at no router leads the sum", || {
         for host in 1..=3 {
             for _ in 0..3 {
                 send(cluster, host, "GET", &format!("/v1/kv/t/only-{host}"), "");
@@ -125,7 +120,9 @@ fn large_objects_are_reported(cluster: &Cluster) {
     };
     let members: Vec<String> = (1..8000).map(|member| member.to_string()).collect();
     write("POST", "set", json!({ "add": members }).to_string());
-    (0..8).for_each(|digit| write("PUT", "siblings", digit.to_string().repeat(800_000)));
+    // Not by puts: one that the router hedges may be stored twice, and both copies count.
+    store_siblings(cluster, "big/siblings", 7, 800_000);
+    write("PUT", "siblings", "8".repeat(800_000));
     assert_eq!(warned(), [false; 3]);
     write("POST", "set", json!({ "add": ["last"] }).to_string());
     assert_eq!(warned(), [false, false, true]);
@@ -143,7 +140,7 @@ fn sighup_begins_a_new_audit_log(cluster: &Cluster) {
     let mut processes = list["processes"].as_array().unwrap().iter();
     let router = processes.find(|one| one["host"] == 1 && one["service"] == "router").unwrap();
     Command::new("sh").arg("-c").arg(format!("kill -HUP {}", router["pid"])).status().unwrap();
-    eventually("a new file exists", RELOAD, || log.exists());
+    eventually("a new file exists", || log.exists());
 }
 
 fn bulk_deletes_are_checked_and_recorded(cluster: &Cluster) {
@@ -171,6 +168,6 @@ fn workers_are_paused(cluster: &Cluster) {
     assert_eq!(run(cluster, &cluster.admin_key(), "anti-entropy pause --node typo").0, 3);
     for (line, paused) in [("pause --node host-2", 1), ("pause", 3), ("resume", 0)] {
         admin(cluster, &format!("anti-entropy {line}"));
-        eventually(line, RELOAD, || document(cluster, "anti-entropy")["paused"] == paused);
+        eventually(line, || document(cluster, "anti-entropy")["paused"] == paused);
     }
 }

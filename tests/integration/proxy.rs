@@ -1,7 +1,5 @@
 //! Outcomes behind a proxy that retries. `tests/deploy/test_proxies.py` runs real proxies.
 
-use std::time::Duration;
-
 use tests::harness::{Service, eventually};
 
 use crate::scene::scene;
@@ -24,9 +22,7 @@ fn only_failed_writes_are_in_doubt_behind_a_retrying_proxy() {
             let response = cluster.http.call(method, &url, &headers, body.as_bytes());
             response.text().contains(&format!(r#""outcome":"{outcome}""#))
         };
-        eventually("a single attempt is rejected", Duration::from_secs(60), || {
-            reports("false", "not_applied")
-        });
+        eventually("a single attempt is rejected", || reports("false", "not_applied"));
         assert!(reports("true", expected), "{method} {path} {body}");
     }
 }

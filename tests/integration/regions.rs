@@ -1,23 +1,20 @@
 //! Two regions of real processes, with 80 ms between them.
 
-#![allow(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
-
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::process::{Command, Stdio};
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use atoll_client::{Change, Client};
 use dynamo_core::regions::messages::LINK_RECORDS_PATH;
 use serde_json::{Value, json};
 use service_kit::disk::datadir::write_atomic;
-use tests::harness::{Answer, Cluster, Http, Service, eventually};
+use tests::harness::{
+    Answer, Cluster, Http, LIMIT, Process, Service, eventually, eventually_within,
+};
 
 use super::scene::ATOLL;
-
-const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The first router of a region.
 struct Site {
@@ -58,7 +55,7 @@ impl Site {
         }
         headers.extend(context.map(|context| ("x-atoll-context", context)));
         let mut last = None;
-        eventually(&format!("{method} {path} is answered"), TIMEOUT, || {
+        eventually(&format!("{method} {path} is answered"), || {
             let url = format!("{}/v1/{path}", self.url);
             let answer = self.http.send(method, &url, &headers, body.as_bytes());
             last = answer.ok().filter(|answer| answer.status < 500);
@@ -83,7 +80,7 @@ impl Site {
 
     /// Waits until the object has this value; `None` for no value.
     fn comes_to(&self, name: &str, value: Option<&str>) {
-        eventually(&format!("{name} is {value:?} at {}", self.url), TIMEOUT, || {
+        eventually(&format!("{name} is {value:?} at {}", self.url), || {
             let answer = self.get(name);
             value.map_or(answer.status == 404, |value| answer.text() == value)
         });
@@ -91,7 +88,7 @@ impl Site {
 
     /// Waits until the status of the other region is as `wanted`.
     fn until(&self, what: &str, wanted: impl Fn(&Value) -> bool) {
-        eventually(&format!("{} says: {what}", self.url), TIMEOUT, || {
+        eventually(&format!("{} says: {what}", self.url), || {
             wanted(&self.call("GET", "regions", None, "").json()[0])
         });
     }
@@ -113,12 +110,12 @@ fn link(cluster: &Cluster, verb: &str) {
 
 /// Both are linked and take a write at the first attempt, once `atoll dev` has said that it is ready.
 fn ready_is_said_of_both(cluster: &Cluster, sites: &[Site; 2]) {
-    eventually("it says so", TIMEOUT, || cluster.log().contains("linked with region-2"));
+    eventually("it says so", || cluster.log().contains("linked with region-2"));
     for site in sites {
         let link = &site.call("GET", "regions", None, "").json()[0];
         assert!(link["cluster"].is_string() || cluster.log().contains("not up yet"), "{link}");
         let url = format!("{}/v1/kv/first/write", site.url);
-        let answer = site.http.send("PUT", &url, &[("x-atoll-timeout-ms", "30000")], b"v");
+        let answer = site.http.send("PUT", &url, &[], b"v");
         assert_eq!(answer.unwrap().status, 204);
     }
     sites.iter().for_each(Site::until_idle);
@@ -138,7 +135,7 @@ fn both_sites_take_writes_and_end_equal() {
     a_client_leaves_a_dead_region_and_returns(&cluster, &sites);
     a_lost_site_is_forgotten_and_fills_again(&mut cluster, &sites);
     link(&cluster, "add-host");
-    eventually("a host of this release can join", TIMEOUT, || {
+    eventually("a host of this release can join", || {
         cluster.atoll(&["stage", "join", "host-4"]).status.success()
     });
 }
@@ -171,7 +168,7 @@ fn a_cut_link_loses_nothing(cluster: &Cluster, [one, two]: &[Site; 2]) {
         site.comes_to("carts/bob", Some(r#"{"pen":1}"#));
         site.comes_to("carts/eve", Some(r#"{"book":10}"#));
         site.comes_to("sessions/s", None);
-        eventually("both puts are siblings", TIMEOUT, || site.get("notes/both").status == 300);
+        eventually("both puts are siblings", || site.get("notes/both").status == 300);
     }
 }
 
@@ -218,7 +215,7 @@ fn the_outbox_of_a_lost_disk_is_found(cluster: &Cluster, [one, two]: &[Site; 2])
 fn a_client_leaves_a_dead_region_and_returns(cluster: &Cluster, [one, two]: &[Site; 2]) {
     let (runtime, _) = cluster.http.parts();
     let builder = Client::builder().endpoints([&one.url]).fallback_endpoints([&two.url]);
-    let client = runtime.block_on(async { builder.timeout(TIMEOUT / 2).build().unwrap() });
+    let client = runtime.block_on(async { builder.timeout(LIMIT / 2).build().unwrap() });
     let add = || {
         let book = Change::update([("book", Change::increment(1))]);
         runtime.block_on(async { client.bucket("carts").change("ann", book).await.unwrap() });
@@ -228,7 +225,7 @@ fn a_client_leaves_a_dead_region_and_returns(cluster: &Cluster, [one, two]: &[Si
     add();
     assert!(client.is_on_fallback());
     cluster.dev("start", 1, &[]);
-    eventually("the client is back", TIMEOUT, || !client.is_on_fallback());
+    eventually("the client is back", || !client.is_on_fallback());
     add();
     [one, two].into_iter().for_each(|site| site.comes_to("carts/ann", Some(r#"{"book":3}"#)));
 }
@@ -262,7 +259,7 @@ fn a_bucket_without_a_quorum_blocks_no_other() {
     // A router marks a node as down only after a request has failed.
     one.write("POST", "regions/region-2/sync", "");
     two.until("n=1 is left out", |region| region["without_quorum"] == json!([1]));
-    eventually("the other buckets are synced", 3 * TIMEOUT, || {
+    eventually_within("the other buckets are synced", 3 * LIMIT, || {
         let progress = one.call("GET", "regions/region-2/sync", None, "").json();
         progress == json!({"sent": true, "received": true, "partial": true})
     });
@@ -304,7 +301,7 @@ fn a_link_is_refused_with_its_cause() {
     two.until("nothing is held back", |region| region["held_back"].is_null());
 
     one.write("DELETE", "regions/region-2", "");
-    eventually("the list says so", TIMEOUT, || {
+    eventually("the list says so", || {
         let list = cluster.atoll_ok(&["region", "list", "--api-key", &cluster.admin_key()]);
         list.contains("region-2  forgotten")
     });
@@ -319,13 +316,13 @@ fn a_link_is_refused_with_its_cause() {
 #[test]
 fn one_command_links_two_clusters() {
     let [eu, us] = [(); 2].map(|()| Cluster::start(ATOLL, 1));
-    eu.atoll_ok(&["put", "notes", "eu", "v", "--timeout-ms=30000"]);
-    us.atoll_ok(&["put", "notes", "us", "v", "--timeout-ms=30000"]);
+    eu.atoll_ok(&["put", "notes", "eu", "v"]);
+    us.atoll_ok(&["put", "notes", "us", "v"]);
     let command = ["region", "link", "us", &us.router(1), "--merge-data"];
     assert_eq!(eu.atoll(&command[..4]).status.code(), Some(4));
     assert!(eu.atoll_ok(&command).contains("linked and in sync"));
-    eu.atoll_ok(&["get", "notes", "us", "--timeout-ms=30000"]);
-    us.atoll_ok(&["get", "notes", "eu", "--timeout-ms=30000"]);
+    eu.atoll_ok(&["get", "notes", "us"]);
+    us.atoll_ok(&["get", "notes", "eu"]);
 }
 
 /// The URL of a proxy before `url`. While `is_broken`, it closes connections that carry records.
@@ -369,21 +366,14 @@ fn a_link_that_carries_only_greetings_is_down() {
     let file = cluster.data().join("host-1/anti-entropy-worker.toml");
     let settings = std::fs::read_to_string(&file).unwrap();
     std::fs::write(&file, settings.replace(&link, &proxy(&link, Arc::clone(&is_broken)))).unwrap();
-    let mut worker = Command::new(ATOLL)
-        .args(["anti-entropy-worker", "--exit-on-stdin-eof", "--config"])
-        .arg(&file)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
+    let worker = Process::start(&cluster, 1, Service::Worker, &[]);
 
     one.write("PUT", "kv/notes/k", "v");
     one.until_refused("sending records fails");
     is_broken.store(false, Ordering::Relaxed);
     two.comes_to("notes/k", Some("v"));
     one.until_idle();
-    assert!(worker.wait().unwrap().success());
+    worker.stop();
 }
 
 /// Sends a login, a note and an increment, always with the same idempotency key.
@@ -429,7 +419,7 @@ fn retries_without_a_value_spare_a_later_put([one, two]: &[Site; 2]) {
     let has_ttl = || !two.get("sessions/late").header("x-atoll-expires-at").is_empty();
     one.write("PUT", "kv/sessions/late", "old");
     attempt(one);
-    eventually("the touch arrives", TIMEOUT, has_ttl);
+    eventually("the touch arrives", has_ttl);
     for name in ["notes/late", "sessions/late"] {
         one.write("PUT", &format!("kv/{name}"), "new");
         two.comes_to(name, Some("new"));

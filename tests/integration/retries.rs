@@ -1,19 +1,17 @@
 //! A write is applied once, and a delete without a context deletes or is refused.
 
-use std::time::Duration;
-
-use tests::harness::{Cluster, eventually};
+use tests::harness::{Cluster, eventually, hints_drain, scaled};
 
 use super::commands::set_bucket;
-use super::scene::{hints_drain, scene};
+use super::scene::scene;
 
 /// Keys of each case: so many that every host coordinates some.
 const KEYS: usize = 24;
 
 /// Sends a request until it is not refused for a host that has just started.
 fn send(cluster: &Cluster, method: &str, name: &str, headers: &[(&str, &str)], body: &str) {
-    let url = format!("{}?w=all&timeout_ms=20000", cluster.object(1, name));
-    eventually("a write succeeds", Duration::from_secs(60), || {
+    let url = format!("{}?w=all", cluster.object(1, name));
+    eventually("a write succeeds", || {
         let answer = cluster.http.call(method, &url, headers, body.as_bytes());
         assert!(matches!(answer.status, 204 | 503), "{method} {name}: {}", answer.text());
         answer.status == 204
@@ -31,7 +29,8 @@ fn a_retry_after_a_rolling_restart_spares_later_writes() {
         ("PUT", "carts/created", Some(("if-none-match", "*"))),
         ("PUT", "last/put", None),
     ];
-    let names = |prefix: &'static str| (0..KEYS).map(move |index| format!("{prefix}-{index}"));
+    let keys = scaled(KEYS / 3, KEYS);
+    let names = |prefix: &'static str| (0..keys).map(move |index| format!("{prefix}-{index}"));
     let write_all = || {
         for (method, prefix, condition) in cases {
             let headers: Vec<_> =
@@ -40,9 +39,7 @@ fn a_retry_after_a_rolling_restart_spares_later_writes() {
             names(prefix).for_each(|name| send(cluster, method, &name, &headers, body));
         }
     };
-    let read = |name: &str| {
-        cluster.http.get(&format!("{}?r=all&timeout_ms=20000", cluster.object(1, name)))
-    };
+    let read = |name: &str| cluster.http.get(&format!("{}?r=all", cluster.object(1, name)));
     let all = || cases.into_iter().flat_map(|(_, prefix, _)| names(prefix));
     names("carts/present").for_each(|name| send(cluster, "PUT", &name, &[], "old"));
     write_all();
@@ -55,7 +52,7 @@ fn a_retry_after_a_rolling_restart_spares_later_writes() {
         cluster.dev("stop", host, &[]);
         cluster.dev("start", host, &[]);
     }
-    eventually("the hosts are back", Duration::from_secs(60), || {
+    eventually("the hosts are back", || {
         let url = format!("{}?r=all", cluster.object(1, "last/put-0"));
         cluster.http.send("GET", &url, &[], b"").is_ok_and(|answer| answer.status == 200)
     });
@@ -81,7 +78,7 @@ fn a_delete_without_a_context_deletes_or_is_refused() {
     hints_drain(cluster);
     for (name, answer) in names.iter().zip(answers) {
         let mut status = 0;
-        eventually("its replica answers", Duration::from_secs(60), || {
+        eventually("its replica answers", || {
             status = http.get(&cluster.object(1, name)).status;
             status < 500
         });

@@ -1,14 +1,10 @@
 //! Hosts stop one after the other while clients work, as in an upgrade. No request fails.
 
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
-
-use rustix::process::{Pid, Signal, kill_process};
 use service_kit::disk::datadir::write_atomic;
 use service_kit::tls::authority::Authority;
-use tests::harness::{Cluster, Service, eventually};
+use tests::harness::{Cluster, Process, Service, eventually};
 
-use super::scene::{ATOLL, scene, secure_scene};
+use super::scene::{scene, secure_scene};
 use super::security::Load;
 
 /// Every service of a host.
@@ -17,22 +13,23 @@ const SERVICES: [Service; 4] =
 
 #[test]
 fn hosts_stop_one_after_the_other_without_a_failed_request() {
-    let cluster = &secure_scene(3);
+    let cluster = &mut secure_scene(3);
+    // `atoll dev` gives its processes 2 s to drain, which a stall of the machine can use up.
+    let hosts = [1, 2, 3].map(|host| {
+        cluster.dev("stop", host, &[]);
+        Host::start(cluster, host, &[])
+    });
+    cluster.await_ready();
     let ca = std::fs::read(cluster.ca_file()).expect("the CA of the cluster");
     let load = Load::start(cluster, &cluster.admin_key(), &ca);
     load.go_on();
-    for host in 1..=cluster.hosts() {
-        cluster.dev("stop", host, &[]);
+    for (host, processes) in (1..).zip(hosts) {
+        processes.stop();
         load.go_on();
         for service in SERVICES {
             let log = cluster.log_of(host, service);
             assert!(!log.contains("did not end in time"), "host {host}, {}", service.name());
         }
-        assert!(
-            !cluster.log().contains("signal 9"),
-            "a process had to be killed:\n{}",
-            cluster.log()
-        );
         cluster.dev("start", host, &[]);
         load.go_on();
     }
@@ -41,44 +38,24 @@ fn hosts_stop_one_after_the_other_without_a_failed_request() {
     assert!(failures.is_empty(), "{} of {done}: {:?}", failures.len(), failures.first());
 }
 
-/// Processes of a host with more settings than `atoll dev` gives them. They end with the test
-/// process, since their standard input closes then.
-struct Host(Vec<Child>);
+/// Processes of a host with other settings than `atoll dev` gives them.
+struct Host([Process; 4]);
 
 impl Host {
     fn start(cluster: &Cluster, number: u16, settings: &[String]) -> Self {
-        let start = |service: Service| {
-            let config = cluster.data().join(format!("host-{number}/{}.toml", service.name()));
-            let mut command = Command::new(ATOLL);
-            command.args([service.name(), "--exit-on-stdin-eof", "--config"]).arg(config);
-            for setting in settings {
-                command.args(["--set", setting]);
-            }
-            command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-            command.spawn().expect("the atoll binary starts")
-        };
-        let host = Self(SERVICES.map(start).into());
+        let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
+        let host =
+            Self(SERVICES.map(|service| Process::start(cluster, number, service, &settings)));
         let ready = |offset| {
             let url = format!("{}/readyz", cluster.url(number, offset));
             cluster.http.send("GET", &url, &[], b"").is_ok_and(|answer| answer.status == 200)
         };
-        eventually("the host is ready", Duration::from_secs(60), || {
-            [1, 11, 21, 31].into_iter().all(ready)
-        });
+        eventually("the host is ready", || [1, 11, 21, 31].into_iter().all(ready));
         host
     }
 
     fn stop(self) {
-        for mut process in self.0.into_iter().rev() {
-            let pid = i32::try_from(process.id()).ok().and_then(Pid::from_raw).expect("a pid");
-            kill_process(pid, Signal::TERM).expect("our child runs");
-            // Do not use `wait`: it closes the process's standard input, which ends the process at
-            // once.
-            eventually("the process ends in order", Duration::from_secs(60), || {
-                let ended = process.try_wait().expect("a state of our child");
-                ended.is_some_and(|status| status.success())
-            });
-        }
+        self.0.into_iter().rev().for_each(Process::stop);
     }
 }
 

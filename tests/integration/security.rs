@@ -1,8 +1,6 @@
 //! Keys of clients and hosts change under load, and no request fails. Callers without a key are
 //! refused.
 
-#![allow(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
-
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -20,12 +18,10 @@ use service_kit::peer::{
 use service_kit::time::Clock;
 use service_kit::tls::Tls;
 use service_kit::tls::config::{Callers, TlsConfig};
-use tests::harness::{Cluster, Http, eventually};
+use tests::checks;
+use tests::harness::{Cluster, Http, REQUEST_TIMEOUT, eventually};
 
 use super::scene::secure_scene;
-
-/// Time in which all processes of a busy machine notice a changed file.
-pub(crate) const RELOAD: Duration = Duration::from_secs(30);
 
 /// Ports for the metrics of a host, as offsets.
 pub(crate) const METRICS: [u16; 4] = [1, 11, 21, 31];
@@ -47,7 +43,7 @@ fn status(cluster: &Cluster, host: u16, key: &str, method: &str, target: &str) -
 
 /// Waits until every router accepts `key`, or until every router refuses it.
 pub(crate) fn everywhere(cluster: &Cluster, key: &str, taken: bool) {
-    eventually("all routers have read the keys", RELOAD, || {
+    eventually("all routers have read the keys", || {
         (1..=cluster.hosts()).all(|k| {
             // A router tells callers to wait if they often use a key that is not valid.
             let wanted: &[u16] = if taken { &[200] } else { &[401, 429] };
@@ -68,7 +64,7 @@ pub(crate) fn metric(cluster: &Cluster, host: u16, offset: u16, line: &str) -> f
 fn rotate_peers(cluster: &Cluster, keys: &[&str], times: f64) {
     write_atomic(&cluster.data().join("peer-keys"), keys.join("\n").as_bytes()).unwrap();
     let line = "atoll_file_reloads_total{file=\"peer_keys\",result=\"ok\"}";
-    eventually("all processes have read the keys of peers", RELOAD, || {
+    eventually("all processes have read the keys of peers", || {
         (1..=cluster.hosts())
             .all(|k| METRICS.iter().all(|offset| metric(cluster, k, *offset, line) >= times))
     });
@@ -124,7 +120,7 @@ impl Load {
                             .endpoints(endpoints.clone())
                             .api_key(&current)
                             .ca_pem(ca.clone())
-                            .timeout(Duration::from_secs(20))
+                            .timeout(REQUEST_TIMEOUT)
                             .build()
                             .unwrap();
                         bucket = Some(client.bucket("carts"));
@@ -148,9 +144,7 @@ impl Load {
     /// Waits for some more requests, so that each step of a rotation meets traffic.
     pub(crate) fn go_on(&self) {
         let from = self.done.load(Ordering::Relaxed);
-        eventually("the load goes on", Duration::from_secs(60), || {
-            self.done.load(Ordering::Relaxed) >= from + 100
-        });
+        eventually("the load goes on", || self.done.load(Ordering::Relaxed) >= from + 100);
     }
 
     pub(crate) fn finish(self) -> (u64, Vec<String>) {
@@ -201,11 +195,14 @@ fn keys_are_rotated_under_load_without_a_failed_request() {
     assert_eq!(status(cluster, 1, &second, "POST", "/v1/cluster/stage"), 403);
 }
 
+#[test]
+fn keys_permit_what_they_say_until_they_are_revoked() {
+    checks!(&secure_scene(3), scopes_hold_in_every_client_mode, a_watch_ends_with_its_key,);
+}
+
 /// A key permits the same in every client mode, even if the client asks storage nodes directly.
 /// Storage nodes refuse a client without permission.
-#[test]
-fn scopes_hold_in_every_client_mode() {
-    let cluster = &secure_scene(3);
+fn scopes_hold_in_every_client_mode(cluster: &Cluster) {
     let make = |id: &str, scopes: &str, buckets: &str| {
         keys(cluster, &["new", id, "--scope", scopes, "--bucket", buckets])
     };
@@ -218,7 +215,8 @@ fn scopes_hold_in_every_client_mode() {
     let _inside = runtime.enter();
     let endpoints: Vec<String> = (1..=3).map(|host| cluster.router(host)).collect();
     let client = |mode: Mode, key: &str| {
-        let builder = Client::builder().endpoints(endpoints.clone()).mode(mode);
+        let builder =
+            Client::builder().endpoints(endpoints.clone()).mode(mode).timeout(REQUEST_TIMEOUT);
         let builder = builder.ca_pem(std::fs::read(cluster.ca_file()).unwrap());
         if key.is_empty() { builder } else { builder.api_key(key) }.build().unwrap()
     };
@@ -229,7 +227,7 @@ fn scopes_hold_in_every_client_mode() {
             runtime.block_on(client.bucket("orders").get(n.to_string()).into_future()).is_ok()
         })
     };
-    eventually("all storage nodes have read the keys", RELOAD, known);
+    eventually("all storage nodes have read the keys", known);
     for mode in [Mode::Routed, Mode::PartitionAware, Mode::ClientDriven] {
         for (key, id, get, put, delete) in [
             (&editor, "editor", 0, 0, 0),
@@ -252,11 +250,18 @@ fn scopes_hold_in_every_client_mode() {
     }
 }
 
+#[test]
+fn only_hosts_may_use_the_routes_of_hosts() {
+    checks!(
+        &secure_scene(1),
+        storage_nodes_treat_callers_without_a_certificate_as_clients,
+        a_rogue_peer_is_refused_and_counted,
+    );
+}
+
 /// A client shows storage nodes no certificate, so they never treat it as a host. Neither its
 /// messages nor a signature change that, and routes for hosts refuse it.
-#[test]
-fn storage_nodes_treat_callers_without_a_certificate_as_clients() {
-    let cluster = &secure_scene(1);
+fn storage_nodes_treat_callers_without_a_certificate_as_clients(cluster: &Cluster) {
     let admin = format!("Bearer {}", cluster.admin_key());
     let key = ("authorization", admin.as_str());
     let signature = ("x-atoll-auth", "v1");
@@ -323,9 +328,7 @@ fn peer(cluster: &Cluster, file: Option<&Path>) -> PeerClient {
     PeerClient::with_connector(config, identity.proven_by(auth), clock, metrics, connector)
 }
 
-#[test]
-fn a_rogue_peer_is_refused_and_counted() {
-    let cluster = &secure_scene(1);
+fn a_rogue_peer_is_refused_and_counted(cluster: &Cluster) {
     let wrong = cluster.data().join("wrong-keys");
     write_atomic(&wrong, b"0123456789abcdef0123456789abcdef").unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -339,7 +342,7 @@ fn a_rogue_peer_is_refused_and_counted() {
             path,
             headers: HeaderMap::new(),
             body: bytes::Bytes::from_static(body),
-            timeout: Duration::from_secs(10),
+            timeout: REQUEST_TIMEOUT,
             idempotent: false,
         };
         runtime.block_on(client.call(request)).unwrap().status.as_u16()
@@ -380,9 +383,7 @@ fn a_rogue_peer_is_refused_and_counted() {
     assert_eq!(status(cluster, 1, "", "GET", "/v1/kv/carts/rogue"), 401);
 }
 
-#[test]
-fn a_watch_ends_with_its_key() {
-    let cluster = &secure_scene(3);
+fn a_watch_ends_with_its_key(cluster: &Cluster) {
     let key = keys(cluster, &["new", "app", "--scope", "read"]);
     everywhere(cluster, &key, true);
     let waiting = || (1..=3).map(|k| metric(cluster, k, 11, "atoll_watches ")).sum::<f64>();
@@ -392,7 +393,7 @@ fn a_watch_ends_with_its_key() {
             let mut polls = std::iter::repeat_with(|| status(cluster, 1, &key, "GET", target));
             polls.find(|status| *status < 500)
         });
-        eventually("the watch waits", RELOAD, || waiting() > 0.0);
+        eventually("the watch waits", || waiting() > 0.0);
         keys(cluster, &["revoke", "app"]);
         assert_eq!(watch.join().unwrap(), Some(401));
     });

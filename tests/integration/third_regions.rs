@@ -1,12 +1,10 @@
 //! Three regions of one host each: links that are missing, and a region that is lost or forgotten.
 
-#![allow(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use tests::harness::{Cluster, eventually};
+use tests::harness::{Cluster, eventually_within};
 
 use super::regions::proxy;
 use super::scene::scene;
@@ -43,13 +41,13 @@ impl Region {
             let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
             (output.status.success(), printed.contains(text))
         };
-        eventually(&format!("{} warns: {text}", self.name), TIMEOUT, || {
+        eventually_within(&format!("{} warns: {text}", self.name), TIMEOUT, || {
             run(&["health", "--strict"]) == (false, true) && run(&["region", "list"]).1
         });
     }
 
     fn becomes_healthy(&self) {
-        eventually(&format!("{} has no warning", self.name), TIMEOUT, || {
+        eventually_within(&format!("{} has no warning", self.name), TIMEOUT, || {
             let health = self.cluster.http.get(&format!("{}/v1/cluster/health", self.url())).json();
             health["status"] == "healthy" && health["region_warnings"].is_null()
         });
@@ -58,7 +56,7 @@ impl Region {
     /// Waits until the page `path` on the port with this offset has `text`.
     fn shows(&self, offset: u16, path: &str, text: &str) {
         let url = format!("{}{path}", self.cluster.url(1, offset));
-        eventually(&format!("{url} has {text}"), TIMEOUT, || {
+        eventually_within(&format!("{url} has {text}"), TIMEOUT, || {
             self.cluster.http.get(&url).text().contains(text)
         });
     }
@@ -114,14 +112,14 @@ fn survivors_share_the_writes_of_a_lost_region() {
     eu.link(&ap);
     us.link(&ap);
     is_broken.store(true, Ordering::Relaxed);
-    eu.cluster.atoll_ok(&["put", "orders", "last", "paid", "--timeout-ms=30000"]);
+    eu.cluster.atoll_ok(&["put", "orders", "last", "paid"]);
     ap.shows(0, "/v1/kv/orders/last", "paid");
     assert!(eu.cluster.shut_down().success());
     us.shows(0, "/v1/kv/orders/last", "paid");
 
     let before = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
     ap.forget("eu");
-    eventually("forgetting starts a comparison", TIMEOUT, || {
+    eventually_within("forgetting starts a comparison", TIMEOUT, || {
         let links = ap.cluster.http.get(&format!("{}/v1/regions", ap.url())).json();
         links[0]["region"] == "us" && links[0]["last_equal_ms"].as_u64() >= Some(before)
     });

@@ -1,23 +1,21 @@
 //! Certificates and their CA are replaced under load, and no request fails. Real processes refuse
 //! callers without a certificate, or with one of another CA.
 
-#![allow(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
-
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::time::Duration;
 
 use service_kit::disk::datadir::write_atomic;
 use service_kit::tls::authority::{Authority, Issued};
-use tests::harness::{Cluster, Http, Service, eventually};
+use tests::checks;
+use tests::harness::{Cluster, Http, Service, command, eventually};
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
 
 use super::scene::{ATOLL, secure_scene};
-use super::security::{Load, METRICS, RELOAD, metric};
+use super::security::{Load, METRICS, metric};
 
 const DAY: time::Duration = time::Duration::DAY;
 
@@ -27,7 +25,7 @@ const NAMES: [&str; 3] = ["atoll", "localhost", "127.0.0.1"];
 /// Waits until every process has reloaded its certificates `times` times.
 fn reloaded(cluster: &Cluster, times: f64) {
     let line = "atoll_file_reloads_total{file=\"tls\",result=\"ok\"}";
-    eventually("all processes have read the certificates", RELOAD, || {
+    eventually("all processes have read the certificates", || {
         (1..=cluster.hosts())
             .all(|k| METRICS.iter().all(|offset| metric(cluster, k, *offset, line) >= times))
     });
@@ -73,7 +71,7 @@ fn certificates_and_their_ca_are_replaced_under_load_without_a_failed_request() 
     // A bad file is ignored, and the old certificate stays in use.
     write(cluster, "tls.crt", "not a certificate");
     let stale = "atoll_file_stale{file=\"tls\"}";
-    eventually("a bad file is seen", RELOAD, || {
+    eventually("a bad file is seen", || {
         (1..=3).all(|k| METRICS.iter().all(|o| metric(cluster, k, *o, stale) > 0.0))
     });
     load.go_on();
@@ -99,7 +97,7 @@ fn certificates_and_their_ca_are_replaced_under_load_without_a_failed_request() 
     // A process that knows only the new certificates can rejoin the others.
     cluster.kill(2, Service::Storage);
     cluster.revive(2, Service::Storage);
-    eventually("the restarted process speaks with the others", RELOAD, || {
+    eventually("the restarted process speaks with the others", || {
         let ok = "atoll_tls_handshakes_total{listener=\"api\"}";
         metric(cluster, 2, 11, ok) > 0.0
             && metric(cluster, 2, 11, "atoll_peer_connects_total") > 0.0
@@ -139,7 +137,7 @@ fn a_host_with_the_certificate_of_another_node_is_refused() {
     }
     let gossip = "atoll_membership_gossip_refused_total{reason=\"unauthorized\"}";
     let others = "atoll_peer_refused_total{code=\"unauthorized\"}";
-    eventually("the first host refuses the second", RELOAD, || {
+    eventually("the first host refuses the second", || {
         metric(cluster, 1, 21, gossip) > 0.0
             && METRICS.iter().any(|offset| {
                 metric(cluster, 1, *offset, others) > 0.0
@@ -178,8 +176,16 @@ fn foreign_ca(cluster: &Cluster) -> String {
 }
 
 #[test]
-fn callers_without_a_valid_certificate_are_refused() {
-    let cluster = &secure_scene(1);
+fn both_sides_check_certificates() {
+    checks!(
+        &secure_scene(1),
+        callers_without_a_valid_certificate_are_refused,
+        the_command_line_trusts_the_given_ca,
+        a_health_check_uses_tls_if_metrics_do,
+    );
+}
+
+fn callers_without_a_valid_certificate_are_refused(cluster: &Cluster) {
     let read = |name: &str| std::fs::read_to_string(cluster.data().join(name)).unwrap();
     let ca = read("ca.crt");
     let host = Issued { cert_pem: read("tls.crt"), key_pem: read("tls.key") };
@@ -213,9 +219,9 @@ fn callers_without_a_valid_certificate_are_refused() {
     let hosts_only = format!("{}/v1/partitions", cluster.url(1, 10));
     assert_eq!(nothing.get(&hosts_only).status, 401);
     let not_tls = "atoll_tls_handshakes_failed_total{listener=\"api\",reason=\"not_tls\"}";
-    assert!(metric(cluster, 1, 11, not_tls) > 0.0);
+    eventually(not_tls, || metric(cluster, 1, 11, not_tls) > 0.0);
     let not_tls = "atoll_tls_handshakes_failed_total{listener=\"admin\",reason=\"not_tls\"}";
-    assert!(metric(cluster, 1, 11, not_tls) > 0.0);
+    eventually(not_tls, || metric(cluster, 1, 11, not_tls) > 0.0);
 }
 
 #[test]
@@ -247,12 +253,7 @@ fn a_start_with_an_expired_certificate_is_refused_in_one_line() {
     }
 }
 
-/// Time for a command that is refused before it sends anything.
-const SOON: Duration = Duration::from_secs(20);
-
-#[test]
-fn the_command_line_trusts_the_given_ca() {
-    let cluster = &secure_scene(1);
+fn the_command_line_trusts_the_given_ca(cluster: &Cluster) {
     let admin = cluster.admin_key();
     let ca = cluster.ca_file().display().to_string();
     let foreign = foreign_ca(cluster);
@@ -260,9 +261,8 @@ fn the_command_line_trusts_the_given_ca() {
     let cases: [(&[&str], i32); 4] =
         [(&["--ca", &ca], 0), (&["--ca", &foreign], 75), (&[], 78), (&["--ca", "/nonexistent"], 2)];
     for (args, code) in cases {
-        let status = Command::new(ATOLL)
+        let status = command(ATOLL)
             .args(["status", "--endpoint", &router, "--api-key", &admin])
-            .args(["--timeout-ms", &SOON.as_millis().to_string()])
             .args(args)
             .env_remove("ATOLL_CA_FILE")
             .stdin(Stdio::null())
@@ -273,9 +273,7 @@ fn the_command_line_trusts_the_given_ca() {
     }
 }
 
-#[test]
-fn a_health_check_uses_tls_if_metrics_do() {
-    let cluster = &secure_scene(1);
+fn a_health_check_uses_tls_if_metrics_do(cluster: &Cluster) {
     let ca = cluster.ca_file().display().to_string();
     let foreign = foreign_ca(cluster);
     let storage = cluster.url(1, 11).replace("https://", "");
@@ -292,8 +290,8 @@ fn a_health_check_uses_tls_if_metrics_do() {
         (&["--metrics-tls", "--ca", &ca, "--process", "nowhere"], None, 75),
     ];
     for (args, variable, code) in cases {
-        let check = Command::new(ATOLL)
-            .args(["health", "--process", &storage, "--timeout-ms", "20000"])
+        let check = command(ATOLL)
+            .args(["health", "--process", &storage])
             .args(args)
             .env_remove("ATOLL_CA_FILE")
             .envs(variable)

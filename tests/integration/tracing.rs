@@ -2,13 +2,10 @@
 //! part. Each process that handled the failure has one line in its log. Operators can choose the
 //! level of the logs.
 
-#![allow(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::net::TcpStream;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use axum::Router;
 use axum::body::Bytes;
@@ -123,7 +120,7 @@ fn redis_commands_start_traces_and_internal_traffic_does_not() {
             |span: &Span| span.parent_span_id.is_empty() && !span.name.contains("/v1/kv/");
         all.spans.iter().filter(|(_, span)| is_root(span)).cloned().collect()
     };
-    eventually("some commands are sampled", Duration::from_secs(90), || {
+    eventually("some commands are sampled", || {
         redis.write_all(&b"GET k\r\n".repeat(50)).unwrap();
         roots().len() >= 5
     });
@@ -137,7 +134,8 @@ fn redis_commands_start_traces_and_internal_traffic_does_not() {
 #[test]
 fn a_slow_write_is_logged_with_the_slow_host_and_without_its_key() {
     let cluster = &scene(3);
-    let url = cluster.object(1, "wishlists/secret-token?w=all&timeout_ms=1500");
+    // The write waits for its whole timeout, of which a stall of the machine must leave some.
+    let url = cluster.object(1, "wishlists/secret-token?w=all&timeout_ms=6000");
     let traceparent = format!("00-{}-{}-01", "0c".repeat(16), "0b".repeat(8));
     let facts = [r#"bucket="wishlists""#, "bytes=5", &traceparent[3..35]];
     let has_line = |host, service, fact: &str| {
@@ -147,7 +145,7 @@ fn a_slow_write_is_logged_with_the_slow_host_and_without_its_key() {
     };
     cluster.dev("pause", 2, &["--service", "storage-node"]);
     cluster.http.call("PUT", &url, &[("traceparent", &traceparent)], b"value");
-    eventually("both processes log it", Duration::from_secs(30), || {
+    eventually("both processes log it", || {
         let names_host = |host| has_line(host, Service::Storage, r#"slowest_host="host-2""#);
         has_line(1, Service::Router, "queue_ms=") && (names_host(1) || names_host(3))
     });
@@ -167,7 +165,7 @@ fn one_request_is_one_trace_over_all_processes_without_its_key() {
     assert_eq!(answer.status, 204, "{}", answer.text());
 
     let mut spans = Vec::new();
-    eventually("all spans have come", Duration::from_secs(30), || {
+    eventually("all spans have come", || {
         spans.clone_from(&shared.lock().unwrap().spans);
         is_whole(&spans, &TRACE, &PARENT, 6)
     });
@@ -250,7 +248,7 @@ fn a_missing_host_is_logged_once_by_each_process_that_needs_it() {
     for ((host, service), before) in logs.into_iter().zip(before) {
         let told = || troubles(&cluster.log_of(host, service)[before..]);
         let shown = format!("host {host} {}", service.name());
-        eventually(&format!("{shown} tells it"), Duration::from_secs(20), || !told().is_empty());
+        eventually(&format!("{shown} tells it"), || !told().is_empty());
         let told = told();
         assert!(told.values().all(|times| *times == 1), "{shown}: {told:?}");
         assert!(told.keys().any(|line| line.contains("host-2")), "{shown}: {told:?}");
@@ -292,7 +290,7 @@ fn the_log_level_changes_at_run_time_until_a_restart() {
     // A message without a signature is logged at debug level, by the module that was asked for.
     let debug = |text: String| text.lines().filter(|line| line.contains("DEBUG")).count();
     let before = debug(lines());
-    eventually("the storage node tells more", Duration::from_secs(20), || {
+    eventually("the storage node tells more", || {
         drop(cluster.http.get(&format!("{}/v1/store", cluster.storage(1))));
         debug(lines()) > before
     });
@@ -318,7 +316,7 @@ fn the_log_level_changes_at_run_time_until_a_restart() {
     cluster.dev("stop", 1, &["--service", "anti-entropy-worker"]);
     cluster.revive(1, Service::Worker);
     let restarted = |name: &str| if name == "anti-entropy-worker" { "info" } else { "error" };
-    eventually("the worker has forgotten it", Duration::from_secs(30), || {
+    eventually("the worker has forgotten it", || {
         let output = ask(&[]);
         output.status.success()
             && levels(&String::from_utf8_lossy(&output.stdout)) == expect(&restarted)

@@ -6,12 +6,11 @@ use std::time::Duration;
 use atoll_client::{Change, Client, Kind, Update};
 use dynamo_core::limits::CRDT_RECEIPTS_LASTING_MAX;
 use serde_json::{Value, json};
-use tests::harness::{Answer, Cluster, Service, eventually};
+use tests::checks;
+use tests::harness::{Answer, Cluster, REQUEST_TIMEOUT, Service, eventually, scaled};
 
-use super::commands::{attempt, run};
+use super::commands::{attempt, run, set_bucket};
 use super::scene::scene;
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A request that is repeated under one name until it has an answer below 500.
 fn call(
@@ -26,7 +25,7 @@ fn call(
     let headers = [("idempotency-key", id.as_str()), ("x-atoll-context", context)];
     let headers = &headers[..if context.is_empty() { 1 } else { 2 }];
     let mut last = None;
-    eventually(&format!("{method} {name} is answered"), TIMEOUT, || {
+    eventually(&format!("{method} {name} is answered"), || {
         let answer =
             cluster.http.send(method, &cluster.object(host, name), headers, body.as_bytes());
         last = answer.ok().filter(|answer| answer.status < 500);
@@ -46,13 +45,6 @@ fn read(cluster: &Cluster, host: u16, name: &str) -> Answer {
 
 fn add(item: &str) -> Value {
     json!({"update": {item: {"increment": 1}}})
-}
-
-fn set_lww(cluster: &Cluster, bucket: &str) {
-    cluster.atoll_ok(&["bucket", "set", bucket, "--reconciliation", "lww"]);
-    eventually("all hosts know the bucket", TIMEOUT, || {
-        (1..=3).all(|k| cluster.http.get(&(cluster.router(k) + "/v1/ring")).text().contains("lww"))
-    });
 }
 
 /// The first tab does this with the context of its read, while the second adds an item.
@@ -92,14 +84,26 @@ fn rows() -> [(Tab, &'static str, Value); 4] {
 }
 
 #[test]
-fn the_carts_of_two_tabs_are_right() {
-    let cluster = &scene(3);
-    set_lww(cluster, "last");
+fn typed_values_merge_expire_and_convert() {
+    checks!(
+        &scene(3),
+        the_carts_of_two_tabs_are_right,
+        a_retry_may_be_other_json_of_the_same_change,
+        a_touch_sets_the_expiry_and_nothing_else,
+        a_refused_change_leaves_the_value_as_it_was,
+        the_client_changes_and_touches_singly_and_in_batches,
+        an_import_keeps_the_types_and_counts_once,
+        a_plain_value_is_converted_on_request,
+    );
+}
+
+fn the_carts_of_two_tabs_are_right(cluster: &Cluster) {
+    set_bucket(cluster, "last", &["--reconciliation", "lww"]);
     let rows = rows();
     scope(|threads| {
         for (row, (tab, item, expected)) in rows.iter().enumerate() {
             threads.spawn(move || {
-                for trial in 0..100 {
+                for trial in 0..scaled(10, 100) {
                     let name = format!("{}/{row}-{trial}", ["carts", "last"][trial % 2]);
                     two_tabs(cluster, &name, *tab, item, |first, second| {
                         scope(|tabs| {
@@ -125,7 +129,8 @@ fn the_carts_of_two_tabs_are_right_with_the_client() {
     let cluster = &scene(3);
     let row = async |row: usize, (tab, item, expected): &(Tab, &str, Value)| {
         let [first, second, third] = [1, 2, 3].map(|host| {
-            let builder = Client::builder().endpoints([cluster.router(host)]).timeout(TIMEOUT);
+            let builder =
+                Client::builder().endpoints([cluster.router(host)]).timeout(REQUEST_TIMEOUT);
             builder.build().unwrap().bucket("carts")
         });
         let add = |item: &str| Change::update([(item, Change::increment(1))]);
@@ -170,37 +175,33 @@ fn increments_count_once_while_hosts_die_and_after_a_start_without_one() {
     change(cluster, 1, "likes/b?w=1", "", one);
 }
 
-#[test]
-fn a_retry_may_be_other_json_of_the_same_change() {
-    let cluster = scene(3);
+fn a_retry_may_be_other_json_of_the_same_change(cluster: &Cluster) {
     let first = r#"{"update":{"tags":{"add":["b","a"]},"book":{"increment":1},"to":{"set":{"y":1,"x":"é"}}}}"#;
     let again = r#"{"update": {"to":{"set":{"x":"\u00e9","y":1.0}}, "book":{"increment":1}, "tags":{"add":["a","b"]}}}"#;
     let post = |url: String, body: &str| {
-        let url = url + "?timeout_ms=60000&w=all";
+        let url = url + "?w=all";
         cluster.http.send("POST", &url, &[("idempotency-key", "click")], body.as_bytes()).unwrap()
     };
-    assert_eq!(post(cluster.object(1, "carts/bob"), first).status, 204);
+    assert_eq!(post(cluster.object(1, "retried/bob"), first).status, 204);
     // After so many changes the object has no receipt of the first one.
     for _ in 0..=CRDT_RECEIPTS_LASTING_MAX {
-        change(&cluster, 1, "carts/bob", "", &json!({"update": {"tags": {"add": ["a"]}}}));
+        change(cluster, 1, "retried/bob", "", &json!({"update": {"tags": {"add": ["a"]}}}));
     }
     for host in 1..=3 {
-        assert_eq!(post(cluster.object(host, "carts/bob"), again).status, 204);
-        let other = post(cluster.object(host, "carts/bob"), &again.replace("1.0", "2"));
+        assert_eq!(post(cluster.object(host, "retried/bob"), again).status, 204);
+        let other = post(cluster.object(host, "retried/bob"), &again.replace("1.0", "2"));
         assert_eq!(other.json()["code"], "idempotency_mismatch");
     }
     let line = format!(
-        r#"{{"op":"change","bucket":"carts","key":"bob","idempotency_key":"click","change":{again}}}"#
+        r#"{{"op":"change","bucket":"retried","key":"bob","idempotency_key":"click","change":{again}}}"#
     );
     assert_eq!(post(cluster.router(2) + "/v1/batch", &line).json()["status"], 204);
     let cart = r#"{"book":1,"tags":["a","b"],"to":{"y":1,"x":"é"}}"#;
-    assert_eq!(read(&cluster, 3, "carts/bob").text(), cart);
+    assert_eq!(read(cluster, 3, "retried/bob").text(), cart);
 }
 
-#[test]
-fn a_touch_sets_the_expiry_and_nothing_else() {
-    let cluster = &scene(3);
-    set_lww(cluster, "sessions");
+fn a_touch_sets_the_expiry_and_nothing_else(cluster: &Cluster) {
+    set_bucket(cluster, "sessions", &["--reconciliation", "lww"]);
     let touch = |name: &str| call(cluster, 2, "PATCH", name, "", "");
     assert_eq!(touch("sessions/s?ttl_s=600").status, 404);
     assert_eq!(call(cluster, 1, "PUT", "sessions/s", "", "alice").status, 204);
@@ -214,14 +215,12 @@ fn a_touch_sets_the_expiry_and_nothing_else() {
 
     cluster.atoll_ok(&["change", "tags", "a", r#"{"add":["x"]}"#]);
     assert_eq!(touch("tags/a?ttl_s=1").status, 204);
-    eventually("the set has expired", TIMEOUT, || read(cluster, 1, "tags/a").status == 404);
+    eventually("the set has expired", || read(cluster, 1, "tags/a").status == 404);
     change(cluster, 3, "tags/a", "", &json!({"add": ["y"]}));
     assert_eq!(read(cluster, 1, "tags/a").json(), json!(["y"]));
 }
 
-#[test]
-fn a_refused_change_leaves_the_value_as_it_was() {
-    let cluster = &scene(3);
+fn a_refused_change_leaves_the_value_as_it_was(cluster: &Cluster) {
     change(cluster, 1, "b/n?w=all", "", &json!({"increment": i64::MAX}));
     assert_eq!(call(cluster, 1, "PUT", "b/plain?w=all", "", "1").status, 204);
     let large = json!({"set": "x".repeat((1 << 20) - 20)}).to_string();
@@ -263,24 +262,25 @@ fn a_host_that_has_missed_a_value_does_not_give_it_another_type() {
     // The hints of host 1 wait while it is away.
     cluster.dev("stop", 1, &[]);
     cluster.dev("start", 3, &[]);
-    eventually("host 3 hears host 2", TIMEOUT, || {
+    eventually("host 3 hears host 2", || {
         let probe = cluster.http.send("GET", &cluster.object(3, "b/none"), &[], b"");
         probe.is_ok_and(|answer| answer.status == 404)
     });
     for key in 0..30 {
-        let url = cluster.object(3, &format!("b/{key}?timeout_ms=30000"));
+        let url = cluster.object(3, &format!("b/{key}"));
         let answer = cluster.http.call("POST", &url, &[], br#"{"update":{"a":{"set":"x"}}}"#);
         assert_eq!(answer.status, 409, "{}", answer.text());
     }
 }
 
-#[test]
-fn the_client_changes_and_touches_singly_and_in_batches() {
-    let cluster = &scene(3);
+fn the_client_changes_and_touches_singly_and_in_batches(cluster: &Cluster) {
     cluster.http.parts().0.block_on(async {
-        let client =
-            Client::builder().endpoints([cluster.router(1)]).timeout(TIMEOUT).build().unwrap();
-        let carts = client.bucket("carts");
+        let client = Client::builder()
+            .endpoints([cluster.router(1)])
+            .timeout(REQUEST_TIMEOUT)
+            .build()
+            .unwrap();
+        let carts = client.bucket("client");
         let book = || Change::update([("book", Change::increment(1))]);
         carts.change("a", book()).await.unwrap();
         carts.change("b", Change::add(["x"])).await.unwrap();
@@ -297,9 +297,7 @@ fn the_client_changes_and_touches_singly_and_in_batches() {
     });
 }
 
-#[test]
-fn an_import_keeps_the_types_and_counts_once() {
-    let cluster = &scene(3);
+fn an_import_keeps_the_types_and_counts_once(cluster: &Cluster) {
     let fields =
         json!({"n": {"increment": 2}, "r": {"set": 5}, "s": {"add": ["a"]}, "z": {"add": []}});
     change(cluster, 1, "old/cart?ttl_s=9000", "", &json!({"update": fields}));
@@ -337,34 +335,45 @@ fn an_import_keeps_the_types_and_counts_once() {
     is_as_exported();
 }
 
-#[test]
-fn a_plain_value_is_converted_on_request() {
-    let cluster = &scene(3);
-    assert_eq!(call(cluster, 1, "PUT", "b/cart?w=all", "", r#"{"book":2}"#).status, 204);
-    assert_eq!(call(cluster, 2, "POST", "b/cart", "", &add("book").to_string()).status, 409);
+fn a_plain_value_is_converted_on_request(cluster: &Cluster) {
+    assert_eq!(call(cluster, 1, "PUT", "converted/cart?w=all", "", r#"{"book":2}"#).status, 204);
+    assert_eq!(
+        call(cluster, 2, "POST", "converted/cart", "", &add("book").to_string()).status,
+        409
+    );
     scope(|tabs| {
-        tabs.spawn(|| change(cluster, 2, "b/cart?convert", "", &add("book")));
-        run(cluster, &["change", "b", "cart", &add("book").to_string(), "--convert"], "");
+        tabs.spawn(|| change(cluster, 2, "converted/cart?convert", "", &add("book")));
+        run(cluster, &["change", "converted", "cart", &add("book").to_string(), "--convert"], "");
     });
-    assert_eq!(read(cluster, 3, "b/cart").json(), json!({"book": 4}));
-    assert_eq!(call(cluster, 1, "PUT", "b/text", "", "text").status, 204);
-    assert_eq!(call(cluster, 2, "POST", "b/text?convert", "", r#"{"increment":1}"#).status, 409);
-    assert_eq!(read(cluster, 3, "b/text").text(), "text");
+    assert_eq!(read(cluster, 3, "converted/cart").json(), json!({"book": 4}));
+    assert_eq!(call(cluster, 1, "PUT", "converted/text", "", "text").status, 204);
+    assert_eq!(
+        call(cluster, 2, "POST", "converted/text?convert", "", r#"{"increment":1}"#).status,
+        409
+    );
+    assert_eq!(read(cluster, 3, "converted/text").text(), "text");
 
     let mistyped = attempt(
         cluster,
-        &["change", "b", "cart", r#"{"drop":["book"]}"#, "--context-file", "/no/such"],
+        &["change", "converted", "cart", r#"{"drop":["book"]}"#, "--context-file", "/no/such"],
         b"",
     );
     assert!(!mistyped.status.success());
     for _ in 0..2 {
         run(
             cluster,
-            &["change", "b", "cart", &add("book").to_string(), "--idempotency-key", "click-1"],
+            &[
+                "change",
+                "converted",
+                "cart",
+                &add("book").to_string(),
+                "--idempotency-key",
+                "click-1",
+            ],
             "",
         );
     }
-    assert_eq!(read(cluster, 3, "b/cart").json(), json!({"book": 5}));
+    assert_eq!(read(cluster, 3, "converted/cart").json(), json!({"book": 5}));
 }
 
 #[test]
@@ -376,9 +385,9 @@ fn a_change_continues_without_a_frozen_replica_and_its_retry_counts_the_timeout(
         metrics.lines().filter_map(|line| line.strip_prefix(name)).any(|count| count != "0")
     };
     // A replica that is already known to be down is not queried, so one round may not be enough.
-    eventually("a timeout is counted", TIMEOUT, || {
+    eventually("a timeout is counted", || {
         cluster.dev("pause", 3, &[]);
-        let url = cluster.object(1, "carts/slow?timeout_ms=30000");
+        let url = cluster.object(1, "carts/slow");
         let retry = [("x-atoll-repeated", "true")];
         let response = cluster.http.call("POST", &url, &retry, add("book").to_string().as_bytes());
         assert_eq!(response.status, 204, "{}", response.text());

@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use tests::harness::{Answer, Cluster, Http, Service, eventually, send};
+use tests::checks;
+use tests::harness::{Answer, Cluster, Http, LIMIT, Service, eventually, scaled, send};
 use tokio::task::JoinHandle;
 
 use super::scene::scene;
-
-/// Time for a change to reach everybody who waits for it.
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Clients that poll a key until they see its last value.
 struct Watchers {
@@ -62,7 +60,7 @@ impl Watchers {
             }
             answers
         };
-        let all = runtime.block_on(async { tokio::time::timeout(TIMEOUT, all).await });
+        let all = runtime.block_on(async { tokio::time::timeout(LIMIT, all).await });
         all.expect("every watcher sees the last value")
     }
 }
@@ -84,15 +82,23 @@ fn put(cluster: &Cluster, host: u16, name: &str, context: &str, value: &str) -> 
 }
 
 #[test]
-fn a_thousand_watchers_of_one_key_see_a_change_through_another_host() {
-    let cluster = scene(3);
-    let first = put(&cluster, 1, "config/app", "", "v1");
-    let watchers = Watchers::start(&cluster, "config/app", &[1, 2, 3], 1_000, "v2");
-    eventually("all wait", 4 * TIMEOUT, || waiting(&cluster, &[1, 2, 3]) == 1_000);
-    put(&cluster, 2, "config/app", &first.context(), "v2");
+fn watchers_see_changes_and_expiries() {
+    checks!(
+        &scene(3),
+        many_watchers_of_one_key_see_a_change_through_another_host,
+        watch_reports_expiry_once,
+    );
+}
+
+fn many_watchers_of_one_key_see_a_change_through_another_host(cluster: &Cluster) {
+    let first = put(cluster, 1, "config/app", "", "v1");
+    let count = scaled(150, 1_000);
+    let watchers = Watchers::start(cluster, "config/app", &[1, 2, 3], count, "v2");
+    eventually("all wait", || waiting(cluster, &[1, 2, 3]) == count);
+    put(cluster, 2, "config/app", &first.context(), "v2");
     let answers = watchers.finish();
     assert!(answers.iter().all(|count| *count == 2), "one answer for each state");
-    eventually("nobody waits any more", TIMEOUT, || waiting(&cluster, &[1, 2, 3]) == 0);
+    eventually("nobody waits any more", || waiting(cluster, &[1, 2, 3]) == 0);
 }
 
 #[test]
@@ -100,10 +106,10 @@ fn a_killed_and_a_stopping_host_lose_no_last_state() {
     let cluster = scene(3);
     let mut last = put(&cluster, 1, "config/app", "", "v1");
     let watchers = Watchers::start(&cluster, "config/app", &[1, 2, 3], 30, "the end");
-    eventually("all wait", TIMEOUT, || waiting(&cluster, &[1, 2, 3]) == 30);
+    eventually("all wait", || waiting(&cluster, &[1, 2, 3]) == 30);
     // Its watches go on at other nodes.
     cluster.kill(3, Service::Storage);
-    eventually("all wait elsewhere", TIMEOUT, || waiting(&cluster, &[1, 2]) == 30);
+    eventually("all wait elsewhere", || waiting(&cluster, &[1, 2]) == 30);
     last = put(&cluster, 1, "config/app", &last.context(), "v2");
     cluster.revive(3, Service::Storage);
     // Its router and its storage node stop in order, while changes go on.
@@ -118,7 +124,7 @@ fn a_killed_and_a_stopping_host_lose_no_last_state() {
 fn a_change_that_arrives_later_wakes_too() {
     let cluster = scene(3);
     let first = put(&cluster, 1, "config/app", "", "v1");
-    let url = format!("{}?watch&r=1&timeout_ms=15000", cluster.object(3, "config/app"));
+    let url = format!("{}?watch&r=1&timeout_ms=60000", cluster.object(3, "config/app"));
     cluster.kill(3, Service::Storage);
     put(&cluster, 1, "config/app", &first.context(), "v2");
     cluster.revive(3, Service::Storage);
@@ -128,9 +134,7 @@ fn a_change_that_arrives_later_wakes_too() {
     assert_eq!((answer.status, answer.text().as_str()), (200, "v2"));
 }
 
-#[test]
-fn watch_reports_expiry_once() {
-    let cluster = scene(3);
+fn watch_reports_expiry_once(cluster: &Cluster) {
     let object = cluster.object(1, "services/billing");
     let written = cluster.http.put(&format!("{object}?ttl_s=2"), "", b"up");
     let poll = |context: &str, ms: u32| {
@@ -139,12 +143,12 @@ fn watch_reports_expiry_once() {
         let mut polls = std::iter::repeat_with(ask).take(5);
         polls.find(|answer| answer.status < 500).expect("a quorum answers")
     };
-    let gone = poll(&written.context(), 15_000);
+    let gone = poll(&written.context(), 60_000);
     assert_eq!(gone.status, 404, "during the poll");
-    assert_eq!(poll(&written.context(), 15_000).status, 404, "for a client that was away");
+    assert_eq!(poll(&written.context(), 60_000).status, 404, "for a client that was away");
     for context in [gone.context(), cluster.http.get(&object).context()] {
         assert_eq!(poll(&context, 3_000).status, 304);
     }
-    put(&cluster, 2, "services/billing", &gone.context(), "back");
-    assert_eq!(poll(&gone.context(), 15_000).text(), "back");
+    put(cluster, 2, "services/billing", &gone.context(), "back");
+    assert_eq!(poll(&gone.context(), 60_000).text(), "back");
 }

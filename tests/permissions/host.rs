@@ -3,7 +3,6 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anti_entropy_worker::config::WorkerConfig;
 use dynamo_core::entropy::SplitMix;
@@ -23,13 +22,11 @@ use service_kit::shutdown::Shutdown;
 use service_kit::tls::authority::{Authority, Issued};
 use service_kit::tls::config::TlsConfig;
 use storage_node::config::StorageConfig;
+use test_support::wait::LIMIT;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::Proof;
-
-/// Longest wait for an expected event.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) const DAY: time::Duration = time::Duration::DAY;
 
@@ -151,7 +148,7 @@ impl Host {
         let worker = start_worker(files, proof, addresses, &shutdown).await;
         let host = Self { shutdown, storage, membership, worker };
         for running in [&host.membership, &host.storage, &host.worker] {
-            let ready = tokio::time::timeout(TIMEOUT, running.readiness.ready()).await;
+            let ready = tokio::time::timeout(LIMIT, running.readiness.ready()).await;
             ready.unwrap_or_else(|_| panic!("{:?}", running.readiness));
         }
         host
@@ -181,7 +178,7 @@ impl Host {
     pub(crate) async fn stop(self) {
         self.shutdown.request();
         for running in [self.worker, self.storage, self.membership] {
-            tokio::time::timeout(TIMEOUT, running.ended).await.unwrap().unwrap().unwrap();
+            tokio::time::timeout(LIMIT, running.ended).await.unwrap().unwrap().unwrap();
         }
     }
 }

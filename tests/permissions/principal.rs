@@ -22,6 +22,7 @@ use service_kit::peer::{
 };
 use service_kit::time::Clock;
 use service_kit::tls::authority::{Authority, Issued};
+use test_support::wait::LIMIT;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::crypto::ring;
@@ -31,7 +32,7 @@ use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use crate::Proof;
-use crate::host::{CLUSTER_NAME, DAY, Files, TIMEOUT};
+use crate::host::{CLUSTER_NAME, DAY, Files};
 
 /// The certificate shown in the handshake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -266,7 +267,7 @@ impl Principal {
             path: &path,
             headers,
             body,
-            timeout: TIMEOUT,
+            timeout: LIMIT,
             idempotent: false,
         };
         self.client.call(request).await

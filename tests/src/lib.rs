@@ -6,9 +6,10 @@
 //! | `src/harness` | a real cluster of child processes in a temporary directory |
 //! | `src/history` | the operations of clients, and the verdict on them |
 //! | `src/workload` | mixed load that records a history |
-//! | `chaos` | scenarios that need network namespaces, full disks or minutes; `chaos/run` |
-//! | `tests/architecture` | the permitted dependencies between crates, and those of the core |
-//! | `tests/it` | scenarios against a real cluster |
+//! | `architecture` | the permitted dependencies between crates, and those of the core |
+//! | `permissions` | who may call which route between hosts |
+//! | `smoke` | a few real clusters, for the quick tier |
+//! | `integration` | all other scenarios with real clusters, for the full tier |
 
 pub mod harness;
 pub mod history;

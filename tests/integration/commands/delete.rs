@@ -1,15 +1,11 @@
 //! Nothing is deleted by mistake, and a bucket that is deleted stays so.
 
-use std::time::Duration;
-
-use tests::harness::eventually;
+use tests::harness::{Cluster, eventually, hints_drain};
 
 use super::{complaint, run, set_bucket};
-use crate::scene::{hints_drain, scene};
+use crate::scene::scene;
 
-#[test]
-fn a_dry_run_and_a_missing_confirmation_delete_nothing() {
-    let cluster = &scene(1);
+pub(super) fn a_dry_run_and_a_missing_confirmation_delete_nothing(cluster: &Cluster) {
     let said = run(cluster, &["load", "b", "--key", "id"], "id,v\na1,\na2,\nid,v\nb1,\n,\n");
     assert_eq!(said, "stored 3 objects, 54 bytes, 1 blank line, 1 repeated header\n");
     assert_eq!(run(cluster, &["delete", "b", "a1", "--dry-run"], ""), "a1\n");
@@ -46,30 +42,28 @@ fn buckets_are_emptied_and_deleted_while_a_host_is_away() {
             listed.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "));
         lines.any(|line| line.starts_with(bucket) && line.ends_with(end))
     };
-    eventually("the objects are counted", Duration::from_secs(60), || {
-        has_line("gone n=3", "lww fsync 600 6.92 KiB")
-    });
+    eventually("the objects are counted", || has_line("gone n=3", "lww fsync 600 6.92 KiB"));
     assert!(complaint(cluster, &["bucket", "list"], "").1.starts_with("BUCKET "));
     assert!(run(cluster, &["bucket", "list"], "").starts_with("emptied "), "scripts get no header");
-    eventually("the disks of two hosts are shown", Duration::from_secs(60), || {
+    eventually("the disks of two hosts are shown", || {
         let status = run(cluster, &["status"], "");
         let hosts = status.lines().filter(|line| line.starts_with("host-"));
         hosts.filter(|line| line.ends_with("iB")).count() == 2 && status.contains(" -\n")
     });
-    let said = run(cluster, &["delete", "emptied", "--all", "--yes", "--timeout-ms=20000"], "");
+    let said = run(cluster, &["delete", "emptied", "--all", "--yes"], "");
     assert_eq!(said, "deleted 600 objects of emptied\n");
-    let said = run(cluster, &["bucket", "delete", "gone", "--yes", "--timeout-ms=20000"], "");
+    let said = run(cluster, &["bucket", "delete", "gone", "--yes"], "");
     assert_eq!(said, "deleted 600 objects of gone and its properties\n");
     cluster.dev("start", 3, &[]);
     hints_drain(cluster);
     for bucket in ["emptied", "gone"] {
         assert_eq!(run(cluster, &["list", bucket, "--r", "all"], ""), "");
     }
-    eventually("host 3 knows which properties are left", Duration::from_secs(60), || {
+    eventually("host 3 knows which properties are left", || {
         let ring = cluster.http.get(&format!("{}/v1/ring", cluster.router(3))).json();
         ring["buckets"]["emptied"].is_object() && ring["buckets"]["gone"].is_null()
     });
-    eventually("one empty bucket is left", Duration::from_secs(60), || {
+    eventually("one empty bucket is left", || {
         has_line("emptied", " 0 0 B") && !has_line("gone", "")
     });
     assert_eq!(run(cluster, &["delete", "emptied", "--all"], ""), "deleted 0 objects of emptied\n");

@@ -4,6 +4,8 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::{PermissionsExt, symlink};
 
+use tests::harness::Cluster;
+
 use super::{attempt, complaint, run, set_bucket, start};
 use crate::scene::scene;
 
@@ -34,11 +36,9 @@ fn an_export_waits_for_objects_that_a_lenient_bucket_calls_absent() {
     }
 }
 
-#[test]
-fn an_export_replaces_the_content_of_its_file_and_nothing_else() {
-    let cluster = &scene(1);
+pub(super) fn an_export_replaces_the_content_of_its_file_and_nothing_else(cluster: &Cluster) {
     let line = "{\"key\":\"k\",\"value\":\"v\"}\n";
-    run(cluster, &["import", "b"], line);
+    run(cluster, &["import", "replaced"], line);
     let folder = tempfile::tempdir().expect("a folder");
     let [file, neighbour, link] = ["out", "out.tmp", "link"].map(|name| folder.path().join(name));
     fs::write(&file, "old").expect("a file");
@@ -46,7 +46,7 @@ fn an_export_replaces_the_content_of_its_file_and_nothing_else() {
     fs::write(&neighbour, "mine").expect("a file");
     symlink(&file, &link).expect("a link");
     for path in [&link, &file] {
-        run(cluster, &["export", "b", "-o", &path.display().to_string()], "");
+        run(cluster, &["export", "replaced", "-o", &path.display().to_string()], "");
         assert_eq!(fs::read_to_string(&file).expect("the export"), line);
     }
     assert_eq!(fs::metadata(&file).expect("the export").permissions().mode() & 0o777, 0o600);
@@ -54,27 +54,23 @@ fn an_export_replaces_the_content_of_its_file_and_nothing_else() {
     assert_eq!(fs::read_dir(folder.path()).expect("the folder").count(), 3);
 }
 
-#[test]
-fn an_export_goes_where_its_name_says() {
-    let cluster = &scene(1);
+pub(super) fn an_export_goes_where_its_name_says(cluster: &Cluster) {
     let line = "{\"key\":\"k\",\"value\":\"v\"}\n";
-    run(cluster, &["import", "b"], line);
+    run(cluster, &["import", "named"], line);
     for name in ["-", "/dev/stdout"] {
-        assert_eq!(run(cluster, &["export", "b", "-o", name], ""), line);
+        assert_eq!(run(cluster, &["export", "named", "-o", name], ""), line);
     }
     let folder = tempfile::tempdir().expect("a folder");
     let link = folder.path().join("link.gz");
     symlink("not-yet", &link).expect("a link");
-    run(cluster, &["export", "b", "-o", &link.display().to_string()], "");
+    run(cluster, &["export", "named", "-o", &link.display().to_string()], "");
     let packed = fs::read(folder.path().join("not-yet")).expect("the export");
     assert!(packed.starts_with(b"\x1f\x8b"));
     assert!(attempt(cluster, &["import", "copy"], &packed).status.success());
     assert_eq!(run(cluster, &["export", "copy"], ""), line);
 }
 
-#[test]
-fn an_export_of_a_mistyped_bucket_keeps_the_former_file() {
-    let cluster = &scene(1);
+pub(super) fn an_export_of_a_mistyped_bucket_keeps_the_former_file(cluster: &Cluster) {
     let file = cluster.data().join("export").display().to_string();
     fs::write(&file, "yesterday").expect("a file");
     let (code, said) = complaint(cluster, &["export", "typo", "-o", &file], "");
@@ -102,7 +98,7 @@ fn large_values_after_small_ones_keep_to_the_budget() {
     const BUDGET_MIB: usize = 128;
     let cluster = &scene(1);
     set_bucket(cluster, "files", &["--durability", "buffered"]);
-    let mut import = start(cluster, &["import", "files", "--timeout-ms", "30000"]);
+    let mut import = start(cluster, &["import", "files"]);
     let mut input = import.stdin.take().expect("a pipe");
     for key in 0..SMALL + LARGE {
         let value = "x".repeat(if key < SMALL { 1 } else { 1 << 20 });
@@ -112,7 +108,7 @@ fn large_values_after_small_ones_keep_to_the_budget() {
     drop(input);
     assert!(import.wait().expect("it ends").success());
 
-    let mut export = start(cluster, &["export", "files", "--timeout-ms", "30000"]);
+    let mut export = start(cluster, &["export", "files"]);
     let mut lines = BufReader::new(export.stdout.take().expect("a pipe")).lines();
     // The last line does not fit into the pipe, so the command still runs.
     assert_eq!(lines.by_ref().take(SMALL + LARGE - 1).count(), SMALL + LARGE - 1);

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::time::Duration;
 
 use serde_json::{Value, json};
-use tests::harness::{Cluster, eventually};
+use tests::checks;
+use tests::harness::{Cluster, eventually, scaled};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -48,8 +48,32 @@ fn each_key(count: usize, values: impl Fn(usize) -> Vec<String>) -> Contents {
 }
 
 #[test]
-fn a_file_is_stored_again_after_a_delete_and_twice_without_siblings() {
-    let cluster = &scene(3);
+fn files_are_loaded_into_one_host() {
+    checks!(
+        &scene(1),
+        a_repeated_key_is_reported_with_its_effect,
+        doubts_about_lines_reach_the_user,
+        an_expiry_comes_before_the_time_to_live_of_the_bucket,
+        a_number_is_the_key_that_the_file_spells,
+        tables_and_indented_json_are_loaded,
+        an_import_warns_of_a_bucket_that_reconciles_otherwise,
+        all_before_a_break_is_stored_and_counted,
+        a_bad_line_ends_the_command_although_its_input_stays_open,
+        super::repeats::lines_of_unknown_outcome_are_repeated,
+    );
+}
+
+#[test]
+fn files_are_loaded_into_three_hosts() {
+    checks!(
+        &scene(3),
+        a_file_is_stored_again_after_a_delete_and_twice_without_siblings,
+        the_last_line_of_a_key_wins_at_any_concurrency,
+        an_import_replaces_objects_with_all_their_versions_in_the_file,
+    );
+}
+
+fn a_file_is_stored_again_after_a_delete_and_twice_without_siblings(cluster: &Cluster) {
     let lines = file((0..20).map(|number| line(number, "x")));
     let load = ["load", "-", "--key", "key", "--bucket"];
     for (command, bucket) in [(&["import"][..], "imported"), (&load[..], "loaded")] {
@@ -70,31 +94,28 @@ fn a_file_is_stored_again_after_a_delete_and_twice_without_siblings() {
     }
 }
 
-#[test]
-fn the_last_line_of_a_key_wins_at_any_concurrency() {
-    let cluster = &scene(3);
+fn the_last_line_of_a_key_wins_at_any_concurrency(cluster: &Cluster) {
     // A key comes again within a batch, and across the border of batches.
     let round = |part: usize, value| (60 * part..60 * (part + 1)).map(move |at| line(at, value));
+    let parts = scaled(2, 4);
     let lines =
-        file((0..4).flat_map(|part| ["a", "b", "a"].map(|value| round(part, value))).flatten());
-    let expected = each_key(240, |number| vec![line(number, "a")]);
+        file((0..parts).flat_map(|part| ["a", "b", "a"].map(|value| round(part, value))).flatten());
+    let expected = each_key(60 * parts, |number| vec![line(number, "a")]);
     for (concurrency, w) in [("50", "quorum"), ("200", "quorum"), ("1024", "1")] {
         let (latest, replaced) = (format!("latest-{concurrency}"), format!("plain-{concurrency}"));
         set_bucket(cluster, &latest, &["--reconciliation", "lww"]);
         let load = ["load", "-", "--key", "key", "--concurrency", concurrency, "--w", w];
         for (bucket, more) in [(&latest, &[][..]), (&replaced, &["--replace"][..])] {
             let said = run(cluster, &[&load[..], &["--bucket", bucket], more].concat(), &lines);
-            assert!(said.starts_with("stored 720 objects"), "{said}");
-            assert!(said.contains(", 480 repeated keys"), "{said}");
+            assert!(said.starts_with(&format!("stored {} objects", 180 * parts)), "{said}");
+            assert!(said.contains(&format!(", {} repeated keys", 120 * parts)), "{said}");
             // After writes with `--w 1` a read may be stale for a moment.
-            eventually(bucket, Duration::from_secs(90), || contents(cluster, bucket) == expected);
+            eventually(bucket, || contents(cluster, bucket) == expected);
         }
     }
 }
 
-#[test]
-fn a_repeated_key_is_reported_with_its_effect() {
-    let cluster = &scene(1);
+fn a_repeated_key_is_reported_with_its_effect(cluster: &Cluster) {
     set_bucket(cluster, "latest", &["--reconciliation", "lww"]);
     let cases: [(&[&str], &str); 4] = [
         (&["latest"], "only the last line"),
@@ -110,10 +131,8 @@ fn a_repeated_key_is_reported_with_its_effect() {
     }
 }
 
-#[test]
-fn doubts_about_lines_reach_the_user() {
-    let cluster = &scene(1);
-    let load = ["--json", "load", "b", "--key", "id", "--encoding"];
+fn doubts_about_lines_reach_the_user(cluster: &Cluster) {
+    let load = ["--json", "load", "doubts", "--key", "id", "--encoding"];
     let report = |encoding, file: &[u8]| -> Value {
         let done = attempt(cluster, &[&load[..], &[encoding]].concat(), file);
         serde_json::from_slice(&done.stdout).expect("one document")
@@ -128,12 +147,10 @@ fn doubts_about_lines_reach_the_user() {
         assert_eq!(failure["line"], 2);
         assert!(failure["error"].to_string().contains("not in Shift_JIS"), "{failure}");
     }
-    assert_eq!(run(cluster, &["list", "b"], ""), "1\n");
+    assert_eq!(run(cluster, &["list", "doubts"], ""), "1\n");
 }
 
-#[test]
-fn an_import_replaces_objects_with_all_their_versions_in_the_file() {
-    let cluster = &scene(3);
+fn an_import_replaces_objects_with_all_their_versions_in_the_file(cluster: &Cluster) {
     let versions = ["a", "b", "c"];
     let together = file((0..150).flat_map(|number| versions.map(|value| line(number, value))));
     let apart = file(versions.iter().flat_map(|value| (0..150).map(|number| line(number, value))));
@@ -153,9 +170,7 @@ fn an_import_replaces_objects_with_all_their_versions_in_the_file() {
     assert_eq!(contents(cluster, "resumed"), expected);
 }
 
-#[test]
-fn an_expiry_comes_before_the_time_to_live_of_the_bucket() {
-    let cluster = &scene(1);
+fn an_expiry_comes_before_the_time_to_live_of_the_bucket(cluster: &Cluster) {
     set_bucket(cluster, "sessions", &["--ttl-s", "1d"]);
     let began = OffsetDateTime::now_utc();
     let after = |hours| began + time::Duration::hours(hours);
@@ -174,18 +189,14 @@ fn an_expiry_comes_before_the_time_to_live_of_the_bucket() {
     assert_eq!(hours, [1, 720, 24]);
 }
 
-#[test]
-fn a_number_is_the_key_that_the_file_spells() {
-    let cluster = &scene(1);
+fn a_number_is_the_key_that_the_file_spells(cluster: &Cluster) {
     let numbers = ["1.1", "1.10", "1e3", "89014103211118510720", "89014103211118510721"];
     let lines = file(numbers.map(|number| format!(r#"{{"id":{number}}}"#)));
     run(cluster, &["load", "-", "--bucket", "sims", "--key", "id"], &lines);
     assert_eq!(run(cluster, &["list", "sims"], ""), file(numbers.map(str::to_owned)));
 }
 
-#[test]
-fn tables_and_indented_json_are_loaded() {
-    let cluster = &scene(1);
+fn tables_and_indented_json_are_loaded(cluster: &Cluster) {
     let table = b"Cities;\r\nid;city\r\n007;K\xf6ln\r\n;\r\n";
     let load = ["load", "cities", "--key", "id"];
     let refused = attempt(cluster, &load, table);
@@ -200,11 +211,9 @@ fn tables_and_indented_json_are_loaded() {
     assert_eq!(run(cluster, &["get", "orders", "b"], ""), object("b"));
 }
 
-#[test]
-fn an_import_warns_of_a_bucket_that_reconciles_otherwise() {
-    let cluster = &scene(1);
-    set_bucket(cluster, "latest", &["--reconciliation", "lww"]);
-    let buckets = ["latest", "plain"];
+fn an_import_warns_of_a_bucket_that_reconciles_otherwise(cluster: &Cluster) {
+    set_bucket(cluster, "one-value", &["--reconciliation", "lww"]);
+    let buckets = ["one-value", "many-values"];
     for bucket in buckets {
         complaint(cluster, &["import", bucket], &file([line(0, "x"), line(1, "x")]));
     }
@@ -216,9 +225,7 @@ fn an_import_warns_of_a_bucket_that_reconciles_otherwise() {
     }
 }
 
-#[test]
-fn all_before_a_break_is_stored_and_counted() {
-    let cluster = &scene(1);
+fn all_before_a_break_is_stored_and_counted(cluster: &Cluster) {
     let good: Vec<_> = (0..350).map(|number| line(number, "x")).collect();
     let lines = file(good.clone());
     // The head of a gzip file, and a block without compression that announces more than follows.
@@ -239,13 +246,11 @@ fn all_before_a_break_is_stored_and_counted() {
     }
 }
 
-#[test]
-fn a_bad_line_ends_the_command_although_its_input_stays_open() {
-    let cluster = &scene(1);
-    let mut import = start(cluster, &["import", "b"]);
+fn a_bad_line_ends_the_command_although_its_input_stays_open(cluster: &Cluster) {
+    let mut import = start(cluster, &["import", "open"]);
     let mut input = import.stdin.take().expect("a pipe");
     writeln!(input, "{}\nbad", line(0, "x")).expect("the command reads");
-    eventually("it ends", Duration::from_secs(60), || import.try_wait().expect("ours").is_some());
+    eventually("it ends", || import.try_wait().expect("ours").is_some());
     let said = import.wait_with_output().expect("it has ended").stdout;
     assert_eq!(String::from_utf8_lossy(&said), "stored 1 object, 1 byte, 1 failed\n");
 }

@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::io::{AsyncReadExt, copy};
 use tokio::net::{TcpListener, TcpStream};
 
+use tests::harness::Cluster;
+
 use crate::commands::run;
-use crate::scene::scene;
 
 /// More than the client repeats by itself.
 const LOST: usize = 9;
@@ -39,9 +40,7 @@ async fn relay(mut client: TcpStream, router: String, lost: Arc<AtomicUsize>) {
     }
 }
 
-#[test]
-fn lines_of_unknown_outcome_are_repeated() {
-    let cluster = &scene(1);
+pub(super) fn lines_of_unknown_outcome_are_repeated(cluster: &Cluster) {
     let (runtime, _) = cluster.http.parts();
     let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).expect("a free port");
     let endpoint = format!("http://{}", listener.local_addr().expect("its address"));
@@ -53,8 +52,8 @@ fn lines_of_unknown_outcome_are_repeated() {
         }
     });
     let lines = r#"{"key":"k","value":"v"}"#;
-    let said = run(cluster, &["import", "b", "--endpoint", &endpoint], lines);
+    let said = run(cluster, &["import", "repeated", "--endpoint", &endpoint], lines);
     assert_eq!(said, "stored 1 object, 1 byte\n");
     assert!(batches.load(Ordering::Relaxed) > LOST);
-    assert_eq!(run(cluster, &["export", "b"], "").trim_end(), lines);
+    assert_eq!(run(cluster, &["export", "repeated"], "").trim_end(), lines);
 }

@@ -1,14 +1,14 @@
 //! `/servingz`, Sentinel discovery, and the clients of a router that cannot serve.
 
+use tests::harness::redis::Client;
 use tests::harness::{Cluster, Service, eventually};
 
-use super::client::{Client, TIMEOUT};
 use crate::scene::scene;
 
 const DISCOVER: &str = "SENTINEL get-master-addr-by-name atoll";
 
 fn reports(cluster: &Cluster, status: u16, text: &str) {
-    eventually(&format!("/servingz says {text}"), TIMEOUT, || {
+    eventually(&format!("/servingz says {text}"), || {
         let response = cluster.http.get(&(cluster.url(1, 1) + "/servingz"));
         response.status == status && response.text().contains(text)
     });
@@ -68,7 +68,7 @@ fn clients_leave_a_router_without_quorums() {
     }
     let put = |headers| cluster.http.call("PUT", &cluster.object(1, "b/k?w=1"), headers, b"v");
     assert_eq!(put(&[("x-atoll-require-serving", "true")]).status, 503);
-    eventually("a write with w=1 succeeds", TIMEOUT, || put(&[]).status == 204);
+    eventually("a write with w=1 succeeds", || put(&[]).status == 204);
 
     cluster.revive(2, Service::Storage);
     reports(cluster, 200, "ok");
@@ -81,19 +81,19 @@ fn a_stopped_router_hands_over_its_sentinel_clients_and_degrades_the_cluster() {
     let mut subscriber = Client::new(cluster, 1);
     subscriber.check(&[("SUBSCRIBE +switch-master", "[subscribe +switch-master :1]")]);
     // A stall of the machine can outlast the time for a handover.
-    eventually("a switch is published before the stop has ended", TIMEOUT, || {
+    eventually("a switch is published before the stop has ended", || {
         cluster.dev("stop", 2, &["--service", Service::Router.name()]);
         let has_switched = subscriber.call("PING").starts_with("[message +switch-master");
         if !has_switched {
             cluster.revive(2, Service::Router);
             let is_healthy = || cluster.atoll(&["health", "--strict"]).status.success();
-            eventually("the router is back", TIMEOUT, is_healthy);
+            eventually("the router is back", is_healthy);
         }
         has_switched
     });
 
     cluster.kill(2, Service::Worker);
-    eventually("health names both processes", TIMEOUT, || {
+    eventually("health names both processes", || {
         let health = cluster.http.get(&(cluster.router(1) + "/v1/cluster/health")).json();
         let problems = health["host_problems"].as_array().into_iter().flatten();
         health["status"] == "degraded"

@@ -1,8 +1,8 @@
-//! What PHP and Spring rely on, in the commands that they send.
+//! The errors that PHP relies on.
 
+use tests::harness::redis::Client;
 use tests::harness::{Cluster, Service, eventually};
 
-use super::client::{Client, TIMEOUT};
 use crate::scene::ATOLL;
 
 #[test]
@@ -38,24 +38,7 @@ fn distinct_errors_mark_what_redis_would_run() {
     let metrics = cluster.http.get(&(cluster.url(1, 1) + "/metrics")).text();
     assert!(metrics.contains("atoll_redis_unsupported_total 8\n"));
     let log = || cluster.log_of(1, Service::Router);
-    eventually("the refusals are logged", TIMEOUT, || log().contains("not atomic"));
+    eventually("the refusals are logged", || log().contains("not atomic"));
     assert_eq!(log().matches("EVAL is not supported").count(), 1);
     assert!(!log().contains("secret-id"));
-}
-
-pub(super) fn an_update_of_spring_loses_to_a_logout(redis: &mut Client) {
-    for key in ["spring:session:sessions:1", "shop:sessions:1"] {
-        // The second round logs in with the ID of a deleted session.
-        for _ in 0..2 {
-            redis.check(&[
-                (&format!("HMSET {key} creationTime 1 lastAccessedTime 1"), "+OK"),
-                (&format!("HMSET {key} lastAccessedTime 2"), "+OK"),
-                (&format!("HGET {key} lastAccessedTime"), "2"),
-                (&format!("DEL {key}"), ":1"),
-                (&format!("HMSET {key} lastAccessedTime 3 sessionAttr:user ann"), "+OK"),
-                (&format!("EXISTS {key}"), ":0"),
-            ]);
-        }
-    }
-    redis.check(&[("HMSET shop:sessions:1 user ann", "+OK"), ("DEL shop:sessions:1", ":1")]);
 }

@@ -3,17 +3,17 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use tests::harness::{Cluster, eventually};
+use tests::harness::redis::Client;
+use tests::harness::{Cluster, LIMIT, eventually};
 
-use super::client::{Client, TIMEOUT};
 use crate::operators::{await_audit, top};
 use crate::scene::secure_scene;
-use crate::security::{RELOAD, keys};
+use crate::security::keys;
 
 /// A connection with the API key `key`, as soon as the router knows that.
 fn login(cluster: &Cluster, key: &str) -> Client {
     let mut client = None;
-    eventually("the router takes the key", RELOAD, || {
+    eventually("the router takes the key", || {
         client.insert(Client::with_tls(cluster)).call(&format!("AUTH {key}")) == "+OK"
     });
     client.unwrap()
@@ -48,7 +48,7 @@ fn the_port_is_guarded_as_http_is() {
 
     login(cluster, &cluster.admin_key()).check(&[("FLUSHDB", "+OK")]);
     await_audit(cluster, "dev", "redis-0", "began: FLUSHDB");
-    eventually("Redis commands are counted with their API key", TIMEOUT, || {
+    eventually("Redis commands are counted with their API key", || {
         client.call("GET k");
         let top = top(cluster, &[]);
         top["keys"][0]["name"] == "redis-0/k" && top["api_keys"][0]["name"] == "app"
@@ -62,7 +62,7 @@ fn the_port_is_guarded_as_http_is() {
 
     let mut idle = login(cluster, &app);
     new("revoke app");
-    eventually("the open connection has lost its key", RELOAD, || {
+    eventually("the open connection has lost its key", || {
         client.stream().write_all(b"GET k\r\n").is_err()
             || client.reply().is_none_or(|reply| reply.starts_with("-NOAUTH"))
     });
@@ -71,7 +71,7 @@ fn the_port_is_guarded_as_http_is() {
 
 fn strangers_get_nothing(cluster: &Cluster) {
     let mut plain = TcpStream::connect(cluster.url(1, 2).split_once("//").unwrap().1).unwrap();
-    plain.set_read_timeout(Some(TIMEOUT)).unwrap();
+    plain.set_read_timeout(Some(LIMIT)).unwrap();
     plain.write_all(b"*1\r\n$4\r\nPING\r\n").unwrap();
     let mut answer = Vec::new();
     plain.read_to_end(&mut answer).ok();

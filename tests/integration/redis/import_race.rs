@@ -5,7 +5,8 @@ use std::sync::mpsc;
 use axum::body::Bytes;
 use http::{HeaderMap, Method, Response, Uri, header};
 
-use super::client::Client;
+use tests::harness::redis::Client;
+
 use crate::scene::scene;
 
 #[test]

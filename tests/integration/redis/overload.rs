@@ -2,31 +2,24 @@
 
 use std::io::Write;
 use std::net::{Shutdown, TcpStream};
-use std::process::{Child, Command, Stdio};
+
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use tests::harness::{Cluster, Http, Service, eventually};
+use tests::harness::redis::{Client, connect, is_passing};
+use tests::harness::{Cluster, Process, eventually};
 
-use super::client::{Client, TIMEOUT, connect};
-use crate::scene::{ATOLL, scene};
+use crate::scene::scene;
 
 const VALUE_BYTES: usize = 300_000;
 
-/// A host whose router has `setting`. The router stops when it is dropped, which closes its input.
-fn with_setting(setting: &str) -> (Cluster, Child) {
+/// Time for which the router lets a command wait for memory.
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A host whose router has `setting`.
+fn with_setting(setting: &str) -> (Cluster, Process) {
     let cluster = scene(1);
-    cluster.kill(1, Service::Router);
-    let router = Command::new(ATOLL)
-        .args(["router", "--exit-on-stdin-eof", "--set", setting, "--config"])
-        .arg(cluster.data().join("host-1/router.toml"))
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
-    let is_serving = || cluster.http.send("GET", &(cluster.url(1, 1) + "/servingz"), &[], b"");
-    eventually("the router serves", TIMEOUT, || is_serving().is_ok_and(|got| got.status == 200));
+    let router = Process::replace_router(&cluster, &[setting]);
     Client::new(&cluster, 1).check(&[("SET session bob", "+OK")]);
     (cluster, router)
 }
@@ -38,11 +31,13 @@ fn metric(cluster: &Cluster, name: &str) -> u64 {
 
 /// An upload that holds a slot and memory until it is dropped.
 fn stalled_upload(cluster: &Cluster, bytes: usize) -> TcpStream {
+    let slots = || metric(cluster, r#"atoll_admission_in_flight{pool="objects"}"#);
+    eventually("no request is left", || slots() == 0);
     let mut upload = TcpStream::connect(cluster.router(1).replace("http://", "")).unwrap();
     let head = "PUT /v1/kv/b/k?timeout_ms=60000 HTTP/1.1\r\nHost: a\r\nContent-Length:";
     write!(upload, "{head} {bytes}\r\n\r\n{}", "v".repeat(bytes - 1)).unwrap();
-    let slots = || metric(cluster, r#"atoll_admission_in_flight{pool="objects"}"#);
-    eventually("the upload has begun", TIMEOUT, || slots() == 1);
+
+    eventually("the upload has begun", || slots() == 1);
     upload
 }
 
@@ -92,15 +87,27 @@ fn a_write_that_gets_no_memory_in_time_is_refused_and_not_applied() {
 #[test]
 fn commands_and_large_responses_wait_for_memory() {
     let (cluster, _router) = with_setting("limits.body_bytes=1100000");
-    let (mut redis, upload) = (Client::new(&cluster, 1), stalled_upload(&cluster, 1_000_000));
+    let mut redis = Client::new(&cluster, 1);
     let value = "v".repeat(VALUE_BYTES);
-    assert_eq!(reply_after(upload, &mut redis, &format!("SET large {value}")), "+OK");
+    eventually("the upload ends before the command has waited too long", || {
+        let upload = stalled_upload(&cluster, 1_000_000);
+        let start = Instant::now();
+        let reply = reply_after(upload, &mut redis, &format!("SET large {value}"));
+        let has_timed_out = is_passing(&reply) && start.elapsed() >= MEMORY_TIMEOUT;
+        assert!(reply == "+OK" || has_timed_out, "{reply}");
+        !has_timed_out
+    });
     let read = |query| {
-        let url = cluster.object(1, &format!("redis-0/large?timeout_ms=30000{query}"));
-        thread::spawn(move || Http::new().get(&url).text().len())
+        let url = cluster.object(1, &format!("redis-0/large{query}"));
+        cluster.http.get(&url).body.len()
     };
-    let readers: Vec<_> = ["", "&watch"].repeat(10).into_iter().map(read).collect();
-    assert!(readers.into_iter().all(|reader| reader.join().unwrap() == VALUE_BYTES));
+    eventually("responses overlap, so that one waits", || {
+        thread::scope(|scope| {
+            for query in ["", "?watch"].repeat(10) {
+                scope.spawn(move || assert_eq!(read(query), VALUE_BYTES));
+            }
+        });
+        metric(&cluster, "atoll_router_response_memory_waits_total") > 0
+    });
     assert_eq!(redis.call("GET large"), value);
-    assert!(metric(&cluster, "atoll_router_response_memory_waits_total") > 0);
 }

@@ -1,10 +1,9 @@
 //! The bucket property `touch_interval_s`, through Redis, HTTP and a backup.
 
 use tests::harness::eventually;
+use tests::harness::redis::{Client, over_http};
 
 use super::super::scene::scene;
-use super::client::{Client, TIMEOUT};
-use super::over_http;
 
 #[test]
 fn small_renewals_write_nothing_and_the_interval_is_restored() {
@@ -14,7 +13,7 @@ fn small_renewals_write_nothing_and_the_interval_is_restored() {
     let batch = r#"{"op":"touch","bucket":"redis-0","key":"s","ttl_s":10100}"#;
     // A touch also writes if a replica lags, or if it was hedged.
     for renewal in ["EXPIRE s 10100", "GETEX s EX 10100", "PATCH", "batch"] {
-        eventually(&format!("{renewal} is skipped"), TIMEOUT, || {
+        eventually(&format!("{renewal} is skipped"), || {
             over_http(cluster, "PUT", "redis-0/s?ttl_s=10000&w=all", "v");
             let before = redis.sure("PEXPIRETIME s");
             let is_done = match renewal {
@@ -49,10 +48,10 @@ fn small_renewals_write_nothing_and_the_interval_is_restored() {
     assert!(has_interval());
     let is_listed =
         || cluster.atoll_ok(&["bucket", "list"]).matches("touch_interval_s").count() == 2;
-    eventually("the router has the interval", TIMEOUT, is_listed);
+    eventually("the router has the interval", is_listed);
     cluster.atoll_ok(&["backup", "--out", &backup]);
     cluster.atoll_ok(&["bucket", "reset", "web"]);
-    eventually("the interval is gone", TIMEOUT, || !is_listed());
+    eventually("the interval is gone", || !is_listed());
     cluster.atoll_ok(&["restore", &backup]);
-    eventually("the interval is back", TIMEOUT, has_interval);
+    eventually("the interval is back", has_interval);
 }

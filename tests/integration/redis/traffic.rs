@@ -1,31 +1,23 @@
-//! Commands and pipelines that applications send beside their session store.
+//! Many keys, large values and long pipelines.
 
+use tests::checks;
 use tests::harness::Cluster;
+use tests::harness::redis::{Client, encoded};
 
-use super::client::{Client, encoded};
+use crate::scene::scene;
 
-pub(super) fn saves_deletes_and_plain_reads(redis: &mut Client) {
-    redis.check(&[
-        ("SET t1 late XX", "nil"),
-        ("SET t1 old EX 9999999999", "+OK"),
-        ("SET t1 newer XX EXAT 4000000000", "+OK"),
-        ("EXPIRETIME t1", ":4000000000"),
-        ("STRLEN t1", ":5"),
-        ("GETRANGE t1 1 -2", "ewe"),
-        ("SADD t2 a", ":1"),
-        ("SMISMEMBER t2 a b", "[:1 :0]"),
-        ("SCAN 0 MATCH t? TYPE set", "[0 [t2]]"),
-    ]);
-    let deletes = (0..40).map(|number| format!("UNLINK t{number}"));
-    let block: Vec<_> =
-        ["MULTI".into()].into_iter().chain(deletes).chain(["EXEC".into()]).collect();
-    let reply = redis.sure_pipeline(&block).pop().unwrap();
-    assert_eq!(reply.matches(':').count(), 40, "{reply}");
-    redis.check(&[("SET t1 late XX", "nil"), ("EXISTS t1 t2", ":0")]);
+#[test]
+fn much_traffic_is_served_or_refused() {
+    checks!(
+        &scene(3),
+        long_pipelines_get_all_replies,
+        a_scan_continues_at_another_router,
+        too_much_is_refused_at_once,
+    );
 }
 
 /// The client sends everything before it reads, and more than the buffers of the sockets hold.
-pub(super) fn long_pipelines_get_all_replies(cluster: &Cluster) {
+fn long_pipelines_get_all_replies(cluster: &Cluster) {
     let text = "x".repeat(64 * 1024);
     let command = encoded(&[b"ECHO", text.as_bytes()]);
     let redis = &mut Client::new(cluster, 1);
@@ -40,4 +32,44 @@ pub(super) fn long_pipelines_get_all_replies(cluster: &Cluster) {
         );
     }
     assert_eq!(redis.reply(), None);
+}
+
+fn a_scan_continues_at_another_router(cluster: &Cluster) {
+    let redis = &mut Client::new(cluster, 1);
+    let keys: Vec<String> = (0..1005).map(|number| format!("scan:{number:04}")).collect();
+    for keys in keys.chunks(20) {
+        redis.sure_pipeline(&keys.iter().map(|key| format!("SET {key} v")).collect::<Vec<_>>());
+    }
+    let (mut cursor, mut found, mut pages) = ("0".to_owned(), Vec::new(), 0);
+    while pages == 0 || cursor != "0" {
+        let reply =
+            Client::new(cluster, 1 + pages % 3).sure(&format!("SCAN {cursor} MATCH scan:*[05]"));
+        let mut words = reply.split(['[', ']', ' ']).filter(|word| !word.is_empty());
+        (cursor, pages) = (words.next().unwrap().to_owned(), pages + 1);
+        found.extend(words.map(str::to_owned));
+    }
+    assert!(pages > 1);
+    assert_eq!(found, keys.iter().step_by(5).cloned().collect::<Vec<_>>());
+    redis.check(&[
+        ("KEYS scan:100[34]", "[scan:1003 scan:1004]"),
+        ("SCAN 7", "-ERR invalid cursor"),
+    ]);
+}
+
+fn too_much_is_refused_at_once(cluster: &Cluster) {
+    let redis = &mut Client::new(cluster, 1);
+    let value = vec![b'v'; 1024 * 1024];
+    redis.check_bytes(&[b"SET", b"large", &value], "+OK");
+    let command = encoded(&[b"SET", b"large", &[&value[..], b"v"].concat()]);
+    redis.stream().write_all(&command[..100]).unwrap();
+    assert!(redis.reply().unwrap().starts_with("-ERR the command is too large"));
+    redis.stream().write_all(&command[100..]).unwrap();
+    assert_eq!(redis.sure("GET large").len(), value.len());
+    redis.check(&[(&format!("MGET{}", " large".repeat(17)), "-ERR the reply would have more")]);
+
+    let mut browser = Client::new(cluster, 1);
+    browser.stream().write_all(b"POST / HTTP/1.1\r\n\r\nDEL large\r\n").unwrap();
+    assert!(browser.reply().unwrap().contains("not HTTP"));
+    assert_eq!(browser.reply(), None);
+    redis.check(&[("EXISTS large", ":1")]);
 }

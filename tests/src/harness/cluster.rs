@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::eventually;
 use super::http::Http;
-use super::ports::{free_block, free_pair};
+use super::ports::{Ports, free_block, free_pair};
+use super::{LIMIT, command, eventually};
 
 /// A process type of one host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,10 +40,10 @@ impl Service {
 /// test failed.
 #[derive(Debug)]
 pub struct Cluster {
-    binary: PathBuf,
+    pub(super) binary: PathBuf,
     folder: TempDir,
     hosts: u16,
-    base: u16,
+    ports: Ports,
     secure: bool,
     has_regions: bool,
     /// Further options of `atoll dev`.
@@ -108,13 +108,13 @@ impl Cluster {
         self
     }
 
-    fn unlaunched(binary: &str, hosts: u16, base: u16) -> Self {
+    fn unlaunched(binary: &str, hosts: u16, ports: Ports) -> Self {
         let folder = tempfile::Builder::new().prefix("atoll-it-").tempdir().expect("a temp dir");
         Self {
             binary: binary.into(),
             folder,
             hosts,
-            base,
+            ports,
             secure: false,
             has_regions: false,
             options: &[],
@@ -158,7 +158,7 @@ impl Cluster {
     /// Base URL on host `k` at a port offset.
     pub fn url(&self, k: u16, offset: u16) -> String {
         let scheme = if self.secure { "https" } else { "http" };
-        format!("{scheme}://127.0.0.1:{}", self.base + 100 * (k - 1) + offset)
+        format!("{scheme}://127.0.0.1:{}", self.ports.base + 100 * (k - 1) + offset)
     }
 
     /// URL of an object through the router of host `k`.
@@ -171,7 +171,7 @@ impl Cluster {
     /// # Panics
     /// If the binary cannot be started.
     pub fn atoll(&self, args: &[&str]) -> Output {
-        let output = Command::new(&self.binary)
+        let output = command(&self.binary)
             .args(args)
             .env("ATOLL_ENDPOINT", self.router(1))
             .envs(self.secure.then(|| ("ATOLL_CA_FILE", self.ca_file())))
@@ -185,7 +185,7 @@ impl Cluster {
     /// # Panics
     /// If the binary cannot be started.
     pub fn atoll_in(&self, folder: &Path, args: &[&str]) -> Output {
-        let mut command = Command::new(&self.binary);
+        let mut command = command(&self.binary);
         command.args(args).current_dir(folder).env_remove("ATOLL_ENDPOINT").stdin(Stdio::null());
         command.output().expect("the atoll binary starts")
     }
@@ -231,7 +231,7 @@ impl Cluster {
         let log = std::fs::File::create(self.log_file()).expect("a log file");
         let child = Command::new(&self.binary)
             .args(["dev", "--hosts", &self.hosts.to_string()])
-            .args(["--base-port", &self.base.to_string()])
+            .args(["--base-port", &self.ports.base.to_string()])
             .arg("--data")
             .arg(self.data())
             .args(self.secure.then_some("--secure"))
@@ -254,25 +254,25 @@ impl Cluster {
     /// # Panics
     /// If they are not ready in time. The message has the output of `atoll dev`.
     pub fn await_ready(&mut self) {
-        let start = Instant::now();
         if self.secure {
             let ca = self.ca_file();
-            eventually("there is a CA", Duration::from_secs(30), || ca.exists());
+            eventually("there is a CA", || ca.exists());
             self.http = Http::believing(Some(&ca));
         }
-        let ready = |url: String| {
+        let ready = |url: &str| {
             self.http.send("GET", &format!("{url}/readyz"), &[], b"").is_ok_and(|a| a.status == 200)
         };
+        let offsets = |k| [1, 11, 21, 31].map(|offset| self.url(k, offset));
+        let mut waiting: Vec<String> = (1..=self.hosts).flat_map(offsets).collect();
+        let start = Instant::now();
         loop {
-            let all = (1..=self.hosts)
-                .all(|k| [1, 11, 21, 31].into_iter().all(|offset| ready(self.url(k, offset))));
-            let founded = all && self.is_healthy();
-            if founded {
+            while waiting.pop_if(|url| ready(url)).is_some() {}
+            if waiting.is_empty() && self.is_healthy() {
                 return;
             }
             let ended = self.dev.as_mut().and_then(|dev| dev.try_wait().ok().flatten());
             assert!(
-                ended.is_none() && start.elapsed() < Duration::from_secs(60),
+                ended.is_none() && start.elapsed() < LIMIT,
                 "the cluster did not come up ({ended:?}):\n{}",
                 self.log()
             );
@@ -307,7 +307,7 @@ impl Cluster {
         let mut dev = self.dev.take().expect("the cluster is running");
         signal(&dev, Signal::TERM);
         let mut status = None;
-        eventually("atoll dev ends on SIGTERM", Duration::from_secs(30), || {
+        eventually("atoll dev ends on SIGTERM", || {
             status = dev.try_wait().ok().flatten();
             status.is_some()
         });
@@ -374,7 +374,7 @@ impl Cluster {
         let Some(mut dev) = self.dev.take() else { return };
         signal(&dev, Signal::TERM);
         let start = Instant::now();
-        while start.elapsed() < Duration::from_secs(20) {
+        while start.elapsed() < LIMIT {
             if dev.try_wait().ok().flatten().is_some() {
                 return;
             }
@@ -399,7 +399,7 @@ impl Drop for Cluster {
     }
 }
 
-fn signal(child: &Child, signal: Signal) {
+pub(super) fn signal(child: &Child, signal: Signal) {
     let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).expect("a pid of our child");
     // The child may have ended by itself. Then there is no process to signal.
     kill_process(pid, signal).ok();

@@ -3,10 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::Duration;
 
+use dynamo_core::wire::headers::TIMEOUT_MS;
 use service_kit::tls::plain_client;
 use tokio::runtime::Runtime;
+
+use super::{LIMIT, REQUEST_TIMEOUT};
 
 /// One answer, read to the end.
 #[derive(Debug, Clone)]
@@ -55,7 +57,7 @@ impl Default for Http {
 }
 
 impl Http {
-    /// A client that follows no redirect and waits at most 20 s.
+    /// A client that follows no redirect and waits at most [`LIMIT`].
     ///
     /// # Panics
     /// If the runtime cannot start.
@@ -86,7 +88,7 @@ impl Http {
         let client = builder
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
-            .timeout(Duration::from_secs(20))
+            .timeout(LIMIT)
             .build()
             .expect("a test client");
         Self { runtime, client }
@@ -132,7 +134,8 @@ impl Http {
     }
 }
 
-/// Sends one request. Every status counts as an answer.
+/// Sends one request, with [`REQUEST_TIMEOUT`] unless it has a timeout. Every status counts as an
+/// answer.
 pub async fn send(
     client: &reqwest::Client,
     method: &str,
@@ -144,6 +147,9 @@ pub async fn send(
     let mut request = client.request(method, url);
     for (name, value) in headers {
         request = request.header(*name, *value);
+    }
+    if !url.contains("timeout_ms=") && headers.iter().all(|(name, _)| *name != TIMEOUT_MS) {
+        request = request.header(TIMEOUT_MS, REQUEST_TIMEOUT.as_millis().to_string());
     }
     if !body.is_empty() {
         request = request.body(body.to_vec());

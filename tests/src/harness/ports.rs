@@ -1,7 +1,8 @@
-//! Free blocks of ports on loopback.
+//! Blocks of ports on loopback, reserved against all other test processes.
 
 use std::net::TcpListener;
-use std::sync::atomic::{AtomicU16, Ordering};
+
+use super::eventually;
 
 /// Ports that one host uses, relative to its first.
 const OFFSETS: [u16; 10] = [0, 1, 2, 3, 10, 11, 20, 21, 30, 31];
@@ -16,39 +17,48 @@ const HOSTS_MAX: u16 = 8;
 const FIRST: u16 = 10_000;
 const LAST: u16 = 30_000;
 
+/// The port of a block that no host uses. Whoever listens on it owns the block.
+const RESERVATION: u16 = 99;
+
+/// A block of ports. It stays reserved until it is dropped, even while its hosts are stopped.
+#[derive(Debug)]
+pub(super) struct Ports {
+    /// The first port.
+    pub(super) base: u16,
+    _reservation: TcpListener,
+}
+
 fn is_free(base: u16, hosts: u16) -> bool {
     let mut ports =
         (0..hosts).flat_map(|host| OFFSETS.map(|offset| base + host * HOST_STRIDE + offset));
     ports.all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok())
 }
 
-/// The first port of two regions of up to four `hosts`, below all blocks.
-///
-/// # Panics
-/// If no such ports are free.
-pub(super) fn free_pair(hosts: u16) -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let bases = (0..5).map(|_| 3_000 + 400 * (NEXT.fetch_add(1, Ordering::Relaxed) % 5));
-    let free = bases.into_iter().find(|base| is_free(*base, hosts) && is_free(base + 2_000, hosts));
-    free.expect("free ports for two regions")
+/// Waits for one of the blocks at `bases` that is not reserved and `is_usable`.
+fn reserve(mut bases: Vec<u16>, is_usable: impl Fn(u16) -> bool) -> Ports {
+    // In random order, so that a block is seldom reused while clients of its last cluster still run.
+    bases.sort_by_cached_key(|_| uuid::Uuid::new_v4());
+    let take = |&base: &u16| {
+        let reservation = TcpListener::bind(("127.0.0.1", base + RESERVATION)).ok()?;
+        is_usable(base).then_some(Ports { base, _reservation: reservation })
+    };
+    let mut ports = None;
+    eventually("a block of ports is free", || {
+        ports = bases.iter().find_map(take);
+        ports.is_some()
+    });
+    ports.expect("the wait ends with a block")
 }
 
-/// The first port of a block in which every port of `hosts` hosts is free now.
-///
-/// # Panics
-/// If no such block exists.
-pub(super) fn free_block(hosts: u16) -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
+/// Ports for two regions of up to four `hosts`, below all other blocks.
+pub(super) fn free_pair(hosts: u16) -> Ports {
+    let bases = (3_000..5_000).step_by(usize::from(4 * HOST_STRIDE)).collect();
+    reserve(bases, |base| is_free(base, hosts) && is_free(base + 2_000, hosts))
+}
+
+/// Ports for `hosts` hosts and one that joins.
+pub(super) fn free_block(hosts: u16) -> Ports {
     assert!(hosts < HOSTS_MAX, "a block has no room for {hosts} hosts and one that joins");
-    let block = HOST_STRIDE * HOSTS_MAX;
-    let blocks = (LAST - FIRST) / block;
-    let start = u16::try_from(std::process::id() % u32::from(blocks)).unwrap_or(0);
-    for _ in 0..blocks {
-        let index = (start + NEXT.fetch_add(1, Ordering::Relaxed)) % blocks;
-        let base = FIRST + index * block;
-        if is_free(base, hosts + 1) {
-            return base;
-        }
-    }
-    panic!("no free block of ports for {hosts} hosts");
+    let bases = (FIRST..LAST).step_by(usize::from(HOSTS_MAX * HOST_STRIDE)).collect();
+    reserve(bases, |base| is_free(base, hosts + 1))
 }

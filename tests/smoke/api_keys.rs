@@ -1,14 +1,16 @@
-//! API keys that belong to the cluster, over HTTP and on an open Redis connection.
+//! TLS, and API keys that belong to the cluster, over HTTP and on an open Redis connection.
 
 use std::time::Duration;
 
-use tests::harness::{Cluster, Service, eventually};
+use tests::harness::redis::{Client, encoded};
+use tests::harness::{Cluster, LIMIT, Service, eventually, eventually_within, scaled};
 
-use super::client::{Client, TIMEOUT, encoded};
-use crate::scene::secure_scene;
+use crate::ATOLL;
 
-/// The documented time for a revocation.
-const REVOCATION: Duration = Duration::from_secs(5);
+/// Only the nightly run measures the documented time for a revocation.
+fn revocation_limit() -> Duration {
+    scaled(LIMIT, Duration::from_secs(5))
+}
 
 const SERVICES: [Service; 3] = [Service::Router, Service::Storage, Service::Membership];
 
@@ -27,14 +29,16 @@ fn keys(cluster: &Cluster, words: &str) -> (Option<i32>, String) {
 
 #[test]
 fn a_revocation_reaches_every_host_and_connection() {
-    let cluster = &secure_scene(3);
+    let cluster = &Cluster::start_secure(ATOLL, 3);
     let file = cluster.data().join("keys.json");
     let of_file = keys(cluster, &format!("new app --scope read --file {}", file.display())).1;
-    eventually("the file is loaded", TIMEOUT, || status(cluster, 1, &of_file) == 404);
+    eventually("the file is loaded", || status(cluster, 1, &of_file) == 404);
     let of_cluster = keys(cluster, "new app").1;
     let kept = keys(cluster, "new other --scope read --expires 1h").1;
     for host in 1..=3 {
-        eventually("the new key works", REVOCATION, || status(cluster, host, &of_cluster) == 404);
+        eventually_within("the new key works", revocation_limit(), || {
+            status(cluster, host, &of_cluster) == 404
+        });
     }
     let admin = [("authorization", &*format!("Bearer {}", cluster.admin_key()))];
     let ring = cluster.http.call("GET", &(cluster.url(1, 0) + "/v1/ring"), &admin, b"").text();
@@ -43,29 +47,35 @@ fn a_revocation_reaches_every_host_and_connection() {
     redis.check(&[(&format!("AUTH {of_cluster}"), "+OK"), ("GET k", "nil")]);
 
     SERVICES.into_iter().for_each(|service| cluster.kill(3, service));
-    let (code, message) = keys(cluster, "revoke app");
-    assert!(code == Some(75) && message.contains("host-3 did not confirm"), "{message}");
+    // A slow host does not confirm either, and the message says to run the command again.
+    eventually("only host 3 does not confirm", || {
+        let (code, message) = keys(cluster, "revoke app");
+        assert!(code == Some(75) && message.contains("host-3"), "{message}");
+        message.contains("but host-3 did not confirm")
+    });
     // Polling can exhaust the limit on failed authentications. These keys have no limits of their
     // own, so 429 also means that they are invalid.
     let is_refused = |host| {
         [&of_file, &of_cluster].iter().all(|key| matches!(status(cluster, host, key), 401 | 429))
     };
-    eventually("the others refuse it", REVOCATION, || is_refused(1) && is_refused(2));
+    eventually_within("the others refuse it", revocation_limit(), || {
+        is_refused(1) && is_refused(2)
+    });
     // The router's periodic check may have closed the connection already.
     redis.stream().write_all(&encoded(&[b"GET", b"k"])).unwrap();
     assert!(redis.reply().is_none_or(|reply| reply.starts_with("-NOAUTH")));
 
     SERVICES.into_iter().rev().for_each(|service| cluster.revive(3, service));
-    eventually("the third refuses it", TIMEOUT, || is_refused(3));
+    eventually("the third refuses it", || is_refused(3));
     let confirmed = (Some(0), "key 'app': revoked versions: 1, 2".to_owned());
-    eventually("all confirm it", TIMEOUT, || keys(cluster, "revoke app") == confirmed);
+    eventually("all confirm it", || keys(cluster, "revoke app") == confirmed);
 
     // A router that starts without its agent has the keys of its cached ring.
     cluster.kill(2, Service::Router);
     assert_eq!(keys(cluster, "revoke app").0, Some(75), "its file may have another version");
     cluster.kill(2, Service::Membership);
     cluster.revive(2, Service::Router);
-    eventually("it serves", TIMEOUT, || status(cluster, 2, &kept) == 404);
+    eventually("it serves", || status(cluster, 2, &kept) == 404);
     assert!(is_refused(2));
 
     let (code, message) = keys(cluster, "revoke dev");

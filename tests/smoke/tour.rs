@@ -2,11 +2,9 @@
 
 use std::process::{Command, Stdio};
 
-use super::scene::scene;
+use tests::harness::Cluster;
 
-#[test]
-fn the_documented_examples_work_as_printed() {
-    let cluster = &scene(3);
+pub(crate) fn the_documented_examples_work_as_printed(cluster: &Cluster) {
     let http = &cluster.http;
     let alice = cluster.object(1, "carts/alice");
 
@@ -51,7 +49,9 @@ fn the_documented_examples_work_as_printed() {
     let openapi = http.get(&format!("{}/openapi.json", cluster.router(1)));
     assert_eq!(openapi.status, 200);
     assert!(openapi.json()["paths"]["/v1/kv/{bucket}/{key}"].is_object());
+}
 
+pub(crate) fn the_examples_of_the_client_library_run(cluster: &Cluster) {
     // The last lines of each example show the final state of its data.
     let examples = [
         (

@@ -1,12 +1,10 @@
 //! Siblings, contexts, deletes and last-write-wins, as a client sees them.
 
-use super::scene::scene;
+use tests::harness::{Cluster, eventually};
 
-#[test]
-fn concurrent_writers_leave_siblings_and_a_context_resolves_them() {
-    let cluster = &scene(3);
+pub(crate) fn concurrent_writers_leave_siblings_and_a_context_resolves_them(cluster: &Cluster) {
     let http = &cluster.http;
-    let key = |host| cluster.object(host, "carts/bob");
+    let key = |host| cluster.object(host, "siblings/bob");
 
     assert_eq!(http.put(&key(1), "", b"base").status, 204);
     let seen = http.get(&key(1)).context();
@@ -35,11 +33,9 @@ fn concurrent_writers_leave_siblings_and_a_context_resolves_them() {
     assert_eq!(merged.header("x-atoll-siblings"), "1");
 }
 
-#[test]
-fn a_put_answer_covers_what_its_client_saw_and_nothing_more() {
-    let cluster = &scene(3);
+pub(crate) fn a_put_answer_covers_what_its_client_saw_and_nothing_more(cluster: &Cluster) {
     let http = &cluster.http;
-    let key = cluster.object(1, "carts/carol");
+    let key = cluster.object(1, "answers/carol");
     let mine = http.put(&key, "", b"mine");
     let theirs = http.put(&key, "", b"theirs");
     assert_eq!((mine.status, theirs.status), (204, 204));
@@ -56,46 +52,40 @@ fn a_put_answer_covers_what_its_client_saw_and_nothing_more() {
     assert_eq!(values, ["mine again", "theirs"]);
 }
 
-#[test]
-fn a_deleted_key_says_so_and_can_be_created_again() {
-    let cluster = &scene(3);
+pub(crate) fn a_deleted_key_says_so_and_can_be_created_again(cluster: &Cluster) {
     let http = &cluster.http;
-    let key = cluster.object(1, "carts/dave");
+    let key = cluster.object(1, "deleted/dave");
     assert_eq!(http.get(&key).status, 404);
     assert_eq!(http.put(&key, "", b"x").status, 204);
     let deleted = http.call("DELETE", &key, &[("x-atoll-context", &http.get(&key).context())], b"");
     assert_eq!(deleted.status, 204, "{}", deleted.text());
-    let gone = http.get(&cluster.object(2, "carts/dave"));
+    let gone = http.get(&cluster.object(2, "deleted/dave"));
     assert_eq!((gone.status, gone.header("x-atoll-deleted")), (404, "true"));
     assert!(!gone.context().is_empty());
     assert_eq!(http.call("DELETE", &key, &[], b"").status, 204, "a delete is idempotent");
     assert_eq!(http.put(&key, &gone.context(), b"back").status, 204);
-    assert_eq!(http.get(&cluster.object(3, "carts/dave")).text(), "back");
+    assert_eq!(http.get(&cluster.object(3, "deleted/dave")).text(), "back");
     // A delete without a context removes the versions that the coordinator's quorum sees.
     assert_eq!(http.call("DELETE", &key, &[], b"").status, 204);
     assert_eq!(http.get(&key).status, 404);
 }
 
-#[test]
-fn a_retried_put_is_one_sibling_and_another_body_is_refused() {
-    let cluster = &scene(3);
+pub(crate) fn a_retried_put_is_one_sibling_and_another_body_is_refused(cluster: &Cluster) {
     let http = &cluster.http;
     let id = [("idempotency-key", "8a5b1f3e-0d55-4c5e-9d39-1f0a3c6a7b11")];
     for host in [1, 2, 3, 1] {
-        let key = cluster.object(host, "carts/erin");
+        let key = cluster.object(host, "retried/erin");
         assert_eq!(http.call("PUT", &key, &id, b"once").status, 204);
     }
-    let get = http.get(&cluster.object(2, "carts/erin"));
+    let get = http.get(&cluster.object(2, "retried/erin"));
     assert_eq!((get.status, get.header("x-atoll-siblings")), (200, "1"));
-    let other = http.call("PUT", &cluster.object(1, "carts/erin"), &id, b"twice");
+    let other = http.call("PUT", &cluster.object(1, "retried/erin"), &id, b"twice");
     assert_eq!(other.status, 422, "{}", other.text());
 }
 
-#[test]
-fn siblings_are_capped_with_a_helpful_refusal() {
-    let cluster = &scene(3);
+pub(crate) fn siblings_are_capped_with_a_helpful_refusal(cluster: &Cluster) {
     let http = &cluster.http;
-    let key = cluster.object(1, "carts/frank");
+    let key = cluster.object(1, "capped/frank");
     let mut refused = None;
     for blind in 0..110 {
         let put = http.put(&key, "", format!("{blind}").as_bytes());
@@ -111,11 +101,9 @@ fn siblings_are_capped_with_a_helpful_refusal() {
     assert_eq!(http.get(&key).text(), "one");
 }
 
-#[test]
-fn conditions_are_checked() {
-    let cluster = &scene(3);
+pub(crate) fn conditions_are_checked(cluster: &Cluster) {
     let http = &cluster.http;
-    let key = cluster.object(1, "carts/grace");
+    let key = cluster.object(1, "conditions/grace");
     let absent = [("if-none-match", "*")];
     assert_eq!(http.call("PUT", &key, &absent, b"first").status, 204);
     assert_eq!(http.call("PUT", &key, &absent, b"second").status, 412);
@@ -124,43 +112,32 @@ fn conditions_are_checked() {
     assert_eq!(http.call("PUT", &key, &[("if-match", &etag)], b"fourth").status, 412);
 }
 
-#[test]
-fn last_write_wins_in_a_bucket_with_that_setting() {
-    let cluster = &scene(3);
+pub(crate) fn last_write_wins_in_a_bucket_with_that_setting(cluster: &Cluster) {
     let http = &cluster.http;
-    let bucket = format!("{}/v1/buckets/sessions", cluster.router(1));
+    let bucket = format!("{}/v1/buckets/latest", cluster.router(1));
     let json = [("content-type", "application/json")];
     let set = http.call("PUT", &bucket, &json, br#"{"reconciliation":"lww"}"#);
     assert!(set.status < 300, "{} {}", set.status, set.text());
-    tests::harness::eventually(
-        "every host knows the bucket's properties",
-        std::time::Duration::from_secs(20),
-        || {
-            (1..=3).all(|host| {
-                let url = format!("{}/v1/buckets/sessions", cluster.router(host));
-                http.get(&url).json()["props"]["reconciliation"] == "lww"
-            })
-        },
-    );
+    eventually("every host knows the bucket's properties", || {
+        (1..=3).all(|host| {
+            let url = format!("{}/v1/buckets/latest", cluster.router(host));
+            http.get(&url).json()["props"]["reconciliation"] == "lww"
+        })
+    });
     for (host, value) in [(1, "a"), (2, "b"), (3, "c")] {
-        assert_eq!(
-            http.put(&cluster.object(host, "sessions/s1"), "", value.as_bytes()).status,
-            204
-        );
+        assert_eq!(http.put(&cluster.object(host, "latest/s1"), "", value.as_bytes()).status, 204);
     }
-    let get = http.get(&cluster.object(1, "sessions/s1"));
+    let get = http.get(&cluster.object(1, "latest/s1"));
     assert_eq!((get.status, get.text().as_str()), (200, "c"));
 }
 
-#[test]
-fn equal_values_are_one_for_context_tag_and_limit() {
-    let cluster = &scene(3);
+pub(crate) fn equal_values_are_one_for_context_tag_and_limit(cluster: &Cluster) {
     let http = &cluster.http;
-    let key = format!("{}?w=all&timeout_ms=20000", cluster.object(1, "carts/heidi"));
+    let key = format!("{}?w=all", cluster.object(1, "equal/heidi"));
     let puts: Vec<_> = (0..110).map(|_| http.put(&key, "", b"same")).collect();
     assert!(puts.iter().all(|put| put.status == 204 && put.header("x-atoll-siblings") == "1"));
     let (last, context) = (&puts[109], puts[109].context());
     let known = [("if-match", last.header("etag")), ("x-atoll-context", &context)];
     assert_eq!(http.call("DELETE", &key, &known, b"").status, 204);
-    assert_eq!(http.get(&cluster.object(2, "carts/heidi")).status, 404);
+    assert_eq!(http.get(&cluster.object(2, "equal/heidi")).status, 404);
 }

@@ -1,25 +1,28 @@
 //! A client of the Redis protocol that shows replies as text.
+//!
+//! `atoll dev` gives a Redis command 2 s, and has no option for more. So [`Client::check`] and the
+//! `sure` methods repeat a command whose reply asks for that, as an application would.
+
+#![expect(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
-use std::time::Duration;
 
-use tests::harness::{Cluster, eventually};
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+use super::{Cluster, LIMIT, eventually};
 
-pub(super) trait Stream: Read + Write {}
+pub trait Stream: Read + Write {}
 
 impl<S: Read + Write> Stream for S {}
 
-pub(super) struct Client(BufReader<Box<dyn Stream>>);
+pub struct Client(BufReader<Box<dyn Stream>>);
 
-pub(super) fn encoded(words: &[&[u8]]) -> Vec<u8> {
+pub fn encoded(words: &[&[u8]]) -> Vec<u8> {
     let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
     for word in words {
         bytes.extend([format!("${}\r\n", word.len()).as_bytes(), word, b"\r\n"].concat());
@@ -32,24 +35,24 @@ fn words(command: &str) -> Vec<&[u8]> {
 }
 
 /// True for the replies that a stall of the machine causes.
-fn is_passing(reply: &str) -> bool {
+pub fn is_passing(reply: &str) -> bool {
     let kinds = ["-TRYAGAIN", "-ERR the write may", "-ERR the command may", "-UNKNOWN"];
     kinds.iter().any(|kind| reply.starts_with(kind))
 }
 
-pub(super) fn connect(cluster: &Cluster, host: u16) -> TcpStream {
+pub fn connect(cluster: &Cluster, host: u16) -> TcpStream {
     let stream = TcpStream::connect(cluster.url(host, 2).split_once("//").unwrap().1).unwrap();
-    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-    stream.set_write_timeout(Some(TIMEOUT)).unwrap();
+    stream.set_read_timeout(Some(LIMIT)).unwrap();
+    stream.set_write_timeout(Some(LIMIT)).unwrap();
     stream
 }
 
 impl Client {
-    pub(super) fn new(cluster: &Cluster, host: u16) -> Self {
+    pub fn new(cluster: &Cluster, host: u16) -> Self {
         Self(BufReader::new(Box::new(connect(cluster, host))))
     }
 
-    pub(super) fn with_tls(cluster: &Cluster) -> Self {
+    pub fn with_tls(cluster: &Cluster) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(cluster.ca_file()).unwrap()).unwrap();
         let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
@@ -61,12 +64,12 @@ impl Client {
         Self(BufReader::new(Box::new(StreamOwned::new(tls, connect(cluster, 1)))))
     }
 
-    pub(super) fn stream(&mut self) -> &mut dyn Stream {
+    pub fn stream(&mut self) -> &mut dyn Stream {
         self.0.get_mut().as_mut()
     }
 
     /// The next reply; `None` if the router has closed the connection.
-    pub(super) fn reply(&mut self) -> Option<String> {
+    pub fn reply(&mut self) -> Option<String> {
         let mut line = Vec::new();
         if self.0.read_until(b'\n', &mut line).expect("a reply or the end comes") == 0 {
             return None;
@@ -90,20 +93,20 @@ impl Client {
     }
 
     /// Sends all commands at once, and reads their replies.
-    pub(super) fn pipeline(&mut self, commands: &[impl AsRef<str>]) -> Vec<String> {
+    pub fn pipeline(&mut self, commands: &[impl AsRef<str>]) -> Vec<String> {
         let bytes = commands.iter().flat_map(|command| encoded(&words(command.as_ref())));
         self.stream().write_all(&bytes.collect::<Vec<u8>>()).unwrap();
         commands.iter().map(|_| self.reply().expect("the connection stays")).collect()
     }
 
-    pub(super) fn call(&mut self, command: &str) -> String {
+    pub fn call(&mut self, command: &str) -> String {
         self.pipeline(&[command]).remove(0)
     }
 
     /// Repeats the pipeline until the cluster has done all of it.
-    pub(super) fn sure_pipeline(&mut self, commands: &[String]) -> Vec<String> {
+    pub fn sure_pipeline(&mut self, commands: &[String]) -> Vec<String> {
         let mut replies = Vec::new();
-        eventually("the pipeline is done", TIMEOUT, || {
+        eventually("the pipeline is done", || {
             replies = self.pipeline(commands);
             !replies.iter().any(|reply| is_passing(reply))
         });
@@ -113,7 +116,7 @@ impl Client {
     /// Repeats a command until the cluster has done it. Also tells if an attempt may have been applied.
     fn repeat(&mut self, words: &[&[u8]]) -> (String, bool) {
         let (mut reply, mut is_in_doubt) = (String::new(), false);
-        eventually(&format!("{} is done", words[0].escape_ascii()), TIMEOUT, || {
+        eventually(&format!("{} is done", words[0].escape_ascii()), || {
             self.stream().write_all(&encoded(words)).unwrap();
             reply = self.reply().expect("the connection stays");
             is_in_doubt |= is_passing(&reply) && reply.starts_with("-ERR");
@@ -122,18 +125,18 @@ impl Client {
         (reply, is_in_doubt)
     }
 
-    pub(super) fn sure(&mut self, command: &str) -> String {
+    pub fn sure(&mut self, command: &str) -> String {
         self.repeat(&words(command)).0
     }
 
     /// Checks the reply of each command. Of an error it checks the beginning.
-    pub(super) fn check(&mut self, script: &[(&str, &str)]) {
+    pub fn check(&mut self, script: &[(&str, &str)]) {
         for (command, expected) in script {
             self.check_bytes(&words(command), expected);
         }
     }
 
-    pub(super) fn check_bytes(&mut self, words: &[&[u8]], expected: &str) {
+    pub fn check_bytes(&mut self, words: &[&[u8]], expected: &str) {
         let (reply, is_in_doubt) = self.repeat(words);
         let fits = match expected.starts_with('-') {
             true => reply.starts_with(expected),
@@ -143,4 +146,15 @@ impl Client {
         let command = words.join(&b' ').escape_ascii().to_string();
         assert!(fits, "{command:.80}: {reply:.400} instead of {expected}");
     }
+}
+
+/// Sends a request for the object `name` to host 2 over HTTP until it succeeds. Returns the body.
+pub fn over_http(cluster: &Cluster, method: &str, name: &str, body: &str) -> String {
+    let mut text = String::new();
+    eventually(&format!("{method} {name} succeeds"), || {
+        let answer = cluster.http.call(method, &cluster.object(2, name), &[], body.as_bytes());
+        text = answer.text();
+        answer.status < 300
+    });
+    text
 }
