@@ -11,10 +11,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.support import http
 from tests.support.isolation import run_isolated
 from tests.support.tools import ROOT, build, build_fuzzers, build_release, require
 
-LAST_RELEASE = "cbe88f96"
+LAST_RELEASE = "0d0b2b59"
 # The last one with cluster version 1.
 EARLY_RELEASE = "0ca4924"
 
@@ -89,6 +90,13 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool:
 def programs(request: pytest.FixtureRequest) -> None:
     """Installs what the selected tests need before any of them starts: the package test boots from this machine's root file system."""
     install_programs(request.session.items)
+
+
+@pytest.fixture(autouse=True)
+def patience(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The tests of CI must pass on a machine that stalls for seconds. The others may depend on Atoll's default timeout."""
+    if request.node.get_closest_marker("ci"):
+        monkeypatch.setattr(http, "patience_s", 20)
 
 
 @pytest.fixture(scope="session")

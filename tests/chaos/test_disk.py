@@ -53,7 +53,7 @@ def test_full(binary, tmp_path):
         assert answer.status == 204
         print("a delete is taken by the full host too")
         subprocess.run(["mount", "-o", f"remount,size={LARGE}", mount], check=True)
-        eventually("host 1 takes writes again", lambda: state(hosts, 1) == "healthy", 30)
+        eventually("host 1 takes writes again", lambda: state(hosts, 1) == "healthy")
         eventually("the replicas are equal", lambda: not hosts.unequal(), 120, 1)
         print("space returned: host 1 recovered by itself and has caught up")
 
@@ -63,7 +63,7 @@ def start_anew(hosts, mount):
     hosts.kill(1)
     fill(mount)
     hosts.start(1)
-    eventually("host 1 serves", lambda: hosts.is_ready(1), 60)
+    eventually("host 1 serves", lambda: hosts.is_ready(1))
 
 
 def test_start_on_full(binary, tmp_path):
@@ -81,16 +81,16 @@ def test_start_on_full(binary, tmp_path):
         hosts.atoll("bucket", "set", "sessions", "--reconciliation", "lww", endpoint=2)
         empty(mount)
         eventually("host 1 knows the settings of a bucket that were made meanwhile",
-                   lambda: "lww" in hosts.atoll("bucket", "get", "sessions", endpoint=1), 60)
+                   lambda: "lww" in hosts.atoll("bucket", "get", "sessions", endpoint=1))
         hosts.atoll("bucket", "set", "sessions", "--n", "2", endpoint=1)
-        eventually("host 1 takes writes again", lambda: state(hosts, 1) == "healthy", 30)
+        eventually("host 1 takes writes again", lambda: state(hosts, 1) == "healthy")
         eventually("the replicas are equal", lambda: not hosts.unequal(), 120, 1)
         print("there is room again: all its processes go on without another start")
         start_anew(hosts, mount)
         hosts.kill(1)
         empty(mount)
         hosts.start(1)
-        eventually("all hosts believe host 1", lambda: "healthy" in hosts.atoll("health", endpoint=2), 60)
+        eventually("all hosts believe host 1", lambda: "healthy" in hosts.atoll("health", endpoint=2))
         print("the next start counts as the newer one, although the last one left no trace")
 
 
@@ -115,7 +115,7 @@ def test_failing_sync(binary, tmp_path):
         read_everywhere(hosts, [f"{when}-{i}" for when in ("before", "sync") for i in range(60)], b"x")
         print("what was written before and since is read through all three routers")
         control.write_text("0")
-        eventually("host 1 takes writes again", lambda: state(hosts, 1) == "healthy", 30)
+        eventually("host 1 takes writes again", lambda: state(hosts, 1) == "healthy")
         assert get_json(f"{hosts.url(1, 7710)}/v1/store")["epoch"] > epoch, "a failed sync ends the epoch"
         eventually("the replicas are equal", lambda: not hosts.unequal(), 120, 1)
         print("syncs work again: host 1 recovered by itself under a new epoch and has caught up")

@@ -38,7 +38,7 @@ def restart(objects: Objects, mount: Path, keeps_reserve: bool = True) -> None:
     fill(mount)
     objects.hosts.start(1)
     objects.hosts.ready(1)
-    eventually("the host serves", lambda: objects.batch("get", objects.live[:1])[0]["status"] == 200, 60)
+    eventually("the host serves", lambda: objects.batch("get", objects.live[:1])[0]["status"] == 200)
 
 
 def assert_no_failed_commit(hosts: Hosts) -> None:
@@ -56,7 +56,7 @@ def test_filled_by_values(binary, tmp_path):
             objects.check(objects.live[-1:])
             objects.delete(1)
         assert_no_failed_commit(hosts)
-        eventually("the host takes values", lambda: not objects.put(1), 60)
+        eventually("the host takes values", lambda: not objects.put(1))
         print(f"{count} large values fill the disk; all are read and deleted, and the host takes values again")
 
 
@@ -67,7 +67,7 @@ def test_deletes_that_leave_a_value(binary, tmp_path):
 
         def send(method: str, key: str, body: bytes | None = None, headers: dict[str, str] | None = None) -> tuple[str | None, bytes]:
             quorum = "r" if method == "GET" else "w"
-            response = fetch(method, f"{hosts.url(1)}/v1/kv/shop/{key}?{quorum}=all&timeout_ms=20000", body, headers, 30)
+            response = fetch(method, f"{hosts.url(1)}/v1/kv/shop/{key}?{quorum}=all", body, headers)
             return response.headers.get("x-atoll-context"), response.body
 
         seen = {}
@@ -76,7 +76,7 @@ def test_deletes_that_leave_a_value(binary, tmp_path):
             seen[key] = send("GET", key)[0]
             send(method, key, second)
         fill(mount)
-        eventually("all hosts refuse values", lambda: all(state(hosts, k) == "full" for k in hosts.numbers()), 30)
+        eventually("all hosts refuse values", lambda: all(state(hosts, k) == "full" for k in hosts.numbers()))
         for key, rest in (("cart", b'["pen"]'), ("note", b"new")):
             for _attempt in range(2):
                 send("DELETE", key, headers={"X-Atoll-Context": seen[key], "Idempotency-Key": "checkout"})
@@ -92,21 +92,21 @@ def test_filled_by_another_program(binary, tmp_path):
             assert not objects.put(objects.lines)
         restart(objects, mount)
         objects.check(objects.live)
-        eventually("the host refuses values", lambda: state(hosts, 1) == "full", 30)
+        eventually("the host refuses values", lambda: state(hosts, 1) == "full")
         for _ in range(100):
             fill(mount)
             objects.delete(1)
         assert_no_failed_commit(hosts)
         print("after a kill the host starts without a free byte, and deletes while another program takes all freed space")
         (mount / "ballast").unlink()
-        eventually("the host takes values", lambda: not objects.put(1), 60)
+        eventually("the host takes values", lambda: not objects.put(1))
         for _ in range(10):
             assert not objects.put(objects.lines)
         restart(objects, mount, keeps_reserve=False)
         objects.check(objects.live)
         print("without its reserve, and with no room for its log, the host starts and serves every value")
         (mount / "ballast").unlink()
-        eventually("the host takes values", lambda: not objects.put(1), 60)
+        eventually("the host takes values", lambda: not objects.put(1))
         objects.check(objects.live)
 
 
@@ -123,7 +123,7 @@ def test_unsupported_file_system(binary, tmp_path):
         objects = Objects(hosts, MEDIUM)
         fill_with_values(objects)
         objects.delete(len(objects.live) // 2)
-        done = subprocess.run([binary, "--endpoint", hosts.url(1), "compact"], capture_output=True, text=True, check=False)
+        done = subprocess.run([binary, "--endpoint", hosts.url(1), "--timeout-ms", "20000", "compact"], capture_output=True, text=True, check=False)
         assert done.returncode == 1 and "compaction needs" in done.stderr, done
         objects.check(objects.live)
         print("on a file system that is not supported, the host warns, and refuses a compaction in place")

@@ -48,7 +48,7 @@ def test_space_is_returned(binary, tmp_path, megabytes, value_bytes):
         count, full = len(objects.live), sizes(data)
         print(f"the volume is full after {count} objects: {full[0] >> 20} MiB on the disk, {full[1] >> 20} MiB long")
         objects.delete(count // 2)
-        eventually("the host takes values", lambda: get_json(f"{hosts.url(1, STORAGE)}/v1/store")["state"] == "healthy", 60)
+        eventually("the host takes values", lambda: get_json(f"{hosts.url(1, STORAGE)}/v1/store")["state"] == "healthy")
         for _ in range(count // 20 // objects.lines):
             refused = objects.put(objects.lines)
             assert not refused, refused[0]
@@ -66,11 +66,11 @@ def test_space_is_returned(binary, tmp_path, megabytes, value_bytes):
         assert after[0] <= full[0] / 4 and after[1] <= full[1] / 4
         assert hosts.metric(1, "storage-node", "atoll_store_commit_failures_total") == 0
         # Under load the reserve also has the room for the log's changes. At rest it is about a sixteenth of the volume.
-        eventually("the reserve shrinks", lambda: (data / "reserve").stat().st_size <= shutil.disk_usage(mount).total / 10, 60)
+        eventually("the reserve shrinks", lambda: (data / "reserve").stat().st_size <= shutil.disk_usage(mount).total / 10)
         hosts.kill(1)
         hosts.start(1)
         hosts.ready(1)
-        eventually("the host serves", lambda: objects.batch("get", objects.live[:1])[0]["status"] == 200, 60)
+        eventually("the host serves", lambda: objects.batch("get", objects.live[:1])[0]["status"] == 200)
         objects.check(objects.live)
         print(f"after a kill all {len(objects.live)} objects are there")
         # Idempotency keys must outlive the compaction. Their files are deleted after eleven minutes.

@@ -15,15 +15,21 @@ from tests.support.harness import eventually
 from tests.support.hosts import Hosts
 from tests.support.http import get_json
 
-pytestmark = [pytest.mark.ci, pytest.mark.chaos, pytest.mark.isolated]
+pytestmark = [
+    pytest.mark.isolated,
+    # Only the nightly limits how long writes and the convergence take.
+    pytest.mark.parametrize("is_timed", [pytest.param(False, marks=pytest.mark.ci, id="patient"), pytest.param(True, marks=pytest.mark.chaos, id="timed")]),
+]
 
 KEYS = 120
 # Detection, hint retries and two exchange intervals, as reliability demands of small clusters.
 CONVERGED_WITHIN_S = 30
 DEFAULT_DEADLINE_S = 2
+# Just below the time for which a `Writer` waits.
+LONGER_DEADLINE = "?timeout_ms=4900"
 
 
-def write_on_both_sides(hosts, sides, contexts, seconds, chance, hangs):
+def write_on_both_sides(hosts, sides, contexts, seconds, chance, hangs, is_timed):
     """Updates random keys on both sides, each side from what it wrote itself; the last value that
     was acknowledged per key and side."""
     clients = [Writer(hosts, side) for side in sides]
@@ -35,10 +41,10 @@ def write_on_both_sides(hosts, sides, contexts, seconds, chance, hangs):
         for side, client in enumerate(clients):
             value = f"{'ab'[side]}-{key}-{writes}"
             start = time.monotonic()
-            seen[side][key] = client.put(key, value, seen[side][key], "?timeout_ms=4900" if side else "")
+            seen[side][key] = client.put(key, value, seen[side][key], LONGER_DEADLINE if side and is_timed else "")
             # The smaller side has no quorum while one of its two nodes hangs.
             end = time.monotonic()
-            assert end - start - hangs.seconds_frozen(start, end) < DEFAULT_DEADLINE_S, f"{key} took {end - start:.2f} s"
+            assert not is_timed or end - start - hangs.seconds_frozen(start, end) < DEFAULT_DEADLINE_S, f"{key} took {end - start:.2f} s"
             last[side][key] = value
         writes += 1
         time.sleep(0.02)
@@ -65,7 +71,7 @@ def converged(hosts, nodes):
     return not different
 
 
-def test_first_put_without_any_primary(binary):
+def test_first_put_without_any_primary(binary, is_timed):
     """The router's connections are open, so its attempts vanish without an error. Without a fallback, no deadline is long enough."""
     with Hosts(binary, 5) as hosts:
         far = {n["addresses"]["storage"].split(":")[0] for n in get_json(f"{hosts.url(1)}/v1/ring")["nodes"] if n["id"] in primaries(hosts, "k")}
@@ -75,12 +81,12 @@ def test_first_put_without_any_primary(binary):
             writer.put(f"k{i}", "opens the connections")
         hosts.cut(near, [k for k in hosts.numbers() if k not in near])
         start = time.monotonic()
-        writer.put("k", "value", query="?timeout_ms=4900")
+        writer.put("k", "value", query=LONGER_DEADLINE if is_timed else "")
         print(f"acknowledged after {time.monotonic() - start:.2f} s")
         assert writer.values("k") == ["value"]
 
 
-def test_network_partition(binary, seed, seconds=30):
+def test_network_partition(binary, seed, is_timed, seconds=30):
     chance = random.Random(seed)
     with Hosts(binary, 5) as hosts:
         everyone = Writer(hosts, hosts.numbers())
@@ -90,11 +96,11 @@ def test_network_partition(binary, seed, seconds=30):
         hosts.cut(*sides)
         print(f"cut into {sides[0]} | {sides[1]} for {seconds} s")
         with Hangs(hosts, sides[1], chance) as hangs:
-            writes, last = write_on_both_sides(hosts, sides, contexts, seconds, chance, hangs)
+            writes, last = write_on_both_sides(hosts, sides, contexts, seconds, chance, hangs, is_timed)
         print(f"{writes} writes acknowledged on each side, {len(last[0])} keys")
         hosts.heal()
         healed = time.monotonic()
-        eventually("all primaries of every key are equal", lambda: converged(hosts, nodes), CONVERGED_WITHIN_S, 0.5)
+        eventually("all primaries of every key are equal", lambda: converged(hosts, nodes), CONVERGED_WITHIN_S if is_timed else 120, None)
         print(f"converged {time.monotonic() - healed:.1f} s after the heal, without client traffic")
         for k in hosts.numbers():
             reader = Writer(hosts, [k])

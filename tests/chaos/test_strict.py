@@ -10,6 +10,9 @@ from tests.support.http import fetch, get_json, request
 
 pytestmark = [pytest.mark.ci, pytest.mark.chaos, pytest.mark.isolated]
 
+# A request that must fail may use up its timeout.
+BRIEFLY = "&timeout_ms=2000"
+
 
 def test_outdated_ring_forms_no_second_quorum(binary):
     """Host 4 leaves while its agent is frozen. With host 3, it then has a majority of some keys' former owners."""
@@ -37,8 +40,8 @@ def test_outdated_ring_forms_no_second_quorum(binary):
             eventually("the majority takes the write", lambda key=key: fetch("PUT", url(1, key, "pw"), "book", {"Idempotency-Key": "book"}))
             # The router of host 4 finds the unreachable hosts, and tries several coordinators.
             for _ in range(3):
-                assert request("GET", url(4, key, "pr")).status in (503, 504)
-            assert request("PUT", url(4, key, "pw"), "pen").status in (503, 504)
+                assert request("GET", url(4, key, "pr") + BRIEFLY).status in (503, 504)
+            assert request("PUT", url(4, key, "pw") + BRIEFLY, "pen").status in (503, 504)
 
         hosts.heal()
         for key in keys:
@@ -52,6 +55,6 @@ def test_lowered_n_forms_no_second_quorum(binary):
         hosts.cut([1], [2, 3])
         hosts.atoll("bucket", "set", "carts", "--n", "1", "--r", "1", "--w", "1")
         eventually("host 1 uses the new n", lambda: fetch("PUT", url, "book").headers["x-atoll-primaries"] == "1/1")
-        assert request("PUT", f"{url}?pw=1", "pen").status in (503, 504)
+        assert request("PUT", f"{url}?pw=1{BRIEFLY}", "pen").status in (503, 504)
         hosts.heal()
         eventually("strict writes work again", lambda: fetch("PUT", f"{url}?pw=1", "pen"))

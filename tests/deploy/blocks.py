@@ -66,10 +66,10 @@ READ = {
 }
 # Blocks that a test runs in its own words, with the sum of the text that it had in mind.
 TOLD = {
-    ("docker/README.md", "docker build"): ("dockerfile", "7977de09"),
+    ("docker/README.md", "docker build"): ("dockerfile", "2faa8f35"),
     ("docker/README.md", "sudo docker/make-secrets"): ("compose", "4205c630"),
     ("docker/README.md", "docker compose"): ("compose", "395ecd2e"),
-    ("docker/README.md", "docker run"): ("compose", "a4e58fea"),
+    ("docker/README.md", "docker run"): ("compose", "a25d6d9b"),
     ("docs/redis.md", "atoll import"): ("migration", "2b780131"),
     ("helm/atoll/README.md", "helm install"): ("kubernetes", "44c7a552"),
     ("helm/atoll/README.md", "helm upgrade"): ("kubernetes", "bdc0b2d1"),

@@ -26,13 +26,13 @@ SCENES = [
     Scene(["docs/runbooks/questions.md"], None),
 ]
 
-# For the commands below.
+# For the commands below. A request without a timeout of its own gets one that outlasts a stall of the machine.
 FUNCTIONS = r"""
+curl() { if [[ $* == *timeout_ms=* ]]; then command curl "$@"; else command curl -H "X-Atoll-Timeout-Ms: $ATOLL_TIMEOUT_MS" "$@"; fi; }
 member() { atoll status --json | jq -er --arg name "$1" --arg status "$2" 'first(.members[] | select(.name == $name and .status == $status)) | .node'; }
 candidate() { until member "$1" candidate; do sleep 0.2; done; }
-pids() { atoll dev list --json | jq -r "[.processes[] | select(.host == ${1:-.host}) | .pid] | join(\",\")"; }
+pids() { atoll dev list --json | jq -r "[.processes[] | select(.host == $1) | .pid] | join(\",\")"; }
 a_moment() { timeout 3 "$@"; [ $? = 124 ]; }
-again() { for _ in {1..9}; do "$@" && return; done; return 1; }
 """
 
 # What the reader has done before the command or the settings that begin so.
@@ -53,12 +53,8 @@ REPEATED = {"atoll health", "atoll status", "atoll verify"}
 # Words of commands that stand for something that the reader sees, or for more than a test has time for.
 INSTEAD = {
     "atoll transfers --watch": "a_moment atoll transfers --watch",
-    # It gives up at the first request that a busy machine does not answer in time.
-    "atoll bench": "again atoll bench",
     "PID,PID,PID,PID": "$(pids 1)",
-    "PID,PID,...": "$(pids)",
     "range(300000)": "range(300)",
-    "--clients 32 --warmup 3 --duration 15 --keys 20000": "--clients 2 --warmup 1 --duration 2 --keys 5",
 }
 
 # With all settings that a page shows, a further router of the same cluster answers who has a key.

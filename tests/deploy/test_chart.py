@@ -2,6 +2,7 @@
 objects to the services' sources."""
 
 import base64
+import functools
 import hashlib
 import json
 import pathlib
@@ -75,8 +76,10 @@ def test_lint(chart: Chart) -> None:
     print(f"{len(HELMS) * len(chart.values())} lints")
 
 
-def test_matrix(chart: Chart, binary: pathlib.Path) -> None:
+def test_matrix(chart: Chart, binary: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Both Helms render the same, for each version of Kubernetes; it validates, and every assertion holds."""
+    # The validator would parse all definitions of Kubernetes for each object.
+    monkeypatch.setattr(kubernetes_validate.utils, "schema_contents", functools.cache(kubernetes_validate.utils.schema_contents))
     sources = Sources(chart.root, binary)
     objects, custom, seen = 0, [], set()
     for values in chart.values():

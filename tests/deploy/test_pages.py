@@ -9,7 +9,6 @@ import secrets
 import shlex
 import subprocess
 import tempfile
-import threading
 import time
 from collections.abc import Iterator
 from typing import Self
@@ -18,16 +17,12 @@ import pytest
 
 from tests.deploy import blocks, names, references
 from tests.deploy.scenes import BEFORE, FUNCTIONS, INSTEAD, REPEATED, SCENES, SETTINGS, Scene
-from tests.support.harness import until
+from tests.support.harness import START_S, until
 from tests.support.isolation import run_isolated
 from tests.support.tools import ROOT
 
 pytestmark = pytest.mark.ci
 
-# Seconds without processor or disk that can fail a request: the commands of the pages have 2 s for each.
-STALL_S = 1.0
-# Runs of a scene, if the machine stalls in each.
-ATTEMPTS = 4
 # openssl makes no expired certificate. `cargo test -p tests --test integration tls` has one.
 OTHERWISE = ["old.crt"]
 END = "the command has ended with"
@@ -160,7 +155,7 @@ def questions(shell: Shell, page: str) -> Iterator[str]:
         for row in rows.splitlines():
             _, command, good = (cell.strip() for cell in row.strip("| ").split(" | "))
             command, wanted = command.strip("`"), [" ".join(words.split()) for words in re.findall(r"`([^`]+)`", good)]
-            end = time.monotonic() + 30
+            end = time.monotonic() + 90
             while True:
                 code, said = shell.run(command)
                 missing = [words for words in wanted if words not in " ".join(said.split())]
@@ -211,7 +206,7 @@ def walk(root: pathlib.Path, atoll: pathlib.Path, scene: Scene) -> None:
             command = [atoll, *shlex.split(scene.dev)[1:]]
             cluster = stack.enter_context(subprocess.Popen(command, cwd=folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
             stack.callback(cluster.terminate)
-            until("the cluster is ready", 60, lambda: "Redis protocol" in (folder / "log").read_text())
+            until("the cluster is ready", START_S, lambda: "Redis protocol" in (folder / "log").read_text())
             printed = (folder / "log").read_text()
             assert re.search(r"^web console: https?://127\.0\.0\.1:7700/console$", printed, re.MULTILINE), printed
         else:
@@ -227,44 +222,11 @@ def walk(root: pathlib.Path, atoll: pathlib.Path, scene: Scene) -> None:
     assert not wrong, "\n".join(wrong)
 
 
-@contextlib.contextmanager
-def stalls() -> Iterator[list[float]]:
-    """The seconds of each stall of the processor or the disk. The list is whole after the block."""
-    found: list[float] = []
-    ended = threading.Event()
-
-    def watch() -> None:
-        with tempfile.TemporaryFile(buffering=0) as file:
-            last, is_over = time.monotonic(), False
-            while not is_over:
-                is_over = ended.wait(0.2)
-                os.pwrite(file.fileno(), b"x", 0)
-                os.fdatasync(file.fileno())
-                before, last = last, time.monotonic()
-                if last - before > STALL_S:
-                    found.append(last - before)
-
-    watcher = threading.Thread(target=watch)
-    watcher.start()
-    try:
-        yield found
-    finally:
-        ended.set()
-        watcher.join()
-
-
 @pytest.mark.root
 @pytest.mark.needs("jq", "ip", "openssl", "curl")
 @pytest.mark.parametrize("scene", SCENES, ids=lambda scene: scene.parts[0])
 def test_examples(binary, scene):
-    """A failure counts if the machine has not stalled; otherwise the scene runs again."""
-    for _ in range(ATTEMPTS):
-        with stalls() as found:
-            failure = run_isolated(lambda: walk(ROOT, binary, scene))
-        if not failure or not found:
-            break
-        print(f"the machine stalled for {max(found):.1f} s, and the scene failed")
-    if failure:
+    if failure := run_isolated(lambda: walk(ROOT, binary, scene)):
         pytest.fail(failure, pytrace=False)
 
 

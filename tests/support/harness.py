@@ -14,11 +14,13 @@ PORTS_PER_HOST = 100
 PORTS_PER_REGION = 2000
 # The ports of one host of `atoll dev`, from its first on.
 PORTS = (0, 1, 2, 3, 10, 11, 20, 21, 30, 31)
+# No host listens here. A test does, to reserve the ports of that host.
+RESERVATION = 99
 # A busy machine gets time to start and to stop a cluster.
 START_S, STOP_S = 120, 60
 
 
-def eventually(what: str, check: Callable, patience_s: float = 60, pause_s: float | None = 0.2, tolerated: tuple[type[Exception], ...] = (OSError,)):
+def eventually(what: str, check: Callable, patience_s: float = 90, pause_s: float | None = 0.2, tolerated: tuple[type[Exception], ...] = (OSError,)):
     """Waits until `check` returns something true, and returns that. The failure shows what it last returned or raised.
 
     Without `pause_s` a costly check is made less often: it takes the processor from what it waits for."""
@@ -49,15 +51,13 @@ RESERVATIONS = collections.deque[list[socket.socket]](maxlen=4)
 
 
 def reserve(blocks: set[int]) -> bool:
-    """Reserves blocks of ports in this network namespace, by abstract sockets. False if one is reserved already."""
+    """Reserves blocks of ports in this network namespace. False if one is reserved already."""
     with contextlib.ExitStack() as stack, contextlib.suppress(OSError):
-        held = [stack.enter_context(socket.socket(socket.AF_UNIX)) for _ in blocks]
-        for name, block in zip(held, blocks, strict=True):
-            name.bind(f"\0atoll-test-ports-{block}")
+        held = [stack.enter_context(socket.create_server(("127.0.0.1", PORTS_PER_HOST * block + RESERVATION))) for block in blocks]
         stack.pop_all()
         if len(RESERVATIONS) == RESERVATIONS.maxlen:
-            for name in RESERVATIONS.popleft():
-                name.close()
+            for listener in RESERVATIONS.popleft():
+                listener.close()
         RESERVATIONS.append(held)
         return True
     return False

@@ -15,6 +15,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests.support import http
 from tests.support.harness import eventually
 from tests.support.http import fetch, get_json, post_json
 
@@ -187,7 +188,10 @@ class Hosts:
 
     def atoll(self, *args, endpoint=1, check=True):
         """Runs an `atoll` command; what it printed."""
-        return run([self.binary, *args], {"ATOLL_ENDPOINT": self.url(endpoint)}, check)
+        environment = {"ATOLL_ENDPOINT": self.url(endpoint)}
+        if http.patience_s:
+            environment["ATOLL_TIMEOUT_MS"] = str(1000 * http.patience_s)
+        return run([self.binary, *args], environment, check)
 
     def load(self, bucket, objects, bytes_each=200):
         """Stores `objects` made-up objects through the client library."""

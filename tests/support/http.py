@@ -9,6 +9,8 @@ from urllib.parse import urlsplit
 
 Body = bytes | str | None
 Headers = Mapping[str, str] | None
+# Replaces the default timeout of 2 s in `request` and `Hosts.atoll`. conftest.py sets it for the tests of CI.
+patience_s: int | None = None
 
 
 class Response(NamedTuple):
@@ -72,6 +74,10 @@ class Client:
 def request(method: str, url: str, body: Body = None, headers: Headers = None, timeout: float = 10, tls: ssl.SSLContext | None = None) -> Response:
     """Sends one request on a new connection."""
     address = urlsplit(url).netloc
+    if patience_s:
+        timeout = max(timeout, 2 * patience_s)
+        if "timeout_ms=" not in url:
+            headers = {"X-Atoll-Timeout-Ms": str(1000 * patience_s), **(headers or {})}
     with Client(address, timeout, tls) as client:
         return client.request(method, url.removeprefix(f"{'https' if tls else 'http'}://{address}"), body, headers)
 

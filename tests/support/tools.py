@@ -77,7 +77,7 @@ def valkey_programs() -> Path:
 
 def build(*packages: str, release: bool = False) -> Path:
     """Builds packages of this checkout, and returns the directory of their binaries."""
-    options = [f"--profile={'release' if release else 'test'}", *(f"--package={name}" for name in packages)]
+    options = ["--release"] * release + [f"--package={name}" for name in packages]
     subprocess.run(["cargo", "build", "--locked", "--quiet", "--bins", *options], cwd=ROOT, check=True)
     return TARGET / ("release" if release else "debug")
 
