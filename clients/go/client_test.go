@@ -166,6 +166,7 @@ func TestUpdateMergesAgainUnlessItsWriteMayHaveBeenApplied(t *testing.T) {
 }
 
 func TestLargeBatchStopsAtItsFirstFailedRequest(t *testing.T) {
+	t.Parallel()
 	client, value := connect(t, Config{Endpoints: []string{refusingEndpoint(t)}}), make([]byte, maxBatchBytes*2/5)
 	results, err := client.Batch(t.Context(), []Op{OpPut("b", "0", value), OpPut("b", "1", value)})
 	equal(t, fails(t, err, ErrUnreachable, NotApplied).Code, ErrBatchFailed)

@@ -17,6 +17,9 @@ import (
 	"time"
 )
 
+// No host listens at this offset. A test does, to reserve the ports of that host.
+const reservation = 99
+
 // cluster is an `atoll dev` on free ports.
 type cluster struct {
 	folder string
@@ -39,14 +42,19 @@ func command(t *testing.T, folder, name string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-func portsAreFree(base int, hosts []int) bool {
+// reservePorts reports whether the hosts' ports are free, and keeps other tests away from them.
+func reservePorts(t *testing.T, base int, hosts []int) bool {
 	for _, host := range hosts {
-		for _, service := range []int{0, 1, 2, 3, 10, 11, 20, 21, 30, 31} {
+		for _, service := range []int{reservation, 0, 1, 2, 3, 10, 11, 20, 21, 30, 31} {
 			listener, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", base+host+service))
 			if err != nil {
 				return false
 			}
-			listener.Close()
+			if service == reservation {
+				t.Cleanup(func() { listener.Close() })
+			} else {
+				listener.Close()
+			}
 		}
 	}
 	return true
@@ -58,10 +66,10 @@ func startCluster(t *testing.T, hosts []int, flags ...string) *cluster {
 		t.Skip("ATOLL_BINARY must be the absolute path of the atoll binary")
 	}
 	// Another program may take a port between the check and the start.
-	for range 10 {
+	for range 30 {
 		// These ports are below those that the kernel assigns.
-		c, base, scheme := &cluster{folder: t.TempDir()}, 10_000+rand.N(20_000), "http"
-		if !portsAreFree(base, hosts) {
+		c, base, scheme := &cluster{folder: t.TempDir()}, 10_000+100*rand.N(200), "http"
+		if !reservePorts(t, base, hosts) {
 			continue
 		}
 		dev := command(t, c.folder, os.Getenv("ATOLL_BINARY"), append([]string{"dev", "--json", "--base-port", fmt.Sprint(base)}, flags...)...)
@@ -112,6 +120,7 @@ func (c *cluster) setBucket(t *testing.T, name, flags, property string) {
 
 // TestSecuredCluster runs the tests that share a cluster. Each has a bucket of its own name.
 func TestSecuredCluster(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, []int{0, 100, 200}, "--secure")
 	for name, test := range map[string]func(*testing.T, *cluster, *Bucket){
 		"values": testValues, "keys": testKeys, "siblings": testSiblings, "conditions": testConditions,
@@ -126,6 +135,7 @@ func TestSecuredCluster(t *testing.T) {
 }
 
 func TestClientReturnsFromFallbackWithItsWrites(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, []int{0, 2000}, "--regions", "2", "--hosts", "1")
 	client := connect(t, Config{Endpoints: c.config.Endpoints[:1], FallbackEndpoints: c.config.Endpoints[1:]})
 	likes := client.Bucket("likes")

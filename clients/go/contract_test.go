@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"reflect"
 	"testing"
@@ -45,7 +46,9 @@ func decodeStrictly(t *testing.T, text []byte, into any) {
 	check(t, decoder.Decode(into))
 }
 
-func TestRetryContract(t *testing.T) {
+// runContract runs the cases that depend on time, or the others.
+func runContract(t *testing.T, areTimed bool, run func(*testing.T, retryCase, *scene)) {
+	t.Parallel()
 	var contract struct {
 		Format []string
 		Steps  map[string]step
@@ -53,21 +56,25 @@ func TestRetryContract(t *testing.T) {
 	}
 	decodeStrictly(t, must(os.ReadFile("../retry-cases.json"))(t), &contract)
 	for _, c := range contract.Cases {
-		t.Run(c.Name, func(t *testing.T) {
-			t.Parallel()
-			err := c.play(t, contract.Steps, c.TimeoutMs)
-			if err != nil && c.StallTimeoutMs > 0 {
-				t.Logf("running again after: %v", err)
-				err = c.play(t, contract.Steps, c.StallTimeoutMs)
-			}
-			check(t, err)
-		})
+		if isTimed := c.TimeoutMs > 0 || c.StallTimeoutMs > 0; isTimed == areTimed {
+			t.Run(c.Name, func(t *testing.T) {
+				t.Parallel()
+				run(t, c, &scene{named: contract.Steps})
+			})
+		}
 	}
 }
 
-func (c retryCase) play(t *testing.T, steps map[string]step, timeoutMs int) error {
-	s := &scene{t: t, ctx: t.Context(), named: steps}
-	client := connect(t, Config{Endpoints: s.start(c.Endpoints), FallbackEndpoints: s.start(c.Fallback), Timeout: time.Duration(timeoutMs) * time.Millisecond})
+func TestRetryContract(t *testing.T) {
+	runContract(t, false, func(t *testing.T, c retryCase, s *scene) { check(t, c.play(t, s)) })
+}
+
+func (c retryCase) play(t *testing.T, s *scene) error {
+	s.t, s.ctx = t, t.Context()
+	client := connect(t, Config{Endpoints: s.start(c.Endpoints), FallbackEndpoints: s.start(c.Fallback), Timeout: time.Duration(c.TimeoutMs) * time.Millisecond})
+	if s.inMemory != nil {
+		client.http.Transport.(*http.Transport).DialContext = s.dial
+	}
 	defer client.Close()
 	for range cmp.Or(c.Calls, 1) {
 		if err := differs("result", c.operate(t.Context(), client), c.Expect.callResult); err != nil {

@@ -82,6 +82,7 @@ func testShopCountsOrdersOnce(t *testing.T, c *cluster) {
 
 // TestExamples runs a copy of example_test.go on a cluster. There, "Prints:" becomes "Output:", which `go test` checks.
 func TestExamples(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, []int{0}, "--hosts", "1")
 	c.setBucket(t, "sessions", "--delete-wins", `"delete_wins":true`)
 	c.setBucket(t, "products", "--feed-s 1d", `"feed_s":86400`)

@@ -41,6 +41,8 @@ type scene struct {
 	ctx     context.Context
 	named   map[string]step
 	isLater atomic.Bool
+	// inMemory has the servers by address, if the scene uses no sockets.
+	inMemory map[string]func(net.Conn)
 
 	mu       sync.Mutex
 	requests []*received
@@ -86,6 +88,11 @@ func (s *scene) stepsOf(script []any) []step {
 }
 
 func (s *scene) listen(serve func(net.Conn)) string {
+	if s.inMemory != nil {
+		address := fmt.Sprintf("server-%d.invalid:7700", len(s.inMemory))
+		s.inMemory[address] = serve
+		return address
+	}
 	listener := must(net.Listen("tcp", "127.0.0.1:0"))(s.t)
 	s.t.Cleanup(func() { listener.Close() })
 	go func() {
@@ -97,6 +104,19 @@ func (s *scene) listen(serve func(net.Conn)) string {
 		}
 	}()
 	return listener.Addr().String()
+}
+
+func (s *scene) dial(_ context.Context, network, address string) (net.Conn, error) {
+	serve, ok := s.inMemory[address]
+	if !ok {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}
+	}
+	client, server := net.Pipe()
+	go func() {
+		defer server.Close()
+		serve(server)
+	}()
+	return client, nil
 }
 
 func (s *scene) serve(conn net.Conn, steps []step, count *int) {
@@ -160,6 +180,8 @@ func (s step) respond(conn net.Conn) {
 		length += 10
 	}
 	fmt.Fprintf(conn, "%sContent-Length: %d\r\n\r\n%s", head, length, body)
-	conn.(*net.TCPConn).CloseWrite()
-	io.Copy(io.Discard, conn)
+	if socket, ok := conn.(*net.TCPConn); ok {
+		socket.CloseWrite()
+		io.Copy(io.Discard, socket)
+	}
 }

@@ -7,6 +7,7 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { beforeEach } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { Client } from './ordered.js';
@@ -17,8 +18,18 @@ export const PATIENT_MS = 60_000;
 
 const BINARY = process.env.ATOLL_BINARY;
 const PORT_OFFSETS = [0, 1, 2, 3, 10, 11, 20, 21, 30, 31];
-// No host listens here. All tests of the repository do, to reserve the ports of that host.
+// No host listens here. A test does, to reserve the ports of that host.
 const RESERVATION = 99;
+
+const HANGS_AFTER_MS = 240_000;
+// The `--test-timeout` of Node.js 20 names only the file.
+beforeEach((t) => {
+  const timer = setTimeout(() => {
+    console.error(`this test hangs: ${t.name}`);
+    process.exit(1);
+  }, HANGS_AFTER_MS).unref();
+  t.after(() => clearTimeout(timer));
+});
 
 function listen(port) {
   return new Promise((resolve) => {
@@ -100,7 +111,8 @@ export class Cluster {
   }
 
   async atoll(...words) {
-    return (await run(BINARY, words, { cwd: this.folder })).stdout;
+    const env = { ...process.env, ATOLL_TIMEOUT_MS: String(PATIENT_MS) };
+    return (await run(BINARY, words, { cwd: this.folder, env })).stdout;
   }
 
   makeLww(bucket) {
@@ -117,8 +129,7 @@ export class Cluster {
 
   /** Returns when all routers know of it. */
   async #set(bucket, flags, shown) {
-    const connection = ['--endpoint', this.endpoints[0], '--timeout-ms', String(PATIENT_MS)];
-    await this.atoll('bucket', 'set', bucket, ...flags, ...connection);
+    await this.atoll('bucket', 'set', bucket, ...flags, '--endpoint', this.endpoints[0]);
     for (const endpoint of this.endpoints) {
       await eventually(async () => assert.match(await (await fetch(`${endpoint}/v1/buckets/${bucket}`)).text(), shown));
     }

@@ -2,8 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { after, describe, test } from 'node:test';
+import './clock.js';
 import { Cluster, collect, eventually, PATIENT_MS, run } from './cluster.js';
 import { losingProxy } from './proxy.js';
+import { Servers } from './scripted.js';
 
 const cluster = await Cluster.start({ twoRegions: true });
 after(() => cluster.stop());
@@ -32,17 +34,6 @@ async function way(t, region, onAnswer = pass) {
 
 const via = (firsts, second) =>
   cluster.client({ endpoints: firsts.map(({ url }) => url), fallbackEndpoints: [second.url] });
-
-/** For what a stall of the machine can spoil. */
-async function unlessStalled(check) {
-  for (let tries = 1; ; tries++) {
-    try {
-      return await check();
-    } catch (error) {
-      if (tries === 6) throw error;
-    }
-  }
-}
 
 // These tests mostly wait.
 describe('while the first region is gone', { concurrency: true }, () => {
@@ -86,21 +77,21 @@ describe('while the first region is gone', { concurrency: true }, () => {
   for (const count of [1, 3]) {
     test(`the first call passes ${count} silent endpoints in the default time`, async (t) => {
       const firsts = await Promise.all(Array.from({ length: count }, () => way(t, 0, silence)));
-      const second = await way(t, 1);
-      await unlessStalled(async () => assert.equal(await where(via(firsts, second), { timeoutMs: 2000 }), 'second'));
+      // A real router may need more than the time that is left.
+      const second = await new Servers(t).start(['value']);
+      assert.equal(await where(via(firsts, second), { timeoutMs: 2000 }), 'v');
     });
   }
 
-  test('a quiet watch moves nobody', (t) =>
-    unlessStalled(async () => {
-      const [first, second] = [await way(t, 0), await way(t, 1)];
-      const { context } = await here.update('quiet', () => 'old');
-      const next = via([first], second).bucket('where').watch('quiet', { context }).next();
-      await eventually(() => assert.match(first.sent, /watch=.*watch=/s));
-      await here.put('quiet', 'new', { context });
-      await next;
-      assert.equal(second.sent, '');
-    }));
+  test('a quiet watch moves nobody', async (t) => {
+    const [first, second] = [await way(t, 0), await way(t, 1)];
+    const { context } = await here.update('quiet', () => 'old');
+    const next = via([first], second).bucket('where').watch('quiet', { context }).next();
+    await eventually(() => assert.match(first.sent, /watch=.*watch=/s));
+    await here.put('quiet', 'new', { context });
+    await next;
+    assert.equal(second.sent, '');
+  });
 
   test('a watch follows the client', async (t) => {
     const [first, second] = [await way(t, 0), await way(t, 1)];
@@ -134,15 +125,13 @@ describe('while the first region is gone', { concurrency: true }, () => {
 
 test('failures with an answer between them move nobody', async (t) => {
   const [first, second] = [await way(t, 0), await way(t, 1)];
-  await unlessStalled(async () => {
-    const client = via([first], second);
-    for (let round = 0; round < 3; round++) {
-      // Without a fallback a call would give up after these.
-      let losses = 3;
-      first.become((...all) => (losses-- > 0 ? lose : pass)(...all));
-      assert.equal(await where(client), 'first');
-    }
-  });
+  const client = via([first], second);
+  for (let round = 0; round < 3; round++) {
+    // Without a fallback a call would give up after these.
+    let losses = 3;
+    first.become((...all) => (losses-- > 0 ? lose : pass)(...all));
+    assert.equal(await where(client), 'first');
+  }
 });
 
 test('a fallback is checked like the endpoints, and an empty one is none', async (t) => {
@@ -161,7 +150,7 @@ test('a region without storage is left until it has caught up', async (t) => {
   const client = via([first], await way(t, 1));
   await cluster.atoll('dev', 'cut');
   await cluster.dev('stop', 1, '--kill', '--service', 'storage-node');
-  assert.equal(await unlessStalled(() => where(client)), 'second');
+  assert.equal(await where(client), 'second');
   await client.bucket('outage').put('k', 'v');
 
   await cluster.dev('start', 1, '--service', 'storage-node');
@@ -180,5 +169,5 @@ test('a call that waits for frozen storage fails over', async (t) => {
   const client = via([await way(t, 0)], await way(t, 1));
   await cluster.dev('pause', 1, '--service', 'storage-node');
   t.after(() => cluster.dev('resume', 1, '--service', 'storage-node'));
-  assert.equal(await unlessStalled(() => where(client, { timeoutMs: 10_000 })), 'second');
+  assert.equal(await where(client, { timeoutMs: 20_000 }), 'second');
 });

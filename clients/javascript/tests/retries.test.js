@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { rootCertificates } from 'node:tls';
 import { AtollError, Client as RandomClient } from 'atoll-client';
+import { sleep } from './clock.js';
 import { collect, eventually, PATIENT_MS } from './cluster.js';
 import { Client } from './ordered.js';
 import { cases, Servers } from './scripted.js';
@@ -48,7 +48,7 @@ function keysOf(operation, requests, call) {
   return ['put', 'change'].includes(operation) ? requests.map(({ headers }) => [call, headers['idempotency-key']]) : [];
 }
 
-async function check(t, one, timeoutMs) {
+async function check(t, one) {
   const servers = new Servers(t);
   const start = (scripts = []) => Promise.all(scripts.map((script) => servers.start(script)));
   const [first, fallback] = [await start(one.endpoints), await start(one.fallback)];
@@ -56,7 +56,7 @@ async function check(t, one, timeoutMs) {
     endpoints: first.map(({ url }) => url),
     fallbackEndpoints: fallback.map(({ url }) => url),
     ca: one.endpoints.includes('not_tls') ? rootCertificates[0] : undefined,
-    timeoutMs,
+    timeoutMs: one.timeout_ms ?? PATIENT_MS,
   });
   const {
     requests: counts,
@@ -107,15 +107,7 @@ async function check(t, one, timeoutMs) {
 }
 
 describe('retry-cases.json', { concurrency: 16 }, () => {
-  for (const one of cases) {
-    test(one.name, (t) =>
-      check(t, one, one.timeout_ms ?? PATIENT_MS).catch((error) => {
-        if (!one.stall_timeout_ms) throw error;
-        t.diagnostic(`repeated after: ${error.message}`);
-        return check(t, one, one.stall_timeout_ms);
-      }),
-    );
-  }
+  for (const one of cases) test(one.name, (t) => check(t, one));
 });
 
 test('clients start at different endpoints', async (t) => {

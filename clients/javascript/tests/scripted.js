@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { connect, createServer as createTcpServer } from 'node:net';
 import { buffer } from 'node:stream/consumers';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { sleep } from './clock.js';
 
 export const { steps, cases } = JSON.parse(readFileSync(new URL('retry-cases.json', import.meta.url), 'utf8'));
 

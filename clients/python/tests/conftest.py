@@ -1,6 +1,8 @@
 """Fixtures. A test that takes `connect`, `client` or `bucket` runs twice: with `Client` and with `AsyncClient`."""
 
 import asyncio
+import contextlib
+import functools
 import inspect
 import socket
 import threading
@@ -8,6 +10,7 @@ import uuid
 
 import pytest
 from atoll import AsyncBucket, AsyncClient, Client, _regions
+from clock import Clock
 from cluster import PATIENCE, Cluster
 
 # Tests give each endpoint a part by its position.
@@ -40,10 +43,23 @@ class Awaited:
             raise StopIteration from None
 
 
+@pytest.fixture(scope="session", autouse=True)
+def clock():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("time.monotonic", Clock().now)
+        yield
+
+
+@pytest.fixture(scope="session")
+def shared_cluster(tmp_path_factory):
+    with contextlib.ExitStack() as stack:
+        yield functools.cache(lambda secure: stack.enter_context(Cluster(tmp_path_factory.mktemp("shared"), secure)))
+
+
 @pytest.fixture(scope="module")
-def cluster(request, tmp_path_factory):
-    with Cluster(tmp_path_factory.mktemp("cluster"), secure=getattr(request.module, "SECURE", False)) as cluster:
-        yield cluster
+def cluster(request, shared_cluster):
+    """A module that stops hosts replaces this with a cluster of its own."""
+    return shared_cluster(getattr(request.module, "SECURE", False))
 
 
 @pytest.fixture(scope="session")

@@ -55,6 +55,12 @@ class Scene:
         with self.changed:
             return self.changed.wait_for(lambda: self.is_over or condition(), timeout)
 
+    def sleep(self, seconds):
+        """Follows `time.monotonic`, which the tests replace."""
+        end = time.monotonic() + seconds
+        while not self.is_over and (left := end - time.monotonic()) > 0:
+            self.wait_for(lambda: False, left)
+
 
 class Server(socketserver.ThreadingTCPServer):
     request_queue_size = 256
@@ -105,7 +111,8 @@ class Handler(socketserver.StreamRequestHandler):
         if not step.get("early"):
             request.body = self.rfile.read(int(request.headers.get("content-length", 0)))
         scene.wait_for(lambda: len(scene.requests) >= step.get("after_requests", 0))
-        scene.wait_for(lambda: False, None if step.get("fault") == "hang" else step.get("delay_ms", 0) / 1000)
+        scene.wait_for(lambda: step.get("fault") != "hang")
+        scene.sleep(step.get("delay_ms", 0) / 1000)
         if step.get("fault") not in ("hang", "reset"):
             self.respond(step)
 

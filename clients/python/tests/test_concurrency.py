@@ -180,7 +180,7 @@ def test_a_cancelled_call_closes_both_of_its_attempts(monkeypatch):
     async def main(scene):
         async with AsyncClient(scene.add([{"fault": "hang"}]), timeout=PATIENCE) as client:
             call = asyncio.create_task(client.bucket("b").get("k", timeout=5))
-            await asyncio.to_thread(scene.wait_for, lambda: len(scene.requests) == 2, 5)
+            await asyncio.to_thread(until, lambda: len(scene.requests) >= 2)
             call.cancel()
             await asyncio.gather(call, return_exceptions=True)
             assert len(asyncio.all_tasks()) == 1

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from atoll import AsyncClient, AtollError, _limits
-from cluster import PATIENCE, Cluster, open_sockets, until
+from cluster import PATIENCE, open_sockets, until
 from proxy import Proxy
 from scripted import Scene
 
@@ -129,7 +129,7 @@ def test_writes_that_never_get_a_connection_are_not_applied(cluster):
     assert all((error.code, error.outcome) == ("overloaded", "not_applied") or error.code == "timeout" for error in errors)
 
 
-def test_a_connection_that_is_closed_in_the_tls_handshake_counts_as_refused(tmp_path):
+def test_a_connection_that_is_closed_in_the_tls_handshake_counts_as_refused(shared_cluster):
     closings = iter(range(2 * _limits.ATTEMPTS))
 
     class Closing(Gate):
@@ -142,5 +142,6 @@ def test_a_connection_that_is_closed_in_the_tls_handshake_counts_as_refused(tmp_
         async with AsyncClient(gate.endpoint.replace("http", "https"), **settings) as client:
             await burst(client, 2)
 
-    with Cluster(tmp_path, secure=True) as cluster, Closing(cluster.ports[0]) as gate:
+    cluster = shared_cluster(True)
+    with Closing(cluster.ports[0]) as gate:
         asyncio.run(main(gate, cluster.data))

@@ -7,10 +7,16 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from atoll import AtollError, BatchError, Change, Client, Get, Put
-from cluster import PATIENCE, until
+from cluster import PATIENCE, Cluster, until
 from proxy import Proxy
 
 LINE_IN_DOUBT = b'HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{"status":504,"code":"timeout","outcome":"unknown","retryable":true}\n'
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with Cluster(tmp_path_factory.mktemp("failures")) as cluster:
+        yield cluster
 
 
 @contextlib.contextmanager

@@ -14,6 +14,7 @@ import pytest
 from atoll import AsyncClient, AtollError, Client, Get
 from cluster import PATIENCE, Cluster, until
 from proxy import Proxy, cut
+from scripted import Scene
 
 BAD_GATEWAY = b"HTTP/1.1 502 Bad Gateway\r\nconnection: close\r\nretry-after: 3600\r\n\r\n"
 
@@ -55,14 +56,6 @@ def where(client, **options):
 def take_away(proxy):
     proxy.losses = math.inf
     cut(*proxy.sockets)
-
-
-def unless_stalled(check):
-    """For what needs a short timeout. If the machine stalls, it is tried again."""
-    for _ in range(5):
-        with contextlib.suppress(AtollError, AssertionError, pytest.fail.Exception):
-            return check()
-    return check()
 
 
 def test_all_calls_go_to_the_fallback_and_come_back(client, first, name):
@@ -107,22 +100,21 @@ def test_without_both_regions_outcomes_are_true_and_the_first_is_found_again(con
 
 
 @pytest.mark.parametrize(("fault", "count"), [("refuses", 3), ("is frozen", 1), ("drops packets", 3)])
-def test_the_first_call_of_a_client_reaches_the_fallback_in_its_time(connect, cluster, fault, count):
-    def check():
-        with contextlib.ExitStack() as sockets:
-            endpoints = []
-            for _ in range(count):
-                host = sockets.enter_context(socket.socket())
-                host.bind(("127.0.0.1", 0))
-                if fault != "refuses":
-                    host.listen(0 if fault == "drops packets" else 16)
-                if fault == "drops packets":
-                    # The queue of the listener is full with this one.
-                    sockets.enter_context(socket.create_connection(host.getsockname()))
-                endpoints.append(f"http://127.0.0.1:{host.getsockname()[1]}")
-            assert where(connect(endpoints, fallback_endpoints=cluster.endpoints[1]), timeout=2) == "second"
-
-    unless_stalled(check)
+def test_the_first_call_of_a_client_reaches_the_fallback_in_its_time(connect, fault, count):
+    with contextlib.ExitStack() as sockets, Scene() as scene:
+        endpoints = []
+        for _ in range(count):
+            host = sockets.enter_context(socket.socket())
+            host.bind(("127.0.0.1", 0))
+            if fault != "refuses":
+                host.listen(0 if fault == "drops packets" else 16)
+            if fault == "drops packets":
+                # The queue of the listener is full with this one.
+                sockets.enter_context(socket.create_connection(host.getsockname()))
+            endpoints.append(f"http://127.0.0.1:{host.getsockname()[1]}")
+        # A real router may need more than the time that is left.
+        fallback = scene.add([{"status": 200, "headers": {"x-atoll-context": "c1"}, "body": "second"}])
+        assert where(connect(endpoints, fallback_endpoints=fallback), timeout=2) == "second"
 
 
 def test_short_failures_move_nobody(client, first, second, monkeypatch):
@@ -142,7 +134,7 @@ def test_one_endpoint_that_answers_keeps_the_region(connect, first, second, clos
 def test_a_call_that_waits_for_frozen_storage_fails_over(client, cluster):
     cluster.atoll("dev", "pause", 1, "--service", "storage-node")
     try:
-        assert unless_stalled(lambda: where(client, timeout=10)) == "second"
+        assert where(client, timeout=20) == "second"
     finally:
         cluster.atoll("dev", "resume", 1, "--service", "storage-node")
     until(lambda: not client.is_on_fallback)
@@ -159,7 +151,7 @@ def test_a_region_without_storage_is_left_until_it_has_caught_up(client, connect
     try:
         cluster.atoll("dev", "stop", 1, "--kill", "--service", "storage-node")
         try:
-            assert unless_stalled(lambda: where(client)) == "second"
+            assert where(client) == "second"
             client.bucket(name).put("k", "written in the outage")
         finally:
             cluster.atoll("dev", "start", 1, "--service", "storage-node")
@@ -187,18 +179,13 @@ def test_busy_connections_move_nobody(connect, first, second, monkeypatch):
 def test_a_quiet_watch_moves_nobody(connect, cluster, first, second, name, monkeypatch):
     monkeypatch.setattr("atoll._limits.WATCH_POLL_WITH_FALLBACK", 0.7)
     here = connect(cluster.endpoints[0]).bucket(name)
-
-    def check():
-        first.sent = second.sent = b""
-        context = here.update("k", lambda _: "old").context
-        states = connect(first.endpoint, fallback_endpoints=second.endpoint).bucket(name).watch("k", context=context)
-        with ThreadPoolExecutor() as pool:
-            pool.submit(next, states)
-            until(lambda: first.sent.count(b"watch=") >= 2 or second.sent)
-            here.put("k", "new", context=context)
-        assert second.sent == b""
-
-    unless_stalled(check)
+    context = here.update("k", lambda _: "old").context
+    states = connect(first.endpoint, fallback_endpoints=second.endpoint).bucket(name).watch("k", context=context)
+    with ThreadPoolExecutor() as pool:
+        pool.submit(next, states)
+        until(lambda: first.sent.count(b"watch=") >= 2 or second.sent)
+        here.put("k", "new", context=context)
+    assert second.sent == b""
 
 
 def test_a_watch_follows_the_client(client, connect, cluster, first, second, name):

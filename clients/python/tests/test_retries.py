@@ -2,7 +2,6 @@
 
 import json
 import pickle
-import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -67,33 +66,24 @@ def check_requests(scene, case):
         assert len(names) == len({name for _, name in names}) == 2
 
 
-def play(make_client, case, timeout_ms):
+def play(make_client, case):
     expected = case["expect"]
     assert expected.keys() <= EXPECTATIONS
     with Scene(CONTRACT["steps"]) as scene:
         endpoints, fallback = ([scene.add(script) for script in case.get(region, ())] for region in ("endpoints", "fallback"))
         ca_file = certifi.where() if "not_tls" in case["endpoints"] else None
-        client = make_client(endpoints, fallback_endpoints=fallback, ca_file=ca_file, timeout=timeout_ms / 1000)
+        client = make_client(endpoints, fallback_endpoints=fallback, ca_file=ca_file, timeout=case.get("timeout_ms", 60_000) / 1000)
         try:
             for _ in range(case.get("calls", 1)):
                 assert operate(client, case) == {name: expected[name] for name in ("result", "error", "lines") if name in expected}
             assert client.is_on_fallback == expected.get("on_fallback", False)
             if "later_on_fallback" in expected:
                 scene.is_later = True
-                time.sleep(3)
+                scene.sleep(3)
                 until(lambda: client.is_on_fallback == expected["later_on_fallback"])
         finally:
             client.close()
         check_requests(scene, case)
-
-
-def run_case(make_client, case):
-    try:
-        play(make_client, case, case.get("timeout_ms", 60_000))
-    except AssertionError:
-        if "stall_timeout_ms" not in case:
-            raise
-        play(make_client, case, case["stall_timeout_ms"])
 
 
 @pytest.fixture(scope="module")
@@ -101,7 +91,7 @@ def runs(loop):
     """The cases mostly wait, so they run side by side."""
     clients = {"sync": Client, "async": lambda *args, **settings: Awaited(AsyncClient(*args, **settings), loop)}
     with ThreadPoolExecutor(16) as pool:
-        yield {(kind, name): pool.submit(run_case, make_client, case) for kind, make_client in clients.items() for name, case in CASES.items()}
+        yield {(kind, name): pool.submit(play, make_client, case) for kind, make_client in clients.items() for name, case in CASES.items()}
 
 
 @pytest.mark.parametrize("name", CASES)
