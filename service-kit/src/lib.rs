@@ -30,7 +30,8 @@
 //! | [`ring_watch`] | the newest snapshot of something that is long-polled, cached on disk |
 //! | [`launch`] | the `main` that all services share |
 
-#[cfg(all(feature = "jemalloc", any(target_os = "linux", target_os = "macos")))]
+// The unit tests get the allocator through `test-support`, which links this crate once more.
+#[cfg(all(feature = "jemalloc", not(test), any(target_os = "linux", target_os = "macos")))]
 mod allocator;
 pub mod audit;
 pub mod auth;

@@ -213,8 +213,11 @@ mod tests {
         let other = WallMs(clock.own_wall().0 + 86_400_000);
         clock.follow(other);
         assert!(near(other));
+        // A stall between two readings of a clock adds to their difference.
+        let began = Instant::now();
         clock.follow(WallMs(clock.own_wall().0 + CLOCK_TOLERANCE_MS / 2));
-        assert!(clock.wall().0.abs_diff(clock.own_wall().0) < CLOCK_TOLERANCE_MS / 2);
+        let apart = Duration::from_millis(clock.wall().0.abs_diff(clock.own_wall().0));
+        assert!(apart < Duration::from_millis(CLOCK_TOLERANCE_MS / 4) + began.elapsed());
     }
 
     #[test]

@@ -272,6 +272,7 @@ mod tests {
     use axum::body::Body;
     use axum::routing::get;
     use prometheus::Registry;
+    use test_support::wait;
     use tokio::sync::Notify;
     use tower::ServiceExt;
 
@@ -374,11 +375,7 @@ mod tests {
             let router = router.clone();
             async move { ask(&router, "/slow", None).await }
         });
-        let started = std::time::Instant::now();
-        while pool.in_flight() == 0 {
-            assert!(started.elapsed().as_secs() < 90, "still waiting");
-            tokio::task::yield_now().await;
-        }
+        wait::eventually("the slow request is counted", async || pool.in_flight() > 0).await;
         assert_eq!(ask(&router, "/fast", Some("me")).await.status(), 403, "the check comes first");
         let refused = ask(&router, "/fast", None).await;
         assert_eq!(refused.status(), 503);

@@ -240,20 +240,29 @@ impl AsyncWrite for PeerStream {
 
 #[cfg(test)]
 mod tests {
+    use tokio::sync::watch;
+
     use super::*;
 
     #[derive(Debug, Clone, Copy)]
     enum Ends {
         AtOnce(bool),
+        /// Once the other attempt has begun.
         Later(bool),
         Never,
     }
 
-    async fn attempt(name: &'static str, ends: Ends) -> io::Result<&'static str> {
+    async fn attempt(
+        name: &'static str,
+        ends: Ends,
+        begun: &watch::Sender<u8>,
+    ) -> io::Result<&'static str> {
+        begun.send_modify(|count| *count += 1);
         let succeeds = match ends {
             Ends::AtOnce(succeeds) => succeeds,
             Ends::Later(succeeds) => {
-                tokio::time::sleep(Duration::from_millis(50)).await;
+                begun.subscribe().wait_for(|count| *count == 2).await.unwrap();
+                tokio::task::yield_now().await;
                 succeeds
             }
             Ends::Never => std::future::pending().await,
@@ -274,7 +283,9 @@ mod tests {
             (Later(false), AtOnce(false), Err("first")),
         ];
         for (first, second, expected) in cases {
-            let (one, other) = (attempt("first", first), attempt("second", second));
+            let begun = watch::Sender::new(0);
+            let one = attempt("first", first, &begun);
+            let other = attempt("second", second, &begun);
             let ended = first_success(one, Duration::from_millis(1), other).await;
             let ended = ended.map_err(|error| error.to_string());
             assert_eq!(ended, expected.map_err(str::to_owned), "{first:?}, {second:?}");

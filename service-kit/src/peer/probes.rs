@@ -62,6 +62,8 @@ impl Probes {
 mod tests {
     use std::future::{pending, ready};
 
+    use test_support::wait;
+
     use super::*;
 
     #[tokio::test]
@@ -70,9 +72,9 @@ mod tests {
         probes.start(NodeId(1), async { panic!("a bug") });
         probes.start(NodeId(1), ready(()));
         assert_eq!(probes.tasks.len(), 1, "one probe for each node");
-        let started = std::time::Instant::now();
+        let deadline = wait::Deadline::start();
         while !probes.tasks.is_empty() {
-            assert!(started.elapsed().as_secs() < 90, "still waiting");
+            deadline.check();
             task::yield_now().await;
             probes.forget_ended();
         }

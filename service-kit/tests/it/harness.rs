@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::routing::{any, get};
+use dynamo_core::time::WallMs;
 use prometheus::Registry;
 use service_kit::http::body::{BodyLimits, BodyReader, ByteBudget};
 use service_kit::http::entrance::{Check, Entrance};
@@ -16,13 +17,11 @@ use service_kit::http::server::{
 };
 use service_kit::metrics::HttpMetrics;
 use service_kit::shutdown::Shutdown;
-use service_kit::time::Clock;
+use service_kit::time::{Clock, ManualClock};
+use test_support::wait::LIMIT;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinHandle;
-
-/// Longest time that a test waits for anything.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Largest body in bytes that the test routes accept.
 pub(crate) const BODY_MAX: usize = 1024 * 1024;
@@ -34,20 +33,37 @@ pub(crate) struct TestServer {
     pub(crate) task: JoinHandle<DrainReport>,
 }
 
-/// Serves `router` with `limits`, draining for up to ten seconds.
 pub(crate) fn serve(router: Router, limits: ServerLimits) -> TestServer {
-    serve_draining(router, limits, Duration::from_secs(10))
+    serve_with(router, limits, LIMIT, Clock::system())
 }
 
-pub(crate) fn serve_draining(router: Router, limits: ServerLimits, drain: Duration) -> TestServer {
+/// A server whose limits on time count only what the test lets pass.
+pub(crate) fn serve_by_hand(router: Router, limits: ServerLimits) -> (TestServer, ManualClock) {
+    let (clock, hand) = Clock::manual(WallMs(0));
+    (serve_with(router, limits, LIMIT, clock), hand)
+}
+
+pub(crate) fn serve_with(
+    router: Router,
+    limits: ServerLimits,
+    drain: Duration,
+    clock: Clock,
+) -> TestServer {
     let registry = Registry::new();
     let metrics = ServerMetrics::register(&registry, "api").unwrap();
     let listener = BoundListener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = listener.local_addr();
     let shutdown = Shutdown::new();
-    let server = HttpServer::new(limits, metrics, Clock::system());
+    let server = HttpServer::new(limits, metrics, clock);
     let task = tokio::spawn(server.serve(listener, router, shutdown.clone(), drain));
     TestServer { address, registry, shutdown, task }
+}
+
+/// An address without a listener. Its port stays bound, so that no other test's server gets it.
+pub(crate) fn dead_address() -> String {
+    let socket = Box::leak(Box::new(TcpSocket::new_v4().unwrap()));
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    socket.local_addr().unwrap().to_string()
 }
 
 /// The entrance of a service, with `check`.
@@ -58,8 +74,13 @@ pub(crate) fn entrance<C: Check>(check: C) -> Entrance<C> {
 
 /// `GET /hello`, and `/v1/kv/{*key}`, which answers with the number of bytes of its body.
 pub(crate) fn routes() -> Router {
+    routes_with(LIMIT)
+}
+
+/// The same routes, where a body must arrive at the minimum rate after `rate_grace`.
+pub(crate) fn routes_with(rate_grace: Duration) -> Router {
     let mut limits = BodyLimits::up_to(BODY_MAX);
-    limits.rate_grace = Duration::from_millis(300);
+    limits.rate_grace = rate_grace;
     let reader = BodyReader::new(limits, ByteBudget::default());
     let router = Router::new()
         .route("/hello", get(|| async { "hello" }))
@@ -97,7 +118,7 @@ pub(crate) async fn read_to_end(stream: &mut TcpStream) -> String {
             answer.extend_from_slice(&buf[..received]);
         }
     };
-    let shown = tokio::time::timeout(TIMEOUT, reading).await;
+    let shown = tokio::time::timeout(LIMIT, reading).await;
     let text = String::from_utf8_lossy(&answer).into_owned();
     assert!(shown.is_ok(), "the connection stays open after: {text}");
     text
@@ -125,7 +146,7 @@ pub(crate) async fn read_one(stream: &mut TcpStream) -> String {
             }
         }
     };
-    tokio::time::timeout(TIMEOUT, reading).await.expect("an answer in time");
+    tokio::time::timeout(LIMIT, reading).await.expect("an answer in time");
     String::from_utf8(answer).unwrap()
 }
 

@@ -1,6 +1,6 @@
 //! Tests a whole service in this process: settings, ports file, health, stop, and refusals.
 
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::ExitCode;
 
 use axum::Router;
@@ -13,8 +13,9 @@ use service_kit::peer::auth::{PeerAuthConfig, PeerAuthMode};
 use service_kit::shutdown::Shutdown;
 use service_kit::telemetry::TelemetryConfig;
 use service_kit::tls::config::{Callers, TlsConfig};
+use test_support::wait::{self, LIMIT};
 
-use crate::harness::{TIMEOUT, exchange};
+use crate::harness::exchange;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -121,16 +122,9 @@ struct Ports {
     pid: u32,
 }
 
-async fn ports(path: &PathBuf) -> Ports {
-    let written = async {
-        loop {
-            if let Ok(text) = std::fs::read(path) {
-                return serde_json::from_slice(&text).expect("written whole or not at all");
-            }
-            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, written).await.unwrap()
+async fn ports(path: &Path) -> Ports {
+    wait::eventually("the ports are written", async || path.exists()).await;
+    serde_json::from_slice(&std::fs::read(path).unwrap()).expect("written whole or not at all")
 }
 
 #[tokio::test]
@@ -165,5 +159,5 @@ async fn a_service_reports_ports_and_health_and_stops() {
     let metrics = ask(ports.metrics_listen, "/metrics").await;
     assert!(metrics.contains("atoll_insecure 1"), "{metrics}");
     shutdown.request();
-    tokio::time::timeout(TIMEOUT, task).await.unwrap().unwrap().unwrap();
+    tokio::time::timeout(LIMIT, task).await.unwrap().unwrap().unwrap();
 }

@@ -4,6 +4,8 @@
 #![allow(clippy::unwrap_used, reason = "a broken assumption is a failed test")]
 
 mod error_docs;
+#[cfg(target_os = "linux")]
+mod floods;
 mod harness;
 mod launch;
 mod middleboxes;

@@ -1,10 +1,10 @@
 //! Proxies and firewalls between peers.
 
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
-use service_kit::peer::{PeerConfig, PeerError};
+use service_kit::peer::PeerError;
 use tokio::io::AsyncWriteExt;
 
-use crate::peer::{client_with, odd_peer, read_some, request};
+use crate::peer::{client_with, odd_peer, patient, read_some, request};
 
 /// A peer that gives this answer, with a request id as proxies add it too.
 async fn answering(status: u16, body: Vec<u8>) -> String {
@@ -24,7 +24,7 @@ async fn answering(status: u16, body: Vec<u8>) -> String {
 
 #[tokio::test]
 async fn the_refusal_of_a_proxy_is_no_answer() {
-    let (client, _) = client_with(PeerConfig::default());
+    let (client, _) = client_with(patient());
     let refusals = [
         (503, "upstream connect error or disconnect/reset before headers"),
         (502, "<html>Bad Gateway</html>"),
@@ -80,7 +80,7 @@ async fn check_forgotten(while_waiting: bool) {
         }
     })
     .await;
-    let client = client_with(PeerConfig::default()).0.for_long_polls(4);
+    let client = client_with(patient()).0.for_long_polls(4);
     client.call(request(&address, "/")).await.unwrap();
     is_forgotten.wait_for(|is| *is || while_waiting).await.unwrap();
     let answer = client.call(request(&address, "/")).await.unwrap();
@@ -89,6 +89,7 @@ async fn check_forgotten(while_waiting: bool) {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
+#[ignore = "slow: `just test-full`"]
 async fn a_long_poll_leaves_a_forgotten_connection() {
     tokio::join!(check_forgotten(false), check_forgotten(true));
 }

@@ -1,7 +1,6 @@
 //! Tests the peer client with real servers, and with sockets that misbehave.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::Router;
@@ -25,14 +24,19 @@ use service_kit::peer::{
 };
 use service_kit::time::Clock;
 use service_kit::tls::Tls;
-use test_support::wait;
+use test_support::wait::{self, LIMIT};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::harness::{TIMEOUT, entrance, metric, serve};
+use crate::harness::{dead_address, entrance, metric, serve};
 
 fn identity(cluster: u128) -> PeerIdentity {
     PeerIdentity::new(NodeId(1), Incarnation(4), ProcessRole::Router, Some(ClusterId(cluster)))
+}
+
+/// The default bounds, without those that a stall of the machine would exceed.
+pub(crate) fn patient() -> PeerConfig {
+    PeerConfig { connect_timeout: LIMIT, pipe_silence_max: LIMIT, ..PeerConfig::default() }
 }
 
 pub(crate) fn client_with(config: PeerConfig) -> (PeerClient, Registry) {
@@ -42,7 +46,7 @@ pub(crate) fn client_with(config: PeerConfig) -> (PeerClient, Registry) {
 }
 
 fn client() -> PeerClient {
-    client_with(PeerConfig::default()).0
+    client_with(patient()).0
 }
 
 pub(crate) fn request<'a>(address: &'a str, path: &'a str) -> PeerRequest<'a> {
@@ -53,7 +57,7 @@ pub(crate) fn request<'a>(address: &'a str, path: &'a str) -> PeerRequest<'a> {
         path,
         headers: HeaderMap::new(),
         body: Bytes::from_static(b"body"),
-        timeout: TIMEOUT,
+        timeout: LIMIT,
         idempotent: true,
     }
 }
@@ -102,7 +106,7 @@ async fn one_connection_serves_many_calls_and_carries_the_identity() {
     let router = routes().route("/who", post(whoami)).layer(entrance(gate));
     let server = serve(router, ServerLimits::peer());
     let address = server.address.to_string();
-    let (client, registry) = client_with(PeerConfig::default());
+    let (client, registry) = client_with(patient());
     for _ in 0..20 {
         let answer = client.call(request(&address, "/echo")).await.unwrap();
         assert_eq!((answer.status, &answer.body[..]), (StatusCode::OK, &b"body"[..]));
@@ -114,8 +118,7 @@ async fn one_connection_serves_many_calls_and_carries_the_identity() {
     assert_eq!(client.idle_connections(&address), 1);
 
     let foreign_metrics = PeerMetrics::register(&Registry::new()).unwrap();
-    let foreign =
-        PeerClient::new(PeerConfig::default(), identity(2), Clock::system(), foreign_metrics);
+    let foreign = PeerClient::new(patient(), identity(2), Clock::system(), foreign_metrics);
     let answer = foreign.call(request(&address, "/echo")).await.unwrap();
     let problem = answer.into_success().unwrap_err();
     assert_eq!(problem.code(), ErrorCode::WrongCluster);
@@ -126,7 +129,7 @@ async fn one_connection_serves_many_calls_and_carries_the_identity() {
 async fn calls_in_parallel_share_a_bounded_pool() {
     let server = serve(routes(), ServerLimits::peer());
     let address = server.address.to_string();
-    let config = PeerConfig { idle_max: 2, connections_max: 4, ..PeerConfig::default() };
+    let config = PeerConfig { idle_max: 2, connections_max: 4, ..patient() };
     let (client, registry) = client_with(config);
     let calls: Vec<_> = (0..64)
         .map(|_| {
@@ -145,12 +148,7 @@ async fn calls_in_parallel_share_a_bounded_pool() {
 
 #[tokio::test]
 async fn a_call_that_was_not_sent_is_not_applied() {
-    // A port that was ours and is now closed: it refuses connections.
-    let closed: SocketAddr = {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        listener.local_addr().unwrap()
-    };
-    let closed = closed.to_string();
+    let closed = dead_address();
     for (address, path) in [(closed.as_str(), "/echo"), ("no port", "/echo"), (&closed, "no path")]
     {
         let error = client().call(request(address, path)).await.unwrap_err();
@@ -163,14 +161,11 @@ async fn a_call_that_was_not_sent_is_not_applied() {
 async fn a_call_that_waits_for_a_full_pool_is_not_sent() {
     let server = serve(routes(), ServerLimits::peer());
     let address = server.address.to_string();
-    let (client, _) = client_with(PeerConfig { connections_max: 1, ..PeerConfig::default() });
+    let (client, _) = client_with(PeerConfig { connections_max: 1, ..patient() });
     let (holder, held_address) = (client.clone(), address.clone());
     let held = tokio::spawn(async move { holder.call(request(&held_address, "/never")).await });
-    let deadline = wait::Deadline::start();
-    while metric(&server.registry, "atoll_http_connections{") != "1" {
-        deadline.check();
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    let open = || metric(&server.registry, "atoll_http_connections{");
+    wait::eventually("the connection is in use", async || open() == "1").await;
     let short = PeerRequest { timeout: Duration::from_millis(50), ..request(&address, "/echo") };
     let error = client.call(short).await.unwrap_err();
     assert_eq!(error, PeerError::NotSent(NotSentReason::Deadline));
@@ -182,7 +177,10 @@ async fn a_call_that_was_sent_has_an_unknown_outcome() {
     let server = serve(routes(), ServerLimits::peer());
     let address = server.address.to_string();
     let short = PeerRequest { timeout: Duration::from_millis(100), ..request(&address, "/never") };
-    let error = client().call(short).await.unwrap_err();
+    // On an open connection the call is sent at once, so its time cannot end before that.
+    let connected = client();
+    connected.call(request(&address, "/echo")).await.unwrap();
+    let error = connected.call(short).await.unwrap_err();
     assert_eq!(error, PeerError::Deadline);
     assert_eq!(error.outcome(), Outcome::Unknown);
 
@@ -214,7 +212,7 @@ async fn a_call_that_was_sent_has_an_unknown_outcome() {
 async fn answers_are_capped_and_redirects_refused() {
     let server = serve(routes(), ServerLimits::peer());
     let address = server.address.to_string();
-    let config = PeerConfig { response_bytes_max: 50_000, ..PeerConfig::default() };
+    let config = PeerConfig { response_bytes_max: 50_000, ..patient() };
     let (client, _) = client_with(config);
     let error = client.call(request(&address, "/large")).await.unwrap_err();
     assert_eq!(error, PeerError::TooLarge { limit: 50_000 });
@@ -250,7 +248,7 @@ async fn a_stale_connection_is_replaced_once_for_idempotent_calls() {
         }
     })
     .await;
-    let (client, registry) = client_with(PeerConfig::default());
+    let (client, registry) = client_with(patient());
     assert!(!client.call(request(&address, "/echo")).await.unwrap().is_resent);
     let answer = client.call(request(&address, "/echo")).await.unwrap();
     assert_eq!((&answer.body[..], answer.is_resent), (&b"ok"[..], true));
@@ -313,13 +311,14 @@ impl Connector for Gone {
 /// ended, and waited there until the deadline. The callers are no tasks of the runtime, so that the
 /// tasks of their connections run in parallel with them.
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn a_message_handed_to_an_ending_connection_fails_at_once() {
     const CALLERS: usize = 4;
     const CALLS: usize = 20_000;
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).enable_all().build().unwrap();
     let metrics = PeerMetrics::register(&Registry::new()).unwrap();
-    let (config, clock) = (PeerConfig::default(), Clock::system());
+    let (config, clock) = (patient(), Clock::system());
     let client = PeerClient::with_connector(config, identity(1), clock, metrics, Gone);
     let call = || async {
         for _ in 0..CALLS {
@@ -346,8 +345,9 @@ async fn names_are_resolved() {
 #[tokio::test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs the address 127.0.0.2")]
 async fn the_last_known_address_of_a_host_is_used() {
-    let listener = TcpListener::bind("127.0.0.2:0").await.unwrap();
-    let port = listener.local_addr().unwrap().port();
+    // The port of the name stays bound, so that no other test's server answers there.
+    let port: u16 = dead_address().rsplit(':').next().unwrap().parse().unwrap();
+    let listener = TcpListener::bind(("127.0.0.2", port)).await.unwrap();
     tokio::spawn(async move {
         loop {
             let (mut stream, _) = listener.accept().await.unwrap();
@@ -395,7 +395,7 @@ async fn signed_calls_find_their_receiver_after_a_restart() {
     let client = |seed| {
         let metrics = PeerMetrics::register(&Registry::new()).unwrap();
         let identity = proven(dir.path(), seed);
-        let config = PeerConfig { pipes: true, ..PeerConfig::default() };
+        let config = PeerConfig { pipes: true, ..patient() };
         PeerClient::new(config, identity, Clock::system(), metrics)
     };
     let (ours, foreign) = (client("0123456789abcdef"), client("fedcba9876543210"));

@@ -13,16 +13,16 @@ use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::server::{DrainReport, ServerLimits};
 use service_kit::limits::PIPE_REQUESTS_MAX;
 use service_kit::peer::{BodySink, PeerClient, PeerConfig, PeerError, PeerRequest};
-use test_support::wait;
+use test_support::wait::{self, LIMIT};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use crate::harness::{TIMEOUT, metric, serve};
-use crate::peer::{OK, client_with, odd_peer, read_some, request, routes};
+use crate::harness::{metric, serve};
+use crate::peer::{OK, client_with, odd_peer, patient, read_some, request, routes};
 
 fn piping() -> (PeerClient, Registry) {
-    client_with(PeerConfig { pipes: true, ..PeerConfig::default() })
+    client_with(PeerConfig { pipes: true, ..patient() })
 }
 
 fn number(registry: &Registry, name: &str) -> u32 {
@@ -36,7 +36,7 @@ async fn until_open(client: &PeerClient, registry: &Registry, address: &str) {
             client.call(request(address, "/echo")).await.unwrap();
         }
     };
-    tokio::time::timeout(TIMEOUT, opening).await.expect("a pipe in time");
+    tokio::time::timeout(LIMIT, opening).await.expect("a pipe in time");
 }
 
 #[tokio::test]
@@ -89,7 +89,7 @@ async fn a_method_that_frames_lack_bypasses_the_pipe() {
 async fn answers_through_a_pipe_are_capped() {
     let server = serve(routes(), ServerLimits::peer());
     let address = server.address.to_string();
-    let config = PeerConfig { pipes: true, response_bytes_max: 80_000, ..PeerConfig::default() };
+    let config = PeerConfig { pipes: true, response_bytes_max: 80_000, ..patient() };
     let (client, registry) = client_with(config);
     until_open(&client, &registry, &address).await;
     let error = client.call(request(&address, "/large")).await.unwrap_err();
@@ -121,7 +121,7 @@ async fn a_sink_gets_the_body_of_a_success_only() {
     let address = server.address.to_string();
     let whole = piping().0.call(request(&address, "/large")).await.unwrap().body.len();
     for pipes in [false, true] {
-        let config = PeerConfig { pipes, response_bytes_max: 80_000, ..PeerConfig::default() };
+        let config = PeerConfig { pipes, response_bytes_max: 80_000, ..patient() };
         let (client, registry) = client_with(config);
         if pipes {
             until_open(&client, &registry, &address).await;
@@ -190,11 +190,7 @@ async fn a_server_that_stops_answers_what_it_was_sent() {
             })
         })
         .collect();
-    let deadline = wait::Deadline::start();
-    while served.load(Ordering::Relaxed) < 200 {
-        deadline.check();
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    wait::eventually("calls are served", async || served.load(Ordering::Relaxed) >= 200).await;
     server.shutdown.request();
     let mut answered = 0;
     for caller in callers {
@@ -215,11 +211,8 @@ async fn a_pipe_refuses_a_request_beyond_its_limit() {
     });
     let server = serve(routes().route("/held", held), ServerLimits::peer());
     let address = server.address.to_string();
-    // Else a pipe without any answer is left.
-    let pipe_silence_max = TIMEOUT;
     let connections_max = PIPE_REQUESTS_MAX + 1;
-    let config =
-        PeerConfig { pipes: true, pipe_silence_max, connections_max, ..PeerConfig::default() };
+    let config = PeerConfig { pipes: true, connections_max, ..patient() };
     let (client, registry) = client_with(config);
     until_open(&client, &registry, &address).await;
     let callers: JoinSet<_> = (0..PIPE_REQUESTS_MAX)
@@ -229,7 +222,7 @@ async fn a_pipe_refuses_a_request_beyond_its_limit() {
         })
         .collect();
     let all = u32::try_from(PIPE_REQUESTS_MAX).unwrap();
-    let all = tokio::time::timeout(TIMEOUT, begun.acquire_many(all)).await;
+    let all = tokio::time::timeout(LIMIT, begun.acquire_many(all)).await;
     all.expect("as many as the limit are served").unwrap().forget();
     let refused = client.call(request(&address, "/echo")).await.unwrap();
     let problem = refused.into_success().unwrap_err();
@@ -238,7 +231,7 @@ async fn a_pipe_refuses_a_request_beyond_its_limit() {
     let has_room = async {
         while client.call(request(&address, "/echo")).await.unwrap().status != StatusCode::OK {}
     };
-    tokio::time::timeout(TIMEOUT, has_room).await.expect("room again, as the others are gone");
+    tokio::time::timeout(LIMIT, has_room).await.expect("room again, as the others are gone");
 }
 
 /// The work for a caller who has given up ends.
@@ -252,10 +245,13 @@ async fn a_caller_who_is_gone_is_not_served() {
     }
     let ended = Arc::new(Semaphore::new(0));
     let guarded = Arc::clone(&ended);
+    let begun = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&begun);
     let router = Router::new().route(
         "/held",
         any(move || async move {
             let _guard = Guard(guarded);
+            counted.fetch_add(1, Ordering::Relaxed);
             std::future::pending::<()>().await;
         }),
     );
@@ -264,8 +260,13 @@ async fn a_caller_who_is_gone_is_not_served() {
     let (client, registry) = piping();
     until_open(&client, &registry, &address).await;
     let short = PeerRequest { timeout: Duration::from_millis(50), ..request(&address, "/held") };
-    assert_eq!(client.call(short).await.unwrap_err(), PeerError::Deadline);
-    let ended = tokio::time::timeout(TIMEOUT, ended.acquire()).await;
+    // A call whose time ends before the server looks at it begins no work.
+    wait::eventually("a call has begun its work", async || {
+        assert_eq!(client.call(short.clone()).await.unwrap_err(), PeerError::Deadline);
+        begun.load(Ordering::Relaxed) > 0
+    })
+    .await;
+    let ended = tokio::time::timeout(LIMIT, ended.acquire()).await;
     ended.expect("its work ends").unwrap().forget();
     assert!(client.call(request(&address, "/echo")).await.is_ok(), "the pipe stays");
 }
@@ -291,10 +292,10 @@ async fn a_silent_pipe_is_left() {
         });
     })
     .await;
-    let (client, registry) = piping();
+    let pipe_silence_max = Duration::from_millis(50);
+    let (client, registry) = client_with(PeerConfig { pipes: true, pipe_silence_max, ..patient() });
     until_open(&client, &registry, &address).await;
-    let short =
-        |ms| PeerRequest { timeout: Duration::from_millis(ms), ..request(&address, "/echo") };
-    assert_eq!(client.call(short(1_100)).await.unwrap_err(), PeerError::Deadline);
-    assert_eq!(&client.call(short(5_000)).await.unwrap().body[..], b"ok");
+    let short = PeerRequest { timeout: 2 * pipe_silence_max, ..request(&address, "/echo") };
+    assert_eq!(client.call(short).await.unwrap_err(), PeerError::Deadline);
+    assert_eq!(&client.call(request(&address, "/echo")).await.unwrap().body[..], b"ok");
 }

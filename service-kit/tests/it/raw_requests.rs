@@ -2,15 +2,22 @@
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::routing::get;
 use service_kit::http::server::ServerLimits;
+use test_support::wait::{self, LIMIT};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::harness::{BODY_MAX, TIMEOUT, exchange, metric, read_one, read_to_end, routes, serve};
+use crate::harness::{
+    BODY_MAX, exchange, metric, read_one, read_to_end, routes, routes_with, serve, serve_by_hand,
+};
+
+/// A limit on time that a test waits for.
+const SHORT: Duration = Duration::from_millis(50);
 
 /// One exchange on a connection of its own, which the server has to close. `status` 0: closed
 /// without an answer. `code` empty: no problem expected.
@@ -211,11 +218,13 @@ fn fault(row: &Row, answer: &str) -> Option<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_row_gets_its_answer() {
     let server = serve(routes(), ServerLimits::client());
+    let impatient = serve(routes_with(SHORT), ServerLimits::client());
     let mut faults = Vec::new();
     for row in
         framing_rows().into_iter().chain(head_rows()).chain(size_rows()).chain(content_rows())
     {
         let shown: String = row.sent.chars().take(120).collect();
+        let server = if row.status == 408 { &impatient } else { &server };
         let answer = exchange(server.address, row.sent.as_bytes(), row.half_close).await;
         if let Some(missing) = fault(&row, &answer) {
             faults.push(format!(
@@ -294,7 +303,7 @@ async fn a_body_that_looks_like_an_answer_of_hyper_is_a_body() {
         let (sender, receiver) = tokio::sync::mpsc::channel::<Bytes>(1);
         tokio::spawn(async move {
             for _ in 0..3 {
-                tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+                tokio::time::sleep(Duration::from_millis(5)).await;
                 sender.send(Bytes::from_static(FAKE.as_bytes())).await.unwrap();
             }
         });
@@ -364,17 +373,28 @@ async fn a_connection_survives_unambiguous_refusals() {
 #[tokio::test]
 async fn slow_heads_and_silent_connections_are_closed() {
     let mut limits = ServerLimits::client();
-    limits.header_read_timeout = std::time::Duration::from_millis(200);
-    limits.keep_alive_idle = std::time::Duration::from_millis(400);
-    let server = serve(routes(), limits);
+    limits.header_read_timeout = SHORT;
+    limits.keep_alive_idle = 2 * SHORT;
+    let (server, hand) = serve_by_hand(routes(), limits);
+    let rest_as_time_passes = async |stream: &mut TcpStream| {
+        let passing = wait::eventually("the connection ends", async || {
+            hand.advance(SHORT);
+            false
+        });
+        tokio::select! {
+            rest = read_to_end(stream) => rest,
+            () = passing => unreachable!(),
+        }
+    };
     let mut silent = TcpStream::connect(server.address).await.unwrap();
-    assert_eq!(read_to_end(&mut silent).await, "");
+    assert_eq!(rest_as_time_passes(&mut silent).await, "");
     let mut drip = TcpStream::connect(server.address).await.unwrap();
     drip.write_all(b"GET /hello HTTP/1.1\r\nX-").await.unwrap();
-    assert_eq!(read_to_end(&mut drip).await, "");
+    assert_eq!(rest_as_time_passes(&mut drip).await, "");
     let mut idle = TcpStream::connect(server.address).await.unwrap();
     idle.write_all(b"GET /hello HTTP/1.1\r\nHost: a\r\n\r\n").await.unwrap();
-    assert!(read_to_end(&mut idle).await.ends_with("hello"), "answered, then closed when idle");
+    assert!(read_one(&mut idle).await.ends_with("hello"));
+    assert_eq!(rest_as_time_passes(&mut idle).await, "", "answered, then closed when idle");
     assert_eq!(metric(&server.registry, "atoll_http_connections_dropped_total"), "2");
 }
 
@@ -382,20 +402,20 @@ async fn slow_heads_and_silent_connections_are_closed() {
 #[tokio::test]
 async fn a_dripping_head_is_closed() {
     let mut limits = ServerLimits::client();
-    limits.header_read_timeout = std::time::Duration::from_millis(200);
+    limits.header_read_timeout = Duration::from_millis(200);
     let server = serve(routes(), limits);
     let (mut receiving, mut sending) =
         TcpStream::connect(server.address).await.unwrap().into_split();
     let sender = tokio::spawn(async move {
         sending.write_all(b"GET /hello HTTP/1.1\r\nHost: a\r\nX: ").await.unwrap();
         while sending.write_all(b"x").await.is_ok() {
-            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
     });
     let mut answer = Vec::new();
     let reading = receiving.read_to_end(&mut answer);
     // The result is nothing or a reset, because bytes that nobody reads are still on their way.
-    drop(tokio::time::timeout(TIMEOUT, reading).await.expect("the connection is closed"));
+    drop(tokio::time::timeout(LIMIT, reading).await.expect("the connection is closed"));
     assert_eq!(answer, b"");
     sender.await.unwrap();
     assert_eq!(metric(&server.registry, "atoll_http_connections_dropped_total"), "1");
@@ -404,7 +424,7 @@ async fn a_dripping_head_is_closed() {
 /// The sender is never silent for long, and would need a quarter of an hour.
 #[tokio::test]
 async fn a_dripping_body_is_refused() {
-    let server = serve(routes(), ServerLimits::client());
+    let server = serve(routes_with(SHORT), ServerLimits::client());
     for framing in ["Content-Length: 100000\r\n", "Transfer-Encoding: chunked\r\n"] {
         let stream = TcpStream::connect(server.address).await.unwrap();
         let (mut receiving, mut sending) = stream.into_split();
@@ -413,7 +433,7 @@ async fn a_dripping_body_is_refused() {
         let sender = tokio::spawn(async move {
             sending.write_all(head.as_bytes()).await.unwrap();
             while sending.write_all(drip.as_bytes()).await.is_ok() {
-                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+                tokio::time::sleep(Duration::from_millis(10)).await;
             }
         });
         let mut status = [0u8; 12];

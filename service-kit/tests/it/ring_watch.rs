@@ -16,16 +16,17 @@ use http::header::{ETAG, IF_NONE_MATCH};
 use http::{HeaderMap, StatusCode};
 use prometheus::Registry;
 use service_kit::http::server::ServerLimits;
-use service_kit::peer::{PeerClient, PeerConfig, PeerIdentity, PeerMetrics, ProcessRole};
+use service_kit::peer::{PeerClient, PeerIdentity, PeerMetrics, ProcessRole};
 use service_kit::ring_watch::{
     OwnStatus, RingWatch, RingWatchConfig, RingWatchDeps, RingWatchMetrics,
 };
 use service_kit::shutdown::Shutdown;
 use service_kit::time::Clock;
-use test_support::wait;
+use test_support::wait::{self, LIMIT};
 use tokio::sync::watch;
 
-use crate::harness::{TIMEOUT, metric, serve};
+use crate::harness::{dead_address, metric, serve};
+use crate::peer::patient;
 
 /// Publishes the text in the channel. It holds a poll until the text differs from the caller's.
 fn publisher(text: watch::Receiver<String>) -> Router {
@@ -57,10 +58,11 @@ fn watching_with(address: &str, cache: &Path, clock: Clock) -> Watching {
     let registry = Registry::new();
     let metrics = PeerMetrics::register(&registry).unwrap();
     let identity = PeerIdentity::new(NodeId(1), Incarnation(1), ProcessRole::Router, None);
-    let client = PeerClient::new(PeerConfig::default(), identity, Clock::system(), metrics);
+    let client = PeerClient::new(patient(), identity, Clock::system(), metrics);
     let shutdown = Shutdown::new();
     let mut config = RingWatchConfig::new(vec![address.to_owned()], "/v1/ring");
-    config.wait = Duration::from_secs(5);
+    // No poll ends by itself while a test waits.
+    config.wait = 2 * LIMIT;
     config.retry = Duration::from_millis(20);
     config.cache_file = Some(cache.to_owned());
     let status = OwnStatus::new(clock.clone());
@@ -80,16 +82,12 @@ fn watching_with(address: &str, cache: &Path, clock: Clock) -> Watching {
 async fn until(watching: &Watching, wanted: u64) {
     let mut latest = watching.watch.subscribe();
     let reached = latest.wait_for(|now| now.as_deref() == Some(&wanted));
-    tokio::time::timeout(TIMEOUT, reached).await.unwrap().unwrap();
+    tokio::time::timeout(LIMIT, reached).await.unwrap().unwrap();
 }
 
 async fn until_file(path: &Path, wanted: &str) {
-    let written = async {
-        while std::fs::read_to_string(path).unwrap_or_default() != wanted {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, written).await.unwrap();
+    let is_written = async || std::fs::read_to_string(path).is_ok_and(|text| text == wanted);
+    wait::eventually("the snapshot is stored", is_written).await;
 }
 
 #[tokio::test]
@@ -111,22 +109,15 @@ async fn changes_arrive_and_survive_a_restart_without_the_publisher() {
     assert_eq!(metric(&first.registry, "atoll_ring_watch_version"), "4");
 
     publish.send_replace("not a number".to_owned());
-    let deadline = wait::Deadline::start();
-    while metric(&first.registry, "atoll_ring_watch_polls_total{result=\"failed\"}") == "absent" {
-        deadline.check();
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    let failed = || metric(&first.registry, "atoll_ring_watch_polls_total{result=\"failed\"}");
+    wait::eventually("a poll fails", async || failed() != "absent").await;
     assert_eq!(first.watch.current().as_deref(), Some(&4), "a bad snapshot replaces nothing");
     first.shutdown.request();
-    let deadline = wait::Deadline::start();
-    while !first.watch.is_finished() {
-        deadline.check();
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    wait::eventually("the watch ends", async || first.watch.is_finished()).await;
     server.shutdown.request();
     server.task.await.unwrap();
 
-    let second = watching(&address, &cache);
+    let second = watching(&dead_address(), &cache);
     assert_eq!(second.watch.current(), None, "it waits for its agent first");
     until(&second, 4).await;
     assert_eq!(second.status.get(), HostStatus::Unchecked);
@@ -194,8 +185,7 @@ async fn a_late_answer_does_not_set_the_time_back_and_a_prompt_one_does() {
         (false, 25_000, 20_000, 0),
         (true, 20_000, 20_000, 0),
     ] {
-        let (is_long, answer) =
-            tokio::time::timeout(TIMEOUT, polled.recv()).await.unwrap().unwrap();
+        let (is_long, answer) = tokio::time::timeout(LIMIT, polled.recv()).await.unwrap().unwrap();
         assert_eq!((is_long, clock.wall()), (waits, WallMs(in_use)));
         hand.advance(Duration::from_secs(took_s));
         answer.send(stated).unwrap();
@@ -225,7 +215,7 @@ async fn the_ring_waits_for_the_cluster_time_which_outlasts_a_restart_of_the_age
         (Some(7), 100_000, ("unchecked", "900000")),
         (Some(7), 100_000, ("current", "100000")),
     ] {
-        let response = tokio::time::timeout(TIMEOUT, polled.recv()).await.unwrap().unwrap();
+        let response = tokio::time::timeout(LIMIT, polled.recv()).await.unwrap().unwrap();
         assert_eq!(watching.watch.current().as_deref(), ring.as_ref());
         assert_eq!(clock.wall(), WallMs(in_use));
         response.send(stated).unwrap();

@@ -1,19 +1,21 @@
 //! Tests the limits on connections, their lifetime, and the orderly end of a server.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::routing::get;
 use service_kit::http::server::{DrainReport, ServerLimits};
-use test_support::wait;
+use service_kit::limits::LAST_REQUEST_GRACE;
+use service_kit::time::Clock;
+use test_support::wait::{self, LIMIT};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
 use crate::harness::{
-    TIMEOUT, assert_is_over_limit, large_put, metric, read_one, read_to_end, routes, serve,
-    serve_draining,
+    assert_is_over_limit, large_put, metric, read_one, read_to_end, routes, serve, serve_by_hand,
+    serve_with,
 };
 
 const HELLO: &[u8] = b"GET /hello HTTP/1.1\r\nHost: a\r\n\r\n";
@@ -41,7 +43,7 @@ async fn connections_beyond_the_cap_are_refused_and_freed() {
             }
         }
     };
-    tokio::time::timeout(TIMEOUT, again).await.unwrap();
+    tokio::time::timeout(LIMIT, again).await.unwrap();
 }
 
 #[tokio::test]
@@ -56,10 +58,13 @@ async fn a_connection_ends_after_its_last_request_or_its_lifetime() {
     assert!(read_to_end(&mut stream).await.contains("connection: close"));
 
     let mut limits = ServerLimits::client();
-    limits.header_read_timeout = Duration::from_millis(100);
+    limits.header_read_timeout = Duration::from_millis(10);
     limits.connection_lifetime = Some(Duration::from_millis(100));
-    let server = serve(routes(), limits);
+    let (server, hand) = serve_by_hand(routes(), limits);
     let mut stream = TcpStream::connect(server.address).await.unwrap();
+    stream.write_all(HELLO).await.unwrap();
+    assert!(!read_one(&mut stream).await.contains("connection: close"));
+    hand.advance(Duration::from_secs(1));
     // The connection ends with an answer and not in between, because a request may be on its way.
     let deadline = wait::Deadline::start();
     loop {
@@ -77,14 +82,23 @@ async fn a_connection_ends_after_its_last_request_or_its_lifetime() {
 /// Otherwise clients that keep their connections could send on one that is just being closed.
 #[tokio::test]
 async fn a_stop_answers_the_next_request_of_a_connection() {
-    let server = serve(routes(), ServerLimits::client());
-    let mut stream = TcpStream::connect(server.address).await.unwrap();
-    stream.write_all(HELLO).await.unwrap();
-    assert!(!read_one(&mut stream).await.contains("connection: close"));
-    server.shutdown.request();
-    tokio::time::sleep(Duration::from_millis(20)).await;
-    stream.write_all(HELLO).await.unwrap();
-    let answer = read_to_end(&mut stream).await;
+    let deadline = wait::Deadline::start();
+    let answer = loop {
+        deadline.check();
+        let began = Instant::now();
+        let server = serve(routes(), ServerLimits::client());
+        let mut stream = TcpStream::connect(server.address).await.unwrap();
+        stream.write_all(HELLO).await.unwrap();
+        assert!(!read_one(&mut stream).await.contains("connection: close"));
+        server.shutdown.request();
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        stream.write_all(HELLO).await.ok();
+        let answer = read_to_end(&mut stream).await;
+        // The grace is no setting. If the machine stalled for that long, the request was too late.
+        if began.elapsed() < LAST_REQUEST_GRACE {
+            break answer;
+        }
+    };
     assert!(answer.contains("connection: close") && answer.ends_with("hello"), "{answer}");
 }
 
@@ -123,12 +137,13 @@ async fn a_drain_lets_requests_in_flight_finish() {
 #[tokio::test]
 async fn a_drain_has_a_time_limit() {
     let (router, entered, _gate) = gated();
-    let server = serve_draining(router, ServerLimits::client(), Duration::from_millis(200));
+    let server =
+        serve_with(router, ServerLimits::client(), Duration::from_millis(50), Clock::system());
     let mut busy = TcpStream::connect(server.address).await.unwrap();
     busy.write_all(HELLO).await.unwrap();
     drop(entered.acquire().await.unwrap());
     server.shutdown.request();
-    let report = tokio::time::timeout(TIMEOUT, server.task).await.unwrap().unwrap();
+    let report = tokio::time::timeout(LIMIT, server.task).await.unwrap().unwrap();
     assert_eq!(report, DrainReport { aborted: 1 });
     assert_eq!(read_to_end(&mut busy).await, "");
 }

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use axum::Router;
 use axum::routing::get;
 use dynamo_core::id::{Incarnation, NodeId};
-use http::{HeaderMap, Method};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
@@ -18,16 +17,19 @@ use service_kit::config::EXIT_CONFIG;
 use service_kit::http::server::ServerLimits;
 use service_kit::launch::{CommonFlags, ServiceContext, run};
 use service_kit::metrics::encode;
-use service_kit::peer::{PeerClient, PeerIdentity, PeerRequest, ProcessRole};
+use service_kit::peer::{
+    NotSentReason, PeerClient, PeerError, PeerIdentity, PeerRequest, ProcessRole,
+};
 use service_kit::shutdown::Shutdown;
 use service_kit::tls::authority::{Authority, Issued};
 use service_kit::tls::config::{Callers, TlsConfig};
+use test_support::wait::{self, LIMIT};
 use time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::harness::{TIMEOUT, assert_is_over_limit, entrance, exchange, large_put};
+use crate::harness::{assert_is_over_limit, entrance, exchange, large_put};
 use crate::launch::{Brief, Settings};
 
 const DAY: Duration = Duration::DAY;
@@ -104,7 +106,7 @@ impl Served {
 
     async fn stop(self) {
         self.context.shutdown.request();
-        tokio::time::timeout(TIMEOUT, self.task).await.unwrap().unwrap();
+        tokio::time::timeout(LIMIT, self.task).await.unwrap().unwrap();
     }
 }
 
@@ -152,7 +154,7 @@ async fn send(
         stream.read_to_string(&mut answer).await?;
         Ok::<_, std::io::Error>(answer)
     };
-    let answer = tokio::time::timeout(TIMEOUT, asking).await.expect("an end in time");
+    let answer = tokio::time::timeout(LIMIT, asking).await.expect("an end in time");
     answer.map_err(|error| error.to_string())
 }
 
@@ -161,7 +163,7 @@ async fn a_connection_beyond_the_limit_gets_its_problem_over_tls() {
     let ca = Authority::new("ours", DAY).unwrap();
     let files = Files::new(&ca, &ca.issue(&["atoll"], DAY).unwrap());
     let limits =
-        ServerLimits { connections_max: 1, header_read_timeout: TIMEOUT, ..ServerLimits::peer() };
+        ServerLimits { connections_max: 1, header_read_timeout: LIMIT, ..ServerLimits::peer() };
     let served = Served::limited(files.config(), Callers::Clients, limits);
     let config = client(&ca, None, &rustls::version::TLS13);
     let stream = TcpStream::connect(served.address).await.unwrap();
@@ -325,17 +327,16 @@ async fn connections_without_tls_are_closed_and_silent_ones_delay_nobody() {
 
 /// The status of `GET /peer` for a process of the cluster.
 async fn ask(caller: &PeerClient, address: SocketAddr) -> u16 {
-    let request = PeerRequest {
-        address: &address.to_string(),
-        receiver: None,
-        method: Method::GET,
-        path: "/peer",
-        headers: HeaderMap::new(),
-        body: bytes::Bytes::new(),
-        timeout: TIMEOUT,
-        idempotent: true,
-    };
-    caller.call(request).await.unwrap().status.as_u16()
+    let address = address.to_string();
+    let deadline = wait::Deadline::start();
+    loop {
+        deadline.check();
+        // The time for a connection and its handshake is no setting of a service.
+        match caller.call(PeerRequest::get(&address, "/peer", LIMIT)).await {
+            Err(PeerError::NotSent(NotSentReason::ConnectTimeout)) => {}
+            answer => return answer.unwrap().status.as_u16(),
+        }
+    }
 }
 
 #[tokio::test]
@@ -414,6 +415,7 @@ async fn optional_tls_works_with_peers_with_and_without_tls() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `just test-full`"]
 async fn good_changed_files_are_used_and_bad_ones_are_ignored() {
     let (old, new) = (Authority::new("old", DAY).unwrap(), Authority::new("new", DAY * 3).unwrap());
     let files = Files::new(&old, &old.issue(&["atoll"], DAY).unwrap());
@@ -427,12 +429,7 @@ async fn good_changed_files_are_used_and_bad_ones_are_ignored() {
         served.metric(&format!("atoll_file_reloads_total{{file=\"tls\",result=\"{result}\"}}"))
     };
     let until = async |result: &str, count: &str| {
-        let seen = async {
-            while reloads(result) != count {
-                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-            }
-        };
-        tokio::time::timeout(TIMEOUT, seen).await.expect("the change is seen");
+        wait::eventually("the change is seen", async || reloads(result) == count).await;
     };
     // A certificate without its key: nothing changes.
     let host = new.issue(&["atoll"], DAY * 3).unwrap();
@@ -447,12 +444,7 @@ async fn good_changed_files_are_used_and_bad_ones_are_ignored() {
     until("ok", "1").await;
     assert_eq!(served.metric("atoll_file_stale{file=\"tls\"}"), "0");
     // The new time is shown a moment after the change was counted.
-    let shown = async {
-        while served.metric(expires) == first {
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, shown).await.expect("the new certificate expires later");
+    wait::eventually("the new expiry is shown", async || served.metric(expires) != first).await;
     assert!(hello(served.address, client(&new, Some(&host), tls13)).await.is_ok());
     assert!(hello(served.address, client(&old, Some(&of_old), tls13)).await.is_err());
     served.stop().await;

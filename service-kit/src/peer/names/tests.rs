@@ -4,7 +4,9 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::channel;
 
+use futures_util::FutureExt;
 use prometheus::Registry;
+use test_support::wait;
 
 use super::*;
 
@@ -14,6 +16,14 @@ const NO_SUCH_NAME: i32 = -2;
 
 fn ip(last: u8) -> IpAddr {
     IpAddr::from([10, 0, 0, last])
+}
+
+/// Resolves `h2:7710` as if the resolver answered within the wait, however slow the machine is.
+async fn resolve_in_time(names: &Names) -> io::Result<Vec<SocketAddr>> {
+    let mut resolving = Box::pin(names.resolve("h2:7710"));
+    assert!(resolving.as_mut().now_or_never().is_none(), "it waits for the look-up");
+    names.name("h2").subscribe().wait_for(|name| !name.asking).await.unwrap();
+    resolving.await
 }
 
 #[test]
@@ -55,15 +65,18 @@ async fn a_hanging_look_up_delays_nobody_and_runs_once() {
 
     answers.send(1).unwrap();
     assert_eq!(names.resolve("h2:7710").await.unwrap(), leads_to(1));
+    let began = std::time::Instant::now();
     for _ in 0..3 {
         assert_eq!(names.resolve("h2:7710").await.unwrap(), leads_to(1));
     }
+    assert!(began.elapsed() >= PEER_LOOKUP_WAIT, "the first of them waits");
+    wait::eventually("the look-up begins", async || asked.load(Ordering::SeqCst) > 1).await;
     assert_eq!(asked.load(Ordering::SeqCst), 2);
 
     answers.send(2).unwrap();
     names.name("h2").subscribe().wait_for(|name| !name.asking).await.unwrap();
     answers.send(2).unwrap();
-    assert_eq!(names.resolve("h2:7710").await.unwrap(), leads_to(2));
+    assert_eq!(resolve_in_time(&names).await.unwrap(), leads_to(2));
     assert_eq!(metrics.lookups(Outcome::Found).get(), 3);
 }
 
@@ -78,16 +91,10 @@ async fn a_process_without_name_service_uses_the_stored_addresses() {
     // The result of the look-ups of each process, and the address that it then uses.
     let lives = [(Err(SILENCE), None), (Ok(1), Some(1)), (Err(SILENCE), Some(1)), (Ok(2), Some(2))];
     for (answer, leads) in lives {
-        let found = process(answer).resolve("h2:7710").await.ok();
+        let found = resolve_in_time(&process(answer)).await.ok();
         assert_eq!(found, leads.map(|last| vec![SocketAddr::new(ip(last), 7710)]), "{answer:?}");
-        // The address is stored in the background.
-        let started = std::time::Instant::now();
-        while NamesFile::open(dir.path()).1.get("h2").and_then(|ips| ips.last().copied())
-            != leads.map(ip)
-        {
-            assert!(started.elapsed().as_secs() < 90, "still waiting");
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
+        let stored = || NamesFile::open(dir.path()).1.get("h2")?.last().copied();
+        wait::eventually("the address is stored", async || stored() == leads.map(ip)).await;
     }
 }
 
@@ -103,16 +110,13 @@ async fn the_next_process_knows_the_addresses_of_hosts() {
     assert_eq!(names.known("h2:7710"), None, "the name may lead elsewhere");
     names.found("h2", ip(2));
     assert_eq!(names.known("h2:7710"), at(2));
-    let started = std::time::Instant::now();
-    while NamesFile::open(dir.path()).1.get("h2") != Some(&vec![ip(2), ip(1)]) {
-        assert!(started.elapsed().as_secs() < 90, "still waiting");
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    let is_stored = async || NamesFile::open(dir.path()).1.get("h2") == Some(&vec![ip(2), ip(1)]);
+    wait::eventually("both addresses are stored", is_stored).await;
     let next = process();
     assert_eq!(next.known("h2:7710"), at(2));
     next.mark_stale("h2:7710");
     assert_eq!(next.known("h2:7710"), None);
-    assert_eq!(next.resolve("h2:7710").await.unwrap(), Vec::from_iter(at(1)));
+    assert_eq!(resolve_in_time(&next).await.unwrap(), Vec::from_iter(at(1)));
 }
 
 #[tokio::test]

@@ -1,23 +1,17 @@
 //! Floods of connections that cost the server something and the client nothing. The configured
 //! limits bound the resources, whatever the number of attempts. The tests assert counts and memory,
-//! never time. They run in a process of their own, one at a time, so that its memory is that of the
-//! flood.
-
-#![cfg(target_os = "linux")]
-#![allow(clippy::unwrap_used, reason = "a broken assumption is a failed test")]
-
-#[path = "../it/harness.rs"]
-#[expect(dead_code, reason = "shared with tests that need more of it")]
-mod harness;
+//! never time. They need a process of their own, as the full tier gives each test, so that its
+//! memory is that of the flood.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use service_kit::http::server::ServerLimits;
+use test_support::wait;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use harness::{TIMEOUT, TestServer, exchange, metric, read_one, read_to_end, routes, serve};
+use crate::harness::{TestServer, exchange, metric, read_one, read_to_end, routes, serve};
 
 const HELLO: &[u8] = b"GET /hello HTTP/1.1\r\nHost: a\r\n\r\n";
 
@@ -121,12 +115,8 @@ async fn unfinished_large_heads_are_refused_within_bounded_memory() {
         peak = peak.max(resident_bytes());
         // The senders may get their answer before the server frees the slots that the next ones
         // need.
-        let places = async {
-            while metric(&server.registry, "atoll_http_connections{") != "0" {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(TIMEOUT, places).await.unwrap();
+        let open = || metric(&server.registry, "atoll_http_connections{");
+        wait::eventually("all slots are free", async || open() == "0").await;
     }
     assert!(answered > 0, "refusals arrive although the sender is still sending");
     let grown = peak - before;
@@ -139,6 +129,7 @@ async fn unfinished_large_heads_are_refused_within_bounded_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just test-full`"]
 async fn floods_stay_within_the_limits() {
     idle_and_half_open_connections_are_bounded().await;
     unfinished_large_heads_are_refused_within_bounded_memory().await;
