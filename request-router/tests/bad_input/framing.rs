@@ -112,7 +112,11 @@ fn heads() -> Vec<Row> {
             404,
             "not_found",
         ),
-        Row::taken("24 LF only", b"GET /v1/kv/witness/alive HTTP/1.1\nhost: a\n\n".to_vec(), 200),
+        Row::taken(
+            "24 LF only",
+            b"GET /v1/kv/witness/alive?timeout_ms=30000 HTTP/1.1\nhost: a\n\n".to_vec(),
+            200,
+        ),
     ];
     let broken = [
         ("25 obs-fold", "x: a\r\n b\r\n"),

@@ -5,7 +5,10 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// Time after which silence is a failed test; no test waits for it to pass.
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+/// The deadline of a request that states none. The default would not outlast a stall of the machine.
+pub(crate) const DEADLINE_MS: u64 = 30_000;
 
 /// One answer as it came.
 #[derive(Clone)]
@@ -153,6 +156,8 @@ impl Connection {
                 self.read.extend_from_slice(&buffer[..count]);
                 true
             }
+            // A read with a timeout is not restarted after the process was stopped.
+            Err(error) if error.kind() == ErrorKind::Interrupted => true,
             Err(error) if is_closed(error.kind()) => false,
             Err(error) => panic!("receive: {error}, so far {:?}", lossy(&self.read)),
         }
@@ -177,6 +182,10 @@ pub(crate) fn message(method: &str, path: &str, headers: &[(&str, &str)], body: 
     let mut bytes = format!("{method} {path} HTTP/1.1\r\nhost: atoll\r\n").into_bytes();
     for (name, value) in headers {
         bytes.extend_from_slice(format!("{name}: {value}\r\n").as_bytes());
+    }
+    let is_timeout = |(name, _): &(&str, &str)| name.eq_ignore_ascii_case("x-atoll-timeout-ms");
+    if !path.contains("timeout_ms") && !headers.iter().any(is_timeout) {
+        bytes.extend_from_slice(format!("x-atoll-timeout-ms: {DEADLINE_MS}\r\n").as_bytes());
     }
     let framed = headers.iter().any(|(name, _)| {
         name.eq_ignore_ascii_case("content-length")

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use service_kit::http::error::ErrorCode;
 use test_support::wait;
 
-use crate::support::{Cluster, Mode, dead_address, request, snapshot};
+use crate::support::{Cluster, Mode, dead_address, request, snapshot, undisturbed};
 
 #[test]
 fn membership_and_bucket_requests_are_passed_to_the_agent() {
@@ -106,14 +106,14 @@ fn a_key_can_be_located() {
 #[test]
 fn health_counts_the_nodes_that_answer() {
     let cluster = Cluster::start(3);
-    let health = cluster.get("/v1/cluster/health").json();
+    let health = cluster.survey("/v1/cluster/health").json();
     let expected = serde_json::json!({
         "status": "healthy", "nodes": 3, "nodes_reachable": 3, "partitions": 8,
         "partitions_all_ok": 8, "partitions_quorum_ok": 8, "pending_moves": 0, "hints": 9,
         "cluster_version": 1, "upgrade_unfinalized": true, "regions": [],
     });
     assert_eq!(health, expected);
-    let stop = |node: &str| cluster.get(&format!("/v1/cluster/safe-to-stop?node={node}")).json();
+    let stop = |node: &str| cluster.survey(&format!("/v1/cluster/safe-to-stop?node={node}")).json();
     assert_eq!(stop("host-1")["safe"], true);
 
     let mut members: Vec<_> = cluster.nodes.iter().map(|n| (n.id, n.address)).collect();
@@ -123,7 +123,7 @@ fn health_counts_the_nodes_that_answer() {
     let deadline = wait::Deadline::start();
     while health["nodes_reachable"] != 2 {
         deadline.check();
-        health = cluster.get("/v1/cluster/health").json();
+        health = cluster.survey("/v1/cluster/health").json();
     }
     assert_eq!(health["status"], "degraded");
     assert_eq!((&health["partitions_all_ok"], &health["hints"]), (&0.into(), &6.into()));
@@ -135,20 +135,20 @@ fn health_counts_the_nodes_that_answer() {
 fn hints_are_summed_and_awaited() {
     let cluster = Cluster::start(3);
     cluster.nodes[2].set(Mode::Frozen);
-    let hints = cluster.get("/v1/hints").json();
+    let hints = cluster.survey("/v1/hints").json();
     assert_eq!((&hints["hints"], &hints["bytes"]), (&6.into(), &600.into()));
     assert_eq!(hints["unreachable"], 1);
     assert_eq!(hints["nodes"][2]["reachable"], false);
     assert!(hints["nodes"][0]["report"]["targets"].is_array());
 
-    let set = request(cluster.router, "POST", "/v1/hints/sync-point", &[], b"");
+    let set = undisturbed(|| cluster.ask("POST", "/v1/hints/sync-point", &[]));
     assert_eq!((set.status, &set.json()["done"]), (201, &false.into()));
     let location = set.header("location").unwrap();
-    let point = cluster.get(location).json();
+    let point = cluster.survey(location).json();
     assert_eq!((&point["done"], &point["hints"]), (&true.into(), &0.into()));
     assert_eq!(point["nodes"][0]["state"], "drained");
     let unknown = format!("/v1/hints/sync-point/{}", "0".repeat(32));
-    assert_eq!(cluster.get(&unknown).status, 404);
+    assert_eq!(cluster.survey(&unknown).status, 404);
 }
 
 #[test]
@@ -193,14 +193,8 @@ fn a_router_without_a_ring_is_not_ready() {
         service_kit::launch::ServiceContext::new("router", config, shutdown.clone()).unwrap();
     use service_kit::launch::Service;
     let running = runtime.spawn(request_router::RequestRouter::run(context));
-    let deadline = wait::Deadline::start();
-    let ports: serde_json::Value = loop {
-        deadline.check();
-        match std::fs::read(&ports) {
-            Ok(text) => break serde_json::from_slice(&text).unwrap(),
-            Err(_) => std::thread::yield_now(),
-        }
-    };
+    wait::until(|| ports.exists());
+    let ports: serde_json::Value = serde_json::from_slice(&std::fs::read(ports).unwrap()).unwrap();
     let address = |name: &str| ports[name].as_str().unwrap().parse().unwrap();
     let ready = request(address("metrics_listen"), "GET", "/readyz", &[], b"");
     assert_eq!(ready.status, 503);

@@ -66,10 +66,7 @@ fn changes_are_written_to_the_audit_log() {
     }
     ask(&cluster, "wrong", "GET", "/v1/cluster", &[]);
     // The entry about refused credentials is written with a delay.
-    let start = std::time::Instant::now();
-    while entries(&audit).len() < 5 && start.elapsed().as_secs() < 20 {
-        std::thread::sleep(std::time::Duration::from_millis(10));
-    }
+    wait::until(|| std::fs::read_to_string(&audit).unwrap().matches('\n').count() >= 5);
     let lines = entries(&audit);
     let entered: Vec<(&str, &str)> =
         lines.iter().map(|(who, action, _)| (who.as_str(), action.as_str())).collect();

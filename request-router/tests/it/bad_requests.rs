@@ -8,6 +8,7 @@ use crate::bad_input::{check_all, rows};
 use crate::support::Cluster;
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn every_row_gets_its_answer_and_stores_nothing() {
     let cluster = Cluster::start(3);
     check_all(cluster.router, || cluster.stored());
@@ -35,6 +36,7 @@ fn a_value_that_is_refused_after_it_was_read_is_no_longer_counted() {
 
 /// The router drops clients that send nothing, or only a byte now and then.
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn slow_heads_are_dropped() {
     let cluster = Cluster::start(1);
     let address = cluster.router;

@@ -129,7 +129,7 @@ fn the_load_covers_all_members_that_answer() {
     for (node, operations) in cluster.nodes.iter().zip([1_000, 1_000, 1_600]) {
         node.load(operations);
     }
-    let load = cluster.get("/v1/cluster/load").json();
+    let load = cluster.survey("/v1/cluster/load").json();
     let windows = load["windows"].as_array().unwrap();
     assert_eq!(windows.len(), LOAD_WINDOWS_S.len());
     let out = |load: &serde_json::Value| -> Vec<(i64, bool)> {
@@ -142,7 +142,7 @@ fn the_load_covers_all_members_that_answer() {
     assert_eq!(out(&load), [(-166, true), (-166, true), (333, true)]);
     assert_eq!((&load["silent"], &windows[0]["imbalance_milli"]), (&0.into(), &1000.into()));
     cluster.nodes[2].set(Mode::Frozen);
-    let load = cluster.get("/v1/cluster/load").json();
+    let load = cluster.survey("/v1/cluster/load").json();
     assert_eq!((out(&load), &load["silent"]), (vec![(0, false), (0, false)], &1.into()));
 }
 
@@ -161,7 +161,7 @@ fn a_slow_node_is_found_by_the_measurements_of_its_peers() {
     cluster.nodes[0].sees(vec![sight(two, 700), sight(three, 9)]);
     cluster.nodes[1].sees(vec![sight(one, 650), sight(three, 650)]);
     cluster.nodes[2].sees(vec![sight(one, 8), sight(two, 800)]);
-    let told = || cluster.get("/v1/cluster/peers").json();
+    let told = || cluster.survey("/v1/cluster/peers").json();
     let of = |json: &serde_json::Value| -> Vec<(bool, Option<u64>, u64)> {
         let one = |node: &serde_json::Value| {
             let slow = node["slow"].as_bool().unwrap();

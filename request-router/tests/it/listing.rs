@@ -4,7 +4,7 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::versions::record::{Content, Record, Sibling};
 use service_kit::http::error::{ErrorCode, Outcome};
 
-use crate::support::{Cluster, Mode, Reply, SLOW_KEY, request};
+use crate::support::{Cluster, Mode, Reply, SLOW_KEY, request, undisturbed};
 
 fn put(cluster: &Cluster, keys: &[&str]) {
     for key in keys {
@@ -85,11 +85,12 @@ fn ranges_are_those_of_bytes() {
 #[test]
 fn deleted_keys_are_left_out_however_many_they_are() {
     let cluster = Cluster::start(3);
-    let names: Vec<String> = (0..250).map(|number| format!("b/{number:03}")).collect();
-    put(&cluster, &names.iter().map(String::as_str).collect::<Vec<_>>());
-    for name in &names[..249] {
-        delete(&cluster, &format!("/v1/kv/{name}"));
-    }
+    put(&cluster, &["b/000", "b/249"]);
+    delete(&cluster, "/v1/kv/b/000");
+    let object = |number: u32| ObjectKey::parse("b", &format!("{number:03}")).unwrap();
+    let deleted = cluster.shared.records.lock().unwrap()[&object(0)].clone();
+    let copies = (1..249).map(|number| (object(number), deleted.clone()));
+    cluster.shared.records.lock().unwrap().extend(copies);
     let (found, pages) = walk(&cluster, "/v1/kv/b?");
     assert_eq!(found, ["249"]);
     assert!(pages > 1, "a node looks at some names only, and the first page is empty");
@@ -126,8 +127,8 @@ fn one_host_in_trouble_delays_nothing() {
     for trouble in troubles {
         cluster.nodes[1].set(trouble.clone());
         let began = std::time::Instant::now();
-        assert_eq!(keys(&cluster.get("/v1/kv/b?timeout_ms=20000")), ["a"], "{trouble:?}");
-        assert!(began.elapsed().as_secs() < 10, "it has waited for {trouble:?}");
+        assert_eq!(keys(&cluster.get("/v1/kv/b?timeout_ms=60000")), ["a"], "{trouble:?}");
+        assert!(began.elapsed().as_secs() < 50, "it has waited for {trouble:?} until the deadline");
     }
 }
 
@@ -160,7 +161,7 @@ fn too_few_replicas_are_never_a_shorter_list() {
     let partial = request(cluster.router, "GET", "/v1/kv/b?notfound_ok", &lines, b"");
     assert!(partial.text().ends_with("{\"done\":true,\"complete\":false}\n"), "{}", partial.text());
     cluster.nodes[1].set(Mode::Frozen);
-    let late = cluster.get("/v1/kv/b?timeout_ms=200");
+    let late = undisturbed(|| cluster.get("/v1/kv/b?timeout_ms=400"));
     assert_eq!((late.status, late.json()["required"].as_u64()), (503, Some(2)));
     assert_eq!(late.json()["code"], "not_ready");
 }
@@ -190,10 +191,10 @@ fn doubtful_keys_are_read() {
         assert_eq!(keys(&cluster.get("/v1/kv/b?r=2")).last().unwrap(), "sure");
         node.set(Mode::Work);
     }
-    assert_eq!(keys(&cluster.get("/v1/kv/b?r=3")), ["living", "sure"]);
+    assert_eq!(keys(&cluster.survey("/v1/kv/b?r=3")), ["living", "sure"]);
     assert!(cluster.metric("atoll_list_conflicts_total") >= 2.0);
     // If a read fails, the page ends before its key.
-    assert_eq!(keys(&cluster.get("/v1/kv/b?r=3&prefix=sure")), ["sure"]);
+    assert_eq!(keys(&cluster.survey("/v1/kv/b?r=3&prefix=sure")), ["sure"]);
 }
 
 #[test]
@@ -228,6 +229,7 @@ fn a_page_is_retryable_if_coordinators_refuse_its_quorum() {
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn a_page_with_details_ends_before_a_key_that_cannot_be_read() {
     let cluster = Cluster::start(3);
     put(&cluster, &["b/a", &format!("b/{SLOW_KEY}"), "b/z"]);

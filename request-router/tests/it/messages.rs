@@ -32,6 +32,7 @@ fn operations_that_arrive_together_share_messages() {
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn an_operation_without_an_answer_holds_up_no_other() {
     let cluster = Cluster::start(1);
     let keys = [vec![SLOW_KEY.to_owned()], keys(20)].concat();

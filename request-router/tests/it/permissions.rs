@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use dynamo_core::id::{ClusterId, NodeId};
 use dynamo_core::membership::links::Link;
@@ -19,6 +19,7 @@ use service_kit::auth::key_file::{KeyEntry, KeyFile, KeyVersion, Timestamp};
 use service_kit::auth::scope::Scope;
 use service_kit::disk::datadir::write_atomic;
 use service_kit::rng::OsEntropy;
+use test_support::wait;
 
 use crate::support::{Cluster, Reply, request};
 
@@ -269,11 +270,7 @@ fn forgotten_regions_and_removed_nodes_learn_why_they_are_refused() {
         ask(&cluster, "erased", "POST", path, &[(CALLER_HEADER, &caller)]).status
     };
     // The ring must arrive first: failed attempts are rate-limited.
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !ask(&cluster, &root.text, "GET", "/v1/ring", &[]).text().contains("forgotten") {
-        assert!(Instant::now() < deadline, "the router does not get the ring");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    wait::until(|| ask(&cluster, &root.text, "GET", "/v1/ring", &[]).text().contains("forgotten"));
     let caller = Caller { from: live, to: ring.cluster, mesh: 0 }.to_string();
     let nodes = [
         (NodeId(7).to_string(), "gone"),
@@ -391,10 +388,12 @@ fn a_batch_is_no_way_around_the_limits_of_a_key() {
     let (cluster, _dir) = guarded(entries);
     let get = |index| format!(r#"{{"op":"get","bucket":"b","key":"{index}"}}"#);
     let lines: Vec<String> = (0..50).map(get).collect();
+    let began = Instant::now();
     let statuses = batch(&cluster, &slow, &lines);
+    let refilled = began.elapsed().as_millis().div_ceil(100) as usize;
     assert_eq!(statuses[..10], [404; 10]);
     let refused = statuses.iter().filter(|status| **status == 429).count();
-    assert!((35..=40).contains(&refused), "{statuses:?}");
+    assert!((40usize.saturating_sub(refilled)..=40).contains(&refused), "{statuses:?}");
     // One at once is enough for a batch: its items wait for each other.
     assert_eq!(batch(&cluster, &narrow, &lines), [404; 50]);
 }

@@ -1,11 +1,9 @@
 //! Answers to clients if a coordinator refuses or misbehaves.
 
-use std::sync::atomic::Ordering;
-
 use service_kit::http::error::{ErrorCode, Outcome};
 use test_support::wait;
 
-use crate::support::{Cluster, Mode};
+use crate::support::{Cluster, Mode, request, undisturbed};
 
 #[test]
 fn internal_parts_of_refusals_are_removed() {
@@ -75,42 +73,34 @@ fn hosts_of_an_unsupported_release_are_unavailable() {
 /// first one decides the answer.
 #[test]
 fn refusal_waits_for_the_attempts_that_run() {
-    let cluster = Cluster::start(3);
-    let refuse = Mode::Refuse(ErrorCode::PreconditionFailed, Outcome::NotApplied);
-    cluster.set_all(&refuse);
-    cluster.nodes[0].set(Mode::AfterRefusal);
     let mut waited = 0;
-    let deadline = wait::Deadline::start();
-    while waited < 3 {
-        deadline.check();
-        cluster.shared.refused.store(0, Ordering::Relaxed);
-        let before = (cluster.nodes[0].seen(), cluster.coordinated());
-        let reply = cluster.put("/v1/kv/b/k", &[], b"v");
-        let first_was_asked = cluster.nodes[0].seen() > before.0;
+    wait::until(|| {
+        // A router avoids a node that was slow, so each round has a new one.
+        let cluster = Cluster::start(3);
+        cluster.set_all(&Mode::Refuse(ErrorCode::PreconditionFailed, Outcome::NotApplied));
+        cluster.nodes[0].set(Mode::AfterRefusal);
+        let reply =
+            cluster.put("/v1/kv/b/k", &[("x-atoll-context", &cluster.context_read_at(0))], b"v");
+        let first_was_asked = cluster.nodes[0].seen() > 0;
         assert_eq!(reply.status, if first_was_asked { 204 } else { 412 }, "{reply:?}");
-        waited += usize::from(first_was_asked && cluster.coordinated() > before.1 + 1);
-    }
+        waited += usize::from(first_was_asked && cluster.coordinated() > 1);
+        waited == 3
+    });
 }
 
 /// The first coordinator never answers, so the put may have been applied. A 412 would promise that
 /// nothing was changed.
 #[test]
 fn outcome_is_unknown_if_another_attempt_never_answers() {
-    let cluster = Cluster::start(3);
-    cluster.set_all(&Mode::Refuse(ErrorCode::PreconditionFailed, Outcome::NotApplied));
-    cluster.nodes[0].set(Mode::Waits);
-    let deadline = wait::Deadline::start();
-    loop {
-        deadline.check();
-        let before = cluster.nodes[0].seen();
-        let reply = cluster.put("/v1/kv/b/k?timeout_ms=900", &[], b"v");
-        if cluster.nodes[0].seen() > before {
-            let problem = reply.json();
-            assert_eq!((reply.status, &problem["outcome"]), (504, &"unknown".into()), "{problem}");
-            break;
-        }
-        assert_eq!(reply.status, 412, "{reply:?}");
-    }
+    let reply = undisturbed(|| {
+        let cluster = Cluster::start(3);
+        cluster.set_all(&Mode::Refuse(ErrorCode::PreconditionFailed, Outcome::NotApplied));
+        cluster.nodes[0].set(Mode::Waits);
+        let context = cluster.context_read_at(0);
+        cluster.put("/v1/kv/b/k?timeout_ms=900", &[("x-atoll-context", &context)], b"v")
+    });
+    let problem = reply.json();
+    assert_eq!((reply.status, &problem["outcome"]), (504, &"unknown".into()), "{problem}");
 }
 
 #[test]
@@ -118,7 +108,7 @@ fn the_deadline_ends_a_request() {
     let cluster = Cluster::start(3);
     cluster.set_all(&Mode::Frozen);
     for (method, outcome) in [("GET", "not_applied"), ("DELETE", "unknown")] {
-        let reply = cluster.ask(method, "/v1/kv/b/k?timeout_ms=300", &[]);
+        let reply = undisturbed(|| cluster.ask(method, "/v1/kv/b/k?timeout_ms=300", &[]));
         let problem = reply.json();
         assert_eq!((reply.status, problem["code"].as_str()), (504, Some("deadline_exceeded")));
         assert_eq!(problem["outcome"], outcome);
@@ -128,11 +118,9 @@ fn the_deadline_ends_a_request() {
 #[test]
 fn overload_is_refused_with_retry_after() {
     let cluster = Cluster::start_with(1, |config| config.limits.requests = 1);
-    cluster.set_all(&Mode::Frozen);
+    cluster.set_all(&Mode::Holds);
     let router = cluster.router;
-    let slow = std::thread::spawn(move || {
-        crate::support::request(router, "GET", "/v1/kv/b/k?timeout_ms=1500", &[], b"").status
-    });
+    let slow = std::thread::spawn(move || request(router, "GET", "/v1/kv/b/k", &[], b"").status);
     wait::until(|| cluster.coordinated() != 0);
     let refused = cluster.get("/v1/kv/b/k");
     assert_eq!((refused.status, refused.json()["code"].as_str()), (429, Some("overloaded")));
@@ -145,21 +133,27 @@ fn overload_is_refused_with_retry_after() {
     let overloaded = r#"atoll_http_overloaded_total{listener="api",method="GET",route="/v1/kv/{bucket}/{*key}"}"#;
     assert_eq!(cluster.metric(overloaded) as u64, 1);
     assert_eq!(cluster.get("/v1/cluster").status, 200, "operators are not locked out");
-    assert_eq!(slow.join().unwrap(), 504);
+    cluster.set_all(&Mode::Work);
+    assert_eq!(slow.join().unwrap(), 404, "the admitted request is served");
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn a_slow_cluster_gets_few_reads_and_the_others_are_refused_unsent() {
-    let cluster = Cluster::start(1);
-    cluster.set_all(&Mode::Waits);
-    assert_eq!(cluster.get("/v1/kv/b/k?timeout_ms=200").status, 504);
-    let (router, before) = (cluster.router, cluster.coordinated());
-    let get = move |key| {
-        let path = format!("/v1/kv/b/{key}?timeout_ms=3000");
-        std::thread::spawn(move || crate::support::request(router, "GET", &path, &[], b"").status)
-    };
-    let gets: Vec<_> = (0..40).map(get).collect();
-    let statuses: Vec<_> = gets.into_iter().map(|get| get.join().unwrap()).collect();
+    let (cluster, first, before, statuses) = undisturbed(|| {
+        let cluster = Cluster::start(1);
+        cluster.set_all(&Mode::Waits);
+        let first = cluster.get("/v1/kv/b/k?timeout_ms=200");
+        let (router, before) = (cluster.router, cluster.coordinated());
+        let get = move |key| {
+            let path = format!("/v1/kv/b/{key}?timeout_ms=3000");
+            std::thread::spawn(move || request(router, "GET", &path, &[], b"").status)
+        };
+        let gets: Vec<_> = (0..40).map(get).collect();
+        let statuses: Vec<_> = gets.into_iter().map(|get| get.join().unwrap()).collect();
+        (cluster, first, before, statuses)
+    });
+    assert_eq!(first.status, 504);
     let refused = statuses.iter().filter(|status| **status == 429).count();
     assert!(refused > 0 && cluster.coordinated() - before <= 40 - refused, "{statuses:?}");
     assert_eq!(cluster.metric("atoll_router_queued_operations") as u64, 0);

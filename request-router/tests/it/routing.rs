@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
-use dynamo_core::key::ObjectKey;
-use dynamo_core::versions::clock::context::CausalContext;
+use dynamo_core::limits::TIMEOUT_MS_DEFAULT;
+use dynamo_core::params::Quorum;
 use dynamo_core::wire::sender::SenderLine;
 use service_kit::http::error::{ErrorCode, Outcome};
 use test_support::wait;
 
-use crate::support::{Cluster, Mode, dead_address, snapshot};
+use crate::bad_input::http::{After, Connection, DEADLINE_MS};
+use crate::support::{Cluster, Mode, dead_address, request, snapshot, undisturbed};
 
 #[test]
 fn one_forward_per_request_spread_over_the_replicas() {
@@ -23,10 +24,45 @@ fn one_forward_per_request_spread_over_the_replicas() {
     let head = cluster.nodes[0].last_head().unwrap();
     assert_eq!(head["x-atoll-ring"], "1-0000000000000001");
     let deadline: u64 = head["x-atoll-deadline-ms"].to_str().unwrap().parse().unwrap();
-    assert!((1..2000).contains(&deadline), "{deadline}");
+    assert!((1..DEADLINE_MS).contains(&deadline), "{deadline}");
     let sender = SenderLine::parse(head["x-atoll-sender"].to_str().unwrap()).unwrap();
     assert!(sender.cluster.is_some());
     assert_eq!(sender.role, "router");
+}
+
+#[test]
+fn a_request_without_a_timeout_is_forwarded_with_the_default() {
+    let cluster = Cluster::start(1);
+    wait::until(|| {
+        let mut connection = Connection::open(cluster.router);
+        connection.send(b"GET /v1/kv/b/k HTTP/1.1\r\nhost: a\r\n\r\n", After::Listen);
+        connection.reply(false).unwrap();
+        cluster.coordinated() > 0
+    });
+    let head = cluster.nodes[0].last_head().unwrap();
+    let deadline: u64 = head["x-atoll-deadline-ms"].to_str().unwrap().parse().unwrap();
+    assert!((1..TIMEOUT_MS_DEFAULT).contains(&deadline), "{deadline}");
+}
+
+#[test]
+fn the_coordinator_gets_the_quorums_of_a_read() {
+    let cluster = Cluster::start(3);
+    let cases = [
+        ("a", "", None, None),
+        ("b", "?r=1", Some(Quorum::from(1)), None),
+        ("c", "?r=all&pr=quorum", Some(Quorum::All), Some(Quorum::Quorum)),
+    ];
+    let told = |key: &str| {
+        let gets = cluster.shared.gets.lock().unwrap();
+        gets.iter().find(|get| get.key == key).map(|get| (get.r, get.pr))
+    };
+    for (key, query, r, pr) in cases {
+        assert_eq!(cluster.get(&format!("/v1/kv/b/{key}{query}")).status, 404);
+        assert_eq!(told(key), Some((r, pr)), "{query}");
+    }
+    let line = br#"{"op":"get","bucket":"b","key":"item"}"#;
+    assert_eq!(request(cluster.router, "POST", "/v1/batch?r=all", &[], line).status, 200);
+    assert_eq!(told("item"), Some((Some(Quorum::All), None)));
 }
 
 #[test]
@@ -34,10 +70,8 @@ fn the_fastest_reader_of_the_context_coordinates() {
     // After a stall, the router hedges and then rightly avoids the node, so the test starts over.
     wait::until(|| {
         let cluster = Cluster::start(3);
-        let object = ObjectKey::parse("b", "k").unwrap();
-        for node in &cluster.nodes {
-            let context = CausalContext { fastest: Some(node.id), ..CausalContext::default() };
-            let token = cluster.shared.keys.encode(&object, &context).unwrap();
+        for (index, node) in cluster.nodes.iter().enumerate() {
+            let token = cluster.context_read_at(index);
             for _ in 0..5 {
                 let put = cluster.put("/v1/kv/b/k", &[("x-atoll-context", &token)], b"v");
                 if cluster.hedges() > 0 {
@@ -95,13 +129,14 @@ fn requests_are_hedged_until_frozen_nodes_are_found() {
 /// Many clients with large values would otherwise multiply their own load.
 #[test]
 fn a_large_write_has_longer_before_another_node_is_asked() {
-    let cluster = Cluster::start(3);
-    cluster.set_all(&Mode::Frozen);
     for (length, is_hedged) in [(900_000, false), (1, true)] {
-        let put = cluster.put("/v1/kv/b/k?timeout_ms=400", &[], &vec![b'x'; length]);
+        let (put, hedges) = undisturbed(|| {
+            let cluster = Cluster::start(3);
+            cluster.set_all(&Mode::Frozen);
+            (cluster.put("/v1/kv/b/k?timeout_ms=400", &[], &vec![b'x'; length]), cluster.hedges())
+        });
         assert_eq!(put.status, 504, "{put:?}");
-        let hedges = cluster.metric("atoll_router_hedges_total");
-        assert_eq!(hedges >= 1.0, is_hedged, "{length} bytes: {hedges}");
+        assert_eq!(hedges >= 1, is_hedged, "{length} bytes: {hedges}");
     }
 }
 
@@ -132,6 +167,7 @@ fn freeze_all(cluster: &Cluster) {
 /// answers again. The router must still use it: on a host that is cut off, it may be the host's own
 /// node.
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn a_node_that_answers_again_is_asked_before_nodes_that_are_down() {
     let cluster = Cluster::start(3);
     freeze_all(&cluster);
@@ -153,14 +189,16 @@ fn a_node_that_answers_again_is_asked_before_nodes_that_are_down() {
 /// partition.
 #[test]
 fn a_coordinator_that_waits_for_replicas_counts_as_up() {
-    let cluster = Cluster::start(3);
-    cluster.set_all(&Mode::Waits);
-    std::thread::scope(|scope| {
-        for _ in 0..12 {
-            let late = || cluster.put("/v1/kv/b/k?timeout_ms=900", &[], b"v").status;
-            scope.spawn(move || assert_eq!(late(), 504));
-        }
+    let (cluster, statuses) = undisturbed(|| {
+        let cluster = Cluster::start(3);
+        cluster.set_all(&Mode::Waits);
+        let late = || cluster.put("/v1/kv/b/k?timeout_ms=900", &[], b"v").status;
+        let statuses = std::thread::scope(|scope| {
+            [(); 12].map(|()| scope.spawn(late)).map(|put| put.join().unwrap())
+        });
+        (cluster, statuses)
     });
+    assert_eq!(statuses, [504; 12]);
     assert_eq!(up(&cluster), 3);
     cluster.set_all(&Mode::Work);
     assert_eq!(cluster.put("/v1/kv/b/k", &[], b"v").status, 204);
@@ -211,6 +249,7 @@ fn a_refusal_of_the_request_itself_is_not_retried() {
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn at_most_three_coordinators_are_asked() {
     let cluster = Cluster::start(5);
     cluster.set_all(&Mode::Refuse(ErrorCode::StoreUnavailable, Outcome::NotApplied));
@@ -242,11 +281,12 @@ fn a_lost_answer_does_not_make_a_second_write() {
     assert!(cluster.coordinated() > 40);
     assert!(timings.contains(", attempts;desc="), "{timings}");
     cluster.nodes[2].set(Mode::LoseResponse);
-    let lost = cluster.put("/v1/kv/b/last?timeout_ms=1000", &[], b"v");
+    let lost = cluster.put("/v1/kv/b/last", &[], b"v");
     assert_eq!((lost.status, lost.json()["outcome"].as_str()), (503, Some("unknown")));
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn a_restarted_router_serves_from_its_cached_ring() {
     let cache = tempfile::tempdir().unwrap();
     let dir = cache.path().to_owned();

@@ -1,22 +1,25 @@
 //! `/servingz` with storage nodes that respond, but do not serve, and with many nodes.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
 
 use request_router::limits::HEARTBEAT_NODES_MAX;
 use service_kit::http::error::ErrorCode;
+use test_support::wait;
 
 use crate::support::{Cluster, Mode, request};
 
+#[track_caller]
 fn reports(cluster: &Cluster, text: &str) {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = wait::Deadline::start();
     while !request(cluster.health, "GET", "/servingz", &[], b"").text().contains(text) {
-        assert!(Instant::now() < deadline, "/servingz does not say {text}");
-        std::thread::sleep(Duration::from_millis(50));
+        deadline.check();
+        // It takes seconds, and each request costs the router something.
+        std::thread::sleep(std::time::Duration::from_millis(50));
     }
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn a_rejected_router_cannot_serve_but_one_with_overloaded_nodes_can() {
     let cluster = Cluster::start(3);
     reports(&cluster, "ok\n");
@@ -29,6 +32,7 @@ fn a_rejected_router_cannot_serve_but_one_with_overloaded_nodes_can() {
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn a_sample_of_a_large_cluster_shows_that_a_router_is_cut_off() {
     let cluster = Cluster::start(40);
     reports(&cluster, "ok\n");

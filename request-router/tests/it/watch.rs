@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::body::Bytes;
@@ -19,6 +18,7 @@ use dynamo_core::versions::messages::coordinate::{Evidence, SiblingView, Version
 use dynamo_core::versions::messages::watch::{COORDINATE_WATCH_PATH, WatchMessage, WatchResponse};
 use dynamo_core::wire::frame::{decode_frame, encode_frame};
 use service_kit::http::error::{ErrorCode, Problem};
+use test_support::wait;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
@@ -169,7 +169,7 @@ impl Scene {
         });
         self.cluster.agent.publish(&snapshot(number, &members.collect::<Vec<_>>()));
         let version = format!("\"{number}-");
-        wait("the ring arrives", || self.cluster.get("/v1/ring").text().contains(&version));
+        wait::until(|| self.cluster.get("/v1/ring").text().contains(&version));
     }
 
     fn act(&self, act: Act) {
@@ -187,7 +187,7 @@ impl Scene {
         let (router, before) = (self.cluster.router, self.waiting());
         let path = format!("/v1/kv/b/k?{query}");
         let asking = std::thread::spawn(move || request(router, "GET", &path, headers, b""));
-        wait("a node waits", || self.waiting() > before);
+        wait::until(|| self.waiting() > before);
         asking
     }
 }
@@ -195,14 +195,6 @@ impl Scene {
 impl Drop for Scene {
     fn drop(&mut self) {
         self.runtime.take().unwrap().shutdown_background();
-    }
-}
-
-fn wait(what: &str, mut holds: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !holds() {
-        assert!(start.elapsed() < Duration::from_secs(20), "in vain: {what}");
-        std::thread::sleep(Duration::from_millis(5));
     }
 }
 
@@ -252,10 +244,10 @@ fn a_cancelled_watch_is_not_an_abandoned_request() {
     let scene = Scene::start();
     let mut client = std::net::TcpStream::connect(scene.cluster.router).unwrap();
     client.write_all(b"GET /v1/kv/b/k?watch HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
-    wait("it waits", || scene.waiting() > 0);
+    wait::until(|| scene.waiting() > 0);
     drop(client);
     let metric = |name| scene.cluster.metric(name);
-    wait("it ends", || metric(r#"atoll_http_requests_in_flight{listener="api"}"#) == 0.0);
+    wait::until(|| metric(r#"atoll_http_requests_in_flight{listener="api"}"#) == 0.0);
     let name = r#"atoll_client_requests_total{operation="get",protocol="http",result="abandoned"}"#;
     assert_eq!(metric(name), 0.0);
     assert_eq!(metric(r#"atoll_client_request_seconds_count{operation="get"}"#), 0.0);
@@ -269,7 +261,7 @@ fn the_next_node_goes_on_if_one_fails() {
     for code in [ErrorCode::NotReady, ErrorCode::NotOwner] {
         let at = scene.nodes.iter().position(|node| node.waiting() == 1).unwrap();
         scene.nodes[at].act.send_replace(Act::Refuse(code));
-        wait("another node is asked", || {
+        wait::until(|| {
             scene.nodes.iter().enumerate().any(|(i, node)| i != at && node.waiting() == 1)
         });
     }
@@ -284,13 +276,14 @@ fn the_next_node_goes_on_if_one_fails() {
 
 /// No connection breaks if a host loses its network. Pings notice it.
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn a_watch_leaves_a_node_that_fell_silent() {
     let scene = Scene::start();
     let asking = scene.begin("watch", &[]);
     let at = scene.nodes.iter().position(|node| node.waiting() == 1).unwrap();
     scene.nodes[at].act.send_replace(Act::Frozen);
     let others = || scene.nodes.iter().enumerate().filter(|(index, _)| *index != at);
-    wait("another node is asked", || others().any(|(_, node)| node.waiting() == 1));
+    wait::until(|| others().any(|(_, node)| node.waiting() == 1));
     for (_, node) in others() {
         node.act.send_replace(Act::News);
     }
@@ -330,7 +323,7 @@ fn a_stopping_router_answers_at_once() {
     scene.cluster.stop();
     let answer = asking.join().unwrap();
     assert_eq!((answer.status, answer.header("connection")), (304, Some("close")));
-    wait("the node is left", || scene.waiting() == 0);
+    wait::until(|| scene.waiting() == 0);
 }
 
 #[test]

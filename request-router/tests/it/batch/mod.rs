@@ -15,7 +15,7 @@ use service_kit::http::error::{ErrorCode, Outcome};
 use test_support::wait;
 
 use crate::bad_input::http::message;
-use crate::support::{Cluster, Mode, Reply, request};
+use crate::support::{Cluster, Mode, Reply, request, undisturbed};
 
 /// Sends lines, and returns the whole answer.
 fn send(cluster: &Cluster, target: &str, headers: &[(&str, &str)], lines: &[Value]) -> Reply {
@@ -126,7 +126,7 @@ fn a_context_replaces_what_was_read() {
 #[test]
 fn parameters_are_for_all_items() {
     let cluster = Cluster::start(3);
-    let all = "/v1/batch?r=3&w=3&durability=buffered&timeout_ms=5000";
+    let all = "/v1/batch?r=3&w=3&durability=buffered&timeout_ms=30000";
     assert_eq!(statuses(&lines(&send(&cluster, all, &[], &[put("k", "v"), get("l")]))), [204, 404]);
     // Two replicas are all that this bucket has.
     let pairs = json!({"op": "get", "bucket": "pairs", "key": "k"});
@@ -160,10 +160,13 @@ fn a_repeated_batch_is_applied_once() {
 /// Items that have not begun when the time is over have certainly no effect.
 #[test]
 fn the_time_is_for_the_whole_batch() {
-    let cluster = Cluster::start(3);
-    cluster.set_all(&Mode::Waits);
     let items: Vec<Value> = (0..100).map(|index| put(&format!("k{index}"), "v")).collect();
-    let answers = lines(&send(&cluster, "/v1/batch?timeout_ms=300", &[], &items));
+    let (reply, cluster) = undisturbed(|| {
+        let cluster = Cluster::start(3);
+        cluster.set_all(&Mode::Waits);
+        (send(&cluster, "/v1/batch?timeout_ms=500", &[], &items), cluster)
+    });
+    let answers = lines(&reply);
     assert_eq!(answers.len(), 100);
     assert!(
         answers.iter().all(|line| line["status"] == 504 && line["code"] == "deadline_exceeded")
@@ -214,6 +217,7 @@ fn items_count_as_requests_for_objects() {
 
 /// A long answer is sent in pieces. While the client does not read it, no further item begins.
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn a_long_answer_waits_for_its_client() {
     const ITEMS: usize = 150;
     let cluster = Cluster::start(3);
@@ -263,7 +267,7 @@ fn a_batch_ends_with_its_connection() {
     let mut stream = TcpStream::connect(cluster.router).unwrap();
     stream.write_all(&message("POST", "/v1/batch?timeout_ms=60000", &[], body.as_bytes())).unwrap();
     let running = "atoll_admission_in_flight{pool=\"objects\"}";
-    wait::until(|| cluster.coordinated() >= 32);
+    wait::until(|| cluster.coordinated() >= 32 && cluster.metric(running) >= 32.0);
     assert_eq!(cluster.metric(running) as u64, 32, "each running item counts");
     drop(stream);
     wait::until(|| cluster.metric(running) <= 0.0);

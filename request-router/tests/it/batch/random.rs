@@ -146,6 +146,7 @@ fn comparable(line: &Value) -> Value {
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn a_batch_equals_its_single_requests() {
     let seed = OsEntropy.next_u64();
     let mut chance = SplitMix::new(seed);

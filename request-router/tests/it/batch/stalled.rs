@@ -14,6 +14,7 @@ const VALUE_BYTES: usize = 512 * 1024;
 const TARGET: &str = "/v1/batch?timeout_ms=60000";
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn stalled_readers_take_nothing_that_others_need() {
     let cluster = Cluster::start_with(3, |config| config.limits.body_bytes = 8 * VALUE_BYTES);
     let value = "v".repeat(VALUE_BYTES);

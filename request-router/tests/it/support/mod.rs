@@ -2,11 +2,12 @@
 
 mod node;
 mod operations;
+mod stalls;
 mod store;
 mod worker;
 
 use std::collections::HashMap;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 
@@ -15,7 +16,8 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::{Addresses, MemberStatus, NodeInfo, RingSnapshot};
 use dynamo_core::params::BucketProps;
 use dynamo_core::ring::{PartitionSet, Partitions, RingVersion};
-use dynamo_core::versions::clock::context::ContextKeys;
+use dynamo_core::versions::clock::context::{CausalContext, ContextKeys};
+use dynamo_core::versions::messages::coordinate::GetMessage;
 use dynamo_core::versions::record::Record;
 use request_router::RequestRouter;
 use request_router::config::RouterConfig;
@@ -26,6 +28,7 @@ use tokio::runtime::Runtime;
 pub(crate) use crate::bad_input::http::{Reply, request};
 pub(crate) use node::{Mode, Node};
 pub(crate) use operations::SLOW_KEY;
+pub(crate) use stalls::undisturbed;
 pub(crate) use test_support::agent::Agents;
 
 /// The records that all storage nodes of a test share, because the router does not replicate.
@@ -33,6 +36,8 @@ pub(crate) struct SharedRecords {
     pub(crate) records: Mutex<HashMap<ObjectKey, Record>>,
     pub(crate) keys: ContextKeys,
     pub(crate) sync_points: Mutex<Vec<String>>,
+    /// The gets that any node has coordinated.
+    pub(crate) gets: Mutex<Vec<GetMessage>>,
     /// Coordinated puts that changed something.
     pub(crate) applied: AtomicU64,
     /// Requests that a node has refused.
@@ -51,9 +56,11 @@ pub(crate) struct Cluster {
     _data: tempfile::TempDir,
 }
 
-/// An address on which nobody listens.
+/// An address without a listener. Its port stays bound, so that no other test's server gets it.
 pub(crate) fn dead_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
+    let socket = Box::leak(Box::new(tokio::net::TcpSocket::new_v4().unwrap()));
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    socket.local_addr().unwrap()
 }
 
 /// The snapshot of a ring of these storage nodes.
@@ -107,6 +114,7 @@ impl Cluster {
             records: Mutex::default(),
             keys: ContextKeys::derive([&b"test secret"[..]]).unwrap(),
             sync_points: Mutex::default(),
+            gets: Mutex::default(),
             applied: AtomicU64::new(0),
             refused: AtomicU64::new(0),
         });
@@ -126,7 +134,7 @@ impl Cluster {
             ..RouterConfig::default()
         };
         config.runtime.ports_file = Some(ports.clone());
-        config.runtime.drain_timeout_ms = 200;
+        config.runtime.drain_timeout_ms = 30_000;
         edit(&mut config);
         let shutdown = Shutdown::new();
         let context = ServiceContext::new(RequestRouter::NAME, config, shutdown.clone()).unwrap();
@@ -157,12 +165,24 @@ impl Cluster {
         request(self.router, "GET", path, &[], b"")
     }
 
+    /// A GET for which the router asks all hosts, and waits for each only a fixed, short time.
+    pub(crate) fn survey(&self, path: &str) -> Reply {
+        undisturbed(|| self.get(path))
+    }
+
     pub(crate) fn put(&self, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Reply {
         request(self.router, "PUT", path, headers, body)
     }
 
     pub(crate) fn ask(&self, method: &str, path: &str, headers: &[(&str, &str)]) -> Reply {
         request(self.router, method, path, headers, b"")
+    }
+
+    /// A context for `b/k` that makes the router prefer the node with this index as coordinator.
+    pub(crate) fn context_read_at(&self, index: usize) -> String {
+        let fastest = Some(self.nodes[index].id);
+        let context = CausalContext { fastest, ..CausalContext::default() };
+        self.shared.keys.encode(&ObjectKey::parse("b", "k").unwrap(), &context).unwrap()
     }
 
     /// One of the router's metrics as text.

@@ -52,6 +52,8 @@ pub(crate) enum Mode {
     Frozen,
     /// It answers pings, but waits for its replicas for ever.
     Waits,
+    /// It waits as long as it is in this mode, and then does its work.
+    Holds,
     Refuse(ErrorCode, Outcome),
     RefusePings(ErrorCode),
     /// It is no replica under the ring of this version.
@@ -189,6 +191,12 @@ impl Node {
                 tokio::time::sleep(Duration::from_secs(3600)).await;
                 None
             }
+            Mode::Holds => {
+                while matches!(self.mode(), Mode::Holds) {
+                    tokio::time::sleep(Duration::from_millis(5)).await;
+                }
+                None
+            }
             Mode::AfterRefusal => {
                 while self.shared.refused.load(Ordering::Relaxed) == 0 {
                     tokio::time::sleep(Duration::from_millis(5)).await;
@@ -292,6 +300,7 @@ pub(super) async fn coordinate_get(
     }
     let (message, parts) = decode_frame::<GetMessage>(body).unwrap();
     parts.finish().unwrap();
+    node.shared.gets.lock().unwrap().push(message.clone());
     let object = ObjectKey::new(message.bucket.parse().unwrap(), message.key).unwrap();
     let record = node.shared.records.lock().unwrap().get(&object).cloned().unwrap_or_default();
     let token = |context: &_| node.shared.keys.encode(&object, context);
