@@ -453,7 +453,10 @@ mod tests {
 
     #[tokio::test]
     async fn secrets_are_not_printed() {
-        let builder = Client::builder().endpoints(["127.0.0.1:1"]).api_key("secret");
+        let closed = tokio::net::TcpSocket::new_v4().unwrap();
+        closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let endpoint = closed.local_addr().unwrap().to_string();
+        let builder = Client::builder().endpoints([endpoint]).api_key("secret");
         let client = builder.clone().build().unwrap();
         let failed = client.bucket("sessions").get("secret").await.unwrap_err();
         let refused = base_url("http://user:secret@a").unwrap_err();

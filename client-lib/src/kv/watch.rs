@@ -192,6 +192,7 @@ mod tests {
     /// A firewall forgets the connection of a watch. The client connects again; it does not wait
     /// for the end of the poll.
     #[tokio::test]
+    #[ignore = "slow: `just test-full`"]
     async fn a_forgotten_connection_is_replaced() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = Client::builder()

@@ -1,16 +1,8 @@
 //! Listing, batches and watching against HTTP servers of the test.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall end")]
-
-mod readme;
-mod server;
-mod warnings;
-
-use std::time::Duration;
-
 use atoll_client::{BatchAnswer, Context, Error, Outcome, PutId};
 
-use server::{Reaction, Server, client, nobody};
+use crate::server::{self, Reaction, Server, client, eventually, nobody};
 
 const FAILING: Reaction = Reaction::Answer(
     503,
@@ -223,7 +215,7 @@ async fn a_batch_that_nobody_takes_fails_call_by_call() {
     let client = client(&[nobody().await]);
     let bucket = client.bucket("b");
     let batch = client.batch().add(bucket.get("a")).add(bucket.put("b", "v"));
-    for answer in batch.timeout(Duration::from_millis(300)).await {
+    for answer in batch.await {
         let error = answer.unwrap_err();
         assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
         assert_eq!(error.outcome(), Outcome::NotApplied);
@@ -277,8 +269,10 @@ async fn a_watch_may_begin_after_a_known_state_and_be_dropped_while_it_waits() {
     let server = Server::start([Reaction::Silence]).await;
     let client = client(&[server.url()]);
     let mut watch = client.bucket("b").watch("k").after(Context::from_token("C1"));
-    let waited = tokio::time::timeout(Duration::from_millis(100), watch.next()).await;
-    assert!(waited.is_err());
+    tokio::select! {
+        state = watch.next() => panic!("{state:?}"),
+        () = eventually("the poll arrives", async || !server.seen().is_empty()) => {}
+    }
     assert_eq!(server.seen()[0].header("x-atoll-context"), Some("C1"));
     drop(watch);
     let server = Server::start([second]).await;

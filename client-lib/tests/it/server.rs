@@ -1,13 +1,12 @@
 //! An HTTP server that plays a script, for tests of the client.
 
-#![allow(dead_code, reason = "each test uses a part of it")]
-
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use atoll_client::Client;
+use atoll_client::limits::TIMEOUT_MAX;
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
@@ -124,11 +123,24 @@ pub(crate) async fn nobody() -> String {
     format!("http://{}", socket.local_addr().unwrap())
 }
 
+/// With the longest timeout, the hedge delay outlasts a stall of the machine.
 pub(crate) fn client(endpoints: &[String]) -> Client {
     Client::builder()
         .endpoints(endpoints.iter().cloned())
         .start_at_first_endpoint()
-        .timeout(Duration::from_secs(2))
+        .timeout(TIMEOUT_MAX)
         .build()
         .unwrap()
+}
+
+/// The deadline of waits. It is that of `test-support`, which a published crate cannot use.
+pub(crate) const LIMIT: Duration = Duration::from_secs(90);
+
+/// Asks `probe` until it returns true, and panics at the deadline with `what` in the message.
+pub(crate) async fn eventually(what: &str, mut probe: impl AsyncFnMut() -> bool) {
+    let start = Instant::now();
+    while !probe().await {
+        assert!(start.elapsed() < LIMIT, "still waiting after {LIMIT:?} until {what}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
 }

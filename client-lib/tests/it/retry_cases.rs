@@ -1,19 +1,16 @@
 //! The failure cases that all clients of Atoll run. `clients/retry-cases.json` describes its format.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall end")]
-
-mod servers;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use atoll_client::{Change, Client, Context, Error, GetResult};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
-use servers::{Seen, Servers, Step};
+use crate::retry_servers::{Seen, Servers, Step};
+use crate::server::LIMIT;
 
 #[derive(Deserialize)]
 struct File {
@@ -37,6 +34,7 @@ struct Case {
 }
 
 #[tokio::test]
+#[ignore = "slow: `just test-full`"]
 async fn the_client_follows_the_retry_contract() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/retry-cases.json");
     let File { steps, cases } = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
@@ -46,15 +44,38 @@ async fn the_client_follows_the_retry_contract() {
     for case in cases {
         let steps = Arc::clone(&steps);
         running.spawn(async move {
-            let mut result = run(&case, &steps, case.timeout_ms.unwrap_or(60_000)).await;
-            if let (Err(_), Some(timeout_ms)) = (&result, case.stall_timeout_ms) {
-                result = run(&case, &steps, timeout_ms).await;
-            }
+            let result = run_undisturbed(&case, &steps).await;
             result.err().map(|difference| format!("{}: {difference}", case.name))
         });
     }
     let failures: Vec<_> = running.join_all().await.into_iter().flatten().collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+/// The timers of the client are fixed, so a stall of the machine changes the outcome of some cases.
+/// Such a case is void, and runs again, only if a stall was measured while it ran.
+async fn run_undisturbed(case: &Case, steps: &BTreeMap<String, Step>) -> Result<(), String> {
+    const TICK: Duration = Duration::from_millis(50);
+    const STALL: Duration = Duration::from_millis(200);
+    let began = Instant::now();
+    let mut timeout_ms = case.timeout_ms.unwrap_or(60_000);
+    loop {
+        let mut running = std::pin::pin!(run(case, steps, timeout_ms));
+        let mut lost = Duration::ZERO;
+        let result = loop {
+            let tick = Instant::now();
+            let ended = tokio::time::timeout(TICK, &mut running).await;
+            lost += tick.elapsed().saturating_sub(2 * TICK);
+            if let Ok(result) = ended {
+                break result;
+            }
+        };
+        let is_void = result.is_err() && lost >= STALL && began.elapsed() < LIMIT;
+        match case.stall_timeout_ms {
+            Some(longer) if is_void => timeout_ms = longer,
+            _ => return result,
+        }
+    }
 }
 
 /// Returns the first difference from what the case expects.
@@ -119,7 +140,7 @@ async fn run(case: &Case, steps: &BTreeMap<String, Step>, timeout_ms: u64) -> Re
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         };
-        let settled = tokio::time::timeout(Duration::from_secs(60), settled).await;
+        let settled = tokio::time::timeout(LIMIT, settled).await;
         settled.map_err(|_| format!("later_on_fallback is not {expected}"))?;
     }
     check_headers(case, &seen)

@@ -1,16 +1,12 @@
 //! The client against HTTP servers of the test: requests, repetitions, and results made from the
 //! answers.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall end")]
-
-mod server;
-
 use std::time::Duration;
 
 use atoll_client::{Error, Outcome, PutId, Update, merge};
 use axum::http::Method;
 
-use server::{Reaction, Server, client, nobody};
+use crate::server::{Reaction, Server, client, nobody};
 
 const OK: Reaction = Reaction::Answer(
     200,
@@ -56,7 +52,7 @@ async fn a_get_carries_everything_the_answer_has() {
     let seen = &server.seen()[0];
     assert_eq!(seen.uri.to_string(), "/v1/kv/b/k/%C3%A4?r=2&notfound_ok=true");
     let timeout_ms: u64 = seen.header("x-atoll-timeout-ms").unwrap().parse().unwrap();
-    assert!((1..=2000).contains(&timeout_ms));
+    assert!((30_000..=60_000).contains(&timeout_ms), "{timeout_ms}");
 }
 
 #[tokio::test]

@@ -1,22 +1,18 @@
 //! Many concurrent calls, and calls that are cancelled.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall end")]
-
-mod server;
-
 use std::time::Duration;
 
-use atoll_client::limits::CONNECTIONS_MAX;
+use atoll_client::limits::{CONNECTIONS_MAX, TIMEOUT_MAX};
 use atoll_client::{Client, Error, Outcome, PutResult};
 use tokio::task::JoinSet;
 
-use server::{Reaction, Seen, Server};
+use crate::server::{Reaction, Seen, Server, eventually};
 
 const STORED: Reaction = Reaction::Answer(204, &[], "");
 
-fn client(servers: &[&Server], timeout_s: u64) -> Client {
+fn client(servers: &[&Server]) -> Client {
     let builder = Client::builder().endpoints(servers.iter().map(|server| server.url()));
-    builder.timeout(Duration::from_secs(timeout_s)).build().unwrap()
+    builder.timeout(TIMEOUT_MAX).build().unwrap()
 }
 
 /// Starts more puts than two endpoints have connections.
@@ -24,21 +20,12 @@ fn start_puts(client: &Client) -> JoinSet<Result<PutResult, Error>> {
     (0..3 * CONNECTIONS_MAX).map(|_| client.bucket("b").put("k", "v").into_future()).collect()
 }
 
-async fn until_seen(server: &Server, requests: usize) {
-    let waiting = async {
-        while server.seen().len() < requests {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(50), waiting).await.unwrap();
-}
-
 #[tokio::test]
 async fn calls_wait_for_a_connection_and_cancelled_calls_free_theirs() {
     let server = Server::start([Reaction::Silence]).await;
-    let client = client(&[&server], 60);
+    let client = client(&[&server]);
     let mut puts = start_puts(&client);
-    until_seen(&server, CONNECTIONS_MAX).await;
+    eventually("all connections are in use", async || server.seen().len() >= CONNECTIONS_MAX).await;
 
     let late = client.bucket("b").put("late", "v").timeout(Duration::from_millis(200));
     let error = late.await.unwrap_err();
@@ -51,11 +38,12 @@ async fn calls_wait_for_a_connection_and_cancelled_calls_free_theirs() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `just test-full`"]
 async fn calls_that_wait_for_a_frozen_router_go_elsewhere() {
     let (frozen, healthy) =
         (Server::start([Reaction::Silence]).await, Server::start([STORED]).await);
     frozen.refuse_probes(true);
-    let puts = start_puts(&client(&[&frozen, &healthy], 20));
+    let puts = start_puts(&client(&[&frozen, &healthy]));
     assert!(puts.join_all().await.iter().all(Result::is_ok));
     let is_first_attempt = |seen: &&Seen| seen.header("x-atoll-repeated").is_none();
     assert!(frozen.seen().iter().filter(is_first_attempt).count() <= CONNECTIONS_MAX);

@@ -12,7 +12,10 @@ fn bucket_at(server: &Server) -> Bucket {
 #[test]
 fn the_readme_has_the_tested_code() {
     for code in [include_str!("session.rs"), include_str!("feed.rs")] {
-        assert!(include_str!("../../README.md").contains(&format!("```rust\n{code}```")), "{code}");
+        assert!(
+            include_str!("../../../README.md").contains(&format!("```rust\n{code}```")),
+            "{code}"
+        );
     }
 }
 

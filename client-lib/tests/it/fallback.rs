@@ -1,14 +1,10 @@
 //! The choice between two regions, against HTTP servers of the test.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall end")]
-
-mod server;
-
 use std::time::Duration;
 
 use atoll_client::{Client, Mode, Outcome};
 
-use server::{Reaction, Server, nobody};
+use crate::server::{Reaction, Server, eventually, nobody};
 
 const VALUE: Reaction = Reaction::Answer(200, &[("x-atoll-context", "C")], "v");
 const STORED: Reaction = Reaction::Answer(204, &[], "");
@@ -62,6 +58,7 @@ async fn listings_batches_and_watches_reach_the_fallback() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `just test-full`"]
 async fn a_refusal_or_one_lost_answer_moves_nobody() {
     let first = Server::start([BAD_GATEWAY, VALUE, NO_QUORUM]).await;
     let fallback = Server::start([VALUE]).await;
@@ -72,6 +69,7 @@ async fn a_refusal_or_one_lost_answer_moves_nobody() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `just test-full`"]
 async fn an_unknown_write_is_retried_with_its_idempotency_key_and_the_client_fails_back() {
     let first = Server::start([BAD_GATEWAY]).await;
     first.refuse_probes(true);
@@ -87,11 +85,6 @@ async fn an_unknown_write_is_retried_with_its_idempotency_key_and_the_client_fai
     let before = first.seen().len();
     first.play([health(DOWN), health(UP)]);
     first.refuse_probes(false);
-    let back = async {
-        while client.is_on_fallback() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), back).await.unwrap();
+    eventually("the client is back", async || !client.is_on_fallback()).await;
     assert!(first.seen().len() >= before + 2, "it waits for the quorums");
 }

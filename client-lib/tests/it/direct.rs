@@ -1,11 +1,10 @@
 //! The modes in which the client knows the ring, against nodes of the test: the node that is asked,
 //! the headers that it receives, and the refresh of the ring.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall end")]
-
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use atoll_client::limits::{RING_POLL, TIMEOUT_MAX};
 use atoll_client::{Client, Error, Mode, Update};
 use axum::Router;
 use axum::body::Bytes;
@@ -29,6 +28,9 @@ use dynamo_core::versions::messages::replica::{
 };
 use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 use dynamo_core::wire::frame::{decode_frame, encode_frame};
+use tokio::net::TcpSocket;
+
+use crate::server::{eventually, nobody};
 
 /// The answers of a node, and the requests that it received.
 #[derive(Default)]
@@ -166,7 +168,6 @@ impl Cluster {
             founding_store: None,
             epoch: 1,
             buckets: None,
-            reads_states: true,
         });
         let ring = RingSnapshot {
             nodes: nodes.collect(),
@@ -181,7 +182,7 @@ impl Cluster {
 
     fn client(&self, mode: Mode) -> Client {
         let endpoints = self.addresses.iter().cloned();
-        Client::builder().endpoints(endpoints).mode(mode).build().unwrap()
+        Client::builder().endpoints(endpoints).mode(mode).timeout(TIMEOUT_MAX).build().unwrap()
     }
 
     fn asked(&self, path: &str) -> usize {
@@ -237,19 +238,14 @@ async fn refusal_by_a_former_owner_refreshes_the_ring_at_once() {
     for host in &cluster.hosts[..2] {
         host.lock().unwrap().refuses = true;
     }
+    let began = Instant::now();
     let client = cluster.client(Mode::PartitionAware);
     for _ in 0..8 {
         client.bucket("b").put("k", "v").await.unwrap();
     }
     assert!(cluster.hosts[2].lock().unwrap().put.is_some());
-    // Less than the ten seconds between two regular polls.
-    for _ in 0..100 {
-        if cluster.asked("/v1/ring") > 1 {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("the ring was not looked at again");
+    eventually("the ring is fetched again", async || cluster.asked("/v1/ring") > 1).await;
+    assert!(began.elapsed() < RING_POLL, "that was the regular poll");
 }
 
 /// The client was given one endpoint, and the host of this endpoint is gone for good.
@@ -258,11 +254,17 @@ async fn new_ring_is_learned_from_routers_that_were_not_configured() {
     let cluster = Cluster::start().await;
     // The connections end with this runtime, as those of a host do.
     let machine = tokio::runtime::Runtime::new().unwrap();
-    let door = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let endpoint = door.local_addr().unwrap().to_string();
+    // A second socket keeps the port from the servers of other tests afterwards.
+    let [door, kept] = [(); 2].map(|()| TcpSocket::new_v4().unwrap());
+    door.set_reuseport(true).unwrap();
+    kept.set_reuseport(true).unwrap();
+    kept.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let endpoint = kept.local_addr().unwrap();
+    door.bind(endpoint).unwrap();
+    let door = door.listen(128).unwrap().into_std().unwrap();
     machine.spawn(serve(door, NodeId(1), Arc::clone(&cluster.hosts[0])));
-    let client =
-        Client::builder().endpoints([endpoint]).mode(Mode::PartitionAware).build().unwrap();
+    let builder = Client::builder().endpoints([endpoint.to_string()]);
+    let client = builder.mode(Mode::PartitionAware).timeout(TIMEOUT_MAX).build().unwrap();
     client.bucket("b").put("k", "v").await.unwrap();
     machine.shutdown_background();
 
@@ -271,13 +273,7 @@ async fn new_ring_is_learned_from_routers_that_were_not_configured() {
         host.lock().unwrap().refuses = true;
     }
     assert!(client.bucket("b").put("k", "v").await.is_err(), "nobody is an owner any more");
-    for _ in 0..500 {
-        if cluster.asked("/v1/ring") > looks {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("the ring was not looked at again");
+    eventually("the ring is fetched again", async || cluster.asked("/v1/ring") > looks).await;
 }
 
 #[tokio::test]
@@ -298,22 +294,17 @@ async fn a_client_driven_get_merges_the_replicas_and_joins_their_contexts() {
     assert_eq!((read.evidence.acks, read.evidence.n), (Some(3), Some(3)));
     // After the answer, one of the stale replicas is asked to compare all of them.
     let told = |host: &SharedNode| host.lock().unwrap().told.clone();
-    for _ in 0..100 {
-        let stale = [told(&cluster.hosts[0]), told(&cluster.hosts[1])];
-        if let Some(message) = stale.iter().flatten().next() {
-            assert_eq!((message.bucket.as_str(), &message.key[..]), ("b", &b"k"[..]));
-            assert!(!message.values, "only the repair is wanted");
-            assert_eq!(message.r, Some(Quorum::All), "any other get may ask fewer replicas");
-            assert!(!message.explain, "the keys of applications may not have it");
-            // No further request comes: the read has ended, and its repair with it.
-            tokio::time::sleep(Duration::from_millis(200)).await;
-            assert_eq!(cluster.asked("/v1/coordinate/get"), 1);
-            assert!(told(&cluster.hosts[2]).is_none(), "it was not stale");
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("nobody was told to repair");
+    let of_stale = || cluster.hosts[..2].iter().find_map(told);
+    eventually("a replica is told to repair", async || of_stale().is_some()).await;
+    let message = of_stale().unwrap();
+    assert_eq!((message.bucket.as_str(), &message.key[..]), ("b", &b"k"[..]));
+    assert!(!message.values, "only the repair is wanted");
+    assert_eq!(message.r, Some(Quorum::All), "any other get may ask fewer replicas");
+    assert!(!message.explain, "the keys of applications may not have it");
+    // No further request comes: the read has ended, and its repair with it.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    assert_eq!(cluster.asked("/v1/coordinate/get"), 1);
+    assert!(told(&cluster.hosts[2]).is_none(), "it was not stale");
 }
 
 /// A get of all replicas is refused while one is away.
@@ -326,15 +317,9 @@ async fn a_refused_repair_is_asked_for_again_without_the_missing_replica() {
     }
     let client = cluster.client(Mode::ClientDriven);
     client.bucket("b").get("k").r(3u8).await.unwrap();
-    for _ in 0..100 {
-        if cluster.asked("/v1/coordinate/get") == 2 {
-            let told = cluster.hosts[0].lock().unwrap().told.clone();
-            assert_eq!(told.expect("the stale replica is asked").r, None);
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("nobody asked again");
+    eventually("it asks again", async || cluster.asked("/v1/coordinate/get") == 2).await;
+    let told = cluster.hosts[0].lock().unwrap().told.clone();
+    assert_eq!(told.expect("the stale replica is asked").r, None);
 }
 
 #[tokio::test]
@@ -363,8 +348,7 @@ async fn a_client_driven_get_confirms_absence_and_refuses_without_a_quorum() {
     // From now on, two nodes of the snapshot have addresses without a listener.
     let mut ring = cluster.hosts[0].lock().unwrap().ring.clone().unwrap();
     for node in &mut ring.nodes[1..] {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        node.addresses.storage = Some(listener.local_addr().unwrap().to_string());
+        node.addresses.storage = Some(nobody().await.replace("http://", ""));
     }
     for host in &cluster.hosts {
         host.lock().unwrap().ring = Some(ring.clone());
@@ -378,22 +362,20 @@ async fn a_client_driven_get_confirms_absence_and_refuses_without_a_quorum() {
 }
 
 #[tokio::test]
+#[ignore = "slow: `just test-full`"]
 async fn a_region_that_is_behind_is_left_although_its_nodes_respond() {
     for mode in [Mode::PartitionAware, Mode::ClientDriven] {
         let (first, fallback) = (Cluster::start().await, Cluster::start().await);
         let builder =
             Client::builder().endpoints(&first.addresses).fallback_endpoints(&fallback.addresses);
-        let builder = builder.mode(mode).timeout(Duration::from_secs(60));
+        let builder = builder.mode(mode).timeout(TIMEOUT_MAX);
         let client = builder.clone().build().unwrap();
         let put_until = async |is_done: &dyn Fn() -> bool| {
-            for _ in 0..1000 {
+            let put = async || {
                 client.bucket("b").put("routed", "v").await.unwrap();
-                if is_done() {
-                    return;
-                }
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
-            panic!("{mode:?} waits in vain");
+                is_done()
+            };
+            eventually(&format!("{mode:?} takes the expected way"), put).await;
         };
         put_until(&|| first.hosts.iter().any(|host| host.lock().unwrap().put.is_some())).await;
         first.hosts.iter().for_each(|host| host.lock().unwrap().is_behind = true);

@@ -1,0 +1,16 @@
+//! The client against servers of the tests.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall end")]
+
+mod calls;
+mod connections;
+mod direct;
+mod fallback;
+mod many;
+mod readme;
+#[path = "../released.rs"]
+mod released;
+mod retry_cases;
+mod retry_servers;
+mod server;
+mod warnings;
