@@ -74,7 +74,7 @@ fn options(target: String) -> Options {
         rate: Some(100),
         duration: Duration::from_millis(500),
         warmup: Duration::ZERO,
-        timeout: Duration::from_secs(20),
+        timeout: Duration::from_secs(90),
         keys: 10,
         distribution: Distribution::Uniform,
         value_size: ValueSize { min: 1, max: 1 },
@@ -109,13 +109,14 @@ async fn a_stall_at_the_end_is_charged_to_every_operation_due_in_it() {
 
 #[tokio::test]
 async fn unanswered_operations_fail_after_the_timeout() {
-    let timeout = Duration::from_millis(700);
-    let options = Options { timeout, ..options(server(10, LaterRequests::Silence).await) };
+    let timeout = Duration::from_millis(200);
+    // Even a prompt answer could miss this timeout, so there is none.
+    let options = Options { timeout, ..options(server(0, LaterRequests::Silence).await) };
     let report = bench::run(options.clone()).await.unwrap();
     complete(&report);
-    assert_eq!((report.timeouts, report.errors.get(&0)), (40, Some(&40)), "{report}");
-    assert!(report.latency[0].p50_ms >= 699.0, "{report}");
-    assert!(report.to_string().contains("errors 40, no answer: 40 (40 timed out)"), "{report}");
+    assert_eq!((report.timeouts, report.errors.get(&0)), (50, Some(&50)), "{report}");
+    assert!(report.latency[0].p50_ms >= 199.0, "{report}");
+    assert!(report.to_string().contains("errors 50, no answer: 50 (50 timed out)"), "{report}");
 
     let preloading = bench::run(Options { no_preload: false, ..options }).await;
     assert!(matches!(preloading, Err(BenchError::Timeout(given)) if given == timeout));

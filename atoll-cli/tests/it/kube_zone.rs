@@ -1,7 +1,5 @@
 //! `atoll kube-zone` against answers of Kubernetes.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall end")]
-
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::path::Path;

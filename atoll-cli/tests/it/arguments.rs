@@ -1,8 +1,6 @@
 //! Valid and invalid command lines. The commands themselves are tested against a real cluster, in
 //! the workspace's `tests` package.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall end")]
-
 use std::path::Path;
 use std::process::{Command as Process, Output};
 
@@ -236,6 +234,13 @@ fn atoll(arguments: &[&str]) -> Output {
         .unwrap()
 }
 
+/// An address without a listener. Its port stays bound, so that no other test's server gets it.
+fn dead_address() -> String {
+    let socket = Box::leak(Box::new(tokio::net::TcpSocket::new_v4().unwrap()));
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    socket.local_addr().unwrap().to_string()
+}
+
 #[test]
 fn exit_codes_say_what_went_wrong() {
     let dir = tempfile::tempdir().unwrap();
@@ -244,14 +249,15 @@ fn exit_codes_say_what_went_wrong() {
     std::fs::create_dir(&foreign).unwrap();
     std::fs::write(foreign.join("thesis.tex"), "x").unwrap();
     let text = |path: &std::path::Path| path.to_str().unwrap().to_owned();
-    // Nothing listens on port 1: connections are refused at once.
-    let nobody = ["--endpoint", "http://127.0.0.1:1"];
+    let dead = dead_address();
+    let dead_https = format!("https://{dead}");
+    let nobody = ["--endpoint", &dead];
     let cases: Vec<(Vec<String>, exit::Exit)> = [
         (vec!["version"], exit::OK),
         (vec!["--help"], exit::OK),
         (vec!["completions", "zsh"], exit::OK),
         (vec!["frobnicate"], exit::USAGE),
-        (vec!["health", "--process", "127.0.0.1:1"], exit::UNAVAILABLE),
+        (vec!["health", "--process", &dead], exit::UNAVAILABLE),
         ([&nobody[..], &["safe-to-stop", "host-1"]].concat(), exit::UNAVAILABLE),
         ([&nobody[..], &["smoke", "--wait-s", "0"]].concat(), exit::UNAVAILABLE),
         ([&nobody[..], &["decommission", "--wait", "host-1"]].concat(), exit::UNAVAILABLE),
@@ -269,7 +275,7 @@ fn exit_codes_say_what_went_wrong() {
         ([&nobody[..], &["rm", "carts", "--prefix", ""]].concat(), exit::USAGE),
         ([&nobody[..], &["get", "carts", ""]].concat(), exit::USAGE),
         ([&nobody[..], &["load", "forgotten.csv", "--key", "k"]].concat(), exit::USAGE),
-        (vec!["--endpoint", "https://a", "status"], exit::CONFIG),
+        (vec!["--endpoint", &dead_https, "status"], exit::CONFIG),
         (
             [&nobody[..], &["load", "/nonexistent", "--bucket", "b", "--key", "k"]].concat(),
             exit::FAILURE,
@@ -294,7 +300,7 @@ fn exit_codes_say_what_went_wrong() {
 
 #[test]
 fn failures_are_json_with_the_json_option() {
-    let output = atoll(&["--json", "--endpoint", "http://127.0.0.1:1", "put", "carts", "k", "v"]);
+    let output = atoll(&["--json", "--endpoint", &dead_address(), "put", "carts", "k", "v"]);
     let document: serde_json::Value = serde_json::from_slice(&output.stderr).unwrap();
     assert_eq!(document["exit_code"], 75);
     assert_eq!(document["details"]["outcome"], "not_applied");
@@ -304,11 +310,11 @@ fn failures_are_json_with_the_json_option() {
 #[test]
 fn idle_ends_when_it_is_told_to() {
     use std::os::unix::process::ExitStatusExt;
-    let mut idle = Process::new(env!("CARGO_BIN_EXE_atoll")).arg("idle").spawn().unwrap();
-    // A signal that comes before the handlers are installed kills the process. Then it is started
-    // again.
-    loop {
-        std::thread::sleep(std::time::Duration::from_millis(20));
+    // A signal that comes before the handlers are installed kills the process. The next one gets
+    // twice the time.
+    for pause_ms in (0..12).map(|doublings| 20 << doublings) {
+        let mut idle = Process::new(env!("CARGO_BIN_EXE_atoll")).arg("idle").spawn().unwrap();
+        std::thread::sleep(std::time::Duration::from_millis(pause_ms));
         let pid = rustix::process::Pid::from_child(&idle);
         rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
         let status = idle.wait().unwrap();
@@ -316,8 +322,8 @@ fn idle_ends_when_it_is_told_to() {
             assert_eq!(status.code(), Some(0));
             return;
         }
-        idle = Process::new(env!("CARGO_BIN_EXE_atoll")).arg("idle").spawn().unwrap();
     }
+    panic!("the signal always kills it");
 }
 
 #[test]
@@ -351,7 +357,7 @@ fn a_bad_line_is_named_and_nothing_is_skipped_silently() {
     let output = atoll(&[
         "--json",
         "--endpoint",
-        "http://127.0.0.1:1",
+        &dead_address(),
         "load",
         file.to_str().unwrap(),
         "--bucket",
@@ -392,7 +398,9 @@ fn a_start_that_finds_a_port_taken_leaves_no_cluster() {
 #[test]
 fn https_without_a_ca_names_the_option() {
     let mut status = Process::new(env!("CARGO_BIN_EXE_atoll"));
-    status.args(["status", "--endpoint", "https://127.0.0.1:1"]).env_remove("ATOLL_CA_FILE");
+    status
+        .args(["status", "--endpoint", &format!("https://{}", dead_address())])
+        .env_remove("ATOLL_CA_FILE");
     let said = String::from_utf8(status.output().unwrap().stderr).unwrap();
     assert!(said.contains("--ca"), "{said}");
 }

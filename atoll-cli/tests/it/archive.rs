@@ -1,10 +1,6 @@
 //! The format of backups: written data is read back, damaged data is refused, and the format does
 //! not change unnoticed.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on shall end")]
-
-mod manifest;
-
 use atoll_cli::archive::format::{ArchiveError, BLOCK_BYTES_MAX, Header, Reader, Summary};
 use dynamo_core::id::{ClusterId, PartitionId, StoreId};
 use dynamo_core::key::ObjectKey;
@@ -12,11 +8,11 @@ use dynamo_core::repair::messages::partition::{Page, encode_page};
 use dynamo_core::ring::RingVersion;
 use dynamo_core::versions::record::Record;
 use proptest::prelude::*;
-use simulation::strategy::{object_keys, records};
+use simulation::strategy::{cases, object_keys, records};
 use simulation::values::{node, put, text};
 
 /// A file of version 1 as hexadecimal text.
-const GOLDEN: &str = include_str!("golden/archive_v1.txt");
+const GOLDEN: &str = include_str!("../golden/archive_v1.txt");
 
 fn page(records: Vec<(ObjectKey, Record)>) -> Page {
     let (ring, store) = (RingVersion { number: 3, hash: 4 }, StoreId(5));
@@ -99,7 +95,7 @@ fn format_of_version_1_is_unchanged() {
 #[test]
 fn backups_of_version_2_stay_readable() {
     let directory = tempfile::tempdir().unwrap();
-    for line in include_str!("golden/repository_v2.txt").lines() {
+    for line in include_str!("../golden/repository_v2.txt").lines() {
         let (name, bytes) = line.split_once(' ').unwrap();
         let path = directory.path().join(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -163,6 +159,8 @@ fn unknown_versions_and_oversized_blocks_are_refused() {
 }
 
 proptest! {
+    #![proptest_config(cases(256))]
+
     #[test]
     fn written_pages_are_read_back(
         pages in prop::collection::vec(prop::collection::vec((object_keys(), records()), 1..5), 0..4),
