@@ -62,15 +62,7 @@ async fn a_hint_whose_sender_gave_up_is_taken_up() {
         // The hint may be stored already. It is not noted in either case.
         drop(polled.await);
     }
-    tokio::time::timeout(Duration::from_secs(30), async {
-        let deadline = wait::Deadline::start();
-        while hints.totals().is_empty() {
-            deadline.check();
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    })
-    .await
-    .expect("the hint is stored");
+    wait::eventually("the hint is stored", async || !hints.totals().is_empty()).await;
     let now = Mono(0).plus(LATER);
     assert_eq!(due(&handoff, now), [], "nobody noted it");
     handoff.note_stored(hints.totals().into_keys(), Mono(0));

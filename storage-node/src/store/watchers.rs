@@ -117,50 +117,52 @@ impl Drop for Watch {
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::AtomicU64;
-    use std::time::Duration;
+
+    use futures_util::FutureExt;
+    use test_support::wait;
 
     use super::*;
 
     const HERE: KeyHash = KeyHash(1);
 
-    async fn is_woken(changed: Notified<'_>) -> bool {
-        tokio::time::timeout(Duration::from_millis(20), changed).await.is_ok()
+    fn is_woken(changed: Notified<'_>) -> bool {
+        changed.now_or_never().is_some()
     }
 
-    #[tokio::test]
-    async fn a_change_wakes_every_request_for_its_position_and_no_other() {
+    #[test]
+    fn a_change_wakes_every_request_for_its_position_and_no_other() {
         let watchers = Arc::new(Watchers::default());
         let watches = [watchers.watch(HERE), watchers.watch(HERE), watchers.watch(KeyHash(2))];
         let [first, second, other] = watches.each_ref().map(Watch::changed);
         watchers.wake(HERE);
-        assert!(is_woken(first).await, "also before it is polled");
-        assert!(is_woken(second).await);
-        assert!(!is_woken(other).await);
-        assert!(!is_woken(watches[0].changed()).await, "a change before the call does not count");
+        assert!(is_woken(first), "also before it is polled");
+        assert!(is_woken(second));
+        assert!(!is_woken(other));
+        assert!(!is_woken(watches[0].changed()), "a change before the call does not count");
     }
 
-    #[tokio::test]
-    async fn nothing_stays_of_requests_that_ended() {
+    #[test]
+    fn nothing_stays_of_requests_that_ended() {
         let watchers = Arc::new(Watchers::default());
         let (one, two) = (watchers.watch(HERE), watchers.watch(HERE));
         drop(one);
         assert_eq!((watchers.len(), watchers.positions().len()), (1, 1));
         let changed = two.changed();
         watchers.wake(HERE);
-        assert!(is_woken(changed).await, "the other one still waits");
+        assert!(is_woken(changed), "the other one still waits");
         drop(two);
         assert!(watchers.is_empty());
         assert!(watchers.positions().is_empty());
     }
 
-    #[tokio::test]
-    async fn the_stop_wakes_all() {
+    #[test]
+    fn the_stop_wakes_all() {
         let watchers = Arc::new(Watchers::default());
         let watch = watchers.watch(HERE);
         let changed = watch.changed();
         assert!(!watchers.is_closed());
         watchers.close();
-        assert!(is_woken(changed).await);
+        assert!(is_woken(changed));
         assert!(watchers.is_closed());
     }
 
@@ -178,8 +180,10 @@ mod tests {
             for number in 1..=LAST {
                 store.store(number, Ordering::Relaxed);
                 waker.wake(HERE);
-                while read.load(Ordering::Relaxed) < number {
-                    std::thread::yield_now();
+                // A spin meets the reader early. A yield would cost a time slice on a busy machine.
+                let is_read = || read.load(Ordering::Relaxed) == number;
+                while !(0..500).any(|_| is_read()) {
+                    std::thread::park();
                 }
             }
         });
@@ -189,11 +193,10 @@ mod tests {
             let changed = watch.changed();
             let found = stored.load(Ordering::Relaxed);
             if found == seen.load(Ordering::Relaxed) {
-                tokio::time::timeout(Duration::from_secs(60), changed)
-                    .await
-                    .expect("a wake was lost");
+                tokio::time::timeout(wait::LIMIT, changed).await.expect("a wake was lost");
             }
             seen.store(stored.load(Ordering::Relaxed), Ordering::Relaxed);
+            writer.thread().unpark();
         }
         writer.join().unwrap();
     }

@@ -390,16 +390,12 @@ mod tests {
         // The first pause takes an hour.
         let time = Duration::from_secs(3600 * COMMITS);
         let mut running = Running::start(work, time).unwrap();
-        while base.rows(TableId(0)).unwrap() == 0 {
-            std::thread::yield_now();
-        }
+        test_support::wait::until(|| base.rows(TableId(0)).unwrap() > 0);
         assert_eq!((base.rows(TableId(0)).unwrap(), position()), (1, None));
         assert!(!running.is_finished());
         if hurry {
             running.hurry();
-            while !running.is_finished() {
-                std::thread::yield_now();
-            }
+            test_support::wait::until(|| running.is_finished());
         }
         running.end().unwrap();
         assert_eq!(base.rows(TableId(0)).unwrap(), COMMITS);

@@ -185,6 +185,7 @@ impl Blocks for Counted {
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn the_check_takes_few_reads_and_finds_what_redb_finds() {
     let dir = tempfile::tempdir().unwrap();
     let (path, copy) = (dir.path().join("file"), dir.path().join("copy"));

@@ -126,8 +126,8 @@ impl Blocks for Session {
             disk.spend_write()?;
         }
         let file = &mut disk.files[self.file];
-        file.current[from..to].fill(0);
-        file.dirty.extend(from / SECTOR..to / SECTOR);
+        file.current[from..to].copy_from_slice(&vec![0; to - from]);
+        file.dirty.push(from / SECTOR..to / SECTOR);
         for block in from / BLOCK..to / BLOCK {
             file.blocks.remove(&block);
         }

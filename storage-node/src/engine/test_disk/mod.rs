@@ -1,19 +1,19 @@
 //! A simulated disk that can lose power and fail. It has the main file of a store and the files of
 //! its log. A power cut may lose any unsynced sectors.
 
+mod content;
 mod main_file;
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::time::Mono;
 use redb::StorageBackend;
 use service_kit::disk::synced_file::Unsynced;
 
+use self::content::Content;
 use self::main_file::TestFile;
 use super::aside::Place;
 use super::error::EngineError;
@@ -30,6 +30,19 @@ const SECTOR: usize = 512;
 
 /// Size of a file system block in bytes.
 const BLOCK: usize = 4096;
+
+/// Offsets of the blocks of `file` that have content. Most of a file is empty.
+pub(crate) fn written_blocks(file: &[u8]) -> Vec<usize> {
+    let empty = [0; BLOCK];
+    let blocks = file.chunks(BLOCK).enumerate();
+    blocks.filter(|(_, block)| !empty.starts_with(block)).map(|(at, _)| at * BLOCK).collect()
+}
+
+/// Offsets of `bytes` in the written blocks of `file`.
+pub(crate) fn places(file: &[u8], bytes: &[u8]) -> Vec<usize> {
+    let starts = written_blocks(file).into_iter().flat_map(|at| at..file.len().min(at + BLOCK));
+    starts.filter(|at| file[*at] == bytes[0] && file[*at..].starts_with(bytes)).collect()
+}
 
 /// A disk without limit, on which files cannot be set aside.
 #[derive(Debug)]
@@ -102,16 +115,6 @@ fn budget(bytes: u64) -> Budget {
 }
 
 #[derive(Debug, Default)]
-struct Content {
-    durable: Vec<u8>,
-    current: Vec<u8>,
-    /// Sectors that differ, or may differ, from the durable content.
-    dirty: BTreeSet<usize>,
-    /// Blocks that were written.
-    blocks: BTreeSet<usize>,
-}
-
-#[derive(Debug, Default)]
 struct Disk {
     files: [Content; 1 + SPARE],
     /// Index of the main file, and the one that is synced in the directory.
@@ -164,19 +167,18 @@ impl FaultyDisk {
         &self,
         tables: &'static [&'static str],
     ) -> Result<Arc<dyn Engine>, EngineError> {
-        Ok(Arc::new(self.open_logged(tables, budget(MEMTABLE_BYTES), ClusterVersion::LATEST)?))
+        Ok(Arc::new(self.open_logged(tables, budget(MEMTABLE_BYTES))?))
     }
 
     /// Opens a store's engine whose checkpoints begin at this size of the memtable.
     pub(crate) fn open_with_memtable(&self, bytes: u64) -> Result<Arc<dyn Engine>, EngineError> {
-        Ok(Arc::new(self.open_logged(LOGGED_TABLES, budget(bytes), ClusterVersion::LATEST)?))
+        Ok(Arc::new(self.open_logged(LOGGED_TABLES, budget(bytes))?))
     }
 
     pub(crate) fn open_logged(
         &self,
         tables: &'static [&'static str],
         budget: Budget,
-        version: ClusterVersion,
     ) -> Result<LoggedEngine, EngineError> {
         let (disk, unsynced) = (self.clone(), <[Unsynced; SEGMENTS]>::default());
         let open = Box::new(move |segment: usize| -> io::Result<Box<dyn StorageBackend>> {
@@ -184,7 +186,7 @@ impl FaultyDisk {
             Ok(Box::new(ReservedFile { file, volume: disk.clone() }))
         });
         let base = self.open_alone(tables)?;
-        LoggedEngine::open(base, tables.len() - 1, open, budget, version)
+        LoggedEngine::open(base, tables.len() - 1, open, budget)
     }
 
     /// Opens the main file without a log.
@@ -262,13 +264,7 @@ impl FaultyDisk {
     pub(crate) fn replace(&self, from: &[u8], to: &[u8]) -> usize {
         let disk = &mut *self.0.lock().unwrap();
         let file = &mut disk.files[disk.main];
-        let places: Vec<usize> = file
-            .current
-            .windows(from.len())
-            .enumerate()
-            .filter(|(_, w)| *w == from)
-            .map(|(i, _)| i)
-            .collect();
+        let places = places(&file.current, from);
         for place in &places {
             file.current[*place..*place + to.len()].copy_from_slice(to);
         }
@@ -326,41 +322,6 @@ impl Volume for FaultyDisk {
 
     fn remove_aside(&self) -> io::Result<usize> {
         Ok(0)
-    }
-}
-
-impl Content {
-    fn after_power_cut(self, random: &mut SplitMix) -> Self {
-        let grown = self.current.len().max(self.durable.len());
-        // The length is metadata: it may or may not have reached the disk.
-        let length = if random.chance(1, 2) { self.current.len() } else { self.durable.len() };
-        let mut after = self.durable;
-        after.resize(grown, 0);
-        for sector in self.dirty {
-            if random.chance(1, 2) {
-                let from = sector * SECTOR;
-                let to = (from + SECTOR).min(self.current.len());
-                if from < to {
-                    after[from..to].copy_from_slice(&self.current[from..to]);
-                }
-            }
-        }
-        after.truncate(length);
-        let blocks = self.blocks.into_iter().filter(|b| b * BLOCK < after.len()).collect();
-        Self { durable: after.clone(), current: after, dirty: BTreeSet::new(), blocks }
-    }
-
-    /// Makes all writes so far durable. It copies only changed sectors, since the file is much
-    /// larger than one commit.
-    fn keep_dirty(&mut self) {
-        self.durable.resize(self.current.len(), 0);
-        for sector in std::mem::take(&mut self.dirty) {
-            let from = sector * SECTOR;
-            let to = (from + SECTOR).min(self.current.len());
-            if from < to {
-                self.durable[from..to].copy_from_slice(&self.current[from..to]);
-            }
-        }
     }
 }
 
@@ -439,12 +400,7 @@ impl StorageBackend for Session {
         let mut disk = self.lock()?;
         disk.check(&[Fault::Full])?;
         disk.spend_write()?;
-        let file = &mut disk.files[self.file];
-        let (old, new) = (file.current.len(), usize::try_from(len).unwrap());
-        file.current.resize(new, 0);
-        file.blocks.retain(|block| block * BLOCK < new);
-        let touched = old.min(new) / SECTOR..=old.max(new) / SECTOR;
-        file.dirty.extend(touched);
+        disk.files[self.file].set_len(usize::try_from(len).unwrap());
         Ok(())
     }
 
@@ -470,7 +426,7 @@ impl StorageBackend for Session {
             let file = &mut disk.files[self.file];
             if file.current.len() >= from + part {
                 file.current[from..from + part].copy_from_slice(&data[..part]);
-                file.dirty.extend(from / SECTOR..=(from + part) / SECTOR);
+                file.dirty.push(from / SECTOR..(from + part) / SECTOR + 1);
             }
             return torn;
         }
@@ -480,7 +436,7 @@ impl StorageBackend for Session {
         disk.allocate(self.file, from, to)?;
         let file = &mut disk.files[self.file];
         file.current[from..to].copy_from_slice(data);
-        file.dirty.extend(from / SECTOR..=to.saturating_sub(1) / SECTOR);
+        file.dirty.push(from / SECTOR..to.div_ceil(SECTOR));
         Ok(())
     }
 }

@@ -1,10 +1,10 @@
 //! Batches, and files that cannot be repaired.
 
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use prometheus::Registry;
+use test_support::wait;
 
 use super::*;
 use crate::engine::test_disk::Boundless;
@@ -120,12 +120,14 @@ fn many_jobs_are_expected_only_while_many_come() {
 #[test]
 fn a_file_that_stays_damaged_is_replaced() {
     let (writer, metrics) = start(Arc::default());
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while metrics.records_file.quarantines.get() == 0 || writer.state() != StoreState::Healthy {
-        assert!(Instant::now() < deadline, "never replaced");
-        writer.check();
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    wait::until(|| {
+        let is_replaced =
+            metrics.records_file.quarantines.get() > 0 && writer.state() == StoreState::Healthy;
+        if !is_replaced {
+            writer.check();
+        }
+        is_replaced
+    });
     assert_eq!(metrics.records_file.failures.get(), u64::from(DAMAGES_MAX));
     assert_eq!(metrics.records_file.reopens.get(), u64::from(DAMAGES_MAX) - 1);
     assert!(writer.stop(), "what was acknowledged since is on disk");
@@ -135,12 +137,10 @@ fn a_file_that_stays_damaged_is_replaced() {
 fn a_file_that_cannot_be_set_aside_stays_out_of_use() {
     let engine = Arc::new(DamagedPage { stuck: Mutex::new(u32::MAX), ..DamagedPage::default() });
     let (writer, metrics) = start(engine);
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while writer.state() != StoreState::Quarantined {
-        assert!(Instant::now() < deadline, "never given up");
+    wait::until(|| {
         writer.check();
-        std::thread::sleep(Duration::from_millis(5));
-    }
+        writer.state() == StoreState::Quarantined
+    });
     writer.check();
     assert_eq!(metrics.records_file.quarantines.get(), 1);
     assert!(!writer.stop(), "not everything is known to be on disk");
@@ -158,6 +158,6 @@ fn delayed_values_are_refused_at_a_failure_and_at_a_stop() {
         } else {
             writer.check();
         }
-        assert_eq!(result.recv_timeout(Duration::from_secs(30)), Ok(Err(error)));
+        assert_eq!(result.recv_timeout(wait::LIMIT), Ok(Err(error)));
     }
 }

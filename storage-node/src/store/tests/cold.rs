@@ -2,16 +2,16 @@
 
 use std::ops::Bound;
 use std::sync::Arc;
-use std::time::Duration;
 
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::clock::actor::{Actor, Completeness};
 use dynamo_core::versions::record::{Content, Record};
+use service_kit::time::Clock;
 use tempfile::TempDir;
 use test_support::wait;
 
-use super::{ME, block_on, command, context, object, put, store};
+use super::{ME, block_on, command, context, no_home, object, put, store_on};
 use crate::engine::slow_reads::SlowReads;
 use crate::engine::test_disk::FaultyDisk;
 use crate::limits::{BACKGROUND_READERS_MAX, READERS_MAX};
@@ -30,11 +30,12 @@ struct Cold {
     _dir: TempDir,
 }
 
-/// A store that was just opened, and has met its first miss.
+/// A store that was just opened, and has met its first miss. Its clock stands still, so it stays cold.
 fn cold() -> Cold {
     let (disk, dir) = (FaultyDisk::default(), TempDir::new().unwrap());
     let open = |disk: &FaultyDisk, epoch| {
-        store(disk.open().unwrap(), dir.path(), Actor::resumed(ME, epoch))
+        let (clock, _) = Clock::manual(Clock::system().wall());
+        store_on(clock, disk.open().unwrap(), dir.path(), Actor::resumed(ME, epoch), no_home)
     };
     let (first, other) = (open(&disk, 1).0, open(&FaultyDisk::default(), 2).0);
     let delete = |key: usize| {
@@ -70,11 +71,7 @@ fn a_key_in_use_is_read_while_a_bounded_number_of_others_wait_for_the_disk() {
         let mut waiting: Vec<_> = (1..READERS_MAX / 2).map(fetch).collect();
         assert!(fetch(0).await.unwrap().unwrap().is_some());
         waiting.extend((READERS_MAX / 2..KEYS).map(fetch));
-        let deadline = wait::Deadline::start();
-        while reads.most_at_once() < READERS_MAX {
-            deadline.check();
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        wait::eventually("all readers wait", async || reads.most_at_once() >= READERS_MAX).await;
         drop(stalled);
         for read in waiting {
             assert!(read.await.unwrap().unwrap().is_some());

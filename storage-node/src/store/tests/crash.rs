@@ -7,6 +7,7 @@ use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::params::Durability;
 use dynamo_core::versions::clock::actor::Actor;
 use simulation::strategy::count;
+use test_support::wait;
 
 use super::super::names::tests::{build as build_names, check as check_names};
 use super::{ME, command, context, object, put, store, texts};
@@ -192,11 +193,7 @@ fn buffered_puts_are_read_at_once_and_durable_soon() {
     put(&first, "k", command(1, "v", None), Durability::Buffered).unwrap();
     assert_eq!(texts(&first.read(&object("k")).unwrap().unwrap()), ["v"]);
     // The commit after the buffered one is the sync.
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
-    while metrics.records_file.commit_seconds.get_sample_count() < before + 2 {
-        assert!(std::time::Instant::now() < deadline, "never synced");
-        std::thread::sleep(std::time::Duration::from_millis(5));
-    }
+    wait::until(|| metrics.records_file.commit_seconds.get_sample_count() >= before + 2);
     disk.lose_power(&mut SplitMix::new(1));
     drop(first);
     let (second, _) = store(disk.open().unwrap(), dir.path(), Actor::restarted(ME, 1));

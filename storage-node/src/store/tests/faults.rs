@@ -1,7 +1,6 @@
 //! Disks that fail while the store runs.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use dynamo_core::class::Class;
 use dynamo_core::id::{ActorId, NodeId};
@@ -12,6 +11,7 @@ use dynamo_core::versions::apply::put::coordinate_put;
 use dynamo_core::versions::clock::actor::{Actor, Completeness};
 use dynamo_core::versions::record::Record;
 use service_kit::time::Clock;
+use test_support::wait;
 
 use super::super::Store;
 use super::super::merge::MergeRequest;
@@ -25,12 +25,9 @@ use crate::engine::{Commit, Engine};
 use crate::store::scrub::ScrubStep;
 use crate::store::tables::{META, RECORDS};
 
+#[track_caller]
 pub(super) fn wait_for(store: &Store, state: StoreState) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while store.state() != state {
-        assert!(Instant::now() < deadline, "never {state:?}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    wait::until(|| store.state() == state);
 }
 
 #[test]
@@ -72,6 +69,22 @@ fn a_failed_commit_is_not_acknowledged_and_ends_the_epoch() {
 }
 
 #[test]
+fn a_merge_whose_sync_fails_is_not_acknowledged() {
+    let disk = FaultyDisk::default();
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = store(disk.open().unwrap(), dir.path(), Actor::restarted(ME, 0));
+    let minted = put(&store, "k", command(1, "v", None), Durability::Fsync).unwrap();
+    disk.set_fault(Fault::Sync);
+    let merge = MergeRequest {
+        object: object("other"),
+        record: minted.record,
+        reconciliation: Reconciliation::Siblings,
+        custody: Completeness::Held,
+    };
+    block_on(store.merge(vec![merge], Durability::Fsync, None)).unwrap_err();
+}
+
+#[test]
 fn a_failed_read_is_not_an_absent_key() {
     let disk = FaultyDisk::default();
     let dir = tempfile::tempdir().unwrap();
@@ -101,11 +114,7 @@ fn a_failed_read_is_not_an_absent_key() {
     assert!(metrics.store.read_failures.get() > 0);
     disk.set_fault(Fault::None);
     // redb refuses all calls until the file is reopened. The store does that by itself.
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while (0..200).any(|id| store.read(&object(&format!("k{id}"))).is_err()) {
-        assert!(Instant::now() < deadline, "reads never come back");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    wait::until(|| (0..200).all(|id| store.read(&object(&format!("k{id}"))).is_ok()));
 }
 
 #[test]

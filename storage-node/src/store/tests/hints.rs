@@ -26,6 +26,7 @@ use super::{block_on, command, no_home, object, texts};
 use crate::engine::Engine;
 use crate::engine::error::StoreError;
 use crate::engine::memory::MemoryEngine;
+use crate::engine::test_disk::{Fault, FaultyDisk};
 use crate::metrics::Metrics;
 
 const TARGET: NodeId = NodeId(9);
@@ -75,6 +76,15 @@ fn a_hint_is_removed_only_if_it_is_unchanged_since_it_was_read() {
     assert_eq!(block_on(store.remove_delivered(TARGET, read)), Ok(1));
     assert!(store.page(TARGET, None).unwrap().hints.is_empty());
     assert_eq!(store.totals().into_keys().collect::<Vec<_>>(), [OTHER]);
+}
+
+#[test]
+fn a_hint_whose_sync_fails_is_not_acknowledged() {
+    let disk = FaultyDisk::default();
+    let (store, _, _) = start(Arc::new(disk.open_alone(&["hints", "by_target"]).unwrap()), WIDE);
+    keep_record(&store, "k", TARGET, 1).unwrap();
+    disk.set_fault(Fault::Sync);
+    keep_record(&store, "other", TARGET, 2).unwrap_err();
 }
 
 #[test]

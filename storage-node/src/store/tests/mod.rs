@@ -19,7 +19,6 @@ mod views;
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, mpsc};
-use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_core::id::{Incarnation, NodeId, PutId, StoreId};
@@ -33,6 +32,7 @@ use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::record::{Content, Record, Value};
 use prometheus::Registry;
 use service_kit::time::Clock;
+use test_support::wait;
 
 use super::Store;
 use super::put::{PutError, PutProgress, PutRequest};
@@ -92,6 +92,17 @@ pub(super) fn store_at(
     actor: Actor,
     home: impl FnOnce(&Metrics) -> Location,
 ) -> (Store, Metrics) {
+    store_on(Clock::system(), engine, dir, actor, home)
+}
+
+/// As [`store_at`], with a given clock.
+pub(super) fn store_on(
+    clock: Clock,
+    engine: Arc<dyn Engine>,
+    dir: &Path,
+    actor: Actor,
+    home: impl FnOnce(&Metrics) -> Location,
+) -> (Store, Metrics) {
     let file = NodeFile {
         format: NODE_FILE_FORMAT,
         cluster_version: Default::default(),
@@ -106,7 +117,7 @@ pub(super) fn store_at(
     let metrics = Metrics::register(&Registry::new()).unwrap();
     let epochs = Arc::new(EpochKeeper::new(dir, actor, file, metrics.epochs.clone()));
     let (records, per_file) = (metrics.store.clone(), metrics.records_file.clone());
-    let (clock, home) = (Clock::system(), home(&metrics));
+    let home = home(&metrics);
     let store = Store::start(engine, home, clock, epochs, records, per_file).unwrap();
     (store, metrics)
 }
@@ -142,7 +153,7 @@ pub(super) fn put(
     let request =
         PutRequest { object: object(key), command, durability, deadline: None, withdrawal: None };
     store.put(request, listener);
-    receiver.recv_timeout(Duration::from_secs(30)).unwrap()?;
+    receiver.recv_timeout(wait::LIMIT).unwrap()?;
     let minted = minted.lock().unwrap().take();
     Ok(minted.expect("a put is minted before it is done"))
 }

@@ -15,6 +15,7 @@ use dynamo_core::versions::clock::actor::Actor;
 use prometheus::Registry;
 use service_kit::disk::suspect::Mark;
 use service_kit::time::Clock;
+use test_support::wait;
 
 use super::super::names::tests::check as check_names;
 use super::super::replacement::RecordsReplacement;
@@ -130,16 +131,8 @@ fn a_damaged_file_is_replaced_while_the_process_runs() {
     file.write_all_at(&rot, 8192).unwrap();
     // Report it as a read would that finds the damage.
     store.shared.damaged.store(true, Ordering::Release);
-    let mut states = store.watch_state();
-    block_on(async {
-        while metrics.records_file.quarantines.get() == 0
-            || *states.borrow_and_update() != StoreState::Healthy
-        {
-            tokio::time::timeout(std::time::Duration::from_secs(30), states.changed())
-                .await
-                .expect("never replaced")
-                .unwrap();
-        }
+    wait::until(|| {
+        metrics.records_file.quarantines.get() > 0 && store.state() == StoreState::Healthy
     });
     assert_eq!(store.life(), life + 1);
     let after = node(dir);
@@ -184,11 +177,7 @@ fn a_passing_fault_costs_an_epoch_and_no_data() {
     let (store, metrics) = store_at(disk.open().unwrap(), dir.path(), actor, |m| disk.home(m));
     put(&store, "k", command(1, "v", None), Durability::Fsync).unwrap();
     store.shared.damaged.store(true, Ordering::Release);
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
-    while metrics.records_file.reopens.get() == 0 || store.state() != StoreState::Healthy {
-        assert!(std::time::Instant::now() < deadline, "never opened anew");
-        std::thread::sleep(std::time::Duration::from_millis(5));
-    }
+    wait::until(|| metrics.records_file.reopens.get() > 0 && store.state() == StoreState::Healthy);
     assert_eq!((metrics.epochs.ended.get(), metrics.records_file.quarantines.get()), (1, 0));
     assert_eq!(texts(&store.read(&object("k")).unwrap().unwrap()), ["v"]);
     assert_eq!((store.life(), disk.times_aside()), (0, 0));
@@ -212,11 +201,7 @@ fn many_unreadable_records_are_replaced_and_few_are_not() {
             assert_eq!(store.read(name), Err(StoreError::Corrupt));
         }
         if replaced {
-            let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
-            while metrics.records_file.quarantines.get() == 0 {
-                assert!(std::time::Instant::now() < deadline, "never replaced");
-                std::thread::sleep(std::time::Duration::from_millis(5));
-            }
+            wait::until(|| metrics.records_file.quarantines.get() > 0);
             wait_for(&store, StoreState::Healthy);
             assert_eq!(store.read(&names[0]), Ok(None));
             assert_eq!(metrics.store.corrupt_keys.get(), 0);
@@ -229,6 +214,7 @@ fn many_unreadable_records_are_replaced_and_few_are_not() {
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn the_file_of_an_unreadable_disk_is_replaced_by_an_empty_one() {
     let disk = FaultyDisk::default();
     let dir = tempfile::tempdir().unwrap();
@@ -247,6 +233,7 @@ fn the_file_of_an_unreadable_disk_is_replaced_by_an_empty_one() {
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn a_readable_file_is_kept_however_often_its_sync_fails() {
     let disk = FaultyDisk::default();
     let dir = tempfile::tempdir().unwrap();
@@ -255,7 +242,7 @@ fn a_readable_file_is_kept_however_often_its_sync_fails() {
     put(&store, "k", command(1, "v", None), Durability::Fsync).unwrap();
     disk.set_fault(Fault::Sync);
     put(&store, "k", command(2, "w", None), Durability::Fsync).unwrap_err();
-    test_support::wait::until(|| {
+    wait::until(|| {
         disk.times_aside() > 0 || metrics.records_file.reopens.get() > UNREADABLE_OPENS_MAX.into()
     });
     disk.set_fault(Fault::None);

@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::params::Durability;
 use service_kit::disk::suspect::Mark;
+use simulation::strategy::count;
+use test_support::wait;
 
 use super::super::hints::HINTS_FILE;
 use super::super::tables::RECORDS;
@@ -18,6 +20,7 @@ use super::{command, object, put, texts};
 use crate::engine::error::EngineError;
 use crate::engine::files::log_path;
 use crate::engine::logged::SEGMENTS;
+use crate::engine::test_disk::{places, written_blocks};
 use crate::engine::writer::StoreState;
 use crate::node_file::{NODE_FILE_NAME, read_node_file};
 
@@ -91,11 +94,7 @@ fn check(image: &Image, what: &str) -> (usize, bool) {
             intact += 1;
         }
     }
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
-    while put(&store, "new", command(1_000, "new", None), Durability::Fsync).is_err() {
-        assert!(std::time::Instant::now() < deadline, "{what}: never takes writes");
-        std::thread::sleep(std::time::Duration::from_millis(5));
-    }
+    wait::until(|| put(&store, "new", command(1_000, "new", None), Durability::Fsync).is_ok());
     wait_for(&store, StoreState::Healthy);
     let after = store.shared.epochs.file();
     let replaced = after.store_id != before.store_id;
@@ -107,15 +106,9 @@ fn check(image: &Image, what: &str) -> (usize, bool) {
     (intact, replaced)
 }
 
-/// Offsets of the pages that have content. Most of the file is empty, and a flip there has no
-/// effect.
-fn written(file: &[u8]) -> Vec<usize> {
-    let pages = file.chunks(4096).enumerate();
-    pages.filter(|(_, page)| page.iter().any(|byte| *byte != 0)).map(|(at, _)| at * 4096).collect()
-}
-
+/// A flip in an empty page would have no effect.
 fn flip(file: &mut [u8], random: &mut SplitMix) {
-    let pages = written(file);
+    let pages = written_blocks(file);
     let pick =
         |random: &mut SplitMix, below: usize| usize::try_from(random.below(below as u64)).unwrap();
     // At least every fourth flip is in the header, which is small but important.
@@ -127,10 +120,14 @@ fn flip(file: &mut [u8], random: &mut SplitMix) {
 
 #[test]
 fn a_flipped_bit_never_gives_wrong_values_or_prevents_a_start() {
-    const FLIPS: u64 = 150;
+    const FLIPS: u32 = 150;
     let images = images();
     let (mut whole, mut partial, mut replaced) = (0, 0, 0);
-    for seed in 0..FLIPS {
+    for seed in 0..u64::from(count(FLIPS).max(FLIPS)) {
+        // A short run goes on until it has seen every outcome.
+        if seed >= u64::from(count(FLIPS)) && whole > 0 && partial > 0 && replaced > 0 {
+            break;
+        }
         for (image, kind) in images.iter().zip(["closed", "unclosed"]) {
             let mut random = SplitMix::new(seed);
             let mut image = image.clone();
@@ -160,9 +157,7 @@ fn a_damaged_key_ends_every_scan() {
     let (mut found, mut scans) = (0, 0);
     for id in 0..KEYS {
         let key = object(&format!("k{id}")).storage_key();
-        let places = image.records.windows(key.len()).enumerate();
-        let places: Vec<usize> =
-            places.filter(|(_, bytes)| *bytes == key.as_slice()).map(|(at, _)| at).collect();
+        let places = places(&image.records, &key);
         assert!(!places.is_empty(), "{id}");
         let mut image = image.clone();
         for at in places {
@@ -202,7 +197,7 @@ fn a_file_that_ended_the_process_is_checked_at_the_next_start() {
     let good = images()[0].clone();
     let mut rotten = good.clone();
     let value = text(7).into_bytes();
-    let at = rotten.records.windows(value.len()).position(|bytes| bytes == value).unwrap();
+    let at = places(&rotten.records, &value)[0];
     rotten.records[at + 100] ^= 1;
     for (image, marked, kept) in
         [(&good, true, true), (&rotten, false, true), (&rotten, true, false)]
@@ -224,10 +219,10 @@ fn a_file_that_ended_the_process_is_checked_at_the_next_start() {
 
 #[test]
 fn torn_truncated_and_foreign_files_never_prevent_a_start() {
-    const CASES: u64 = 40;
     let images = images();
     let mut kinds = BTreeSet::new();
-    for seed in 0..CASES {
+    // Ten cases have each kind with each image.
+    for seed in 0..u64::from(10 * count(4)) {
         let mut random = SplitMix::new(seed);
         let mut image = images[usize::try_from(seed % 2).unwrap()].clone();
         let kind = seed / 2 % 5;

@@ -1,7 +1,6 @@
 //! A disk that fills up and then has free space again.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use dynamo_core::entropy::SplitMix;
 use dynamo_core::params::{Durability, Reconciliation};
@@ -9,6 +8,7 @@ use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::clock::actor::{Actor, Completeness};
 use dynamo_core::versions::record::Content;
 use service_kit::time::Clock;
+use test_support::wait;
 
 use super::super::Store;
 use super::super::merge::MergeRequest;
@@ -86,7 +86,7 @@ fn a_full_disk_takes_deletes_and_everything_again_when_it_has_space() {
     let value = store.read(&object("k")).unwrap().unwrap();
     let refused = store.merge(vec![merge("other", value.clone())], Durability::Fsync, None);
     assert_eq!(block_on(refused), Err(StoreError::Full));
-    let deadline = Clock::system().deadline(Duration::from_secs(60));
+    let deadline = Clock::system().deadline(wait::LIMIT);
     block_on(store.merge_for_delete(merge("other", value), deadline)).unwrap();
     assert!(!StoreError::Full.may_have_happened());
     assert!(metrics.records_file.refused_full.get() >= 21);
@@ -116,6 +116,7 @@ fn check_reads_and_deletes(store: &Store, metrics: &Metrics, values: u128, betwe
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn values_in_the_log_count_with_the_pages_that_they_will_take() {
     // redb rounds the larger two up to nearly twice their size.
     for bytes in [9_000, 66_000, 530_000] {
@@ -132,6 +133,7 @@ fn values_in_the_log_count_with_the_pages_that_they_will_take() {
 
 /// Each delete rewrites the leaf of a large value: together many times the free space.
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn small_values_between_large_ones_are_deleted_on_a_full_disk() {
     for has_holes in [false, true] {
         let (disk, dir) = (FaultyDisk::default(), tempfile::tempdir().unwrap());
@@ -170,9 +172,9 @@ fn deletes_go_on_while_another_program_takes_every_free_byte() {
         put(&store, &format!("big{n}"), command(n, &big, None), Durability::Fsync).unwrap();
     }
     // The store gives back a part of its reserve after each checkpoint.
-    eventually("a full disk", || {
+    wait::until(|| {
         disk.fill_up();
-        (store.state() == StoreState::Full).then_some(())
+        store.state() == StoreState::Full
     });
     check_reads_and_deletes(&store, &metrics, values, || disk.fill_up());
     assert!(store.close());
@@ -202,7 +204,7 @@ fn a_log_that_the_disk_has_no_room_for_is_read_after_a_crash() {
     assert!(delete(&store, "big0", 1_000).is_err());
     assert!(can_read(&store, values), "a refused write interrupts no read");
     disk.set_capacity(256 * MIB, 0);
-    eventually("a delete", || delete(&store, "big0", 1_000).ok());
+    wait::until(|| delete(&store, "big0", 1_000).is_ok());
 }
 
 #[test]
@@ -259,23 +261,17 @@ fn compacted(disk: &FaultyDisk, dir: &std::path::Path, capacity: u64) -> (Store,
     (store, Compactor::new(vec![engine], space.unwrap(), Clock::system(), metrics.space).unwrap())
 }
 
-fn eventually<T>(what: &str, look: impl Fn() -> Option<T>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    loop {
-        if let Some(found) = look() {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "never: {what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
-}
-
 fn compact(compactor: &Compactor) -> CompactionOutcome {
-    eventually("room to start", || compactor.start().ok());
-    eventually("its end", || Some(compactor.status()).filter(|status| !status.is_running)?.last)
+    wait::until(|| compactor.start().is_ok());
+    wait::until(|| {
+        let status = compactor.status();
+        !status.is_running && status.last.is_some()
+    });
+    compactor.status().last.unwrap()
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn deletes_make_room_on_a_full_disk_and_compaction_returns_it() {
     let (disk, dir) = (FaultyDisk::default(), tempfile::tempdir().unwrap());
     let (store, compactor) = compacted(&disk, dir.path(), 64 * MIB);
@@ -296,6 +292,7 @@ fn deletes_make_room_on_a_full_disk_and_compaction_returns_it() {
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn a_compaction_needs_little_room_and_says_if_it_lacks_that() {
     let (disk, dir) = (FaultyDisk::default(), tempfile::tempdir().unwrap());
     let (store, compactor) = compacted(&disk, dir.path(), 64 * MIB);
@@ -305,8 +302,8 @@ fn a_compaction_needs_little_room_and_says_if_it_lacks_that() {
     assert!(can_read(&store, values));
     disk.set_capacity(64 * MIB, 64 * MIB);
     disk.release(u64::MAX).unwrap();
-    let status = eventually("no room", || Some(compactor.status()).filter(|s| s.room_free == 0));
-    let needed = status.room_needed;
+    wait::until(|| compactor.status().room_free == 0);
+    let needed = compactor.status().room_needed;
     assert_eq!(compactor.start(), Err(CompactionError::NoRoom { needed, free: 0 }));
     compactor.stop();
     assert_eq!(compactor.start(), Err(CompactionError::Stopped));
@@ -327,7 +324,7 @@ fn a_file_in_which_a_compaction_finds_damage_is_checked_and_replaced() {
     let (store, compactor) = compacted(&disk, dir.path(), 64 * MIB);
     let error = compact(&compactor).error;
     assert!(matches!(error, Some(CompactionError::Engine(EngineError::Damaged(_)))), "{error:?}");
-    eventually("the file is set aside", || (disk.times_aside() == 1).then_some(()));
+    wait::until(|| disk.times_aside() == 1);
     wait_for(&store, StoreState::Healthy);
     assert_eq!(compact(&compactor).error, None);
 }
@@ -356,16 +353,14 @@ fn an_exhausted_disk_refuses_writes_without_ending_epochs_and_still_reads() {
     // Other files take all free space, and the reserve too once it is removed.
     disk.set_capacity(24 * MIB, 24 * MIB);
     let big = "x".repeat(256 * 1024);
-    let deadline = Instant::now() + Duration::from_secs(60);
     let mut id = 10;
-    while space.level() != Level::Exhausted {
-        assert!(Instant::now() < deadline, "space never runs out");
+    wait::until(|| {
         id += 1;
         // Deletes of new keys take space as well.
         put(&store, "k", command(id, &big, None), Durability::Fsync).ok();
         delete(&store, &format!("none{id}"), 1_000 + id).ok();
-        std::thread::sleep(Duration::from_millis(5));
-    }
+        space.level() == Level::Exhausted
+    });
     // The level is set before the writer has handled its failure. It then reopens the file, once or
     // twice, and meanwhile the store is unavailable.
     let is_steady = || {
@@ -379,10 +374,7 @@ fn an_exhausted_disk_refuses_writes_without_ending_epochs_and_still_reads() {
             && (0..200).all(refuses_and_reads)
             && metrics.epochs.ended.get() == ended
     };
-    while !is_steady() {
-        assert!(Instant::now() < deadline, "the store does not keep refusing and reading");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    wait::until(is_steady);
     let ended = metrics.epochs.ended.get();
     assert!(ended <= 3, "{ended}");
     disk.set_capacity(64 * MIB, 0);

@@ -31,10 +31,12 @@ use super::super::tree::classes::Classes;
 use super::super::tree::disk::load;
 use super::super::tree::jobs::TreeChange;
 use super::super::{Store, meta};
+use super::faults::wait_for;
 use super::{ME, block_on, command, context, object, put, store};
 use crate::engine::error::StoreError;
 use crate::engine::memory::MemoryEngine;
 use crate::engine::test_disk::{Fault, FaultyDisk};
+use crate::engine::writer::StoreState;
 use crate::engine::{Commit, Engine};
 
 /// The tree computed from the records, with the classes of the store.
@@ -136,15 +138,6 @@ fn step() -> impl Strategy<Value = StoreAction> {
             .prop_map(|(quarter, below)| StoreAction::Drop { quarter, below }),
         2 => (0..9u8).prop_map(|key| StoreAction::Reap { key }),
     ]
-}
-
-fn wait_until_healthy(store: &Store) {
-    use crate::engine::writer::StoreState;
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
-    while store.state() != StoreState::Healthy {
-        assert!(std::time::Instant::now() < deadline, "never healthy");
-        std::thread::sleep(std::time::Duration::from_millis(5));
-    }
 }
 
 /// Deletes all records in a quarter of the hash space.
@@ -260,7 +253,7 @@ fn run(disk: Option<&FaultyDisk>, steps: &[StoreAction]) {
                     put(&current, &format!("k{key}"), command(id, "f", None), Durability::Fsync);
                 assert!(put.is_err());
                 disk.set_fault(Fault::None);
-                wait_until_healthy(&current);
+                wait_for(&current, StoreState::Healthy);
             }
             StoreAction::Drop { quarter, below } => drop_quarter(&current, *quarter, *below),
             StoreAction::Reap { key } => reap(&current, &format!("k{key}"), id),
@@ -271,6 +264,7 @@ fn run(disk: Option<&FaultyDisk>, steps: &[StoreAction]) {
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn the_tree_is_what_a_scan_gives() {
     let inputs = prop::collection::vec(step(), 1..30);
     simulation::strategy::for_cases(16, &inputs, |steps| {

@@ -12,6 +12,7 @@ use dynamo_core::versions::apply::put::coordinate_put;
 use dynamo_core::versions::clock::actor::{Actor, Completeness};
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
+use test_support::wait;
 
 use super::super::Store;
 use super::super::merge::MergeRequest;
@@ -44,6 +45,7 @@ fn check(store: &Store) {
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn a_record_that_vanished_is_noticed_and_ends_the_epoch() {
     let dir = tempfile::tempdir().unwrap();
     let (engine, store, metrics) = filled(dir.path());
@@ -53,11 +55,7 @@ fn a_record_that_vanished_is_noticed_and_ends_the_epoch() {
     assert_eq!(scrub_all(&store), 1);
     assert_eq!(metrics.store.tree.mismatches.get(), 1);
     // The file is checked as a whole, once, and found to be good.
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
-    while metrics.records_file.reopens.get() == 0 || store.state() != StoreState::Healthy {
-        assert!(std::time::Instant::now() < deadline, "never opened anew");
-        std::thread::sleep(std::time::Duration::from_millis(5));
-    }
+    wait::until(|| metrics.records_file.reopens.get() > 0 && store.state() == StoreState::Healthy);
     assert!(metrics.epochs.ended.get() > 0);
     assert_eq!(metrics.records_file.quarantines.get(), 0);
     check(&store);
@@ -68,6 +66,7 @@ fn a_record_that_vanished_is_noticed_and_ends_the_epoch() {
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn a_flipped_byte_is_noticed_and_taken_out_of_the_sum_until_it_is_healed() {
     let dir = tempfile::tempdir().unwrap();
     let (engine, store, metrics) = filled(dir.path());
@@ -99,6 +98,7 @@ fn a_flipped_byte_is_noticed_and_taken_out_of_the_sum_until_it_is_healed() {
 /// Regression: a flipped bit in a key left a row that nothing would ever replace, and an alarm that
 /// never ended.
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn a_row_whose_key_was_damaged_is_removed() {
     let dir = tempfile::tempdir().unwrap();
     let (engine, store, metrics) = filled(dir.path());
