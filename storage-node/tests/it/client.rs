@@ -7,6 +7,9 @@ use bytes::Bytes;
 use dynamo_core::entropy::SplitMix;
 use dynamo_core::id::{Incarnation, NodeId, PutId};
 use dynamo_core::key::ObjectKey;
+use dynamo_core::limits::TIMEOUT_MS_MAX;
+use dynamo_core::operators::messages::hosts::HintsDocument;
+use dynamo_core::operators::messages::peers::{PEERS_PATH, PeerMark, PeersDocument};
 use dynamo_core::params::{Durability, Quorum, WriteQuorum};
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::WallMs;
@@ -30,6 +33,9 @@ use service_kit::peer::{
 };
 use service_kit::time::Clock;
 use test_support::agent::CLUSTER;
+use test_support::wait::{LIMIT, eventually};
+
+use crate::cluster::{Cluster, node};
 
 /// The result of a get.
 #[derive(Debug)]
@@ -65,6 +71,7 @@ pub(crate) struct Ask {
     pub(crate) durability: Option<Durability>,
     pub(crate) return_body: bool,
     pub(crate) condition: Option<Condition>,
+    /// The longest by default, so that a stalled machine fails no request.
     pub(crate) timeout_ms: Option<u64>,
     pub(crate) kept_expires_at: Option<WallMs>,
     pub(crate) ring: Option<RingVersion>,
@@ -89,6 +96,11 @@ pub(crate) fn with(context: Option<String>) -> Ask {
     Ask { context, ..Ask::default() }
 }
 
+/// Settings of a client that a stalled machine does not keep from connecting.
+pub(crate) fn patient() -> PeerConfig {
+    PeerConfig { connect_timeout: LIMIT, ..PeerConfig::default() }
+}
+
 pub(crate) struct Client {
     peer: PeerClient,
     entropy: std::cell::RefCell<SplitMix>,
@@ -107,7 +119,7 @@ impl Client {
     pub(crate) fn of(node: NodeId, role: ProcessRole, seed: u64) -> Self {
         let identity = PeerIdentity::new(node, Incarnation(1), role, Some(CLUSTER));
         let metrics = PeerMetrics::register(&Registry::new()).unwrap();
-        let peer = PeerClient::new(PeerConfig::default(), identity, Clock::system(), metrics);
+        let peer = PeerClient::new(patient(), identity, Clock::system(), metrics);
         Self { peer, entropy: SplitMix::new(seed).into() }
     }
 
@@ -139,8 +151,9 @@ impl Client {
         to: SocketAddr,
         path: &str,
     ) -> Result<T, Problem> {
-        let answer =
-            self.call(to, Method::GET, path, HeaderMap::new(), Bytes::new(), 5_000).await?;
+        let answer = self
+            .call(to, Method::GET, path, HeaderMap::new(), Bytes::new(), TIMEOUT_MS_MAX)
+            .await?;
         Ok(serde_json::from_slice(&answer.body).unwrap())
     }
 
@@ -158,7 +171,7 @@ impl Client {
             headers.insert(dynamo_core::wire::headers::BACKGROUND, kind.parse().unwrap());
         }
         let body = Bytes::from(serde_json::to_vec(request).unwrap());
-        Ok(self.call(to, Method::POST, path, headers, body, 10_000).await?.body)
+        Ok(self.call(to, Method::POST, path, headers, body, TIMEOUT_MS_MAX).await?.body)
     }
 
     /// The same, for an answer in JSON.
@@ -191,7 +204,8 @@ impl Client {
             let ago = u64::try_from(ago.as_millis()).unwrap();
             headers.insert(SENT, HeaderValue::from(Clock::system().wall().0 - ago));
         }
-        self.call(to, Method::POST, path, headers, body, ask.timeout_ms.unwrap_or(2_000)).await
+        self.call(to, Method::POST, path, headers, body, ask.timeout_ms.unwrap_or(TIMEOUT_MS_MAX))
+            .await
     }
 
     pub(crate) async fn get(&self, to: SocketAddr, key: &str, ask: Ask) -> Result<Read, Problem> {
@@ -317,8 +331,9 @@ impl Client {
         if let Some(kind) = background {
             headers.insert(BACKGROUND, HeaderValue::from_static(kind));
         }
-        let answer =
-            self.call(to, Method::POST, REPLICA_BATCH_PATH, headers, body.unwrap(), 2_000).await;
+        let answer = self
+            .call(to, Method::POST, REPLICA_BATCH_PATH, headers, body.unwrap(), TIMEOUT_MS_MAX)
+            .await;
         decode_response(answer.unwrap().body, 1).unwrap().remove(0)
     }
 
@@ -370,14 +385,40 @@ impl Client {
 
     /// Waits until a node's own replica has exactly these values.
     pub(crate) async fn until_replica(&self, to: SocketAddr, key: &str, expected: &[&str]) {
-        let deadline = tokio::time::Instant::now() + crate::cluster::TIMEOUT;
-        loop {
-            let found = self.replica(to, key).await;
-            if found == expected {
-                return;
-            }
-            assert!(tokio::time::Instant::now() < deadline, "{found:?}, not {expected:?}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
+        let what = format!("{key} at {to} is {:.80}", expected.join(", "));
+        eventually(&what, async || self.replica(to, key).await == expected).await;
+    }
+
+    /// Reads at node `at` until it sees `peer` in this state.
+    pub(crate) async fn until_seen(
+        &self,
+        cluster: &Cluster,
+        at: usize,
+        peer: usize,
+        state: PeerMark,
+    ) {
+        let (to, key) = (cluster.address(at), cluster.key_of(peer));
+        eventually(&format!("node {at} sees node {peer} as {state:?}"), async || {
+            drop(self.get(to, &key, Ask { explain: true, ..r(1) }).await);
+            let seen: PeersDocument = self.json(to, PEERS_PATH).await.unwrap();
+            seen.peers.iter().any(|it| it.node == node(peer) && it.state == state)
+        })
+        .await;
+    }
+
+    /// Kills node `id`, and waits until the others know. Their writes then give its place to the
+    /// first fallback at once, before a replica that is late can take that.
+    pub(crate) async fn kill_known(&self, cluster: &mut Cluster, id: usize) {
+        cluster.kill(id).await;
+        for at in (1..=cluster.nodes.len()).filter(|at| cluster.nodes[at - 1].is_some()) {
+            self.until_seen(cluster, at, id, PeerMark::Down).await;
         }
+    }
+
+    /// The number of hints at one node for the nodes that `is_meant` accepts.
+    pub(crate) async fn hints(&self, to: SocketAddr, is_meant: impl Fn(NodeId) -> bool) -> u64 {
+        let document: HintsDocument = self.json(to, "/v1/hints").await.unwrap();
+        assert_eq!(document.hints, document.targets.iter().map(|it| it.hints).sum::<u64>());
+        document.targets.iter().filter(|it| is_meant(it.node)).map(|it| it.hints).sum()
     }
 }

@@ -2,10 +2,11 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
+use dynamo_core::membership::cluster_view::RingSnapshot;
+use dynamo_core::params::BucketProps;
 use dynamo_core::ring::ReplicaSets;
 use prometheus::Registry;
 use service_kit::config::Secret;
@@ -14,10 +15,12 @@ use service_kit::launch::{RunError, ServiceContext};
 use service_kit::readiness::Readiness;
 use service_kit::shutdown::Shutdown;
 use storage_node::config::StorageConfig;
+use storage_node::service::RING_CACHE_FILE;
 use storage_node::standing::MEMBER_READY;
 use tempfile::TempDir;
 use test_support::agent::Agents;
-use tokio::net::TcpListener;
+use test_support::wait::{LIMIT, eventually};
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -26,9 +29,6 @@ pub(crate) const PARTITIONS: u32 = 16;
 
 /// The secret of the cluster.
 pub(crate) const SECRET: &[u8] = b"the secret of this test";
-
-/// Longest wait for something that must happen.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// One running node.
 pub(crate) struct Running {
@@ -45,6 +45,8 @@ pub(crate) struct Cluster {
     pub(crate) agents: Agents,
     pub(crate) nodes: Vec<Option<Running>>,
     agent_addresses: Vec<SocketAddr>,
+    /// They refuse connections, and keep other tests from taking the ports of ended nodes.
+    closed: Vec<TcpSocket>,
     root: TempDir,
     edit: fn(&mut StorageConfig),
 }
@@ -66,7 +68,7 @@ impl Cluster {
         };
         let agent_addresses = (1..=count).map(agent).collect();
         let nodes = (0..count).map(|_| None).collect();
-        let mut cluster = Self { agents, nodes, agent_addresses, root, edit };
+        let mut cluster = Self { agents, nodes, agent_addresses, closed: Vec::new(), root, edit };
         for id in 1..=count {
             cluster.start_node(id).await.unwrap();
         }
@@ -76,9 +78,9 @@ impl Cluster {
 
     /// Waits until every running node is ready and every node of the ring holds its partitions.
     pub(crate) async fn settle(&self) {
-        until("every node holds its partitions", || self.agents.all_hold()).await;
+        eventually("every node holds its partitions", async || self.agents.all_hold()).await;
         for running in self.nodes.iter().flatten() {
-            tokio::time::timeout(TIMEOUT, running.readiness.ready()).await.unwrap();
+            tokio::time::timeout(LIMIT, running.readiness.ready()).await.unwrap();
         }
         // A ready node knows a ring. Requests need the ring in which all nodes hold their
         // partitions.
@@ -86,7 +88,7 @@ impl Cluster {
     }
 
     pub(crate) async fn all_have_latest_ring(&self) {
-        until("every node has the latest ring", || {
+        eventually("every node has the latest ring", async || {
             let latest = self.agents.view().version().number as f64;
             let running = self.nodes.iter().zip(1..).filter(|(node, _)| node.is_some());
             running.map(|(_, id)| id).all(|id| self.metric(id, "atoll_ring_version") == latest)
@@ -94,10 +96,20 @@ impl Cluster {
         .await;
     }
 
+    /// Sets the properties of bucket `b`, and waits until every running node uses them.
+    pub(crate) async fn set_bucket(&self, props: BucketProps) {
+        self.agents.set_bucket("b", props);
+        // The same members under a new number, which the nodes show.
+        self.agents.set_members(self.nodes.len());
+        self.all_have_latest_ring().await;
+    }
+
     /// Waits until node `id` serves. An empty store is never rebuilt here, as there are no workers.
     pub(crate) async fn ready(&self, id: usize) {
-        until("the node serves", || self.pending(id).iter().all(|name| *name == MEMBER_READY))
-            .await;
+        eventually("the node serves", async || {
+            self.pending(id).iter().all(|name| *name == MEMBER_READY)
+        })
+        .await;
     }
 
     /// The readiness conditions of node `id` that do not hold.
@@ -112,12 +124,20 @@ impl Cluster {
 
     /// Starts node `id`. An error if it refuses to start.
     pub(crate) async fn start_node(&mut self, id: usize) -> Result<(), String> {
+        self.launch(id, self.agent_addresses[id - 1]).await?;
+        self.agents.set_address(node(id), self.address(id));
+        Ok(())
+    }
+
+    async fn launch(&mut self, id: usize, agent: SocketAddr) -> Result<(), String> {
         let mut config = StorageConfig {
-            membership: self.agent_addresses[id - 1].to_string(),
+            membership: agent.to_string(),
             cluster_secret: Secret::new(SECRET),
             ..local(self.data_dir(id))
         };
         config.store.cache_bytes = 4 * 1024 * 1024;
+        // On a busy machine it would take away the permits of read repairs.
+        config.background.controller = false;
         (self.edit)(&mut config);
         let shutdown = Shutdown::new();
         let context = ServiceContext::new("storage-node", config, shutdown.clone()).unwrap();
@@ -136,53 +156,61 @@ impl Cluster {
             runtime.shutdown_background();
             return Err(error);
         };
-        self.agents.set_address(node(id), address);
         let running = Running { address, registry, readiness, shutdown, ended, runtime };
         self.nodes[id - 1] = Some(running);
         Ok(())
     }
 
-    /// Restarts node `id` with its cached ring, and an agent that does not answer.
-    pub(crate) async fn restart_without_agent(&mut self, id: usize) {
-        // A node uses a ring before it has written it to the cache.
-        until("the ring is cached", || self.data_dir(id).join("ring.json").exists()).await;
+    /// Stops node `id` once it has cached the latest ring. It uses a ring before that.
+    pub(crate) async fn stop_with_cached_ring(&mut self, id: usize) {
+        let path = self.data_dir(id).join(RING_CACHE_FILE);
+        eventually("the ring is cached", async || {
+            let cached = serde_json::from_slice(&std::fs::read(&path).unwrap_or_default());
+            cached.is_ok_and(|ring: RingSnapshot| ring.version == self.agents.snapshot().version)
+        })
+        .await;
         self.stop(id).await.unwrap();
-        // The socket refuses connections, and keeps other tests from taking its port.
-        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    }
+
+    /// Starts node `id` with an agent that refuses connections. No peer learns its address.
+    pub(crate) async fn start_without_agent(&mut self, id: usize) {
+        let socket = TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        let free = socket.local_addr().unwrap();
-        std::mem::forget(socket);
-        let agent = std::mem::replace(&mut self.agent_addresses[id - 1], free);
-        self.start_node(id).await.unwrap();
-        self.agent_addresses[id - 1] = agent;
+        self.launch(id, socket.local_addr().unwrap()).await.unwrap();
+        self.closed.push(socket);
         self.ready(id).await;
     }
 
     /// Stops node `id` in order.
     pub(crate) async fn stop(&mut self, id: usize) -> Result<(), RunError> {
-        let running = self.nodes[id - 1].take().expect("runs");
-        running.shutdown.request();
-        let ended = tokio::time::timeout(TIMEOUT, running.ended).await.unwrap().unwrap();
-        running.runtime.shutdown_background();
-        ended
+        self.nodes[id - 1].as_ref().expect("runs").shutdown.request();
+        self.ended(id).await
     }
 
     /// Waits until node `id` has ended by itself.
     pub(crate) async fn ended(&mut self, id: usize) -> Result<(), RunError> {
         let running = self.nodes[id - 1].take().expect("runs");
-        let ended = tokio::time::timeout(TIMEOUT, running.ended).await.unwrap().unwrap();
+        let ended = tokio::time::timeout(LIMIT, running.ended).await.unwrap().unwrap();
         running.runtime.shutdown_background();
+        self.keep_port(running.address);
         ended
+    }
+
+    fn keep_port(&mut self, address: SocketAddr) {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_reuseaddr(true).unwrap();
+        self.closed.extend(socket.bind(address).is_ok().then_some(socket));
     }
 
     /// Kills node `id`: its tasks stop without notice.
     pub(crate) async fn kill(&mut self, id: usize) {
         let running = self.nodes[id - 1].take().expect("runs");
-        let ending = move || running.runtime.shutdown_timeout(Duration::from_secs(10));
+        let ending = move || running.runtime.shutdown_timeout(LIMIT);
         tokio::task::spawn_blocking(ending).await.unwrap();
+        self.keep_port(running.address);
         // The writer threads outlive the runtime for a moment.
         let dir = self.data_dir(id);
-        until("the files are closed", || {
+        eventually("the files are closed", async || {
             let open = std::fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
             !open.filter_map(|fd| fd.path().read_link().ok()).any(|file| file.starts_with(&dir))
         })
@@ -261,15 +289,6 @@ pub(crate) fn node(id: usize) -> NodeId {
 /// The number of a node.
 pub(crate) fn number(node: NodeId) -> usize {
     usize::try_from(node.0).unwrap()
-}
-
-/// Waits for a condition.
-pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
-    while !holds() {
-        assert!(tokio::time::Instant::now() < deadline, "in vain: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
 }
 
 /// Starts the agent of `node` and returns its address. It speaks TLS if `config` says so.

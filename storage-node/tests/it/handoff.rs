@@ -3,18 +3,24 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynamo_core::limits::TIMEOUT_MS_MAX;
 use dynamo_core::operators::messages::hosts::HintsDocument;
 use http::{HeaderMap, Method};
 use service_kit::http::error::ErrorCode;
 use storage_node::api::hints::SyncPointDocument;
+use test_support::wait::{Deadline, eventually};
 
 use crate::client::{Client, w};
-use crate::cluster::{Cluster, TIMEOUT, node, number};
+use crate::cluster::{Cluster, node, number};
 
-async fn hints_of(client: &Client, cluster: &Cluster, id: usize) -> u64 {
-    let document: HintsDocument = client.json(cluster.address(id), "/v1/hints").await.unwrap();
-    assert_eq!(document.hints, document.targets.iter().map(|t| t.hints).sum::<u64>());
-    document.hints
+/// The hints at node `id` for node `dead`. A replica that is late may cause others.
+async fn hints_for(client: &Client, cluster: &Cluster, id: usize, dead: usize) -> u64 {
+    client.hints(cluster.address(id), |target| target == node(dead)).await
+}
+
+async fn until_drained(client: &Client, cluster: &Cluster, id: usize) {
+    eventually("no hint is left", async || client.hints(cluster.address(id), |_| true).await == 0)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -22,7 +28,7 @@ async fn hints_drain_and_sync_points_say_when() {
     let mut cluster = Cluster::start(4).await;
     let client = Client::new(21);
     let dead = 4;
-    cluster.kill(dead).await;
+    client.kill_known(&mut cluster, dead).await;
     let mut keys = Vec::new();
     for number_of_key in 0..60 {
         let key = format!("k{number_of_key}");
@@ -35,7 +41,7 @@ async fn hints_drain_and_sync_points_say_when() {
     }
     let mut held = 0;
     for id in 1..=3 {
-        held += hints_of(&client, &cluster, id).await;
+        held += hints_for(&client, &cluster, id, dead).await;
     }
     assert_eq!(held, keys.len() as u64, "one hint per replica that is missing");
     let id = "0123456789abcdef0123456789abcdef";
@@ -48,7 +54,8 @@ async fn hints_drain_and_sync_points_say_when() {
     let path = "/v1/hints/sync-point";
     for holder in 1..=3 {
         let to = cluster.address(holder);
-        let set = client.call(to, Method::POST, path, json(), body(), 2_000).await.unwrap();
+        let set =
+            client.call(to, Method::POST, path, json(), body(), TIMEOUT_MS_MAX).await.unwrap();
         let set: SyncPointDocument = serde_json::from_slice(&set.body).unwrap();
         assert_eq!(set.done, set.hints == 0);
     }
@@ -56,19 +63,14 @@ async fn hints_drain_and_sync_points_say_when() {
     for key in &keys {
         client.until_replica(cluster.address(dead), key, &["v"]).await;
     }
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
     for holder in 1..=3 {
-        loop {
-            let path = format!("{path}/{id}");
-            let point: SyncPointDocument =
-                client.json(cluster.address(holder), &path).await.unwrap();
-            if point.done {
-                break;
-            }
-            assert!(tokio::time::Instant::now() < deadline, "{} hints left", point.hints);
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        assert_eq!(hints_of(&client, &cluster, holder).await, 0);
+        let (to, path) = (cluster.address(holder), format!("{path}/{id}"));
+        eventually("the sync point is reached", async || {
+            client.json::<SyncPointDocument>(to, &path).await.unwrap().done
+        })
+        .await;
+        assert_eq!(hints_for(&client, &cluster, holder, dead).await, 0);
+        until_drained(&client, &cluster, holder).await;
         let delivered = cluster.metric(holder, "atoll_hints_delivered_total");
         let stored = cluster.metric(holder, "atoll_hints_stored_total");
         assert!(delivered <= stored);
@@ -85,12 +87,12 @@ async fn hints_survive_a_restart_of_their_holder() {
     let key = cluster.key_of(1);
     let replicas = cluster.replicas(&key);
     let (dead, holder) = (number(replicas.owners[2]), number(replicas.fallbacks[0]));
-    cluster.kill(dead).await;
+    client.kill_known(&mut cluster, dead).await;
     client.put(cluster.address(1), &key, "v", w(3)).await.unwrap();
-    assert_eq!(hints_of(&client, &cluster, holder).await, 1);
+    assert_eq!(hints_for(&client, &cluster, holder, dead).await, 1);
     cluster.kill(holder).await;
     cluster.start_node(holder).await.unwrap();
-    assert_eq!(hints_of(&client, &cluster, holder).await, 1);
+    assert_eq!(hints_for(&client, &cluster, holder, dead).await, 1);
     cluster.start_node(dead).await.unwrap();
     client.until_replica(cluster.address(dead), &key, &["v"]).await;
 }
@@ -102,7 +104,7 @@ async fn hints_for_a_removed_node_go_to_the_present_owners() {
     let key = cluster.key_of(1);
     let replicas = cluster.replicas(&key);
     let dead = number(replicas.owners[1]);
-    cluster.kill(dead).await;
+    client.kill_known(&mut cluster, dead).await;
     client.put(cluster.address(1), &key, "v", w(3)).await.unwrap();
     cluster.agents.remove(node(dead));
     let owners = cluster.replicas(&key).owners;
@@ -110,24 +112,21 @@ async fn hints_for_a_removed_node_go_to_the_present_owners() {
     for owner in owners {
         client.until_replica(cluster.address(number(owner)), &key, &["v"]).await;
     }
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
     for id in (1..=4).filter(|id| *id != dead) {
-        while hints_of(&client, &cluster, id).await > 0 {
-            assert!(tokio::time::Instant::now() < deadline, "hints stay");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        until_drained(&client, &cluster, id).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just test-full`"]
 async fn a_stopping_node_hands_its_hints_over_first() {
-    let mut cluster = Cluster::start_with(4, |config| config.hints.handover_s = 15).await;
+    let mut cluster = Cluster::start_with(4, |config| config.hints.handover_s = 60).await;
     let client = Client::new(24);
     let key = cluster.key_of(1);
     let replicas = cluster.replicas(&key);
     let (dead, holder) = (number(replicas.owners[2]), number(replicas.fallbacks[0]));
     let at = cluster.address(number(replicas.owners[0]));
-    cluster.kill(dead).await;
+    client.kill_known(&mut cluster, dead).await;
     // Enough data for several batches, so that the stop comes after the first of them.
     let value = "v".repeat(500_000);
     let sets = |key: &str| {
@@ -139,11 +138,11 @@ async fn a_stopping_node_hands_its_hints_over_first() {
     for key in &keys {
         client.put(at, key, &value, w(3)).await.unwrap();
     }
-    assert_eq!(hints_of(&client, &cluster, holder).await, keys.len() as u64);
+    assert_eq!(hints_for(&client, &cluster, holder, dead).await, keys.len() as u64);
     cluster.start_node(dead).await.unwrap();
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let deadline = Deadline::start();
     while cluster.metric(holder, "atoll_hints_delivered_total") == 0.0 {
-        assert!(tokio::time::Instant::now() < deadline, "nothing is delivered");
+        deadline.check();
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     cluster.stop(holder).await.unwrap();
@@ -159,18 +158,14 @@ async fn a_hint_for_a_removed_node_is_kept_only_for_the_owner_that_is_down() {
     let key = cluster.key_of(1);
     let replicas = cluster.replicas(&key);
     let (removed, down) = (replicas.owners[1], replicas.owners[2]);
-    cluster.kill(number(removed)).await;
+    client.kill_known(&mut cluster, number(removed)).await;
     client.put(cluster.address(1), &key, "v", w(3)).await.unwrap();
     cluster.kill(number(down)).await;
     cluster.agents.remove(removed);
     let holder = cluster.address(number(replicas.fallbacks[0]));
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
-    loop {
+    eventually("the only hint is for the owner that is down", async || {
         let hints: HintsDocument = client.json(holder, "/v1/hints").await.unwrap();
-        if hints.targets.iter().map(|target| target.node).eq([down]) {
-            break;
-        }
-        assert!(tokio::time::Instant::now() < deadline, "{hints:?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        hints.targets.iter().map(|target| target.node).eq([down])
+    })
+    .await;
 }

@@ -15,7 +15,7 @@ use dynamo_core::versions::messages::replica::ReplicaResult;
 use dynamo_core::versions::record::digest::Etag;
 use dynamo_core::versions::record::{Content, Record, Value};
 use service_kit::time::Clock;
-use test_support::wait::Deadline;
+use test_support::wait::eventually;
 
 use crate::client::{Ask, Client, r, w};
 use crate::cluster::{Cluster, SECRET, node, number};
@@ -115,11 +115,11 @@ async fn repairs_carry_the_puts_that_their_record_has_replaced() {
     assert_eq!(superseded_at(&cluster, &client, 1, Some("exchange")).await, Some(vec![PutId(90)]));
     assert_eq!(superseded_at(&cluster, &client, 1, None).await, Some(vec![]));
 
-    let deadline = Deadline::start();
-    while client.replica(cluster.address(3), KEY).await.is_empty() {
-        deadline.check();
+    eventually("a read has repaired node 3", async || {
         client.get(cluster.address(1), KEY, r(3)).await.unwrap();
-    }
+        !client.replica(cluster.address(3), KEY).await.is_empty()
+    })
+    .await;
     store(&cluster, &client, 3, &put(9, PutId(90), "first", &Record::default())).await;
     assert_eq!(client.replica(cluster.address(3), KEY).await, ["second"]);
 }

@@ -4,9 +4,10 @@ use std::ops::RangeInclusive;
 
 use dynamo_core::operators::messages::load::{LOAD_PATH, LoadDocument};
 use dynamo_core::operators::messages::peers::{PEERS_PATH, PeerMark, PeersDocument};
+use test_support::wait::{Deadline, eventually};
 
 use crate::client::{Client, r, w};
-use crate::cluster::{Cluster, TIMEOUT, node};
+use crate::cluster::{Cluster, node};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_count_at_their_coordinator_and_at_the_other_replicas() {
@@ -14,24 +15,16 @@ async fn requests_count_at_their_coordinator_and_at_the_other_replicas() {
     let client = Client::new(31);
     let load =
         async |id| -> LoadDocument { client.json(cluster.address(id), LOAD_PATH).await.unwrap() };
-    let end = tokio::time::Instant::now() + TIMEOUT;
     let sees = async |id, coordinated, replica: RangeInclusive<u64>| {
-        loop {
+        eventually(&format!("node {id} shows its load"), async || {
             let windows = load(id).await.windows;
-            if windows.iter().all(|w| w.coordinated == coordinated && replica.contains(&w.replica))
-            {
-                return;
-            }
-            assert!(tokio::time::Instant::now() < end, "node {id}: {windows:?}");
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        }
+            windows.iter().all(|w| w.coordinated == coordinated && replica.contains(&w.replica))
+        })
+        .await;
     };
     // Counting begins when the counters are first read.
     for id in 1..=3 {
-        while load(id).await.windows[0].seconds == 0 {
-            assert!(tokio::time::Instant::now() < end);
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        }
+        eventually("counting has begun", async || load(id).await.windows[0].seconds > 0).await;
     }
     for _ in 0..3 {
         client.put(cluster.address(1), "k", "v", w(3)).await.unwrap();
@@ -44,10 +37,10 @@ async fn requests_count_at_their_coordinator_and_at_the_other_replicas() {
     // Prometheus gets the same numbers, at most one second later. The metric is the sum of both
     // windows.
     for id in 1..=3 {
-        while cluster.metric(id, "atoll_load_operations") < 8.0 {
-            assert!(tokio::time::Instant::now() < end);
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        }
+        eventually("the metric shows it", async || {
+            cluster.metric(id, "atoll_load_operations") >= 8.0
+        })
+        .await;
         assert_eq!(cluster.metric(id, "atoll_load_weight"), 1.0);
     }
 }
@@ -58,8 +51,7 @@ async fn node_reports_the_response_times_of_its_peers() {
     let client = Client::new(32);
     // Writes until both peers satisfy `enough`.
     let write_until = async |cluster: &Cluster, enough: fn(PeerMark, u64, Option<u64>) -> bool| {
-        // The first wait takes dozens of synced writes, on a disk that other tests keep busy.
-        let end = tokio::time::Instant::now() + 3 * TIMEOUT;
+        let deadline = Deadline::start();
         for turn in 0_u64.. {
             // A refusal tells the node as much about its peers as an acknowledgement.
             drop(client.put(cluster.address(1), &format!("k{turn}"), "v", w(1)).await);
@@ -68,7 +60,7 @@ async fn node_reports_the_response_times_of_its_peers() {
             if seen.peers.iter().all(|peer| enough(peer.state, peer.messages, peer.p99_us)) {
                 return;
             }
-            assert!(tokio::time::Instant::now() < end, "{seen:?}");
+            deadline.check();
         }
     };
     write_until(&cluster, |state, messages, p99| {

@@ -14,6 +14,7 @@ mod names;
 mod objects;
 mod operations;
 mod permissions;
+mod process;
 mod quarantine;
 mod restart;
 mod sloppy;

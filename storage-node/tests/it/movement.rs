@@ -1,10 +1,9 @@
 //! Partitions that change their owner: wanted, copied page by page, held, released, dropped.
 
-use std::time::Duration;
-
 use dynamo_core::by_bucket::ByBucket;
 use dynamo_core::class::Class;
 use dynamo_core::id::PartitionId;
+use dynamo_core::params::Quorum;
 use dynamo_core::repair::merkle::Prefix;
 use dynamo_core::repair::messages::partition::{
     DropRequest, DropResponse, PARTITIONS_DROP_PATH, PARTITIONS_HOLD_PATH, PARTITIONS_PATH,
@@ -13,9 +12,10 @@ use dynamo_core::repair::messages::partition::{
 };
 use dynamo_core::repair::messages::tree::{DigestsRequest, DigestsResponse, TREE_DIGESTS_PATH};
 use service_kit::http::error::ErrorCode;
+use test_support::wait::eventually;
 
 use crate::client::{Ask, Client, w};
-use crate::cluster::{Cluster, TIMEOUT, node, number};
+use crate::cluster::{Cluster, node, number};
 
 async fn partitions(client: &Client, cluster: &Cluster, id: usize) -> PartitionsDocument {
     let document: PartitionsDocument =
@@ -24,26 +24,24 @@ async fn partitions(client: &Client, cluster: &Cluster, id: usize) -> Partitions
     document
 }
 
-/// Puts the key at its first owner.
+/// Puts the key at its first owner, and waits for all owners.
 async fn put(client: &Client, cluster: &Cluster, key: &str) {
     let owner = number(cluster.replicas(key).owners[0]);
-    client.put(cluster.address(owner), key, "v", w(3)).await.unwrap();
+    client
+        .put(cluster.address(owner), key, "v", Ask { pw: Some(Quorum::All), ..w(3) })
+        .await
+        .unwrap();
 }
 
 /// Waits until node `id` uses the newest ring.
 async fn follows(client: &Client, cluster: &Cluster, id: usize) -> PartitionsDocument {
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
-    loop {
-        let document = partitions(client, cluster, id).await;
-        if document.ring == cluster.agents.view().version() {
-            return document;
-        }
-        assert!(tokio::time::Instant::now() < deadline, "never follows");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let latest = cluster.agents.view().version();
+    eventually("it follows", async || partitions(client, cluster, id).await.ring == latest).await;
+    partitions(client, cluster, id).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just test-full`"]
 async fn a_partition_moves_from_a_node_that_left_to_the_one_that_owns_it_now() {
     let cluster = Cluster::start(4).await;
     let client = Client::new(81);
@@ -95,17 +93,14 @@ async fn a_partition_moves_from_a_node_that_left_to_the_one_that_owns_it_now() {
     assert!(copied > 0);
     let given: f64 = (1..=4).map(|id| cluster.metric(id, "atoll_page_records_total")).sum();
     assert!((given - copied as f64).abs() < 0.5);
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
     let advertised = |(id, partition): &(usize, PartitionId)| {
         cluster.agents.view().replication().get(None).holds(node(*id), *partition)
     };
-    while !gained.iter().all(advertised) {
-        assert!(tokio::time::Instant::now() < deadline, "never advertised");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("all are advertised", async || gained.iter().all(advertised)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just test-full`"]
 async fn released_partitions_are_dropped_completely_also_after_a_restart() {
     let mut cluster = Cluster::start(4).await;
     let client = Client::new(82);

@@ -1,15 +1,17 @@
 //! Pages of names over HTTP: the names of a bucket in order, and the partitions that a node holds.
 
 use bytes::Bytes;
+use dynamo_core::limits::TIMEOUT_MS_MAX;
 use dynamo_core::requests::listing::message::{
     Bound, NAMES_PAGE_PATH, Name, NamesPage, NamesRequest,
 };
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method};
 use service_kit::http::error::ErrorCode;
+use test_support::wait::eventually;
 
 use crate::client::{Ask, Client, w, with};
-use crate::cluster::{Cluster, node, until};
+use crate::cluster::{Cluster, node};
 
 fn request(from: &str, to: Option<&str>, living: usize) -> NamesRequest {
     let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
@@ -59,7 +61,7 @@ async fn every_replica_lists_names_in_order_and_after_every_kind_of_restart() {
         cluster.settle().await;
     }
     assert_eq!(cluster.metric(1, "atoll_names_built"), 1.0);
-    until("the rows are counted", || {
+    eventually("the rows are counted", async || {
         cluster.metric(3, "atoll_names_rows") == 5.0
             && cluster.metric(3, "atoll_names_examined_total") > 5.0
     })
@@ -79,7 +81,7 @@ async fn a_node_names_only_the_partitions_that_it_holds() {
     assert!(!held.is_empty() && held.len() < held.partitions().len());
     cluster.agents.remove(node(4));
     let latest = cluster.agents.view().version().number as f64;
-    until("node 4 follows", || cluster.metric(4, "atoll_ring_version") == latest).await;
+    eventually("node 4 follows", async || cluster.metric(4, "atoll_ring_version") == latest).await;
     // It gets no writes any more, so its names are no evidence.
     assert!(page(&client, &cluster, 4, &all).await.held.is_empty());
 }
@@ -101,7 +103,8 @@ async fn bad_questions_are_refused() {
         let mut headers = HeaderMap::new();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let (to, bytes) = (cluster.address(1), Bytes::copy_from_slice(body.as_bytes()));
-        let refused = client.call(to, Method::POST, NAMES_PAGE_PATH, headers, bytes, 5_000).await;
+        let refused =
+            client.call(to, Method::POST, NAMES_PAGE_PATH, headers, bytes, TIMEOUT_MS_MAX).await;
         assert_eq!(refused.unwrap_err().code(), code, "{body}");
     }
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_core::id::PutId;
+use dynamo_core::limits::TIMEOUT_MS_MAX;
 use dynamo_core::params::{BucketProps, Durability, Reconciliation};
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::WallMs;
@@ -18,9 +19,10 @@ use service_kit::http::error::ErrorCode;
 use service_kit::time::Clock;
 use storage_node::api::replica_json::ReplicaDocument;
 use storage_node::api::status::{PingDocument, StoreDocument};
+use test_support::wait::eventually;
 
 use crate::client::{Ask, Client, r, w, with};
-use crate::cluster::{Cluster, node, number, until};
+use crate::cluster::{Cluster, node, number};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_put_is_read_at_every_coordinator() {
@@ -70,6 +72,34 @@ async fn siblings_contexts_and_deletes() {
     }
     let foreign = client.put(at(1), "other", "x", with(read.context())).await.unwrap_err();
     assert_eq!(foreign.code(), ErrorCode::BadContext, "contexts are bound to their key");
+}
+
+/// With one node, neither a hint nor a repair can make up for a loss.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_merge_keeps_the_siblings_of_both_sides() {
+    let cluster = Cluster::start(1).await;
+    let client = Client::new(11);
+    let (at, ring) = (cluster.address(1), cluster.agents.view().version());
+    client.put(at, "k", "own", w(1)).await.unwrap();
+    client.merge_record(at, "k", put_of_a_stranger(PutId(1)).delta, None, ring).await;
+    assert_eq!(client.replica(at, "k").await, ["own", "v"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_get_needs_as_many_replicas_as_r_says() {
+    let mut cluster = Cluster::start(3).await;
+    let client = Client::new(12);
+    let at = cluster.address(1);
+    client.put(at, "k", "v", w(3)).await.unwrap();
+    for running in [3, 2, 1] {
+        let read = client.get(at, "k", r(running)).await.unwrap();
+        assert_eq!((read.answer.evidence.asked, read.answer.evidence.acks), (running, running));
+        if running > 1 {
+            cluster.kill(running.into()).await;
+            let refused = client.get(at, "k", r(running)).await.unwrap_err();
+            assert_eq!(refused.code(), ErrorCode::QuorumUnavailable);
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -226,7 +256,10 @@ async fn metrics_show_the_memory_and_the_window_of_idempotency_keys() {
     assert_eq!(cluster.metric(2, "atoll_idempotency_window_seconds"), 600.0);
     assert_eq!(cluster.metric(2, "atoll_idempotency_bytes"), 0.0);
     Client::new(5).put(cluster.address(1), "k", "v", w(3)).await.unwrap();
-    until("a replica counts the put", || cluster.metric(2, "atoll_idempotency_bytes") > 0.0).await;
+    eventually("a replica counts the put", async || {
+        cluster.metric(2, "atoll_idempotency_bytes") > 0.0
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -261,8 +294,7 @@ async fn return_body_explain_and_buckets() {
     assert!(read.answer.replicas.iter().all(|r| r.result == "record" && r.holds));
 
     let props = BucketProps { reconciliation: Reconciliation::Lww, ..BucketProps::default() };
-    cluster.agents.set_bucket("b", props);
-    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+    cluster.set_bucket(props).await;
     client.put(at, "lww", "first", Ask::default()).await.unwrap();
     client.put(at, "lww", "second", Ask::default()).await.unwrap();
     assert_eq!(client.get(at, "lww", Ask::default()).await.unwrap().texts(), ["second"]);
@@ -285,6 +317,10 @@ async fn a_node_outside_the_list_does_not_coordinate() {
     // the fallback coordinates.
     let ask = Ask { ring: Some(cluster.agents.view().version()), ..Ask::default() };
     client.put(cluster.address(outsider), &key, "v", ask).await.unwrap();
+    // The quorum of the put had a fallback, so that of a get need not overlap it.
+    for owner in cluster.replicas(&key).owners {
+        client.until_replica(cluster.address(number(owner)), &key, &["v"]).await;
+    }
     let read = client.get(cluster.address(outsider), &key, Ask::default()).await.unwrap();
     assert_eq!(read.texts(), ["v"], "a get may be coordinated anywhere");
 }
@@ -293,7 +329,7 @@ async fn a_node_outside_the_list_does_not_coordinate() {
 async fn operators_read_and_write_a_replica_as_json() {
     let cluster = Cluster::start(3).await;
     let client = Client::new(8);
-    let put = client.put(cluster.address(1), "a/b c", "v", Ask::default()).await.unwrap();
+    let put = client.put(cluster.address(1), "a/b c", "v", w(3)).await.unwrap();
     assert!(put.evidence.acks >= 2);
     client.until_replica(cluster.address(2), "a/b%20c", &["v"]).await;
     let path = "/v1/replica/kv/b/a/b%20c";
@@ -304,7 +340,10 @@ async fn operators_read_and_write_a_replica_as_json() {
     headers.insert("content-type", "application/json".parse().unwrap());
     let body = Bytes::from(serde_json::to_vec(&document).unwrap());
     let other = "/v1/replica/kv/b/copy";
-    client.call(cluster.address(3), Method::PUT, other, headers, body, 2_000).await.unwrap();
+    client
+        .call(cluster.address(3), Method::PUT, other, headers, body, TIMEOUT_MS_MAX)
+        .await
+        .unwrap();
     assert_eq!(client.replica(cluster.address(3), "copy").await, ["v"]);
     let missing = client.json::<ReplicaDocument>(cluster.address(3), "/v1/replica/kv/b/none").await;
     assert_eq!(missing.unwrap_err().code(), ErrorCode::NotFound);
@@ -316,14 +355,21 @@ async fn operators_read_and_write_a_replica_as_json() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_messages_are_refused() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Cluster::start(1).await;
     let client = Client::new(9);
     let bodies: [&'static [u8]; 3] = [b"", b"ATF1\xff\xff\xff\xff", b"ATF1\0\0\0\x02{}"];
     for body in bodies {
         let body = Bytes::from_static(body);
         let headers = HeaderMap::new();
         let refused = client
-            .call(cluster.address(1), Method::POST, COORDINATE_GET_PATH, headers, body, 1_000)
+            .call(
+                cluster.address(1),
+                Method::POST,
+                COORDINATE_GET_PATH,
+                headers,
+                body,
+                TIMEOUT_MS_MAX,
+            )
             .await
             .unwrap_err();
         assert_eq!(refused.code(), ErrorCode::BadFrame);
@@ -343,13 +389,18 @@ async fn a_read_repairs_stale_replicas() {
     let mut headers = HeaderMap::new();
     headers.insert("content-type", "application/json".parse().unwrap());
     let to = cluster.address(3);
-    client.call(to, Method::PUT, &format!("{path}stale"), headers, body, 2_000).await.unwrap();
+    client
+        .call(to, Method::PUT, &format!("{path}stale"), headers, body, TIMEOUT_MS_MAX)
+        .await
+        .unwrap();
     let read = client.get(cluster.address(1), "stale", r(3)).await.unwrap();
     assert_eq!(read.texts(), ["v"]);
     for id in 1..=3 {
         client.until_replica(cluster.address(id), "stale", &["v"]).await;
     }
-    assert_eq!(cluster.metric(1, "atoll_read_repairs_total"), 2.0);
+    let repairs = || cluster.metric(1, "atoll_read_repairs_total");
+    eventually("the repairs are counted", async || repairs() >= 2.0).await;
+    assert_eq!(repairs(), 2.0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -371,14 +422,12 @@ async fn limits_hold_for_clients_that_come_directly() {
 async fn a_bucket_may_let_its_values_expire() {
     let cluster = Cluster::start(3).await;
     let client = Client::new(42);
-    cluster.agents.set_bucket("b", BucketProps { ttl_s: 1, ..BucketProps::default() });
-    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+    cluster.set_bucket(BucketProps { ttl_s: 1, ..BucketProps::default() }).await;
     client.put(cluster.address(1), "k", "v", w(3)).await.unwrap();
-    let deadline = tokio::time::Instant::now() + crate::cluster::TIMEOUT;
-    while !client.get(cluster.address(2), "k", r(3)).await.unwrap().answer.versions.deleted {
-        assert!(tokio::time::Instant::now() < deadline, "never expires");
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    }
+    eventually("it expires", async || {
+        client.get(cluster.address(2), "k", r(3)).await.unwrap().answer.versions.deleted
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -394,8 +443,7 @@ async fn value_keeps_the_expiry_that_its_writer_has_read_unless_the_bucket_renew
     client.put(at, "kept", "v", keeping()).await.unwrap();
     assert_eq!(expiry("kept").await, in_2096);
 
-    cluster.agents.set_bucket("b", BucketProps { ttl_s: 3600, ..BucketProps::default() });
-    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+    cluster.set_bucket(BucketProps { ttl_s: 3600, ..BucketProps::default() }).await;
     client.put(at, "renewed", "v", keeping()).await.unwrap();
     assert!(expiry("renewed").await < in_2096);
 }

@@ -8,7 +8,7 @@ use dynamo_core::versions::messages::operations::{
 use http::{HeaderMap, Method};
 use service_kit::http::error::{ErrorCode, Problem};
 
-use crate::client::{Ask, Client};
+use crate::client::{Client, r, w};
 use crate::cluster::Cluster;
 
 fn get(key: &str, options: &str, timeout_ms: u64) -> String {
@@ -52,7 +52,7 @@ async fn each_operation_has_its_own_answer_and_all_replicas_get_the_writes() {
     for id in 1..=3 {
         Client::new(2).until_replica(cluster.address(id), "a", &["one\n"]).await;
     }
-    let reads = [get("a", r#","r":9"#, 20_000), get("a", "", 20_000), get("none", "", 20_000)];
+    let reads = [get("a", r#","r":9"#, 40_000), get("a", "", 40_000), get("none", "", 40_000)];
     let read = send(cluster.address(2), &reads).await.unwrap();
     assert_eq!(texts(read), ["\"bad_parameter\"", "one\n", ""]);
 }
@@ -63,17 +63,18 @@ async fn a_malformed_message_has_no_effect() {
     let refused = send(cluster.address(1), &[put("a", 1, "v"), "{}".to_owned()]).await.unwrap_err();
     assert_eq!(refused.code(), ErrorCode::BadFrame);
     assert_eq!(refused.detail(), "invalid operation line: missing field `op`");
-    let read = Client::new(2).get(cluster.address(1), "a", crate::client::r(1)).await.unwrap();
+    let read = Client::new(2).get(cluster.address(1), "a", r(1)).await.unwrap();
     assert_eq!(read.answer.versions.context, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just test-full`"]
 async fn a_slow_operation_holds_up_no_other_and_ends_at_its_own_deadline() {
     let mut cluster = Cluster::start(3).await;
-    let all = Ask { timeout_ms: Some(20_000), ..crate::client::w(3) };
-    Client::new(2).put(cluster.address(1), "a", "v", all).await.unwrap();
+    Client::new(2).put(cluster.address(1), "a", "v", w(3)).await.unwrap();
     let _silent = cluster.silence(3).await;
-    let reads = [get("a", r#","r":3"#, 1_500), get("a", r#","r":1"#, 40_000)];
+    // Long enough for the other one to end first on a machine that stalls.
+    let reads = [get("a", r#","r":3"#, 8_000), get("a", r#","r":1"#, 40_000)];
     let read = send(cluster.address(1), &reads).await.unwrap();
     assert_eq!(read[0], (1, "v".to_owned()));
     assert!(["\"deadline_exceeded\"", "\"quorum_unavailable\""].contains(&&*read[1].1), "{read:?}");
@@ -82,12 +83,15 @@ async fn a_slow_operation_holds_up_no_other_and_ends_at_its_own_deadline() {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_operation_takes_a_slot() {
     let mut cluster = Cluster::start_with(3, |config| config.limits.coordinated = 2).await;
-    let _silent = cluster.silence(3).await;
-    let reads = vec![get("a", r#","r":3"#, 3_000); 3];
-    let read = send(cluster.address(1), &reads).await.unwrap();
+    let silent = cluster.silence(3).await;
+    let reads = vec![get("a", r#","r":3"#, 40_000); 3];
+    // The operations of a message begin together, and two of them wait for the silent node.
+    let end_the_wait = async move { drop(silent.accept().await.unwrap()) };
+    let (read, ()) = tokio::join!(send(cluster.address(1), &reads), end_the_wait);
+    let read = read.unwrap();
     assert_eq!(read[0], (2, "\"overloaded\"".to_owned()), "{read:?}");
     assert_eq!(
-        send(cluster.address(1), &[get("a", "", 20_000)]).await.unwrap(),
+        send(cluster.address(1), &[get("a", "", 40_000)]).await.unwrap(),
         [(0, String::new())]
     );
 }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use dynamo_core::entropy::SplitMix;
 use dynamo_core::id::{Incarnation, PutId};
 use dynamo_core::key::ObjectKey;
+use dynamo_core::limits::TIMEOUT_MS_MAX;
 use dynamo_core::params::{Durability, Quorum, WriteQuorum};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::messages::coordinate::{
@@ -33,8 +34,8 @@ use service_kit::disk::datadir::write_atomic;
 use service_kit::launch::ServiceContext;
 use service_kit::peer::auth::{PeerAuthConfig, PeerAuthMode};
 use service_kit::peer::{
-    Connector, PeerClient, PeerConfig, PeerIdentity, PeerMetrics, PeerRequest, PeerResponse,
-    PeerStream, ProcessRole,
+    Connector, PeerClient, PeerIdentity, PeerMetrics, PeerRequest, PeerResponse, PeerStream,
+    ProcessRole,
 };
 use service_kit::rng::OsEntropy;
 use service_kit::shutdown::Shutdown;
@@ -49,6 +50,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
+use crate::client::patient;
 use crate::cluster::{Cluster, node};
 
 /// The need of each route. Written by hand, so that a change of the node's table is noticed.
@@ -185,7 +187,7 @@ fn stranger(cluster: &Cluster) -> PeerClient<Showless> {
     let metrics = PeerMetrics::register(&Registry::new()).unwrap();
     let ca = cluster.data_dir(1).with_file_name("ca.crt");
     let config = ca.exists().then(|| Arc::new(plain_client(Some(&ca)).unwrap()));
-    let (limits, clock) = (PeerConfig::default(), Clock::system());
+    let (limits, clock) = (patient(), Clock::system());
     PeerClient::with_connector(limits, identity, clock, metrics, Showless(config))
 }
 
@@ -215,7 +217,7 @@ async fn send<C: Connector>(
         path,
         headers,
         body,
-        timeout: Duration::from_secs(5),
+        timeout: Duration::from_millis(TIMEOUT_MS_MAX),
         idempotent: false,
     };
     sender.call(request).await.unwrap()
@@ -321,6 +323,7 @@ fn every_route_has_its_entry_here() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just test-full`"]
 async fn clients_may_do_what_their_scopes_say_and_nothing_of_what_hosts_do() {
     for (protection, protected) in PROTECTIONS {
         let cluster = Cluster::start_with(3, protected).await;

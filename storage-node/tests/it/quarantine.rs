@@ -2,7 +2,6 @@
 //! reader is told that an existing key is absent.
 
 use std::os::unix::fs::FileExt;
-use std::time::Duration;
 
 use dynamo_core::class::Class;
 use dynamo_core::key::ObjectKey;
@@ -13,10 +12,10 @@ use redb::ReadableTable;
 use storage_node::config::StorageConfig;
 use storage_node::node_file::read_node_file;
 use storage_node::store::RECORDS_FILE;
-use test_support::wait;
+use test_support::wait::eventually;
 
 use crate::client::{Ask, Client, w};
-use crate::cluster::{Cluster, node, until};
+use crate::cluster::{Cluster, node};
 
 const KEYS: usize = 60;
 
@@ -24,10 +23,10 @@ const KEYS: usize = 60;
 fn eager(config: &mut StorageConfig) {
     config.store.cache_bytes = 1024 * 1024;
     config.background.scrub_interval_s = 1;
-    config.background.controller = false;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just test-full`"]
 async fn node_with_a_damaged_file_continues_with_an_empty_one() {
     let cluster = Cluster::start_with(3, eager).await;
     let client = Client::new(91);
@@ -42,18 +41,21 @@ async fn node_with_a_damaged_file_continues_with_an_empty_one() {
     let file = std::fs::OpenOptions::new().write(true).open(&path).unwrap();
     let length = usize::try_from(file.metadata().unwrap().len()).unwrap();
     file.write_all_at(&vec![0x5a; length - 8192], 8192).unwrap();
-    until("the damaged file is replaced", || {
+    eventually("the damaged file is replaced", async || {
         cluster.metric(2, "atoll_store_quarantines_total") > 0.0
     })
     .await;
-    until("the new store is known", || {
+    eventually("the new store is known", async || {
         cluster.agents.store_of(node(2)).is_some_and(|store| store != before.store_id)
     })
     .await;
     let after = read_node_file(&cluster.data_dir(2)).unwrap().unwrap();
     assert!(after.epoch > before.epoch);
     assert_eq!(after.incarnation, before.incarnation, "the process goes on");
-    until("what it holds is noted", || cluster.metric(2, "atoll_partitions_held") == 0.0).await;
+    eventually("what it holds is noted", async || {
+        cluster.metric(2, "atoll_partitions_held") == 0.0
+    })
+    .await;
     cluster.ready(2).await;
     for id in 0..KEYS {
         for at in 1..=3 {
@@ -62,15 +64,10 @@ async fn node_with_a_damaged_file_continues_with_an_empty_one() {
         }
     }
     // The node takes writes again, as replica and as coordinator.
-    tokio::time::timeout(Duration::from_secs(20), async {
-        let deadline = wait::Deadline::start();
-        while client.put(cluster.address(2), "new", "v", w(3)).await.is_err() {
-            deadline.check();
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+    eventually("it takes writes", async || {
+        client.put(cluster.address(2), "new", "v", w(3)).await.is_ok()
     })
-    .await
-    .unwrap();
+    .await;
     // With a record, too, it says that it lacks the rest of the partition.
     for (at, is_complete) in [(1, true), (2, false)] {
         let read = client.read_replica(cluster.address(at), "new", None).await;

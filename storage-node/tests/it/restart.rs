@@ -3,6 +3,7 @@
 use dynamo_core::id::ClusterId;
 use storage_node::node_file::{NodeFile, read_node_file, write_node_file};
 use storage_node::store::RECORDS_FILE;
+use test_support::wait::eventually;
 
 use crate::client::{Ask, Client, w, with};
 use crate::cluster::{Cluster, node};
@@ -50,11 +51,13 @@ async fn a_lost_disk_is_a_new_store_that_claims_nothing() {
     let after = file(&cluster, 2);
     assert_ne!(after.store_id, before.store_id);
     assert!(after.epoch > before.epoch);
-    crate::cluster::until("the new store is known", || {
+    eventually("the new store is known", async || {
         cluster.agents.store_of(node(2)) == Some(after.store_id)
     })
     .await;
-    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+    // Node 2 has a ring that names its new store, and still claims nothing.
+    cluster.agents.set_members(3);
+    cluster.all_have_latest_ring().await;
     assert_eq!(cluster.metric(2, "atoll_partitions_held"), 0.0);
     assert_eq!((cluster.pending(1), cluster.pending(2)), (vec![], vec!["member"]));
     for id in 1..=3 {
@@ -124,14 +127,29 @@ async fn a_node_does_not_serve_another_cluster() {
     assert_eq!(file(&cluster, 1).cluster_id, before);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_serves_with_the_ring_it_remembers() {
-    let mut cluster = Cluster::start_with(3, |_| {}).await;
+/// Only node 1 restarts, and its agent is gone. The others keep their addresses in its cached ring.
+async fn check_serves_without_agent(peers_have_newer_ring: bool) {
+    let mut cluster = Cluster::start(3).await;
     let client = Client::new(34);
     client.put(cluster.address(1), "k", "v", w(3)).await.unwrap();
-    // All nodes keep their addresses in the cached ring. Only node 1 restarts, and its agent is
-    // gone.
-    cluster.restart_without_agent(1).await;
+    cluster.stop_with_cached_ring(1).await;
+    if peers_have_newer_ring {
+        cluster.agents.set_members(3);
+        cluster.all_have_latest_ring().await;
+    }
+    cluster.start_without_agent(1).await;
     let read = client.get(cluster.address(1), "k", Ask::default()).await.unwrap();
     assert_eq!(read.texts(), ["v"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just test-full`"]
+async fn a_node_serves_with_the_ring_it_remembers() {
+    check_serves_without_agent(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just test-full`"]
+async fn a_node_serves_with_the_ring_it_remembers_after_waiting_for_a_newer_one() {
+    check_serves_without_agent(true).await;
 }

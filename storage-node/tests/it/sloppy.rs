@@ -5,17 +5,18 @@ use std::time::Duration;
 use dynamo_core::limits::TIMEOUT_MS_MAX;
 use dynamo_core::params::{Durability, Quorum, WriteQuorum};
 use service_kit::http::error::{ErrorCode, Outcome};
+use test_support::wait::eventually;
 
 use crate::client::{Ask, Client, r, w};
-use crate::cluster::{Cluster, TIMEOUT, number, until};
+use crate::cluster::{Cluster, node, number};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fallback_stands_in_for_a_dead_primary() {
-    let mut cluster = Cluster::start(5).await;
+    let mut cluster = Cluster::start(4).await;
     let client = Client::new(11);
     let key = cluster.key_of(1);
     let dead = number(cluster.replicas(&key).owners[2]);
-    cluster.kill(dead).await;
+    client.kill_known(&mut cluster, dead).await;
     let put = client.put(cluster.address(1), &key, "v", w(3)).await.unwrap();
     assert_eq!((put.evidence.acks, put.evidence.primaries, put.evidence.hinted), (3, 2, 1));
     let read = client.get(cluster.address(1), &key, r(3)).await.unwrap();
@@ -33,14 +34,14 @@ async fn one_of_three_is_enough_for_w_1_and_any_and_not_for_2() {
     let mut cluster = Cluster::start(3).await;
     let client = Client::new(12);
     client.put(cluster.address(1), "k", "before", w(3)).await.unwrap();
-    cluster.kill(2).await;
-    cluster.kill(3).await;
+    client.kill_known(&mut cluster, 2).await;
+    client.kill_known(&mut cluster, 3).await;
     let at = cluster.address(1);
     let any = Ask { w: Some(WriteQuorum::Any), ..Ask::default() };
     client.put(at, "any", "v", any).await.unwrap();
     client.put(at, "one", "v", w(1)).await.unwrap();
-    let patient = Ask { timeout_ms: Some(TIMEOUT_MS_MAX), ..w(2) };
-    let refusal = tokio::time::timeout(TIMEOUT, client.put(at, "two", "v", patient));
+    let half_the_deadline = Duration::from_millis(TIMEOUT_MS_MAX / 2);
+    let refusal = tokio::time::timeout(half_the_deadline, client.put(at, "two", "v", w(2)));
     let refused = refusal.await.expect("refused at once, not at the deadline").unwrap_err();
     assert_eq!(refused.code(), ErrorCode::QuorumUnavailable);
     assert_eq!(refused.known_outcome(), Outcome::NotApplied);
@@ -83,7 +84,10 @@ async fn a_fallback_coordinates_when_all_primaries_are_gone() {
     }
     // The fallback is no owner of the key, so it does not keep the record.
     client.until_replica(cluster.address(fallback), &key, &[]).await;
-    assert!(cluster.metric(fallback, "atoll_records_dropped_total") >= 1.0);
+    eventually("the drop is counted", async || {
+        cluster.metric(fallback, "atoll_records_dropped_total") >= 1.0
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -135,12 +139,21 @@ async fn at_the_deadline_the_outcome_is_unknown_and_the_rest_is_owed() {
     let client = Client::new(16);
     let silent = cluster.silence(3).await;
     let ask = Ask { timeout_ms: Some(400), ..w(3) };
-    let refused = client.put(cluster.address(1), "k", "v", ask).await.unwrap_err();
+    let at = cluster.address(1);
+    // On a stalled machine the deadline can pass before the coordinator has written anything.
+    let (mut key, mut refused) = (String::new(), None);
+    eventually("a put is written before its deadline", async || {
+        key.push('k');
+        refused = Some(client.put(at, &key, "v", ask.clone()).await.unwrap_err());
+        client.replica(at, &key).await == ["v"]
+    })
+    .await;
+    let refused = refused.unwrap();
     assert_eq!(refused.known_outcome(), Outcome::Unknown, "{refused}");
-    client.until_replica(cluster.address(2), "k", &["v"]).await;
+    client.until_replica(cluster.address(2), &key, &["v"]).await;
     drop(silent);
     cluster.start_node(3).await.unwrap();
-    client.until_replica(cluster.address(3), "k", &["v"]).await;
+    client.until_replica(cluster.address(3), &key, &["v"]).await;
 }
 
 /// Regression: a put ended with the request. If the caller left early, no hints were kept.
@@ -149,12 +162,17 @@ async fn a_caller_that_gives_up_leaves_the_rest_owed() {
     let mut cluster = Cluster::start(3).await;
     let client = Client::new(17);
     let silent = cluster.silence(3).await;
-    let ask = Ask { timeout_ms: Some(1_000), ..w(3) };
-    let put = client.put(cluster.address(1), "k", "v", ask);
-    tokio::time::timeout(Duration::from_millis(300), put).await.unwrap_err();
-    client.until_replica(cluster.address(2), "k", &["v"]).await;
-    until("a hint for the silent node", || cluster.metric(1, "atoll_hints") > 0.0).await;
+    tokio::select! {
+        put = client.put(cluster.address(1), "k", "v", w(3)) => panic!("{put:?}"),
+        () = client.until_replica(cluster.address(2), "k", &["v"]) => {}
+    }
+    // Time for the coordinator to notice that its caller has left, which no metric shows.
+    tokio::time::sleep(Duration::from_millis(200)).await;
     drop(silent);
+    eventually("a hint for the silent node", async || {
+        client.hints(cluster.address(1), |target| target == node(3)).await > 0
+    })
+    .await;
     cluster.start_node(3).await.unwrap();
     client.until_replica(cluster.address(3), "k", &["v"]).await;
 }

@@ -1,9 +1,9 @@
 //! Stores that come back after two days: one from a snapshot, and one that was only away.
 
 use std::path::Path;
-use std::time::Duration;
 
 use dynamo_core::key::ObjectKey;
+use dynamo_core::operators::messages::peers::PeerMark;
 use dynamo_core::repair::messages::reap::{
     HorizonResponse, REAP_CHECK_PATH, REAP_HORIZON_PATH, REAP_PATH, ReapAction, ReapCheckRequest,
     ReapCheckResponse, ReapItem, ReapRequest, ReapResponse, ReapResult,
@@ -12,9 +12,10 @@ use redb::{ReadableTable, TableDefinition};
 use service_kit::time::Clock;
 use storage_node::node_file::read_node_file;
 use storage_node::store::RECORDS_FILE;
+use test_support::wait::eventually;
 
 use crate::client::{Ask, Client, r, w, with};
-use crate::cluster::{Cluster, TIMEOUT, until};
+use crate::cluster::Cluster;
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -38,9 +39,16 @@ fn copy_files(from: &Path, to: &Path) {
     }
 }
 
+/// Waits for the age check of the node, before which it takes no part in reaping.
 async fn check(client: &Client, cluster: &Cluster, id: usize) -> ReapCheckResponse {
     let request = ReapCheckRequest::new([&ObjectKey::parse("b", "k").unwrap()]);
-    client.ask(cluster.address(id), REAP_CHECK_PATH, &request).await.unwrap()
+    let mut answer = None;
+    eventually("the age is checked", async || {
+        answer = client.ask(cluster.address(id), REAP_CHECK_PATH, &request).await.ok();
+        answer.is_some()
+    })
+    .await;
+    answer.unwrap()
 }
 
 /// Three nodes with a value. Node 3 is stopped, and its store was last used two days ago.
@@ -58,7 +66,8 @@ async fn delete_and_go_back(client: &Client, cluster: &mut Cluster) {
     let snapshot = tempfile::tempdir().unwrap();
     copy_files(&cluster.data_dir(3), snapshot.path());
     cluster.start_node(3).await.unwrap();
-    cluster.ready(3).await;
+    cluster.settle().await;
+    check(client, cluster, 3).await;
     let context = client.get(cluster.address(3), "k", r(3)).await.unwrap().context();
     client.delete(cluster.address(3), "k", Ask { w: w(3).w, ..with(context) }).await.unwrap();
     for id in 1..=3 {
@@ -85,8 +94,8 @@ async fn a_store_that_was_only_away_keeps_its_data() {
     let mut cluster = cluster_with_an_old_store(&client).await;
     cluster.start_node(3).await.unwrap();
     cluster.ready(3).await;
-    assert_eq!(client.replica(cluster.address(3), "k").await, ["v"]);
     assert!(is_complete(&client, &cluster, 3).await);
+    assert_eq!(client.replica(cluster.address(3), "k").await, ["v"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -97,7 +106,7 @@ async fn a_store_from_before_a_removed_delete_is_set_aside_before_it_serves() {
     let before = read_node_file(&cluster.data_dir(3)).unwrap().unwrap().store_id;
     cluster.start_node(3).await.unwrap();
     assert_eq!(client.replica(cluster.address(3), "k").await, [""; 0]);
-    cluster.ready(3).await;
+    assert_eq!(first_read(&client, &cluster).await, 0);
     assert_ne!(read_node_file(&cluster.data_dir(3)).unwrap().unwrap().store_id, before);
     let read = client.get(cluster.address(3), "k", Ask::default()).await.unwrap();
     assert_eq!(read.texts(), [""; 0]);
@@ -115,8 +124,10 @@ async fn a_store_that_starts_alone_is_checked_when_another_node_replys() {
     cluster.ready(3).await;
     check_refuses_reads(&client, &cluster).await;
     cluster.start_node(1).await.unwrap();
-    until("the store is set aside", || cluster.metric(3, "atoll_store_quarantines_total") > 0.0)
-        .await;
+    eventually("the store is set aside", async || {
+        cluster.metric(3, "atoll_store_quarantines_total") > 0.0
+    })
+    .await;
     client.until_replica(cluster.address(3), "k", &[]).await;
 }
 
@@ -139,8 +150,10 @@ async fn restore_lagging_snapshot(client: &Client, peers: &[usize]) -> Cluster {
 async fn a_snapshot_of_a_lagging_node_is_set_aside() {
     let client = Client::new(36);
     let cluster = restore_lagging_snapshot(&client, &[1, 2]).await;
-    until("the store is set aside", || cluster.metric(3, "atoll_store_quarantines_total") > 0.0)
-        .await;
+    eventually("the store is set aside", async || {
+        cluster.metric(3, "atoll_store_quarantines_total") > 0.0
+    })
+    .await;
     assert_eq!(first_read(&client, &cluster).await, 0);
 }
 
@@ -161,8 +174,10 @@ async fn peers_accept_a_node_that_has_restarted_since_its_snapshot() {
     for round in 0..3 {
         if round == 2 {
             let last = read_node_file(&dir).unwrap().unwrap().incarnation.0;
-            until("the clock passes the incarnation", || Clock::system().wall().0 / 1_000 > last)
-                .await;
+            eventually("the clock passes the incarnation", async || {
+                Clock::system().wall().0 / 1_000 > last
+            })
+            .await;
             copy_files(snapshot.path(), &dir);
         }
         cluster.start_node(3).await.unwrap();
@@ -173,17 +188,7 @@ async fn peers_accept_a_node_that_has_restarted_since_its_snapshot() {
 }
 
 async fn is_complete(client: &Client, cluster: &Cluster, id: usize) -> bool {
-    let request = ReapCheckRequest::new([&ObjectKey::parse("b", "k").unwrap()]);
-    // A node takes part in reaping only after its age check.
-    let checked = async {
-        loop {
-            match client.ask(cluster.address(id), REAP_CHECK_PATH, &request).await {
-                Ok(ReapCheckResponse { .. }) => return,
-                Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
-            }
-        }
-    };
-    tokio::time::timeout(TIMEOUT, checked).await.unwrap();
+    check(client, cluster, id).await;
     client
         .json::<HorizonResponse>(cluster.address(id), REAP_HORIZON_PATH)
         .await
@@ -211,15 +216,13 @@ async fn check_refuses_reads(client: &Client, cluster: &Cluster) {
 
 /// The number of values that node 3 returns as soon as it serves reads.
 async fn first_read(client: &Client, cluster: &Cluster) -> usize {
-    let reading = async {
-        loop {
-            match client.get(cluster.address(3), "k", r(1)).await {
-                Ok(read) => return read.texts().len(),
-                Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
-            }
-        }
-    };
-    tokio::time::timeout(TIMEOUT, reading).await.unwrap()
+    let mut read = None;
+    eventually("node 3 serves reads", async || {
+        read = client.get(cluster.address(3), "k", r(1)).await.ok();
+        read.is_some()
+    })
+    .await;
+    read.unwrap().values.len()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -236,6 +239,8 @@ async fn a_store_that_was_only_away_serves_when_one_peer_responds() {
     assert_eq!(first_read(&client, &cluster).await, 1);
 
     // Node 2 has never responded, but node 3 has just served. The put waits for earlier commits.
+    cluster.ready(1).await;
+    client.until_seen(&cluster, 3, 1, PeerMark::Up).await;
     client.put(cluster.address(3), "other", "v", w(2)).await.unwrap();
     for id in [1, 3] {
         cluster.stop(id).await.unwrap();

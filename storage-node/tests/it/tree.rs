@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use dynamo_core::class::Class;
 use dynamo_core::id::ActorId;
 use dynamo_core::key::ObjectKey;
+use dynamo_core::limits::TIMEOUT_MS_MAX;
 use dynamo_core::params::BucketProps;
 use dynamo_core::repair::merkle::{Leaf, Prefix, TreeDigest};
 use dynamo_core::repair::messages::reap::{
@@ -23,10 +24,11 @@ use dynamo_core::versions::record::Record;
 use service_kit::http::error::ErrorCode;
 use service_kit::peer::ProcessRole;
 use storage_node::api::status::StoreDocument;
+use test_support::wait::eventually;
 
-use crate::client::{Client, r, w, with};
+use crate::client::{Ask, Client, r, w};
 use crate::cluster::PARTITIONS;
-use crate::cluster::{Cluster, TIMEOUT, node, number};
+use crate::cluster::{Cluster, node, number};
 
 async fn roots(client: &Client, cluster: &Cluster, id: usize, n: u8) -> DigestsResponse {
     let size = Partitions::new(PARTITIONS).unwrap();
@@ -40,19 +42,17 @@ async fn roots(client: &Client, cluster: &Cluster, id: usize, n: u8) -> DigestsR
 
 /// Waits until the trees of all three nodes are complete and equal.
 async fn equal(client: &Client, cluster: &Cluster, n: u8) -> Vec<TreeDigest> {
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
-    loop {
-        let mut all = Vec::new();
+    let mut all = Vec::new();
+    eventually("the trees are equal", async || {
+        all.clear();
         for id in 1..=3 {
             all.push(roots(client, cluster, id, n).await);
         }
-        let built = all.iter().all(|answer| answer.state == TreeState::Built);
-        if built && all.windows(2).all(|pair| pair[0].digests == pair[1].digests) {
-            return all.remove(0).digests;
-        }
-        assert!(tokio::time::Instant::now() < deadline, "the trees stay different");
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
+        all.iter()
+            .all(|answer| answer.state == TreeState::Built && answer.digests == all[0].digests)
+    })
+    .await;
+    all.remove(0).digests
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -90,6 +90,7 @@ async fn replicas_that_are_equal_have_equal_digests_and_list_the_same_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just test-full`"]
 async fn a_bucket_with_another_n_has_a_tree_of_its_own() {
     let cluster = Cluster::start(3).await;
     let client = Client::new(72);
@@ -97,22 +98,23 @@ async fn a_bucket_with_another_n_has_a_tree_of_its_own() {
         client.put(cluster.address(1), &format!("k{number}"), "v", w(3)).await.unwrap();
     }
     let before = equal(&client, &cluster, 3).await;
-    cluster.agents.set_bucket("b", BucketProps { n: 2, ..BucketProps::default() });
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
-    while roots(&client, &cluster, 1, 3).await.digests.iter().any(|digest| !digest.is_empty())
-        || roots(&client, &cluster, 1, 2).await.digests != before
-    {
-        assert!(tokio::time::Instant::now() < deadline, "the classes never change");
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
+    cluster.set_bucket(BucketProps { n: 2, ..BucketProps::default() }).await;
+    eventually("the classes change", async || {
+        roots(&client, &cluster, 1, 3).await.digests.iter().all(|digest| digest.is_empty())
+            && roots(&client, &cluster, 1, 2).await.digests == before
+    })
+    .await;
     equal(&client, &cluster, 2).await;
-    assert!(cluster.metric(1, "atoll_scrub_passes_total") >= 1.0);
+    eventually("the pass is counted", async || {
+        cluster.metric(1, "atoll_scrub_passes_total") >= 1.0
+    })
+    .await;
     assert!(cluster.metric(1, "atoll_scrub_mismatches_total") < 1.0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_questions_are_refused_and_background_work_takes_slices() {
-    let cluster = Cluster::start(1).await;
+    let cluster = Cluster::start_with(1, |config| config.background.controller = true).await;
     let client = Client::new(73);
     let to = cluster.address(1);
     let cases = [
@@ -129,7 +131,8 @@ async fn bad_questions_are_refused_and_background_work_takes_slices() {
         let mut headers = http::HeaderMap::new();
         headers.insert("content-type", "application/json".parse().unwrap());
         let body = bytes::Bytes::from_static(body.as_bytes());
-        let refused = client.call(to, http::Method::POST, path, headers, body, 5_000).await;
+        let refused =
+            client.call(to, http::Method::POST, path, headers, body, TIMEOUT_MS_MAX).await;
         assert_eq!(refused.unwrap_err().code(), code, "{path}");
     }
     let request = DigestsRequest::new(Class::of(3), &[Prefix::ALL]);
@@ -141,22 +144,22 @@ async fn bad_questions_are_refused_and_background_work_takes_slices() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn scrub_completes_a_full_pass_within_its_interval() {
+#[ignore = "slow: `just test-full`"]
+async fn scrub_completes_a_full_pass_and_reports_it() {
     let cluster = Cluster::start_with(1, |config| config.background.scrub_interval_s = 1).await;
     let client = Client::new(74);
     client.put(cluster.address(1), "k", "v", w(1)).await.unwrap();
-    let deadline = tokio::time::Instant::now() + 3 * TIMEOUT;
-    loop {
+    eventually("a pass has ended", async || {
         let store: StoreDocument = client.json(cluster.address(1), "/v1/store").await.unwrap();
         assert_eq!((store.tree.state, store.tree.leaves), (TreeState::Built, 65_536));
-        if store.tree.last_full_ms.is_some() {
-            break;
-        }
-        assert!(tokio::time::Instant::now() < deadline, "{store:?}");
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
-    assert!(cluster.metric(1, "atoll_scrub_leaves_total") >= 65_536.0);
-    assert!(cluster.metric(1, "atoll_scrub_last_full_timestamp_seconds") > 0.0);
+        store.tree.last_full_ms.is_some()
+    })
+    .await;
+    eventually("the metrics show it", async || {
+        cluster.metric(1, "atoll_scrub_leaves_total") >= 65_536.0
+            && cluster.metric(1, "atoll_scrub_last_full_timestamp_seconds") > 0.0
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -167,8 +170,18 @@ async fn dead_record_is_reaped_only_if_it_has_not_changed() {
     let live = ObjectKey::parse("b", "here").unwrap();
     let missing = ObjectKey::parse("b", "never").unwrap();
     let put = client.put(cluster.address(1), "gone", "v", w(3)).await.unwrap();
-    client.delete(cluster.address(1), "gone", with(put.versions.context)).await.unwrap();
+    client
+        .delete(cluster.address(1), "gone", Ask { context: put.versions.context, ..w(3) })
+        .await
+        .unwrap();
     client.put(cluster.address(1), "here", "v", w(3)).await.unwrap();
+    // A replica that was late may have caused a hint.
+    for id in 1..=3 {
+        eventually("no hint is left", async || {
+            client.hints(cluster.address(id), |_| true).await == 0
+        })
+        .await;
+    }
     let before = equal(&client, &cluster, 3).await;
     let ring = cluster.agents.view().version();
     let check = ReapCheckRequest::new([&object, &live, &missing]);
@@ -240,11 +253,7 @@ async fn a_reap_check_hands_a_stray_copy_to_the_owners() {
         answer.presence[0].digest
     };
     let stray = digest_at(outsider).await.unwrap();
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
-    while digest_at(outsider).await.is_some() {
-        assert!(tokio::time::Instant::now() < deadline, "the copy stays");
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    }
+    eventually("the copy is gone", async || digest_at(outsider).await.is_none()).await;
     for owner in &cluster.replicas(&key).owners {
         assert_eq!(digest_at(number(*owner)).await, Some(stray));
     }
@@ -254,20 +263,21 @@ async fn a_reap_check_hands_a_stray_copy_to_the_owners() {
 async fn with_force_removed_node(client: &Client) -> Cluster {
     let mut cluster = Cluster::start(3).await;
     client.put(cluster.address(3), "k", "v", w(3)).await.unwrap();
-    cluster.restart_without_agent(3).await;
+    cluster.stop_with_cached_ring(3).await;
+    cluster.start_without_agent(3).await;
     let mut ring = cluster.agents.snapshot();
     ring.force_removed.insert(node(3));
     cluster.agents.publish(&ring);
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
-    while client.get(cluster.address(3), "k", r(2)).await.is_ok() {
-        assert!(tokio::time::Instant::now() < deadline, "it still reaches a quorum");
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    }
+    eventually("it reaches no quorum", async || {
+        client.get(cluster.address(3), "k", r(2)).await.is_err()
+    })
+    .await;
     cluster
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[should_panic(expected = "removed-host-acknowledges-writes")]
+#[ignore = "slow: `just test-full`"]
 async fn a_force_removed_node_acknowledges_no_write() {
     let client = Client::new(78);
     let cluster = with_force_removed_node(&client).await;
@@ -276,6 +286,7 @@ async fn a_force_removed_node_acknowledges_no_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just test-full`"]
 async fn replicas_refuse_a_force_removed_node() {
     let client = Client::new(77);
     let cluster = with_force_removed_node(&client).await;

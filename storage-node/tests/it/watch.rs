@@ -1,11 +1,12 @@
 //! Gets that wait at a node until there is something that their client has not seen.
 
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use dynamo_core::id::{Incarnation, NodeId, PutId};
 use dynamo_core::key::ObjectKey;
+use dynamo_core::limits::TIMEOUT_MS_MAX;
 use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::apply::put::coordinate_put;
 use dynamo_core::versions::clock::actor::Actor;
@@ -22,18 +23,17 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method};
 use prometheus::Registry;
 use service_kit::http::error::{ErrorCode, Problem};
-use service_kit::peer::{
-    PeerClient, PeerConfig, PeerIdentity, PeerMetrics, PeerRequest, ProcessRole,
-};
+use service_kit::peer::{PeerClient, PeerIdentity, PeerMetrics, PeerRequest, ProcessRole};
 use service_kit::time::Clock;
 use test_support::agent::CLUSTER;
+use test_support::wait::{Deadline, eventually};
 use tokio::task::JoinHandle;
 
-use crate::client::{Client, w, with};
-use crate::cluster::{Cluster, SECRET, TIMEOUT, number, until};
+use crate::client::{Client, patient, w, with};
+use crate::cluster::{Cluster, SECRET, number};
 
 /// Time of a watch that is expected to be answered because of a change.
-const LONG_MS: u64 = 30_000;
+const LONG_MS: u64 = TIMEOUT_MS_MAX - WATCH_ANSWER_MS;
 
 type Answer = Result<(WatchResponse, Vec<String>), Problem>;
 
@@ -46,11 +46,26 @@ impl Watcher {
         let identity =
             PeerIdentity::new(NodeId(0xee00 + id), Incarnation(1), ProcessRole::Router, cluster);
         let metrics = PeerMetrics::register(&Registry::new()).unwrap();
-        Self(PeerClient::new(PeerConfig::default(), identity, Clock::system(), metrics))
+        Self(PeerClient::new(patient(), identity, Clock::system(), metrics))
     }
 
     /// Watches a key at one node for `ms`.
+    ///
+    /// The node has only [`WATCH_ANSWER_MS`] more for its answer. If a stall of the machine takes
+    /// that time, the watch begins again, as that of a client does.
     async fn watch(&self, to: SocketAddr, key: &str, context: Option<String>, ms: u64) -> Answer {
+        let deadline = Deadline::start();
+        loop {
+            let begun = Instant::now();
+            let answer = self.once(to, key, context.clone(), ms).await;
+            if answer.is_ok() || begun.elapsed() < Duration::from_millis(ms + WATCH_ANSWER_MS / 2) {
+                return answer;
+            }
+            deadline.check();
+        }
+    }
+
+    async fn once(&self, to: SocketAddr, key: &str, context: Option<String>, ms: u64) -> Answer {
         let get = GetMessage {
             bucket: "b".to_owned(),
             key: Bytes::copy_from_slice(key.as_bytes()),
@@ -75,7 +90,10 @@ impl Watcher {
             timeout: Duration::from_millis(ms + WATCH_ANSWER_MS),
             idempotent: true,
         };
-        let answer = self.0.call(request).await.unwrap().into_success()?;
+        let answer = self.0.call(request).await;
+        let answer =
+            answer.map_err(|error| Problem::new(ErrorCode::Internal, error.to_string()))?;
+        let answer = answer.into_success()?;
         let (answer, mut parts) = decode_frame::<WatchResponse>(answer.body).unwrap();
         let siblings = answer.versions.siblings.iter();
         let texts = siblings.map(|sibling| parts.take(sibling.len).unwrap());
@@ -95,12 +113,16 @@ async fn begin(
     let before = cluster.metric(id, "atoll_watches");
     let watcher = Watcher::new(0x100 + id as u128);
     let watch = tokio::spawn(async move { watcher.watch(to, &key, context, LONG_MS).await });
-    until("the watch waits", || cluster.metric(id, "atoll_watches") > before).await;
+    eventually("the watch waits", async || cluster.metric(id, "atoll_watches") > before).await;
     watch
 }
 
 async fn answer(watch: JoinHandle<Answer>) -> Answer {
-    tokio::time::timeout(TIMEOUT, watch).await.expect("answered because of the change").unwrap()
+    let before_its_end = Duration::from_millis(LONG_MS * 3 / 4);
+    tokio::time::timeout(before_its_end, watch)
+        .await
+        .expect("answered because of the change")
+        .unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -118,7 +140,6 @@ async fn a_change_through_another_node_is_seen() {
     client.put(cluster.address(3), "k", "two", with(context.clone())).await.unwrap();
     let (changed, texts) = answer(change).await.unwrap();
     assert_eq!(texts, ["two"]);
-    assert!(cluster.metric(2, "atoll_watch_wakes_total") >= 2.0);
 
     let deletion = begin(&cluster, 2, "k", changed.versions.context.clone()).await;
     client.delete(cluster.address(3), "k", with(changed.versions.context)).await.unwrap();
@@ -128,6 +149,17 @@ async fn a_change_through_another_node_is_seen() {
     // A client that was away gets the last state at once.
     let (late, _) = Watcher::new(82).watch(cluster.address(1), "k", context, 1).await.unwrap();
     assert!(late.news && late.versions.deleted);
+
+    // A watch needs no wake if its first read is so late that it sees the change.
+    let mut key = "k".to_owned();
+    eventually("wakes are counted", async || {
+        key.push('k');
+        let creation = begin(&cluster, 2, &key, None).await;
+        client.put(cluster.address(1), &key, "one", w(3)).await.unwrap();
+        answer(creation).await.unwrap();
+        cluster.metric(2, "atoll_watch_wakes_total") >= 2.0
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -139,11 +171,14 @@ async fn without_a_change_the_time_ends_and_nothing_stays() {
     let watcher = Watcher::new(84);
     let (answer, texts) = watcher.watch(cluster.address(2), "k", seen.clone(), 200).await.unwrap();
     assert!(!answer.news && texts.is_empty() && answer.versions.context.is_none());
-    assert_eq!(cluster.metric(2, "atoll_watches"), 0.0);
+    eventually("no watch is left", async || cluster.metric(2, "atoll_watches") == 0.0).await;
     // The same if the client goes away before.
     let watch = begin(&cluster, 2, "k", seen).await;
     watch.abort();
-    until("the watch of a lost client ends", || cluster.metric(2, "atoll_watches") == 0.0).await;
+    eventually("the watch of a lost client ends", async || {
+        cluster.metric(2, "atoll_watches") == 0.0
+    })
+    .await;
 }
 
 /// Hints and repairs arrive as merges, at one replica.
