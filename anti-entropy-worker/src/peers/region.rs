@@ -203,6 +203,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    #[ignore = "slow: `just test-full`"]
     async fn a_handshake_passes_a_router_that_hangs() {
         let hanging = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let good = TcpListener::bind("127.0.0.1:0").await.unwrap();

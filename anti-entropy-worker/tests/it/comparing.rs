@@ -3,8 +3,9 @@
 use dynamo_core::id::PutId;
 use dynamo_core::versions::idempotency::cache::AppliedPut;
 use dynamo_core::versions::messages::replica::RecentPuts;
+use test_support::wait::eventually;
 
-use crate::scene::{Scene, node, object, until, value};
+use crate::scene::{Scene, node, object, value};
 
 const OBJECTS: usize = 60;
 
@@ -29,11 +30,12 @@ async fn diverged() -> Scene {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just test-full`"]
 async fn diverged_replicas_become_equal_and_stay_quiet() {
     let scene = diverged().await;
     let first = scene.start(1).await.unwrap();
     let second = scene.start(2).await.unwrap();
-    until("all three are equal", || scene.are_equal(&[1, 2, 3])).await;
+    eventually("all three are equal", async || scene.are_equal(&[1, 2, 3])).await;
     let records = scene.store(1).content().records.clone();
     assert_eq!(records.len(), OBJECTS);
     let (_, siblings) = &records[&object(3).storage_key()];
@@ -43,7 +45,7 @@ async fn diverged_replicas_become_equal_and_stay_quiet() {
         |worker: &crate::scene::Running| worker.metric("atoll_anti_entropy_rounds_total", "agreed");
     // Repaired partitions are compared again. After that all rounds find equal roots.
     let settled = (agreed(&first), agreed(&second));
-    until("everybody has compared since", || {
+    eventually("everybody has compared since", async || {
         agreed(&first) >= settled.0 + 3.0 && agreed(&second) >= settled.1 + 3.0
     })
     .await;
@@ -52,7 +54,7 @@ async fn diverged_replicas_become_equal_and_stay_quiet() {
         (asked("/v1/replica/batch"), asked("/v1/tree/keys"))
     };
     let before = (quiet(&scene), agreed(&first));
-    until("two further rounds", || agreed(&first) >= before.1 + 4.0).await;
+    eventually("two further rounds", async || agreed(&first) >= before.1 + 4.0).await;
     assert_eq!(quiet(&scene), before.0, "further rounds move nothing");
     let repaired = first.metric("atoll_anti_entropy_keys_repaired_total", "");
     assert!(repaired > 0.0);
@@ -64,11 +66,13 @@ async fn diverged_replicas_become_equal_and_stay_quiet() {
 async fn an_unreachable_partner_is_skipped_and_later_repaired() {
     let scene = Scene::new(2, 2).await;
     let alive = scene.store(2).clone();
-    let gone = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    scene.agents.set_address(node(2), gone);
+    // The socket refuses connections, and keeps other tests from taking its port.
+    let gone = tokio::net::TcpSocket::new_v4().unwrap();
+    gone.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    scene.agents.set_address(node(2), gone.local_addr().unwrap());
     scene.store(1).merge(&object(1), &value(1));
     let worker = scene.start(1).await.unwrap();
-    until("the partner is skipped", || {
+    eventually("the partner is skipped", async || {
         worker.metric("atoll_anti_entropy_rounds_total", "skipped") > 0.0
     })
     .await;
@@ -80,12 +84,15 @@ async fn an_unreachable_partner_is_skipped_and_later_repaired() {
         assert_eq!(partition["not_compared_with"][0], node(2).to_string(), "{status}");
     }
     let behind = || worker.metric("atoll_anti_entropy_partitions_behind", "");
-    until("all that both have is behind", || behind() == partitions.len() as f64).await;
+    eventually("all that both have is behind", async || behind() == partitions.len() as f64).await;
     let address = alive.start().await;
     scene.agents.set_address(node(2), address);
-    until("it gets what it missed", || scene.are_equal(&[1, 2])).await;
-    until("the lag is known", || worker.metric("atoll_anti_entropy_lag_seconds", "") >= 0.0).await;
-    until("nothing is behind", || behind() == 0.0).await;
+    eventually("it gets what it missed", async || scene.are_equal(&[1, 2])).await;
+    eventually("the lag is known", async || {
+        worker.metric("atoll_anti_entropy_lag_seconds", "") >= 0.0
+    })
+    .await;
+    eventually("nothing is behind", async || behind() == 0.0).await;
     worker.stop().await.unwrap();
 }
 
@@ -95,7 +102,7 @@ async fn the_worker_waits_for_an_overloaded_store() {
     scene.store(2).merge(&object(1), &value(1));
     scene.store(2).content().overloaded = 3;
     let worker = scene.start(1).await.unwrap();
-    until("it gets what it lacks", || scene.are_equal(&[1, 2])).await;
+    eventually("it gets what it lacks", async || scene.are_equal(&[1, 2])).await;
     assert!(worker.metric("atoll_worker_overloaded_total", "") >= 3.0);
     assert_eq!(worker.metric("atoll_anti_entropy_rounds_total", "failed"), 0.0);
     worker.stop().await.unwrap();
@@ -110,7 +117,7 @@ async fn repairs_carry_superseded_puts_in_both_directions() {
         scene.store(id).content().puts.insert(object(id), puts);
     }
     let worker = scene.start(1).await.unwrap();
-    until("both are equal", || scene.are_equal(&[1, 2])).await;
+    eventually("both are equal", async || scene.are_equal(&[1, 2])).await;
     worker.stop().await.unwrap();
     assert_eq!(scene.store(1).content().puts, scene.store(2).content().puts);
 }

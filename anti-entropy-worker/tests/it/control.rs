@@ -5,8 +5,9 @@ use dynamo_core::id::ClusterId;
 use http::Method;
 use serde_json::Value as Json;
 use service_kit::launch::RunError;
+use test_support::wait::eventually;
 
-use crate::scene::{Scene, object, until, value};
+use crate::scene::{Scene, object, value};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_requested_repair_runs_at_once_and_reports_its_progress() {
@@ -23,13 +24,11 @@ async fn a_requested_repair_runs_at_once_and_reports_its_progress() {
         let repair: Json = serde_json::from_slice(&answer.body).unwrap();
         let path = format!("/v1/anti-entropy/repair/{}", repair["id"].as_str().unwrap());
         let mut state = Json::Null;
-        for _ in 0..500 {
+        eventually("the repair ends", async || {
             state = scene.get(&worker, &path).await;
-            if !state["ended_at"].is_null() {
-                break;
-            }
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        }
+            !state["ended_at"].is_null()
+        })
+        .await;
         assert_eq!(state["state"], "done", "{state}");
         assert!(scene.are_equal(&[1, 2]) || scope.contains("partition"));
     }
@@ -49,6 +48,7 @@ async fn a_requested_repair_runs_at_once_and_reports_its_progress() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `just test-full`"]
 async fn work_can_be_paused_and_resumed() {
     let scene = Scene::new(2, 2).await;
     let worker = scene.start(1).await.unwrap();
@@ -60,7 +60,7 @@ async fn work_can_be_paused_and_resumed() {
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     assert!(!scene.are_equal(&[1, 2]) || running());
     scene.call(&worker, Method::POST, "/v1/anti-entropy/resume", "").await;
-    until("it goes on", || scene.are_equal(&[1, 2])).await;
+    eventually("it goes on", async || scene.are_equal(&[1, 2])).await;
     let ping = scene.get(&worker, "/v1/ping").await;
     assert_eq!(ping["node"], "00000000000000000000000000000001");
     worker.stop().await.unwrap();

@@ -2,9 +2,10 @@
 
 use dynamo_core::id::PartitionId;
 use http::Method;
+use test_support::wait::eventually;
 
 use crate::scene::{PARTITIONS, partitions};
-use crate::scene::{Running, Scene, node, object, until, value};
+use crate::scene::{Running, Scene, node, object, value};
 
 const OBJECTS: usize = 200;
 
@@ -45,23 +46,26 @@ async fn a_node_that_joins_gets_its_share_and_the_others_release_theirs() {
         others.push(scene.start(id).await.unwrap());
     }
     let worker = scene.start(4).await.unwrap();
-    until("it has its share", || has_its_share(&scene, 4)).await;
+    eventually("it has its share", async || has_its_share(&scene, 4)).await;
     let sources = (1..=3).filter(|id| scene.store(*id).asked("transfer", "/page") > 0).count();
     assert!(sources > 1, "several sources");
-    until("the others have released what they do not want", || {
+    eventually("the others have released what they do not want", async || {
         (1..=3).all(|id| scene.store(id).content().held.len() == wanted(&scene, id))
     })
     .await;
-    until("it says so", || {
+    eventually("it says so", async || {
         worker.metric("atoll_transfer_partitions", "held") as usize == wanted(&scene, 4)
     })
     .await;
     let transfers = scene.get(&worker, "/v1/transfers").await;
     assert!(transfers["records"].as_u64().unwrap() > 0, "{transfers}");
     assert_eq!(transfers["partitions"].as_array().unwrap().len(), 0, "{transfers}");
-    let leaving = scene.get(&others[0], "/v1/transfers").await;
-    let graced = leaving["totals"]["grace"].as_u64().unwrap_or(0);
-    assert_eq!(graced as usize, PARTITIONS as usize - wanted(&scene, 1), "{leaving}");
+    let released = PARTITIONS as usize - wanted(&scene, 1);
+    eventually("what node 1 has released is in its grace period", async || {
+        scene.get(&others[0], "/v1/transfers").await["totals"]["grace"].as_u64().unwrap_or(0)
+            == released as u64
+    })
+    .await;
     for worker in others.into_iter().chain([worker]) {
         worker.stop().await.unwrap();
     }
@@ -76,19 +80,24 @@ async fn a_restarted_worker_continues_its_transfers() {
     let worker = scene.start(4).await.unwrap();
     let failed = |worker: &Running| worker.metric("atoll_transfer_failures_total", "");
     let copied = |worker: &Running| worker.metric("atoll_transfer_records_total", "");
-    until("it gets stuck", || failed(&worker) > 3.0 && copied(&worker) > 0.0).await;
+    eventually("it gets stuck", async || failed(&worker) > 3.0 && copied(&worker) > 0.0).await;
+    // The worker saves its progress before it asks for the next page.
+    eventually("some progress is saved", async || {
+        (1..=3).any(|id| scene.store(id).content().is_continued)
+    })
+    .await;
     worker.stop().await.unwrap();
     assert!(!has_its_share(&scene, 4));
     for id in 1..=3 {
         scene.store(id).content().pages_left = usize::MAX;
     }
     let worker = scene.start(4).await.unwrap();
-    until("it has its share", || has_its_share(&scene, 4)).await;
+    eventually("it has its share", async || has_its_share(&scene, 4)).await;
     let view = scene.agents.view();
     let share = (0..OBJECTS)
         .filter(|number| view.wants(node(4), partitions().of(object(*number).position())))
         .count() as f64;
-    until("it says so", || {
+    eventually("it says so", async || {
         worker.metric("atoll_transfer_partitions", "held") as usize == wanted(&scene, 4)
     })
     .await;
@@ -109,7 +118,10 @@ async fn a_wiped_store_refills() {
     scene.store(3).content().held.clear();
     scene.agents.advertise(node(3), None, false);
     let worker = scene.start(3).await.unwrap();
-    until("it is full again", || has_its_share(&scene, 3) && scene.are_equal(&[1, 2, 3])).await;
+    eventually("it is full again", async || {
+        has_its_share(&scene, 3) && scene.are_equal(&[1, 2, 3])
+    })
+    .await;
     worker.stop().await.unwrap();
 }
 
@@ -122,7 +134,7 @@ async fn a_lost_partition_is_held_only_after_the_loss_is_accepted() {
         scene.agents.advertise(node(id), Some(lost), false);
     }
     let worker = scene.start(3).await.unwrap();
-    until("it is known that nobody has it", || {
+    eventually("it is known that nobody has it", async || {
         worker.metric("atoll_transfer_partitions", "no_holder") == 1.0
     })
     .await;
@@ -131,6 +143,9 @@ async fn a_lost_partition_is_held_only_after_the_loss_is_accepted() {
     assert_eq!(accept(r#"{"partitions":[4]}"#).await.status, 409);
     assert_eq!(accept(r#"{"partitions":[]}"#).await.status, 422);
     assert_eq!(accept(r#"{"partitions":[5]}"#).await.status, 200);
-    until("it is held all the same", || scene.store(3).content().held.contains_key(&lost)).await;
+    eventually("it is held all the same", async || {
+        scene.store(3).content().held.contains_key(&lost)
+    })
+    .await;
     worker.stop().await.unwrap();
 }

@@ -8,6 +8,7 @@ use anti_entropy_worker::config::WorkerConfig;
 use bytes::Bytes;
 use dynamo_core::id::{Incarnation, NodeId, PutId};
 use dynamo_core::key::ObjectKey;
+use dynamo_core::limits::TIMEOUT_MS_MAX;
 use dynamo_core::ring::Partitions;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::PutCommand;
@@ -25,6 +26,7 @@ use service_kit::shutdown::Shutdown;
 use service_kit::time::Clock;
 use tempfile::TempDir;
 use test_support::agent::{self, Agents};
+use test_support::wait::LIMIT;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
@@ -35,9 +37,6 @@ pub(crate) const PARTITIONS: u32 = 8;
 pub(crate) fn partitions() -> Partitions {
     Partitions::new(PARTITIONS).unwrap()
 }
-
-/// Longest wait for something that must happen.
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A running worker.
 pub(crate) struct Running {
@@ -90,7 +89,8 @@ impl Scene {
         }
         let identity = PeerIdentity::new(NodeId(99), Incarnation(0), ProcessRole::Router, None);
         let metrics = PeerMetrics::register(&Registry::new()).unwrap();
-        let client = PeerClient::new(PeerConfig::default(), identity, Clock::system(), metrics);
+        let patient = PeerConfig { connect_timeout: LIMIT, ..PeerConfig::default() };
+        let client = PeerClient::new(patient, identity, Clock::system(), metrics);
         Self { agents, stores, root: tempfile::tempdir().unwrap(), client }
     }
 
@@ -128,7 +128,7 @@ impl Scene {
         let address = address.await.unwrap();
         tokio::select! {
             ended = &mut ended => return Err(ended.unwrap().unwrap_err()),
-            ready = tokio::time::timeout(TIMEOUT, readiness.ready()) => ready.unwrap(),
+            ready = tokio::time::timeout(LIMIT, readiness.ready()) => ready.unwrap(),
         }
         Ok(Running { address, registry, shutdown, ended })
     }
@@ -153,7 +153,7 @@ impl Scene {
             path,
             headers,
             body: Bytes::copy_from_slice(body.as_bytes()),
-            timeout: TIMEOUT,
+            timeout: Duration::from_millis(TIMEOUT_MS_MAX),
             idempotent: true,
         };
         self.client.call(request).await.unwrap()
@@ -181,7 +181,7 @@ impl Running {
 
     /// Waits until it has ended by itself.
     pub(crate) async fn ended(self) -> Result<(), RunError> {
-        tokio::time::timeout(TIMEOUT, self.ended).await.unwrap().unwrap()
+        tokio::time::timeout(LIMIT, self.ended).await.unwrap().unwrap()
     }
 
     /// The sum of a metric over its series with a label of value `label`; over all series if that
@@ -196,14 +196,5 @@ impl Running {
         let value =
             |m: &prometheus::proto::Metric| m.get_counter().get_value() + m.get_gauge().get_value();
         metrics.iter().filter(has).map(value).sum()
-    }
-}
-
-/// Waits for a condition.
-pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
-    while !holds() {
-        assert!(tokio::time::Instant::now() < deadline, "in vain: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

@@ -62,6 +62,8 @@ pub(crate) struct Content {
     pub(crate) broken: bool,
     /// Number of pages that are still served. After that, requests for pages fail.
     pub(crate) pages_left: usize,
+    /// True once a page was requested that is not the first of its partition.
+    pub(crate) is_continued: bool,
 }
 
 /// A storage node.
@@ -87,6 +89,7 @@ impl Store {
             overloaded: 0,
             broken: false,
             pages_left: usize::MAX,
+            is_continued: false,
         };
         Self { node, agents: agents.clone(), content: Arc::new(Mutex::new(content)) }
     }
@@ -228,6 +231,7 @@ impl Store {
     fn page(&self, partition: PartitionId, request: &PageRequest) -> Option<Bytes> {
         let after = request.after().unwrap().map(|object| object.storage_key());
         let mut content = self.content();
+        content.is_continued |= after.is_some();
         content.pages_left = content.pages_left.checked_sub(1)?;
         let here = content.records.iter().filter(|(key, (object, _))| {
             partitions().of(object.position()) == partition

@@ -3,9 +3,10 @@
 use dynamo_core::membership::messages::membership::BucketDocument;
 use http::{HeaderMap, Method};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
+use test_support::wait::eventually;
 use tokio::net::TcpListener;
 
-use crate::support::{Client, TestAgent, start, three, until};
+use crate::support::{Client, TestAgent, start, three};
 
 async fn patch(agent: &TestAgent, target: &str, body: &str) -> Result<BucketDocument, Problem> {
     let path = format!("/v1/buckets/{target}");
@@ -16,7 +17,7 @@ async fn patch(agent: &TestAgent, target: &str, body: &str) -> Result<BucketDocu
 /// Repeats a patch until a majority has it: on a busy machine, peers can be too slow.
 async fn patched(agent: &TestAgent, body: &str) -> BucketDocument {
     let mut last = None;
-    until(async || {
+    eventually("a majority has the patch", async || {
         last = patch(agent, "b", body).await.ok().filter(|document| document.warnings.is_empty());
         last.is_some()
     })

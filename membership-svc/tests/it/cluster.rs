@@ -5,8 +5,9 @@ use dynamo_core::membership::messages::membership::{BUCKETS_PATH, BucketDocument
 use http::{HeaderMap, Method, StatusCode};
 use service_kit::http::error::ErrorCode;
 use service_kit::time::Clock;
+use test_support::wait::eventually;
 
-use crate::support::{Client, ring_of, start, three, until};
+use crate::support::{Client, ring_of, start, three};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_founding_is_seen_by_all_and_a_fourth_node_joins() {
@@ -33,7 +34,10 @@ async fn a_founding_is_seen_by_all_and_a_fourth_node_joins() {
     let plan = client.plan(&agents[0]).await;
     assert!(plan.moves_total > 0 && !plan.founding);
     // Staged at one agent, committed at another.
-    until(async || client.plan_tag(&agents[2]).await.as_ref() == Some(&plan.plan)).await;
+    eventually("the plan has spread", async || {
+        client.plan_tag(&agents[2]).await.as_ref() == Some(&plan.plan)
+    })
+    .await;
     client.commit(&agents[2], &plan.plan).await.unwrap();
     client.all_have(&all, 4).await;
     let (_, view) = client.ring(&fourth).await.unwrap();
@@ -41,7 +45,7 @@ async fn a_founding_is_seen_by_all_and_a_fourth_node_joins() {
     let joined = view.node(view.resolve("a4").unwrap()).unwrap();
     assert_eq!((joined.weight, joined.holds.as_ref()), (50, None));
     assert!(view.ring().owners_count(joined.id) > 0);
-    until(async || client.cluster(&agents[0]).await.staged == 0).await;
+    eventually("nothing is staged", async || client.cluster(&agents[0]).await.staged == 0).await;
     for agent in agents {
         agent.stop().await;
     }
@@ -94,12 +98,13 @@ async fn a_restart_keeps_the_history_and_begins_a_new_life() {
     // The next number, or the second of the start if that is later.
     let (next, now) = (before.incarnation.0 + 1, Clock::system().wall().0 / 1000);
     assert!((next..=next.max(now)).contains(&after.incarnation.0), "{:?}", after.incarnation);
-    until(async || client.node(&back).await.version == committed.version).await;
+    eventually("it has caught up", async || client.node(&back).await.version == committed.version)
+        .await;
     let (_, view) = client.ring(&back).await.unwrap();
     let store = view.node(after.node).unwrap().store_id;
     assert!(store.is_some(), "what its storage node had reported is not forgotten");
     // The others learn its new address.
-    until(async || {
+    eventually("its address is known", async || {
         let (_, view) = client.ring(&agents[0]).await.unwrap();
         let addresses = &view.node(after.node).unwrap().addresses;
         addresses.membership.as_ref() == Some(&back.address)
@@ -125,12 +130,18 @@ async fn a_lost_file_comes_back_by_gossip() {
     let back = start(&dir.path().join("a2"), "a2", &seeds).await;
     let after = client.node(&back).await;
     assert_eq!((after.node, after.cluster), (before.node, before.cluster));
-    until(async || client.node(&back).await.version == before.version).await;
+    eventually("it has its history back", async || {
+        client.node(&back).await.version == before.version
+    })
+    .await;
     client.all_have(&[&back], 3).await;
     client.stage(&back, r#"{"set":{"node":"a1","zone":"other"}}"#).await;
     let plan = client.plan(&back).await.plan;
     let committed = client.commit(&back, &plan).await.unwrap();
-    until(async || client.node(&agents[0]).await.version == committed.version).await;
+    eventually("the change has spread", async || {
+        client.node(&agents[0]).await.version == committed.version
+    })
+    .await;
     back.stop().await;
     for agent in agents {
         agent.stop().await;
@@ -143,7 +154,7 @@ async fn a_long_poll_wakes_on_a_change_and_times_out_without() {
     let client = Client::new();
     let agents = three(dir.path(), &client).await;
     // Quiet: every agent has the latest state of all others.
-    until(async || {
+    eventually("gossip is quiet", async || {
         let (one, _) = client.ring(&agents[0]).await.unwrap();
         let (two, _) = client.ring(&agents[1]).await.unwrap();
         let (three, _) = client.ring(&agents[2]).await.unwrap();

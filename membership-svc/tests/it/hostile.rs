@@ -15,8 +15,9 @@ use dynamo_core::params::{BucketProps, Regions};
 use dynamo_core::versions::clock::hlc::Hlc;
 use http::{HeaderMap, Method};
 use service_kit::http::error::ErrorCode;
+use test_support::wait::eventually;
 
-use crate::support::{Client, TestAgent, start, three, until};
+use crate::support::{Client, TestAgent, start, three};
 
 async fn code_of(client: &Client, agent: &TestAgent, path: &str, body: &str) -> ErrorCode {
     client.post(agent, path, body).await.into_success().unwrap_err().code()
@@ -94,7 +95,7 @@ async fn two_clusters_never_mix() {
     let path = dir.path().join("theirs").join("a3");
     let seeds = [ours[0].address.clone(), theirs[0].address.clone()];
     let strayed = start(&path, "a3", &seeds).await;
-    until(async || {
+    eventually("it was refused and has caught up", async || {
         failed_rounds(&strayed) >= 2.0
             && client.node(&strayed).await.version == client.node(&theirs[0]).await.version
     })
@@ -135,7 +136,8 @@ async fn older_incarnation_is_fenced_and_its_restart_takes_over() {
     let original = start(&path, "a3", &seeds).await;
     let twin = start(&copy, "a3", &seeds).await;
     let is_fenced = async |agent: &TestAgent| client.node(agent).await.fenced;
-    until(async || is_fenced(&original).await || is_fenced(&twin).await).await;
+    eventually("one is fenced", async || is_fenced(&original).await || is_fenced(&twin).await)
+        .await;
     let (path, original, twin) =
         if is_fenced(&original).await { (path, original, twin) } else { (copy, twin, original) };
     assert!(!is_fenced(&twin).await);
@@ -146,14 +148,14 @@ async fn older_incarnation_is_fenced_and_its_restart_takes_over() {
     // Regression: an agent that gossiped with a fenced agent took the refusal as a statement about
     // itself.
     let asking = start(&dir.path().join("a4"), "a4", std::slice::from_ref(&original.address)).await;
-    until(async || failed_rounds(&asking) >= 2.0).await;
+    eventually("it was refused twice", async || failed_rounds(&asking) >= 2.0).await;
     assert!(!client.node(&asking).await.fenced);
     asking.stop().await;
     let lost_to = client.node(&twin).await.incarnation;
     original.stop().await;
     let original = start(&path, "a3", &seeds).await;
     assert!(client.node(&original).await.incarnation > lost_to, "a restart is the latest life");
-    until(async || client.node(&twin).await.fenced).await;
+    eventually("the twin is fenced", async || client.node(&twin).await.fenced).await;
     original.stop().await;
     twin.stop().await;
     for agent in agents {

@@ -4,8 +4,9 @@ use dynamo_core::membership::member::MemberStatus;
 use dynamo_core::membership::messages::ring::{HostAddresses, RING_PATH};
 use membership_svc::config::JoinConfig;
 use membership_svc::stored_node;
+use test_support::wait::eventually;
 
-use crate::support::{Client, TestAgent, start_joining, start_on, until};
+use crate::support::{Client, TestAgent, start_joining, start_on};
 
 /// The other processes of a host get these addresses with the ring, and need no name service for
 /// them.
@@ -26,7 +27,7 @@ async fn agents_publish_the_addresses_of_other_hosts() {
         client.report(agent).await;
     }
     for agent in &agents {
-        until(async || {
+        eventually("the address is known", async || {
             let ring = client.get(agent, RING_PATH).await;
             let known: HostAddresses = serde_json::from_slice(&ring.body).unwrap();
             known.host_addresses.get("localhost") == Some(&[127, 0, 0, 1].into())
@@ -71,8 +72,10 @@ async fn founders_found_once_a_later_node_joins_and_a_removed_one_stays_out() {
     let seeds: Vec<String> = agents.iter().map(|agent| agent.address.clone()).collect();
     fourth.stop().await;
     let again = start_joining(&dir.path().join("a4"), "a4", &seeds, join.clone()).await;
-    until(async || client.ring(&again).await.is_some_and(|(_, ring)| ring.version().number == 3))
-        .await;
+    eventually("it has the latest ring", async || {
+        client.ring(&again).await.is_some_and(|(_, ring)| ring.version().number == 3)
+    })
+    .await;
     assert_eq!(client.node(&again).await.status, MemberStatus::Removed);
     assert_eq!(again.metric("atoll_membership_removed"), 1.0);
     let shown = client.cluster(&again).await.members;

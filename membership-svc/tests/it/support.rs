@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_core::id::{Incarnation, NodeId, StoreId};
@@ -25,10 +24,9 @@ use service_kit::peer::{
 };
 use service_kit::shutdown::Shutdown;
 use service_kit::time::Clock;
+use test_support::wait::{LIMIT, eventually};
+use tokio::net::TcpSocket;
 use tokio::task::JoinHandle;
-
-/// Time limit for a condition that must come true.
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running agent.
 pub(crate) struct TestAgent {
@@ -91,6 +89,11 @@ impl TestAgent {
     pub(crate) async fn stop(self) {
         self.shutdown.request();
         self.task.await.unwrap();
+        // Its peers go on gossiping to the port, so no agent of another test may get it.
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_reuseaddr(true).unwrap();
+        socket.bind(self.address.parse().unwrap()).ok();
+        std::mem::forget(socket);
     }
 
     /// The value of a metric without labels.
@@ -113,7 +116,8 @@ impl Client {
         let identity =
             PeerIdentity::new(NodeId(u128::MAX), Incarnation(1), ProcessRole::Router, None);
         let metrics = PeerMetrics::register(&Registry::new()).unwrap();
-        let client = PeerClient::new(PeerConfig::default(), identity, Clock::system(), metrics);
+        let patient = PeerConfig { connect_timeout: LIMIT, ..PeerConfig::default() };
+        let client = PeerClient::new(patient, identity, Clock::system(), metrics);
         Self { client }
     }
 
@@ -143,7 +147,7 @@ impl Client {
             path,
             headers,
             body: Bytes::copy_from_slice(body.as_bytes()),
-            timeout: Duration::from_secs(30),
+            timeout: LIMIT,
             idempotent: false,
         };
         self.client.call(request).await.unwrap()
@@ -245,14 +249,17 @@ impl Client {
     /// Waits until every agent lists `count` nodes.
     pub(crate) async fn all_know(&self, agents: &[&TestAgent], count: usize) {
         for agent in agents {
-            until(async || self.cluster(agent).await.members.len() >= count).await;
+            eventually("it knows all nodes", async || {
+                self.cluster(agent).await.members.len() >= count
+            })
+            .await;
         }
     }
 
     /// Waits until every agent has a ring with `members` members.
     pub(crate) async fn all_have(&self, agents: &[&TestAgent], members: usize) {
         for agent in agents {
-            until(async || {
+            eventually("it has the ring", async || {
                 let ring = self.ring(agent).await;
                 ring.is_some_and(|(_, view)| view.members().count() == members)
             })
@@ -266,16 +273,6 @@ pub(crate) fn ring_of(response: &PeerResponse) -> (String, ClusterView) {
     let etag = response.headers[ETAG].to_str().unwrap().to_owned();
     let snapshot: RingSnapshot = serde_json::from_slice(&response.body).unwrap();
     (etag, ClusterView::from_snapshot(snapshot).unwrap())
-}
-
-/// Waits for a condition.
-pub(crate) async fn until(mut condition: impl AsyncFnMut() -> bool) {
-    let waiting = async {
-        while !condition().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, waiting).await.expect("the condition comes true in time");
 }
 
 /// Three agents with one seed, founded as one cluster.
@@ -293,7 +290,8 @@ pub(crate) async fn three(directory: &Path, client: &Client) -> Vec<TestAgent> {
         client.report(agent).await;
         client.stage(&agents[1], &format!(r#"{{"join":{{"node":"{name}"}}}}"#)).await;
     }
-    until(async || client.plan(&agents[1]).await.refusals.is_empty()).await;
+    eventually("the plan is possible", async || client.plan(&agents[1]).await.refusals.is_empty())
+        .await;
     let plan = client.plan(&agents[1]).await;
     assert!(plan.founding);
     client.commit(&agents[1], &plan.plan).await.unwrap();
