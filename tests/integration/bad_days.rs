@@ -27,8 +27,9 @@ fn two_of_five_hosts_may_hang() {
 /// and the writes acknowledged meanwhile.
 fn survive(away: &str, back: &str) -> (Cluster, Report) {
     let cluster = scene(5);
+    let count = scaled(30, 60);
     let old = |index| format!("days/old-{index}");
-    for index in 0..60 {
+    for index in 0..count {
         let put = cluster.http.put(&cluster.object(1, &(old(index) + "?w=all")), "", b"old");
         assert_eq!(put.status, 204, "{}", put.text());
     }
@@ -40,7 +41,7 @@ fn survive(away: &str, back: &str) -> (Cluster, Report) {
         cluster.dev(away, host, &[]);
     }
     writers.go_on(60);
-    for (round, host) in [1, 2, 3].into_iter().cycle().take(60).enumerate() {
+    for (round, host) in [1, 2, 3].into_iter().cycle().take(count.into()).enumerate() {
         let url = cluster.object(host, &format!("days/probe-{round}"));
         let put = cluster.http.put(&url, "", b"probe");
         assert_eq!(put.status, 204, "{}", put.text());
@@ -48,7 +49,7 @@ fn survive(away: &str, back: &str) -> (Cluster, Report) {
         assert_eq!((get.status, get.text().as_str()), (200, "probe"), "{:?}", get.headers);
     }
     // For some of these objects, two of the three primaries are away.
-    for index in 0..60 {
+    for index in 0..count {
         let get = cluster.http.get(&cluster.object(1 + index % 3, &old(index)));
         assert_eq!((get.status, get.text().as_str()), (200, "old"), "{}", old(index));
     }

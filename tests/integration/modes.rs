@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use atoll_client::{Client, Mode, Update};
-use tests::harness::{Cluster, REQUEST_TIMEOUT, hints_drain};
+use tests::harness::{Cluster, REQUEST_TIMEOUT, hints_drain, scaled};
 
 use super::scene::{scene, secure_scene};
 
@@ -61,14 +61,15 @@ fn survive(cluster: &Cluster) {
             let client = builder.build().unwrap_or_else(|error| panic!("{name}: {error}"));
             let bucket = client.bucket("modes");
             let key = |index: usize| format!("{name}-{index}");
-            for index in 0..40 {
-                if index == 20 {
+            let count = scaled(16, 40);
+            for index in 0..count {
+                if index == count / 2 {
                     cluster.dev("stop", 2, &[]);
                 }
                 let put = bucket.put(key(index), format!("value {index}")).await;
                 put.unwrap_or_else(|error| panic!("{name}: put {index}: {error}"));
             }
-            for index in 0..40 {
+            for index in 0..count {
                 let get = bucket.get_one(key(index)).await;
                 let version = get.unwrap_or_else(|error| panic!("{name}: get {index}: {error}"));
                 let version = version.unwrap_or_else(|| panic!("{name}: {index} is absent"));

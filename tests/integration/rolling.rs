@@ -34,7 +34,7 @@ fn hosts_stop_one_after_the_other_without_a_failed_request() {
         load.go_on();
     }
     let (done, failures) = load.finish();
-    assert!(done >= 700, "{done}");
+    assert!(done >= 7 * Load::step(), "{done}");
     assert!(failures.is_empty(), "{} of {done}: {:?}", failures.len(), failures.first());
 }
 
@@ -88,7 +88,11 @@ fn tls_is_switched_on_host_by_host_without_a_failed_request() {
         load.go_on();
     }
     let (done, failures) = load.finish();
-    assert!(done >= 700 && failures.is_empty(), "{} of {done}: {failures:?}", failures.len());
+    assert!(
+        done >= 7 * Load::step() && failures.is_empty(),
+        "{} of {done}: {failures:?}",
+        failures.len()
+    );
 
     // Clients switch to TLS before the routers refuse connections without it.
     let secured = |number| cluster.router(number).replace("http://", "https://");
@@ -102,7 +106,11 @@ fn tls_is_switched_on_host_by_host_without_a_failed_request() {
         load.go_on();
     }
     let (done, failures) = load.finish();
-    assert!(done >= 700 && failures.is_empty(), "{} of {done}: {failures:?}", failures.len());
+    assert!(
+        done >= 7 * Load::step() && failures.is_empty(),
+        "{} of {done}: {failures:?}",
+        failures.len()
+    );
     for (number, host) in (1..).zip(last) {
         let in_clear = cluster.http.send("GET", &cluster.object(number, "carts/0-0"), &[], b"");
         assert!(in_clear.is_err(), "{in_clear:?}");

@@ -19,7 +19,7 @@ use service_kit::time::Clock;
 use service_kit::tls::Tls;
 use service_kit::tls::config::{Callers, TlsConfig};
 use tests::checks;
-use tests::harness::{Cluster, Http, REQUEST_TIMEOUT, eventually};
+use tests::harness::{Cluster, Http, REQUEST_TIMEOUT, eventually, scaled};
 
 use super::scene::secure_scene;
 
@@ -141,10 +141,15 @@ impl Load {
         load
     }
 
+    /// Number of requests that [`Self::go_on`] waits for.
+    pub(crate) fn step() -> u64 {
+        scaled(32, 100)
+    }
+
     /// Waits for some more requests, so that each step of a rotation meets traffic.
     pub(crate) fn go_on(&self) {
         let from = self.done.load(Ordering::Relaxed);
-        eventually("the load goes on", || self.done.load(Ordering::Relaxed) >= from + 100);
+        eventually("the load goes on", || self.done.load(Ordering::Relaxed) >= from + Self::step());
     }
 
     pub(crate) fn finish(self) -> (u64, Vec<String>) {
@@ -184,7 +189,7 @@ fn keys_are_rotated_under_load_without_a_failed_request() {
     }
 
     let (done, failures) = load.finish();
-    assert!(done >= 600, "{done}");
+    assert!(done >= 6 * Load::step(), "{done}");
     assert!(
         failures.is_empty(),
         "{} of {done}: {:?}",

@@ -81,7 +81,7 @@ fn certificates_and_their_ca_are_replaced_under_load_without_a_failed_request() 
     load.go_on();
 
     let (done, failures) = load.finish();
-    assert!(done >= 600, "{done}");
+    assert!(done >= 6 * Load::step(), "{done}");
     let shown = &failures[..failures.len().min(5)];
     assert!(failures.is_empty(), "{} of {done}: {shown:?}", failures.len());
 
