@@ -15,25 +15,27 @@ lint:
     npx --yes @biomejs/biome@2.6.11 lint request-router/assets tests
     .ci/venv cargo deny --log-level error --locked check licenses bans sources
     cargo clippy --workspace --all-targets --locked -- -D warnings
+    cargo clippy --workspace --test integration --test simulation --locked -- -D warnings
     cargo clippy --manifest-path tests/fuzz/Cargo.toml --target-dir "${CARGO_TARGET_DIR:-target}" --no-default-features --locked -- -D warnings
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
 
-# Runs the Rust tests with all their random cases. A plain `cargo test` runs a quarter of them.
-test-rust *ARGS:
-    CASES_FACTOR="${CASES_FACTOR:-1}" cargo test --workspace --locked "$@"
+nextest := ".ci/tool cargo-nextest nextest run --config-file .ci/nextest.toml --workspace --locked --no-tests=warn"
+
+# Runs the full tier of the Rust tests. ARGS go to cargo-nextest, for example a part of a test's name.
+test-full *ARGS:
+    CASES_FACTOR=1 {{nextest}} --run-ignored=all "$@"
+    CASES_FACTOR=1 {{nextest}} --test integration --test simulation "$@"
 
 # Runs system tests with pytest, for example `just test -m ci`. Most need root. See tests/README.md.
 test +ARGS:
     @.ci/venv pytest "$@"
 
 # Tests the Python, JavaScript, Go and Java clients and the examples against BINARY.
-test-clients BINARY:
-    ATOLL_BINARY="$1" clients/python/check
-    ATOLL_BINARY="$1" clients/javascript/check
-    ATOLL_BINARY="$1" clients/go/check
-    clients/java/check
-    ATOLL_BINARY="$1" examples/shop/check
-    ATOLL_BINARY="$1" examples/generated-clients/check
+[parallel]
+test-clients BINARY: (_check BINARY "clients/python" "examples/shop" "examples/generated-clients") (_check BINARY "clients/javascript" "clients/go" "clients/java")
+
+_check $ATOLL_BINARY +FOLDERS:
+    shift; for folder; do "$folder/check" || exit; done
 
 # Runs formatting, lints and unit tests for the crates changed since COMMIT.
 quick *COMMIT:

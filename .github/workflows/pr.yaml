@@ -24,13 +24,13 @@ jobs:
           - name: lint
             command: just workflows lint site
           - name: rust
-            command: just test-rust && just test-rust --test integration -- --ignored --test-threads=2
+            command: cargo test --workspace --locked && just test-full && cargo test --workspace --locked --test integration -- --ignored --test-threads=2
           - name: system
-            command: just test -m ci --timeout=600
+            command: just test -m ci --numprocesses=4 --dist=worksteal --timeout=600
           - name: upgrade
             command: just test --timeout=3000 tests/compat/test_upgrade.py::test_rolling_upgrade
           - name: clients
-            command: cargo build --profile test --locked && just test-clients "$PWD/target/debug/atoll"
+            command: cargo build --locked && just test-clients "$PWD/target/debug/atoll"
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     # The tests need Debian, namespaces and mounts, and a /tmp that is not on overlayfs.

@@ -20,6 +20,7 @@
 //! | module | what |
 //! |---|---|
 //! | [`config`], [`mutant`] | the settings of a seed; the bugs that the checks must catch |
+//! | [`kinds`] | the kinds of random runs |
 //! | `cluster` | the simulated hosts, network and faults |
 //! | `workloads` | what the clients do |
 //! | [`checks`] | what a run must satisfy |
@@ -72,6 +73,7 @@ pub mod checks;
 mod cluster;
 pub mod config;
 pub mod feed_table;
+pub mod kinds;
 pub mod model;
 pub mod mutant;
 pub mod regions;
@@ -84,17 +86,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub use checks::history::History;
-pub use cluster::hint_expiry::EXPIRING_HINTS_MUST_COVER;
-pub use cluster::starting::STARTING_MUST_COVER;
-pub use cluster::volumes::REPLACING_MUST_COVER;
 pub use config::{SimConfig, Workload};
 pub use mutant::Mutant;
-pub use workloads::copies::COPIES_MUST_COVER;
-pub use workloads::editing::EDITING_MUST_COVER;
-pub use workloads::following::FOLLOWING_MUST_COVER;
-pub use workloads::ordering::ORDERING_MUST_COVER;
-pub use workloads::retrying::RETRYING_MUST_COVER;
-pub use workloads::sizes::LARGE_MUST_COVER;
 
 /// The result of one run.
 #[derive(Debug)]
@@ -116,107 +109,6 @@ pub struct SimReport {
     /// The log of the run, if the settings asked for one.
     pub log: Vec<String>,
 }
-
-/// Behaviours that every batch of runs must reach. The simulation does not test a behaviour that it
-/// never reaches.
-pub const MUST_COVER: &[&str] = &[
-    "a clock jumped",
-    "absence unconfirmed",
-    "all clocks jumped",
-    "clean restart",
-    "condition failed",
-    "condition held",
-    "crash",
-    "disk replaced",
-    "epoch ended: a record is unreadable",
-    "epoch ended: a record that it wrote is removed",
-    "epoch ended: keys come to the node",
-    "epoch ended: unclean start",
-    "exchange compared keys",
-    "exchange moved a record",
-    "failed sync",
-    "fallback coordinates",
-    "frozen node resumed",
-    "hedge denied",
-    "hedge of a read",
-    "hedge of a write",
-    "hedge won",
-    "hint changed while it was on its way",
-    "hint delivered again",
-    "hint delivered",
-    "hint given to the present owners",
-    "hint kept by reference",
-    "hint kept",
-    "last write chosen",
-    "last write made again",
-    "late coordinator replaced",
-    "late founder",
-    "left-over record deleted",
-    "merge that belongs elsewhere refused",
-    "node joined",
-    "node left",
-    "node removed",
-    "node replaced",
-    "one-way cut",
-    "page of a partition merged",
-    "partition dropped",
-    "partition gained",
-    "partition released",
-    "partition",
-    "peer down",
-    "power loss",
-    "put found elsewhere",
-    "put not applied",
-    "put refused where the partition is given up",
-    "put replayed",
-    "put unknown",
-    "read repair",
-    "read with a pending owner",
-    "record kept for a hint alone cleared away",
-    "refusal beside an attempt that may be applied",
-    "refusal waited for another attempt",
-    "request out of time",
-    "request to a coordinator resent",
-    "request to a replica resent",
-    "request while views differ",
-    "resent request refused",
-    "retry made a second version",
-    "ring changed",
-    "router and coordinator see different rings",
-    "router refreshed its ring",
-    "sender killed between acknowledgement and removal",
-    "siblings merged",
-    "target killed between apply and acknowledgement",
-    "time of a host set",
-    "duplicate taken out",
-    "two active sets",
-    "unreadable record",
-    "weight set",
-    "worker killed",
-];
-
-/// Behaviours that every batch of reaping runs must reach.
-pub const REAPING_MUST_COVER: &[&str] = &[
-    "dead record reaped everywhere",
-    "expired value shed",
-    "hint refused at the cap",
-    "older by its stamp than it is",
-    "put made anew after the reap",
-    "reaping put off",
-    "value expired",
-];
-
-/// Behaviours that every batch of listing runs must reach.
-pub const LISTING_MUST_COVER: &[&str] = &[
-    "listing complete",
-    "page of a listing refused",
-    "page of a listing with a pending owner",
-    "view changed during a page of a listing",
-];
-
-/// Behaviours that every batch of watching runs must reach.
-pub const WATCHING_MUST_COVER: &[&str] =
-    &["change during the read of a watch", "change seen", "watched node was gone"];
 
 /// Runs one seed to its end.
 #[must_use]

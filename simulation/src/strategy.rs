@@ -18,8 +18,8 @@ use dynamo_core::versions::clock::dvv::{Dvv, Run};
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 
-/// The cases of a random test: `plain` times `CASES_FACTOR`, which is 1 in CI. Without the variable
-/// it is a quarter of `plain`, so that a first `cargo test` is quick.
+/// The cases of a random test: `plain` times `CASES_FACTOR`, which is 1 in the full tier. Without
+/// the variable it is an eighth of `plain`, for the quick tier.
 ///
 /// # Panics
 /// If the variable is no number.
@@ -28,7 +28,7 @@ use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 pub fn count(plain: u32) -> u32 {
     match std::env::var("CASES_FACTOR") {
         Ok(factor) => plain.saturating_mul(factor.parse().expect("CASES_FACTOR: a number")),
-        Err(_) => plain.div_ceil(4),
+        Err(_) => plain.div_ceil(8),
     }
 }
 

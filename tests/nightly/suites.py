@@ -12,6 +12,7 @@ BIN = shlex.quote(str(TARGET / "release"))
 PYTEST = ".ci/venv pytest --verbose --capture=no --durations=10 --seed=1"
 # The build of CI, with debug assertions and an optimized core.
 CARGO_TEST = "cargo test --workspace --locked"
+CLUSTERS = f"CASES_FACTOR=4 {CARGO_TEST} --test smoke --test integration -- --include-ignored --test-threads=2"
 # These only compute, so they take the CPU time that the others leave.
 SIMULATION = f"nice -n 19 {CARGO_TEST} --test simulation --"
 THREE_YEARS = f"ATOLL_SIM_DAYS=1095 ATOLL_SIM_COUNTERS=250 {SIMULATION}"
@@ -36,7 +37,7 @@ def property_tests() -> str:
 
 def properties(name: str, factor: int, minutes: float) -> Suite:
     settings = f"PROPTEST_RNG_SEED=1 PROPTEST_CASES={256 * factor} CASES_FACTOR={factor}"
-    return Suite(name, f"{settings} nice -n 19 {CARGO_TEST} --tests -- {property_tests()}", minutes)
+    return Suite(name, f"{settings} nice -n 19 {CARGO_TEST} --tests -- --include-ignored {property_tests()}", minutes)
 
 
 def search(name: str, minutes: int) -> Suite:
@@ -51,7 +52,7 @@ def builds(suites: list[Suite]) -> list[str]:
     if BIN in commands:
         steps.append("cargo build --release --locked -p atoll-cli -p tests --bin atoll --bin atoll-workload")
     if CARGO_TEST in commands:
-        steps += ["python3 -m tests.support.tools ip unshare", f"{CARGO_TEST} --no-run"]
+        steps += ["python3 -m tests.support.tools ip unshare", f"{CARGO_TEST} --no-run", f"{CARGO_TEST} --no-run --test integration --test simulation"]
     if markers := re.findall(r" -m (\w+)", commands):
         steps.append(f".ci/venv pytest --quiet --prepare -m '{' or '.join(markers)}'")
     return steps
@@ -68,8 +69,8 @@ NIGHTLY = [
         system("java", 40),
         system("upgrade", 25),
         # With a loopback of its own, because these tests ignore the port reservations of the others.
-        # Alone, because they allow no timeout, and the load of other suites can stall their debug build for seconds.
-        Suite("cluster", f"unshare --net sh -c 'ip link set lo up && {CARGO_TEST} --test integration -- --ignored --test-threads=2'", 35, runs_alone=True),
+        # Alone, because some of them check a documented time, and the load of other suites can stall their debug build for seconds.
+        Suite("cluster", f"unshare --net sh -c 'ip link set lo up && {CLUSTERS}'", 60, runs_alone=True),
     ],
     [system("sessions", 75), system("proxies", 30), system("console", 25), system("package", 15), system("reliability", 30)],
     [system("aged", 45), system("regions", 50), system("chaos", 30)],

@@ -19,7 +19,7 @@ use crate::config::SimConfig;
 use crate::mutant::Mutant;
 
 /// Behaviours that the runs of [`SimConfig::expiring_hints`] must reach.
-pub const EXPIRING_HINTS_MUST_COVER: &[&str] = &[
+pub(crate) const EXPIRING_HINTS_MUST_COVER: &[&str] = &[
     "disk replaced",
     "expired hint changed on its way",
     "expired hint dropped",

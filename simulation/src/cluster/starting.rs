@@ -26,7 +26,7 @@ const GREETING_MAX: Duration = Duration::from_millis(500);
 const TTL: Duration = Duration::from_secs(3_600);
 
 /// Behaviours that the runs of [`SimConfig::starting`] must reach.
-pub const STARTING_MUST_COVER: &[&str] = &[
+pub(crate) const STARTING_MUST_COVER: &[&str] = &[
     "start with a fast clock",
     "start with a slow clock",
     "starting host refused a request",

@@ -19,7 +19,7 @@ use crate::cluster::world::{Event, World, id_of, index_of};
 use crate::mutant::Mutant;
 
 /// Behaviours that the runs with lost volumes must reach.
-pub const REPLACING_MUST_COVER: &[&str] = &[
+pub(crate) const REPLACING_MUST_COVER: &[&str] = &[
     "host replaced itself",
     "replacement waits for the only copy",
     "replacement waits for a running node",

@@ -22,7 +22,7 @@ use dynamo_core::versions::clock::hlc::Hlc;
 const COPIES: [u8; 4] = [3, 1, 2, 5];
 
 /// Behaviours that runs with several N must reach.
-pub const COPIES_MUST_COVER: &[&str] = &[
+pub(crate) const COPIES_MUST_COVER: &[&str] = &[
     "n raised",
     "n lowered",
     "read of a key that must not be absent",

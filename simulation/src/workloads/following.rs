@@ -34,7 +34,7 @@ use crate::config::SimConfig;
 use crate::mutant::Mutant;
 
 /// Behaviours that the runs with consumers must reach.
-pub const FOLLOWING_MUST_COVER: &[&str] = &[
+pub(crate) const FOLLOWING_MUST_COVER: &[&str] = &[
     "copy equal to its bucket",
     "cursor too old",
     "dead record reaped everywhere",

@@ -6,7 +6,7 @@ use dynamo_core::params::{Durability, Reconciliation};
 use crate::config::{ClockErrors, SimConfig};
 
 /// Behaviours that the runs of [`SimConfig::ordering`] must reach.
-pub const ORDERING_MUST_COVER: &[&str] =
+pub(crate) const ORDERING_MUST_COVER: &[&str] =
     &["host replaced itself", "last write made again during a move", "node joined", "node left"];
 
 impl SimConfig {

@@ -20,7 +20,7 @@ use dynamo_core::versions::idempotency::retry::is_applied;
 use dynamo_core::versions::record::Record;
 
 /// Behaviours that the runs of [`SimConfig::retrying`] must reach.
-pub const RETRYING_MUST_COVER: &[&str] = &[
+pub(crate) const RETRYING_MUST_COVER: &[&str] = &[
     "acknowledged write sent again",
     "clean restart",
     "put found elsewhere",

@@ -12,7 +12,8 @@ use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 const LARGE_BYTES: usize = RECORD_BYTES_MAX / 4;
 
 /// Behaviours that the runs of [`SimConfig::large`] must reach.
-pub const LARGE_MUST_COVER: &[&str] = &["too many siblings", "record beyond its limit resolved"];
+pub(crate) const LARGE_MUST_COVER: &[&str] =
+    &["too many siblings", "record beyond its limit resolved"];
 
 impl SimConfig {
     /// The run of a seed in which large values pile up on both sides of cut links.

@@ -39,8 +39,8 @@ fn batch(test: &str, finalized_on: impl Fn(u64) -> u64) -> Option<Vec<KnownIssue
     let base = setting("ATOLL_SIM_BASE").unwrap_or(0);
     for seed in only.map_or(base..base + count, |seed| seed..seed + 1) {
         let replay = format!(
-            "ATOLL_SIM_SEED={seed} ATOLL_SIM_DAYS={days} ATOLL_SIM_COUNTERS={counters} cargo test -p \
-             simulation {test}"
+            "ATOLL_SIM_SEED={seed} ATOLL_SIM_DAYS={days} ATOLL_SIM_COUNTERS={counters} cargo test \
+             --workspace --test simulation {test}"
         );
         let finalized_on = finalized_on(seed) as usize;
         let report = run(AgedConfig { seed, days, finalized_on, counters, has_feeds: false });

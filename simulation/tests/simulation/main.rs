@@ -1,7 +1,7 @@
-//! Runs of the simulation, its own meta-tests, and the negative tests of its checks.
+//! The long runs of the simulation and its own meta-tests, which belong to the full tier.
 //!
-//! - `ATOLL_SIM_SEEDS=n`: number of random seeds to run (default: [`SEEDS`], scaled by
-//!   [`count`]). More seeds follow until every behaviour was reached;
+//! - `ATOLL_SIM_SEEDS=n`: number of random seeds to run (default: [`SEEDS`]). More seeds follow
+//!   until every behaviour was reached;
 //! - `ATOLL_SIM_BASE=n`: the first seed (default: fixed, so that a plain test run is repeatable);
 //! - `ATOLL_SIM_SEED=n`: run only this seed, and print its events and the behaviours that it
 //!   reached.
@@ -10,8 +10,6 @@
 
 mod aged;
 mod bounds;
-mod checks;
-mod edit_checks;
 mod known;
 mod overload;
 mod regions;
@@ -22,16 +20,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use simulation::checks::history::{History, PutEnd};
-use simulation::strategy::count;
-use simulation::{
-    COPIES_MUST_COVER, EDITING_MUST_COVER, EXPIRING_HINTS_MUST_COVER, FOLLOWING_MUST_COVER,
-    LARGE_MUST_COVER, LISTING_MUST_COVER, MUST_COVER, Mutant, ORDERING_MUST_COVER,
-    REAPING_MUST_COVER, REPLACING_MUST_COVER, RETRYING_MUST_COVER, STARTING_MUST_COVER, SimConfig,
-    SimReport, WATCHING_MUST_COVER, run,
-};
+use simulation::kinds::{self, Kind};
+use simulation::{Mutant, SimConfig, SimReport, run};
 
-/// Random seeds in CI. Each harder kind runs a sixth of them. `just nightly` runs more.
-const SEEDS: u32 = 200;
+/// Random seeds in the full tier. Each harder kind runs a sixth of them. `just nightly` runs more.
+const SEEDS: u64 = 200;
 
 /// Seeds within which every behaviour must be reached and every mutant noticed. Each harder kind
 /// has a sixth of them.
@@ -70,133 +63,6 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
 
 /// Seeds of a kind that reach a required behaviour which its first seeds miss. They only save time too.
 const REACHED_AT: &[(&str, u64)] = &[("following", 10_027), ("following", 10_052)];
-
-/// A kind of run.
-struct Kind {
-    /// A word of the test that runs and replays it.
-    name: &'static str,
-    of: fn(u64) -> SimConfig,
-    /// The kind runs one of this many seeds.
-    one_of: u64,
-    /// Behaviours that the runs must reach.
-    must_cover: &'static [&'static str],
-}
-
-const RANDOM: Kind = Kind { name: "random", of: SimConfig::of, one_of: 1, must_cover: MUST_COVER };
-const HARSH: Kind = Kind { name: "harsh", of: SimConfig::harsh, one_of: 6, must_cover: &[] };
-const DELETING: Kind =
-    Kind { name: "deleting", of: SimConfig::deleting, one_of: 20, must_cover: &[] };
-/// These runs reach the loss that buffering permits. The checks tell it from any other loss.
-const BUFFERED: Kind = Kind {
-    name: "buffered",
-    of: SimConfig::buffered,
-    one_of: 6,
-    must_cover: &["buffered write lost with all its copies"],
-};
-const MOVING: Kind =
-    Kind { name: "moving", of: SimConfig::moving, one_of: 6, must_cover: &["zone set"] };
-const STRICT: Kind = Kind {
-    name: "strict",
-    of: SimConfig::strict,
-    one_of: 10,
-    must_cover: &["strict read checked", "host replaced itself", "read with a pending owner"],
-};
-const FULL_DISK: Kind = Kind {
-    name: "full_disk",
-    of: |seed| SimConfig { full_disks: true, ..SimConfig::of(seed) },
-    one_of: 20,
-    must_cover: &["full disk refused a value", "full disk acknowledged a known value"],
-};
-const REPLACING: Kind = Kind {
-    name: "replacing",
-    of: SimConfig::replacing,
-    one_of: 6,
-    must_cover: REPLACING_MUST_COVER,
-};
-const REBUILDING: Kind = Kind {
-    name: "rebuilding",
-    of: SimConfig::rebuilding,
-    one_of: 6,
-    must_cover: &["host replaced itself", "hint redirected", "node joined", "node left"],
-};
-const REAPING: Kind =
-    Kind { name: "reaping", of: SimConfig::reaping, one_of: 6, must_cover: REAPING_MUST_COVER };
-const REPEATING: Kind = Kind {
-    name: "repeating",
-    of: SimConfig::repeating,
-    one_of: 6,
-    must_cover: &["put found elsewhere"],
-};
-
-const RETRYING: Kind =
-    Kind { name: "retrying", of: SimConfig::retrying, one_of: 6, must_cover: RETRYING_MUST_COVER };
-
-const LARGE: Kind =
-    Kind { name: "large", of: SimConfig::large, one_of: 20, must_cover: LARGE_MUST_COVER };
-
-const LAST_WRITE: Kind = Kind {
-    name: "last_write",
-    of: SimConfig::last_write,
-    one_of: 6,
-    must_cover: &["last write made again"],
-};
-
-const ORDERING: Kind =
-    Kind { name: "ordering", of: SimConfig::ordering, one_of: 10, must_cover: ORDERING_MUST_COVER };
-
-const EXPIRING_HINTS: Kind = Kind {
-    name: "expiring_hints",
-    of: SimConfig::expiring_hints,
-    one_of: 10,
-    must_cover: EXPIRING_HINTS_MUST_COVER,
-};
-
-const STARTING: Kind =
-    Kind { name: "starting", of: SimConfig::starting, one_of: 10, must_cover: STARTING_MUST_COVER };
-
-const LISTING: Kind =
-    Kind { name: "listing", of: SimConfig::listing, one_of: 6, must_cover: LISTING_MUST_COVER };
-
-const COPIES: Kind =
-    Kind { name: "copies", of: SimConfig::copies, one_of: 6, must_cover: COPIES_MUST_COVER };
-
-const WATCHING: Kind =
-    Kind { name: "watching", of: SimConfig::watching, one_of: 6, must_cover: WATCHING_MUST_COVER };
-
-const EDITING: Kind =
-    Kind { name: "editing", of: SimConfig::editing, one_of: 6, must_cover: EDITING_MUST_COVER };
-
-const FOLLOWING: Kind = Kind {
-    name: "following",
-    of: SimConfig::following,
-    one_of: 10,
-    must_cover: FOLLOWING_MUST_COVER,
-};
-
-const KINDS: &[Kind] = &[
-    RANDOM,
-    HARSH,
-    DELETING,
-    BUFFERED,
-    MOVING,
-    STRICT,
-    FULL_DISK,
-    REPLACING,
-    REBUILDING,
-    REAPING,
-    REPEATING,
-    RETRYING,
-    LARGE,
-    LAST_WRITE,
-    LISTING,
-    COPIES,
-    WATCHING,
-    EDITING,
-    FOLLOWING,
-    ORDERING,
-    EXPIRING_HINTS,
-    STARTING,
-];
 
 #[expect(clippy::disallowed_methods, reason = "switches of the test, not inputs of the core")]
 fn setting(name: &str) -> Option<u64> {
@@ -263,11 +129,7 @@ fn run_seed(kind: &Kind, seed: u64) -> SimReport {
     let config = (kind.of)(seed);
     let report = with_seed(kind.name, seed, || run(&config));
     if let Some(violation) = &report.violation {
-        let name = kind.name;
-        println!(
-            "seed {seed}: {violation}\n{config:?}\nreplay: ATOLL_SIM_SEED={seed} cargo test -p \
-             simulation {name} -- --nocapture"
-        );
+        println!("seed {seed}: {violation}\n{config:?}\nreplay: {}", kind.replay_command(seed));
     }
     report
 }
@@ -292,7 +154,7 @@ fn check_kind(kind: &Kind) {
         return;
     }
     let base = setting("ATOLL_SIM_BASE").unwrap_or(10_000);
-    let seeds = setting("ATOLL_SIM_SEEDS").unwrap_or(count(SEEDS).into()) / kind.one_of;
+    let seeds = setting("ATOLL_SIM_SEEDS").unwrap_or(SEEDS) / kind.one_of;
     let mut batch = Batch::default();
     let pinned = REACHED_AT.iter().filter(|(name, _)| *name == kind.name).map(|(_, seed)| *seed);
     for seed in pinned.chain(base..base + seeds) {
@@ -311,37 +173,37 @@ fn check_kind(kind: &Kind) {
 
 #[test]
 fn invariants_hold_in_random_runs() {
-    check_kind(&RANDOM);
+    check_kind(&kinds::RANDOM);
 }
 
 #[test]
 fn invariants_hold_in_harsh_runs() {
-    check_kind(&HARSH);
+    check_kind(&kinds::HARSH);
 }
 
 #[test]
 fn invariants_hold_in_deleting_runs() {
-    check_kind(&DELETING);
+    check_kind(&kinds::DELETING);
 }
 
 #[test]
 fn invariants_hold_in_buffered_runs() {
-    check_kind(&BUFFERED);
+    check_kind(&kinds::BUFFERED);
 }
 
 #[test]
 fn invariants_hold_in_moving_runs() {
-    check_kind(&MOVING);
+    check_kind(&kinds::MOVING);
 }
 
 #[test]
 fn invariants_hold_in_full_disk_runs() {
-    check_kind(&FULL_DISK);
+    check_kind(&kinds::FULL_DISK);
 }
 
 #[test]
 fn invariants_hold_in_strict_runs() {
-    check_kind(&STRICT);
+    check_kind(&kinds::STRICT);
 }
 
 #[test]
@@ -355,12 +217,12 @@ fn strict_read_check_catches_its_mutants() {
 
 #[test]
 fn invariants_hold_in_replacing_runs() {
-    check_kind(&REPLACING);
+    check_kind(&kinds::REPLACING);
 }
 
 #[test]
 fn invariants_hold_in_rebuilding_runs() {
-    check_kind(&REBUILDING);
+    check_kind(&kinds::REBUILDING);
 }
 
 #[test]
@@ -371,67 +233,67 @@ fn liveness_check_finds_a_replacement_that_waits_for_hints() {
 
 #[test]
 fn invariants_hold_in_reaping_runs() {
-    check_kind(&REAPING);
+    check_kind(&kinds::REAPING);
 }
 
 #[test]
 fn invariants_hold_in_repeating_runs() {
-    check_kind(&REPEATING);
+    check_kind(&kinds::REPEATING);
 }
 
 #[test]
 fn invariants_hold_in_retrying_runs() {
-    check_kind(&RETRYING);
+    check_kind(&kinds::RETRYING);
 }
 
 #[test]
 fn invariants_hold_in_large_runs() {
-    check_kind(&LARGE);
+    check_kind(&kinds::LARGE);
 }
 
 #[test]
 fn invariants_hold_in_last_write_runs() {
-    check_kind(&LAST_WRITE);
+    check_kind(&kinds::LAST_WRITE);
 }
 
 #[test]
 fn invariants_hold_in_ordering_runs() {
-    check_kind(&ORDERING);
+    check_kind(&kinds::ORDERING);
 }
 
 #[test]
 fn invariants_hold_in_runs_with_expiring_hints() {
-    check_kind(&EXPIRING_HINTS);
+    check_kind(&kinds::EXPIRING_HINTS);
 }
 
 #[test]
 fn invariants_hold_in_starting_runs() {
-    check_kind(&STARTING);
+    check_kind(&kinds::STARTING);
 }
 
 #[test]
 fn invariants_hold_in_listing_runs() {
-    check_kind(&LISTING);
+    check_kind(&kinds::LISTING);
 }
 
 #[test]
 fn invariants_hold_in_runs_with_several_numbers_of_copies() {
-    check_kind(&COPIES);
+    check_kind(&kinds::COPIES);
 }
 
 #[test]
 fn invariants_hold_in_watching_runs() {
-    check_kind(&WATCHING);
+    check_kind(&kinds::WATCHING);
 }
 
 #[test]
 fn invariants_hold_in_editing_runs() {
-    check_kind(&EDITING);
+    check_kind(&kinds::EDITING);
 }
 
 #[test]
 fn invariants_hold_in_following_runs() {
-    check_kind(&FOLLOWING);
+    check_kind(&kinds::FOLLOWING);
 }
 
 /// Tests that a run depends only on its seed.

@@ -12,11 +12,12 @@ const ONE_OF: u64 = 10;
 #[test]
 fn regions_end_equal_and_right() {
     let only = setting("ATOLL_SIM_SEED");
-    let count = setting("ATOLL_SIM_SEEDS").unwrap_or(0).max(SEEDS.into()) / ONE_OF;
+    let count = setting("ATOLL_SIM_SEEDS").unwrap_or(0).max(SEEDS) / ONE_OF;
     let mut covered = BTreeSet::new();
     let base = setting("ATOLL_SIM_BASE").unwrap_or(0);
     for seed in only.map_or(base..base + count, |seed| seed..seed + 1) {
-        let replay = format!("ATOLL_SIM_SEED={seed} cargo test -p simulation regions");
+        let replay =
+            format!("ATOLL_SIM_SEED={seed} cargo test --workspace --test simulation regions");
         covered.extend(run(seed, None).unwrap_or_else(|broken| panic!("{broken}\n{replay}")));
     }
     let missed: Vec<_> = MUST_COVER.iter().filter(|name| !covered.contains(**name)).collect();
@@ -35,8 +36,8 @@ fn bugs_of_regions_are_noticed() {
     };
     for mutant in [ReapWithoutAsking, RowRemovedAfterWrite, LostDiskUnnoticed, LostRegionUnnoticed]
     {
-        let noticed = (0..u64::from(SEEDS) / ONE_OF)
-            .find_map(|seed| Some((seed, run(seed, Some(mutant)).err()?)));
+        let noticed =
+            (0..SEEDS / ONE_OF).find_map(|seed| Some((seed, run(seed, Some(mutant)).err()?)));
         let (seed, broken) = noticed.unwrap_or_else(|| panic!("{mutant:?} was not noticed"));
         println!("{mutant:?}, seed {seed}: {broken:.200}");
     }

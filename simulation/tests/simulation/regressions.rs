@@ -3,12 +3,12 @@
 //! A change of the core can turn a seed into a different run, which passes without testing
 //! anything. Each seed therefore names its case, and fails if it no longer reaches it.
 
+use simulation::kinds::{
+    BUFFERED, COPIES, EDITING, Kind, RANDOM, REAPING, REBUILDING, RETRYING, STRICT,
+};
 use simulation::{SimConfig, SimReport, scripted};
 
-use super::{
-    BUFFERED, COPIES, EDITING, Kind, RANDOM, REAPING, REBUILDING, RETRYING, SEEDS_MAX, STRICT,
-    replays, run_seed, setting,
-};
+use super::{SEEDS_MAX, replays, run_seed, setting};
 
 /// A kind of run, a seed, and the behaviours or known issues that the run must show.
 type Regression = (Kind, u64, &'static [&'static str]);

@@ -5,9 +5,10 @@
 use std::time::{Duration, Instant};
 
 use simulation::aged::{self, AgedConfig};
+use simulation::kinds::KINDS;
 use simulation::regions;
 
-use super::{KINDS, run_seed, setting, with_seed};
+use super::{run_seed, setting, with_seed};
 
 /// Tries every kind of run from `ATOLL_SIM_BASE` on, for `ATOLL_SIM_SECONDS`. Once a failure is
 /// fixed, its seed belongs in [`super::regressions`].

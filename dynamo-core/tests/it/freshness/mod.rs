@@ -58,6 +58,7 @@ fn measure(network: &Network, r: u8, w: u8, after: Duration, entropy: &mut Split
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn the_estimate_agrees_with_the_reads_that_are_stale() {
     let (mut stale_somewhere, mut apart) = (false, Vec::new());
     for (index, (name, tolerance, network)) in NETWORKS.iter().enumerate() {

@@ -169,8 +169,8 @@ fn refusals_name_the_reason_that_tells_most() {
         (&[NoPage::Silent, NoPage::Silent], Some(NoPage::Silent)),
         (&[NoPage::Silent, NoPage::Overloaded], Some(NoPage::Overloaded)),
         (&[NoPage::NotReady, NoPage::Silent], Some(NoPage::NotReady)),
-        (&[NoPage::OldRelease, NoPage::NotReady], Some(NoPage::OldRelease)),
-        (&[NoPage::OldRelease], None),
+        (&[NoPage::NotReady, NoPage::Overloaded], Some(NoPage::NotReady)),
+        (&[NoPage::NotReady], None),
     ];
     for (failures, expected) in rows {
         let plan = PagePlan {

@@ -2,7 +2,7 @@
 //! exactly the files in `testdata/membership`, and must read them. The file of a protocol stays as
 //! long as builds read that protocol.
 //!
-//! `UPDATE_GOLDEN=1 cargo test -p dynamo-core --test it membership::golden` rewrites
+//! `UPDATE_GOLDEN=1 cargo test -p dynamo-core-tests membership::golden` rewrites
 //! them; review the difference.
 
 use std::path::PathBuf;
@@ -162,7 +162,6 @@ fn messages(protocol: u32) -> Vec<GossipMessage> {
                 states: vec![node(1)],
                 buckets: vec!["carts".into()],
                 staged: true,
-                with_buckets: false,
             },
         },
         GossipBody::Give(Delta::default()),
@@ -185,7 +184,7 @@ fn messages(protocol: u32) -> Vec<GossipMessage> {
             vec![GossipBody::Push { delta: delta.clone(), want }, GossipBody::Give(delta)]
         }
         GOSSIP_PROTOCOL_BUCKETS => {
-            let want = Want { states: vec![node(1)], with_buckets: true, ..Want::default() };
+            let want = Want { states: vec![node(1)], ..Want::default() };
             let give = Delta::of_state(state_with_buckets(1));
             vec![GossipBody::Push { delta: Delta::default(), want }, GossipBody::Give(give)]
         }

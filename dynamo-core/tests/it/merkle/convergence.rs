@@ -14,6 +14,7 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};
 use proptest::{prop_assert, prop_assert_eq};
+use simulation::strategy::cases;
 
 use crate::merkle::support::{OBJECTS, Replica, World, Write, class, partitions};
 
@@ -61,6 +62,8 @@ fn contains(replica: &Replica, object: &ObjectKey, record: &Record) -> bool {
 }
 
 proptest! {
+    #![proptest_config(cases(256))]
+
     #[test]
     fn replicas_that_differ_end_equal(writes in writes(80), page_size in 1..6usize) {
         let mut world = World { page_size, ..World::of(&writes) };

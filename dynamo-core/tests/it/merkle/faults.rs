@@ -16,6 +16,7 @@ use dynamo_core::time::Mono;
 use dynamo_core::versions::record::digest::RecordDigest;
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};
+use simulation::strategy::cases;
 
 use crate::merkle::support::{OBJECTS, World, Write, partitions};
 
@@ -383,6 +384,8 @@ fn junk() -> impl Strategy<Value = ExchangeEvent> {
 }
 
 proptest! {
+    #![proptest_config(cases(256))]
+
     #[test]
     fn nonsense_never_panics_and_never_hangs(
         nonsense in vec((0..60usize, junk()), 0..12),

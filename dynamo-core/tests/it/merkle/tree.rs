@@ -16,6 +16,7 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::{Strategy, any, proptest};
 use proptest::{prop_assert, prop_assert_eq};
+use simulation::strategy::cases;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::merkle::support::{OBJECTS, class};
@@ -50,6 +51,8 @@ fn a_partition_is_the_subtree_of_its_range() {
 }
 
 proptest! {
+    #![proptest_config(cases(256))]
+
     #[test]
     fn children_cut_their_parent_without_gap(prefix in prefixes()) {
         let children: Vec<Prefix> = prefix.children().collect();
@@ -129,6 +132,8 @@ impl Plain<'_> {
 }
 
 proptest! {
+    #![proptest_config(cases(256))]
+
     #[test]
     fn the_tree_matches_a_scan(changes in changes()) {
         let (tree, records) = grown(&changes);

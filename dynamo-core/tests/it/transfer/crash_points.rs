@@ -100,6 +100,7 @@ fn run(fault: Option<(Fault, usize)>) -> (usize, World) {
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn a_fault_at_any_step_does_not_change_the_end() {
     let (steps, calm) = run(None);
     assert!(steps > 12, "copying takes several pages: {steps}");

@@ -7,11 +7,12 @@ use dynamo_core::entropy::Entropy;
 use dynamo_core::limits::{TRANSFERS_MAX, TRANSFERS_PER_SOURCE_MAX};
 use dynamo_core::repair::transfer::MoveEffect;
 use dynamo_core::repair::transfer::MoveEvent;
+use simulation::strategy::count;
 
 use crate::transfer::world::{World, objects};
 
 const HOSTS: usize = 6;
-const SEEDS: u64 = 150;
+const SEEDS: u32 = 150;
 const STEPS: usize = 700;
 
 /// Four partitions, at least three distinct owners in random order.
@@ -136,7 +137,7 @@ fn run(seed: u64) {
 
 #[test]
 fn nothing_is_lost_and_no_reader_misses_a_write() {
-    for seed in 0..SEEDS {
+    for seed in 0..u64::from(count(SEEDS)) {
         println!("seed {seed}");
         run(seed);
     }

@@ -29,7 +29,7 @@ const NODES: usize = 5;
 const KEYS: usize = 4;
 const N: usize = 3;
 /// Seeds that Atoll's rules must survive. The weaker rules fail within far fewer.
-const SEEDS: u64 = 2_000;
+const SEEDS: u32 = 2_000;
 const WEAK_SEEDS: u64 = 250;
 const OPS: u64 = 300;
 /// The node that loses data.
@@ -341,7 +341,7 @@ fn only_atolls_rules_lose_nothing() {
         (Rule::Atoll, false),
     ];
     for (rule, loses) in table {
-        let count = if loses { WEAK_SEEDS } else { SEEDS };
+        let count = if loses { WEAK_SEEDS } else { simulation::strategy::count(SEEDS).into() };
         let (seeds, lost, first) = losses(rule, count);
         println!("{rule:?}: {lost} acknowledged writes lost in {seeds} of {count} seeds");
         assert_eq!(lost > 0, loses, "{rule:?}: {lost} lost, first at seed {first:?}");

@@ -17,6 +17,7 @@ use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache, PutsOf};
 use dynamo_core::versions::record::fingerprint::Fingerprint;
 use dynamo_core::versions::record::{Content, Record, Sibling};
+use simulation::strategy::count;
 use simulation::values::{context_of, node, put};
 
 const WINDOW: Duration = Duration::from_secs(PUT_ID_MEMORY_S);
@@ -115,6 +116,7 @@ fn a_key_lasts_ten_minutes_at_5000_writes_a_second() {
 }
 
 #[test]
+#[ignore = "slow: `just test-full`"]
 fn the_largest_entries_last_as_long_on_one_hot_object() {
     let mut load = Load { objects: 1, has_aliases: true, ..Load::new(DEDUP_BYTES_DEFAULT) };
     // Long enough for the most generations that are alive at one time.
@@ -241,7 +243,7 @@ fn random_version(random: &mut SplitMix) -> AppliedPut {
 
 #[test]
 fn the_cache_answers_like_a_plain_list() {
-    for seed in 0..16 {
+    for seed in 0..u64::from(count(16)) {
         let mut random = SplitMix::new(seed);
         let (mut cache, mut rows) = (DedupCache::new(&mut random), Vec::<Row>::new());
         let (mut now, objects) = (Mono(0), 1 << (seed % 8));

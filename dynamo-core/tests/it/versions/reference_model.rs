@@ -16,10 +16,11 @@ use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::record::Record;
 use simulation::model::{Events, History, events_of};
+use simulation::strategy::count;
 use simulation::values::{node, put};
 
 /// Every step of every run is one case.
-const RUNS: u64 = 5_000;
+const RUNS: u32 = 5_000;
 const OPS_PER_RUN: u64 = 24;
 
 #[derive(Clone)]
@@ -282,7 +283,7 @@ fn check_run(seed: u64) {
 
 #[test]
 fn records_agree_with_the_naive_model() {
-    for seed in 0..RUNS {
+    for seed in 0..u64::from(count(RUNS)) {
         let outcome = std::panic::catch_unwind(|| check_run(seed));
         if let Err(panic) = outcome {
             eprintln!("failed at seed {seed} of the reference model");

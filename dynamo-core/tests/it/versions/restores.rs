@@ -27,7 +27,7 @@ use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::crdt::{EditRefusal, Format};
 use dynamo_core::versions::record::{Record, Value};
 
-const SEEDS: u64 = 1_500;
+const SEEDS: u32 = 1_500;
 
 /// A backup of the key.
 #[derive(Clone)]
@@ -245,7 +245,8 @@ fn no_sequence_of_restores_counts_an_increment_twice() {
         (Lww, true, Format::Second),
         (Siblings, false, Format::First),
     ];
-    for (seed, (rule, delete_wins, format)) in (0..SEEDS).zip(buckets.into_iter().cycle()) {
+    let seeds = 0..u64::from(simulation::strategy::count(SEEDS));
+    for (seed, (rule, delete_wins, format)) in seeds.zip(buckets.into_iter().cycle()) {
         let run = std::panic::catch_unwind(|| {
             let cluster = Cluster::new(seed, rule, delete_wins, format);
             let mut model = Model { cluster, increments: 0, seen: 0, backups: Vec::new() };

@@ -41,7 +41,7 @@ const TOUCH: u64 = 3;
 const LOGIN: u64 = 8;
 
 /// Behaviours that the runs of [`SimConfig::editing`] must reach.
-pub const EDITING_MUST_COVER: &[&str] = &[
+pub(crate) const EDITING_MUST_COVER: &[&str] = &[
     "a clock jumped",
     "change asked the other replicas",
     "crash",
