@@ -33,7 +33,7 @@ const LINK_TIMEOUT: Duration = Duration::from_secs(10);
 /// # Errors
 /// The missing step, if the founding is not done within `TIMEOUT`.
 pub(super) async fn found(places: &[Place], founders: u16, access: &Access) -> Result<(), String> {
-    let http = http(access.api_key.as_deref(), access.ca_file.as_deref())?;
+    let http = http(access.api_key.as_deref(), access.ca_file.as_deref(), TIMEOUT)?;
     let deadline = Instant::now() + TIMEOUT;
     let names: Vec<String> = (1..=founders).map(node_name).collect();
     let of = |service: Service| {
@@ -44,26 +44,31 @@ pub(super) async fn found(places: &[Place], founders: u16, access: &Access) -> R
     };
     // Send administration requests to a router: agents may accept only hosts of the cluster.
     let Some(router) = of(Service::Router).next() else { return Ok(()) };
-    // Repeat the founding until it succeeds. Storage nodes report their stores only after a while,
-    // and a plan may be out of date when it is committed.
-    loop {
-        match try_to_found(&http, &router, &names).await {
-            Ok(Founding::Done) => break,
-            Ok(Founding::Before) => return Ok(()),
-            Err(reason) if Instant::now() >= deadline => return Err(reason),
-            Err(_) => tokio::time::sleep(POLL).await,
-        }
+    let url = format!("{router}{CLUSTER_PATH}");
+    let found: ClusterDocument = repeat(deadline, || get(&http, &url)).await?;
+    if found.cluster.is_some() {
+        return Ok(());
     }
+    // Storage nodes report their stores only after a while, and a plan may be out of date when it
+    // is committed.
+    repeat(deadline, || try_to_found(&http, &router, &names)).await?;
     for router in of(Service::Router) {
-        loop {
-            match sees_all(&http, &router, &names).await {
-                Ok(()) => break,
-                Err(reason) if Instant::now() >= deadline => return Err(reason),
-                Err(_) => tokio::time::sleep(POLL).await,
-            }
-        }
+        repeat(deadline, || sees_all(&http, &router, &names)).await?;
     }
     Ok(())
+}
+
+/// Repeats `step` until it succeeds. After `deadline`, returns its error.
+async fn repeat<T, F: Future<Output = Result<T, String>>>(
+    deadline: Instant,
+    step: impl Fn() -> F,
+) -> Result<T, String> {
+    loop {
+        match step().await {
+            Err(_) if Instant::now() < deadline => tokio::time::sleep(POLL).await,
+            result => return result,
+        }
+    }
 }
 
 /// Waits until the other region takes the writes of the cluster of `router`.
@@ -71,7 +76,7 @@ pub(super) async fn found(places: &[Place], founders: u16, access: &Access) -> R
 /// # Errors
 /// The problem of the link, if it is not up within `LINK_TIMEOUT`.
 pub(super) async fn wait_for_link(router: &Place, access: &Access) -> Result<(), String> {
-    let http = http(access.api_key.as_deref(), access.ca_file.as_deref())?;
+    let http = http(access.api_key.as_deref(), access.ca_file.as_deref(), LINK_TIMEOUT)?;
     let url = format!("{}://{}{REGIONS_PATH}", access.scheme(), router.listen);
     let deadline = Instant::now() + LINK_TIMEOUT;
     loop {
@@ -87,22 +92,15 @@ pub(super) async fn wait_for_link(router: &Place, access: &Access) -> Result<(),
     }
 }
 
-/// The time when a cluster was founded.
-enum Founding {
-    /// Just now.
-    Done,
-    /// In an earlier run of its processes.
-    Before,
-}
-
 async fn try_to_found(
     http: &reqwest::Client,
     router: &str,
     names: &[String],
-) -> Result<Founding, String> {
+) -> Result<(), String> {
     let cluster: ClusterDocument = get(http, &format!("{router}{CLUSTER_PATH}")).await?;
+    // An earlier commit may have been applied although its response was lost.
     if cluster.cluster.is_some() {
-        return Ok(Founding::Before);
+        return Ok(());
     }
     let complete = |member: &&MemberView| {
         member.status == MemberStatus::Candidate && member.addresses.storage.is_some()
@@ -126,7 +124,7 @@ async fn try_to_found(
     }
     let commit =
         http.post(format!("{router}{COMMIT_PATH}")).header(IF_MATCH, format!("\"{}\"", plan.plan));
-    answered(commit.send().await).await.map(|_| Founding::Done)
+    answered(commit.send().await).await.map(drop)
 }
 
 /// Checks that a router has a ring in which every founder owns and holds partitions.

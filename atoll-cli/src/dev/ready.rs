@@ -15,7 +15,7 @@ use crate::dev::security;
 pub(super) const POLL: Duration = Duration::from_millis(25);
 
 /// Time for one poll.
-pub(super) const LOOK: Duration = Duration::from_secs(1);
+const LOOK: Duration = Duration::from_secs(1);
 
 /// What is required of a router. Its `/readyz` is too little: that passes before the first
 /// heartbeats, while the router still refuses Redis connections.
@@ -38,7 +38,7 @@ pub(super) async fn wait_until_ready(
     ca_file: Option<&Path>,
     timeout: Duration,
 ) -> Result<(), String> {
-    let http = http(None, ca_file)?;
+    let http = http(None, ca_file, LOOK)?;
     let scheme = security::scheme(ca_file);
     let deadline = Instant::now() + timeout;
     for place in places {
@@ -57,6 +57,7 @@ pub(super) async fn wait_until_ready(
 pub(super) fn http(
     api_key: Option<&str>,
     ca_file: Option<&Path>,
+    timeout: Duration,
 ) -> Result<reqwest::Client, String> {
     let mut headers = HeaderMap::new();
     // A valid key is plain text. Any other key is not sent, and the request is refused.
@@ -64,7 +65,7 @@ pub(super) fn http(
         headers.insert(AUTHORIZATION, value);
     }
     let builder = reqwest::Client::builder().tls_backend_preconfigured(plain_client(ca_file)?);
-    let built = builder.no_proxy().timeout(LOOK).default_headers(headers).build();
+    let built = builder.no_proxy().timeout(timeout).default_headers(headers).build();
     built.map_err(|error| error.to_string())
 }
 
