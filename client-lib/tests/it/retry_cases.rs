@@ -52,28 +52,31 @@ async fn the_client_follows_the_retry_contract() {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// The timers of the client are fixed, so a stall of the machine changes the outcome of some cases.
-/// Such a case is void, and runs again, only if a stall was measured while it ran.
+/// Some timers of the client are fixed, so a stall of the machine changes the outcome of some cases.
+/// A stall abandons such a case before it has a result, and begins it anew.
 async fn run_undisturbed(case: &Case, steps: &BTreeMap<String, Step>) -> Result<(), String> {
-    const TICK: Duration = Duration::from_millis(50);
-    const STALL: Duration = Duration::from_millis(200);
+    let Some(timeout_ms) = case.stall_timeout_ms else {
+        return run(case, steps, case.timeout_ms.unwrap_or(60_000)).await;
+    };
     let began = Instant::now();
-    let mut timeout_ms = case.timeout_ms.unwrap_or(60_000);
     loop {
-        let mut running = std::pin::pin!(run(case, steps, timeout_ms));
-        let mut lost = Duration::ZERO;
-        let result = loop {
-            let tick = Instant::now();
-            let ended = tokio::time::timeout(TICK, &mut running).await;
-            lost += tick.elapsed().saturating_sub(2 * TICK);
-            if let Ok(result) = ended {
-                break result;
-            }
-        };
-        let is_void = result.is_err() && lost >= STALL && began.elapsed() < LIMIT;
-        match case.stall_timeout_ms {
-            Some(longer) if is_void => timeout_ms = longer,
-            _ => return result,
+        tokio::select! {
+            biased;
+            () = stall(), if began.elapsed() < LIMIT => {}
+            result = run(case, steps, timeout_ms) => return result,
+        }
+    }
+}
+
+/// Returns once this task has not run for longer than the shortest timer that a case depends on.
+async fn stall() {
+    const TICK: Duration = Duration::from_millis(20);
+    const STALL: Duration = Duration::from_millis(250);
+    loop {
+        let before = Instant::now();
+        tokio::time::sleep(TICK).await;
+        if before.elapsed() > STALL {
+            return;
         }
     }
 }

@@ -14,11 +14,18 @@ import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.FutureTask;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
 
 class RetryContractTest {
   private record Result(Object value, Object error, Object lines) {}
+
+  /** Shorter than the timers that the cases depend on. */
+  private static final Duration STALL = Duration.ofMillis(250);
+
+  /** After this time, a run counts although the machine has stalled. */
+  private static final Duration PATIENCE = Duration.ofSeconds(90);
 
   static List<Case> cases() {
     return Contract.FILE.cases();
@@ -27,14 +34,47 @@ class RetryContractTest {
   @ParameterizedTest
   @MethodSource("cases")
   void followsTheContract(Case scenario) throws Exception {
-    try {
+    if (scenario.stallTimeoutMs() == 0) {
       play(scenario, scenario.timeoutMs() == 0 ? 60_000 : scenario.timeoutMs());
-    } catch (AssertionError e) {
-      System.err.println(scenario + ": " + e.getMessage());
-      if (scenario.stallTimeoutMs() == 0) {
-        throw e;
+    } else {
+      playUndisturbed(scenario).get();
+    }
+  }
+
+  /**
+   * Some timers of the client are fixed, so a stall of the machine changes the outcome of some
+   * cases. Returns the first run without a stall. Its result has no part in that choice.
+   */
+  private static FutureTask<Void> playUndisturbed(Case scenario) throws InterruptedException {
+    long began = System.nanoTime();
+    while (true) {
+      var run =
+          new FutureTask<Void>(
+              () -> {
+                play(scenario, scenario.stallTimeoutMs());
+                return null;
+              });
+      new Thread(run).start();
+      if (endsWithoutStall(run) || System.nanoTime() - began > PATIENCE.toNanos()) {
+        return run;
       }
-      play(scenario, scenario.stallTimeoutMs());
+      run.cancel(true);
+    }
+  }
+
+  private static boolean endsWithoutStall(FutureTask<Void> run) throws InterruptedException {
+    long last = System.nanoTime();
+    while (true) {
+      Thread.sleep(20);
+      boolean isDone = run.isDone();
+      long now = System.nanoTime();
+      if (now - last > STALL.toNanos()) {
+        return false;
+      }
+      if (isDone) {
+        return true;
+      }
+      last = now;
     }
   }
 
