@@ -184,7 +184,7 @@ fn unavailable(Refusal { reason, required, got }: Refusal) -> Problem {
     let (code, detail) = match reason {
         NoPage::NotReady => (ErrorCode::NotReady, "hosts are still building the feed's index"),
         NoPage::Overloaded => (ErrorCode::Overloaded, "too many polls and listings run"),
-        NoPage::Silent | NoPage::OldRelease => {
+        NoPage::Silent => {
             (ErrorCode::QuorumUnavailable, "too few replicas of some partition respond")
         }
     };

@@ -106,7 +106,7 @@ fn refused(refusal: Refusal) -> Problem {
             let detail = "too many listings run; try again in a moment";
             Problem::new(ErrorCode::Overloaded, detail).retry_after_s(1)
         }
-        NoPage::Silent | NoPage::OldRelease => {
+        NoPage::Silent => {
             let detail = "too few replicas of some partition respond; with notfound_ok the page lacks \
                  their keys";
             Problem::new(ErrorCode::AbsenceUnconfirmed, detail)

@@ -43,8 +43,6 @@ pub enum NoPage {
     Overloaded,
     /// It does not hold anything that it could list yet.
     NotReady,
-    /// Its release has no such listings.
-    OldRelease,
 }
 
 /// The refusal of a page.
