@@ -19,12 +19,12 @@ lint:
     cargo clippy --manifest-path tests/fuzz/Cargo.toml --target-dir "${CARGO_TARGET_DIR:-target}" --no-default-features --locked -- -D warnings
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
 
-nextest := ".ci/tool cargo-nextest nextest run --config-file .ci/nextest.toml --workspace --locked --no-tests=warn"
+nextest := "CASES_FACTOR=1 .ci/tool cargo-nextest nextest run --config-file .ci/nextest.toml --workspace --locked --no-tests=warn"
 
-# Runs the full tier of the Rust tests. ARGS go to cargo-nextest, for example a part of a test's name.
+# Runs the full tier: the Rust tests that `cargo test --workspace` leaves out. ARGS go to cargo-nextest, for example a test's name.
 test-full *ARGS:
-    CASES_FACTOR=1 {{nextest}} --run-ignored=all "$@"
-    CASES_FACTOR=1 {{nextest}} --test integration --test simulation "$@"
+    {{nextest}} --run-ignored=only "$@"
+    {{nextest}} --profile=long --lib --test it --test integration --test simulation "$@"
 
 # Runs system tests with pytest, for example `just test -m ci`. Most need root. See tests/README.md.
 test +ARGS:
