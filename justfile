@@ -19,10 +19,10 @@ lint:
     cargo clippy --manifest-path tests/fuzz/Cargo.toml --target-dir "${CARGO_TARGET_DIR:-target}" --no-default-features --locked -- -D warnings
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
 
-nextest := "CASES_FACTOR=1 .ci/tool cargo-nextest nextest run --config-file .ci/nextest.toml --workspace --locked --no-tests=warn"
+nextest := "CASES_FACTOR=1 .ci/tool cargo-nextest nextest run --config-file .ci/nextest.toml --workspace --locked"
 
-# Runs the full tier: the Rust tests that `cargo test --workspace` leaves out. ARGS go to cargo-nextest, for example a test's name.
-test-full *ARGS:
+# Runs the full tier: the Rust tests that `cargo test --workspace` leaves out. OPTIONS go to cargo-nextest.
+test-full *OPTIONS:
     {{nextest}} --run-ignored=only "$@"
     {{nextest}} --profile=long --lib --test it --test integration --test simulation "$@"
 

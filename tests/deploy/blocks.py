@@ -80,7 +80,7 @@ TOLD = {
 NOWHERE = {
     ("README.md", "cargo run -- dev"): "compiles; the sessions of the page run on what it starts",
     ("README.md", "cargo test"): "is the first part of continuous integration itself",
-    ("docs/errors.md", "json"): "an answer; `cargo test -p service-kit` writes the page",
+    ("docs/errors.md", "json"): "an answer; the test `error_docs` writes the page",
     ("docs/failover-reference.md", "toml"): "needs two sites; `atoll dev --regions 2` writes such a table",
     ("docs/sizing.md", "bytes per host"): "formulas",
     ("docs/sizing.md", "busy cores"): "formulas",

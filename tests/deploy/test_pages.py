@@ -23,7 +23,7 @@ from tests.support.tools import ROOT
 
 pytestmark = pytest.mark.ci
 
-# openssl makes no expired certificate. `cargo test -p tests --test integration tls` has one.
+# openssl makes no expired certificate. `cargo test --workspace --test integration tls` has one.
 OTHERWISE = ["old.crt"]
 END = "the command has ended with"
 # Parts that differ from run to run: ids, contexts, times, numbers, and the width of columns that have them.

@@ -128,7 +128,7 @@ fn one_host_in_trouble_delays_nothing() {
         cluster.nodes[1].set(trouble.clone());
         let began = std::time::Instant::now();
         assert_eq!(keys(&cluster.get("/v1/kv/b?timeout_ms=60000")), ["a"], "{trouble:?}");
-        assert!(began.elapsed().as_secs() < 50, "it has waited for {trouble:?} until the deadline");
+        assert!(began.elapsed().as_secs() < 30, "it has waited for {trouble:?} until the deadline");
     }
 }
 

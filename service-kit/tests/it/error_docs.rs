@@ -1,5 +1,5 @@
 //! Compares the documentation of the error codes with the table in the code, word for word.
-//! `UPDATE_GOLDEN=1 cargo test -p service-kit --test it error_docs` rewrites it; review the
+//! `UPDATE_GOLDEN=1 cargo test --workspace --test it error_docs` rewrites it; review the
 //! difference.
 
 use std::collections::BTreeMap;

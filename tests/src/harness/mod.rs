@@ -24,6 +24,12 @@ use std::time::{Duration, Instant};
 /// machine that stalls.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Timeout of the traffic that runs during a fault, and the time that a process has to drain. The
+/// nightly run has the machine to itself, so it checks that the 2 s of `atoll dev` are enough.
+pub fn failover_timeout() -> Duration {
+    scaled(REQUEST_TIMEOUT, Duration::from_secs(2))
+}
+
 /// Bounds of the pause between two probes. It grows, because most probes cost the cluster CPU time.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(250);

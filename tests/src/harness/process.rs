@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::Signal;
 
 use super::cluster::signal;
-use super::{Cluster, REQUEST_TIMEOUT, Service, eventually};
+use super::{Cluster, REQUEST_TIMEOUT, Service, eventually, failover_timeout};
 
 /// A command of the `atoll` at `binary`, with [`REQUEST_TIMEOUT`] as its default timeout.
 pub fn command(binary: impl AsRef<OsStr>) -> Command {
@@ -21,15 +21,15 @@ pub fn command(binary: impl AsRef<OsStr>) -> Command {
 pub struct Process(Child);
 
 impl Process {
-    /// Starts `service` of host `k`, which must be stopped, with a new log. Unlike with `atoll dev`,
-    /// its time to drain outlasts a stall of the machine.
+    /// Starts `service` of host `k`, which must be stopped, with a new log. Its time to drain is
+    /// [`failover_timeout`].
     ///
     /// # Panics
     /// If the binary cannot be started.
     pub fn start(cluster: &Cluster, k: u16, service: Service, settings: &[&str]) -> Self {
         let file = cluster.data().join(format!("host-{k}/{}", service.name()));
         let log = File::create(file.with_extension("log")).expect("a log file");
-        let drain = format!("runtime.drain_timeout_ms={}", REQUEST_TIMEOUT.as_millis());
+        let drain = format!("runtime.drain_timeout_ms={}", failover_timeout().as_millis());
         let child = Command::new(&cluster.binary)
             .args([service.name(), "--exit-on-stdin-eof", "--set", &drain])
             .args(settings.iter().flat_map(|setting| ["--set", setting]))

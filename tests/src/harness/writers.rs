@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 
-use super::{Cluster, Http, eventually, send};
+use super::{Cluster, Http, eventually, failover_timeout, send};
 
 /// Number of objects that are read back at the same time.
 const READERS: usize = 8;
@@ -95,10 +95,11 @@ async fn put(
     report: &mut Report,
 ) {
     let id = uuid::Uuid::new_v4().to_string();
+    let timeout_ms = failover_timeout().as_millis();
     let mut failures = Vec::new();
     for attempt in 0..2 * bases.len() {
         let base = &bases[(start + attempt) % bases.len()];
-        let url = format!("{base}/v1/kv/{name}");
+        let url = format!("{base}/v1/kv/{name}?timeout_ms={timeout_ms}");
         let headers = [("idempotency-key", id.as_str())];
         let answer = send(client, "PUT", &url, &headers, body.as_bytes()).await;
         match answer {

@@ -2,7 +2,7 @@
 //! exactly the files in `testdata/membership`, and must read them. The file of a protocol stays as
 //! long as builds read that protocol.
 //!
-//! `UPDATE_GOLDEN=1 cargo test -p dynamo-core-tests membership::golden` rewrites
+//! `UPDATE_GOLDEN=1 cargo test --workspace --test it membership::golden` rewrites
 //! them; review the difference.
 
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
 //! The canonical digests. Nodes of different versions compare them, and stored blocks of sums
 //! outlive a build. If a digest changes, every tree of the cluster differs from every other.
 //!
-//! `UPDATE_GOLDEN=1 cargo test -p dynamo-core-tests merkle::golden` rewrites the
+//! `UPDATE_GOLDEN=1 cargo test --workspace --test it merkle::golden` rewrites the
 //! files; review the difference.
 
 use std::fmt::Write;

@@ -2,7 +2,7 @@
 //! `testdata/golden` byte for byte, and must read back the values that they were made from. Later
 //! builds rely on them: a changed form gets a new version and a new file.
 //!
-//! `UPDATE_GOLDEN=1 cargo test -p dynamo-core-tests versions::golden` rewrites
+//! `UPDATE_GOLDEN=1 cargo test --workspace --test it versions::golden` rewrites
 //! them; review the difference.
 
 use std::fmt::Write;

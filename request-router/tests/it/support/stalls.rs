@@ -11,11 +11,11 @@ const TICK: Duration = Duration::from_millis(10);
 const STALL: Duration = Duration::from_millis(150);
 
 /// The result of the first run of `observe` during which this process did not stall. The result has
-/// no part in that choice, so the assertions belong after this call.
+/// no part in that choice, so the assertions belong after this call. On a machine that stalls
+/// all the time, the run at the end of [`wait::LIMIT`] counts.
 pub(crate) fn undisturbed<T>(mut observe: impl FnMut() -> T) -> T {
-    let deadline = wait::Deadline::start();
+    let began = Instant::now();
     loop {
-        deadline.check();
         let (running, ended) = channel::<()>();
         let mut last = Instant::now();
         let has_stalled = std::thread::spawn(move || {
@@ -30,7 +30,7 @@ pub(crate) fn undisturbed<T>(mut observe: impl FnMut() -> T) -> T {
         });
         let observed = observe();
         drop(running);
-        if !has_stalled.join().unwrap() {
+        if !has_stalled.join().unwrap() || began.elapsed() > wait::LIMIT {
             return observed;
         }
     }

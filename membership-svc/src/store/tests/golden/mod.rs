@@ -1,6 +1,6 @@
 //! The rows of `membership.redb`, as earlier builds wrote them: name, checksum, JSON.
 //!
-//! `UPDATE_GOLDEN=1 cargo test -p membership-svc --lib golden` rewrites the file. Review the
+//! `UPDATE_GOLDEN=1 cargo test --workspace --lib golden` rewrites the file. Review the
 //! difference.
 
 use std::fmt::Debug;
