@@ -26,6 +26,9 @@ pytestmark = pytest.mark.ci
 # openssl makes no expired certificate. `cargo test --workspace --test integration tls` has one.
 OTHERWISE = ["old.crt"]
 END = "the command has ended with"
+# The shortest time for which a router or agent waits for the other processes. No setting lengthens it.
+FAN_OUT_S = 0.5
+NO_MAJORITY = "a majority of the hosts has not stored the change yet"
 # Parts that differ from run to run: ids, contexts, times, numbers, and the width of columns that have them.
 NUMBER = re.compile(r"\d+(\.\d+)?( [KMG]iB)?")
 VARYING = [
@@ -120,6 +123,18 @@ def lacking(expected: str, said: str) -> list[str]:
     return [line for line in shown(expected) if line != "..." and not any(is_like(line, other) for other in rest)]
 
 
+def run_past_stalls(shell: Shell, command: str) -> tuple[int, str]:
+    """Runs a command. Like its reader, it tries again when `atoll` has waited for other processes in vain and says so."""
+    end = time.monotonic() + 90
+    while True:
+        began = time.monotonic()
+        code, said = shell.run(command)
+        now = time.monotonic()
+        is_incomplete = command.startswith("atoll ") and (code == os.EX_TEMPFAIL or NO_MAJORITY in said)
+        if not is_incomplete or now - began < FAN_OUT_S or now > end:
+            return code, said
+
+
 def step(shell: Shell, command: str, expected: str, is_session: bool) -> Iterator[str]:
     """Runs a command; what it prints differs from the page, or it fails where the page has only commands."""
     before = told(BEFORE, command)
@@ -131,7 +146,7 @@ def step(shell: Shell, command: str, expected: str, is_session: bool) -> Iterato
     for words, other in INSTEAD.items():
         really = really.replace(words, other)
     for _ in range(120 if command in REPEATED else 1):
-        code, said = shell.run(really)
+        code, said = run_past_stalls(shell, really)
         missing = lacking(expected, said) if is_session else [f"success, not {code}"] * bool(code)
         if not missing:
             break
