@@ -5,6 +5,7 @@ import contextlib
 import gc
 import itertools
 import signal
+import socket
 import sys
 import threading
 import time
@@ -24,7 +25,8 @@ ROUTER_CONNECTIONS_MAX = 256
 
 
 @pytest.fixture
-def settings(cluster):
+def settings(cluster, monkeypatch):
+    monkeypatch.setattr(_limits, "CONNECT_TIMEOUT", PATIENCE)
     key, ca = (cluster.data / "admin-key").read_text(), cluster.data / "ca.crt"
     return {"endpoints": cluster.endpoints[0], "api_key": key, "ca_file": ca, "timeout": PATIENCE}
 
@@ -42,6 +44,7 @@ def sessions(settings, name):
 def one_slot(monkeypatch):
     """So a single leaked slot blocks the client."""
     monkeypatch.setattr(_limits, "CONNECTIONS_MAX", 1)
+    monkeypatch.setattr(_limits, "OPENINGS_MAX", 1)
     monkeypatch.setattr(_limits, "ASYNC_CALLS_MAX", 2)
 
 
@@ -70,6 +73,22 @@ def test_hundreds_of_watches_leave_connections_for_calls(settings, sessions, nam
             assert {state.text for state in await watches} == {"new"}
 
     asyncio.run(main())
+
+
+def test_a_burst_of_calls_opens_few_connections_at_once():
+    async def main(port):
+        before = open_sockets()
+        async with AsyncClient(f"https://127.0.0.1:{port}", system_ca=True, timeout=PATIENCE) as client:
+            calls = [asyncio.create_task(client.bucket("b").get("k")) for _ in range(100)]
+            await asyncio.to_thread(until, lambda: len(open_sockets() - before) >= _limits.OPENINGS_MAX)
+            assert len(open_sockets() - before) == _limits.OPENINGS_MAX
+            for call in calls:
+                call.cancel()
+            await asyncio.gather(*calls, return_exceptions=True)
+
+    # It never responds to a handshake.
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        asyncio.run(main(silent.getsockname()[1]))
 
 
 def test_a_watch_without_a_connection_of_its_own_still_sees_changes(connect, settings, sessions, name, monkeypatch):

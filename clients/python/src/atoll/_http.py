@@ -67,12 +67,13 @@ class Connection:
         if self._socket is not None:
             self._socket.close()
 
-    def exchange(self, send: Send, deadline: float) -> Exchange[Response | NoResponse]:
-        """`deadline` is when the router has to respond."""
+    def exchange(self, send: Send, deadline: float, on_open: Callable[[], None]) -> Exchange[Response | NoResponse]:
+        """`deadline` is when the router has to respond. `on_open` is called once a new connection is ready."""
         self.idle_since = None
         try:
             if self._socket is None:
                 yield from self._open()
+                on_open()
             is_written = yield from self._send(send, deadline)
             response = yield from self._receive()
         except _Broken as broken:

@@ -72,6 +72,10 @@ WATCHES_MAX = 100
 WATCH_CHECKS_MAX = 16
 PROBES_MAX = 4
 
+# Connections of one lane that are being opened at once. A TLS handshake takes milliseconds of CPU time. Hundreds at once would
+# block an event loop for so long that they all time out on a busy machine.
+OPENINGS_MAX = 16
+
 # A watch that gets no connection in this time only checks for a change. It sees changes later, and its load stays low.
 WATCH_CHECK_INTERVAL = 2.0
 

@@ -11,6 +11,7 @@ import math
 import ssl
 import sys
 import time
+from functools import partial
 
 from . import _limits as limits
 from ._attempt import is_connection_limit
@@ -33,6 +34,7 @@ class _Pool:
         self._share = Share(counts[lane])
         self._crowded_until = 0.0
         self.slots = Slots(self._share.size)
+        self.openings = Slots(lambda: limits.OPENINGS_MAX)
         self.watching: list[Connection] = []
         # Each with the event loop that used it last. The oldest is first.
         self._idle: list[tuple[Connection, Loop]] = []
@@ -144,14 +146,20 @@ class Pools:
         deadline = min(send.deadline, time.monotonic() + limits.WATCH_CHECK_TIMEOUT) if lane is Lane.WATCH_CHECK else send.deadline
         connection = pool.take(loop) or Connection(send.endpoint, self._tls, has_keepalive=lane is Lane.WATCH)
         is_kept = False
+        opening = Ticket(loop)
         try:
+            if connection.idle_since is None:
+                yield from wait_for_slot(pool.openings, opening)
             if lane is Lane.WATCH:
                 pool.watching.append(connection)
             if self.is_closed:
                 raise RuntimeError("the client has been closed")
-            send.reply = yield from connection.exchange(send, deadline)
+            send.reply = yield from connection.exchange(send, deadline, partial(pool.openings.leave, opening))
             is_kept = connection.idle_since is not None
+            # If a signal handler raises during this call, the second call completes it.
+            pool.openings.leave(opening)
         finally:
+            pool.openings.leave(opening)
             if connection in pool.watching:
                 pool.watching.remove(connection)
             if is_kept:
