@@ -138,9 +138,6 @@ def test_corrupt_files(binary, seed, flips=60, cuts=6):
 def test_a_loss_is_reported_after_a_later_write(binary):
     with Hosts(binary, 3) as hosts:
         hosts.atoll("bucket", "set", "carts", "--n", "1", "--wait")
-        leftover = lambda: [hosts.metric(k, "storage-node", "atoll_partitions_leftover") for k in hosts.numbers()]
-        eventually("the surplus copies are released", lambda: all(leftover()))
-        eventually("they are deleted, so that their hosts can be fallbacks", lambda: not any(leftover()), 180, 1)
         carts = [f"{hosts.url(1)}/v1/kv/carts/{n}?timeout_ms=20000" for n in range(20)]
         for cart in carts:
             fetch("PUT", cart, "a fragile book")

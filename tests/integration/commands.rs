@@ -46,14 +46,19 @@ pub(crate) fn complaint(cluster: &Cluster, args: &[&str], input: &str) -> (i32, 
 }
 
 /// Sets properties of a bucket, and waits until all hosts have them and its replicas have moved.
+/// Unlike `--wait`, it does not wait a minute for former replicas to drop their copies.
 pub(crate) fn set_bucket(cluster: &Cluster, bucket: &str, options: &[&str]) {
-    cluster.atoll_ok(&[&["bucket", "set", bucket, "--wait"], options].concat());
+    cluster.atoll_ok(&[&["bucket", "set", bucket], options].concat());
     for host in 1..=cluster.hosts() {
         let ring = format!("{}/v1/ring", cluster.router(host));
         eventually("the properties are known", || {
             cluster.http.get(&ring).json()["buckets"][bucket].is_object()
         });
     }
+    let health = format!("{}/v1/cluster/health", cluster.router(1));
+    eventually("the replicas have moved", || {
+        cluster.http.get(&health).json()["pending_moves"] == 0
+    });
 }
 
 /// Lines of an import: text, bytes, metadata, an expiry, an odd key, and an object with two

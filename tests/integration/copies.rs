@@ -1,8 +1,9 @@
 //! A change of a bucket's N is a move: no key is called absent, it shows, and it ends.
 
 use serde_json::Value;
-use tests::harness::{Cluster, eventually, findings};
+use tests::harness::{Cluster, Service, eventually, findings};
 
+use super::commands::{complaint, set_bucket};
 use super::scene::scene;
 
 const KEYS: usize = 60;
@@ -51,8 +52,7 @@ fn check_all_are_there(cluster: &Cluster) {
 #[ignore = "slow: `just nightly cluster`"]
 fn a_bucket_gets_more_copies_and_fewer_while_it_is_read() {
     let cluster = &scene(3);
-    cluster.atoll_ok(&["bucket", "set", "b", "--n", "1", "--wait"]);
-    set_n(cluster, "1");
+    set_bucket(cluster, "b", &["--n", "1"]);
     for key in keys() {
         let url = cluster.object(1, &format!("b/{key}"));
         assert_eq!(cluster.http.put(&url, "", b"x").status, 204);
@@ -79,4 +79,39 @@ fn a_bucket_gets_more_copies_and_fewer_while_it_is_read() {
     switch_workers(cluster, "resume");
     eventually("the move ends", || pending_moves(cluster) == 0);
     check_all_are_there(cluster);
+}
+
+#[test]
+fn a_wait_does_not_end_while_former_replicas_have_copies() {
+    let cluster = &scene(3);
+    set_bucket(cluster, "b", &["--n", "1"]);
+    switch_workers(cluster, "pause");
+    let wait = |bucket, timeout_s| {
+        complaint(cluster, &["bucket", "set", bucket, "--wait", "--timeout-s", timeout_s], "")
+    };
+    eventually("the wait times out and says why", || {
+        let (code, said) = wait("b", "1");
+        let reasons = ["former replicas have not dropped", "atoll anti-entropy resume"];
+        code == 75 && reasons.iter().all(|reason| said.contains(reason))
+    });
+    assert_eq!(wait("other", "60").0, 0, "a bucket on all hosts has no former replica");
+
+    for host in 1..=3 {
+        cluster.kill(host, Service::Worker);
+    }
+    let (code, said) = wait("b", "60");
+    assert!(code == 0 && said.contains("warning: cannot tell whether old copies"), "{said}");
+}
+
+#[test]
+#[ignore = "slow: `just nightly cluster`"]
+fn fallbacks_take_writes_once_the_wait_for_a_lower_n_has_ended() {
+    let cluster = &scene(3);
+    let (code, said) = complaint(cluster, &["bucket", "set", "b", "--n", "1", "--wait"], "");
+    assert!(code == 0 && said.contains("waiting for former replicas"), "{said}");
+    cluster.dev("stop", 3, &[]);
+    for key in keys() {
+        let url = cluster.object(1, &format!("b/{key}"));
+        eventually("the key takes a write", || cluster.http.put(&url, "", b"x").status == 204);
+    }
 }

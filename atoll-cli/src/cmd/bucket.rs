@@ -1,30 +1,21 @@
 //! `atoll bucket`.
 
-use std::time::{Duration, Instant};
-
 use atoll_client::{
     BucketDocument, BucketPatch, Client, Durability, Error, Quorum, Reconciliation, Regions,
     WriteQuorum,
 };
 use clap::{Args, Subcommand};
-use dynamo_core::key::Bucket;
 use dynamo_core::membership::buckets::feed_warning;
-use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::links::Link;
-use dynamo_core::membership::moves::Moves;
 use dynamo_core::operators::duration::parse_seconds;
 use serde_json::json;
 
-use super::bucket_list;
 use super::confirm::{can_ask, is_agreed};
 use super::delete_many::DeleteMany;
-use super::obstacles::Obstacles;
 use super::put::WriteArgs;
+use super::{bucket_list, bucket_wait};
 use crate::exit;
 use crate::output::{Done, Failure, Output, cell, table};
-
-/// Pause between two looks at the ring.
-const POLL: Duration = Duration::from_millis(500);
 
 /// Properties of buckets: the values that requests use unless they set their own.
 #[derive(Debug, Subcommand)]
@@ -58,7 +49,8 @@ pub enum BucketCommand {
     /// Delete a bucket: all its objects, then its properties
     ///
     /// Hosts that are down apply the deletes when they recover. If interrupted, run it again.
-    /// Objects written concurrently may remain.
+    /// Objects written concurrently may remain. So may writes that are still hints: the command
+    /// warns if there are any hints, or if a host does not respond.
     Delete {
         /// Bucket
         bucket: String,
@@ -74,7 +66,8 @@ pub enum BucketCommand {
 /// Waiting for the copies that another number of replicas makes or removes.
 #[derive(Debug, Args)]
 pub struct Wait {
-    /// Wait until every object has as many replicas as the bucket's n.
+    /// Wait until every object has as many replicas as the bucket's n, and former replicas have
+    /// dropped their copies. After n is lowered, that takes over a minute.
     #[arg(long)]
     pub wait: bool,
     /// Maximum time to wait, in seconds.
@@ -98,39 +91,7 @@ impl Wait {
             }
             return Ok(exit::OK);
         }
-        let progress = output.progress(None, "{elapsed} {msg}");
-        let end = Instant::now() + Duration::from_secs(self.timeout_s.min(u32::MAX.into()));
-        let mut obstacles = Obstacles::of_workers(client, output);
-        output.note("waiting for the replicas of the bucket to move");
-        loop {
-            let left = match copies_to_move(client, bucket).await {
-                Ok(0) => break,
-                Ok(left) => format!("{left} partition replicas have not moved"),
-                Err(why) => why,
-            };
-            if Instant::now() >= end {
-                progress.finish_and_clear();
-                let message = format!("not done after {} s: {left}", self.timeout_s);
-                return Err(obstacles.timed_out(message).await);
-            }
-            progress.set_message(left);
-            obstacles.report(&progress).await;
-            tokio::time::sleep(POLL).await;
-        }
-        progress.finish_and_clear();
-        Ok(exit::OK)
-    }
-}
-
-/// The number of copies of the bucket's partitions that are not in their place, or the reason why it
-/// is unknown.
-async fn copies_to_move(client: &Client, bucket: &BucketDocument) -> Result<usize, String> {
-    let snapshot = client.cluster().ring().await.map_err(|error| error.to_string())?;
-    let view = ClusterView::from_snapshot(snapshot).map_err(|error| error.to_string())?;
-    let name = bucket.bucket.parse::<Bucket>().map_err(|error| error.to_string())?;
-    match view.bucket(&name).n {
-        n if n == bucket.props.n => Ok(Moves::of_bucket(&view, &name).of_members(&view).len()),
-        n => Err(format!("the queried host has n={n}")),
+        bucket_wait::wait(client, bucket, bucket.props.n < before, self.timeout_s, output).await
     }
 }
 

@@ -6,6 +6,7 @@ pub(crate) mod audit;
 pub(crate) mod bench;
 pub(crate) mod bucket;
 mod bucket_list;
+mod bucket_wait;
 pub(crate) mod change;
 pub(crate) mod commit;
 pub(crate) mod compact;
