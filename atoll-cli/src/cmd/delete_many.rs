@@ -2,7 +2,7 @@
 
 use atoll_client::{Bucket, Client, Error, Keys, Outcome};
 use bytes::Bytes;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::bucket::no_bucket;
 use super::bucket_list::estimate;
@@ -38,17 +38,23 @@ impl DeleteMany {
         if let Some(prefix) = &self.prefix {
             keys = keys.prefix(prefix);
         }
+        // Before the listing, which can miss a hint that is delivered while it runs.
+        let warning = if self.with_props { hints_warning(client).await } else { None };
         let first = gather(&mut keys).await?;
+        if let Some(warning) = &warning {
+            output.note(format!("warning: {warning}"));
+        }
         let is_empty = self.prefix.is_none() && first.is_empty();
         let has_props = (self.with_props || is_empty)
             && client.cluster().ring().await?.buckets.contains_key(self.bucket.as_str());
         if is_empty && !has_props {
-            return Err(no_bucket(&self.bucket));
+            let details = warning.map(|warning| json!({ "warnings": [warning] }));
+            return Err(Failure { details, ..no_bucket(&self.bucket) });
         }
         let has_props = has_props && self.with_props;
         self.check_permissions(client, !first.is_empty(), has_props).await?;
         if self.dry_run {
-            return self.rehearse(first, keys, has_props, output).await;
+            return self.rehearse(first, keys, has_props, warning, output).await;
         }
         let estimate = match self.prefix {
             None if first.len() == BATCH_MAX => estimate(client, &self.bucket).await,
@@ -71,7 +77,7 @@ impl DeleteMany {
                 Err(error) => counts.stop("the bucket keeps its properties", error),
             }
         }
-        counts.report(&self, output)
+        counts.report(&self, warning, output)
     }
 
     /// Fails unless the API key permits every step, so that the command does not stop half way.
@@ -139,6 +145,7 @@ impl DeleteMany {
         mut next: Vec<Bytes>,
         mut keys: Keys,
         has_props: bool,
+        warning: Option<String>,
         output: Output,
     ) -> Done {
         let (mut flow, mut count) = (Flow::stdout(), 0);
@@ -154,8 +161,8 @@ impl DeleteMany {
         flow.flush()?;
         let (bucket, prefix) = (&self.bucket, &self.prefix);
         if output.is_json() {
-            output
-                .document(&json!({ "bucket": bucket, "prefix": prefix, "would_delete": count }))?;
+            let document = json!({ "bucket": bucket, "prefix": prefix, "would_delete": count });
+            output.document(&with_warning(document, warning))?;
         }
         let objects = counted(count, "object");
         output.note(format!("would delete {objects} of {bucket}{}", and_props(has_props)));
@@ -192,6 +199,42 @@ impl DeleteMany {
         }
         counts
     }
+}
+
+/// Says why a listing that begins now may miss objects: it does not see writes that are only hints.
+/// Hints are not counted by bucket, so those of any bucket cause the warning.
+async fn hints_warning(client: &Client) -> Option<String> {
+    // Unlike `/v1/hints`, these two need no `admin` scope.
+    let cluster = client.cluster();
+    let answers = tokio::try_join!(cluster.health(), cluster.hosts());
+    let mut reasons = Vec::new();
+    match answers {
+        Ok((health, hosts)) => {
+            if let Some(hints) = health.hints.filter(|hints| *hints > 0) {
+                reasons.push(format!("the cluster has {}", counted(hints, "undelivered hint")));
+            }
+            let silent = hosts.nodes.iter().filter(|host| host.report.is_none());
+            let names = silent.map(|host| host.name.as_str()).collect::<Vec<_>>().join(", ");
+            if !names.is_empty() {
+                reasons.push(format!("{names} did not respond and may have hints"));
+            }
+        }
+        Err(error) => reasons.push(format!("cannot check for hints ({error})")),
+    }
+    (!reasons.is_empty()).then(|| {
+        format!(
+            "{}. Hints may bring objects of the bucket back: once all hosts are up, run `atoll \
+             hints --wait`, and then delete the bucket again",
+            reasons.join("; ")
+        )
+    })
+}
+
+fn with_warning(mut document: Value, warning: Option<String>) -> Value {
+    if let Some(warning) = warning {
+        document["warnings"] = json!([warning]);
+    }
+    document
 }
 
 fn and_props(has_props: bool) -> &'static str {
@@ -259,17 +302,18 @@ impl Counts {
         self.stopped = Some(Failure { message, ..failure });
     }
 
-    fn report(self, wish: &DeleteMany, output: Output) -> Done {
+    fn report(self, wish: &DeleteMany, warning: Option<String>, output: Output) -> Done {
         let Self { deleted, failed, unknown, first, stopped, is_reset, may_get_further } = self;
         let DeleteMany { bucket, prefix, .. } = wish;
         if output.is_json() {
-            output.document(&json!({
+            let document = json!({
                 "bucket": bucket,
                 "prefix": prefix,
                 "deleted": deleted,
                 "failed": failed,
                 "unknown": unknown,
-            }))?;
+            });
+            output.document(&with_warning(document, warning))?;
         } else {
             let objects = counted(deleted, "object");
             output.line(format!("deleted {objects} of {bucket}{}", and_props(is_reset)))?;
@@ -306,7 +350,7 @@ mod tests {
                 DeleteMany { bucket, prefix, write, yes: true, dry_run: false, with_props: false };
             let mut counts = Counts::default();
             counts.add(vec![Err(refusal(status))]);
-            let message = counts.report(&wish, Output::new(false)).unwrap_err().message;
+            let message = counts.report(&wish, None, Output::new(false)).unwrap_err().message;
             assert!(message.starts_with("1 delete failed"), "{message}");
             assert_eq!(message.contains("run it again"), is_advised, "{message}");
         }

@@ -1,5 +1,6 @@
 //! Nothing is deleted by mistake, and a bucket that is deleted stays so.
 
+use serde_json::Value;
 use tests::harness::{Cluster, eventually, hints_drain};
 
 use super::{complaint, run, set_bucket};
@@ -67,4 +68,33 @@ fn buckets_are_emptied_and_deleted_while_a_host_is_away() {
         has_line("emptied", " 0 0 B") && !has_line("gone", "")
     });
     assert_eq!(run(cluster, &["delete", "emptied", "--all"], ""), "deleted 0 objects of emptied\n");
+}
+
+#[test]
+fn the_delete_of_a_bucket_warns_of_hints_and_of_silent_hosts() {
+    let cluster = &scene(3);
+    let delete = ["bucket", "delete", "b", "--yes"];
+    let document = |more: &[&str]| -> Value {
+        let printed = run(cluster, &[&delete[..], &["--json"], more].concat(), "");
+        serde_json::from_str(&printed).expect("one document")
+    };
+    run(cluster, &["put", "b", "early", "v", "--w", "all"], "");
+    eventually("there is no warning", || document(&["--dry-run"])["warnings"].is_null());
+
+    cluster.dev("stop", 3, &[]);
+    let preview = document(&["--dry-run"]);
+    let warning = preview["warnings"][0].to_string();
+    assert!(warning.contains("host-3") && warning.contains("did not respond"), "{preview}");
+
+    run(cluster, &["put", "b", "late", "v"], "");
+    let health = format!("{}/v1/cluster/health", cluster.router(1));
+    eventually("a hint is stored", || cluster.http.get(&health).json()["hints"].as_u64() > Some(0));
+    eventually("the text has the warning", || {
+        let (code, said) = complaint(cluster, &[&delete[..], &["--dry-run"]].concat(), "");
+        code == 0 && said.contains("undelivered hint") && said.contains("`atoll hints --wait`")
+    });
+    let done = document(&[]);
+    assert!(done["deleted"] == 2 && done["warnings"][0].is_string(), "{done}");
+    let (code, said) = complaint(cluster, &delete, "");
+    assert!(code == 3 && said.starts_with("warning: "), "hints may have the only objects: {said}");
 }
