@@ -128,7 +128,7 @@ impl RouterMetrics {
     /// Counts an attempt, unless it is the first of its request.
     pub fn attempted(&self, cause: AttemptCause) {
         match cause {
-            AttemptCause::First => {}
+            AttemptCause::First | AttemptCause::SecondRound => {}
             AttemptCause::Retry => self.retries.inc(),
             AttemptCause::Hedge => self.hedges.inc(),
         }

@@ -28,6 +28,8 @@ pub enum Workload {
     Large,
     /// Changes of counters and sets, sessions, touches and deletes.
     Editing,
+    /// Puts, deletes, changes and touches of the same keys, where the last write wins.
+    AllWrites,
 }
 
 /// The ways in which clocks are wrong in a run with skew.
@@ -123,6 +125,8 @@ pub struct SimConfig {
     pub sync_fails: u64,
     /// The agent of a node often hears no gossip for a while from the start of a membership change.
     pub stalled_agents: bool,
+    /// Disks stall, so that writes wait before they are applied.
+    pub stalls: bool,
     /// Disks are full for a while.
     pub full_disks: bool,
     /// Zones of the nodes; 0 if no zone is known.
@@ -213,6 +217,7 @@ impl SimConfig {
             sync_fails: one_of(&mut rng, &[0, 0, 20]),
             breaks: one_of(&mut rng, &[0, 20, 200]),
             stalled_agents: false,
+            stalls: seed % 11 < 3,
             full_disks: false,
             zones: 0,
             reap: None,
@@ -273,6 +278,7 @@ impl SimConfig {
             skew: false,
             conditions: false,
             sync_fails: 0,
+            stalls: false,
             w: 2,
             r: 2,
             ..Self::of(seed).settled()
@@ -469,21 +475,5 @@ impl SimConfig {
     #[must_use]
     pub fn is(&self, mutant: Mutant) -> bool {
         self.mutant == Some(mutant)
-    }
-
-    /// True if stored data may be lost again.
-    #[must_use]
-    pub fn loses_data(&self) -> bool {
-        self.crashes || self.amnesiac.is_some()
-    }
-
-    /// True if a strict read must show every strict write that was acknowledged before it:
-    /// the two quorums overlap, and no member loses what it has acknowledged.
-    #[must_use]
-    pub fn reads_its_writes(&self) -> bool {
-        self.strict
-            && (self.copies || self.r + self.w > self.n)
-            && self.durability == Durability::Fsync
-            && self.amnesiac.is_none()
     }
 }

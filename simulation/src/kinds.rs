@@ -7,7 +7,7 @@ use crate::cluster::volumes::REPLACING_MUST_COVER;
 use crate::workloads::copies::COPIES_MUST_COVER;
 use crate::workloads::editing::EDITING_MUST_COVER;
 use crate::workloads::following::FOLLOWING_MUST_COVER;
-use crate::workloads::ordering::ORDERING_MUST_COVER;
+use crate::workloads::ordering::{ORDERING_MUST_COVER, STALLING_MUST_COVER};
 use crate::workloads::retrying::RETRYING_MUST_COVER;
 use crate::workloads::sizes::LARGE_MUST_COVER;
 
@@ -90,11 +90,21 @@ pub const LAST_WRITE: Kind = Kind {
     name: "last_write",
     of: SimConfig::last_write,
     one_of: 6,
-    must_cover: &["last write made again"],
+    must_cover: &["proposal outranked"],
 };
 
 pub const ORDERING: Kind =
     Kind { name: "ordering", of: SimConfig::ordering, one_of: 10, must_cover: ORDERING_MUST_COVER };
+
+pub const STALLING: Kind =
+    Kind { name: "stalling", of: SimConfig::stalling, one_of: 6, must_cover: STALLING_MUST_COVER };
+
+pub const STALLING_EDITS: Kind = Kind {
+    name: "stalled_edits",
+    of: SimConfig::stalling_edits,
+    one_of: 10,
+    must_cover: &["proposal outranked", "state deleted", "write withdrawn"],
+};
 
 pub const EXPIRING_HINTS: Kind = Kind {
     name: "expiring_hints",
@@ -147,6 +157,8 @@ pub const KINDS: &[Kind] = &[
     EDITING,
     FOLLOWING,
     ORDERING,
+    STALLING,
+    STALLING_EDITS,
     EXPIRING_HINTS,
     STARTING,
 ];
@@ -182,7 +194,7 @@ const MUST_COVER: &[&str] = &[
     "hint kept by reference",
     "hint kept",
     "last write chosen",
-    "last write made again",
+    "proposal outranked",
     "late coordinator replaced",
     "late founder",
     "left-over record deleted",

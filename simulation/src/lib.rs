@@ -9,7 +9,7 @@
 //!
 //! - messages are delayed, lost, doubled or cut off in one direction;
 //! - connections break, and their requests are resent;
-//! - disks lose data that was not flushed;
+//! - disks stall, and lose data that was not flushed;
 //! - processes crash, freeze and come back;
 //! - clocks disagree, and hosts start with wrong ones.
 //!
@@ -61,8 +61,8 @@
 //! - reads that all replicas answer never go backwards;
 //! - strict reads show strict writes, also while the ring changes and after a lost volume.
 //!
-//! Where the last write wins, a write with a strict majority must win over all writes that were
-//! acknowledged before it began, whatever happens to the ring.
+//! Where the last write wins, a write with a majority and without fallbacks must win over all such
+//! writes that were acknowledged before it began. With strict quorums, the ring may change meanwhile.
 //!
 //! One seed is one run: the same events in the same order, which the trace hash proves.
 

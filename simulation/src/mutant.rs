@@ -82,11 +82,21 @@ pub enum Mutant {
     RefusalForgetsAttempts,
     /// A router trusts the refusal of a resent message, although the first copy may be applied.
     RefusalForgetsFirstCopy,
-    /// A replica reports only to the first copy of a merge that its version has lost.
+    /// A replica reports a higher rank only when it first sees a version.
     LossReportedOnce,
     /// A last-write-wins put is acknowledged although replicas keep a later version that its
     /// coordinator did not know.
     LostLastWriteAcknowledged,
+    /// Each attempt of a write gets its rank from its own coordinator.
+    AttemptsChooseRanks,
+    /// The delete of a CRDT gets its stamp when the store applies it.
+    CrdtDeleteStampedLate,
+    /// An acknowledgement does not count the fallbacks in the read of its write.
+    ReadFallbacksUncounted,
+    /// A replica reports the stamp of a higher version, but not its generation.
+    ReportLacksGeneration,
+    /// A change or touch is applied on top of a write that has arrived since its read.
+    EditIgnoresBase,
     /// Every host uses only its own clock.
     OwnClockOnly,
     /// A host serves with its own clock from its start, until regular gossip corrects it.
@@ -131,7 +141,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 58] = [
+    pub const ALL: [Self; 63] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -170,6 +180,11 @@ impl Mutant {
         Self::RefusalForgetsFirstCopy,
         Self::LossReportedOnce,
         Self::LostLastWriteAcknowledged,
+        Self::AttemptsChooseRanks,
+        Self::CrdtDeleteStampedLate,
+        Self::ReadFallbacksUncounted,
+        Self::ReportLacksGeneration,
+        Self::EditIgnoresBase,
         Self::OwnClockOnly,
         Self::TrustsOwnClockAtStart,
         Self::CacheTrustedAfterFailedSync,
@@ -222,10 +237,6 @@ impl Mutant {
             Self::ReapForgetsCounters => SimConfig::reaping_in_one_epoch(seed),
             Self::ReapWithoutEvidence | Self::ShedsByOwnClock => SimConfig::reaping(seed),
             Self::NewOwnerReadsEarly | Self::OtherRingsIgnored => SimConfig::strict(seed),
-            Self::LostLastWriteAcknowledged => SimConfig::last_write(seed),
-            Self::LossReportedOnce => {
-                SimConfig { breaks: 900, keys: 24, ..SimConfig::last_write(seed) }
-            }
             Self::RefusalForgetsFirstCopy => SimConfig { breaks: 500, ..SimConfig::of(seed) },
             Self::OwnClockOnly => SimConfig { skew: true, ..SimConfig::reaping(seed) },
             Self::CacheTrustedAfterFailedSync => {
@@ -260,8 +271,25 @@ impl Mutant {
             | Self::NewHolderSkipsWalk
             | Self::PollReadsOneReplica
             | Self::PollPassesFailedRead => SimConfig::copies(3 * seed + 1).followed(),
-            _ => SimConfig::of(seed),
+            _ => self.run_with_ranks(seed).unwrap_or_else(|| SimConfig::of(seed)),
         };
         config.with(self)
+    }
+
+    /// The run for a bug in the order of writes.
+    fn run_with_ranks(self, seed: u64) -> Option<SimConfig> {
+        Some(match self {
+            Self::LostLastWriteAcknowledged => SimConfig::last_write(seed),
+            Self::LossReportedOnce => {
+                SimConfig { breaks: 900, keys: 24, ..SimConfig::last_write(seed) }
+            }
+            Self::AttemptsChooseRanks | Self::CrdtDeleteStampedLate => {
+                SimConfig::stalling(2 * seed)
+            }
+            Self::EditIgnoresBase => SimConfig::stalling(2 * seed + 1),
+            Self::ReadFallbacksUncounted => SimConfig::stalling(6 * seed + 1),
+            Self::ReportLacksGeneration => SimConfig::stalling(3 * seed + 2),
+            _ => return None,
+        })
     }
 }

@@ -10,6 +10,8 @@ use dynamo_core::replica::read::reply;
 use dynamo_core::requests::quorum::ReplicaReply;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::Mono;
+use dynamo_core::versions::apply::merge::outranking;
+use dynamo_core::versions::clock::rank::Rank;
 use dynamo_core::versions::crdt::downgrade::in_first_format;
 use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::messages::replica::{RecentPuts, ReplicaOp, ReplicaResult};
@@ -22,7 +24,7 @@ use crate::limits::REPLICA_ANSWER_BYTES_MAX;
 use crate::node::{Node, store_code};
 use crate::store::StoreError;
 use crate::store::hints::{KeepRequest, KeepWhat};
-use crate::store::merge::{LaterStamps, MergeRequest};
+use crate::store::merge::{HigherRanks, MergeRequest};
 use crate::store::preload::Urgency;
 
 /// Options for handling one message.
@@ -58,6 +60,8 @@ struct Sorted {
     hint_places: Vec<usize>,
     merge_durability: Durability,
     hint_durability: Durability,
+    /// The places of records that are known already, and the ranks that outrank them.
+    known_ranks: Vec<(usize, Rank)>,
 }
 
 impl Node {
@@ -99,9 +103,14 @@ impl Node {
                     let (record, hint_for) = match receiver.accept(&record, hint_for, stored) {
                         Ok(Accepted::Merge) => (record, None),
                         Ok(Accepted::Hint(target)) => (record, Some(target)),
-                        Ok(Accepted::Known) => (Record::default(), None),
+                        Ok(Accepted::Known) => {
+                            let rule = self.reconciliation(object.bucket());
+                            let higher = outranking(&stored(), &record, rule);
+                            sorted.known_ranks.extend(higher.map(|rank| (place, rank)));
+                            (Record::default(), None)
+                        }
                         Ok(Accepted::Empty) => {
-                            *result = Some(ReplicaResult::Merged { later: None });
+                            *result = Some(ReplicaResult::Merged { outranked_by: None });
                             continue;
                         }
                         Err(refusal) => {
@@ -200,7 +209,7 @@ impl Node {
         let targets: Vec<NodeId> = sorted.hints.iter().map(|hint| hint.target).collect();
         let merging = async {
             if sorted.merges.is_empty() {
-                return Ok(LaterStamps::new());
+                return Ok(HigherRanks::new());
             }
             self.store.merge(sorted.merges, sorted.merge_durability, deadline).await
         };
@@ -215,10 +224,11 @@ impl Node {
         for place in &sorted.merge_places {
             set(results, *place, done);
         }
-        for (index, later) in merged.unwrap_or_default() {
-            let place = sorted.merge_places.get(index);
-            if let Some(result) = place.and_then(|place| results.get_mut(*place)) {
-                *result = Some(ReplicaResult::Merged { later: Some(later) });
+        let placed = |(index, rank)| Some((*sorted.merge_places.get(index)?, rank));
+        let ranks = merged.unwrap_or_default().into_iter().filter_map(placed);
+        for (place, rank) in ranks.chain(sorted.known_ranks) {
+            if let Some(Some(ReplicaResult::Merged { outranked_by })) = results.get_mut(place) {
+                *outranked_by = Some(rank);
             }
         }
         for ((place, kept), target) in sorted.hint_places.into_iter().zip(kept).zip(targets) {
@@ -318,7 +328,7 @@ fn within_message(result: ReplicaResult, answered: &mut usize) -> ReplicaResult 
 fn set(results: &mut [Option<ReplicaResult>], place: usize, done: Result<(), StoreError>) {
     if let Some(result) = results.get_mut(place) {
         *result = Some(match done {
-            Ok(()) => ReplicaResult::Merged { later: None },
+            Ok(()) => ReplicaResult::Merged { outranked_by: None },
             Err(error) => refused(store_code(error)),
         });
     }

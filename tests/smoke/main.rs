@@ -35,6 +35,7 @@ fn the_tour_and_versions_work_as_documented() {
         versions::siblings_are_capped_with_a_helpful_refusal,
         versions::conditions_are_checked,
         versions::last_write_wins_in_a_bucket_with_that_setting,
+        versions::a_put_outranks_an_earlier_delete_in_a_second_round,
         versions::equal_values_are_one_for_context_tag_and_limit,
     );
 }

@@ -131,6 +131,31 @@ pub(crate) fn last_write_wins_in_a_bucket_with_that_setting(cluster: &Cluster) {
     assert_eq!((get.status, get.text().as_str()), (200, "c"));
 }
 
+pub(crate) fn a_put_outranks_an_earlier_delete_in_a_second_round(cluster: &Cluster) {
+    let http = &cluster.http;
+    let bucket = |host| format!("{}/v1/buckets/rounds", cluster.router(host));
+    let switch = |delete_wins: bool| {
+        let props = format!(r#"{{"reconciliation":"lww","delete_wins":{delete_wins}}}"#);
+        let json = [("content-type", "application/json")];
+        let set = http.call("PUT", &bucket(1), &json, props.as_bytes());
+        assert!(set.status < 300, "{} {}", set.status, set.text());
+        eventually("every host knows the bucket's properties", || {
+            let wins = |host| http.get(&bucket(host)).json()["props"]["delete_wins"] == true;
+            (1..=3).all(|host| wins(host) == delete_wins)
+        });
+    };
+    switch(true);
+    for key in ["rounds/login", "rounds/plain"] {
+        assert_eq!(http.call("DELETE", &cluster.object(1, key), &[], b"").status, 204);
+    }
+    assert_eq!(http.put(&cluster.object(2, "rounds/login"), "", b"back").status, 204);
+    switch(false);
+    assert_eq!(http.put(&cluster.object(2, "rounds/plain"), "", b"back").status, 204);
+    for key in ["rounds/login", "rounds/plain"] {
+        assert_eq!(http.get(&cluster.object(3, key)).text(), "back", "{key}");
+    }
+}
+
 pub(crate) fn equal_values_are_one_for_context_tag_and_limit(cluster: &Cluster) {
     let http = &cluster.http;
     let key = format!("{}?w=all", cluster.object(1, "equal/heidi"));

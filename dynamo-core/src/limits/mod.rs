@@ -185,20 +185,6 @@ pub const CLOCK_READING_MS_MAX: u64 = 500;
 /// decisions after it and is refused.
 pub const STAMP_MS_MAX: u64 = 253_402_300_799_999;
 
-/// Attempts of a put to a last-write-wins bucket. A put is made again if a replica has a later
-/// version that the coordinator did not know. A version that is later still comes from a concurrent
-/// write.
-pub const LAST_WRITE_TRIES: usize = 3;
-
-/// Milliseconds for which a replica repeats its report that a last-write-wins version has lost. A
-/// message is resent within its request's deadline. A client's later retry must not get the report,
-/// or it could overwrite newer writes.
-pub const LOST_WRITE_MEMORY_MS: u64 = 5_000;
-
-/// Such reports that a replica remembers, in about 300 kB. Beyond that the oldest is forgotten, and
-/// its version is not written again if its merge is resent.
-pub const LOST_WRITES_MAX: usize = 4_096;
-
 /// Sets of versions that an entity tag is compared with, if several coordinators have taken the
 /// puts behind them. If there are more, only the first set counts, and a condition may fail for its
 /// own writer.
@@ -230,12 +216,13 @@ pub const DEDUP_PART_FOR_OLD: usize = 16;
 pub const FORWARDED_IDS_MAX: usize = 32;
 
 /// Milliseconds for which the read of a retry waits for the replicas beyond its quorum. If one of
-/// them has the only other attempt and responds later, the write gets a second version.
+/// them has the only other attempt and responds later, the write gets a second version. The read of a
+/// last-write-wins write waits as long for slow primaries, before it relies on fallbacks.
 pub const LOOKUP_WAIT_MS: u64 = 250;
 
-/// Milliseconds by which a write is backdated to its first attempt at most. Tombstone removal and
-/// region recovery take timestamps for write times, with margins of a minute or more.
-pub const BACKDATE_MS_MAX: u64 = 10_000;
+/// Age at which the first proposal for the rank of a write is replaced. Tombstone removal and region
+/// recovery take timestamps for write times, with margins of a minute or more.
+pub const PROPOSAL_AGE_MAX: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// Changes of a deduplication cache that wait for its journal: 7 MB, or eight seconds at the rate
 /// that the default cache holds. Further ones are not persisted.
@@ -249,6 +236,10 @@ pub const LATE_PUT_MS: u64 = 500;
 /// Time for which a write to a session bucket waits for its coordinator's disk, before another
 /// coordinator gets it. A busy disk is faster, and most of the default timeout is left.
 pub const WITHDRAWAL_DELAY: std::time::Duration = std::time::Duration::from_millis(500);
+
+/// Time without a completed sync after which a store refuses writes. No busy disk needs so long, and
+/// it is well beyond the default timeout of requests.
+pub const DISK_STALL_TIME: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// A touch is skipped only if it would add less than this part of its time to live. So one touch
 /// interval suits short and long sessions.

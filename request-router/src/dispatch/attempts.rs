@@ -11,10 +11,14 @@ use dynamo_core::id::NodeId;
 use dynamo_core::requests::failure_detector::FailureKind;
 use dynamo_core::requests::quorum::Outcome as Applied;
 use dynamo_core::requests::routing::{
-    AttemptCause, AttemptEnd, Race, RaceEffect, RaceEvent, RaceFailure, RaceKind,
+    AttemptCause, AttemptEnd, Race, RaceEffect, RaceEvent, RaceFailure, RaceKind, is_proposer,
 };
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::messages::operations::{Deadlines, OperationLine, OperationMessage};
+use dynamo_core::versions::apply::proposal::{Proposal, Subject};
+use dynamo_core::versions::messages::coordinate::PutMessage;
+use dynamo_core::versions::messages::operations::{
+    Deadlines, OperationLine, OperationMessage, RankReport,
+};
 use dynamo_core::wire::headers::RING_VERSION;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::request_id::RequestId;
@@ -44,6 +48,10 @@ struct Attempts<'a> {
     first: &'a FirstAttempt,
     /// Time at which a write began. The coordinators compare it with their own clocks.
     began: Option<WallMs>,
+    /// The proposal of the present round, and the write that it is for.
+    proposal: Option<(Subject, Proposal)>,
+    /// The report that has ended the first round.
+    report: Option<Box<RankReport>>,
     running: Vec<Running<'a>>,
     /// The response of the attempt that has just ended, and its node.
     answer: Option<(NodeId, Answer)>,
@@ -69,9 +77,34 @@ impl Router {
         let began = (kind != RaceKind::Read).then(|| self.clock.wall());
         let running = Vec::with_capacity(1);
         self.metrics.forwards.inc();
-        let mut attempts =
-            Attempts { router: self, forward, message, value, first, began, running, answer: None };
+        let proposal = began.and_then(|began| self.first_proposal(&forward, message, began));
+        let mut attempts = Attempts {
+            router: self,
+            forward,
+            message,
+            value,
+            first,
+            began,
+            proposal,
+            report: None,
+            running,
+            answer: None,
+        };
         async move { attempts.run(kind).await }
+    }
+
+    fn first_proposal(
+        &self,
+        forward: &Forward<'_>,
+        message: &OperationMessage,
+        now: WallMs,
+    ) -> Option<(Subject, Proposal)> {
+        let (view, bucket) = (&forward.ring.view, forward.object.bucket());
+        if !is_proposer(self.status.get(), view.bucket(bucket).reconciliation) {
+            return None;
+        }
+        let subject = message.subject(forward.has_idempotency_key, view.delete_wins(bucket))?;
+        Some((subject, subject.first_proposal(now, self.clock.mono())))
     }
 }
 
@@ -96,12 +129,13 @@ impl<'a> Attempts<'a> {
                     RaceEffect::Overdue(node) => balance.overdue(node, now),
                     RaceEffect::HedgeDenied => metrics.hedges_denied.inc(),
                     RaceEffect::RefreshRing => wants_ring = true,
+                    RaceEffect::SecondRound => self.begin_second_round(),
                     RaceEffect::Answer { cause, attempts } => {
                         if cause == AttemptCause::Hedge {
                             metrics.hedges_won.inc();
                         }
                         metrics.coordination_seconds.observe(now.since(started).as_secs_f64());
-                        let (coordinator, answer) = self.answer.take().expect("one has just come");
+                        let (coordinator, answer) = self.take_answer();
                         return Ok(answer.after(Trip {
                             coordinator,
                             reason: order.reason,
@@ -132,22 +166,50 @@ impl<'a> Attempts<'a> {
         }
     }
 
+    fn begin_second_round(&mut self) {
+        self.running.clear();
+        if let Some(((subject, proposal), report)) =
+            self.proposal.as_mut().zip(self.report.as_ref())
+        {
+            *proposal = subject.second_proposal(*proposal, report.rank);
+        }
+    }
+
+    /// The response that has just come, with the fallbacks of both rounds.
+    fn take_answer(&mut self) -> (NodeId, Answer) {
+        let (coordinator, mut answer) = self.answer.take().expect("one has just come");
+        let before = self.report.as_ref().map_or(0, |report| report.hinted);
+        answer.evidence.hinted = answer.evidence.hinted.max(before);
+        (coordinator, answer)
+    }
+
+    /// The message of this round. A delete gets the context that its first round has found.
+    fn message(&self) -> Cow<'a, OperationMessage> {
+        match (self.message, self.report.as_ref().and_then(|report| report.context.clone())) {
+            (OperationMessage::Put(delete), context @ Some(_)) => {
+                Cow::Owned(OperationMessage::Put(PutMessage { context, ..delete.clone() }))
+            }
+            (message, _) => Cow::Borrowed(message),
+        }
+    }
+
     /// Sends the operation to one coordinator.
     fn ask(&mut self, to: Receiver, is_retry: bool, now: Mono) {
         let node = to.node;
-        let Self { router, message, value, began, .. } = *self;
+        let Self { router, value, began, .. } = *self;
         let Forward { origin, deadline, may_be_retry, .. } = self.forward;
         self.first.get_or_init(|| (node, now));
         let is_retry = is_retry || origin.is_retry;
         let ring = Arc::clone(&self.forward.ring);
         let line = OperationLine {
-            op: Cow::Borrowed(message),
+            op: self.message(),
             timeout_ms: Some(Deadlines::stated_ms(deadline, now)),
             id: origin.id.map(RequestId::as_str).map(Cow::Borrowed),
             traceparent: origin.trace.and_then(|trace| trace.to_str().ok()).map(Cow::Borrowed),
             repeated: is_retry || may_be_retry,
             first: !is_retry && may_be_retry,
             sent: began,
+            proposal: self.proposal.map(|(_, proposal)| proposal),
         };
         let counted = router.balance.sending(node);
         let reply = Box::pin(async move {
@@ -166,7 +228,11 @@ impl<'a> Attempts<'a> {
         for index in 0..self.running.len() {
             if let Poll::Ready(reply) = self.running[index].reply.as_mut().poll(cx) {
                 let Running { node, sent, .. } = self.running.remove(index);
-                let is_resent = matches!(reply, Reply::Refused { is_resent: true, .. });
+                let is_resent = matches!(
+                    reply,
+                    Reply::Refused { is_resent: true, .. }
+                        | Reply::Outranked { is_resent: true, .. }
+                );
                 let end = self.judge(node, sent, reply);
                 return Poll::Ready(RaceEvent::Ended { node, end, is_resent });
             }
@@ -183,6 +249,12 @@ impl<'a> Attempts<'a> {
                 balance.answered(node, now, now.since(sent));
                 self.answer = Some((node, answer));
                 return AttemptEnd::Answered;
+            }
+            Reply::Outranked { report, .. } => {
+                balance.answered(node, now, now.since(sent));
+                let is_stored = report.stored;
+                self.report = Some(Box::new(report));
+                return AttemptEnd::Outranked { is_stored };
             }
             Reply::Failed(error) => {
                 note_failure(balance, node, now, now.since(sent), &error);

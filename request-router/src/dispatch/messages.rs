@@ -232,6 +232,7 @@ fn reply_of(result: OperationResult, values: Vec<Bytes>, is_resent: bool) -> Rep
         OperationResult::Written(PutResponse { versions, evidence, .. }) => {
             Reply::Answered(Answer { versions, values, evidence, replicas: Vec::new() })
         }
+        OperationResult::Outranked(report) => Reply::Outranked { report, is_resent },
         OperationResult::Refused(Refusal { status, headers, problem }) => {
             let headers = headers.into_iter();
             Reply::refused(PeerResponse {

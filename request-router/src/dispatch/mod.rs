@@ -3,7 +3,8 @@
 //!
 //! If a coordinator cannot be reached, refuses without an effect, or is late, the router asks the
 //! next one. Sending a write twice is safe: both attempts carry the same put id, so readers see the
-//! write once. The first response wins; the other attempts are dropped.
+//! write once. The first response wins; the other attempts are dropped. In a last-write-wins bucket
+//! the router also [proposes](dynamo_core::versions::apply::proposal) the rank for all attempts.
 //!
 //! | module | contents |
 //! |---|---|
@@ -33,6 +34,7 @@ use dynamo_core::requests::routing::{CoordinatorOrder, Purpose};
 use dynamo_core::time::Mono;
 use dynamo_core::versions::clock::context::peek_fastest;
 use dynamo_core::versions::messages::coordinate::{Evidence, ReplicaView, VersionsView};
+use dynamo_core::versions::messages::operations::RankReport;
 use dynamo_core::wire::headers::{IF_CURRENT, RING_VERSION};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method};
@@ -63,6 +65,8 @@ pub(crate) struct Forward<'a> {
     origin: Origin<'a>,
     /// True for a put whose first attempt may be the client's retry, and would do harm if it were.
     may_be_retry: bool,
+    /// True if the client has chosen the id of a write.
+    has_idempotency_key: bool,
 }
 
 impl<'a> Forward<'a> {
@@ -71,7 +75,17 @@ impl<'a> Forward<'a> {
         let props = ring.view.bucket(object.bucket());
         let required = get.options.r.unwrap_or(props.r).resolve(props.n).unwrap_or(props.n);
         let (purpose, preferred, deadline) = (Purpose::Read, *preferred, *deadline);
-        Self { object, purpose, ring, preferred, deadline, required, origin, may_be_retry: false }
+        Self {
+            object,
+            purpose,
+            ring,
+            preferred,
+            deadline,
+            required,
+            origin,
+            may_be_retry: false,
+            has_idempotency_key: false,
+        }
     }
 
     pub(crate) fn write(
@@ -88,7 +102,18 @@ impl<'a> Forward<'a> {
         };
         let preferred = context.as_deref().and_then(peek_fastest);
         let (purpose, deadline) = (Purpose::Write, *deadline);
-        Self { object, purpose, ring, preferred, deadline, required, origin, may_be_retry }
+        let has_idempotency_key = write.name.is_some();
+        Self {
+            object,
+            purpose,
+            ring,
+            preferred,
+            deadline,
+            required,
+            origin,
+            may_be_retry,
+            has_idempotency_key,
+        }
     }
 
     /// The same operation with another deadline.
@@ -125,6 +150,11 @@ impl Answer {
 #[derive(Debug)]
 enum Reply {
     Answered(Answer),
+    /// `is_resent` as below.
+    Outranked {
+        report: RankReport,
+        is_resent: bool,
+    },
     /// `is_resent` if it is the response to a second copy of the message, after the first was lost.
     Refused {
         refusal: Refused,

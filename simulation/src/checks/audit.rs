@@ -131,22 +131,6 @@ impl Audit {
         within.map(|(_, put)| *put).collect()
     }
 
-    /// The puts to `key` with a version that `incoming` has superseded, and `local` has never seen.
-    pub(crate) fn puts_superseded_unseen(
-        &self,
-        key: Key,
-        local: &Record,
-        incoming: &Record,
-    ) -> Vec<PutId> {
-        let is_meant = |dot: &Dot| {
-            incoming.clock().covers(dot)
-                && incoming.sibling(dot).is_none()
-                && !local.clock().covers(dot)
-        };
-        let meant = self.puts.iter().filter(|((of, dot), _)| *of == key && is_meant(dot));
-        meant.map(|(_, put)| *put).collect()
-    }
-
     fn dots_of(&self, key: Key, put: PutId) -> impl Iterator<Item = Dot> + '_ {
         let of_key =
             self.puts.iter().filter(move |((other, _), named)| *other == key && **named == put);

@@ -101,6 +101,11 @@ fn is_promised(put: &PutEntry) -> bool {
     put.end == Some(PutEnd::Ok) && !put.volatile
 }
 
+/// True if the quorums of two writes have had a replica in common.
+fn meet(one: &PutEntry, other: &PutEntry, promises: Promises) -> bool {
+    promises.strict || (promises.overlapping && !one.is_hinted && !other.is_hinted)
+}
+
 /// Runs all checks, and returns the known issues that the history shows.
 pub fn check_edits(history: &History, promises: Promises) -> Result<Findings, String> {
     let mut findings = Findings::new();
@@ -108,22 +113,24 @@ pub fn check_edits(history: &History, promises: Promises) -> Result<Findings, St
         let all = history.edits.iter().map(|(id, edit)| (*id, &history.puts[id], edit));
         let writes: Vec<Write<'_>> =
             all.filter(|(_, put, _)| put.key == *key && put.end != Some(PutEnd::Fail)).collect();
-        let violations = match Role::of(*key) {
-            Role::Counter => Vec::from_iter(check_count(&writes, value.as_deref())),
-            role => {
-                let kept = names_in(value.as_deref());
-                let gone =
-                    kept.iter().flat_map(|name| check_kept(&writes, &kept, *name, role, promises));
-                gone.chain(check_added_stay(&writes, &kept, role, promises.rule)).collect()
-            }
-        };
+        // A wrong clock explains only missing content.
         let by_clock = history
             .served_with_wrong_clock
             .contains(key)
             .then_some(KnownIssue::WrongExpiryAfterStart);
+        let violations = match Role::of(*key) {
+            Role::Counter => Vec::from_iter(check_count(&writes, value.as_deref(), by_clock)),
+            role => {
+                let kept = names_in(value.as_deref());
+                let gone =
+                    kept.iter().flat_map(|name| check_kept(&writes, &kept, *name, role, promises));
+                let lost = check_added_stay(&writes, &kept, role, promises).into_iter();
+                gone.chain(lost.map(|(issue, what)| (issue.or(by_clock), what))).collect()
+            }
+        };
         for (issue, what) in violations {
             let what = format!("{what}; key {key} is {value:?}");
-            let Some(issue) = issue.or(by_clock) else { return Err(what) };
+            let Some(issue) = issue else { return Err(what) };
             findings.entry(issue).or_insert(what);
         }
     }
@@ -133,7 +140,11 @@ pub fn check_edits(history: &History, promises: Promises) -> Result<Findings, St
 /// A broken promise, with the known issue that explains it.
 type Violation = (Option<KnownIssue>, String);
 
-fn check_count(writes: &[Write<'_>], value: Option<&str>) -> Option<Violation> {
+fn check_count(
+    writes: &[Write<'_>],
+    value: Option<&str>,
+    by_clock: Option<KnownIssue>,
+) -> Option<Violation> {
     let (mut least, mut most, mut recounted) = (0, 0, 0);
     for (_, put, edit) in writes {
         if let Effect::Increment(amount) = edit.effect {
@@ -147,6 +158,7 @@ fn check_count(writes: &[Write<'_>], value: Option<&str>) -> Option<Violation> {
         Ok(count) if (most..=most + recounted).contains(&count) => {
             Some(KnownIssue::IncrementCountsTwice)
         }
+        Ok(count) if count < least => by_clock,
         _ => None,
     };
     Some((issue, format!("wrong count: {least} to {most} are due")))
@@ -178,16 +190,15 @@ fn check_kept(
         if !is_promised(put) || !shown.contains(&name) {
             return None;
         }
-        let is_fresh = promises.strict && is_promised(made) && made.ended < put.began;
+        let is_fresh = meet(made, put, promises) && is_promised(made) && made.ended < put.began;
         let has_seen = *has_context || is_fresh || edit.found.contains(&name);
         let issue = match (has_seen, edit.half_seen.contains(&name), is_plain) {
             // Without a context, a removal from a CRDT takes what its read finds.
             (false, _, false) => return None,
             (false, _, true) if edit.rank.is_none() || edit.rank > login.rank => None,
-            (false, _, true) if made.minted > 1 => Some(KnownIssue::RetryAppliedTwice),
             // Clocks order a login and a logout that know nothing of each other.
             (false, _, true) => return None,
-            (true, true, true) => Some(KnownIssue::RetryAppliedTwice),
+            (true, true, true) => cause_of_second_rank(made, promises),
             (true, true, false) => Some(KnownIssue::RemovedChangeReturns),
             (true, false, false) if edit.is_tombstone => Some(KnownIssue::CheckoutLeavesCart),
             (true, false, _) => None,
@@ -198,11 +209,27 @@ fn check_kept(
     writes.iter().filter_map(of_removal).chain(recount).collect()
 }
 
+/// The limit by which a put can outrank a delete that has seen one of its versions.
+fn cause_of_second_rank(put: &PutEntry, promises: Promises) -> Option<KnownIssue> {
+    if put.has_several_proposers() {
+        return Some(KnownIssue::RetryAppliedTwice);
+    }
+    let ranks: BTreeSet<_> = put.versions.iter().map(|made| made.delta.rank()).collect();
+    if ranks.len() < 2 {
+        None
+    } else if put.versions.iter().all(|made| made.skips_read) {
+        Some(KnownIssue::PutInFlightReturns)
+    } else {
+        // The second round has reached no replica that remembers the first.
+        (!promises.connected).then_some(KnownIssue::RetryAppliedTwice)
+    }
+}
+
 fn check_added_stay(
     writes: &[Write<'_>],
     kept: &[PutId],
     role: Role,
-    rule: Reconciliation,
+    promises: Promises,
 ) -> Vec<Violation> {
     // A remove from a set names its member. A drop takes all increments that it finds in its field.
     let takes_all_found = |edit: &Edit| match edit.effect {
@@ -220,14 +247,22 @@ fn check_added_stay(
         if !is_promised(add) || kept.contains(name) || writes.iter().any(may_take) {
             return None;
         }
-        let is_applied_late = |(_, put, edit): &Write<'_>| {
-            takes_all_found(edit) && put.attempts > 1 && put.last_minted > add.began
+        let cause_of_late = |(_, put, edit): &Write<'_>| {
+            if !takes_all_found(edit) || put.attempts < 2 || put.last_minted <= add.began {
+                None
+            } else if promises.rule == Reconciliation::Lww {
+                let may_be_missed = !meet(put, add, promises);
+                (put.has_several_proposers() || may_be_missed)
+                    .then_some(KnownIssue::RetryAppliedTwice)
+            } else {
+                (!promises.connected).then_some(KnownIssue::RetryAppliedTwice)
+            }
         };
         let is_later_tombstone =
             |(_, put, edit): &Write<'_>| edit.is_tombstone && put.stamps.1 >= add.stamps.0;
-        let issue = if writes.iter().any(is_applied_late) {
-            Some(KnownIssue::RetryAppliedTwice)
-        } else if rule == Reconciliation::Lww && writes.iter().any(is_later_tombstone) {
+        let issue = if let Some(issue) = writes.iter().find_map(cause_of_late) {
+            Some(issue)
+        } else if promises.rule == Reconciliation::Lww && writes.iter().any(is_later_tombstone) {
             Some(KnownIssue::LwwCheckoutTakesUnseen)
         } else {
             None

@@ -6,10 +6,13 @@ use std::time::Duration;
 use crate::checks::edits::check_edits;
 use crate::checks::history::PutEnd;
 use crate::checks::invariants::{Promises, check, check_ended};
+use crate::checks::known::Findings;
+use crate::checks::order::check_order;
 use crate::checks::ring_audit::agree;
 use crate::cluster::founding::{PARTITIONS, buckets};
 use crate::cluster::store::Key;
 use crate::cluster::world::{World, index_of};
+use crate::config::Workload;
 use dynamo_core::limits::{HINT_BACKOFF_MS_MAX, PEER_RECOVERY_GAP_MS, RELEASE_GRACE_MS};
 use dynamo_core::membership::view::Membership;
 use dynamo_core::params::Durability;
@@ -58,17 +61,24 @@ impl World {
                 rule: self.config.reconciliation,
                 lossless: !self.config.loses_data(),
                 strict: self.config.reads_its_writes(),
-                ordered: self.config.orders_its_writes(),
+                overlapping: self.config.has_overlapping_quorums(),
+                connected: self.config.stays_connected(),
             };
-            let checked = if self.config.edits() {
-                self.note_causes();
-                check_ended(&self.history).and_then(|()| check_edits(&self.history, promises))
-            } else {
-                check(&self.history, promises)
+            let checked = match self.config.workload {
+                Workload::Editing => {
+                    self.note_causes();
+                    check_ended(&self.history).and_then(|()| check_edits(&self.history, promises))
+                }
+                Workload::AllWrites => check_ended(&self.history).map(|()| Findings::new()),
+                _ => check(&self.history, promises),
             };
-            match checked {
-                Ok(findings) => self.findings.extend(findings),
-                Err(what) => self.violate(what),
+            let is_ordered = self.config.orders_its_writes();
+            let ordered = is_ordered.then(|| check_order(&self.history, self.config.strict));
+            for checked in [checked].into_iter().chain(ordered) {
+                match checked {
+                    Ok(findings) => self.findings.extend(findings),
+                    Err(what) => self.violate(what),
+                }
             }
             self.check_watchers();
             self.check_consumers();
@@ -137,6 +147,7 @@ impl World {
             let at_rest = node.store.unflushed() == 0
                 && !node.store.is_damaged()
                 && !self.is_starting(*index)
+                && node.stall.is_none()
                 && node.gets.is_empty()
                 && node.puts.is_empty()
                 && node.writes.is_empty();

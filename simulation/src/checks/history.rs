@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::checks::edits::Edit;
+use crate::checks::order::MadeVersion;
 use crate::cluster::store::Key;
 use dynamo_core::id::PutId;
 use dynamo_core::time::Mono;
@@ -36,15 +37,15 @@ pub struct PutEntry {
     pub expires: bool,
     /// Number of coordinators that made a version of it.
     pub minted: u32,
-    /// True if a process that remembered it has ended. If another coordinator made a version of it,
+    /// True if a node that remembered it has lost power. If another coordinator made a version of it,
     /// that version may stand beside the one that superseded the first.
     pub forgotten: bool,
     /// Number of its attempts that have reached a coordinator, including resent messages.
     pub attempts: u32,
-    /// True if a node knew its version as superseded before it ended, and could not tell if an
-    /// earlier write had won: the node got that from another node's record, or has restarted since.
-    /// Never true with an idempotency key, because such a put reads first.
-    pub is_loss_hidden: bool,
+    /// True if its acknowledgement says that a fallback has taken part.
+    pub is_hinted: bool,
+    /// Its versions, in a last-write-wins bucket.
+    pub versions: Vec<MadeVersion>,
     /// Time when a coordinator last made a version of it.
     pub last_minted: Mono,
     /// The earliest and the latest stamp that a coordinator gave it.
@@ -73,7 +74,8 @@ impl PutEntry {
             minted: 0,
             forgotten: false,
             attempts: 0,
-            is_loss_hidden: false,
+            is_hinted: false,
+            versions: Vec::new(),
             last_minted: Mono(0),
             stamps: (Hlc(u64::MAX), Hlc::default()),
             volatile: false,
@@ -81,6 +83,12 @@ impl PutEntry {
             began,
             ended: Mono(u64::MAX),
         }
+    }
+
+    /// True if its versions have their ranks from different proposers.
+    #[must_use]
+    pub fn has_several_proposers(&self) -> bool {
+        self.versions.windows(2).any(|pair| pair[0].proposer != pair[1].proposer)
     }
 }
 

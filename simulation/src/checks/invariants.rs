@@ -18,8 +18,10 @@ pub struct Promises {
     pub lossless: bool,
     /// Every read and write was strict, and their quorums overlap.
     pub strict: bool,
-    /// The quorums of writes overlap too.
-    pub ordered: bool,
+    /// Quorums overlap unless they use fallbacks.
+    pub overlapping: bool,
+    /// No message was lost, and no process has ended or frozen.
+    pub connected: bool,
 }
 
 /// Runs all checks, and returns the known issues that the history shows.
@@ -37,12 +39,7 @@ pub fn check(history: &History, promises: Promises) -> Result<Findings, String> 
                 check_shown_stay(history)?;
             }
         }
-        Reconciliation::Lww => {
-            check_last_write_survives(history, promises.lossless)?;
-            if promises.ordered {
-                findings = check_last_write_is_last(history)?;
-            }
-        }
+        Reconciliation::Lww => check_last_write_survives(history, promises.lossless)?,
     }
     Ok(findings)
 }
@@ -96,40 +93,6 @@ pub fn check_last_write_survives(history: &History, lossless: bool) -> Result<()
         }
     }
     Ok(())
-}
-
-/// Checks the order of last-write-wins writes, whatever the clocks show. No acknowledged write may
-/// lose against one that was acknowledged before it began. That applies to the write that remains in
-/// the end, and to the winner at the time of each acknowledgement, which a later write may hide.
-///
-/// # Errors
-/// A write that lost against an earlier one.
-pub fn check_last_write_is_last(history: &History) -> Result<Findings, String> {
-    let mut findings = Findings::new();
-    for (id, lost) in history.promised() {
-        let key = lost.key;
-        let winner_then = history
-            .puts
-            .iter()
-            .filter(|(_, put)| put.key == key && put.began <= lost.ended)
-            .max_by_key(|(_, put)| (put.stamps.1, put.ended))
-            .map(|(winner, _)| *winner);
-        for winner in last(history, key).into_iter().chain(winner_then) {
-            let is_earlier =
-                |put: &&PutEntry| put.end == Some(PutEnd::Ok) && put.ended < lost.began;
-            let Some(won) = history.puts.get(&winner).filter(is_earlier) else { continue };
-            let what = format!("put {id} of key {key} lost against {winner}, an earlier one");
-            let issue = if won.attempts > 1 && won.minted > 1 {
-                KnownIssue::RetryAppliedTwice
-            } else if lost.is_loss_hidden {
-                KnownIssue::RetriedWriteLoses
-            } else {
-                return Err(what);
-            };
-            findings.entry(issue).or_insert(what);
-        }
-    }
-    Ok(findings)
 }
 
 /// Checks that every version that was read or kept was put to that key, with those bytes.

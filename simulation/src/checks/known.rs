@@ -42,8 +42,8 @@ known_issues! {
     RemoveAfterFailover = "remove-after-failover",
     /// A removal with a truncated context leaves old items.
     RemoveFromOldList = "remove-from-old-list",
-    /// A last-write-wins write is acknowledged, and an earlier write stays.
-    RetriedWriteLoses = "retried-write-loses",
+    /// The second round of a plain put replaces a write that has seen its first round.
+    PutInFlightReturns = "put-in-flight-returns",
     /// A second attempt of a write replaces or deletes a later write.
     RetryAppliedTwice = "retry-applied-twice",
     /// The second version of a retried put outlives the write that replaced the put.

@@ -1,36 +1,26 @@
-//! The coordinator of a simulated node: it performs the effects of gets and puts.
+//! The coordinator of a simulated node: it performs the effects of gets.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use crate::cluster::founding::object;
 use crate::cluster::network::{Answer, Request};
-use crate::cluster::node::{AfterCommit, GetRun, Purpose, PutRun, Requester};
-use crate::cluster::serve::shown;
-use crate::cluster::store::{Key, Ticket};
+use crate::cluster::node::{GetRun, Purpose, Requester};
+use crate::cluster::store::Key;
 use crate::cluster::world::{Event, World};
-use crate::cluster::writing::Terms;
 use crate::mutant::Mutant;
-use crate::workloads::sizes::weightless;
 use dynamo_core::id::PutId;
 use dynamo_core::params::Durability;
 use dynamo_core::requests::quorum::{
-    GetEffect, GetEvent, GetFailure, GetFailureKind, GetOp, GetOutcome, GetPlan, LocalFailure,
-    Outcome, PutEffect, PutEvent, PutOp, PutPlan, ReplicaFailure, WriteGoal,
+    GetEffect, GetEvent, GetFailure, GetFailureKind, GetOp, GetOutcome, GetPlan, Outcome,
+    ReplicaFailure,
 };
 use dynamo_core::requests::write::{ReadNeeds, WriteEvent};
 use dynamo_core::time::Mono;
-use dynamo_core::versions::apply::command::PutCommand;
-use dynamo_core::versions::apply::minting::{Epochs, apply_put};
-use dynamo_core::versions::apply::put::{Minted, PutRefusal};
 use dynamo_core::versions::client_view::version_set_etag;
-use dynamo_core::versions::clock::actor::Actor;
-use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::idempotency::cache::AppliedPut;
 use dynamo_core::versions::record::Record;
 
-/// Gets.
 impl World {
     pub(crate) fn start_get(
         &mut self,
@@ -245,7 +235,7 @@ impl World {
         if self.consumer_at(run.asker.client).is_some() {
             return self.send_entry(at, run.asker, outcome);
         }
-        let versions = if self.config.edits() {
+        let versions = if self.config.has_crdts() {
             // A join is the version of no put.
             vec![(PutId(0), self.value_at(at, run.key, &outcome.record))]
         } else {
@@ -260,225 +250,5 @@ impl World {
             began: run.began,
         };
         self.answer(at, run.asker, answer);
-    }
-}
-
-struct EpochsOf<'w> {
-    world: &'w mut World,
-    at: usize,
-}
-
-impl Epochs for EpochsOf<'_> {
-    type Error = PutRefusal;
-
-    fn with_actor<T>(&mut self, mint: impl FnOnce(&mut Actor) -> T) -> Result<T, PutRefusal> {
-        Ok(mint(&mut self.world.nodes[self.at].actor))
-    }
-
-    fn on_loss(&mut self, seen: u64, _: Option<&Dvv>) {
-        self.world.end_epoch(self.at, seen, "epoch ended: a context shows a lost dot");
-    }
-}
-
-/// Puts.
-impl World {
-    pub(crate) fn start_put(&mut self, at: usize, write: u64, terms: Terms, command: PutCommand) {
-        let Terms { key, stand_in, deadline, .. } = terms;
-        let (n, _, w) = self.quorums(self.nodes[at].agent.view.as_deref(), key);
-        self.note_put_case(at, key, w);
-        let node = &self.nodes[at];
-        let plan = PutPlan {
-            me: node.id,
-            n,
-            w: if w == 0 { WriteGoal::Any } else { WriteGoal::Count(w) },
-            pw: if self.config.strict { w } else { 0 },
-            durability: self.config.durability,
-            stand_in,
-            replicas: self.sets(at, key),
-            deadline,
-        };
-        let (state, hedge_delay) =
-            (|peer| node.view.state(peer), |peer| node.view.hedge_delay(peer));
-        match PutOp::start(&plan, state, hedge_delay, self.now) {
-            Err(failure) => self.write_event(at, write, WriteEvent::Put(Err(failure))),
-            Ok((op, effects)) => {
-                let sets = self.sets(at, key);
-                if sets.fallbacks.contains(&node.id) {
-                    self.covered("fallback coordinates");
-                } else if !sets.pending.is_empty() {
-                    self.covered("two active sets");
-                }
-                let id = self.number();
-                let run = PutRun { op, key, command, write, timer: None, minted: None };
-                self.drive_put(at, id, run, effects);
-            }
-        }
-    }
-
-    pub(crate) fn put_event(&mut self, at: usize, id: u64, event: PutEvent) {
-        let Some(mut run) = self.nodes[at].puts.remove(&id) else { return };
-        let effects = self.advance_put(at, &mut run, event);
-        self.drive_put(at, id, run, effects);
-    }
-
-    fn advance_put(&mut self, at: usize, run: &mut PutRun, event: PutEvent) -> Vec<PutEffect> {
-        if event == PutEvent::LocalDone
-            && let Some(report) = self.own_owners(at, run.key)
-        {
-            run.op.on_event(PutEvent::Owners(report), |_| false, self.now);
-        }
-        run.op.on_event(event, self.nodes[at].may_bypass(self.now), self.now)
-    }
-
-    pub(crate) fn put_timer(&mut self, at: usize, id: u64, due: Mono) {
-        if self.nodes[at].puts.get(&id).is_some_and(|run| run.timer == Some(due)) {
-            self.put_event(at, id, PutEvent::Timer);
-        }
-    }
-
-    pub(crate) fn drive_put(
-        &mut self,
-        at: usize,
-        id: u64,
-        mut run: PutRun,
-        effects: Vec<PutEffect>,
-    ) {
-        let (me, now, key) = (self.nodes[at].id, self.now, run.key);
-        let mut effects = VecDeque::from(effects);
-        while let Some(effect) = effects.pop_front() {
-            match effect {
-                PutEffect::WriteLocal => match self.coordinate(at, key, &run.command) {
-                    Ok((minted, ticket)) => {
-                        run.minted = Some(Arc::new(minted));
-                        effects.extend(self.advance_put(at, &mut run, PutEvent::Minted));
-                        let early = self.config.is(Mutant::AckBeforeStore)
-                            || self.config.durability == Durability::Buffered;
-                        if early || ticket <= self.nodes[at].durable {
-                            effects.extend(self.advance_put(at, &mut run, PutEvent::LocalDone));
-                        } else {
-                            self.nodes[at].waiting.push((ticket, AfterCommit::LocalDone(id)));
-                        }
-                    }
-                    Err(failure) => {
-                        effects.extend(self.advance_put(
-                            at,
-                            &mut run,
-                            PutEvent::LocalFailed(failure),
-                        ));
-                    }
-                },
-                PutEffect::Send { node, hint_for, durability } => {
-                    let Some(minted) = &run.minted else {
-                        self.violate("a put is sent before it was minted".to_owned());
-                        return;
-                    };
-                    let record = minted.delta.clone();
-                    let mut merge = self.merge_request(at, key, record, hint_for, durability);
-                    merge.puts = self.forwarded_ids(at, &run, hint_for.unwrap_or(node));
-                    self.call(at, node, Request::Merge(merge), Purpose::Put(id));
-                }
-                PutEffect::KeepHint { .. }
-                    if run.minted.as_ref().is_some_and(|m| m.delta.is_empty()) => {}
-                PutEffect::KeepHint { for_node } => {
-                    let ticket = self.keep_reference(at, for_node, key);
-                    if let Some(write) = self.nodes[at].writes.get_mut(&run.write) {
-                        write.hint_ticket = ticket;
-                    }
-                }
-                PutEffect::Answer(outcome) => {
-                    let Some(minted) = run.minted.clone() else {
-                        return self
-                            .violate("a put is acknowledged before it was minted".to_owned());
-                    };
-                    self.write_event(at, run.write, WriteEvent::Put(Ok((outcome, minted))));
-                }
-                PutEffect::Fail(failure) => {
-                    self.write_event(at, run.write, WriteEvent::Put(Err(failure)))
-                }
-                PutEffect::Overdue { node } => self.nodes[at].view.on_overdue(node, now),
-                PutEffect::SetTimer(due) => {
-                    run.timer = Some(due);
-                    let generation = self.nodes[at].generation;
-                    self.at(due, Event::PutTimer { node: at, generation, op: id, at: due });
-                }
-                PutEffect::Done => return,
-            }
-        }
-        debug_assert_eq!(me, self.nodes[at].id);
-        self.nodes[at].puts.insert(id, run);
-    }
-
-    /// Applies a put to the local store. Ends the epoch first if that is necessary.
-    pub(crate) fn coordinate(
-        &mut self,
-        at: usize,
-        key: Key,
-        command: &PutCommand,
-    ) -> Result<(Minted, Ticket), LocalFailure> {
-        let unreadable = |()| LocalFailure::Store { code: "corrupt".to_owned() };
-        let local = self.load(at, key).map_err(unreadable)?;
-        let now = (self.now, self.wall(at));
-        let restamped = self.restamped(at, &local, command);
-        let command = restamped.as_ref().unwrap_or(command);
-        let light = self.config.is(Mutant::RecordBytesUnbounded).then(|| weightless(&local));
-        let seen = (object(key).position(), light.as_ref().unwrap_or(&local));
-        let mut cache = std::mem::take(self.cache(at));
-        let outcome = apply_put(seen, command, &mut EpochsOf { world: self, at }, &mut cache, now);
-        if !self.config.is(Mutant::PutsForgotten) {
-            self.nodes[at].memory = cache;
-        }
-        let mut minted = outcome.map_err(|refusal| {
-            if let PutRefusal::TooManySiblings { .. } = refusal {
-                self.covered("too many siblings");
-            }
-            LocalFailure::Refused(refusal)
-        })?;
-        if light.is_some() {
-            minted.record = local.sync(&minted.delta);
-        }
-        if minted.replayed {
-            self.covered("put replayed");
-            if !minted.is_current() {
-                self.note_hidden_loss(command.put_id);
-            }
-            return Ok((minted, self.nodes[at].store.last_ticket()));
-        }
-        self.demand_once(key, command.put_id, minted.dot);
-        self.demand_size(key, &local, &minted.record);
-        self.note_minted(command, &minted);
-        if self.config.edits() {
-            self.note_version(key, command, &local, &minted);
-        }
-        if local.is_empty() && self.reaped.contains_key(&key) {
-            self.covered("put made anew after the reap");
-        } else if !self.reaped.contains_key(&key)
-            && minted.dot.counter > local.clock().highest(minted.dot.actor) + 1
-        {
-            self.covered("first dot follows the reaped counters of another key");
-        }
-        let context = command.context.as_ref();
-        let noted = self.audit.minted(key, command.put_id, &minted, &local, context);
-        self.demand(noted);
-        self.demand(self.audit.record(key, &minted.record));
-        self.note(|| format!("node {at} key {key}: put makes {}", shown(&minted.record)));
-        self.demand_bound(key, &minted.record);
-        let ticket = self.nodes[at].store.put(key, minted.record.clone());
-        self.note_in_feed(at, key);
-        self.flush_soon(at, ticket, self.config.durability);
-        self.wake_later(at, key, ticket, false);
-        Ok((minted, ticket))
-    }
-
-    fn note_minted(&mut self, command: &PutCommand, minted: &Minted) {
-        let stamp = minted.delta.sibling(&minted.dot).map(|sibling| sibling.stamp);
-        let Some(entry) = self.history.puts.get_mut(&command.put_id) else { return };
-        entry.minted += 1;
-        entry.last_minted = self.now;
-        if let Some(stamp) = stamp {
-            entry.stamps = (entry.stamps.0.min(stamp), entry.stamps.1.max(stamp));
-        }
-        if entry.minted > 1 {
-            self.covered("retry made a second version");
-        }
     }
 }

@@ -12,6 +12,8 @@ use dynamo_core::time::Mono;
 pub(crate) enum Event {
     Deliver { to: Endpoint, message: Message },
     Flushed { node: usize, generation: u64, ticket: Ticket },
+    StallEnd { node: usize, generation: u64 },
+    Withdrawal { node: usize, generation: u64, write: u64 },
     CallTimeout { node: usize, generation: u64, call: u64 },
     CallBroken { node: usize, generation: u64, call: u64, request: Box<Request> },
     GetTimer { node: usize, generation: u64, op: u64, at: Mono },
@@ -36,6 +38,8 @@ impl Event {
     pub(crate) fn process(&self) -> Option<(usize, u64)> {
         match self {
             Self::Flushed { node, generation, .. }
+            | Self::StallEnd { node, generation }
+            | Self::Withdrawal { node, generation, .. }
             | Self::CallTimeout { node, generation, .. }
             | Self::CallBroken { node, generation, .. }
             | Self::GetTimer { node, generation, .. }
@@ -73,6 +77,8 @@ impl Event {
                 (kind, (*to * 1_000 + message.from) as u64, number)
             }
             Self::Flushed { node, ticket, .. } => (6, *node as u64, *ticket),
+            Self::StallEnd { node, generation } => (27, *node as u64, *generation),
+            Self::Withdrawal { node, write, .. } => (28, *node as u64, *write),
             Self::CallTimeout { node, call, .. } => (7, *node as u64, *call),
             Self::CallBroken { node, call, .. } => (25, *node as u64, *call),
             Self::GetTimer { node, op, .. } => (8, *node as u64, *op),

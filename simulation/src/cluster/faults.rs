@@ -18,6 +18,8 @@ pub(crate) enum Fault {
     Start(usize),
     /// A frozen node goes on.
     Resume(usize),
+    /// The disk of a node stalls.
+    Stall(usize),
     /// All links are whole again.
     Join,
     /// An administrator changes the membership.
@@ -36,6 +38,7 @@ impl Fault {
             Self::Change => 2,
             Self::Start(node) => 100 + node as u64,
             Self::Resume(node) => 200 + node as u64,
+            Self::Stall(node) => 500 + node as u64,
             Self::LoseVolume(host) => 300 + host as u64,
             Self::ReturnVolume(host) => 400 + host as u64,
         }
@@ -58,6 +61,7 @@ impl World {
             }
             Fault::Start(node) => self.start(node),
             Fault::Resume(node) => self.resume(node),
+            Fault::Stall(node) => self.stall(node),
             Fault::Join => self.network.join(),
             Fault::Change => self.change_membership(),
             Fault::LoseVolume(host) => self.lose_volume(host),
@@ -77,6 +81,10 @@ impl World {
             self.nodes[node].full_until =
                 self.now.plus(Duration::from_millis(self.rng.below(4_000)));
         }
+        if self.config.stalls && self.rng.chance(1, 2) {
+            let stalled = self.rng.below(self.nodes.len() as u64) as usize;
+            self.fault(Fault::Stall(stalled));
+        }
         match self.rng.below(9) {
             0 | 1 if self.config.crashes => self.crash(node),
             2 if self.config.crashes && self.rng.chance(1, 3) => self.power_loss(),
@@ -93,8 +101,7 @@ impl World {
     pub(crate) fn power_loss(&mut self) {
         self.covered("power loss");
         for node in 0..self.nodes.len() {
-            self.nodes[node].journal.clear();
-            self.forget_puts(node);
+            self.lose_journal(node);
             self.crash(node);
         }
     }

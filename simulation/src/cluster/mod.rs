@@ -5,8 +5,9 @@
 //! | `world`, `event`, `faults`, `changes` | the event loop, the faults, the membership changes |
 //! | `network`, `store`, `node`, `router` | the simulated parts |
 //! | `agent`, `founding` | the membership agent beside each storage node |
-//! | `serve`, `flushing`, `peers`, `hints`, `hint_expiry`, `coordinate`, `writing`, `repeats` | the driver of a storage node |
+//! | `serve`, `flushing`, `peers`, `hints`, `hint_expiry`, `coordinate`, `putting`, `writing`, `repeats` | the driver of a storage node |
 //! | `worker`, `compare`, `reaping`, `work` | the background worker of each storage node |
+//! | `stalls` | disks that stall, and the writes that wait for them |
 //! | `volumes` | hosts that lose their volume and replace themselves |
 //! | `shedding` | expired values that release their space |
 //! | `clocks`, `starting` | wrong clocks, the time that a node uses, and when it trusts that time |
@@ -26,11 +27,13 @@ pub(crate) mod hints;
 pub(crate) mod network;
 pub(crate) mod node;
 pub(crate) mod peers;
+pub(crate) mod putting;
 pub(crate) mod reaping;
 pub(crate) mod repeats;
 pub(crate) mod router;
 pub(crate) mod serve;
 pub(crate) mod shedding;
+pub(crate) mod stalls;
 pub(crate) mod starting;
 pub(crate) mod store;
 pub(crate) mod volumes;

@@ -17,13 +17,14 @@ use dynamo_core::params::Durability;
 use dynamo_core::requests::feed::message::{FeedPage, FeedRequest};
 use dynamo_core::requests::listing::message::{NamesPage, NamesRequest};
 use dynamo_core::requests::quorum::{Outcome, ReplicaReply};
+use dynamo_core::requests::write::Outranked;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::Mono;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::Attempt;
 use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::clock::context::CausalContext;
-use dynamo_core::versions::clock::hlc::Hlc;
+use dynamo_core::versions::clock::rank::Rank;
 use dynamo_core::versions::idempotency::cache::AppliedPut;
 use dynamo_core::versions::messages::coordinate::Condition;
 use dynamo_core::versions::record::Record;
@@ -118,7 +119,7 @@ pub(crate) enum Reply {
     /// The node did not carry out the request.
     Failed,
     Merged {
-        later: Option<Hlc>,
+        outranked_by: Option<Rank>,
     },
     Pong,
     Names(Box<NamesPage>),
@@ -145,6 +146,8 @@ pub(crate) enum ClientOp {
         condition: Option<Condition>,
         ring: RingVersion,
         attempt: Attempt,
+        /// The number of the request at its router, if that proposes the rank.
+        proposer: Option<u64>,
         /// The time that the line of the operation states. It is the same in a resent message.
         timeout_ms: u64,
         /// The time that the head of the message states.
@@ -165,11 +168,16 @@ pub(crate) enum Answer {
     Stored {
         context: CausalContext,
         etag: Option<Etag>,
+        is_hinted: bool,
     },
+    /// The first proposal of a write is too low.
+    Outranked(Outranked),
     /// The node is no replica of the key under this ring.
     NotOwner(RingVersion),
     /// The node refuses for a reason of its own, so another one may do better.
     Unable(Outcome),
+    /// The node has not applied the write, because its disk is stalled.
+    Unwritable,
     /// The node has done nothing, because its host is not current.
     Declined,
     /// The request itself is refused.

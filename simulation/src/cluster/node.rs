@@ -7,12 +7,13 @@ use crate::cluster::agent::Agent;
 use crate::cluster::clocks::HostClock;
 use crate::cluster::hint_expiry::HintExpiry;
 use crate::cluster::network::{Answer, Endpoint};
+use crate::cluster::stalls::Stall;
 use crate::cluster::starting::Status;
 use crate::cluster::store::{Key, Store, Ticket};
 use crate::cluster::work::{Job, WorkResponse};
 use crate::cluster::worker::Worker;
 use crate::cluster::world::Event;
-use crate::cluster::writing::WriteRun;
+use crate::cluster::writing::{Terms, WriteRun};
 use crate::workloads::watching::Watch;
 use dynamo_core::id::{Incarnation, NodeId, PartitionId, PutId, StoreId};
 use dynamo_core::repair::handoff::HintSchedule;
@@ -23,11 +24,10 @@ use dynamo_core::requests::quorum::{GetOp, PutOp};
 use dynamo_core::requests::write::ReadNeeds;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::PutCommand;
-use dynamo_core::versions::apply::lost_writes::LostWrites;
 use dynamo_core::versions::apply::put::Minted;
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::dot::Dot;
-use dynamo_core::versions::clock::hlc::Hlc;
+use dynamo_core::versions::clock::rank::Rank;
 use dynamo_core::versions::idempotency::cache::{DedupCache, JournalEntry};
 use dynamo_core::versions::record::digest::RecordDigest;
 
@@ -97,6 +97,7 @@ pub(crate) struct PutRun {
     pub(crate) op: PutOp,
     pub(crate) key: Key,
     pub(crate) command: PutCommand,
+    pub(crate) terms: Terms,
     /// The number of its write.
     pub(crate) write: u64,
     pub(crate) timer: Option<Mono>,
@@ -112,7 +113,7 @@ pub(crate) enum AfterCommit {
     Acknowledge {
         to: Endpoint,
         call: u64,
-        later: Option<Hlc>,
+        outranked_by: Option<Rank>,
     },
     Answer {
         asker: Requester,
@@ -173,6 +174,7 @@ pub(crate) struct Node {
     pub(crate) worker: Worker,
     pub(crate) store: Store,
     pub(crate) flush_at: Mono,
+    pub(crate) stall: Option<Stall>,
     /// Until then, its disk takes no values from other nodes.
     pub(crate) full_until: Mono,
     /// Until then, its agent hears no gossip.
@@ -192,7 +194,6 @@ pub(crate) struct Node {
     pub(crate) memory: DedupCache,
     /// Its journal on the disk, with the time of each entry.
     pub(crate) journal: Vec<(Mono, JournalEntry)>,
-    pub(crate) lost_writes: LostWrites,
     /// Acknowledged hints: target, key and digest.
     pub(crate) taken: BTreeSet<(NodeId, Key, RecordDigest)>,
     pub(crate) clock: HostClock,
@@ -224,6 +225,7 @@ impl Node {
             worker: Worker::new(id, [], 0),
             store: Store::default(),
             flush_at: Mono(0),
+            stall: None,
             full_until: Mono(0),
             stalled_until: Mono(0),
             durable: 0,
@@ -239,7 +241,6 @@ impl Node {
             watches: BTreeMap::new(),
             memory,
             journal: Vec::new(),
-            lost_writes: LostWrites::default(),
             taken: BTreeSet::new(),
             clock,
             status: Status::new(Mono(0)),
@@ -253,6 +254,7 @@ impl Node {
         self.inbox.clear();
         self.durable = self.store.last_ticket();
         self.waiting.clear();
+        self.stall = None;
         self.view = FailureDetector::new();
         self.schedule = HintSchedule::new();
         self.deliveries.clear();
@@ -262,7 +264,6 @@ impl Node {
         self.puts.clear();
         self.writes.clear();
         self.watches.clear();
-        self.lost_writes = LostWrites::default();
         self.agent.stop();
         self.restart_worker();
     }

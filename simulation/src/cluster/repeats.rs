@@ -10,7 +10,6 @@ use dynamo_core::time::Mono;
 use dynamo_core::versions::crdt::stored::fingerprint;
 use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
 use dynamo_core::versions::record::{Record, Sibling};
-use std::collections::BTreeSet;
 
 impl World {
     /// The deduplication cache of a node, without the puts that are too old.
@@ -27,29 +26,20 @@ impl World {
     /// Notes that a process has ended. The next one remembers the puts in the journal.
     pub(crate) fn forget_puts(&mut self, at: usize) {
         let node = &mut self.nodes[at];
-        let before = std::mem::take(&mut node.memory);
+        node.memory = DedupCache::default();
         for (written, entry) in &node.journal {
             node.memory.restore(*entry, self.now.since(*written), self.now);
         }
         node.memory.take_journal();
-        let kept: BTreeSet<PutId> = node.memory.puts().collect();
-        for put in before.puts() {
-            if let Some(entry) = self.history.puts.get_mut(&put) {
-                entry.forgotten |= !kept.contains(&put);
-                entry.is_loss_hidden |=
-                    entry.end.is_none() && !self.config.has_idempotency_key(put);
-            }
-        }
     }
 
-    /// Notes the running puts of which a merge tells a replica only that they are superseded.
-    pub(crate) fn note_hidden_losses(&mut self, key: Key, local: &Record, incoming: &Record) {
-        if !self.config.orders_its_writes() {
-            return;
+    /// Notes that a node has lost power, and with it its journal.
+    pub(crate) fn lose_journal(&mut self, at: usize) {
+        for put in self.nodes[at].memory.puts() {
+            self.history.puts.entry(put).and_modify(|entry| entry.forgotten = true);
         }
-        for put in self.audit.puts_superseded_unseen(key, local, incoming) {
-            self.note_hidden_loss(put);
-        }
+        self.nodes[at].journal.clear();
+        self.forget_puts(at);
     }
 
     /// The puts that a node sends with `record`, which reflects them without naming them.
@@ -77,12 +67,6 @@ impl World {
             }
             Some(minted) => minted.forwarded_ids(put),
             None => Vec::new(),
-        }
-    }
-
-    pub(crate) fn note_hidden_loss(&mut self, put: PutId) {
-        if let Some(entry) = self.history.puts.get_mut(&put) {
-            entry.is_loss_hidden |= entry.end.is_none() && !self.config.has_idempotency_key(put);
         }
     }
 

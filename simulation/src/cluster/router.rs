@@ -12,6 +12,7 @@ use crate::cluster::founding::object;
 use crate::cluster::network::{Answer, Body, ClientOp, Message};
 use crate::cluster::store::Key;
 use crate::cluster::world::{Event, World, index_of};
+use crate::cluster::writing::write_of;
 use crate::mutant::Mutant;
 use crate::workloads::client::Task;
 use crate::workloads::client::is_harmful_twice;
@@ -23,11 +24,14 @@ use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::quorum::Outcome;
 use dynamo_core::requests::routing::{
     AttemptCause, AttemptEnd, Coordinators, Race, RaceEffect, RaceEvent, RaceFailure, RaceKind,
+    is_proposer,
 };
+use dynamo_core::requests::write::Outranked;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::apply::command::Attempt;
 use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::apply::proposal::{Proposal, Round, Subject};
 use dynamo_core::versions::messages::coordinate::Condition;
 use dynamo_core::versions::messages::operations::Deadlines;
 
@@ -57,9 +61,15 @@ impl Router {
 struct Forward {
     /// Of a refusal it keeps the outcome that its coordinator has stated.
     race: Race<Outcome>,
+    /// Tells it from other requests.
+    number: u64,
     key: Key,
     task: Task,
     began: WallMs,
+    /// The proposal of the present round, and the write that it is for.
+    proposal: Option<(Subject, Proposal)>,
+    /// True if the first round has relied on a fallback.
+    was_hinted: bool,
     deadline: Mono,
     /// The attempts that have not ended, by the numbers of their messages.
     running: BTreeMap<u64, Running>,
@@ -129,9 +139,34 @@ impl World {
         let opinion = Opinion::drawn(&mut self.rng);
         let (race, effects) = Race::start(kind_of(&task), order, deadline, &opinion, self.now);
         let (began, running) = (self.wall(self.clients[client].router.host), BTreeMap::new());
-        let forward =
-            Forward { race, key, task, began, deadline, running, timer: None, answer: None };
+        let (number, proposal) = (self.number(), self.first_proposal(client, key, &task));
+        let forward = Forward {
+            race,
+            number,
+            key,
+            task,
+            began,
+            proposal,
+            was_hinted: false,
+            deadline,
+            running,
+            timer: None,
+            answer: None,
+        };
         self.drive_race(client, forward, effects);
+    }
+
+    fn first_proposal(&self, client: usize, key: Key, task: &Task) -> Option<(Subject, Proposal)> {
+        let (Task::Put(command, condition), host) = (task, self.clients[client].router.host) else {
+            return None;
+        };
+        if !is_proposer(self.status(host), self.config.reconciliation) {
+            return None;
+        }
+        let attempt = self.attempt_of(command, condition.as_ref(), false);
+        let write = write_of(command.clone(), condition.clone(), attempt);
+        let subject = write.subject(self.delete_wins(host, key));
+        Some((subject, subject.first_proposal(self.wall(host), self.now)))
     }
 
     pub(crate) fn race_timer(&mut self, client: usize, due: Mono) {
@@ -168,10 +203,12 @@ impl World {
             return;
         };
         let end = match answer {
+            Answer::Outranked(Outranked { is_stored, .. }) => AttemptEnd::Outranked { is_stored },
             Answer::Got { .. } | Answer::Stored { .. } => AttemptEnd::Answered,
             Answer::NotOwner(theirs) => AttemptEnd::NotOwner { has_other_ring: theirs != ring },
             Answer::Unable(outcome) => AttemptEnd::Unable { refusal: outcome, outcome },
             Answer::Refused(outcome) => AttemptEnd::Refused { refusal: outcome, outcome },
+            Answer::Unwritable => AttemptEnd::Unwritable(Outcome::NotApplied),
             Answer::Declined => AttemptEnd::Declined,
             Answer::Unreachable => AttemptEnd::NotSent,
         };
@@ -211,6 +248,7 @@ impl World {
                     }
                     self.ask(client, &mut forward, node, is_retry);
                 }
+                RaceEffect::SecondRound => self.begin_second_round(&mut forward),
                 RaceEffect::Overdue(_) => {}
                 RaceEffect::HedgeDenied => self.covered("hedge denied"),
                 RaceEffect::RefreshRing => {
@@ -222,7 +260,10 @@ impl World {
                     if cause == AttemptCause::Hedge {
                         self.covered("hedge won");
                     }
-                    let answer = forward.answer.expect("one has just come");
+                    let mut answer = forward.answer.expect("one has just come");
+                    if let Answer::Stored { is_hinted, .. } = &mut answer {
+                        *is_hinted |= forward.was_hinted;
+                    }
                     return self.client_receives(client, answer);
                 }
                 RaceEffect::Fail { failure, outcome } => {
@@ -235,6 +276,26 @@ impl World {
             self.at(at, Event::RaceTimer { client, at });
         }
         self.clients[client].router.forward = Some(forward);
+    }
+
+    fn begin_second_round(&mut self, forward: &mut Forward) {
+        let (Some(Answer::Outranked(report)), Some((subject, proposal)), Task::Put(command, _)) =
+            (forward.answer.take(), &mut forward.proposal, &mut forward.task)
+        else {
+            return self.violate("a second round follows no report".to_owned());
+        };
+        if proposal.round != Round::First {
+            self.violate("a write has a third round".to_owned());
+        }
+        *proposal = subject.second_proposal(*proposal, report.rank);
+        if let Some(found) = report.context {
+            command.context = Some(*found);
+        }
+        if !forward.running.is_empty() {
+            self.covered("second round began beside a running attempt");
+        }
+        forward.was_hinted = report.hinted > 0;
+        forward.running.clear();
     }
 
     fn race_failed(&mut self, client: usize, failure: &RaceFailure<Outcome>, mut outcome: Outcome) {
@@ -257,14 +318,26 @@ impl World {
         let ask = match forward.task.clone() {
             Task::Get => ClientOp::Get { key },
             Task::Put(command, condition) => {
+                let proposal = forward.proposal.map(|(_, proposal)| proposal);
                 let attempt = Attempt {
                     sent: Some(forward.began),
+                    proposal: proposal.filter(|_| !self.config.is(Mutant::AttemptsChooseRanks)),
                     ..self.attempt_of(&command, condition.as_ref(), is_retry)
                 };
                 let ring = self.clients[client].router.version();
                 let timeout_ms = Deadlines::stated_ms(forward.deadline, self.now);
                 let left_ms = timeout_ms;
-                ClientOp::Put { key, command, condition, ring, attempt, timeout_ms, left_ms }
+                let proposer = proposal.map(|_| forward.number);
+                ClientOp::Put {
+                    key,
+                    command,
+                    condition,
+                    ring,
+                    attempt,
+                    proposer,
+                    timeout_ms,
+                    left_ms,
+                }
             }
         };
         self.send_attempt(client, forward, Running { node, ask, is_resent: false });
@@ -281,7 +354,7 @@ impl World {
             && !self.config.is(Mutant::RetryAsksNobody);
         let is_stated = command.action.is_edit() || is_harmful_twice(command, condition.is_some());
         let has_idempotency_key = has_idempotency_key && is_stated;
-        Attempt { is_retry, has_idempotency_key, sent: None, is_from_router: true }
+        Attempt { is_retry, has_idempotency_key, ..Attempt::default() }
     }
 
     fn send_attempt(&mut self, client: usize, forward: &mut Forward, running: Running) {

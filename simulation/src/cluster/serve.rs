@@ -7,6 +7,7 @@ use crate::checks::history::PutEnd;
 use crate::cluster::founding::object;
 use crate::cluster::network::{Answer, Body, ClientOp, Endpoint, Merge, Message, Reply, Request};
 use crate::cluster::node::{AfterCommit, Node, ProcessState, Purpose, Requester};
+use crate::cluster::stalls::DiskJob;
 use crate::cluster::store::{Hint, Key, Ticket};
 use crate::cluster::work::Work;
 use crate::cluster::world::{World, id_of};
@@ -22,9 +23,9 @@ use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::replica::accept::{Accepted, Receiver, Refusal, add_to_hint};
 use dynamo_core::replica::read::{reply, with_hints};
 use dynamo_core::requests::quorum::{Outcome, ReplicaReply};
-use dynamo_core::versions::apply::merge::merge_in;
+use dynamo_core::versions::apply::merge::{merge_in, outranking};
 use dynamo_core::versions::clock::dot::Dot;
-use dynamo_core::versions::clock::hlc::Hlc;
+use dynamo_core::versions::clock::rank::Rank;
 use dynamo_core::versions::messages::operations::Deadlines;
 use dynamo_core::versions::record::digest::RecordDigest;
 use dynamo_core::versions::record::{Content, Record, Sibling};
@@ -110,6 +111,9 @@ impl World {
             }
             Request::Feed(request) => return self.serve_feed(at, from, call, request),
             Request::Work(work) => return self.serve_work(at, from, call, work),
+            Request::Merge(merge) if self.is_stalled(at) => {
+                return self.submit(at, DiskJob::Replica { from, call, merge });
+            }
             Request::Merge(merge) => merge,
         };
         let (key, record, durability) = (merge.key, &merge.record, merge.durability);
@@ -117,11 +121,15 @@ impl World {
         if accepted.is_ok() || merge.hint_for.is_some() || !merge.puts.is_empty() {
             self.remember(at, key, record, &merge.puts);
         }
-        let (ticket, later) = match accepted {
+        let (ticket, outranked_by) = match accepted {
             Ok(Accepted::Merge) => self.merge(at, key, record, durability),
-            Ok(Accepted::Known) => (self.nodes[at].store.last_ticket(), None),
+            Ok(Accepted::Known) => {
+                let store = &self.nodes[at].store;
+                let rule = self.config.reconciliation;
+                (store.last_ticket(), outranking(&store.peek(key), record, rule))
+            }
             Ok(Accepted::Empty) => {
-                return self.reply(at, from, call, Reply::Merged { later: None });
+                return self.reply(at, from, call, Reply::Merged { outranked_by: None });
             }
             Ok(Accepted::Hint(target)) if self.is_full_of_hints(at, target, key) => {
                 self.covered("hint refused at the cap");
@@ -141,9 +149,9 @@ impl World {
             return self.crash(at);
         }
         if self.config.is(Mutant::AckBeforeStore) || durability == Durability::Buffered {
-            return self.reply(at, from, call, Reply::Merged { later });
+            return self.reply(at, from, call, Reply::Merged { outranked_by });
         }
-        self.when_durable(at, ticket, AfterCommit::Acknowledge { to: from, call, later });
+        self.when_durable(at, ticket, AfterCommit::Acknowledge { to: from, call, outranked_by });
     }
 
     pub(crate) fn accept_record(&mut self, at: usize, merge: &Merge) -> Result<Accepted, Refusal> {
@@ -187,6 +195,7 @@ impl World {
                 condition,
                 ring: theirs,
                 attempt,
+                proposer,
                 timeout_ms,
                 left_ms,
             } => {
@@ -196,7 +205,8 @@ impl World {
                 let of_message = self.now.plus(Duration::from_millis(left_ms));
                 let deadlines = Deadlines::new([timeout_ms], self.now, Some(of_message));
                 let deadline = deadlines.of(Some(timeout_ms)).unwrap_or(deadline);
-                let terms = Terms { key, asker, stand_in: theirs == ring, deadline };
+                let proposer = proposer.unwrap_or_else(|| self.number());
+                let terms = Terms { key, asker, stand_in: theirs == ring, deadline, proposer };
                 self.start_write(at, terms, write_of(command, condition, attempt));
             }
         }
@@ -252,16 +262,19 @@ impl World {
         key: Key,
         incoming: &Record,
         durability: Durability,
-    ) -> (Ticket, Option<Hlc>) {
+    ) -> (Ticket, Option<Rank>) {
         let local = self.load(at, key).unwrap_or_default();
         let (node, wall) = (&self.nodes[at], self.wall(at));
         let puts = node.memory.of(object(key).position());
         let rule = self.config.reconciliation;
         let merged = merge_in(&local, incoming, node.actor.id(), rule, puts);
-        let (position, now) = (object(key).position(), self.now);
-        let reported = self.nodes[at].lost_writes.report(position, &local, incoming, &merged, now);
-        let later = if self.config.is(Mutant::LossReportedOnce) { merged.later } else { reported };
-        self.note_hidden_losses(key, &local, incoming);
+        let outranked_by = merged.outranked_by.and_then(|rank| match self.config.mutant {
+            Some(Mutant::LossReportedOnce) if local.contains(incoming) => None,
+            Some(Mutant::ReportLacksGeneration) => {
+                Some(Rank { stamp: rank.stamp, ..Rank::default() })
+            }
+            _ => Some(rank),
+        });
         self.remember(at, key, incoming, &[]);
         if let Some(seen) = merged.lost_epoch {
             self.end_epoch(at, seen, "epoch ended: a merge shows a lost dot");
@@ -281,7 +294,7 @@ impl World {
             _ => merged.record,
         };
         if record == local && !local.is_empty() {
-            return (self.nodes[at].store.last_ticket(), later);
+            return (self.nodes[at].store.last_ticket(), outranked_by);
         }
         if record.sibling_count() > local.sibling_count().max(incoming.sibling_count()) {
             self.covered("siblings merged");
@@ -302,7 +315,7 @@ impl World {
         }
         self.flush_soon(at, ticket, durability);
         self.wake_later(at, key, ticket, true);
-        (ticket, later)
+        (ticket, outranked_by)
     }
 
     /// Checks the number of siblings if clients always present their last response. Each client may

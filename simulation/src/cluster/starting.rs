@@ -73,7 +73,7 @@ impl Status {
 }
 
 impl World {
-    fn status(&self, at: usize) -> HostStatus {
+    pub(crate) fn status(&self, at: usize) -> HostStatus {
         if self.config.is(Mutant::TrustsOwnClockAtStart) {
             return HostStatus::Current;
         }

@@ -13,6 +13,7 @@ pub(crate) use crate::cluster::event::Event;
 use crate::cluster::founding::{Founding, first_store};
 use crate::cluster::network::{Body, Endpoint, Message, Network};
 use crate::cluster::node::{Node, ProcessState};
+use crate::cluster::stalls::DiskJob;
 use crate::cluster::store::Key;
 use crate::config::SimConfig;
 use crate::values::node as node_id;
@@ -110,7 +111,7 @@ impl World {
             listers: (0..config.listers).map(|index| Lister::new(index % config.nodes)).collect(),
             watchers: (0..config.watchers).map(watcher).collect(),
             consumers: (0..config.consumers).map(|index| Consumer::new(index, &config)).collect(),
-            audit: if config.edits() {
+            audit: if config.has_crdts() {
                 Audit::of_edits()
             } else {
                 Audit::new(config.reconciliation)
@@ -233,7 +234,9 @@ impl World {
                 }
             }
             Event::Deliver { to, message } => self.node_receives(to, message),
-            Event::Flushed { node, ticket, .. } => self.flushed(node, ticket),
+            Event::Flushed { node, ticket, .. } => self.submit(node, DiskJob::Flush(ticket)),
+            Event::StallEnd { node, .. } => self.end_stall(node),
+            Event::Withdrawal { node, write, .. } => self.withdraw(node, write),
             Event::CallTimeout { node, call, .. } => self.call_timed_out(node, call),
             Event::CallBroken { node, call, request, .. } => self.resend_call(node, call, *request),
             Event::GetTimer { node, op, at, .. } => self.get_timer(node, op, at),

@@ -4,15 +4,17 @@
 use crate::cluster::founding::object;
 use crate::cluster::network::Answer;
 use crate::cluster::node::{AfterCommit, Requester};
+use crate::cluster::stalls::DiskJob;
 use crate::cluster::store::{Key, Ticket};
 use crate::cluster::world::World;
+use crate::config::Workload;
 use crate::mutant::Mutant;
 use dynamo_core::id::NodeId;
 use dynamo_core::id::PutId;
-use dynamo_core::params::{Durability, Reconciliation};
+use dynamo_core::params::Reconciliation;
 use dynamo_core::requests::write::{
     Now, OwnReplica, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan, Written,
-    quorums_overlap,
+    quorums_overlap, withdrawal_time,
 };
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::PutCommand;
@@ -31,6 +33,8 @@ pub(crate) struct Terms {
     /// True if the sender has used the coordinator's ring.
     pub(crate) stand_in: bool,
     pub(crate) deadline: Mono,
+    /// The number of the request at which its rank is proposed.
+    pub(crate) proposer: u64,
 }
 
 #[derive(Debug)]
@@ -44,6 +48,8 @@ pub(crate) struct WriteRun {
     was_refused: bool,
     /// The result of the last read, until the put begins.
     seen: Option<Record>,
+    /// The time at which it stops waiting for a stalled disk.
+    pub(crate) withdraw_at: Option<Mono>,
     /// The last hint kept by reference. The response depends on it.
     pub(crate) hint_ticket: Ticket,
 }
@@ -60,7 +66,7 @@ pub(crate) fn write_of(
         context: command.context,
         condition,
         attempt,
-        session: Default::default(),
+        session: command.deletes.hints,
     }
 }
 
@@ -106,7 +112,8 @@ impl World {
             bucket_w: w.max(1),
             format: self.format(),
             touch_interval_s: 0,
-            delete_wins: self.config.delete_wins(key) && self.format() == Format::Second,
+            has_fallbacks: !self.sets(at, key).fallbacks.is_empty(),
+            delete_wins: self.delete_wins(at, key),
             quorums_overlap: quorums_overlap(
                 node.id,
                 self.sets(at, key),
@@ -115,6 +122,9 @@ impl World {
                 |peer| node.view.state(peer),
             ),
         };
+        let (state, put_plan) = (|peer| node.view.state(peer), self.put_plan(at, terms));
+        let withdraw_at =
+            withdrawal_time(write.attempt, &put_plan, plan.delete_wins, state, self.now);
         let (put, has_condition) = (write.id, write.condition.is_some());
         if let Some(entry) = self.history.puts.get_mut(&put) {
             entry.attempts += 1;
@@ -132,6 +142,7 @@ impl World {
             is_plain_put,
             was_refused: false,
             seen: None,
+            withdraw_at,
             hint_ticket: 0,
         };
         self.perform_write(at, id, run, effect);
@@ -140,12 +151,20 @@ impl World {
     pub(crate) fn write_event(&mut self, at: usize, id: u64, mut event: WriteEvent) {
         let Some(mut run) = self.nodes[at].writes.remove(&id) else { return };
         match &mut event {
-            WriteEvent::Read(Ok(read)) => run.seen = Some(read.record.clone()),
+            WriteEvent::Read(Ok(read)) => {
+                run.seen = Some(read.record.clone());
+                if read.fallbacks > 0 {
+                    self.covered("read of a write used a fallback");
+                }
+                if self.config.is(Mutant::ReadFallbacksUncounted) {
+                    read.fallbacks = 0;
+                }
+            }
             WriteEvent::Put(Err(_)) => run.was_refused = true,
             WriteEvent::Put(Ok((outcome, _)))
                 if self.config.is(Mutant::LostLastWriteAcknowledged) =>
             {
-                outcome.later = None;
+                outcome.outranked_by = None;
             }
             _ => {}
         }
@@ -154,10 +173,28 @@ impl World {
         self.perform_write(at, id, run, effect);
     }
 
+    /// Ends a write without its state machine.
+    pub(crate) fn fail_write(&mut self, at: usize, id: u64, failure: WriteFailure) {
+        let Some(run) = self.nodes[at].writes.remove(&id) else { return };
+        self.perform_write(at, id, run, WriteEffect::Respond(Err(failure)));
+    }
+
+    /// The property `delete_wins` of the key's bucket, as the host `at` knows it.
+    pub(crate) fn delete_wins(&self, at: usize, key: Key) -> bool {
+        let is_set = match self.config.workload {
+            Workload::AllWrites => self.switched_delete_wins(at),
+            _ => self.config.delete_wins(key),
+        };
+        is_set && self.format() == Format::Second
+    }
+
     /// Of seven runs, one is finalized while its clients write, and one never.
+    pub(crate) fn finalized_at(&self) -> u64 {
+        [0, 0, 0, 0, 0, 2_000_000, u64::MAX][(self.config.seed % 7) as usize]
+    }
+
     fn format(&self) -> Format {
-        let finalized_at = [0, 0, 0, 0, 0, 2_000_000, u64::MAX][(self.config.seed % 7) as usize];
-        Format::allowed(self.now.0 >= finalized_at)
+        Format::allowed(self.now.0 >= self.finalized_at())
     }
 
     fn now_at(&self, at: usize) -> Now {
@@ -180,14 +217,18 @@ impl World {
                 self.start_get(at, asker, key, deadline, Some((id, needs)));
             }
             WriteEffect::Merge { record, .. } => {
-                self.merge(at, key, &record, Durability::Buffered);
-                self.write_event(at, id, WriteEvent::Merge(Ok(())));
+                self.submit(at, DiskJob::Merge { write: id, key, record });
             }
             WriteEffect::Put(command) => self.start_put(at, id, terms, command),
             WriteEffect::Respond(Ok(written)) => self.acknowledge(at, asker, &written, hint_ticket),
+            WriteEffect::Respond(Err(WriteFailure::Outranked(report))) => {
+                self.answer(at, asker, Answer::Outranked(report));
+            }
             WriteEffect::Respond(Err(failure)) => {
                 let answer = if failure.is_not_owner() {
                     Answer::NotOwner(self.nodes[at].agent.version())
+                } else if failure.is_unwritable() {
+                    Answer::Unwritable
                 } else if failure.may_differ_elsewhere() {
                     Answer::Unable(failure.outcome())
                 } else {
@@ -201,7 +242,7 @@ impl World {
     /// Records the behaviours that a write has reached, and checks the read of a delete.
     fn watch_write(&mut self, at: usize, run: &mut WriteRun, effect: &WriteEffect) {
         match effect {
-            WriteEffect::Read(_) if run.was_refused => {
+            WriteEffect::Read(_) if run.was_refused && !run.is_plain_put => {
                 self.covered("change asked the other replicas")
             }
             WriteEffect::Merge { record, .. } if run.is_plain_put => {
@@ -210,10 +251,10 @@ impl World {
                     self.covered("login found a logout that its coordinator had missed");
                 }
             }
-            WriteEffect::Put(command) if command.after.is_some() => {
-                self.covered("last write made again");
+            WriteEffect::Respond(Err(WriteFailure::Outranked(_))) => {
+                self.covered("proposal outranked");
                 if !self.sets(at, run.terms.key).is_at_rest() {
-                    self.covered("last write made again during a move");
+                    self.covered("proposal outranked during a move");
                 }
             }
             WriteEffect::Put(command) => {
@@ -245,7 +286,7 @@ impl World {
     fn acknowledge(&mut self, at: usize, asker: Requester, written: &Written, hint: Ticket) {
         let context = write_context(written.context.as_ref(), &written.minted, self.nodes[at].id);
         let etag = version_set_etag(&written.minted.record, self.wall(at));
-        let answer = Answer::Stored { context, etag };
+        let answer = Answer::Stored { context, etag, is_hinted: written.outcome.hinted > 0 };
         if self.config.is(Mutant::ResponseBeforeHint) || self.config.is(Mutant::AckBeforeStore) {
             return self.answer(at, asker, answer);
         }

@@ -9,13 +9,13 @@ use dynamo_core::entropy::Entropy;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{HEDGE_DELAY_MS_MIN, TIMEOUT_MS_DEFAULT};
-use dynamo_core::params::BucketProps;
+use dynamo_core::params::{BucketProps, Reconciliation};
 use dynamo_core::replica::accept::Accepted;
 use dynamo_core::replica::read::reply;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::quorum::{
-    GetEffect, GetEvent, GetFailure, GetOp, GetOutcome, GetPlan, LocalFailure, PutEffect, PutEvent,
-    PutFailure, PutLookup, PutOp, PutOutcome, PutPlan, ReplicaFailure, WriteGoal,
+    GetEffect, GetEvent, GetFailure, GetOp, GetOutcome, GetPlan, LocalFailure, Outcome, PutEffect,
+    PutEvent, PutFailure, PutLookup, PutOp, PutOutcome, PutPlan, ReplicaFailure, WriteGoal,
 };
 use dynamo_core::requests::write::{
     Now, OwnReplica, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan,
@@ -40,6 +40,7 @@ pub(crate) struct Request<'r> {
     object: &'r ObjectKey,
     sets: ReplicaSets,
     props: BucketProps,
+    router: usize,
     at: usize,
     now: WallMs,
     /// A node that does not respond to this request, if there is one with this index.
@@ -73,6 +74,7 @@ impl Region {
             region: self,
             object,
             sets,
+            router,
             at,
             now,
         })
@@ -103,7 +105,28 @@ impl Request<'_> {
         self.read(ReadNeeds { r, pr, notfound_ok: false, explain: false, lookup: None })
     }
 
-    pub(crate) fn write(&mut self, write: Write) -> Result<Written, WriteFailure> {
+    /// Runs both rounds of a write, if its router has to propose a second rank.
+    pub(crate) fn write(&mut self, mut write: Write) -> Result<Written, WriteFailure> {
+        if self.props.reconciliation == Reconciliation::Siblings {
+            return self.attempt(write);
+        }
+        let subject = write.subject(self.region.view.delete_wins(self.object.bucket()));
+        let wall = self.region.nodes[self.router].wall(self.now);
+        let first = subject.first_proposal(wall, Mono(0));
+        (write.attempt.sent, write.attempt.proposal) = (Some(wall), Some(first));
+        let mut report = match self.attempt(write.clone()) {
+            Err(WriteFailure::Outranked(report)) => report,
+            result => return result,
+        };
+        write.attempt.proposal = Some(subject.second_proposal(first, report.rank));
+        write.context = report.context.take().map(|context| *context).or(write.context);
+        self.attempt(write).map_err(|failure| {
+            let is_hidden = report.is_stored && failure.outcome() == Outcome::NotApplied;
+            if is_hidden { WriteFailure::Outranked(report) } else { failure }
+        })
+    }
+
+    fn attempt(&mut self, write: Write) -> Result<Written, WriteFailure> {
         let BucketProps { reconciliation, pr, pw, .. } = self.props;
         let (r, w) = (self.r(), self.w().count());
         let key = self.object.position();
@@ -117,6 +140,7 @@ impl Request<'_> {
             pw,
             bucket_w: w,
             format,
+            has_fallbacks: !self.sets.fallbacks.is_empty(),
             delete_wins: self.region.view.delete_wins(self.object.bucket()),
             touch_interval_s: self.region.view.touch_interval_s(self.object.bucket()),
             quorums_overlap: quorums_overlap(self.me(), &self.sets, w, w, |node| self.state(node)),
@@ -170,8 +194,9 @@ impl Request<'_> {
 
     fn merge(&mut self, node: NodeId, record: &Record) -> PutEvent {
         let replica = &mut self.region.nodes[Region::index(node)];
-        let later = replica.merge((self.object, record), self.props.reconciliation, self.now);
-        PutEvent::Acked { from: node, later }
+        let outranked_by =
+            replica.merge((self.object, record), self.props.reconciliation, self.now);
+        PutEvent::Acked { from: node, outranked_by }
     }
 
     pub(crate) fn read(&mut self, needs: ReadNeeds) -> Result<GetOutcome, GetFailure> {
@@ -269,9 +294,7 @@ impl Request<'_> {
     }
 
     fn write_local(&mut self, command: &PutCommand) -> Result<Minted, LocalFailure> {
-        if command.after.is_none() {
-            self.applied_to = self.record();
-        }
+        self.applied_to = self.record();
         let (view, node) = (&self.region.view, &mut self.region.nodes[self.at]);
         node.coordinate(view, (self.object, command), self.now).map_err(LocalFailure::Refused)
     }
@@ -299,6 +322,6 @@ impl Request<'_> {
                 return PutEvent::Failed { from, failure };
             }
         }
-        PutEvent::Acked { from, later: None }
+        PutEvent::Acked { from, outranked_by: None }
     }
 }

@@ -107,7 +107,10 @@ impl World {
         let is_resent = resent.is_some();
         let (key, task) = resent.unwrap_or_else(|| {
             let key = usize::try_from(self.rng.below(self.config.keys as u64)).unwrap_or(0);
-            let key = self.key_in_use(key);
+            let key = match self.config.workload {
+                Workload::AllWrites => self.usual_key(client, key),
+                _ => self.key_in_use(key),
+            };
             (key, self.next_task(client, key))
         });
         self.clients[client].current = Some(Current { key, task: task.clone(), is_resent });
@@ -119,7 +122,7 @@ impl World {
         let choice = match self.config.workload {
             Workload::Mixed => self.rng.below(20),
             Workload::Deleting => [0, 0, 8, 10, 10, 18, 18][self.rng.below(7) as usize % 7],
-            Workload::Editing => return self.edit_task(client, key, session),
+            Workload::Editing | Workload::AllWrites => return self.edit_task(client, key, session),
             Workload::Interleaved => 10,
             Workload::Blind => 8,
             Workload::Retrying => [0, 0, 8, 10, 10, 20, 20][self.rng.below(7) as usize % 7],
@@ -160,9 +163,11 @@ impl World {
 
     fn edit_task(&mut self, client: usize, key: Key, session: Session) -> Task {
         let (host, value) = (self.clients[client].router.host, session.value.as_deref());
-        let Some(command) = self.next_edit(host, key, value, session.context) else {
-            return Task::Get;
+        let command = match self.config.workload {
+            Workload::AllWrites => self.any_write(host, session.context),
+            _ => self.next_edit(host, key, value, session.context),
         };
+        let Some(command) = command else { return Task::Get };
         let body = command.action.content().as_ref().and_then(text_of);
         let entry = PutEntry { body, ..PutEntry::begun(client, key, self.now) };
         self.history.puts.insert(command.put_id, entry);
@@ -172,13 +177,22 @@ impl World {
     /// Ends the request of a client with what its router has passed on.
     pub(crate) fn client_receives(&mut self, client: usize, answer: Answer) {
         let Some(current) = &self.clients[client].current else { return };
+        if let (Answer::Stored { is_hinted, .. }, Task::Put(command, _)) = (&answer, &current.task)
+            && let Some(entry) = self.history.puts.get_mut(&command.put_id)
+            && !current.is_resent
+        {
+            entry.is_hinted = *is_hinted;
+        }
         match answer {
-            Answer::Unable(Outcome::Unknown) | Answer::Refused(Outcome::Unknown) => {
+            Answer::Unable(Outcome::Unknown)
+            | Answer::Refused(Outcome::Unknown)
+            | Answer::Outranked(_) => {
                 self.finish(client, PutEnd::Info);
             }
             Answer::Unable(Outcome::NotApplied)
             | Answer::Refused(Outcome::NotApplied)
             | Answer::NotOwner(_)
+            | Answer::Unwritable
             | Answer::Declined
             | Answer::Unreachable => self.finish(client, PutEnd::Fail),
             Answer::Got { versions, context, etag, primaries, began } => {
@@ -189,8 +203,8 @@ impl World {
                 self.finish(client, PutEnd::Ok);
             }
             // These clients send only the contexts of reads.
-            Answer::Stored { .. } if self.config.edits() => self.finish(client, PutEnd::Ok),
-            Answer::Stored { context, etag } => {
+            Answer::Stored { .. } if self.config.has_crdts() => self.finish(client, PutEnd::Ok),
+            Answer::Stored { context, etag, .. } => {
                 let key = current.key;
                 if let (Task::Put(command, _), false) = (&current.task, current.is_resent) {
                     let id = command.put_id;

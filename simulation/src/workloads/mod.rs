@@ -7,7 +7,7 @@
 //! | `listing`, `watching` | listings, and waiting for changes |
 //! | `following` | consumers of change feeds |
 //! | `retrying` | writes that are sent again, and deletes without a context |
-//! | `ordering` | last-write-wins writes with majorities, under wrong clocks |
+//! | `ordering` | last-write-wins writes with majorities, under wrong clocks and stalled disks |
 //! | `sizes`, `copies` | large records, and buckets with different N |
 
 pub(crate) mod cart;

@@ -61,7 +61,7 @@ impl SimConfig {
 
     /// True if the client has sent an idempotency key with this write.
     pub(crate) fn has_idempotency_key(&self, put: PutId) -> bool {
-        let is_ordered = self.reconciliation == Reconciliation::Lww && self.orders_its_writes();
+        let is_ordered = self.orders_its_writes();
         self.is_sent_again(put) || ((self.edits() || is_ordered) && put.0.is_multiple_of(4))
     }
 
@@ -82,7 +82,7 @@ impl World {
         seen: &Record,
         has_found: bool,
     ) {
-        if !self.config.edits() {
+        if !self.config.has_crdts() {
             self.demand_found(key, id, seen);
         }
         if !has_found {

@@ -13,13 +13,18 @@ use dynamo_core::versions::record::Record;
 use simulation::checks::audit::Audit;
 use simulation::checks::history::{GetEntry, History, PutEnd, PutEntry};
 use simulation::checks::invariants::{self, Promises};
-use simulation::checks::known::{Findings, KnownIssue};
+use simulation::checks::known::Findings;
 use simulation::checks::strict;
 use simulation::values::{context_of, node, put};
 
 /// All promises that a run with siblings can make.
-const ALL: Promises =
-    Promises { rule: Reconciliation::Siblings, lossless: true, strict: true, ordered: true };
+const ALL: Promises = Promises {
+    rule: Reconciliation::Siblings,
+    lossless: true,
+    strict: true,
+    overlapping: true,
+    connected: true,
+};
 
 /// A good history: put 1, then put 2 over it, put 3 beside it by another client, all read.
 fn good() -> History {
@@ -32,7 +37,8 @@ fn good() -> History {
         minted: 1,
         forgotten: false,
         attempts: 1,
-        is_loss_hidden: false,
+        is_hinted: false,
+        versions: Vec::new(),
         last_minted: Mono(1),
         stamps: (Hlc(0), Hlc(0)),
         volatile: false,
@@ -155,41 +161,6 @@ fn strict_read_must_know_every_earlier_acknowledged_write() {
     assert!(!passes(20, &[], Reconciliation::Siblings), "a later overwrite is no excuse");
     assert!(!passes(40, &[2], Reconciliation::Siblings));
     assert!(passes(40, &[2], Reconciliation::Lww) && !passes(40, &[1], Reconciliation::Lww));
-}
-
-/// The last write is found by the order of acknowledgements, not by stamps.
-#[test]
-fn last_write_that_lost_against_an_earlier_one_is_noticed() {
-    let mut history = good();
-    let first = vec![(PutId(1), Some("one".to_owned()))];
-    history.last = BTreeMap::from([(0, vec![first])]);
-    invariants::check_last_write_is_last(&history).expect("they were made at the same time");
-    history.puts.get_mut(&PutId(2)).expect("put").began = Mono(11);
-    let found = invariants::check_last_write_is_last(&history).expect_err("a lost write");
-    assert!(found.contains("an earlier one"), "{found}");
-    history.puts.get_mut(&PutId(2)).expect("put").is_loss_hidden = true;
-    let findings = invariants::check_last_write_is_last(&history).expect("a known issue");
-    assert!(findings.into_keys().eq([KnownIssue::RetriedWriteLoses]));
-    history.puts.get_mut(&PutId(2)).expect("put").end = Some(PutEnd::Info);
-    let findings = invariants::check_last_write_is_last(&history);
-    assert_eq!(findings, Ok(Findings::new()), "nobody was told that it was taken");
-}
-
-#[test]
-fn a_later_write_does_not_hide_that_a_write_has_lost() {
-    let check = |third_began| {
-        let mut history = good();
-        history.last = BTreeMap::from([(0, vec![vec![(PutId(3), Some("three".to_owned()))]])]);
-        for (id, began, stamp) in [(1, 0, 5), (2, 20, 4), (3, third_began, 6)] {
-            let put = history.puts.get_mut(&PutId(id)).expect("put");
-            put.began = Mono(began);
-            put.ended = Mono(began + 10);
-            put.stamps = (Hlc(stamp), Hlc(stamp));
-        }
-        invariants::check_last_write_is_last(&history)
-    };
-    check(25).expect("a concurrent write may win");
-    check(40).expect_err("the first write won until the third began");
 }
 
 /// The audit notices stored records that break its rules.

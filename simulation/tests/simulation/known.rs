@@ -52,8 +52,13 @@ fn retry_applied_twice() {
 }
 
 #[test]
+fn put_in_flight_returns() {
+    check_still_occurs(KnownIssue::PutInFlightReturns, SimConfig::stalling_edits, 10_219);
+}
+
+#[test]
 fn replaced_value_returns() {
-    check_still_occurs(KnownIssue::ReplacedValueReturns, SimConfig::retrying, 44);
+    check_still_occurs(KnownIssue::ReplacedValueReturns, SimConfig::retrying, 134);
 }
 
 #[test]
@@ -61,7 +66,7 @@ fn wrong_expiry_after_start() {
     check_still_occurs(
         KnownIssue::WrongExpiryAfterStart,
         |seed| SimConfig::starting(3 * seed + 2),
-        4,
+        5,
     );
 }
 
@@ -70,6 +75,6 @@ fn small_quorum_misses_move() {
     check_still_occurs(
         KnownIssue::SmallQuorumMissesMove,
         |seed| SimConfig::strict(8 * seed + 1),
-        43,
+        20,
     );
 }

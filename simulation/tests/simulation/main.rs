@@ -33,30 +33,31 @@ const SEEDS_MAX: u64 = 1_000;
 /// Seeds that notice a mutant which the first seeds miss. They are tried first. If a change of the
 /// core makes other runs of them, the test only takes longer.
 const NOTICED_AT: &[(Mutant, u64)] = &[
-    (Mutant::DropChangedHint, 17),
-    (Mutant::EmptyDeleteForgotten, 46),
+    (Mutant::EditIgnoresBase, 79),
+    (Mutant::EmptyDeleteForgotten, 50),
     (Mutant::ExpiresUndeliveredHint, 12),
     (Mutant::FallbackConfirmsDelete, 6),
     (Mutant::FirstVersionRemembered, 42),
-    (Mutant::HintWaitsForAllOwners, 15),
-    (Mutant::KeepsEpochOnRemoval, 89),
-    (Mutant::LeaverDropsAll, 50),
+    (Mutant::HintWaitsForAllOwners, 13),
+    (Mutant::KeepsEpochOnRemoval, 36),
+    (Mutant::LeaverDropsAll, 31),
     (Mutant::LeavesUnreserved, 4),
-    (Mutant::LossReportedOnce, 194),
-    (Mutant::NewDiskOldEpoch, 34),
+    (Mutant::LossReportedOnce, 26),
+    (Mutant::NewDiskOldEpoch, 210),
     (Mutant::NewHolderSkipsWalk, 78),
     (Mutant::NewOwnerReadsEarly, 10),
+    (Mutant::NoNewEpoch, 33),
     (Mutant::OtherRingsIgnored, 69),
-    (Mutant::OwnClockOnly, 55),
+    (Mutant::OwnClockOnly, 146),
     (Mutant::PendingOwnerLists, 16),
     (Mutant::PutsForgotten, 24),
-    (Mutant::RaisedCountsAsHeld, 17),
+    (Mutant::RaisedCountsAsHeld, 25),
+    (Mutant::ReadFallbacksUncounted, 64),
     (Mutant::RefusalForgetsFirstCopy, 69),
     (Mutant::ReplacesUnconfirmed, 151),
     (Mutant::ResponseBeforeHint, 76),
     (Mutant::RetryAsksNobody, 15),
-    (Mutant::TouchWithNewStamp, 5),
-    (Mutant::WatchBeginsAfterRead, 12),
+    (Mutant::TouchWithNewStamp, 13),
     (Mutant::DeleteReadsTooFew, 3),
     (Mutant::ReapWithoutEvidence, 15),
 ];
@@ -259,6 +260,16 @@ fn invariants_hold_in_last_write_runs() {
 #[test]
 fn invariants_hold_in_ordering_runs() {
     check_kind(&kinds::ORDERING);
+}
+
+#[test]
+fn invariants_hold_in_stalling_runs() {
+    check_kind(&kinds::STALLING);
+}
+
+#[test]
+fn invariants_hold_in_runs_with_stalled_edits() {
+    check_kind(&kinds::STALLING_EDITS);
 }
 
 #[test]

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::Attempt as WriteAttempt;
 use dynamo_core::versions::messages::coordinate::{ContentDto, GetMessage, PutMessage};
+use dynamo_core::versions::messages::operations::OperationResult;
 use dynamo_core::wire::frame::{
     FRAME_CONTENT_TYPE, FrameError, Parts as FrameParts, decode_frame, encode_frame,
 };
@@ -66,7 +67,12 @@ pub async fn put(
     }
     let attempt = attempt(&caller, &headers);
     let mut runner = api.node.runner(Arc::clone(&attempt.group));
-    answer(&caller, runner.run(operation::put(&api.node, attempt, message, value)).await)
+    let written = runner.run(operation::put(&api.node, attempt, message, value)).await;
+    let written = written.and_then(|(result, values)| match result {
+        OperationResult::Written(response) => Ok((response, values)),
+        _ => Err(Problem::new(ErrorCode::Internal, "a write without a proposal was outranked")),
+    });
+    answer(&caller, written)
 }
 
 /// What the head of a request says about its operations.

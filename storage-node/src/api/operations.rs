@@ -60,11 +60,14 @@ pub async fn operations(
     let (head, body) = request.into_parts();
     let held = api.bodies.read(&head.headers, body).await?;
     api.node.check_coordinator(&head.headers)?;
-    let operations = decode_operations(held.bytes().clone()).map_err(malformed)?;
+    let mut operations = decode_operations(held.bytes().clone()).map_err(malformed)?;
+    for (line, _) in &mut operations {
+        // The clock of a client is not trusted.
+        line.proposal.take_if(|proposal| caller.is_client() || !proposal.rank.is_valid());
+    }
     // There is at most one part for each operation.
     let (sender, mut parts) = mpsc::unbounded_channel();
-    let mut shared = attempt(&caller, &head.headers);
-    shared.write.is_from_router = !caller.is_client();
+    let shared = attempt(&caller, &head.headers);
     let mut work = Box::pin(run_all(api, shared, operations, held, sender));
     // Most messages of gets end with their first part. Only the others need a task of their own.
     let (first, has_ended) = poll_fn(|cx| {
@@ -114,7 +117,7 @@ async fn run_all(
             is_retry: line.repeated && !line.first,
             has_idempotency_key: line.first,
             sent: line.sent,
-            ..shared.write
+            proposal: line.proposal,
         };
         let trace_id = line.traceparent.as_ref().and_then(|text| trace::trace_id(text.as_bytes()));
         let attempt =
@@ -198,17 +201,14 @@ async fn coordinate(api: &Api, attempt: Attempt, op: OperationMessage, value: By
         return Err(Problem::new(ErrorCode::DeadlineExceeded, detail).outcome(Outcome::NotApplied));
     }
     // Writes are boxed: inline they would enlarge the future of every get.
-    let (answer, values) = match op {
+    match op {
         OperationMessage::Get(get) => {
             let (answer, values) = operation::get(node, attempt, &get).await?;
-            return Ok((OperationResult::Got(answer), values));
+            Ok((OperationResult::Got(answer), values))
         }
-        OperationMessage::Put(put) => Box::pin(operation::put(node, attempt, put, value)).await?,
-        OperationMessage::Edit(edit) => {
-            Box::pin(operation::edit(node, attempt, edit, value)).await?
-        }
-    };
-    Ok((OperationResult::Written(answer), values))
+        OperationMessage::Put(put) => Box::pin(operation::put(node, attempt, put, value)).await,
+        OperationMessage::Edit(edit) => Box::pin(operation::edit(node, attempt, edit, value)).await,
+    }
 }
 
 /// Adds a response to `out`. A new buffer gets room for the `others` that may follow.

@@ -7,8 +7,9 @@ use dynamo_core::ring::RingVersion;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::Attempt as WriteAttempt;
 use dynamo_core::versions::messages::coordinate::{
-    ContentDto, EditMessage, GetMessage, GetResponse, PutMessage, PutResponse,
+    ContentDto, EditMessage, GetMessage, GetResponse, PutMessage,
 };
+use dynamo_core::versions::messages::operations::OperationResult;
 use service_kit::http::error::Problem;
 use service_kit::telemetry::trace::TraceId;
 
@@ -52,7 +53,7 @@ pub async fn put(
     attempt: Attempt,
     message: PutMessage,
     value: Bytes,
-) -> Result<(PutResponse, Vec<Bytes>), Problem> {
+) -> Result<(OperationResult, Vec<Bytes>), Problem> {
     coordinate(node, attempt, ClientWrite { kind: Kind::PutOrDelete, message, body: value }).await
 }
 
@@ -62,7 +63,7 @@ pub async fn edit(
     mut attempt: Attempt,
     message: EditMessage,
     json: Bytes,
-) -> Result<(PutResponse, Vec<Bytes>), Problem> {
+) -> Result<(OperationResult, Vec<Bytes>), Problem> {
     let EditMessage { write, touch, has_idempotency_key, convert: converts } = message;
     let kind = if touch { Kind::Touch } else { Kind::Change { converts } };
     attempt.write.has_idempotency_key = has_idempotency_key;
@@ -73,7 +74,7 @@ async fn coordinate(
     node: &Arc<Node>,
     attempt: Attempt,
     incoming: ClientWrite,
-) -> Result<(PutResponse, Vec<Bytes>), Problem> {
+) -> Result<(OperationResult, Vec<Bytes>), Problem> {
     let Attempt { group, deadline, ring, write: attempt, trace_id } = attempt;
     let message = &incoming.message;
     let request =

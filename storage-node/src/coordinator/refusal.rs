@@ -74,6 +74,10 @@ pub fn write_problem(node: &Node, request: &Request, failure: &WriteFailure) -> 
             Problem::new(ErrorCode::QuorumUnavailable, detail).outcome(Outcome::NotApplied)
         }
         WriteFailure::Store(code) => store_refused(code).outcome(Outcome::NotApplied),
+        // Only a router sends first proposals, and it gets a report instead.
+        WriteFailure::Outranked(_) => {
+            Problem::new(ErrorCode::Internal, "a later version is stored")
+        }
         WriteFailure::Put(failure) => put_problem(node, request, failure),
     };
     // Routers decide by the code, and the simulation by the failure.
@@ -108,10 +112,7 @@ fn put_problem(node: &Node, request: &Request, failure: &PutFailure) -> Problem 
             Problem::new(ErrorCode::DeadlineExceeded, "too few replicas took the write in time")
         }
         PutFailureKind::Local(LocalFailure::Refused(refusal)) => {
-            let problem = put_refused(node, request, refusal);
-            // A write that is made again has left its first version.
-            let has_left_one = failure.outcome == OpOutcome::Unknown;
-            return if has_left_one { problem.beside_unknown_attempt() } else { problem };
+            return put_refused(node, request, refusal);
         }
         PutFailureKind::Local(LocalFailure::Store { code }) => store_refused(code),
     };
@@ -149,8 +150,10 @@ fn put_refused(node: &Node, request: &Request, refusal: &PutRefusal) -> Problem 
         PutRefusal::IdempotencyMismatch => {
             Problem::new(ErrorCode::IdempotencyMismatch, refusal.to_string())
         }
-        // The store ends the epoch and tries again, so this is a mistake in the program.
-        PutRefusal::LostCounter { .. } => Problem::new(ErrorCode::Internal, refusal.to_string()),
+        // The coordinator tries again or reports the rank, so these are mistakes in the program.
+        PutRefusal::LostCounter { .. } | PutRefusal::Outranked(_) | PutRefusal::Replaced(_) => {
+            Problem::new(ErrorCode::Internal, refusal.to_string())
+        }
     }
 }
 

@@ -5,19 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynamo_core::id::NodeId;
-use dynamo_core::limits::{LOOKUP_WAIT_MS, WITHDRAWAL_DELAY};
+use dynamo_core::limits::LOOKUP_WAIT_MS;
 use dynamo_core::params::Durability;
 use dynamo_core::requests::quorum::{GetFailureKind, PutPlan, WriteGoal};
 use dynamo_core::requests::write::{
     Now, OwnReplica, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan,
-    Written, quorums_overlap, withdrawal_time,
+    Written, quorums_overlap, step_deadline, withdrawal_time,
 };
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::crdt::Format;
 use dynamo_core::versions::idempotency::cache::DedupCache;
 use dynamo_core::versions::record::Record;
-use service_kit::http::error::ErrorCode;
 use tokio::time::timeout;
 
 use super::get::gather;
@@ -36,7 +35,7 @@ pub(super) async fn run(
 ) -> Result<Written, WriteFailure> {
     let plan = write_plan(node, request, put_plan);
     let state = |peer| node.health.with(|h| h.state(peer));
-    let mut withdraw_at =
+    let withdraw_at =
         withdrawal_time(write.attempt, put_plan, plan.delete_wins, state, request.started);
     if node.store.is_cold() {
         let access = [(&request.object, Access::write_of(&write.action))];
@@ -55,25 +54,12 @@ pub(super) async fn run(
                 let merged = merge(node, request, record, precedes_delete);
                 Box::pin(unless_withdrawn(node, withdraw_at, merged)).await?
             }
-            WriteEffect::Put(command) => {
-                if command.after.is_some() {
-                    node.metrics.coordinator.outdone.inc();
-                }
-                match withdraw_at {
-                    Some(at) => {
-                        Box::pin(put_or_withdraw(node, request, put_plan, command, at)).await?
-                    }
-                    None => {
-                        WriteEvent::Put(put::write(node, request, put_plan, command, None).await)
-                    }
-                }
-            }
+            WriteEffect::Put(command) => match withdraw_at {
+                Some(at) => Box::pin(put_or_withdraw(node, request, put_plan, command, at)).await?,
+                None => WriteEvent::Put(put::write(node, request, put_plan, command, None).await),
+            },
             WriteEffect::Respond(result) => return result,
         };
-        if matches!(event, WriteEvent::Put(Ok(_))) {
-            // The put may be made again, but its first version is stored.
-            withdraw_at = None;
-        }
         effect = op.on_event(event, &mut own, now());
     }
 }
@@ -95,6 +81,7 @@ fn write_plan(node: &Node, request: &Request, put_plan: &PutPlan<'_>) -> WritePl
         delete_wins: request.view.delete_wins(request.object.bucket()),
         touch_interval_s: request.view.touch_interval_s(request.object.bucket()),
         quorums_overlap,
+        has_fallbacks: !request.replicas.fallbacks.is_empty(),
         format: Format::allowed(request.view.allows_second_crdt()),
     }
 }
@@ -126,14 +113,15 @@ async fn put_or_withdraw(
     }
 }
 
-/// The time that the store gets for a step. A slow read of the replicas does not use it all up.
+/// The time that the store gets for a step.
 fn wait(node: &Node, withdraw_at: Mono) -> Duration {
-    withdraw_at.since(node.clock.mono()).max(WITHDRAWAL_DELAY / 2)
+    let now = node.clock.mono();
+    step_deadline(withdraw_at, now).since(now)
 }
 
 fn withdrawn(node: &Node) -> WriteFailure {
     node.metrics.coordinator.withdrawn.inc();
-    WriteFailure::Store(ErrorCode::StoreUnavailable.as_str().to_owned())
+    WriteFailure::withdrawn()
 }
 
 struct Own<'a> {

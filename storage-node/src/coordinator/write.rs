@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dynamo_core::requests::quorum::{PutPlan, WriteGoal};
-use dynamo_core::requests::write::{Write, Written};
+use dynamo_core::requests::write::{Outranked, Write, WriteFailure, Written};
 use dynamo_core::versions::apply::command::{Action, Attempt};
 use dynamo_core::versions::client_view::{edit_view, put_view, tag_after};
 use dynamo_core::versions::crdt::CRDT_CONTENT_TYPE;
 use dynamo_core::versions::crdt::action::ChangeAction;
 use dynamo_core::versions::crdt::change::Change;
 use dynamo_core::versions::messages::coordinate::{ContentDto, Evidence, PutMessage, PutResponse};
+use dynamo_core::versions::messages::operations::{OperationResult, RankReport};
 use dynamo_core::versions::record::Value;
 use dynamo_core::versions::record::expiry::expiry_of_put;
 use service_kit::http::error::{ErrorCode, Problem};
@@ -43,10 +44,15 @@ pub(super) async fn write(
     request: &Arc<Request>,
     write: ClientWrite,
     attempt: Attempt,
-) -> Result<(PutResponse, Vec<Bytes>), Problem> {
+) -> Result<(OperationResult, Vec<Bytes>), Problem> {
     let metrics = &node.metrics.coordinator;
     let (kind, is_delete) = (write.kind, matches!(write.message.content, ContentDto::Tombstone));
     let result = answer(node, request, write, attempt).await;
+    if let Ok((OperationResult::Outranked(_), _)) = result {
+        // The second round counts as the write.
+        metrics.outdone.inc();
+        return result;
+    }
     let end = result.as_ref().map_or_else(RequestEnd::of, |_| RequestEnd::Ok);
     let seconds = node.clock.mono().since(request.started).as_secs_f64();
     if is_delete { &metrics.delete } else { &metrics.put }.of(end).observe(seconds);
@@ -63,7 +69,7 @@ async fn answer(
     request: &Arc<Request>,
     ClientWrite { kind, message, body }: ClientWrite,
     attempt: Attempt,
-) -> Result<(PutResponse, Vec<Bytes>), Problem> {
+) -> Result<(OperationResult, Vec<Bytes>), Problem> {
     let plan = plan(node, request, &message)?;
     let action = action(node, request, kind, message.content, body)?;
     let context = message
@@ -81,9 +87,25 @@ async fn answer(
         attempt,
         session: message.session,
     };
-    let written = steps::run(node, request, &plan, write).await;
-    let Written { outcome, minted, context, checked, is_skipped } =
-        written.map_err(|failure| write_problem(node, request, &failure))?;
+    match steps::run(node, request, &plan, write).await {
+        Ok(written) => response(node, request, (kind, message.return_body), &plan, written),
+        Err(WriteFailure::Outranked(Outranked { rank, is_stored, hinted, context })) => {
+            // A delete must work even if the clock has outgrown a token.
+            let context = context.and_then(|context| node.token(&request.object, &context).ok());
+            let report = RankReport { rank, stored: is_stored, hinted, context };
+            Ok((OperationResult::Outranked(report), Vec::new()))
+        }
+        Err(failure) => Err(write_problem(node, request, &failure)),
+    }
+}
+
+fn response(
+    node: &Node,
+    request: &Request,
+    (kind, return_body): (Kind, bool),
+    plan: &PutPlan<'_>,
+    Written { outcome, minted, context, checked, is_skipped }: Written,
+) -> Result<(OperationResult, Vec<Bytes>), Problem> {
     let metrics = &node.metrics.coordinator;
     metrics.acks.observe(f64::from(outcome.acks));
     if is_skipped {
@@ -94,13 +116,13 @@ async fn answer(
     }
     let now = node.clock.wall();
     let token = |context: &_| node.token(&request.object, context);
-    let view = if kind != Kind::PutOrDelete && !message.return_body {
+    let view = if kind != Kind::PutOrDelete && !return_body {
         edit_view(&minted.record, context.as_ref(), now, token)
     } else {
-        put_view(&minted, context.as_ref(), now, message.return_body, node.me, token)
+        put_view(&minted, context.as_ref(), now, return_body, node.me, token)
     };
     let (mut versions, values) = view.map_err(|error| context_too_long(&error))?;
-    if let Some(seen) = checked.filter(|_| !message.return_body && versions.etag.is_some()) {
+    if let Some(seen) = checked.filter(|_| !return_body && versions.etag.is_some()) {
         versions.etag = tag_after(&seen, &minted, now).map(|etag| etag.to_string());
     }
     let evidence = Evidence {
@@ -113,7 +135,7 @@ async fn answer(
         durability: plan.durability,
     };
     let replayed = minted.replayed && !minted.found_nothing();
-    Ok((PutResponse { versions, evidence, replayed }, values))
+    Ok((OperationResult::Written(PutResponse { versions, evidence, replayed }), values))
 }
 
 fn plan<'r>(

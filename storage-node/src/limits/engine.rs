@@ -330,6 +330,6 @@ pub const DISK_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// The unit in which the time of a probe is counted.
 pub const DISK_PROBE_TICK: Duration = Duration::from_millis(500);
 
-/// Ticks after which a probe shows that the disk is stalled. No busy disk needs so long for a sync,
-/// and it is well beyond the default timeout of requests.
-pub const DISK_STALL_TICKS: u32 = 10;
+/// Ticks after which a probe shows that the disk is stalled.
+pub const DISK_STALL_TICKS: u32 =
+    (dynamo_core::limits::DISK_STALL_TIME.as_millis() / DISK_PROBE_TICK.as_millis()) as u32;

@@ -221,8 +221,8 @@ metrics! {
         pub query_timeouts: IntCounter = "atoll_put_query_timeouts_total",
             "Reads before a write that took more than 250 ms, or reached their deadline.";
         pub outdone: IntCounter = "atoll_puts_outdone_total",
-            "Last-write-wins puts reissued because replicas had a later version unknown to the \
-             coordinator.";
+            "Last-write-wins writes that needed a second round, because a replica had a later \
+             version or an earlier delete.";
         pub read_repairs: IntCounter = "atoll_read_repairs_total",
             "Stale replicas repaired after a get.";
         pub read_repairs_skipped: IntCounter = "atoll_read_repairs_skipped_total",

@@ -9,7 +9,7 @@ use dynamo_core::replica::accept::has_values;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::merge::merge_in;
 use dynamo_core::versions::clock::actor::{Completeness, may_have_vanished};
-use dynamo_core::versions::clock::hlc::Hlc;
+use dynamo_core::versions::clock::rank::Rank;
 use dynamo_core::versions::name_state::NameState;
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::codec::encode_record;
@@ -46,12 +46,12 @@ impl MergeRequest {
     }
 }
 
-/// Records of a job that lost against a later version: their index, and the stamp of that version
-/// ([`dynamo_core::versions::apply::merge::Merged::later`]).
-pub type LaterStamps = Vec<(usize, Hlc)>;
+/// Records of a job that are outranked: their index, and the stored rank
+/// ([`dynamo_core::versions::apply::merge::outranking`]).
+pub type HigherRanks = Vec<(usize, Rank)>;
 
 /// Receives the result of a merge job. It has merged all of its records, or none.
-pub type MergeReply = oneshot::Sender<Result<LaterStamps, StoreError>>;
+pub type MergeReply = oneshot::Sender<Result<HigherRanks, StoreError>>;
 
 /// Merges on their way through the writer.
 pub(crate) struct MergeJob {
@@ -60,7 +60,7 @@ pub(crate) struct MergeJob {
     durability: Durability,
     deadline: Option<Mono>,
     reply: MergeReply,
-    outdone: LaterStamps,
+    outdone: HigherRanks,
     /// True if a delete of the merged versions follows, so that a full disk takes them.
     pub(super) precedes_delete: bool,
 }
@@ -79,7 +79,7 @@ impl MergeJob {
             durability,
             deadline,
             reply,
-            outdone: LaterStamps::new(),
+            outdone: HigherRanks::new(),
             precedes_delete: false,
         }
     }
@@ -88,7 +88,7 @@ impl MergeJob {
         shared: &StoreShared,
         request: &MergeRequest,
         tables: &mut dyn Tables,
-    ) -> Result<Option<Hlc>, EngineError> {
+    ) -> Result<Option<Rank>, EngineError> {
         let key = request.object.storage_key();
         let stored = tables.get(RECORDS, &key)?;
         // If the stored record is unreadable, `decode` has just ended the epoch. The record of the
@@ -119,12 +119,7 @@ impl MergeJob {
             shared.corrupt.heal(&key);
             shared.metrics.corrupt_keys.set(shared.corrupt.len() as i64);
         }
-        Ok(match request.reconciliation {
-            Reconciliation::Siblings => None,
-            Reconciliation::Lww => {
-                shared.lost_writes.lock().report(position, &local, &request.record, &merged, now)
-            }
-        })
+        Ok(merged.outranked_by)
     }
 }
 
@@ -152,8 +147,8 @@ impl WriteJob for MergeJob {
     fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
         self.outdone.clear();
         for (index, request) in self.merges.iter().enumerate() {
-            let later = Self::apply_one(&self.shared, request, tables)?;
-            self.outdone.extend(later.map(|later| (index, later)));
+            let stored = Self::apply_one(&self.shared, request, tables)?;
+            self.outdone.extend(stored.map(|rank| (index, rank)));
         }
         Ok(())
     }

@@ -77,7 +77,7 @@ use service_kit::time::Clock;
 use tokio::sync::{oneshot, watch};
 
 use self::corrupt::CorruptKeys;
-use self::merge::{LaterStamps, MergeJob, MergeRequest};
+use self::merge::{HigherRanks, MergeJob, MergeRequest};
 use self::names::{BuildJob, NamesKeeper};
 use self::preload::{Access, Urgency};
 use self::put::{PutJob, PutListener, PutRequest};
@@ -149,7 +149,6 @@ impl Store {
             epochs: Arc::clone(&epochs),
             corrupt: CorruptKeys::default(),
             puts: Mutex::new(DedupCache::new(&mut OsEntropy)),
-            lost_writes: Mutex::default(),
             tree,
             names,
             usage: usage::UsageKeeper::open(engine.as_ref()),
@@ -250,7 +249,7 @@ impl Store {
         merges: Vec<MergeRequest>,
         durability: Durability,
         deadline: Option<Mono>,
-    ) -> Result<LaterStamps, StoreError> {
+    ) -> Result<HigherRanks, StoreError> {
         self.submit_merges(merges, durability, deadline, false).await
     }
 
@@ -268,7 +267,7 @@ impl Store {
         &self,
         merge: MergeRequest,
         deadline: Mono,
-    ) -> Result<LaterStamps, StoreError> {
+    ) -> Result<HigherRanks, StoreError> {
         self.submit_merges(vec![merge], Durability::Buffered, Some(deadline), true).await
     }
 
@@ -278,7 +277,7 @@ impl Store {
         durability: Durability,
         deadline: Option<Mono>,
         precedes_delete: bool,
-    ) -> Result<LaterStamps, StoreError> {
+    ) -> Result<HigherRanks, StoreError> {
         self.preload(Urgency::Request, merges.iter().map(MergeRequest::access)).await;
         let (reply, result) = oneshot::channel();
         let shared = Arc::clone(&self.shared);

@@ -8,7 +8,6 @@ use dynamo_core::id::KeyHash;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::operators::usage::tally::Footprint;
 use dynamo_core::regions::recovery::Gap;
-use dynamo_core::versions::apply::lost_writes::LostWrites;
 use dynamo_core::versions::idempotency::cache::DedupCache;
 use dynamo_core::versions::name_state::NameState;
 use dynamo_core::versions::record::Record;
@@ -37,7 +36,6 @@ pub(crate) struct StoreShared {
     pub(crate) epochs: Arc<EpochKeeper>,
     pub(crate) corrupt: CorruptKeys,
     pub(crate) puts: Mutex<DedupCache>,
-    pub(crate) lost_writes: Mutex<LostWrites>,
     pub(crate) tree: TreeKeeper,
     pub(crate) names: NamesKeeper,
     pub(super) usage: UsageKeeper,

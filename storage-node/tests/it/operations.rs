@@ -33,6 +33,7 @@ async fn send(to: SocketAddr, lines: &[String]) -> Result<Vec<(usize, String)>, 
     let told = answers.map(|(line, values)| match line.result {
         OperationResult::Got(_) => (line.index, String::from_utf8(values.concat()).unwrap()),
         OperationResult::Written(_) => (line.index, "written".to_owned()),
+        OperationResult::Outranked(_) => (line.index, "outranked".to_owned()),
         OperationResult::Refused(refusal) => (line.index, refusal.problem["code"].to_string()),
     });
     Ok(told.collect())

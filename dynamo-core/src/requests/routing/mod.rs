@@ -21,6 +21,8 @@ pub use self::race::{
 use crate::entropy::Entropy;
 use crate::id::NodeId;
 use crate::limits::COORDINATOR_HERD_MIN;
+use crate::membership::host_status::HostStatus;
+use crate::params::Reconciliation;
 use crate::requests::failure_detector::PeerState;
 use crate::ring::ReplicaSets;
 
@@ -62,6 +64,12 @@ impl NodeLoad {
         self.in_flight >= COORDINATOR_HERD_MIN
             && u64::from(self.in_flight) > 2 * u64::from(other.in_flight)
     }
+}
+
+/// True if a router [proposes](crate::versions::apply::proposal) the ranks of a bucket's writes. One
+/// that lacks the cluster's time or settings leaves that to the coordinator.
+pub fn is_proposer(status: HostStatus, reconciliation: Reconciliation) -> bool {
+    status == HostStatus::Current && reconciliation == Reconciliation::Lww
 }
 
 /// The latency in microseconds that is assumed for a node with its last response `since_answer`

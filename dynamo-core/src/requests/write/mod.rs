@@ -9,21 +9,9 @@
 //! whether they remember another attempt; `needs.rs` says which writes read, and how much. If the
 //! read fails, the write is not applied. A touch may end after its read (`renewal.rs`).
 //!
-//! Invariant: a write that has read its quorum outranks every write that an overlapping quorum has
-//! acknowledged, whatever the clocks show. So it is never made again.
-//!
-//! A last-write-wins put without an idempotency key, such as a Redis `SET`, saves the round trip of
-//! the read. If a replica then reports a later version, this put alone is made again. Only its
-//! coordinator can do that: another attempt takes the version that lost for a replaced one. So a
-//! put in a session bucket does read, because it would lose to a missed delete even with right clocks.
-//!
-//! Invariant: an attempt never outranks a write that followed the acknowledgement of another attempt.
-//! It is dated from the first attempt (`dating.rs`), and looks for other attempts before it takes a
-//! stamp above a later version:
-//!
-//! - If its coordinator has that version, it asks all replicas.
-//! - If a replica has it, the put is made again only if neither that replica nor the coordinator
-//!   remembers another attempt. While write quorums overlap, one of the two does.
+//! In a last-write-wins bucket, a write has a proposed rank; [`crate::versions::apply::proposal`]
+//! states the invariants. If the store refuses the rank, the write ends with a report to its proposer.
+//! A plain put skips the read: it stores first, and reports the higher ranks at its replicas.
 //!
 //! A `WriteOp` returns one effect at a time. The driver performs it, and passes the result back as
 //! the event of the same name. [`WriteEffect::Respond`] is the last effect.
@@ -31,7 +19,6 @@
 //! Not here: the messages to the replicas ([`super::quorum`]), and the new version
 //! ([`crate::versions::apply::put`]).
 
-mod dating;
 mod needs;
 mod op;
 mod renewal;
@@ -40,7 +27,7 @@ mod withdrawal;
 use std::sync::Arc;
 
 pub use self::op::WriteOp;
-pub use self::withdrawal::withdrawal_time;
+pub use self::withdrawal::{step_deadline, withdrawal_time};
 use super::failure_detector::PeerState;
 use super::quorum::{
     GetFailure, GetFailureKind, GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind,
@@ -52,8 +39,10 @@ use crate::ring::ReplicaSets;
 use crate::time::{Mono, WallMs};
 use crate::versions::apply::command::{Action, Attempt, PutCommand};
 use crate::versions::apply::delete_wins::SessionHints;
+use crate::versions::apply::proposal::{Subject, WriteKind};
 use crate::versions::apply::put::{Minted, PutRefusal};
 use crate::versions::clock::context::CausalContext;
+use crate::versions::clock::rank::Rank;
 use crate::versions::conditions::ConditionFailed;
 use crate::versions::crdt::{EditRefusal, Format};
 use crate::versions::idempotency::cache::DedupCache;
@@ -70,6 +59,21 @@ pub struct Write {
     pub condition: Option<Condition>,
     pub attempt: Attempt,
     pub session: SessionHints,
+}
+
+impl Write {
+    /// The write as its proposer sees it.
+    pub fn subject(&self, delete_wins: bool) -> Subject {
+        let Attempt { is_retry, has_idempotency_key, .. } = self.attempt;
+        let is_plain = self.condition.is_none() && !has_idempotency_key && !is_retry;
+        let kind = match self.action {
+            Action::Put(_) => WriteKind::Put { is_plain },
+            Action::Delete => WriteKind::Delete { is_partial: self.session.is_partial },
+            Action::Change(_) | Action::Touch { .. } => WriteKind::Edit,
+        };
+        let context = self.context.as_ref().map(CausalContext::rank);
+        Subject { id: self.id, kind, context, delete_wins }
+    }
 }
 
 /// The object of a write, and the properties of its bucket.
@@ -92,6 +96,8 @@ pub struct WritePlan {
     pub touch_interval_s: u32,
     /// See [`quorums_overlap`].
     pub quorums_overlap: bool,
+    /// True if the object has fallbacks.
+    pub has_fallbacks: bool,
 }
 
 /// True if the `w` replicas that respond to the node `me` can be expected to include one of the
@@ -183,7 +189,8 @@ pub struct Written {
     pub is_skipped: bool,
 }
 
-/// The reason why a write is refused. Only after [`Self::Put`] may it have been applied.
+/// The reason why a write is refused. Only after [`Self::Put`] and [`Self::Outranked`] may it have
+/// been applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WriteFailure {
     /// The node is deleting its copy of the partition.
@@ -201,13 +208,50 @@ pub enum WriteFailure {
     OutOfReach,
     /// The local store has refused the result of the read, with this code.
     Store(String),
+    /// The router must send a second proposal.
+    Outranked(Outranked),
     Put(PutFailure),
 }
 
+/// The report that a first proposal is too low.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Outranked {
+    /// The highest rank at a write quorum.
+    pub rank: Rank,
+    /// True if this attempt has stored the write.
+    pub is_stored: bool,
+    /// The fallbacks in that quorum.
+    pub hinted: u8,
+    /// For a delete without a context: what it has found. The second round removes no more of a CRDT.
+    pub context: Option<Box<CausalContext>>,
+}
+
 /// The code of a store that has dropped a write because its deadline had passed.
-const STORE_DEADLINE: &str = "deadline_exceeded";
+pub const STORE_DEADLINE: &str = "deadline_exceeded";
+
+/// The code of a store whose disk is stalled or has failed.
+pub const STORE_UNAVAILABLE: &str = "store_unavailable";
 
 impl WriteFailure {
+    /// The refusal of a write that has waited too long for its coordinator's disk.
+    pub fn withdrawn() -> Self {
+        Self::Store(STORE_UNAVAILABLE.to_owned())
+    }
+
+    /// True if the write is not applied because of the coordinator's disk.
+    pub fn is_unwritable(&self) -> bool {
+        let code = match self {
+            Self::Store(code)
+            | Self::Put(PutFailure {
+                kind: PutFailureKind::Local(LocalFailure::Store { code }),
+                outcome: Outcome::NotApplied,
+                ..
+            }) => code,
+            _ => return false,
+        };
+        code == STORE_UNAVAILABLE
+    }
+
     /// True if the node may not coordinate the write.
     pub fn is_not_owner(&self) -> bool {
         matches!(
@@ -220,7 +264,7 @@ impl WriteFailure {
     /// router tries another coordinator.
     pub fn may_differ_elsewhere(&self) -> bool {
         match self {
-            Self::NotOwner | Self::Condition { .. } | Self::Touch(_) => false,
+            Self::NotOwner | Self::Condition { .. } | Self::Touch(_) | Self::Outranked(_) => false,
             Self::Read(read) => read.kind != GetFailureKind::Deadline,
             Self::OutOfReach => true,
             Self::Store(code) => code != STORE_DEADLINE,
@@ -238,6 +282,10 @@ impl WriteFailure {
 
     /// Whether this attempt may have been applied.
     pub fn outcome(&self) -> Outcome {
-        if let Self::Put(put) = self { put.outcome } else { Outcome::NotApplied }
+        match self {
+            Self::Put(put) => put.outcome,
+            Self::Outranked(Outranked { is_stored: true, .. }) => Outcome::Unknown,
+            _ => Outcome::NotApplied,
+        }
     }
 }

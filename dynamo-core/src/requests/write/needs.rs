@@ -19,7 +19,7 @@ pub(super) enum Need {
     Nothing,
     /// Whatever they say in time: of an earlier attempt, a winning delete, or its condition.
     Reachable,
-    /// The timestamps and the expiry at a write quorum. Absence need not be confirmed.
+    /// The ranks and the expiry at a write quorum. Absence need not be confirmed.
     Quorum,
     /// The value that a get would return.
     Value,
@@ -41,6 +41,7 @@ impl Need {
         now: WallMs,
     ) -> Self {
         let Attempt { is_retry, has_idempotency_key, .. } = command.attempt;
+        let is_retry = is_retry && !command.skips_read();
         let is_lww = plan.reconciliation == Reconciliation::Lww;
         // A write with `w=1` has chosen not to wait for other replicas.
         let waits = plan.w > 1;
@@ -60,8 +61,8 @@ impl Need {
                     || may_hide_crdt(&local(), context, now)
             }
             (Action::Put(_), _) => {
-                let could_miss_delete = waits && follows_deletes(command);
-                is_lww && (has_idempotency_key || is_retry || has_condition || could_miss_delete)
+                let must_read = (waits && follows_deletes(command)) || !command.skips_read();
+                is_lww && must_read && (waits || has_idempotency_key || is_retry || has_condition)
             }
         };
         if needs_quorum {

@@ -2,31 +2,32 @@
 
 use std::sync::Arc;
 
-use super::dating::written_at;
 use super::needs::{Need, is_late};
 use super::renewal::skip_touch;
 use super::{
-    Now, OwnReplica, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WritePlan, Written,
+    Now, Outranked, OwnReplica, ReadNeeds, STORE_DEADLINE, Write, WriteEffect, WriteEvent,
+    WriteFailure, WritePlan, Written,
 };
 use crate::id::PutId;
-use crate::limits::LAST_WRITE_TRIES;
 use crate::params::Reconciliation;
 use crate::requests::quorum::{
     GetFailure, GetFailureKind, GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind,
     PutLookup, PutOutcome,
 };
+use crate::time::WallMs;
 use crate::versions::apply::blind_delete::{context_to_delete, replies_needed};
-use crate::versions::apply::command::{Action, PutCommand};
+use crate::versions::apply::command::{Action, Base, PutCommand};
 use crate::versions::apply::delete_wins::{DeleteRule, follows_deletes, local_delete};
 use crate::versions::apply::edit::{is_out_of_reach, to_touch};
+use crate::versions::apply::proposal::{Round, Subject};
 use crate::versions::apply::put::{Minted, PutRefusal};
 use crate::versions::clock::context::CausalContext;
+use crate::versions::clock::rank::Rank;
 use crate::versions::conditions::{check_condition, doubted_puts};
-use crate::versions::crdt::EditRefusal;
 use crate::versions::crdt::stored::is_crdt;
 use crate::versions::crdt::visible::read_context;
 use crate::versions::idempotency::cache::{AppliedPut, DedupCache};
-use crate::versions::idempotency::retry::{has_other_attempt, is_applied};
+use crate::versions::idempotency::retry::is_applied;
 use crate::versions::messages::coordinate::Condition;
 use crate::versions::record::Record;
 
@@ -48,10 +49,12 @@ pub struct WriteOp {
     has_found_nothing: bool,
     /// True if a refusal by the condition or by the local record is final.
     is_refusal_final: bool,
-    /// Number of acknowledged puts that lost against a later version.
-    lost: usize,
-    /// The last of them.
-    last_lost: Option<Box<(PutOutcome, Arc<Minted>)>>,
+    /// The write and the time of its arrival, if the coordinator is its proposer.
+    to_propose: Option<(Subject, WallMs)>,
+    /// The highest rank that a read has found.
+    read_rank: Rank,
+    /// The fallbacks that a read has relied on.
+    read_fallbacks: u8,
 }
 
 #[derive(Debug)]
@@ -59,8 +62,8 @@ enum Step {
     Read(ReadNeeds),
     /// Looks up the last of these puts, for whose versions the condition has failed.
     Doubt(Vec<PutId>),
-    /// Looks for the winning delete against which a put has lost.
-    ReadGeneration,
+    /// Asks a quorum for its highest rank, after the store has refused a write that had not read.
+    ReadRank(Rank),
     /// Merges this result of a read.
     Merge(Box<Record>),
     Put,
@@ -75,12 +78,13 @@ impl WriteOp {
         own: &mut impl OwnReplica,
         now: Now,
     ) -> (Self, WriteEffect) {
+        let proposes =
+            plan.reconciliation == Reconciliation::Lww && write.attempt.proposal.is_none();
+        let to_propose = proposes.then(|| (write.subject(plan.delete_wins), now.wall));
         let (mut command, condition) = command_of(write, &plan);
         let attempt = &mut command.attempt;
         attempt.is_retry |= attempt.sent.is_some_and(|sent| is_late(sent, now.wall));
         let need = Need::of(&command, condition.is_some(), &plan, || own.record(), now.wall);
-        command.written_at = written_at(&command, need, now.wall);
-        command.asks_if_overtaken = command.written_at.is_some();
         let mut op = Self {
             plan,
             command,
@@ -91,8 +95,9 @@ impl WriteOp {
             found: None,
             has_found_nothing: false,
             is_refusal_final: false,
-            lost: 0,
-            last_lost: None,
+            to_propose,
+            read_rank: Rank::default(),
+            read_fallbacks: 0,
         };
         let effect = if own.is_dropping_partition() {
             op.fail(WriteFailure::NotOwner)
@@ -128,19 +133,16 @@ impl WriteOp {
                 }
                 self.doubt(puts)
             }
-            (Step::ReadGeneration, WriteEvent::Read(read)) => match read {
-                Ok(read) if read.record.generation() > own.record().generation() => {
-                    self.merge(read.record)
-                }
-                Ok(_) | Err(_) => self.put(own),
-            },
-            (Step::Merge(_), WriteEvent::Merge(Err(code))) if self.lost == 0 => {
-                self.fail(WriteFailure::Store(code))
+            (Step::ReadRank(stored), WriteEvent::Read(Ok(read))) => {
+                self.note_ranks(&read);
+                self.report(stored, own)
             }
-            (Step::Merge(seen), WriteEvent::Merge(_)) => self.apply(&seen, own, now),
-            (Step::Put, WriteEvent::Put(Ok((outcome, minted)))) => {
-                self.on_stored(outcome, minted, own)
+            (Step::ReadRank(_), WriteEvent::Read(Err(failure))) => {
+                self.fail(WriteFailure::Read(failure))
             }
+            (Step::Merge(_), WriteEvent::Merge(Err(code))) => self.fail(WriteFailure::Store(code)),
+            (Step::Merge(seen), WriteEvent::Merge(Ok(()))) => self.apply(&seen, own, now),
+            (Step::Put, WriteEvent::Put(Ok((outcome, minted)))) => self.on_stored(outcome, minted),
             (Step::Put, WriteEvent::Put(Err(failure))) => self.on_refused(failure, own),
             _ => unreachable!("the event of a write is the result of its last effect"),
         }
@@ -150,9 +152,17 @@ impl WriteOp {
         self.command.action == Action::Delete
     }
 
-    fn is_last_write_put(&self) -> bool {
-        self.plan.reconciliation == Reconciliation::Lww
-            && matches!(self.command.action, Action::Put(_))
+    fn is_in_round(&self, round: Round) -> bool {
+        self.command.attempt.proposal.is_some_and(|proposal| proposal.round == round)
+    }
+
+    fn is_outranked_by(&self, rank: Rank) -> bool {
+        self.command.attempt.proposal.is_some_and(|proposal| rank >= proposal.rank)
+    }
+
+    fn note_ranks(&mut self, read: &GetOutcome) {
+        self.read_rank = self.read_rank.max(read.record.rank());
+        self.read_fallbacks = self.read_fallbacks.max(read.fallbacks);
     }
 
     fn fail(&mut self, failure: WriteFailure) -> WriteEffect {
@@ -219,12 +229,17 @@ impl WriteOp {
             return WriteEffect::Respond(Ok(skipped));
         }
         self.command.has_read = true;
+        self.note_ranks(&read);
+        if self.plan.reconciliation == Reconciliation::Lww && self.command.action.is_edit() {
+            self.command.base = Some(Box::new(Base { record: seen.clone(), rank: self.read_rank }));
+        }
         self.is_refusal_final = self.need == Need::Value || needs == self.ask_all(id);
         // A delete supersedes plain values by their dots. Copying them could overflow a full disk.
         let local = own.record();
         let needs_no_copy = self.is_delete()
             && !is_replay
             && !seen.siblings().any(is_crdt)
+            && !self.is_outranked_by(seen.rank())
             && (self.command.context.is_none() || seen.generation() <= local.generation());
         if needs_no_copy || local.contains(seen) {
             return self.apply(seen, own, now);
@@ -292,13 +307,8 @@ impl WriteOp {
 
     /// Puts after a read has found `seen`.
     fn apply(&mut self, seen: &Record, own: &mut impl OwnReplica, now: Now) -> WriteEffect {
-        match (&self.command.action, &self.command.context) {
-            (Action::Delete, None) => return self.delete(seen, own, now),
-            (Action::Delete, Some(context)) if self.plan.reconciliation == Reconciliation::Lww => {
-                let stamp = context.stamp.max(seen.latest_stamp());
-                self.found = Some(Box::new(CausalContext { stamp, ..context.clone() }));
-            }
-            _ => {}
+        if self.is_delete() && self.command.context.is_none() {
+            return self.delete(seen, own, now);
         }
         self.put(own)
     }
@@ -310,7 +320,8 @@ impl WriteOp {
         let found = context_to_delete(seen, &local);
         let is_nothing = found.is_none() && self.plan.reconciliation == Reconciliation::Siblings;
         // Such a CRDT is deleted whole. Its context would spare what has arrived since the read.
-        self.found = found.filter(|context| context.seen.is_none()).map(Box::new);
+        let is_usable = |it: &CausalContext| it.seen.is_none() && !self.is_outranked_by(it.rank());
+        self.found = found.filter(is_usable).map(Box::new);
         self.has_found_nothing = is_nothing
             && own.with_cache(|cache| {
                 let is_new = !is_applied(&local, id, cache.of(key), now.wall);
@@ -331,6 +342,10 @@ impl WriteOp {
         }
         self.step = Step::Put;
         let mut command = self.command.clone();
+        if let Some((subject, arrived)) = self.to_propose {
+            let found = self.read_rank.join(own.record().rank());
+            command.attempt.proposal = Some(subject.only_proposal(found, arrived));
+        }
         if let Some(found) = &self.found {
             command.context = Some(CausalContext::clone(found));
         }
@@ -341,61 +356,50 @@ impl WriteOp {
         WriteEffect::Put(command)
     }
 
-    /// A last-write-wins put that has not read its quorum is made again if replicas keep a later
-    /// version. So a slow clock does not lose an acknowledged write.
-    fn on_stored(
-        &mut self,
-        outcome: PutOutcome,
-        minted: Arc<Minted>,
-        own: &mut impl OwnReplica,
-    ) -> WriteEffect {
-        let must_win = self.is_last_write_put()
-            && self.need < Need::Quorum
-            && self.lost + 1 < LAST_WRITE_TRIES;
-        if !must_win || outcome.later.is_none() || !minted.is_current() {
-            return self.acknowledge(outcome, minted);
+    fn on_stored(&mut self, mut outcome: PutOutcome, minted: Arc<Minted>) -> WriteEffect {
+        // Another attempt has lost, or was replaced. If its read has used fallbacks, nobody knows which.
+        let is_unproven = minted.replayed
+            && !minted.is_current()
+            && self.plan.reconciliation == Reconciliation::Lww
+            && self.plan.has_fallbacks
+            && self.plan.pw < self.plan.w;
+        outcome.hinted = outcome.hinted.max(self.read_fallbacks).max(is_unproven.into());
+        let asks_replicas = self.command.skips_read() && self.is_in_round(Round::First);
+        if let Some(rank) = outcome.outranked_by.filter(|_| asks_replicas) {
+            let report = Outranked { rank, is_stored: true, hinted: outcome.hinted, context: None };
+            return self.fail(WriteFailure::Outranked(report));
         }
-        let (later, dot, generation) = (outcome.later, minted.dot, minted.record.generation());
-        self.last_lost = Some(Box::new((outcome, minted)));
-        self.command.asks_if_overtaken = false;
-        let (key, id, local) = (self.plan.key, self.command.put_id, own.record());
-        if own.with_cache(|cache| has_other_attempt(&local, id, dot, cache.of(key))) {
-            // That attempt has read its quorum. A replay sends the replicas what became of it.
-            self.need = Need::Quorum;
-            self.command.after = None;
-            return self.put(own);
-        }
-        self.lost += 1;
-        self.command.after = later;
-        self.command.deletes.lost_in = generation;
-        // If a later stamp has not helped, the bucket may have had `delete_wins` before.
-        if !follows_deletes(&self.command) && self.lost == 1 {
-            return self.put(own);
-        }
-        self.step = Step::ReadGeneration;
-        WriteEffect::Read(ReadNeeds { r: 1, pr: 0, notfound_ok: true, explain: true, lookup: None })
-    }
-
-    fn acknowledge(&mut self, outcome: PutOutcome, minted: Arc<Minted>) -> WriteEffect {
         let (context, checked) = (self.command.context.take(), self.checked.take());
         WriteEffect::Respond(Ok(Written { outcome, minted, context, checked, is_skipped: false }))
     }
 
-    fn on_refused(&mut self, mut failure: PutFailure, own: &mut impl OwnReplica) -> WriteEffect {
-        let id = self.command.put_id;
-        if let Some((outcome, minted)) = self.last_lost.take().map(|lost| *lost) {
-            // The version that lost is stored, and counts as written just before the delete.
-            if failure.kind
-                == PutFailureKind::Local(LocalFailure::Refused(EditRefusal::Deleted.into()))
-            {
-                return self.acknowledge(outcome, minted);
-            }
-            // A reader may have seen the first version, and no other node may start again.
-            failure.outcome = Outcome::Unknown;
-            if failure.kind == PutFailureKind::NotOwner {
-                failure.kind = PutFailureKind::QuorumUnavailable;
-            }
+    /// The store has refused the proposal. There is only one more, so it must exceed a whole quorum.
+    fn on_outranked(&mut self, stored: Rank, own: &mut impl OwnReplica) -> WriteEffect {
+        if !self.is_in_round(Round::First) {
+            return self.fail(WriteFailure::Store(STORE_DEADLINE.to_owned()));
         }
+        if self.need >= Need::Quorum || self.plan.w <= 1 {
+            return self.report(stored, own);
+        }
+        let lookup = PutLookup { put: self.command.put_id, waits_for_all: false };
+        self.step = Step::ReadRank(stored);
+        WriteEffect::Read(Need::Quorum.read(lookup, false, &self.plan))
+    }
+
+    fn report(&mut self, stored: Rank, own: &mut impl OwnReplica) -> WriteEffect {
+        let deletes_all = self.is_delete() && self.command.context.is_none();
+        let context = deletes_all.then(|| read_context(&own.record(), None)).flatten();
+        let rank = context.iter().map(CausalContext::rank).fold(stored, Rank::join);
+        self.fail(WriteFailure::Outranked(Outranked {
+            rank: rank.join(self.read_rank),
+            is_stored: false,
+            hinted: self.read_fallbacks,
+            context: context.map(Box::new),
+        }))
+    }
+
+    fn on_refused(&mut self, failure: PutFailure, own: &mut impl OwnReplica) -> WriteEffect {
+        let id = self.command.put_id;
         if failure.outcome == Outcome::Unknown {
             return self.fail(WriteFailure::Put(failure));
         }
@@ -403,26 +407,30 @@ impl WriteOp {
             let dot = AppliedPut::nothing_to_delete().dot;
             own.with_cache(|cache| cache.remove(id, self.plan.key, dot));
         }
-        let is_local_rejection = matches!(
-            failure.kind,
+        match failure.kind {
+            PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Outranked(rank))) => {
+                self.on_outranked(rank, own)
+            }
+            // If another attempt was acknowledged before that write, the next read finds it.
+            PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Replaced(rank))) => {
+                self.read_rank = rank;
+                self.read(self.needs())
+            }
+            // A replica that the read has not asked may have a record that takes the write.
             PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Edit(_)))
-        );
-        let unasked = PutFailureKind::Local(LocalFailure::Refused(EditRefusal::Unasked.into()));
-        if failure.kind == unasked && std::mem::take(&mut self.command.asks_if_overtaken) {
-            self.command.attempt.is_retry = true;
-            return self.read(self.needs());
+                if !self.is_refusal_final =>
+            {
+                self.read(self.ask_all(id))
+            }
+            _ => self.fail(WriteFailure::Put(failure)),
         }
-        // A replica that the read has not asked may have a record that takes the write.
-        if is_local_rejection && !self.is_refusal_final {
-            return self.read(self.ask_all(id));
-        }
-        self.fail(WriteFailure::Put(failure))
     }
 }
 
 /// The command of `write`, and its condition.
 fn command_of(write: Write, plan: &WritePlan) -> (PutCommand, Option<Condition>) {
-    let Write { id, mut action, context, condition, attempt, session: hints } = write;
+    let Write { id, mut action, context, condition, mut attempt, session: hints } = write;
+    attempt.proposal.take_if(|_| plan.reconciliation != Reconciliation::Lww);
     if let Action::Change(change) = &mut action {
         change.is_initial = change.converts && condition == Some(Condition::Absent);
     }

@@ -36,6 +36,12 @@ pub fn withdrawal_time(
     (others >= needed.into() && at.plus(WITHDRAWAL_DELAY / 2) <= plan.deadline).then_some(at)
 }
 
+/// The time until which a step that begins `now` waits for the store. A slow read of the replicas
+/// does not use it all up.
+pub fn step_deadline(withdraw_at: Mono, now: Mono) -> Mono {
+    withdraw_at.max(now.plus(WITHDRAWAL_DELAY / 2))
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;

@@ -4,12 +4,13 @@ use crate::id::PutId;
 use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::apply::delete_wins::DeleteRule;
+use crate::versions::apply::proposal::Proposal;
 use crate::versions::clock::context::CausalContext;
-use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::rank::Rank;
 use crate::versions::crdt::Format;
 use crate::versions::crdt::action::{ChangeAction, hash_edit};
 use crate::versions::record::fingerprint::{Fingerprint, hash_value};
-use crate::versions::record::{Content, Value};
+use crate::versions::record::{Content, Record, Value};
 
 /// What a write does.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -84,8 +85,17 @@ pub struct Attempt {
     pub has_idempotency_key: bool,
     /// The time at which the first attempt began.
     pub sent: Option<WallMs>,
-    /// True if `sent` is by the clock of a host, not of a client.
-    pub is_from_router: bool,
+    /// The rank that all attempts share, in a last-write-wins bucket.
+    pub proposal: Option<Proposal>,
+}
+
+/// The version for which a change or a touch is meant. A put or delete that arrives after the read may
+/// have followed the acknowledgement of another attempt, so the edit must not be applied on top of it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Base {
+    pub record: Record,
+    /// The highest rank that the read has found, or that was stored before it began.
+    pub rank: Rank,
 }
 
 /// One attempt of a write, with all that its coordinator has found out.
@@ -99,17 +109,10 @@ pub struct PutCommand {
     pub attempt: Attempt,
     /// True if the coordinator has merged the records of the replicas that respond.
     pub has_read: bool,
+    /// What the read of a change or a touch has found, in a last-write-wins bucket.
+    pub base: Option<Box<Base>>,
     /// The reconciliation of this bucket.
     pub reconciliation: Reconciliation,
-    /// For last-write-wins buckets. The put was made already and lost against a version with this
-    /// stamp, which its coordinator did not know. It now gets a later version.
-    pub after: Option<Hlc>,
-    /// The time for its stamp, if that is not the present: that of its first attempt. A delayed
-    /// attempt then loses against later writes that it has not seen.
-    pub written_at: Option<WallMs>,
-    /// True if the put is refused when the record has a version from after `written_at`. That may be
-    /// the client's next write, so the coordinator first asks the replicas for another attempt.
-    pub asks_if_overtaken: bool,
     /// The latest format of CRDTs that all hosts read.
     pub format: Format,
     pub deletes: DeleteRule,
@@ -124,12 +127,15 @@ impl PutCommand {
             context: None,
             attempt: Attempt::default(),
             has_read: false,
+            base: None,
             reconciliation: Reconciliation::Siblings,
-            after: None,
-            written_at: None,
-            asks_if_overtaken: false,
             format: Format::default(),
             deletes: DeleteRule::default(),
         }
+    }
+
+    /// True if its proposer lets it store without a read.
+    pub(crate) fn skips_read(&self) -> bool {
+        self.attempt.proposal.is_some_and(|proposal| proposal.skips_read)
     }
 }

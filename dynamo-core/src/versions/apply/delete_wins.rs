@@ -71,8 +71,6 @@ pub struct DeleteRule {
     /// The bucket's `delete_wins`.
     pub wins: bool,
     pub hints: SessionHints,
-    /// For a put that is made again: the generation of the version that lost.
-    pub lost_in: Generation,
     /// The only delete to which [`SessionHints::overlap_ms`] applies. The coordinator names it before
     /// the put is queued, and a delete from another region may arrive in between.
     pub local_delete: Generation,
@@ -87,15 +85,18 @@ pub(crate) fn local_delete(record: &Record, is_local: impl Fn(NodeId) -> bool) -
 /// True if `command` is a delete that begins a generation.
 pub(crate) fn begins(command: &PutCommand) -> bool {
     let DeleteRule { wins, hints, .. } = command.deletes;
-    wins && !hints.is_partial && command.action == Action::Delete
+    // Hosts may disagree about the property, and the attempts of one delete must not.
+    let proposed = command.attempt.proposal.map(|proposal| proposal.rank.begins_generation());
+    command.action == Action::Delete && proposed.unwrap_or(wins && !hints.is_partial)
 }
 
 /// True if `command` must know the latest winning delete, or else would lose against it.
 pub(crate) fn follows_deletes(command: &PutCommand) -> bool {
-    command.deletes.wins && !begins(command)
+    let is_logout = command.action == Action::Delete && !command.deletes.hints.is_partial;
+    command.deletes.wins && !is_logout
 }
 
-/// The generation of the version that `command` makes with this stamp.
+/// The generation of the version that `command` makes with this stamp, if it has no proposal.
 pub(crate) fn of_write(local: &Record, command: &PutCommand, stamp: Hlc) -> Generation {
     if begins(command) {
         return Generation(stamp);
@@ -129,9 +130,7 @@ pub(crate) fn check(local: &Record, command: &PutCommand, now: WallMs) -> Result
     // An attempt may wait at a frozen host, while another is acknowledged and then deleted.
     let is_before = |sent: WallMs| sent.0.saturating_add(2 * CLOCK_TOLERANCE_MS) < deleted_at.0;
     let is_delayed = deleted_at <= now && command.attempt.sent.is_some_and(is_before);
-    let is_overtaken =
-        stored > rule.lost_in && command.after.is_some_and(|winner| winner < stored.0);
-    if is_stale || is_delayed || is_overtaken { Err(EditRefusal::Deleted) } else { Ok(()) }
+    if is_stale || is_delayed { Err(EditRefusal::Deleted) } else { Ok(()) }
 }
 
 /// The tombstone of the first generation that replaces a deleted or expired record of a later one.

@@ -3,10 +3,9 @@
 use crate::id::{ActorId, NodeId};
 use crate::params::Reconciliation;
 use crate::versions::clock::actor::lost_epoch;
-use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::rank::Rank;
 use crate::versions::idempotency::cache::PutsOf;
 use crate::versions::idempotency::duplicate;
-use crate::versions::idempotency::retry::has_other_attempt;
 use crate::versions::record::{Record, Sibling};
 
 /// The result of merging a record of another replica.
@@ -19,10 +18,8 @@ pub struct Merged {
     /// The highest epoch of this node of which a dot arrived that the node did not hold. The node
     /// has lost data, and its epoch must end (rule c of [`crate::versions::clock::actor`]).
     pub lost_epoch: Option<u64>,
-    /// For last-write-wins buckets. The new version was not taken, as there is one with this later
-    /// stamp, which the coordinator of the new version did not know. For a version that arrives
-    /// again, see [`crate::versions::apply::lost_writes`].
-    pub later: Option<Hlc>,
+    /// For last-write-wins buckets, see [`outranking`].
+    pub outranked_by: Option<Rank>,
 }
 
 /// Merges a record or delta from another replica into the local record of node `me`. Every dot of
@@ -57,23 +54,24 @@ fn merged(
     reconciliation: Reconciliation,
     puts: PutsOf<'_>,
 ) -> Merged {
+    let outranked_by = outranking(local, incoming, reconciliation);
     // A known record may still show that a sibling is the duplicate of a superseded version.
     if local.contains(incoming) && local.sibling_count() < 2 {
-        return Merged { record: local.clone(), changed: false, lost_epoch, later: None };
+        return Merged { record: local.clone(), changed: false, lost_epoch, outranked_by };
     }
     let record = reconciled(joined(local, incoming, reconciliation), reconciliation);
     let record = settled(record, reconciliation, puts);
     let changed = record != *local;
-    // A put whose other attempt has arrived has not lost. That attempt may have been acknowledged,
-    // and writing the put again would undo the client's next write.
-    let is_lost = |new: &Sibling| {
-        !local.clock().covers(&new.dot)
-            && !record.siblings().any(|kept| kept.dot == new.dot || kept.is_same_put(new))
-            && !has_other_attempt(local, new.put_id, new.dot, puts)
-    };
-    let is_outdone = reconciliation == Reconciliation::Lww && incoming.siblings().any(is_lost);
-    let later = is_outdone.then(|| record.latest_stamp());
-    Merged { record, changed, lost_epoch, later }
+    Merged { record, changed, lost_epoch, outranked_by }
+}
+
+/// The rank of `local`, if it is that of another write and no lower than `incoming`. A replica
+/// reports it with every acknowledgement, for a put that has skipped its read.
+pub fn outranking(local: &Record, incoming: &Record, rule: Reconciliation) -> Option<Rank> {
+    let rank = incoming.rank();
+    let is_other = |own: &Sibling| incoming.siblings().all(|new| new.put_id != own.put_id);
+    let has_higher = || local.siblings().any(|own| own.rank() >= rank && is_other(own));
+    (rule == Reconciliation::Lww && !incoming.is_empty() && has_higher()).then(|| local.rank())
 }
 
 /// Joins the records of two replicas in a bucket of this kind; [`reconciled`] comes after it.

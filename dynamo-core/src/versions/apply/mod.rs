@@ -4,6 +4,8 @@
 //! | module | subject |
 //! |---|---|
 //! | [`command`] | a client's write |
+//! | [`proposal`] | its rank in a last-write-wins bucket |
+//! | `ranking` | what a proposal means for one attempt |
 //! | [`put`] | its new version, at the coordinator |
 //! | [`minting`] | the same with the node's epoch and deduplication cache |
 //! | [`edit`] | changes and touches |
@@ -11,7 +13,6 @@
 //! | [`delete_wins`] | deletes that win over concurrent writes |
 //! | [`growth`] | equal siblings, and the limits of a record |
 //! | [`merge`] | a record from another replica |
-//! | [`lost_writes`] | last-write-wins versions that have just lost |
 //! | [`shed`] | reclaiming the space of expired values |
 
 pub mod blind_delete;
@@ -19,8 +20,9 @@ pub mod command;
 pub mod delete_wins;
 pub mod edit;
 pub mod growth;
-pub mod lost_writes;
 pub mod merge;
 pub mod minting;
+pub mod proposal;
 pub mod put;
+mod ranking;
 pub mod shed;

@@ -6,11 +6,12 @@ use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::apply::command::{Action, PutCommand};
 use crate::versions::apply::merge::reconciled;
-use crate::versions::apply::{delete_wins, edit, growth};
+use crate::versions::apply::proposal::Round;
+use crate::versions::apply::{delete_wins, edit, growth, ranking};
 use crate::versions::clock::actor::{Actor, lost_epoch};
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::{Dvv, Run};
-use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::rank::Rank;
 use crate::versions::crdt::EditRefusal;
 use crate::versions::crdt::draft::{CrdtWrite, Draft, OnRestored, Operation};
 use crate::versions::crdt::stored::{self, fingerprint, has_receipt, is_crdt, is_deleted_as_crdt};
@@ -44,8 +45,9 @@ impl Minted {
 
     /// The outcome to send to the replicas, since the delta does not show it.
     pub fn forwarded_ids(&self, put: PutId) -> Vec<(PutId, AppliedPut)> {
-        let is_aliased = !self.replayed && self.request.alias().is_some();
-        let change = is_aliased.then_some(AppliedPut { dot: self.dot, content: self.request });
+        let is_touch = self.delta.sibling(&self.dot).is_some_and(|copy| copy.put_id != put);
+        let is_hidden = !self.replayed && (is_touch || self.request.alias().is_some());
+        let change = is_hidden.then_some(AppliedPut { dot: self.dot, content: self.request });
         let outcome = change.or_else(|| self.found_nothing().then(AppliedPut::nothing_to_delete));
         outcome.map(|applied| (put, applied)).into_iter().collect()
     }
@@ -60,8 +62,7 @@ impl Minted {
         ids
     }
 
-    /// True if the version of the put is a sibling at its coordinator. Only then is it made again
-    /// ([`PutCommand::after`]): a repetition must not overtake the write that replaced it.
+    /// True if the version of the put is a sibling at its coordinator.
     pub fn is_current(&self) -> bool {
         self.record.sibling(&self.dot).is_some()
     }
@@ -82,6 +83,12 @@ pub enum PutRefusal {
     /// The stored value does not take this change or touch.
     #[error(transparent)]
     Edit(#[from] EditRefusal),
+    /// The proposed rank must be above this one ([`super::proposal`]).
+    #[error("a later version is stored")]
+    Outranked(Rank),
+    /// A put or delete of this rank has arrived since the read of a change or a touch.
+    #[error("the value has been replaced")]
+    Replaced(Rank),
     /// The put id was used before with other content.
     #[error("this idempotency key was used with another value")]
     IdempotencyMismatch,
@@ -120,40 +127,42 @@ pub fn coordinate_put_in(
     now: WallMs,
 ) -> Result<Minted, PutRefusal> {
     let request = command.action.fingerprint();
-    if let Some(minted) = replayed(local, command, request, puts, now)? {
+    let replay = replayed(local, command, request, puts, now)?;
+    if let Some(minted) = ranking::answered_by(replay, command)? {
         return Ok(minted);
     }
     delete_wins::check(local, command, now)?;
-    let is_overtaken = command.written_at.is_some_and(|at| at < local.latest_stamp().wall());
-    if command.asks_if_overtaken && is_overtaken {
-        return Err(EditRefusal::Unasked.into());
-    }
+    check_blind_put(local, command, now)?;
+    let is_outranked = ranking::is_outranked(local, command);
     let is_crdt_delete = command.action == Action::Delete
         && !delete_wins::begins(command)
-        && is_deleted_as_crdt(local, command.context.as_ref(), now);
+        && is_deleted_as_crdt(local, command.context.as_ref(), now)
+        && (!is_outranked || local.siblings().all(is_crdt));
+    ranking::check(local, command, is_crdt_delete, now)?;
     let Some(mut content) = command.action.content().filter(|_| !is_crdt_delete) else {
         let (delta, dot, entries) = edited(local, command, request, actor, now)?;
         actor.mark_used();
         let record = reconciled(local.sync(&delta), command.reconciliation);
         return Ok(Minted { record, delta, dot, replayed: false, request, entries });
     };
-    check_blind_put(local, command, now)?;
     let mut past = causal_past(local, command, now);
-    for duplicate in duplicate::seen_by_duplicate(local, &past, puts) {
-        past.insert(duplicate.dot, duplicate.stamp.wall());
+    // An outranked version loses, so it must supersede nothing by its clock either.
+    if !is_outranked {
+        for duplicate in duplicate::seen_by_duplicate(local, &past, puts) {
+            past.insert(duplicate.dot, duplicate.stamp.wall());
+        }
     }
     let dot = next_dot(local, &past, actor)?;
     if dot.counter > 1 && local.clock().highest(dot.actor) == 0 {
         // The skipped counters name only reaped versions. As a gap they would stay in the clock.
         past.insert_up_to(dot.actor, dot.counter - 1, now);
     }
-    let stamp = Hlc::after(stamp_floor(local, command), command.written_at.unwrap_or(now));
     if command.reconciliation == Reconciliation::Siblings {
         growth::absorb_equal(local, &mut content, &mut past, now);
-    } else if delete_wins::was_retired(local) {
+    } else if !is_outranked && delete_wins::was_retired(local) {
         past.merge(local.clock());
     }
-    let generation = delete_wins::of_write(local, command, stamp);
+    let Rank { generation, stamp } = ranking::of_plain(local, command, now);
     let mut delta =
         Record::new(past, [Sibling { dot, put_id: command.put_id, stamp, generation, content }]);
     let mut record = reconciled(local.sync(&delta), command.reconciliation);
@@ -169,11 +178,12 @@ pub fn coordinate_put_in(
 }
 
 /// Refuses a put without a context on a CRDT: it would break it as a sibling, or replace it unread.
-/// Routers of earlier releases replace CRDTs in this way for Redis clients, in `lww` buckets.
+/// Routers of earlier releases replace CRDTs in this way for Redis clients, in `lww` buckets. A put
+/// whose first round may have been stored is not refused any more.
 fn check_blind_put(local: &Record, command: &PutCommand, now: WallMs) -> Result<(), EditRefusal> {
     let is_blind = command.context.is_none()
-        && command.after.is_none()
-        && command.action != Action::Delete
+        && !command.attempt.proposal.is_some_and(|it| it.skips_read && it.round == Round::Second)
+        && matches!(command.action, Action::Put(_))
         && (command.reconciliation == Reconciliation::Siblings || stored::has_second_format(local));
     let live = is_blind.then(|| stored::joined(local)).flatten().filter(|s| s.is_live(now));
     live.and_then(|state| state.kind()).map_or(Ok(()), |kind| Err(EditRefusal::BlindPut(kind)))
@@ -189,28 +199,45 @@ fn edited(
 ) -> Result<(Record, Dot, usize), PutRefusal> {
     let shown = causal_past(local, command, now);
     let dot = next_dot(local, &shown, actor)?;
+    let touch = |record: &Record| -> Result<Option<Record>, EditRefusal> {
+        let Action::Touch { expires_at } = command.action else { return Ok(None) };
+        let value = edit::to_touch(record, command.reconciliation, now)?;
+        let copy = value.map(|it| it.touched(expires_at, dot, ranking::time_of(command, now)));
+        Ok(copy.map(|copy| Record::new(past_of_touch(record, local, dot, now), [copy])))
+    };
+    // The copy of the value that was read loses to every write that has arrived since.
+    let of_base = command.base.as_ref().and_then(|base| touch(&base.record).ok()?);
+    if of_base.is_none() {
+        ranking::check_base(local, command)?;
+    }
+    if let Some(delta) = of_base.map_or_else(|| touch(local), |delta| Ok(Some(delta)))? {
+        return Ok((delta, dot, 0));
+    }
     let mut past = Dvv::new();
     past.insert_up_to(dot.actor, dot.counter, now);
-    if let Action::Touch { expires_at } = command.action
-        && let Some(value) = edit::to_touch(local, command.reconciliation, now)?
-    {
-        past.merge(local.clock());
-        return Ok((Record::new(past, [value.touched(expires_at, dot, now)]), dot, 0));
-    }
     let draft = Draft::of(local, crdt_write(command), now)?;
     draft.supersede(&mut past, &shown);
-    let floor = stamp_floor(local, command).max(local.latest_stamp());
-    let (content, entries) = draft.finish(dot, Hlc::after(floor, now), request)?;
+    let next = ranking::just_above(local, command);
+    let derived = ranking::of_derived(local, command, now);
+    let (content, entries) = draft.finish(dot, derived.stamp, request)?;
     // A touch only just outranks the CRDT that it copies, so that it loses against a later put.
     let is_copy = matches!(command.action, Action::Touch { .. })
         && command.reconciliation == Reconciliation::Lww;
-    let stamp = Hlc::after(floor, if is_copy { WallMs::default() } else { now });
-    let generation = delete_wins::of_write(local, command, stamp);
+    let Rank { generation, stamp } = if is_copy { next } else { derived };
     Ok((
         Record::new(past, [Sibling { dot, put_id: command.put_id, stamp, generation, content }]),
         dot,
         entries,
     ))
+}
+
+/// The clock of `touched`, and the counters that `dot` skips, which name only reaped versions.
+fn past_of_touch(touched: &Record, local: &Record, dot: Dot, now: WallMs) -> Dvv {
+    let mut past = touched.clock().clone();
+    if touched.clock().highest(dot.actor) == local.clock().highest(dot.actor) {
+        past.insert_up_to(dot.actor, dot.counter, now);
+    }
+    past
 }
 
 fn crdt_write(command: &PutCommand) -> CrdtWrite<'_> {
@@ -226,6 +253,10 @@ fn crdt_write(command: &PutCommand) -> CrdtWrite<'_> {
         is_retry: command.attempt.is_retry,
         has_idempotency_key: command.attempt.has_idempotency_key,
         has_read: command.has_read,
+        deletes_all: command
+            .attempt
+            .proposal
+            .map_or(command.context.is_none(), |it| it.deletes_all),
         on_restored: match command.deletes {
             rule if rule.hints.is_partial => OnRestored::Keep,
             rule if rule.wins => OnRestored::Remove,
@@ -263,21 +294,6 @@ fn causal_past(local: &Record, command: &PutCommand, now: WallMs) -> Dvv {
     past
 }
 
-/// The stamp that the new one must exceed: that of everything the put supersedes. In a
-/// last-write-wins bucket it must exceed everything this coordinator knows, as its own later write
-/// is the last one. Stamps follow causality, so the last write does not depend on the merge order.
-fn stamp_floor(local: &Record, command: &PutCommand) -> Hlc {
-    let context = command.context.as_ref();
-    let known = local
-        .siblings()
-        .filter(|sibling| {
-            command.reconciliation == Reconciliation::Lww
-                || context.is_some_and(|c| c.clock.covers(&sibling.dot))
-        })
-        .map(|sibling| sibling.stamp);
-    known.chain(context.map(|c| c.stamp)).chain(command.after).max().unwrap_or_default()
-}
-
 /// The response to a retry of a put that is known here, with the dot that it got the first time.
 fn replayed(
     local: &Record,
@@ -286,9 +302,6 @@ fn replayed(
     puts: PutsOf<'_>,
     now: WallMs,
 ) -> Result<Option<Minted>, PutRefusal> {
-    if command.after.is_some() {
-        return Ok(None);
-    }
     let (dot, is_same) = if let Some(sibling) = retry::sibling_of(local, command.put_id, now) {
         let is_its_crdt = || fingerprint(&sibling.content).matches(request);
         let is_same =

@@ -27,6 +27,7 @@ use crate::versions::clock::codec::{NodeTable, actors, read_clock, write_clock};
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::generation::Generation;
 use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::rank::Rank;
 use crate::versions::clock::seen::SeenDots;
 
 /// The version of the form that this build writes.
@@ -56,6 +57,12 @@ pub struct CausalContext {
     /// The changes of a CRDT that it was shown. `clock` cannot tell them: it lacks truncated actors,
     /// and also covers content that has expired.
     pub seen: Option<Box<SeenDots>>,
+}
+
+impl CausalContext {
+    pub fn rank(&self) -> Rank {
+        Rank { generation: self.generation, stamp: self.stamp }
+    }
 }
 
 /// Why a context header is refused.
@@ -238,18 +245,39 @@ impl ContextKeys {
 /// The coordinator that a token prefers, read without verification: a routing hint and nothing
 /// more. `None` for anything unreadable.
 pub fn peek_fastest(header: &str) -> Option<NodeId> {
-    let token = header.split('.').next()?;
+    peek(header.split('.').next()?)?.fastest
+}
+
+/// The rank of a context header, read without verification. It may be used only together with the
+/// header, which the coordinator verifies.
+pub fn peek_rank(header: &str) -> Rank {
+    let heads = header.split('.').take(CONTEXT_TOKENS_MAX).filter_map(peek);
+    heads.map(|head| head.rank).filter(|rank| rank.is_valid()).fold(Rank::default(), Rank::join)
+}
+
+/// The fields of a token that precede its clock.
+struct Head {
+    flags: u8,
+    fastest: Option<NodeId>,
+    rank: Rank,
+}
+
+fn peek(token: &str) -> Option<Head> {
     let (version, form, _) = open(token).ok()?;
-    if version != CONTEXT_FORMAT {
-        return None;
+    read_head(&mut Reader::new(form)).ok().filter(|_| version == CONTEXT_FORMAT)
+}
+
+fn read_head(input: &mut Reader) -> Result<Head, DecodeError> {
+    input.u8()?;
+    let flags = input.u8()?;
+    if flags & !(FLAG_FASTEST | FLAG_SEEN | FLAG_LATEST | FLAG_GENERATION) != 0 {
+        return Err(DecodeError::Invalid("flags"));
     }
-    let mut input = Reader::new(form);
-    input.u8().ok()?;
-    let flags = input.u8().ok()?;
-    if flags & FLAG_FASTEST == 0 {
-        return None;
-    }
-    input.u128().ok().map(NodeId)
+    let fastest = (flags & FLAG_FASTEST != 0).then(|| input.u128()).transpose()?.map(NodeId);
+    let stamp = Hlc(input.varint()?);
+    let generation =
+        Generation(Hlc(if flags & FLAG_GENERATION == 0 { 0 } else { input.varint()? }));
+    Ok(Head { flags, fastest, rank: Rank { generation, stamp } })
 }
 
 /// Splits a token into version, form (version byte included) and MAC.
@@ -267,15 +295,7 @@ fn open(token: &str) -> Result<(u8, Bytes, Bytes), ContextError> {
 /// Reads a context, and the flags of its token.
 fn parse(form: Bytes) -> Result<(CausalContext, u8), DecodeError> {
     let mut input = Reader::new(form);
-    input.u8()?;
-    let flags = input.u8()?;
-    if flags & !(FLAG_FASTEST | FLAG_SEEN | FLAG_LATEST | FLAG_GENERATION) != 0 {
-        return Err(DecodeError::Invalid("flags"));
-    }
-    let fastest = (flags & FLAG_FASTEST != 0).then(|| input.u128()).transpose()?.map(NodeId);
-    let stamp = Hlc(input.varint()?);
-    let generation =
-        Generation(Hlc(if flags & FLAG_GENERATION == 0 { 0 } else { input.varint()? }));
+    let Head { flags, fastest, rank: Rank { generation, stamp } } = read_head(&mut input)?;
     let table = NodeTable::read(&mut input)?;
     let clock = read_clock(&table, false, &mut input)?;
     let seen = (flags & FLAG_SEEN != 0)

@@ -1,6 +1,6 @@
 //! Hybrid logical clock: a wall-clock time that is never behind the stamps it has seen. It orders
 //! *concurrent* writes in last-write-wins buckets. Causally related writes are ordered by their
-//! clocks, and the stamp of a later write is always the greater one, so both orders agree.
+//! clocks, and a later write always has the higher [rank](super::rank), so both orders agree.
 //!
 //! A stamp is never refused for being ahead of a clock: a later write gets a stamp that is later
 //! still.
@@ -33,7 +33,12 @@ impl Hlc {
 
     /// A stamp for an event at `now` that follows everything up to `seen`.
     pub fn after(seen: Self, now: WallMs) -> Self {
-        Self::at(now).max(Self(seen.0.saturating_add(1)))
+        Self::at(now).max(seen.next())
+    }
+
+    /// The stamp that just follows this one.
+    pub fn next(self) -> Self {
+        Self(self.0.saturating_add(1))
     }
 
     /// True if there is room for later stamps.

@@ -8,6 +8,7 @@
 //! | [`seen`] | the dots that a CRDT has seen |
 //! | [`hlc`] | hybrid timestamps for last-write-wins |
 //! | [`generation`] | the latest winning delete that a version has seen |
+//! | [`rank`] | the order of last-write-wins versions |
 //! | [`codec`] | the binary form of a clock |
 //! | [`context`] | the opaque, authenticated token that clients carry |
 
@@ -18,4 +19,5 @@ pub mod dot;
 pub mod dvv;
 pub mod generation;
 pub mod hlc;
+pub mod rank;
 pub mod seen;

@@ -106,6 +106,8 @@ pub(crate) struct CrdtWrite<'a> {
     pub(crate) has_idempotency_key: bool,
     /// True if the coordinator has merged the records of the replicas that respond.
     pub(crate) has_read: bool,
+    /// True for a delete whose client has sent no context.
+    pub(crate) deletes_all: bool,
     pub(crate) on_restored: OnRestored,
 }
 
@@ -340,7 +342,7 @@ impl<'a> Draft<'a> {
                 format.check_removal(life.root.forget(&has_seen))?;
                 life.after_removal(&has_seen);
                 // A delete without a context also erases the content that has expired.
-                if shown.is_none() {
+                if command.deletes_all {
                     self.state.past.iter_mut().for_each(|past| past.root = Field::default());
                 }
             }

@@ -41,7 +41,7 @@ impl Record {
     }
 
     /// Keeps only the sibling with the greatest (generation, stamp, dot) among concurrent
-    /// versions. The clock still covers the dropped ones. Stamps follow causality (see [`Hlc`](crate::versions::clock::hlc::Hlc)), so
+    /// versions. The clock still covers the dropped ones. Ranks follow causality, so
     /// the outcome does not depend on the order of merges.
     ///
     /// A touch comes after the value whose stamp it has. If the winner is a CRDT, the other CRDTs

@@ -8,7 +8,6 @@ use std::time::Duration;
 use crate::id::PutId;
 use crate::limits::PUT_ID_MEMORY_S;
 use crate::time::WallMs;
-use crate::versions::clock::dot::Dot;
 use crate::versions::crdt::stored::is_crdt;
 use crate::versions::idempotency::cache::{AppliedPut, PutsOf};
 use crate::versions::record::expired::written_expiry;
@@ -41,12 +40,6 @@ pub(crate) fn remembered(
         !record.sibling(&applied.dot).is_some_and(|sibling| has_lapsed(sibling, now))
     };
     puts.versions(put).filter(counts).min_by_key(|applied| !applied.is_within(record.clock()))
-}
-
-/// True if `record` reflects an attempt of `put` by another coordinator than that of `dot`.
-pub(crate) fn has_other_attempt(record: &Record, put: PutId, dot: Dot, puts: PutsOf<'_>) -> bool {
-    puts.versions(put)
-        .any(|other| other.dot.actor.node != dot.actor.node && record.clock().covers(&other.dot))
 }
 
 /// True if `put` was applied, and `record` reflects it. Memory alone is not enough: the record may

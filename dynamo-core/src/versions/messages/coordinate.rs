@@ -235,7 +235,7 @@ pub struct Evidence {
     pub primaries: u8,
     /// Replicas of the object (N).
     pub n: u8,
-    /// Replicas handed to fallbacks as hints, so far.
+    /// Replicas handed to fallbacks as hints so far, or fallbacks in the read of a write.
     pub hinted: u8,
     /// The node that coordinated.
     pub coordinator: NodeId,

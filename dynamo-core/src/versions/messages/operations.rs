@@ -30,6 +30,9 @@ use crate::limits::{
     TIMEOUT_MS_MAX,
 };
 use crate::time::{Mono, WallMs};
+use crate::versions::apply::proposal::{Proposal, Subject, WriteKind};
+use crate::versions::clock::context::peek_rank;
+use crate::versions::clock::rank::Rank;
 use crate::wire::frame::FrameError;
 
 /// `POST` of operations; returns a stream of their responses.
@@ -53,6 +56,23 @@ pub enum OperationMessage {
 }
 
 impl OperationMessage {
+    /// The write as its proposer sees it; `None` for a get.
+    pub fn subject(&self, has_idempotency_key: bool, delete_wins: bool) -> Option<Subject> {
+        let (write, kind) = match self {
+            Self::Get(_) => return None,
+            Self::Edit(edit) => (&edit.write, WriteKind::Edit),
+            Self::Put(write) if write.content == ContentDto::Tombstone => {
+                (write, WriteKind::Delete { is_partial: write.session.is_partial })
+            }
+            Self::Put(write) => {
+                let is_plain = write.condition.is_none() && !has_idempotency_key;
+                (write, WriteKind::Put { is_plain })
+            }
+        };
+        let context = write.context.as_deref().map(peek_rank);
+        Some(Subject { id: write.put_id, kind, context, delete_wins })
+    }
+
     /// Bytes of the value that belongs to it.
     pub fn value_len(&self) -> usize {
         match self {
@@ -87,6 +107,9 @@ pub struct OperationLine<'a> {
     /// Time at which the first attempt of a write began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sent: Option<WallMs>,
+    /// The rank of a write in a last-write-wins bucket. Releases before 0.8.0 omit and ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proposal: Option<Proposal>,
 }
 
 /// The deadlines of the operations of one message.
@@ -144,7 +167,24 @@ pub struct ResponseLine {
 pub enum OperationResult {
     Got(GetResponse),
     Written(PutResponse),
+    /// Only for a write with a first proposal.
+    Outranked(RankReport),
     Refused(Refusal),
+}
+
+/// Asks a router for the second proposal of a write.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RankReport {
+    /// The rank that the proposal must exceed.
+    pub rank: Rank,
+    /// True if this attempt has stored the write.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stored: bool,
+    /// The fallbacks that it has relied on.
+    pub hinted: u8,
+    /// For a delete without a context: what it has found.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub context: Option<String>,
 }
 
 /// A refusal as a request of its own would get it.

@@ -12,7 +12,9 @@ use crate::key::ObjectKey;
 use crate::limits::{FORWARDED_IDS_MAX, REPLICA_BATCH_MAX, REPLICAS_MAX};
 use crate::params::Durability;
 use crate::versions::clock::dot::Dot;
+use crate::versions::clock::generation::Generation;
 use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::rank::Rank;
 use crate::versions::idempotency::cache::AppliedPut;
 use crate::versions::messages::record::{RecordDto, record_from_wire, record_to_wire};
 use crate::versions::record::Record;
@@ -82,9 +84,8 @@ impl ReplicaOp {
 pub enum ReplicaResult {
     /// Merged (or known already), as durably as asked.
     Merged {
-        /// The stamp of a version that the replica keeps instead
-        /// ([`crate::versions::apply::merge::Merged::later`]).
-        later: Option<Hlc>,
+        /// See [`crate::versions::apply::merge::outranking`].
+        outranked_by: Option<Rank>,
     },
     Record {
         record: Record,
@@ -173,6 +174,9 @@ struct ResultDto {
     code: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     later: Option<Hlc>,
+    /// The generation of `later`. Releases before 0.8.0 omit and ignore it.
+    #[serde(default, skip_serializing_if = "Generation::is_first")]
+    generation: Generation,
     #[serde(default, skip_serializing_if = "RecentPuts::is_empty")]
     puts: RecentPuts,
 }
@@ -198,6 +202,7 @@ impl ResultDto {
             holds: None,
             code: None,
             later: None,
+            generation: Generation::default(),
             puts: RecentPuts::default(),
         }
     }
@@ -328,9 +333,11 @@ pub fn encode_response_with_owners<'a>(
     let results = results
         .into_iter()
         .map(|result| match result {
-            ReplicaResult::Merged { later } => {
-                ResultDto { later: *later, ..ResultDto::of(ResultName::Merged) }
-            }
+            ReplicaResult::Merged { outranked_by } => ResultDto {
+                later: outranked_by.map(|rank| rank.stamp),
+                generation: outranked_by.unwrap_or_default().generation,
+                ..ResultDto::of(ResultName::Merged)
+            },
             ReplicaResult::Record { record, token, applied, puts, holds } => {
                 let (record, values) = record_to_wire(record);
                 parts.extend(values);
@@ -383,7 +390,10 @@ pub fn decode_response_with_owners(
     for result in results {
         let holds = result.holds.unwrap_or(true);
         decoded.push(match result.result {
-            ResultName::Merged => ReplicaResult::Merged { later: result.later },
+            ResultName::Merged => {
+                let rank = |stamp| Rank { generation: result.generation, stamp };
+                ReplicaResult::Merged { outranked_by: result.later.map(rank) }
+            }
             ResultName::Record => {
                 let record = result.record.ok_or(FrameError::Body)?;
                 let record = record_from_wire(record, &mut parts)?;

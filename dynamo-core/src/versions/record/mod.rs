@@ -36,6 +36,7 @@ use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::generation::Generation;
 use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::rank::Rank;
 use crate::versions::record::expired::ExpiredMark;
 
 /// The upper half of the put id of a touched value. The lower half is the time of the touch.
@@ -112,7 +113,7 @@ pub struct Sibling {
     pub dot: Dot,
     /// The client put behind it, for idempotent retries.
     pub put_id: PutId,
-    /// Time at which the coordinator accepted it.
+    /// Time at which it was written.
     pub stamp: Hlc,
     /// Outranks the stamp in a last-write-wins bucket.
     pub generation: Generation,
@@ -121,6 +122,10 @@ pub struct Sibling {
 }
 
 impl Sibling {
+    pub fn rank(&self) -> Rank {
+        Rank { generation: self.generation, stamp: self.stamp }
+    }
+
     /// True if both are versions of one put. One put id with two different objects is two puts.
     pub fn is_same_put(&self, other: &Self) -> bool {
         self.put_id == other.put_id && self.content.is_same_object(&other.content)
@@ -133,11 +138,11 @@ impl Sibling {
     }
 
     /// The copy of a plain value that a touch makes.
-    pub(crate) fn touched(mut self, expires_at: Option<WallMs>, dot: Dot, now: WallMs) -> Self {
+    pub(crate) fn touched(mut self, expires_at: Option<WallMs>, dot: Dot, at: Hlc) -> Self {
         if let Content::Value(value) = &mut self.content {
             value.expires_at = expires_at;
         }
-        let time = Hlc::after(self.touched_at(), now);
+        let time = self.touched_at().next().max(at);
         Self { dot, put_id: PutId(TOUCHED << 64 | u128::from(time.0)), ..self }
     }
 
@@ -244,6 +249,11 @@ impl Record {
     /// The latest generation of any sibling.
     pub fn generation(&self) -> Generation {
         self.siblings.iter().map(|sibling| sibling.generation).max().unwrap_or_default()
+    }
+
+    /// The highest rank of any sibling.
+    pub fn rank(&self) -> Rank {
+        self.siblings.iter().map(Sibling::rank).max().unwrap_or_default()
     }
 
     /// Bytes of all values and metadata, for budgets.

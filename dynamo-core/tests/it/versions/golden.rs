@@ -16,7 +16,9 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::context::{CausalContext, ContextKeys};
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::{Dvv, Run};
+use dynamo_core::versions::clock::generation::Generation;
 use dynamo_core::versions::clock::hlc::Hlc;
+use dynamo_core::versions::clock::rank::Rank;
 use dynamo_core::versions::idempotency::cache::AppliedPut;
 use dynamo_core::versions::messages::coordinate::{
     Condition, ContentDto, Evidence, GetMessage, GetResponse, PutMessage, PutResponse, ReplicaView,
@@ -178,7 +180,7 @@ fn replica_messages_v1() {
     check_bytes("replica_request_v1.hex", &encode_request(&ops).expect("short"));
     assert_eq!(decode_request(stored("replica_request_v1.hex")).expect("a request"), ops);
     let results = vec![
-        ReplicaResult::Merged { later: None },
+        ReplicaResult::Merged { outranked_by: None },
         ReplicaResult::Record {
             record: record(),
             token: Some("token".into()),
@@ -200,6 +202,17 @@ fn replica_messages_v1() {
     check_bytes("replica_response_v1.hex", &encode_response(&results).expect("short"));
     let read = decode_response(stored("replica_response_v1.hex"), results.len());
     assert_eq!(read.expect("a response"), results);
+}
+
+#[test]
+fn reports_of_higher_ranks_v1() {
+    let name = "replica_outranked_response_v1.hex";
+    let results = [0, 5].map(|generation| {
+        let rank = Rank { generation: Generation(Hlc(generation)), stamp: Hlc(7) };
+        ReplicaResult::Merged { outranked_by: Some(rank) }
+    });
+    check_bytes(name, &encode_response(&results).expect("short"));
+    assert_eq!(decode_response(stored(name), results.len()).expect("a response"), results);
 }
 
 #[test]
@@ -243,7 +256,7 @@ fn questions_about_a_put_v1() {
 #[test]
 fn replica_response_with_owners_matches_its_file() {
     let (name, results) =
-        ("replica_owners_response_v1.hex", vec![ReplicaResult::Merged { later: None }]);
+        ("replica_owners_response_v1.hex", vec![ReplicaResult::Merged { outranked_by: None }]);
     let encoded = |owners| encode_response_with_owners(&results, owners).expect("short");
     check_bytes(name, &encoded(vec![vec![A, B]]));
     let read = decode_response_with_owners(stored(name), 1).expect("a response");

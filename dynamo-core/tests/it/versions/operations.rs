@@ -51,6 +51,20 @@ fn answers_keep_their_form() {
 }
 
 #[test]
+fn proposals_and_their_reports_keep_their_form() {
+    let message = include_str!("../../../testdata/golden/operation_proposals_v1.txt");
+    let reports = include_str!("../../../testdata/golden/operation_reports_v1.txt");
+    let mut written = Vec::new();
+    for (line, _) in decode_operations(message.into()).unwrap() {
+        encode_line(&line, [], &mut written).unwrap();
+    }
+    for (line, _) in read([reports.as_bytes()]).unwrap() {
+        encode_line(&line, [], &mut written).unwrap();
+    }
+    assert_eq!(String::from_utf8_lossy(&written), [message, reports].concat());
+}
+
+#[test]
 fn messages_as_people_type_them_are_read_and_others_refused() {
     let put = r#"{"op":{"put":{"bucket":"b","key":"k","put_id":"0000000000000000000000000000feed","content":{"kind":"value","len":2}}}}"#;
     let cases = [

@@ -4,14 +4,11 @@
 use std::collections::BTreeSet;
 
 use dynamo_core::entropy::{Entropy, SplitMix};
-use dynamo_core::id::{ActorId, KeyHash, PutId};
-use dynamo_core::limits::{
-    FORGOTTEN_EPOCHS_MAX, LOST_WRITE_MEMORY_MS, LOST_WRITES_MAX, SIBLINGS_MAX,
-};
+use dynamo_core::id::{ActorId, PutId};
+use dynamo_core::limits::{FORGOTTEN_EPOCHS_MAX, SIBLINGS_MAX};
 use dynamo_core::params::Reconciliation;
-use dynamo_core::time::{Mono, WallMs};
+use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::{Action, PutCommand};
-use dynamo_core::versions::apply::lost_writes::LostWrites;
 use dynamo_core::versions::apply::merge::merge;
 use dynamo_core::versions::apply::put::{PutRefusal, coordinate_put};
 use dynamo_core::versions::clock::actor::Actor;
@@ -343,69 +340,21 @@ fn clock_that_ran_ahead_refuses_and_loses_no_put() {
     }
 }
 
-/// A coordinator's clock is behind, and it does not know the last write. A replica tells it of that
-/// write, and it puts once more.
 #[test]
-fn an_unknown_last_write_is_superseded_by_the_next_try() {
-    let lww = |id| PutCommand { reconciliation: Reconciliation::Lww, ..put(id, None) };
-    let first = coordinate_put(&Record::default(), &lww(1), &mut actor(0), NOW).expect("a put");
-    let (mut behind, early) = (actor(1), WallMs(NOW.0 - 300_000));
-    let second = coordinate_put(&Record::default(), &lww(2), &mut behind, early).expect("a put");
-    let merge_into =
-        |record: &Record, delta: &Record| merge(record, delta, node(0), Reconciliation::Lww);
-    let merged = merge_into(&first.record, &second.delta);
-    assert_eq!(merged.later, Some(first.record.latest_stamp()));
-    assert_eq!(merge_into(&merged.record, &second.delta).later, None, "it is known by now");
-    let again = PutCommand { after: merged.later, ..lww(2) };
-    let third = coordinate_put(&second.record, &again, &mut behind, early).expect("a put");
-    let merged = merge_into(&merged.record, &third.delta);
-    assert_eq!((merged.later, values(&merged.record).contains("2")), (None, true));
-}
-
-#[test]
-fn a_resent_last_write_is_still_told_that_it_lost() {
-    let lww = |id, context| PutCommand { reconciliation: Reconciliation::Lww, ..put(id, context) };
-    let empty = Record::default();
-    let first = coordinate_put(&empty, &lww(1, None), &mut actor(0), NOW).expect("a put");
-    let early = WallMs(NOW.0 - 300_000);
-    let second = coordinate_put(&empty, &lww(2, None), &mut actor(1), early).expect("a put");
-    let mut lost = LostWrites::default();
-    let mut receive = |key, local: &Record, ms: u64| {
-        let merged = merge(local, &second.delta, node(0), Reconciliation::Lww);
-        (lost.report(KeyHash(key), local, &second.delta, &merged, Mono(ms * 1_000)), merged.record)
-    };
-    let (later, record) = receive(0, &first.record, 0);
-    assert_eq!(later, Some(first.record.latest_stamp()));
-    assert_eq!(receive(0, &record, 1).0, later, "the response to the second copy");
-    assert_eq!(receive(0, &record, LOST_WRITE_MEMORY_MS).0, None, "a client's later retry");
-
-    let replacing = lww(3, Some(context_of(&second.record)));
-    let third = coordinate_put(&empty, &replacing, &mut actor(2), NOW).expect("a put");
-    assert_eq!(receive(1, &third.record, 1).0, None, "a client has read and replaced it");
-
-    for key in 1..=LOST_WRITES_MAX {
-        receive(key as u128, &first.record, 1);
-    }
-    assert_eq!(receive(0, &record, 1).0, None, "the memory is bounded");
-}
-
-/// An expected failure, see docs/reliability.md. The replica first learns of the write from the
-/// record of another replica, in which it has already lost.
-#[test]
-#[should_panic(expected = "retried-write-loses")]
-fn a_last_write_that_has_lost_elsewhere_is_told_so() {
+fn a_replica_reports_a_higher_rank_however_it_has_learned_of_the_write() {
     let lww = |id| PutCommand { reconciliation: Reconciliation::Lww, ..put(id, None) };
     let first = coordinate_put(&Record::default(), &lww(1), &mut actor(0), NOW).expect("a put");
     let early = WallMs(NOW.0 - 300_000);
     let second = coordinate_put(&Record::default(), &lww(2), &mut actor(1), early).expect("a put");
-    let elsewhere = merge(&first.record, &second.delta, node(2), Reconciliation::Lww).record;
-    let (mut lost, mut record, mut later) = (LostWrites::default(), first.record, None);
-    for incoming in [&elsewhere, &second.delta] {
-        let merged = merge(&record, incoming, node(0), Reconciliation::Lww);
-        later = lost.report(KeyHash(0), &record, incoming, &merged, Mono(0));
-        record = merged.record;
-    }
-    assert!(later.is_some(), "retried-write-loses");
+    let merged = merge(&first.record, &second.delta, node(0), Reconciliation::Lww);
+    assert_eq!(merged.outranked_by, Some(first.record.rank()));
+    let again = merge(&merged.record, &second.delta, node(0), Reconciliation::Lww);
+    assert_eq!(
+        again.outranked_by, merged.outranked_by,
+        "the merge was resent, or a repair was faster"
+    );
+    let higher = merge(&second.record, &first.delta, node(1), Reconciliation::Lww);
+    assert_eq!(higher.outranked_by, None);
 }
 
 #[test]
@@ -416,7 +365,10 @@ fn a_last_write_does_not_lose_to_its_other_attempt() {
     };
     for (id, has_lost) in [(1, false), (2, true)] {
         let (kept, early) = (attempt(1, 0, NOW), attempt(id, 1, WallMs(NOW.0 - 1)));
-        assert_eq!(merge(&kept, &early, node(0), Reconciliation::Lww).later.is_some(), has_lost);
+        assert_eq!(
+            merge(&kept, &early, node(0), Reconciliation::Lww).outranked_by.is_some(),
+            has_lost
+        );
     }
 }
 

@@ -1,5 +1,6 @@
 //! The steps of one write, as scripts: each line is an effect, and the event that it gets.
 
+mod proposals;
 mod renewal;
 mod sessions;
 
@@ -8,7 +9,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::id::{KeyHash, PutId};
-use dynamo_core::limits::{BACKDATE_MS_MAX, LAST_WRITE_TRIES};
 use dynamo_core::params::Reconciliation::{self, Lww, Siblings};
 use dynamo_core::requests::quorum::{
     GetFailure, GetFailureKind, GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind,
@@ -20,10 +20,11 @@ use dynamo_core::requests::write::{
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::apply::command::{Action, Attempt, PutCommand};
 use dynamo_core::versions::apply::delete_wins::{DeleteRule, SessionHints};
-use dynamo_core::versions::apply::merge::{merge, merge_in, reconciled};
+use dynamo_core::versions::apply::merge::{merge, reconciled};
 use dynamo_core::versions::apply::put::{Minted, PutRefusal, coordinate_put, coordinate_put_in};
 use dynamo_core::versions::client_view::version_set_etag;
 use dynamo_core::versions::clock::actor::Actor;
+use dynamo_core::versions::clock::rank::Rank;
 use dynamo_core::versions::crdt::EditRefusal;
 use dynamo_core::versions::crdt::action::ChangeAction;
 use dynamo_core::versions::crdt::change::Change;
@@ -108,6 +109,7 @@ fn read(record: Record) -> WriteEvent {
         acks: 2,
         asked: 2,
         primaries: 2,
+        fallbacks: 0,
         n: 3,
         fastest,
         replicas,
@@ -119,17 +121,13 @@ fn nothing_found() -> WriteEvent {
     read(Record::default())
 }
 
+fn acknowledged(outranked_by: Option<Rank>) -> PutOutcome {
+    let replicas = Vec::new();
+    PutOutcome { acks: 2, asked: 2, primaries: 2, n: 3, hinted: 0, outranked_by, replicas }
+}
+
 fn stored(has_lost: bool) -> WriteEvent {
-    let later = has_lost.then(|| minted(2).record.latest_stamp());
-    let outcome = PutOutcome {
-        acks: 2,
-        asked: 2,
-        primaries: 2,
-        n: 3,
-        hinted: 0,
-        later,
-        replicas: Vec::new(),
-    };
+    let outcome = acknowledged(has_lost.then(|| minted(2).record.rank()));
     WriteEvent::Put(Ok((outcome, Arc::new(minted(9)))))
 }
 
@@ -155,6 +153,7 @@ impl Run {
             delete_wins: own.delete_wins,
             touch_interval_s: own.touch_interval_s,
             quorums_overlap: w == 2,
+            has_fallbacks: true,
             format: dynamo_core::versions::crdt::Format::Second,
         };
         let (op, effect) = WriteOp::start(write, plan, &mut own, now());
@@ -169,7 +168,6 @@ impl Run {
                 format!("{verb} {}{}", needs.r, if all { " and all" } else { "" })
             }
             WriteEffect::Merge { .. } => "merge".to_owned(),
-            WriteEffect::Put(command) if command.after.is_some() => "put again".to_owned(),
             WriteEffect::Put(_) => "put".to_owned(),
             WriteEffect::Respond(Ok(_)) => "ok".to_owned(),
             WriteEffect::Respond(Err(WriteFailure::Put(put))) => format!("{:?}", put.outcome),
@@ -204,7 +202,7 @@ fn write_reads_only_what_it_needs() {
         (value(), Attempt { sent: Some(WALL), ..first }, Siblings, "put"),
         (value(), Attempt { sent: Some(WallMs(WALL.0 + 60_000)), ..first }, Siblings, "put"),
         (value(), Attempt { sent: Some(WallMs(WALL.0 - 501)), ..first }, Lww, "check 2 and all"),
-        (value(), first, Lww, "put"),
+        (value(), first, Lww, "check 2"),
         (value(), keyed, Lww, "check 2"),
         (increment(), first, Siblings, "check 2"),
         (increment(), keyed, Siblings, "check 2"),
@@ -212,102 +210,6 @@ fn write_reads_only_what_it_needs() {
     ];
     for (action, attempt, rule, effect) in rows {
         Run::start(Write { attempt, ..write(action) }, rule).is(effect);
-    }
-}
-
-#[test]
-fn last_write_that_has_read_is_dated_from_its_first_attempt_and_made_once() {
-    for (ago, is_from_router, dated) in
-        [(300, true, Some(300)), (60_000, true, Some(BACKDATE_MS_MAX)), (300, false, None)]
-    {
-        let sent = Some(WallMs(WALL.0 - ago));
-        let attempt = Attempt { is_retry: true, sent, is_from_router, ..Attempt::default() };
-        let run = Run::start(Write { attempt, ..write(value()) }, Lww)
-            .then("check 2 and all", nothing_found());
-        let WriteEffect::Put(command) = &run.effect else { panic!("{}", run.shown()) };
-        let mut actor = Actor::restarted(node(9), 0);
-        let made = coordinate_put(&Record::default(), command, &mut actor, WALL).unwrap();
-        assert_eq!(made.record.latest_stamp().wall().0, WALL.0 - dated.unwrap_or(0));
-        run.then("put", stored(true)).is("ok");
-    }
-}
-
-#[test]
-fn stalled_attempt_does_not_undo_the_write_that_follows_its_hedge() {
-    let attempt = Attempt { sent: Some(WALL), is_from_router: true, ..Attempt::default() };
-    for action in [value(), Action::Delete] {
-        let mut run = Run::start(Write { attempt, ..write(action) }, Lww);
-        while matches!(run.effect, WriteEffect::Read(_)) {
-            run.effect = run.op.on_event(nothing_found(), &mut run.own, now());
-        }
-        let WriteEffect::Put(command) = &run.effect else { panic!("{}", run.shown()) };
-        let mut command = command.clone();
-        command.deletes.wins = true;
-        let apply = |host, local: &Record, command: &PutCommand, after_ms| {
-            let mut actor = Actor::restarted(node(host), 0);
-            coordinate_put(local, command, &mut actor, WallMs(WALL.0 + after_ms)).unwrap()
-        };
-        let hedge = apply(2, &Record::default(), &command, 100);
-        let next = PutCommand { reconciliation: Lww, ..put(5, None) };
-        let later = apply(2, &hedge.record, &next, 200);
-        let resumed = apply(1, &Record::default(), &command, 400);
-        let joined = reconciled(later.record.sync(&resumed.delta), Lww);
-        assert!(joined.sibling(&later.dot).is_some(), "{:?}", command.action);
-    }
-}
-
-/// A replica that has applied the put 9 of host 2, and then another put of that host.
-fn after_hedge_and_next_write() -> Own {
-    let (mut own, mut actor) = (Own::default(), Actor::restarted(node(2), 0));
-    for id in [9, 5] {
-        let command = PutCommand { reconciliation: Lww, ..put(id, None) };
-        let made = coordinate_put(&own.record, &command, &mut actor, WALL).expect("a put");
-        own.cache.learn_at(KeyHash(1), &made.delta, &[], Mono(0), WALL);
-        own.record = made.record;
-    }
-    own
-}
-
-#[test]
-fn replica_reports_no_loss_of_a_put_whose_hedge_it_remembers() {
-    let Own { record, cache, .. } = after_hedge_and_next_write();
-    let me = Actor::restarted(node(3), 0).id();
-    let later = |id| merge_in(&record, &minted(id).delta, me, Lww, cache.of(KeyHash(1))).later;
-    assert_eq!(later(9), None);
-    assert_eq!(later(8), Some(record.latest_stamp()));
-}
-
-#[test]
-fn coordinator_that_remembers_the_hedge_of_a_lost_put_only_replays_it() {
-    let mut run = Run::start(write(value()), Lww);
-    run.own = after_hedge_and_next_write();
-    run.then("put", stored(true)).then("put", stored(true)).is("ok");
-}
-
-#[test]
-fn delayed_attempt_asks_for_its_hedge_before_it_outranks_a_later_write() {
-    let (sent, hedge_host) = (Some(WallMs(WALL.0 - 100)), after_hedge_and_next_write());
-    let attempt = Attempt { sent, is_from_router: true, ..Attempt::default() };
-    for (action, is_retry) in [(value(), false), (value(), true), (Action::Delete, false)] {
-        let attempt = Attempt { is_retry, ..attempt };
-        let mut run = Run::start(Write { attempt, ..write(action) }, Lww);
-        while matches!(run.effect, WriteEffect::Read(_)) {
-            run.effect = run.op.on_event(nothing_found(), &mut run.own, now());
-        }
-        // The next write has arrived at this coordinator, and the hedge has not.
-        let apply = |run: &Run| {
-            let WriteEffect::Put(command) = &run.effect else { panic!("{}", run.shown()) };
-            coordinate_put(&hedge_host.record, command, &mut Actor::restarted(node(1), 0), WALL)
-        };
-        let refusal = apply(&run).expect_err("the attempt outranks the next write");
-        let mut run =
-            run.then("put", refused(PutFailureKind::Local(LocalFailure::Refused(refusal))));
-        assert!(run.shown().ends_with(" and all"), "{}", run.shown());
-        while matches!(run.effect, WriteEffect::Read(_)) {
-            run.effect = run.op.on_event(nothing_found(), &mut run.own, now());
-        }
-        // Without another attempt, the two writes are concurrent, or the clocks differ.
-        assert!(apply(&run).expect("a put").is_current());
     }
 }
 
@@ -360,26 +262,7 @@ fn a_retry_with_if_match_gets_no_context_of_later_writes() {
 }
 
 #[test]
-fn a_last_write_is_made_again_and_is_then_never_called_not_applied() {
-    let lost_once = || Run::start(write(value()), Lww).then("put", stored(true));
-    let mut run = lost_once();
-    for _ in 2..LAST_WRITE_TRIES {
-        run = run.then("put again", stored(true)).then("check 1", read(minted(2).record));
-    }
-    run.then("put again", stored(true)).is("ok");
-    lost_once().then("put again", refused(PutFailureKind::Deadline)).is("Unknown");
-    let mut run = Run::start(write(value()), Lww);
-    run.own.is_dropping_partition = true;
-    let run = run.then("put", stored(true));
-    let WriteEffect::Respond(Err(WriteFailure::Put(failure))) = run.effect else { panic!() };
-    assert_eq!(
-        (failure.kind, failure.outcome),
-        (PutFailureKind::QuorumUnavailable, Outcome::Unknown)
-    );
-}
-
-#[test]
-fn a_touch_needs_a_value_and_is_not_made_again() {
+fn a_touch_needs_a_value_and_has_one_round() {
     let touch = || Run::start(write(Action::Touch { expires_at: None }), Lww);
     touch().then("read 2", read(Record::default())).is("Touch(Absent)");
     let merging = || touch().then("read 2", read(minted(1).record));

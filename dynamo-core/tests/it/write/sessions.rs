@@ -36,11 +36,6 @@ fn a_coordinator_that_missed_a_winning_delete_fetches_it_and_writes_after_it() {
     let WriteEvent::Read(Ok(nothing)) = read(Record::default()) else { unreachable!() };
     let of_fallbacks = WriteEvent::Read(Ok(GetOutcome { primaries: 0, ..nothing }));
     assert!(start(value(), 1).then("check 1", of_fallbacks).shown().contains("AbsenceUnconfirmed"));
-    let missed = || start(value(), 1).then("check 1", nothing_found());
-    let again = || fetch(missed().then("put", stored(true)));
-    again().then("put again", stored(false)).is("ok");
-    let stale = PutFailureKind::Local(LocalFailure::Refused(EditRefusal::Deleted.into()));
-    again().then("put again", refused(stale)).is("ok");
 }
 
 #[test]

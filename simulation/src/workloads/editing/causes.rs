@@ -26,8 +26,6 @@ pub(crate) struct Version {
     /// The clock of the coordinator's record.
     pub(super) known: Dvv,
     pub(super) context: Option<CausalContext>,
-    /// True if its coordinator wrote it again, after an earlier version had lost.
-    pub(super) is_rewritten: bool,
     pub(super) is_crdt: bool,
     pub(super) is_tombstone: bool,
 }
@@ -59,7 +57,7 @@ impl<'a> Versions<'a> {
     fn attempts(&self, put: PutId) -> impl Iterator<Item = &'a Version> + Clone {
         let all = self.iter().filter(move |version| version.put == put);
         all.clone().filter(move |own| {
-            (!own.is_crdt && !own.is_rewritten)
+            !own.is_crdt
                 || !all
                     .clone()
                     .any(|first| own.known.covers(&first.dot) && own.is_same_write(first))
@@ -169,7 +167,9 @@ impl World {
     }
 
     fn note_found(&mut self, removal: &Version, put: PutId, versions: &Versions<'_>) {
-        let is_only = self.history.puts[&removal.put].attempts == 1;
+        let entry = &self.history.puts[&removal.put];
+        // With siblings, another attempt may have found nothing, and so have made no version.
+        let is_only = entry.attempts == 1 || (entry.minted == 1 && !entry.versions.is_empty());
         if is_only && versions.attempts(put).any(|attempt| removal.has_shown(attempt)) {
             self.history.edits.entry(removal.put).and_modify(|entry| {
                 entry.found.insert(put);

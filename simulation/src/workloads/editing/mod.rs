@@ -19,7 +19,7 @@ use dynamo_core::entropy::Entropy;
 use dynamo_core::id::PutId;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::apply::command::{Action, PutCommand};
+use dynamo_core::versions::apply::command::{Action, Attempt, PutCommand};
 use dynamo_core::versions::apply::edit::to_touch;
 use dynamo_core::versions::apply::put::{Minted, coordinate_put};
 use dynamo_core::versions::clock::actor::Actor;
@@ -31,7 +31,7 @@ use dynamo_core::versions::crdt::stored::{is_crdt, joined};
 use dynamo_core::versions::record::{Content, Record, Sibling};
 
 /// Ten days: clocks differ by two at most.
-const TTL_MS: u64 = 864_000_000;
+pub(crate) const TTL_MS: u64 = 864_000_000;
 
 /// Keys of a run in which each session has its own, so that no later login hides that it is back.
 const KEYS_OF_SESSIONS: usize = FIRST_SESSION + 12;
@@ -98,6 +98,10 @@ impl SimConfig {
     pub(crate) fn edits(&self) -> bool {
         self.workload == Workload::Editing
     }
+
+    pub(crate) fn has_crdts(&self) -> bool {
+        matches!(self.workload, Workload::Editing | Workload::AllWrites)
+    }
 }
 
 /// The value that a reader gets: that of the joined states, or a plain one.
@@ -108,7 +112,7 @@ fn value_of(record: &Record, now: WallMs) -> Option<String> {
     json.or_else(|| text_of(&plain?.content))
 }
 
-fn change(id: PutId, json: &str) -> PutCommand {
+pub(crate) fn change(id: PutId, json: &str) -> PutCommand {
     let change = Change::parse(json.as_bytes()).expect("clients send well-formed changes");
     PutCommand::new(id, ChangeAction::new(change, Bytes::from(json.to_owned())))
 }
@@ -121,7 +125,8 @@ impl World {
     /// The value of a key, as the clients and the checks take it.
     pub(crate) fn value_at(&self, at: usize, key: Key, record: &Record) -> Option<String> {
         let value = value_of(record, self.wall(at))?;
-        Some(if Role::of(key) == Role::Cart { self.cart.counted(&value) } else { value })
+        let is_cart = self.config.edits() && Role::of(key) == Role::Cart;
+        Some(if is_cart { self.cart.counted(&value) } else { value })
     }
 
     /// The ends of the writes of `key` with such an effect, without refusals. `None` is under way.
@@ -236,10 +241,8 @@ impl World {
         if let Some(entry) = self.history.edits.get_mut(&command.put_id) {
             entry.rank = entry.rank.max(Some((sibling.generation, sibling.stamp)));
         }
-        // A state that only gets a later stamp has no new entry.
-        if command.after.is_some() && is_crdt(sibling) {
-            return;
-        }
+        let has_old_context = self.finalized_at() > 0
+            && command.context.as_ref().is_some_and(|context| context.seen.is_none());
         let at = self.nodes.iter().position(|node| node.id == minted.dot.actor.node);
         self.versions.push(Version {
             key,
@@ -249,11 +252,9 @@ impl World {
             at: self.wall(at.expect("a node has minted it")),
             known: local.clock().clone(),
             context: command.context.clone(),
-            is_rewritten: command.after.is_some(),
             is_crdt: is_crdt(sibling),
             is_tombstone: sibling.content == Content::Tombstone
-                && (command.format == Format::First
-                    || command.context.as_ref().is_some_and(|context| context.seen.is_none())),
+                && (command.format == Format::First || has_old_context),
         });
     }
 
@@ -270,7 +271,8 @@ impl World {
             return None;
         }
         let value = to_touch(local, touch.reconciliation, self.wall(at)).ok()??;
-        Some(PutCommand { action: value.content.into(), ..touch.clone() })
+        let attempt = Attempt { proposal: None, ..touch.attempt };
+        Some(PutCommand { action: value.content.into(), attempt, ..touch.clone() })
     }
 }
 

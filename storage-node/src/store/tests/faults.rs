@@ -230,5 +230,5 @@ fn a_resent_merge_is_told_again_that_it_lost() {
     };
     // One job, so that a stall of the machine cannot come between the two copies.
     let later = block_on(store.merge(vec![merge.clone(), merge], Durability::Fsync, None)).unwrap();
-    assert_eq!(later, [0, 1].map(|copy| (copy, kept.record.latest_stamp())));
+    assert_eq!(later, [0, 1].map(|copy| (copy, kept.record.rank())));
 }

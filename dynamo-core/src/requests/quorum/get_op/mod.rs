@@ -25,7 +25,9 @@
 //! ([`ReplicaSets::is_heard`]). A get that found a record waits for them until their adaptive
 //! timeouts (*hedge delay*) expire. An absent key or a strict read waits until the deadline.
 //!
-//! The read of a write ([`PutLookup`]) ends with its response. The put that follows is its repair.
+//! The read of a write ([`PutLookup`]) ends with its response. The put that follows is its repair. In a
+//! last-write-wins bucket it waits briefly for slow primaries: no fallback knows what the write must
+//! outrank.
 //!
 //! Invariants: the repair is the join of the replies and creates no version; fallbacks and pending
 //! owners are never repaired.
@@ -50,8 +52,8 @@ use crate::requests::failure_detector::PeerState;
 use crate::requests::quorum::invariants::{are_distinct, ends_in_order};
 use crate::requests::quorum::other_rings::OtherRings;
 use crate::requests::quorum::participants::{MayBypass, Participants, ParticipantsPlan};
-use crate::requests::quorum::report::{ReplicaFailure, ReplicaReport, Reported};
-use crate::requests::quorum::tally::{FilledBy, Open, Tally};
+use crate::requests::quorum::report::ReplicaFailure;
+use crate::requests::quorum::tally::{FilledBy, Tally};
 use crate::ring::ReplicaSets;
 use crate::time::{Mono, WallMs};
 use crate::versions::apply::merge::{joined, reconciled};
@@ -94,6 +96,8 @@ pub struct GetOp {
     is_for_write: bool,
     /// The time until which a lookup waits for all replicas.
     lookup_until: Option<Mono>,
+    /// The time until which the read of a last-write-wins write waits for a quorum of primaries.
+    primaries_until: Option<Mono>,
     applied: Vec<AppliedPut>,
     reconciliation: Reconciliation,
     deadline: Mono,
@@ -145,9 +149,10 @@ impl GetOp {
         let mut participants = Participants::new(participants_plan, state, hedge_delay);
         participants.replace_unreachable();
         let at_rest = plan.replicas.is_at_rest() && !participants.lacks_any();
-        let lookup_until = plan.lookup.filter(|lookup| lookup.waits_for_all).map(|_| {
-            now.plus(Duration::from_millis(LOOKUP_WAIT_MS).min(plan.deadline.since(now) / 2))
-        });
+        let soon =
+            now.plus(Duration::from_millis(LOOKUP_WAIT_MS).min(plan.deadline.since(now) / 2));
+        let lookup_until = plan.lookup.filter(|lookup| lookup.waits_for_all).map(|_| soon);
+        let is_ranked = plan.lookup.is_some() && plan.reconciliation == Reconciliation::Lww;
         let enough = at_rest && !plan.all && !plan.explain && lookup_until.is_none();
         let needed = plan.replicas.readers_needed(plan.r);
         let tally = Tally::of_read(participants.backed_places(), needed, plan.pr);
@@ -160,6 +165,7 @@ impl GetOp {
             explain: plan.explain,
             is_for_write: plan.lookup.is_some(),
             lookup_until,
+            primaries_until: is_ranked.then_some(soon),
             applied: Vec::new(),
             reconciliation: plan.reconciliation,
             deadline: plan.deadline,
@@ -341,6 +347,7 @@ impl GetOp {
     /// Moves on as far as possible. Only this function decides how the get ends.
     fn proceed(&mut self, may_bypass: MayBypass<'_>, now: Mono, effects: &mut Vec<GetEffect>) {
         self.lookup_until.take_if(|until| *until <= now);
+        self.primaries_until.take_if(|until| *until <= now);
         self.note_overdue(may_bypass, now, effects);
         self.conclude(now, effects);
         self.ask_planned(now, effects);
@@ -442,8 +449,9 @@ impl GetOp {
     fn set_timer(&mut self, effects: &mut Vec<GetEffect>) {
         let next = match self.phase {
             Phase::Open => {
-                let due = self.participants.next_overdue().into_iter().chain(self.lookup_until);
-                due.fold(self.deadline, Mono::min)
+                let due =
+                    [self.participants.next_overdue(), self.lookup_until, self.primaries_until];
+                due.into_iter().flatten().fold(self.deadline, Mono::min)
             }
             Phase::Answered { until } => until,
             Phase::Failed | Phase::Done => return,
@@ -452,40 +460,5 @@ impl GetOp {
             self.timer = Some(next);
             effects.push(GetEffect::SetTimer(next));
         }
-    }
-
-    fn outcome(&self) -> GetOutcome {
-        // If absence is answered without confirmation, the unconfirmed replies are reported.
-        let counted = if self.counted().is_reached() { self.counted() } else { &self.replied };
-        GetOutcome {
-            record: reconciled(self.merged.clone(), self.reconciliation),
-            // If there are fewer holders than R, the replies of pending owners have made up for them.
-            acks: counted.acks().max(self.r),
-            asked: self.r,
-            primaries: counted.primaries(),
-            n: self.n,
-            fastest: self.fastest,
-            replicas: if self.explain { self.reports() } else { Vec::new() },
-            applied: self.applied.clone(),
-        }
-    }
-
-    fn failure(&self, kind: GetFailureKind) -> GetFailure {
-        let counted = self.discounted(self.counted()).unwrap_or_else(|| self.counted().clone());
-        let (required, got) = counted.prospects(|_| Open::default());
-        // If enough replies count, another one was missing.
-        let required = if counted.is_reached() { got + 1 } else { required };
-        GetFailure { kind, required, got, replicas: self.reports() }
-    }
-
-    fn reports(&self) -> Vec<ReplicaReport> {
-        self.participants.reports(
-            |node| self.replicas.confirmable(node),
-            |answer| match (answer, self.record_of(answer)) {
-                (_, Some(record)) => Reported::record(record),
-                (Answer::Absent { holds }, None) => Reported::Absent { holds: *holds },
-                (Answer::Record(_) | Answer::Same, None) => Reported::Absent { holds: false },
-            },
-        )
     }
 }

@@ -1,10 +1,12 @@
 //! Results of a get.
 
+use super::{Answer, GetOp};
 use crate::id::NodeId;
 use crate::params::Reconciliation;
-use crate::requests::quorum::report::ReplicaReport;
+use crate::requests::quorum::report::{ReplicaReport, Reported};
+use crate::requests::quorum::tally::Open;
 use crate::time::WallMs;
-use crate::versions::apply::merge::settled;
+use crate::versions::apply::merge::{reconciled, settled};
 use crate::versions::idempotency::cache::{AppliedPut, PutsOf};
 use crate::versions::record::Record;
 
@@ -20,6 +22,8 @@ pub struct GetOutcome {
     pub asked: u8,
     /// Primaries that answered for themselves.
     pub primaries: u8,
+    /// Replies that the quorum has taken from other nodes, for lack of primaries.
+    pub fallbacks: u8,
     /// Replicas of the object (N).
     pub n: u8,
     /// The primary that responded first: the preferred coordinator of the put that follows (paper
@@ -82,4 +86,42 @@ pub struct GetFailure {
     pub got: u8,
     /// The report of each replica.
     pub replicas: Vec<ReplicaReport>,
+}
+
+impl GetOp {
+    pub(super) fn outcome(&self) -> GetOutcome {
+        // If absence is answered without confirmation, the unconfirmed replies are reported.
+        let counted = if self.counted().is_reached() { self.counted() } else { &self.replied };
+        GetOutcome {
+            record: reconciled(self.merged.clone(), self.reconciliation),
+            // If there are fewer holders than R, the replies of pending owners have made up for them.
+            acks: counted.acks().max(self.r),
+            asked: self.r,
+            primaries: counted.primaries(),
+            fallbacks: self.missing_primaries(),
+            n: self.n,
+            fastest: self.fastest,
+            replicas: if self.explain { self.reports() } else { Vec::new() },
+            applied: self.applied.clone(),
+        }
+    }
+
+    pub(super) fn failure(&self, kind: GetFailureKind) -> GetFailure {
+        let counted = self.discounted(self.counted()).unwrap_or_else(|| self.counted().clone());
+        let (required, got) = counted.prospects(|_| Open::default());
+        // If enough replies count, another one was missing.
+        let required = if counted.is_reached() { got + 1 } else { required };
+        GetFailure { kind, required, got, replicas: self.reports() }
+    }
+
+    fn reports(&self) -> Vec<ReplicaReport> {
+        self.participants.reports(
+            |node| self.replicas.confirmable(node),
+            |answer| match (answer, self.record_of(answer)) {
+                (_, Some(record)) => Reported::record(record),
+                (Answer::Absent { holds }, None) => Reported::Absent { holds: *holds },
+                (Answer::Record(_) | Answer::Same, None) => Reported::Absent { holds: false },
+            },
+        )
+    }
 }

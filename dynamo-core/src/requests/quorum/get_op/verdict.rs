@@ -38,7 +38,8 @@ impl GetOp {
     fn verdict_in_own_ring(&self, now: Mono) -> Option<GetDecision> {
         let late = now >= self.deadline;
         let waits_for_all = (self.explain && self.participants.is_waiting_patiently())
-            || (self.lookup_until.is_some() && self.participants.is_waiting());
+            || (self.lookup_until.is_some() && self.participants.is_waiting())
+            || self.waits_for_primaries();
         let has_found_put = || self.applied.iter().any(|put| put.is_within(self.merged.clock()));
         if waits_for_all && !late && !has_found_put() {
             return None;
@@ -75,6 +76,18 @@ impl GetOp {
         let unconfirmed = GetFailureKind::AbsenceUnconfirmed;
         let kind = if may_reply { unconfirmed } else { GetFailureKind::QuorumUnavailable };
         Some(GetDecision::Fail(kind))
+    }
+
+    fn waits_for_primaries(&self) -> bool {
+        let may_reply = |place: &NodeId| self.open(*place).itself;
+        self.primaries_until.is_some()
+            && self.missing_primaries() > 0
+            && self.participants.places().iter().any(may_reply)
+    }
+
+    /// The number of primaries that a quorum without fallbacks still lacks.
+    pub(super) fn missing_primaries(&self) -> u8 {
+        self.replicas.readers_needed(self.r).saturating_sub(self.confirmed.primaries())
     }
 
     /// The verdict once enough replies count. While the partition moves, a write may be only on

@@ -8,7 +8,7 @@ use crate::requests::quorum::report::ReplicaFailure;
 use crate::requests::quorum::tally::WriteGoal;
 use crate::ring::ReplicaSets;
 use crate::time::Mono;
-use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::rank::Rank;
 
 #[derive(Debug, Clone)]
 pub struct PutPlan<'a> {
@@ -45,9 +45,8 @@ pub enum PutEvent {
     Acked {
         /// The replica's node.
         from: NodeId,
-        /// The stamp of a version that it keeps instead
-        /// ([`crate::versions::apply::merge::Merged::later`]).
-        later: Option<Hlc>,
+        /// See [`crate::versions::apply::merge::outranking`].
+        outranked_by: Option<Rank>,
     },
     /// A replica failed.
     Failed {

@@ -2,7 +2,7 @@
 
 use crate::requests::quorum::report::ReplicaReport;
 use crate::versions::apply::put::PutRefusal;
-use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::rank::Rank;
 
 /// The replicas and hints behind an accepted put.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,10 +17,9 @@ pub struct PutOutcome {
     pub n: u8,
     /// Places for which a fallback, or the coordinator by reference, keeps a hint so far.
     pub hinted: u8,
-    /// In a last-write-wins bucket: the stamp of a version that replicas keep instead of this one,
-    /// as the coordinator's clock is behind. The put must be made again, with a later stamp
-    /// ([`crate::versions::apply::command::PutCommand::after`]).
-    pub later: Option<Hlc>,
+    /// The highest rank that a replica has reported
+    /// ([`crate::versions::apply::merge::outranking`]).
+    pub outranked_by: Option<Rank>,
     /// The report of each replica.
     pub replicas: Vec<ReplicaReport>,
 }

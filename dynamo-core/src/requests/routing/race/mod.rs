@@ -1,6 +1,6 @@
 //! Retries and hedging of one request across coordinators. The next attempt starts when an attempt
 //! fails, or in parallel when it is slow. The race ends with a final response, or when no
-//! coordinator is left.
+//! coordinator is left. If a write is outranked, the race starts again for its second round.
 //!
 //! Invariants:
 //! - a write is refused as not applied only if no attempt of it may have been applied;
@@ -57,6 +57,11 @@ pub enum RaceKind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AttemptEnd<R> {
     Answered,
+    /// The node has found a version that outranks the first proposal of the write
+    /// ([`crate::versions::apply::proposal`]). It has stored the write if `is_stored`.
+    Outranked {
+        is_stored: bool,
+    },
     /// It has reached no node.
     NotSent,
     /// The node has done nothing, because its host is not
@@ -96,6 +101,7 @@ impl<R> AttemptEnd<R> {
                 Self::Unable { refusal, outcome }
             }
             Self::Refused { refusal, .. } => Self::Refused { refusal, outcome },
+            Self::Outranked { .. } => Self::Outranked { is_stored: true },
             Self::Answered | Self::Declined | Self::Lost | Self::Unusable => self,
         }
     }
@@ -124,6 +130,8 @@ pub enum AttemptCause {
     Retry,
     /// The last coordinator is late.
     Hedge,
+    /// The second round begins.
+    SecondRound,
 }
 
 /// Something to do.
@@ -137,6 +145,8 @@ pub enum RaceEffect<R> {
     HedgeDenied,
     /// Look for a newer ring, and send [`RaceEvent::Order`] before any other event.
     RefreshRing,
+    /// Drop all attempts, and ignore their responses. Further ones carry the second proposal.
+    SecondRound,
     /// Pass on the response that has just come, and drop the other attempts.
     Answer { cause: AttemptCause, attempts: usize },
     /// Refuse the request, and drop the other attempts.
@@ -247,6 +257,9 @@ impl<R> Race<R> {
             RaceEvent::Ended { node, end, is_resent } => {
                 self.is_unknown |= is_resent && matches!(end, AttemptEnd::Declined);
                 let end = if is_resent { end.of_resent() } else { end };
+                if let AttemptEnd::Outranked { is_stored } = end {
+                    return self.on_outranked(node, is_stored, nodes, now);
+                }
                 Vec::from_iter(self.on_end(node, end, nodes, now))
             }
             RaceEvent::Order(fresh) => {
@@ -307,7 +320,7 @@ impl<R> Race<R> {
                 self.sent -= 1;
                 self.declined.push(node);
             }
-            AttemptEnd::Lost => self.is_unknown = true,
+            AttemptEnd::Lost | AttemptEnd::Outranked { .. } => self.is_unknown = true,
             AttemptEnd::Unusable => {
                 self.is_unknown = true;
                 return Some(self.fail(RaceFailure::Unusable));
@@ -349,6 +362,32 @@ impl<R> Race<R> {
             }
         }
         self.go_on(nodes, now)
+    }
+
+    /// Starts again at `node`, which has just responded. A coordinator reports only first proposals.
+    fn on_outranked(
+        &mut self,
+        node: NodeId,
+        is_stored: bool,
+        nodes: &impl Coordinators,
+        now: Mono,
+    ) -> Vec<RaceEffect<R>> {
+        let Some(at) = self.running.iter().position(|attempt| attempt.node == node) else {
+            return Vec::new();
+        };
+        self.running.remove(at);
+        self.is_unknown |= is_stored;
+        if self.is_final {
+            return Vec::from_iter(self.go_on(nodes, now));
+        }
+        self.is_unknown |= !self.running.is_empty();
+        self.order.retain(|other| *other != node);
+        self.order.insert(0, node);
+        self.running.clear();
+        self.declined.clear();
+        (self.next, self.next_declined, self.sent) = (0, 0, 0);
+        self.refusal = None;
+        vec![RaceEffect::SecondRound, self.ask_or_fail(AttemptCause::SecondRound, nodes, now)]
     }
 
     /// After a failed attempt. While others run, the next one starts only when they are late.

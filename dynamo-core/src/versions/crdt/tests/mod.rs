@@ -106,7 +106,7 @@ impl Replicas {
         let command = PutCommand {
             context: self.context.take(),
             attempt: Attempt {
-                is_from_router: false,
+                proposal: None,
                 is_retry,
                 has_idempotency_key: self.has_idempotency_key,
                 sent: self.sent,

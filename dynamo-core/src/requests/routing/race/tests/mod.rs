@@ -1,4 +1,5 @@
 mod declined;
+mod rounds;
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -446,7 +447,7 @@ fn check_seed(seed: u64) {
                     return assert!(is_last && !is_answered, "seed {seed}");
                 }
                 RefreshRing => refreshes += 1,
-                RaceEffect::Overdue(_) | HedgeDenied => {}
+                RaceEffect::Overdue(_) | RaceEffect::SecondRound | HedgeDenied => {}
             }
         }
         assert!(!is_answered && refreshes <= 1 && now < at(END), "seed {seed}: it goes on");

@@ -1,0 +1,111 @@
+//! The rank of a new version, inside the store's transaction. [`super::proposal`] has the rule.
+
+use crate::params::Reconciliation;
+use crate::time::WallMs;
+use crate::versions::apply::command::PutCommand;
+use crate::versions::apply::delete_wins::{follows_deletes, of_write};
+use crate::versions::apply::proposal::Round;
+use crate::versions::apply::put::{Minted, PutRefusal};
+use crate::versions::clock::context::CausalContext;
+use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::rank::Rank;
+use crate::versions::crdt::EditRefusal;
+use crate::versions::crdt::stored::is_crdt;
+use crate::versions::record::Record;
+
+/// Returns `replay`, the result of an earlier attempt, if that can be acknowledged for `command`.
+pub(super) fn answered_by(
+    replay: Option<Minted>,
+    command: &PutCommand,
+) -> Result<Option<Minted>, EditRefusal> {
+    let proposal = command.attempt.proposal.filter(|_| !command.action.is_edit());
+    let (Some(minted), Some(proposal)) = (&replay, proposal) else { return Ok(replay) };
+    let is_enough = match proposal.round {
+        Round::First => !proposal.skips_read || minted.is_current(),
+        Round::Second => minted.record.rank() >= proposal.rank,
+        Round::Only => true,
+    };
+    // The first round has read and stored, so the reported delete is concurrent, and may have seen it.
+    let would_undo_delete = follows_deletes(command)
+        && !proposal.skips_read
+        && proposal.rank.generation > shown(command).generation;
+    if !is_enough && would_undo_delete {
+        return Err(EditRefusal::Deleted);
+    }
+    Ok(replay.filter(|_| is_enough))
+}
+
+/// True if `local` has a version of at least the proposed rank.
+pub(super) fn is_outranked(local: &Record, command: &PutCommand) -> bool {
+    command.attempt.proposal.is_some_and(|proposal| local.rank() >= proposal.rank)
+}
+
+/// Refuses a proposal that the proposer must raise.
+pub(super) fn check(
+    local: &Record,
+    command: &PutCommand,
+    is_crdt_delete: bool,
+    now: WallMs,
+) -> Result<(), PutRefusal> {
+    let Some(proposal) = command.attempt.proposal else { return Ok(()) };
+    if proposal.is_too_old(now) {
+        let present = Rank { stamp: Hlc::at(now), ..Rank::default() };
+        return Err(PutRefusal::Outranked(local.rank().join(present)));
+    }
+    // These leave concurrent writes in place. A delete without a context would take later ones.
+    let merges = command.action.is_edit() || (is_crdt_delete && !proposal.deletes_all);
+    if proposal.round == Round::First && !merges && is_outranked(local, command) {
+        return Err(PutRefusal::Outranked(local.rank()));
+    }
+    Ok(())
+}
+
+/// Refuses an edit if a put or delete has replaced its base. Changes of the same CRDT merge.
+pub(super) fn check_base(local: &Record, command: &PutCommand) -> Result<(), PutRefusal> {
+    let (Some(base), stored) = (&command.base, local.rank()) else { return Ok(()) };
+    let merges = stored.generation == base.rank.generation && local.siblings().all(is_crdt);
+    if stored > base.rank && !merges { Err(PutRefusal::Replaced(stored)) } else { Ok(()) }
+}
+
+/// The rank of a value or a tombstone.
+pub(super) fn of_plain(local: &Record, command: &PutCommand, now: WallMs) -> Rank {
+    command.attempt.proposal.map_or_else(
+        || {
+            let stamp = Hlc::after(stamp_floor(local, command), now);
+            Rank { generation: of_write(local, command, stamp), stamp }
+        },
+        |proposal| proposal.rank,
+    )
+}
+
+/// The rank of a version that is made from the CRDTs in `local`.
+pub(super) fn of_derived(local: &Record, command: &PutCommand, now: WallMs) -> Rank {
+    let next = just_above(local, command);
+    let proposed = command.attempt.proposal.map(|proposal| proposal.rank.generation);
+    let generation = next.generation.max(proposed.unwrap_or_default());
+    next.max(Rank { generation, stamp: time_of(command, now) })
+}
+
+/// The lowest rank above `local` and the context.
+pub(super) fn just_above(local: &Record, command: &PutCommand) -> Rank {
+    let stamp = local.latest_stamp().max(shown(command).stamp).next();
+    Rank { generation: of_write(local, command, stamp), stamp }
+}
+
+/// The time of the write, as a stamp.
+pub(super) fn time_of(command: &PutCommand, now: WallMs) -> Hlc {
+    command.attempt.proposal.map_or_else(|| Hlc::at(now), |proposal| proposal.rank.stamp)
+}
+
+fn shown(command: &PutCommand) -> Rank {
+    command.context.as_ref().map(CausalContext::rank).unwrap_or_default()
+}
+
+/// The stamp that a version without a proposal must exceed: that of everything it supersedes.
+fn stamp_floor(local: &Record, command: &PutCommand) -> Hlc {
+    let superseded = local.siblings().filter(|sibling| {
+        command.reconciliation == Reconciliation::Lww
+            || command.context.as_ref().is_some_and(|context| context.clock.covers(&sibling.dot))
+    });
+    superseded.map(|sibling| sibling.stamp).fold(shown(command).stamp, Hlc::max)
+}

@@ -1,0 +1,276 @@
+//! The rank of a write in a last-write-wins bucket: its rounds, and attempts that resume late.
+
+use dynamo_core::limits::PROPOSAL_AGE_MAX;
+use dynamo_core::requests::write::Outranked;
+use dynamo_core::versions::apply::proposal::{Proposal, Round};
+use dynamo_core::versions::crdt::visible::read_context;
+
+use super::*;
+
+/// A write with the first proposal of a router whose clock is `ahead_ms` ahead.
+fn proposed(mut write: Write, ahead_ms: i64, delete_wins: bool) -> Write {
+    let clock = WallMs(WALL.0.saturating_add_signed(ahead_ms));
+    write.attempt.proposal = Some(write.subject(delete_wins).first_proposal(clock, Mono(0)));
+    write
+}
+
+fn numbered(id: u128, action: Action) -> Write {
+    Write { id: PutId(id), ..write(action) }
+}
+
+fn second_round(mut write: Write, report: &Outranked, delete_wins: bool) -> Write {
+    let first = write.attempt.proposal.expect("a first proposal");
+    write.attempt.proposal = Some(write.subject(delete_wins).second_proposal(first, report.rank));
+    Write { context: report.context.as_deref().cloned().or(write.context), ..write }
+}
+
+fn rank_of(write: &Write) -> Rank {
+    write.attempt.proposal.expect("a proposal").rank
+}
+
+/// A coordinator whose other replicas have nothing to add.
+struct Host {
+    own: Own,
+    actor: Actor,
+}
+
+impl Host {
+    fn new(number: u128, delete_wins: bool) -> Self {
+        let own = Own { delete_wins, ..Own::default() };
+        Self { own, actor: Actor::restarted(node(number), 0) }
+    }
+
+    fn receive(&mut self, record: &Record) {
+        self.own.record = reconciled(self.own.record.sync(record), Lww);
+    }
+
+    fn send(&mut self, write: &Write) -> Result<Minted, WriteFailure> {
+        self.send_during(write, &Record::default())
+    }
+
+    /// Runs a write. The record `arriving` is merged between its first read and its put.
+    fn send_during(&mut self, write: &Write, arriving: &Record) -> Result<Minted, WriteFailure> {
+        let mut run = Run::start_at(write.clone(), Lww, 2, std::mem::take(&mut self.own));
+        loop {
+            let event = match &run.effect {
+                WriteEffect::Read(_) => read(run.own.record.clone()),
+                WriteEffect::Merge { .. } => WriteEvent::Merge(Ok(())),
+                WriteEffect::Put(command) => {
+                    run.own.record = reconciled(run.own.record.sync(arriving), Lww);
+                    self.store(command, &mut run.own)
+                }
+                WriteEffect::Respond(result) => {
+                    let result = result.clone().map(|written| Minted::clone(&written.minted));
+                    self.own = run.own;
+                    return result;
+                }
+            };
+            run.effect = run.op.on_event(event, &mut run.own, now());
+        }
+    }
+
+    fn store(&mut self, command: &PutCommand, own: &mut Own) -> WriteEvent {
+        let puts = own.cache.of(KeyHash(1));
+        match coordinate_put_in(&own.record, command, &mut self.actor, puts, WALL) {
+            Err(refusal) => refused(PutFailureKind::Local(LocalFailure::Refused(refusal))),
+            Ok(minted) => {
+                own.cache.learn_at(KeyHash(1), &minted.delta, &[], Mono(0), WALL);
+                own.record = minted.record.clone();
+                WriteEvent::Put(Ok((acknowledged(None), Arc::new(minted))))
+            }
+        }
+    }
+
+    fn report(&mut self, write: &Write) -> Outranked {
+        match self.send(write) {
+            Err(WriteFailure::Outranked(report)) => report,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Runs both rounds of a write, through a router with a correct clock.
+    fn complete(&mut self, write: Write) -> Minted {
+        let write = proposed(write, 0, self.own.delete_wins);
+        let result = match self.send(&write) {
+            Err(WriteFailure::Outranked(report)) => {
+                self.send(&second_round(write, &report, self.own.delete_wins))
+            }
+            result => result,
+        };
+        result.expect("the write succeeds")
+    }
+
+    fn winner(&self) -> Vec<u128> {
+        self.own.record.siblings().map(|version| version.put_id.0).collect()
+    }
+
+    fn members(&self) -> String {
+        let crdt = dynamo_core::versions::crdt::stored::joined(&self.own.record);
+        crdt.map(|crdt| String::from_utf8_lossy(&crdt.to_json()).into_owned()).unwrap_or_default()
+    }
+}
+
+#[test]
+fn a_stalled_attempt_loses_to_the_write_that_follows_its_hedge() {
+    for (action, delete_wins) in [(value(), false), (value(), true), (Action::Delete, true)] {
+        let first = proposed(write(action), 400, delete_wins);
+        let mut host = Host::new(1, delete_wins);
+        assert_eq!(host.send(&first).unwrap().record.rank(), rank_of(&first));
+        host.complete(numbered(5, value()));
+        let resumed = Host::new(2, delete_wins).send(&first).unwrap();
+        host.receive(&resumed.delta);
+        assert_eq!(host.winner(), [5]);
+    }
+}
+
+#[test]
+fn a_stalled_delete_of_a_crdt_loses_to_the_next_value() {
+    let (mut host, mut stalled) = (Host::new(1, false), Host::new(2, false));
+    let set = host.complete(numbered(1, change(r#"{"add":["a"]}"#))).record;
+    stalled.receive(&set);
+    let delete = Write { context: read_context(&set, None), ..write(Action::Delete) };
+    let delete = proposed(delete, 1, false);
+    host.send(&delete).unwrap();
+    let next = host.complete(numbered(5, value())).record;
+    host.receive(&stalled.send(&delete).unwrap().delta);
+    assert_eq!(host.winner(), [5]);
+    // If the value has arrived first, the attempt stores nothing.
+    let mut informed = Host::new(3, false);
+    informed.receive(&set);
+    assert!(matches!(informed.send_during(&delete, &next), Err(WriteFailure::Outranked(_))));
+}
+
+#[test]
+fn a_plain_put_stores_first_and_reports_the_ranks_of_its_replicas() {
+    let plain = || proposed(write(value()), 0, false);
+    Run::start(plain(), Lww).then("put", stored(false)).is("ok");
+    let run = Run::start(plain(), Lww).then("put", stored(true));
+    let WriteEffect::Respond(Err(failure)) = run.effect else { panic!("{}", run.shown()) };
+    assert!(matches!(failure, WriteFailure::Outranked(_)));
+    assert_eq!(failure.outcome(), Outcome::Unknown);
+    let mut second = plain();
+    second.attempt.proposal =
+        second.attempt.proposal.map(|it| Proposal { round: Round::Second, ..it });
+    Run::start(second, Lww).then("put", stored(true)).is("ok");
+}
+
+#[test]
+fn a_report_covers_a_quorum_and_not_only_the_coordinator() {
+    let (own, higher) =
+        (minted(1).record.rank(), Host::new(2, true).complete(write(Action::Delete)));
+    let outranked = PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Outranked(own)));
+    let run = Run::start(proposed(write(value()), -2_000, false), Lww)
+        .then("put", refused(outranked))
+        .then("check 2", read(higher.record.clone()));
+    let WriteEffect::Respond(Err(WriteFailure::Outranked(report))) = run.effect else { panic!() };
+    assert_eq!((report.rank, report.is_stored), (higher.record.rank(), false));
+}
+
+#[test]
+fn a_put_follows_a_delete_after_delete_wins_is_switched_off() {
+    let mut host = Host::new(1, true);
+    host.complete(numbered(1, Action::Delete));
+    host.own.delete_wins = false;
+    host.complete(numbered(2, value()));
+    assert_eq!(host.winner(), [2]);
+}
+
+#[test]
+fn the_second_round_loses_to_a_concurrent_write_and_is_not_reported() {
+    let mut host = Host::new(1, false);
+    host.send(&proposed(numbered(1, value()), 400, false)).unwrap();
+    let first = proposed(write(value()), 0, false);
+    let second = second_round(first.clone(), &host.report(&first), false);
+    host.send(&proposed(numbered(2, value()), 800, false)).unwrap();
+    assert_eq!(host.send(&second).unwrap().delta.rank(), rank_of(&second));
+    assert_eq!(host.winner(), [2]);
+}
+
+#[test]
+fn the_second_round_of_a_delete_removes_what_the_first_has_found() {
+    let mut host = Host::new(1, false);
+    host.send(&proposed(numbered(1, change(r#"{"add":["a"]}"#)), 400, false)).unwrap();
+    let first = proposed(write(Action::Delete), 0, false);
+    let second = second_round(first.clone(), &host.report(&first), false);
+    host.send(&proposed(numbered(2, change(r#"{"add":["b"]}"#)), 800, false)).unwrap();
+    host.send(&second).unwrap();
+    assert_eq!(host.members(), r#"["b"]"#);
+}
+
+#[test]
+fn the_second_round_of_a_login_does_not_undo_the_logout_of_its_first() {
+    let (mut host, mut other) = (Host::new(1, true), Host::new(2, true));
+    let login = proposed(write(value()), 0, true);
+    host.send(&login).unwrap();
+    other.receive(&host.complete(numbered(1, Action::Delete)).delta);
+    let second = second_round(login.clone(), &other.report(&login), true);
+    assert!(format!("{:?}", host.send(&second)).contains("Deleted"));
+    assert!(host.send(&login).unwrap().replayed);
+    assert_eq!(host.winner(), [1]);
+}
+
+#[test]
+fn a_stale_save_is_refused_and_gets_no_second_round() {
+    let mut host = Host::new(1, true);
+    let session = host.complete(numbered(1, value())).record;
+    host.complete(numbered(2, Action::Delete));
+    let save = Write { context: read_context(&session, None), ..write(value()) };
+    assert!(format!("{:?}", host.send(&proposed(save, 0, true))).contains("Deleted"));
+}
+
+#[test]
+fn an_old_proposal_is_replaced_by_the_time_of_the_coordinator() {
+    let age_ms = i64::try_from(PROPOSAL_AGE_MAX.as_millis()).unwrap();
+    let mut host = Host::new(1, false);
+    let first = proposed(write(value()), -age_ms - 1, false);
+    let second = second_round(first.clone(), &host.report(&first), false);
+    assert_eq!(host.send(&second).unwrap().record.latest_stamp().wall(), WALL);
+    let mut stale = proposed(numbered(1, value()), -2 * age_ms - 1, false);
+    stale.attempt.proposal =
+        stale.attempt.proposal.map(|it| Proposal { round: Round::Second, ..it });
+    assert_eq!(host.send(&stale).unwrap_err().outcome(), Outcome::NotApplied);
+}
+
+#[test]
+fn a_coordinator_proposes_above_its_quorum_if_the_router_does_not() {
+    let ahead = Host::new(2, false).send(&proposed(numbered(1, value()), 60_000, false)).unwrap();
+    for action in [value(), Action::Delete] {
+        let mut host = Host::new(1, false);
+        host.receive(&ahead.record);
+        assert!(host.send(&write(action)).unwrap().is_current());
+    }
+}
+
+#[test]
+fn an_edit_is_not_applied_to_a_write_that_arrived_after_its_read() {
+    let (mut host, mut stalled) = (Host::new(1, false), Host::new(2, false));
+    stalled.receive(&host.complete(numbered(1, value())).record);
+    let next = host.complete(numbered(2, value())).record;
+    let touch = proposed(write(Action::Touch { expires_at: Some(WALL) }), 400, false);
+    stalled.send_during(&touch, &next).unwrap();
+    assert_eq!(stalled.winner(), [2]);
+
+    let replaced = PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Replaced(next.rank())));
+    let run = Run::start(write(change(r#"{"add":["a"]}"#)), Lww).then("check 2", nothing_found());
+    let WriteEffect::Put(command) = &run.effect else { panic!("{}", run.shown()) };
+    let made = coordinate_put(&next, command, &mut stalled.actor, WALL);
+    assert_eq!(made, Err(PutRefusal::Replaced(next.rank())));
+    run.then("put", refused(replaced)).is("check 2");
+}
+
+#[test]
+fn replicas_learn_the_id_of_a_touch() {
+    let mut host = Host::new(1, false);
+    assert_eq!(host.complete(numbered(1, value())).forwarded_ids(PutId(1)), []);
+    let touched = host.complete(write(Action::Touch { expires_at: None }));
+    assert_eq!(touched.forwarded_ids(PutId(9)).len(), 1);
+}
+
+#[test]
+fn the_fallbacks_of_a_read_count_as_hinted() {
+    let WriteEvent::Read(Ok(nothing)) = nothing_found() else { unreachable!() };
+    let sloppy = WriteEvent::Read(Ok(GetOutcome { primaries: 1, fallbacks: 1, ..nothing }));
+    let run = Run::start(write(value()), Lww).then("check 2", sloppy).then("put", stored(false));
+    let WriteEffect::Respond(Ok(written)) = run.effect else { panic!("{}", run.shown()) };
+    assert_eq!(written.outcome.hinted, 1);
+}
