@@ -156,8 +156,14 @@ impl WriteOp {
         self.command.attempt.proposal.is_some_and(|proposal| proposal.round == round)
     }
 
-    fn is_outranked_by(&self, rank: Rank) -> bool {
-        self.command.attempt.proposal.is_some_and(|proposal| rank >= proposal.rank)
+    fn follows(&self, rank: Rank) -> bool {
+        self.command.attempt.proposal.is_none_or(|proposal| proposal.follows(rank))
+    }
+
+    /// True for the second round of a delete, if its context is not the client's.
+    fn has_found_context(&self) -> bool {
+        let deletes_all = self.command.attempt.proposal.is_some_and(|it| it.deletes_all);
+        deletes_all && self.command.context.is_some()
     }
 
     fn note_ranks(&mut self, read: &GetOutcome) {
@@ -239,7 +245,7 @@ impl WriteOp {
         let needs_no_copy = self.is_delete()
             && !is_replay
             && !seen.siblings().any(is_crdt)
-            && !self.is_outranked_by(seen.rank())
+            && self.follows(seen.rank())
             && (self.command.context.is_none() || seen.generation() <= local.generation());
         if needs_no_copy || local.contains(seen) {
             return self.apply(seen, own, now);
@@ -320,7 +326,7 @@ impl WriteOp {
         let found = context_to_delete(seen, &local);
         let is_nothing = found.is_none() && self.plan.reconciliation == Reconciliation::Siblings;
         // Such a CRDT is deleted whole. Its context would spare what has arrived since the read.
-        let is_usable = |it: &CausalContext| it.seen.is_none() && !self.is_outranked_by(it.rank());
+        let is_usable = |it: &CausalContext| it.seen.is_none() && self.follows(it.rank());
         self.found = found.filter(is_usable).map(Box::new);
         self.has_found_nothing = is_nothing
             && own.with_cache(|cache| {
@@ -414,6 +420,14 @@ impl WriteOp {
             // If another attempt was acknowledged before that write, the next read finds it.
             PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Replaced(rank))) => {
                 self.read_rank = rank;
+                self.read(self.needs())
+            }
+            // A busy counter has outrun the context. Unless the next read finds another attempt, the
+            // write is not acknowledged yet, and may delete all that is there.
+            PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Edit(_)))
+                if self.has_found_context() =>
+            {
+                self.command.context = None;
                 self.read(self.needs())
             }
             // A replica that the read has not asked may have a record that takes the write.

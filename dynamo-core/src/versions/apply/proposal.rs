@@ -127,6 +127,12 @@ impl Subject {
 }
 
 impl Proposal {
+    /// True if it follows `rank` in both generation and stamp. A winning delete could do without the
+    /// stamp, but restores compare the stamps of a key's versions.
+    pub(crate) fn follows(&self, rank: Rank) -> bool {
+        self.rank.generation >= rank.generation && self.rank.stamp > rank.stamp
+    }
+
     /// True if its attempt was delayed, or the router's clock is slow. A tombstone that it would
     /// lose against may be gone by now. A second proposal can be as old as the first, plus a round.
     pub(crate) fn is_too_old(&self, now: WallMs) -> bool {

@@ -181,8 +181,10 @@ pub fn coordinate_put_in(
 /// Routers of earlier releases replace CRDTs in this way for Redis clients, in `lww` buckets. A put
 /// whose first round may have been stored is not refused any more.
 fn check_blind_put(local: &Record, command: &PutCommand, now: WallMs) -> Result<(), EditRefusal> {
+    let is_second = command.attempt.proposal.is_some_and(|it| it.round == Round::Second);
+    let may_be_stored = is_second && command.skips_read() && command.attempt.is_retry;
     let is_blind = command.context.is_none()
-        && !command.attempt.proposal.is_some_and(|it| it.skips_read && it.round == Round::Second)
+        && !may_be_stored
         && matches!(command.action, Action::Put(_))
         && (command.reconciliation == Reconciliation::Siblings || stored::has_second_format(local));
     let live = is_blind.then(|| stored::joined(local)).flatten().filter(|s| s.is_live(now));

@@ -198,6 +198,27 @@ fn the_second_round_of_a_delete_removes_what_the_first_has_found() {
 }
 
 #[test]
+fn a_busy_counter_does_not_refuse_a_delete_without_a_context() {
+    let mut host = Host::new(1, false);
+    let increment = |id| proposed(numbered(id, change(r#"{"increment":1}"#)), 400, false);
+    host.send(&increment(100)).unwrap();
+    let first = proposed(write(Action::Delete), 0, false);
+    let second = second_round(first.clone(), &host.report(&first), false);
+    for id in 101..200 {
+        host.send(&increment(id)).unwrap();
+    }
+    assert!(host.send(&second).unwrap().record.is_deleted(WALL));
+}
+
+#[test]
+fn a_logout_has_a_later_stamp_than_the_session_that_it_ends() {
+    let mut host = Host::new(1, true);
+    let session = host.send(&proposed(numbered(1, value()), 400, true)).unwrap().record;
+    let logout = host.complete(write(Action::Delete)).record;
+    assert!(logout.latest_stamp() > session.latest_stamp());
+}
+
+#[test]
 fn the_second_round_of_a_login_does_not_undo_the_logout_of_its_first() {
     let (mut host, mut other) = (Host::new(1, true), Host::new(2, true));
     let login = proposed(write(value()), 0, true);
