@@ -1,5 +1,5 @@
 /* Makes syncs fail with EIO while the file named by FAULTS_CONTROL begins with '1', and wait while it begins with '2'. Moves the
- * wall clock by the seconds in the file named by FAULTS_CLOCK, a signed number of eight bytes. */
+ * wall clock by the milliseconds in the file named by FAULTS_CLOCK, a signed number of eight bytes. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -48,6 +48,10 @@ __attribute__((constructor)) static void find_clock(void) {
 
 int clock_gettime(clockid_t clock, struct timespec *now) {
     long failed = syscall(SYS_clock_gettime, clock, now);
-    if (!failed && clock == CLOCK_REALTIME && ahead) now->tv_sec += *ahead;
+    if (!failed && clock == CLOCK_REALTIME && ahead) {
+        long ns = now->tv_sec * 1000000000 + now->tv_nsec + *ahead * 1000000;
+        now->tv_sec = ns / 1000000000;
+        now->tv_nsec = ns % 1000000000;
+    }
     return failed ? -1 : 0;
 }

@@ -100,7 +100,7 @@ class Faults:
     def set_clock(self, k, off_s):
         """Sets the clock of host `k` some seconds ahead."""
         with open(self.file("clock", k), "r+b") as file:
-            file.write(struct.pack("<q", off_s))
+            file.write(struct.pack("<q", round(off_s * 1000)))
 
     def clock(self, begins):
         """The clock of host 1 is up to a day off."""

@@ -71,7 +71,7 @@ def test_stalled_coordinator(binary, tmp_path):
 
 @pytest.mark.parametrize("stall_s", [0.4, 1.5])
 def test_a_hedged_write_undoes_nothing_when_it_resumes(binary, tmp_path, stall_s):
-    """The stalls end before the deadline of the first attempt, so its coordinator still applies it."""
+    """The stalls end before the deadline of the first attempt, so its coordinator still applies it. Its clock is ahead."""
     cases = [
         ("SET {} old", "SET {} new", "GET {}", b"new"),
         (f"SET {{}} old EXAT {EXPIRY + 99}", f"EXPIREAT {{}} {EXPIRY}", "EXPIRETIME {}", str(EXPIRY).encode()),
@@ -79,6 +79,7 @@ def test_a_hedged_write_undoes_nothing_when_it_resumes(binary, tmp_path, stall_s
         ("DEL {}", "HMSET {} creationTime 2", "HGET {} creationTime", b"2"),
     ]
     faults = Faults(tmp_path)
+    faults.set_clock(3, 0.4)
     with Hosts(binary, 3, settings=SETTINGS, environment=faults.environment) as hosts:
         hosts.atoll("bucket", "set", "redis-0", "--delete-wins")
         eventually("the cluster is healthy", lambda: is_healthy(hosts))
@@ -98,6 +99,27 @@ def test_a_hedged_write_undoes_nothing_when_it_resumes(binary, tmp_path, stall_s
             request("GET", f"{hosts.url(3)}/v1/kv/redis-0/{key_of(user)}?r=all")
             *commands, query, expected = cases[user % len(cases)]
             assert run(hosts, user, [query])[0].body == expected, commands
+
+
+def test_the_hedged_removal_of_a_hash_does_not_undo_the_next_value(binary, tmp_path):
+    faults = Faults(tmp_path)
+    with Hosts(binary, 3, settings=SETTINGS, environment=faults.environment) as hosts:
+        hosts.atoll("bucket", "set", "redis-0", "--delete-wins")
+        eventually("the cluster is healthy", lambda: is_healthy(hosts))
+        for user in range(USERS):
+            run(hosts, user, ["HSET {} token old"])
+
+        faults.file("sync", 3).write_text("2")
+        run(hosts, USERS, ["SET {} blocks-the-writer"])
+        with concurrent.futures.ThreadPoolExecutor(USERS) as pool:
+            visits = pool.map(lambda user: run(hosts, user, ["HDEL {} token", "SET {} new"]), range(USERS))
+            time.sleep(0.4)
+            faults.file("sync", 3).write_text("0")
+            list(visits)
+        eventually("the writer has resumed", lambda: request("PUT", f"{hosts.url(3)}/v1/kv/b/k?w=all", b"v").status == 204)
+
+        values = [request("GET", f"{hosts.url(3)}/v1/kv/redis-0/{key_of(user)}?r=all").body for user in range(USERS)]
+        assert values == [b"new"] * USERS
 
 
 def test_a_hedged_login_wins_although_its_coordinator_missed_the_logout(binary, tmp_path):
