@@ -245,7 +245,7 @@ error_table! {
         "Fewer replicas responded than the quorum requires; required and got give the counts.",
         "Retry, or lower the quorum; if the outcome is unknown, use the same idempotency key.";
     AbsenceUnconfirmed "absence_unconfirmed" 503 true "Absence not confirmed",
-        "The key was not found, but too few natural replicas responded to confirm that it does not exist.",
+        "The key was not found, but too few primary replicas responded to confirm that it does not exist.",
         "Try again, or accept an unconfirmed result with notfound_ok.";
     Overloaded "overloaded" 503 true "Overloaded",
         "The cluster is too busy to finish the request in time. The status is 503 instead if a write may have been applied, at the connection limit, and between Atoll's own processes.",
