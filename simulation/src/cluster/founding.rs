@@ -1,8 +1,7 @@
 //! Bootstraps a run's cluster with one event that lists all founders. Each founder holds its share
 //! of an empty cluster. Also defines the names and placement used in a run.
 
-use std::collections::BTreeMap;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 
@@ -10,6 +9,7 @@ use crate::cluster::store::Key;
 use crate::cluster::world::{WALL_START_MS, id_of};
 use crate::config::SimConfig;
 use crate::workloads::copies::first_entries;
+use dynamo_core::by_bucket::ByBucket;
 use dynamo_core::id::{ClusterId, Incarnation, NodeId, PartitionId, StoreId};
 use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::membership::fold::Fold;
@@ -19,7 +19,7 @@ use dynamo_core::membership::plan::FoundingParams;
 use dynamo_core::membership::state::{NodeState, Stamp, StoreState};
 use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::params::BucketProps;
-use dynamo_core::ring::{PartitionSet, Partitions};
+use dynamo_core::ring::{PartitionSet, Partitions, Ring};
 use dynamo_core::time::{Mono, WallMs};
 
 /// Partitions of the simulated ring.
@@ -100,7 +100,9 @@ pub(crate) fn first_store(node: usize) -> StoreId {
 #[derive(Debug)]
 pub(crate) struct Founding {
     event: Event,
-    shares: BTreeMap<NodeId, PartitionSet>,
+    ring: Arc<Ring>,
+    /// The replicas of each partition at the founding.
+    n: u8,
 }
 
 impl Founding {
@@ -135,24 +137,32 @@ impl Founding {
         let mut history = History::new();
         history.insert(event.clone()).expect("a founding event opens a history");
         let fold = Fold::after(None, &event, history.version()).expect("the event founds");
-        let shares = (0..config.nodes)
-            .map(|index| {
-                let mut share = PartitionSet::empty(PARTITIONS);
-                for partition in PARTITIONS.iter() {
-                    let list = fold.ring.preference_list(partition);
-                    if list.is_primary(id_of(index), SPACING.max(config.n)) {
-                        share.insert(partition);
-                    }
-                }
-                (id_of(index), share)
-            })
-            .collect();
-        Self { event, shares }
+        Self { event, ring: Arc::clone(&fold.ring), n: SPACING.max(config.n) }
     }
 
     /// The partitions of which a node was a replica at the founding.
     pub(crate) fn share_of(&self, node: NodeId) -> PartitionSet {
-        self.shares.get(&node).cloned().unwrap_or_else(|| PartitionSet::empty(PARTITIONS))
+        self.share_within(node, self.n)
+    }
+
+    fn share_within(&self, node: NodeId, n: u8) -> PartitionSet {
+        let mut share = PartitionSet::empty(PARTITIONS);
+        for partition in PARTITIONS.iter() {
+            if self.ring.preference_list(partition).is_primary(node, n) {
+                share.insert(partition);
+            }
+        }
+        share
+    }
+
+    /// The share of each bucket, as a store reports it. Without that, a host that lowers N before
+    /// its first gossip would not know the former replicas.
+    fn shares_by_bucket(&self, node: NodeId, config: &SimConfig) -> ByBucket<PartitionSet> {
+        let entries = first_entries(config);
+        ByBucket::from_fn(buckets(), |bucket| {
+            let props = bucket.and_then(|bucket| entries.get(bucket.as_str())?.props);
+            self.share_within(node, props.map_or(self.n, |props| props.n.min(self.n)))
+        })
     }
 
     /// The initial knowledge of a node's agent. Founders know everything except the report of a
@@ -161,7 +171,11 @@ impl Founding {
         let state_of = |index: usize| {
             let share = self.share_of(id_of(index));
             let here = index < config.nodes && config.late != Some(index);
-            state(index, here.then_some(share), config)
+            let mut state = state(index, here.then_some(share), config);
+            if let Some(store) = state.store.as_mut().filter(|_| here && config.copies) {
+                store.buckets = Some(self.shares_by_bucket(id_of(index), config));
+            }
+            state
         };
         let mut membership = Membership::new(state_of(index), Mono(0));
         if index < config.nodes {

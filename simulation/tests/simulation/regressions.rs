@@ -4,7 +4,7 @@
 //! anything. Each seed therefore names its case, and fails if it no longer reaches it.
 
 use simulation::kinds::{
-    BUFFERED, COPIES, EDITING, Kind, RANDOM, REAPING, REBUILDING, RETRYING, STRICT,
+    BUFFERED, COPIES, EDITING, Kind, RANDOM, REAPING, REBUILDING, RETRYING, STARTING, STRICT,
 };
 use simulation::{SimConfig, SimReport, scripted};
 
@@ -62,8 +62,9 @@ const REGRESSIONS: &[Regression] = &[
     (EDITING, 78, &["logout saw one of two attempts of a plain login"]),
     (RETRIES_AFTER_POWER_LOSS, 71, &["retry missed the node that had learned its put again"]),
     (RETRIES_AFTER_RESTART, 30, &["retry while all nodes that remember it are down"]),
-    (COPIES, 16, &["hinted copy left during a comparison"]),
-    (COPIES, 34, &["strict write without a known holder"]),
+    (STARTING, 772_000_029, &["ring too small to outvote a clock"]),
+    (COPIES, 1, &["hinted copy left during a comparison"]),
+    (COPIES, 59, &["strict write without a known holder"]),
     (COPIES, 2, &["strict write misses a quorum of former holders"]),
 ];
 
