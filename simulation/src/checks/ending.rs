@@ -151,7 +151,10 @@ impl World {
                 && node.gets.is_empty()
                 && node.puts.is_empty()
                 && node.writes.is_empty();
-            at_rest && (self.is_given_up(*index) || node.store.hints().next().is_none())
+            // A node that has force-removed itself may be the only one that knows so far.
+            let is_informed = node.agent.membership.history().len() > self.commits;
+            let is_done = is_informed && node.store.hints().next().is_none();
+            at_rest && (self.is_given_up(*index) || is_done)
         };
         self.agreed_at.is_some()
             && (0..self.nodes.len()).all(|index| rests(&index))
