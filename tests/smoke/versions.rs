@@ -140,7 +140,7 @@ pub(crate) fn a_put_outranks_an_earlier_delete_in_a_second_round(cluster: &Clust
         let set = http.call("PUT", &bucket(1), &json, props.as_bytes());
         assert!(set.status < 300, "{} {}", set.status, set.text());
         eventually("every host knows the bucket's properties", || {
-            let wins = |host| http.get(&bucket(host)).json()["props"]["delete_wins"] == true;
+            let wins = |host| http.get(&bucket(host)).json()["delete_wins"] == true;
             (1..=3).all(|host| wins(host) == delete_wins)
         });
     };
