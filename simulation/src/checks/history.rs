@@ -40,6 +40,8 @@ pub struct PutEntry {
     /// True if a node that remembered it has lost power. If another coordinator made a version of it,
     /// that version may stand beside the one that superseded the first.
     pub forgotten: bool,
+    /// True if a process that knew it has ended before its journal had it.
+    pub is_unjournaled: bool,
     /// Number of its attempts that have reached a coordinator, including resent messages.
     pub attempts: u32,
     /// True if its acknowledgement says that a fallback has taken part.
@@ -73,6 +75,7 @@ impl PutEntry {
             expires: false,
             minted: 0,
             forgotten: false,
+            is_unjournaled: false,
             attempts: 0,
             is_hinted: false,
             versions: Vec::new(),

@@ -127,10 +127,12 @@ pub fn check_superseded_gone(history: &History) -> Result<Findings, String> {
                 format!("resurrected version: {back} is back, although put {id} superseded it");
             // The first attempt of a delete may have found nothing, and so made no version.
             let is_second = |back: &PutEntry| back.minted > 1 || back.last_minted > back.ended;
-            if !history.puts.get(back).is_some_and(|back| is_second(back) && back.forgotten) {
-                return Err(what);
-            }
-            findings.entry(KnownIssue::ReplacedValueReturns).or_insert(what);
+            let issue = match history.puts.get(back).filter(|back| is_second(back)) {
+                Some(back) if back.forgotten => KnownIssue::ReplacedValueReturns,
+                Some(back) if back.is_unjournaled => KnownIssue::CrashForgetsPut,
+                _ => return Err(what),
+            };
+            findings.entry(issue).or_insert(what);
         }
     }
     Ok(findings)

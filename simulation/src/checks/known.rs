@@ -48,6 +48,8 @@ known_issues! {
     RetryAppliedTwice = "retry-applied-twice",
     /// The second version of a retried put outlives the write that replaced the put.
     ReplacedValueReturns = "replaced-value-returns",
+    /// The same after a crash, because the put's id was not in the journal yet.
+    CrashForgetsPut = "crash-forgets-put",
     /// An increment that two coordinators took counts twice.
     IncrementCountsTwice = "increment-counts-twice",
     /// The second attempt of a change outlives the removal that saw the change.

@@ -10,6 +10,7 @@ use dynamo_core::time::Mono;
 use dynamo_core::versions::crdt::stored::fingerprint;
 use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
 use dynamo_core::versions::record::{Record, Sibling};
+use std::collections::BTreeSet;
 
 impl World {
     /// The deduplication cache of a node, without the puts that are too old.
@@ -26,11 +27,15 @@ impl World {
     /// Notes that a process has ended. The next one remembers the puts in the journal.
     pub(crate) fn forget_puts(&mut self, at: usize) {
         let node = &mut self.nodes[at];
-        node.memory = DedupCache::default();
+        let before = std::mem::take(&mut node.memory);
         for (written, entry) in &node.journal {
             node.memory.restore(*entry, self.now.since(*written), self.now);
         }
         node.memory.take_journal();
+        let kept: BTreeSet<PutId> = node.memory.puts().collect();
+        for put in before.puts().filter(|put| !kept.contains(put)) {
+            self.history.puts.entry(put).and_modify(|entry| entry.is_unjournaled = true);
+        }
     }
 
     /// Notes that a node has lost power, and with it its journal.

@@ -36,6 +36,7 @@ fn good() -> History {
         expires: false,
         minted: 1,
         forgotten: false,
+        is_unjournaled: false,
         attempts: 1,
         is_hinted: false,
         versions: Vec::new(),

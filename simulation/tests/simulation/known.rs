@@ -62,6 +62,11 @@ fn replaced_value_returns() {
 }
 
 #[test]
+fn crash_forgets_put() {
+    check_still_occurs(KnownIssue::CrashForgetsPut, SimConfig::deleting, 873_800_006);
+}
+
+#[test]
 fn wrong_expiry_after_start() {
     check_still_occurs(
         KnownIssue::WrongExpiryAfterStart,
