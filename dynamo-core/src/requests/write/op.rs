@@ -137,6 +137,11 @@ impl WriteOp {
                 self.note_ranks(&read);
                 self.report(stored, own)
             }
+            // A write with w=any needs no replica. The coordinator then counts as a fallback.
+            (Step::ReadRank(stored), WriteEvent::Read(Err(_))) if self.plan.w <= 1 => {
+                self.read_fallbacks = self.read_fallbacks.max(1);
+                self.report(stored, own)
+            }
             (Step::ReadRank(_), WriteEvent::Read(Err(failure))) => {
                 self.fail(WriteFailure::Read(failure))
             }
@@ -384,12 +389,14 @@ impl WriteOp {
         if !self.is_in_round(Round::First) {
             return self.fail(WriteFailure::Store(STORE_DEADLINE.to_owned()));
         }
-        if self.need >= Need::Quorum || self.plan.w <= 1 {
+        if self.need >= Need::Quorum {
             return self.report(stored, own);
         }
         let lookup = PutLookup { put: self.command.put_id, waits_for_all: false };
+        let needs = Need::Quorum.read(lookup, false, &self.plan);
         self.step = Step::ReadRank(stored);
-        WriteEffect::Read(Need::Quorum.read(lookup, false, &self.plan))
+        // With w = 1, any one replica is a quorum. A coordinator that is no replica must still ask one.
+        WriteEffect::Read(ReadNeeds { explain: needs.explain && self.plan.w > 1, ..needs })
     }
 
     fn report(&mut self, stored: Rank, own: &mut impl OwnReplica) -> WriteEffect {

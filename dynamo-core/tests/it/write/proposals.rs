@@ -167,6 +167,25 @@ fn a_report_covers_a_quorum_and_not_only_the_coordinator() {
 }
 
 #[test]
+fn a_report_for_a_quorum_of_one_asks_a_replica_or_counts_a_fallback() {
+    let report_after = |response: WriteEvent| {
+        let own = PutRefusal::Outranked(minted(1).record.rank());
+        let run = Run::start_at(proposed(write(value()), -2_000, false), Lww, 1, Own::default())
+            .then("put", refused(PutFailureKind::Local(LocalFailure::Refused(own))))
+            .then("check 1", response);
+        let WriteEffect::Respond(Err(WriteFailure::Outranked(report))) = run.effect else {
+            panic!("{}", run.shown())
+        };
+        (report.rank, report.hinted)
+    };
+    let higher = Host::new(2, true).complete(write(Action::Delete)).record;
+    assert_eq!(report_after(read(higher.clone())), (higher.rank(), 0));
+    let failure =
+        GetFailure { kind: GetFailureKind::Deadline, required: 1, got: 0, replicas: Vec::new() };
+    assert_eq!(report_after(WriteEvent::Read(Err(failure))), (minted(1).record.rank(), 1));
+}
+
+#[test]
 fn a_put_follows_a_delete_after_delete_wins_is_switched_off() {
     let mut host = Host::new(1, true);
     host.complete(numbered(1, Action::Delete));
