@@ -22,6 +22,7 @@ SCENES = [
     Scene(["docs/carts.md", "docs/types.md", "docs/modelling.md"]),
     Scene(["docs/backups.md"], "atoll dev --hosts 1"),
     Scene(["README.md", "docs/buckets.md", "docs/feed.md"]),
+    Scene(["docs/reliability.md"]),
     # Starts that are refused have no cluster beside them.
     Scene(["docs/runbooks/questions.md"], None),
 ]
