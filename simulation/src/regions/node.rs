@@ -350,6 +350,10 @@ impl Node {
         objects: &[ObjectKey],
         now: WallMs,
     ) -> Option<ReapCheckResponse> {
+        // Its last-use time cannot advance yet, so the removal would make it look like a snapshot.
+        if !self.status.is_checked() {
+            return None;
+        }
         let of = |object: &ObjectKey| {
             let stored = self.disk.records.get(object);
             let retained =

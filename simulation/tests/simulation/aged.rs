@@ -103,6 +103,16 @@ fn the_first_format_restores_expired_items_that_a_coordinator_has_missed() {
     assert!(findings.contains_key(&KnownIssue::MissedItemsOutliveExpiry), "{findings:?}");
 }
 
+/// With this seed, two hosts restart during a network partition, and a removal is due when it heals.
+#[test]
+fn hosts_that_check_their_age_take_no_part_in_removals() {
+    let (days, counters) = (DAYS as usize, COUNTERS as usize);
+    let config =
+        AgedConfig { seed: 773_100_010, days, finalized_on: 0, counters, has_feeds: false };
+    let findings = run(config).unwrap_or_else(|broken| panic!("{broken}")).findings;
+    assert!(findings.is_empty(), "{findings:?}");
+}
+
 #[test]
 fn the_growth_check_finds_fast_and_slow_leaks() {
     let leaking = |weeks: usize, bytes: usize| {
