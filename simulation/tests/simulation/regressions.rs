@@ -64,7 +64,7 @@ const REGRESSIONS: &[Regression] = &[
     (RETRIES_AFTER_RESTART, 30, &["retry while all nodes that remember it are down"]),
     (STARTING, 772_000_029, &["ring too small to outvote a clock"]),
     (COPIES, 1, &["hinted copy left during a comparison"]),
-    (COPIES, 59, &["strict write without a known holder"]),
+    (COPIES, 81, &["strict write without a known holder"]),
     (COPIES, 2, &["strict write misses a quorum of former holders"]),
 ];
 
