@@ -110,6 +110,10 @@ impl World {
         if let Purpose::Get(op) = *purpose
             && let Some(report) = node.gets.get(&op).and_then(|run| report(run.key))
         {
+            let known = self.sets(at, node.gets[&op].key).read_targets();
+            if report.placement.holders.iter().any(|holder| !known.contains(holder)) {
+                self.covered("strict read learns of a holder from a replica");
+            }
             self.get_event(at, op, GetEvent::Owners(report));
         } else if let Purpose::Put(op) = *purpose
             && let Some(report) = node.puts.get(&op).and_then(|run| report(run.key))

@@ -50,6 +50,7 @@ const REGRESSIONS: &[Regression] = &[
     (RANDOM, 9, &["duplicate taken out"]),
     (RANDOM, 106_688, &["write with w=any at a node that substitutes for no replica"]),
     (STRICT, 60, &["supposed holder returned a record of an incomplete partition"]),
+    (STRICT, 731_000_730, &["strict read learns of a holder from a replica"]),
     (EDITING, 978, &["receiver of a running hint passed its record on"]),
     (REBUILDING, 368_902_582, &["strict write reaches only half of the old and new replicas"]),
     (REAPING, 15, &["stray copy handed over", REAPED]),

@@ -19,6 +19,7 @@ use dynamo_core::requests::failure_detector::FailureKind;
 use dynamo_core::requests::quorum::ReplicaFailure;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::Mono;
+use dynamo_core::versions::messages::placement::Placement;
 use dynamo_core::versions::messages::replica::{
     OwnerLists, REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response_with_owners,
     encode_request,
@@ -46,7 +47,7 @@ use crate::metrics::PeerMetricsSet;
 pub type Reply = Box<dyn FnOnce(Result<ReplicaResult, ReplicaFailure>) + Send>;
 
 /// Callback for the key's owners in the peer's ring. It runs before the [`Reply`], if at all.
-pub type OnOwners = Box<dyn FnOnce(Vec<NodeId>) + Send>;
+pub type OnOwners = Box<dyn FnOnce(Placement) + Send>;
 
 /// The header with the version of the ring that a message was made with.
 const X_ATOLL_RING: HeaderName = HeaderName::from_static(RING_VERSION);

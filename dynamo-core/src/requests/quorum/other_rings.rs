@@ -5,7 +5,9 @@
 //! key's owners in its own ring, after it has read or stored the record.
 //!
 //! Invariant: a node counts as a primary only if a quorum of the owners that it reports has
-//! responded, and counts too. The coordinator also asks those that its own ring does not name.
+//! responded, and counts too. While one of these owners lacks the partition, the same holds for the
+//! holders that it reports: they stand for any rings between its own and the coordinator's. The
+//! coordinator also asks the nodes that its own ring does not name.
 //!
 //! That is enough for majorities. A new owner holds a partition only after most holders have agreed
 //! under the new ring ([`crate::repair::transfer::holders`]), so one node of any former quorum reports it.
@@ -16,30 +18,32 @@ use crate::id::NodeId;
 use crate::key::ObjectKey;
 use crate::membership::cluster_view::ClusterView;
 use crate::requests::quorum::tally::Tally;
+use crate::versions::messages::placement::Placement;
 
 /// The owners of a key in the ring of one replica. It precedes that replica's response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OwnersReport {
     pub from: NodeId,
-    /// Empty if the replica knows no ring.
-    pub owners: Vec<NodeId>,
+    pub placement: Placement,
     /// Those that the coordinator must not ask: a removed node may have deleted values.
     pub gone: Vec<NodeId>,
 }
 
 impl OwnersReport {
     /// The report of `from`, at a coordinator with `view`.
-    pub fn new(from: NodeId, owners: Vec<NodeId>, view: &ClusterView) -> Self {
-        let gone = owners.iter().copied().filter(|node| !view.is_present(*node)).collect();
-        Self { from, owners, gone }
+    pub fn new(from: NodeId, placement: Placement, view: &ClusterView) -> Self {
+        let nodes = placement.owners.iter().chain(&placement.holders);
+        let gone = nodes.copied().filter(|node| !view.is_present(*node)).collect();
+        Self { from, placement, gone }
     }
 }
 
-/// The owners that a node with `view` reports.
-pub fn reported_owners(view: Option<&ClusterView>, object: &ObjectKey) -> Vec<NodeId> {
-    let Some(view) = view else { return Vec::new() };
-    let partition = view.ring().partition_of(object.position());
-    view.replication().get(Some(object.bucket())).owners(partition).to_vec()
+/// What a node with `view` reports.
+pub fn reported_owners(view: Option<&ClusterView>, object: &ObjectKey) -> Placement {
+    let Some(view) = view else { return Placement::default() };
+    let sets = view.replica_sets(object);
+    let holders = if sets.pending.is_empty() { Vec::new() } else { sets.readers().to_vec() };
+    Placement { owners: sets.owners, holders }
 }
 
 /// The reports of one request that differ from its coordinator's ring.
@@ -48,7 +52,7 @@ pub(super) struct OtherRings {
     /// The request's `pr` or `pw`.
     quorum: usize,
     owners: Vec<NodeId>,
-    reports: Vec<(NodeId, Vec<NodeId>)>,
+    reports: Vec<(NodeId, Placement)>,
 }
 
 impl OtherRings {
@@ -57,17 +61,19 @@ impl OtherRings {
         Self { quorum: quorum.into(), owners, reports: Vec::new() }
     }
 
-    /// Takes a report. If it names other owners, returns those that may be asked.
+    /// Takes a report. If it names other owners, returns the nodes that may be asked.
     pub(super) fn note(&mut self, report: OwnersReport) -> Option<Vec<NodeId>> {
-        let OwnersReport { from, mut owners, gone } = report;
+        let OwnersReport { from, placement, gone } = report;
+        let Placement { owners, holders } = &placement;
         let is_same = owners.len() == self.owners.len()
             && owners.iter().all(|node| self.owners.contains(node));
         if self.quorum == 0 || is_same {
             return None;
         }
-        self.reports.push((from, owners.clone()));
-        owners.retain(|node| !gone.contains(node));
-        Some(owners)
+        let asked =
+            owners.iter().chain(holders).copied().filter(|node| !gone.contains(node)).collect();
+        self.reports.push((from, placement));
+        Some(asked)
     }
 
     /// `tally` without the primaries that do not count yet. `None` if all of them do.
@@ -77,9 +83,13 @@ impl OtherRings {
         has_responded: impl Fn(NodeId) -> bool,
     ) -> Option<Tally> {
         let mut doubted = Vec::new();
-        while let Some((from, _)) = self.reports.iter().find(|(from, owners)| {
+        while let Some((from, _)) = self.reports.iter().find(|(from, placement)| {
             let counts = |node: &&NodeId| has_responded(**node) && !doubted.contains(*node);
-            !doubted.contains(from) && owners.iter().filter(counts).count() < self.needed(owners)
+            let Placement { owners, holders } = placement;
+            let needed = self.needed(owners);
+            let has_quorum = owners.iter().filter(counts).count() >= needed
+                && holders.iter().filter(counts).count() >= needed.min(holders.len());
+            !doubted.contains(from) && !has_quorum
         }) {
             doubted.push(*from);
         }

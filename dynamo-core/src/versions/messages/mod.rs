@@ -5,10 +5,11 @@
 //! | [`coordinate`] | a router or a client library, and a coordinator |
 //! | [`operations`] | a router and a coordinator: many of those in one message |
 //! | [`watch`] | as the first, for a get that waits |
-//! | [`replica`], [`record`] | a coordinator and the replicas |
+//! | [`replica`], [`record`], [`placement`] | a coordinator and the replicas |
 
 pub mod coordinate;
 pub mod operations;
+pub mod placement;
 pub mod record;
 pub mod replica;
 pub mod watch;

@@ -9,13 +9,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{ActorId, NodeId, PutId};
 use crate::key::ObjectKey;
-use crate::limits::{FORWARDED_IDS_MAX, REPLICA_BATCH_MAX, REPLICAS_MAX};
+use crate::limits::{FORWARDED_IDS_MAX, REPLICA_BATCH_MAX};
 use crate::params::Durability;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::generation::Generation;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::rank::Rank;
 use crate::versions::idempotency::cache::AppliedPut;
+use crate::versions::messages::placement::{self, Placement};
 use crate::versions::messages::record::{RecordDto, record_from_wire, record_to_wire};
 use crate::versions::record::Record;
 use crate::versions::record::digest::RecordDigest;
@@ -27,7 +28,7 @@ pub const REPLICA_BATCH_PATH: &str = "/v1/replica/batch";
 
 /// The owners of each operation's key, if the request has
 /// [`REPORT_OWNERS`](crate::wire::headers::REPORT_OWNERS).
-pub type OwnerLists = Vec<Vec<NodeId>>;
+pub type OwnerLists = Vec<Placement>;
 
 /// One operation on a replica.
 #[derive(Debug, Clone, PartialEq)]
@@ -275,7 +276,10 @@ fn alias_of(put: AppliedPut) -> Option<RecordDigest> {
 struct ResponseDto {
     results: Vec<ResultDto>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    owners: OwnerLists,
+    owners: Vec<Vec<NodeId>>,
+    /// Absent unless a key moves. Releases before 0.8.0 ignore it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    holders: Vec<Vec<NodeId>>,
 }
 
 /// Encodes up to [`REPLICA_BATCH_MAX`] operations as one frame.
@@ -365,7 +369,8 @@ pub fn encode_response_with_owners<'a>(
             }
         })
         .collect();
-    encode_frame(&ResponseDto { results, owners }, &parts)
+    let (owners, holders) = placement::to_wire(owners);
+    encode_frame(&ResponseDto { results, owners, holders }, &parts)
 }
 
 /// Decodes a frame of results.
@@ -378,12 +383,9 @@ pub fn decode_response_with_owners(
     message: Bytes,
     expected: usize,
 ) -> Result<(Vec<ReplicaResult>, OwnerLists), FrameError> {
-    let (ResponseDto { results, owners }, mut parts) = decode_frame(message)?;
-    let is_too_long = |list: &Vec<NodeId>| list.len() > REPLICAS_MAX.into();
-    if results.len() != expected
-        || ![0, expected].contains(&owners.len())
-        || owners.iter().any(is_too_long)
-    {
+    let (ResponseDto { results, owners, holders }, mut parts) = decode_frame(message)?;
+    let owners = placement::from_wire(owners, holders)?;
+    if results.len() != expected || ![0, expected].contains(&owners.len()) {
         return Err(FrameError::Body);
     }
     let mut decoded = Vec::with_capacity(results.len());

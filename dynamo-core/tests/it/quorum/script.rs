@@ -11,6 +11,7 @@ use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::quorum::{OwnersReport, ReplicaFailure, ReplicaReport};
 use dynamo_core::ring::{ReplicaSets, Role};
 use dynamo_core::time::Mono;
+use dynamo_core::versions::messages::placement::Placement;
 
 /// The words of a plan line.
 pub(crate) struct Plan(BTreeMap<String, String>);
@@ -167,9 +168,12 @@ pub(crate) fn reports_text(reports: &[ReplicaReport]) -> String {
     format!("[{}]", reports.iter().map(one).collect::<Vec<_>>().join(", "))
 }
 
-/// `2 reports 1,2,4`: the owners in the ring of node 2. Node 8 was removed.
+/// `2 reports 1,2,4`: the owners in the ring of node 2. `held by 1,2,3` may follow. Node 8
+/// was removed.
 pub(crate) fn owners(text: &str) -> Option<OwnersReport> {
     let (from, owners) = text.split_once(" reports ")?;
-    let owners = owners.split(',').map(node).collect();
-    Some(OwnersReport { from: node(from), owners, gone: vec![NodeId(8)] })
+    let (owners, holders) = owners.split_once(" held by ").unwrap_or((owners, ""));
+    let nodes = |list: &str| list.split_terminator(',').map(node).collect();
+    let placement = Placement { owners: nodes(owners), holders: nodes(holders) };
+    Some(OwnersReport { from: node(from), placement, gone: vec![NodeId(8)] })
 }

@@ -24,6 +24,7 @@ use dynamo_core::versions::messages::coordinate::{
     Condition, ContentDto, Evidence, GetMessage, GetResponse, PutMessage, PutResponse, ReplicaView,
     SiblingView, VersionsView,
 };
+use dynamo_core::versions::messages::placement::Placement;
 use dynamo_core::versions::messages::replica::{
     RecentPuts, ReplicaOp, ReplicaResult, decode_request, decode_response,
     decode_response_with_owners, encode_request, encode_response, encode_response_with_owners,
@@ -255,13 +256,22 @@ fn questions_about_a_put_v1() {
 
 #[test]
 fn replica_response_with_owners_matches_its_file() {
-    let (name, results) =
-        ("replica_owners_response_v1.hex", vec![ReplicaResult::Merged { outranked_by: None }]);
+    let results = vec![ReplicaResult::Merged { outranked_by: None }];
     let encoded = |owners| encode_response_with_owners(&results, owners).expect("short");
-    check_bytes(name, &encoded(vec![vec![A, B]]));
-    let read = decode_response_with_owners(stored(name), 1).expect("a response");
-    assert_eq!(read, (results.clone(), vec![vec![A, B]]));
-    for owners in [vec![vec![A], vec![B]], vec![vec![A; 256]]] {
+    let placed = |owners, holders| Placement { owners, holders };
+    for (name, holders) in
+        [("replica_owners_response_v1.hex", vec![]), ("replica_holders_response_v1.hex", vec![A])]
+    {
+        let owners = vec![placed(vec![A, B], holders)];
+        check_bytes(name, &encoded(owners.clone()));
+        let read = decode_response_with_owners(stored(name), 1).expect("a response");
+        assert_eq!(read, (results.clone(), owners));
+    }
+    for owners in [
+        vec![placed(vec![A], vec![]); 2],
+        vec![placed(vec![A; 256], vec![])],
+        vec![placed(vec![A], vec![A; 256])],
+    ] {
         assert!(decode_response_with_owners(encoded(owners), 1).is_err());
     }
 }
