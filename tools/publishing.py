@@ -109,6 +109,11 @@ def current_java_group(files: Files) -> str:
     return find(files, POM, r"<groupId>(.*)</groupId>")[1]
 
 
+def maven_artifacts(files: Files) -> list[str]:
+    poms = "".join(text for name, text in files.items() if name.endswith("/pom.xml"))
+    return sorted(set(re.findall(r"<artifactId>(atoll-[\w-]+)<", poms)))
+
+
 def default_java_group(files: Files, address: str) -> str:
     """A group that was set before stays, because users' programs import it."""
     if not PLACEHOLDER.search(current := current_java_group(files)):
@@ -128,11 +133,11 @@ def set_java_group(files: Files, new: str) -> dict[str, str]:
     """Renames the Maven group and the Java packages. Returns the new path of each file that has to move."""
 
     def folder(group: str) -> str:
-        return "java/" + java_package(group).replace(".", "/")
+        return java_package(group).replace(".", "/")
 
     def spellings(group: str) -> list[str]:
-        artifacts = [f"{group}:atoll-client", f"{group}:atoll-spring-session"]
-        return [f"{group}</groupId", *artifacts, java_package(group), folder(group), group.replace(".", "/")]
+        artifacts = [f"{group}:{artifact}" for artifact in maven_artifacts(files)]
+        return [f"{group}</groupId", *artifacts, java_package(group), folder(group)]
 
     old = current_java_group(files)
     replace_everywhere(files, dict(zip(spellings(old), spellings(new), strict=True)))

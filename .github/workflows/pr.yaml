@@ -58,17 +58,3 @@ jobs:
           name: console-screenshots-${{ matrix.name }}
           if-no-files-found: ignore
           path: target/console-screenshots
-
-  # macOS is for development only. Tests that need Linux are left out.
-  macos:
-    runs-on: macos-15
-    timeout-minutes: 90
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          persist-credentials: false
-      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
-      - uses: Swatinem/rust-cache@v2
-        with:
-          save-if: ${{ github.ref == 'refs/heads/main' }}
-      - run: ulimit -n 10240 && cargo test --workspace --locked

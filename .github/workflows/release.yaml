@@ -25,8 +25,11 @@ jobs:
   packages:
     needs: check
     strategy:
+      fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    # The build for arm64 has never run, so the release goes out without it if it fails.
+    continue-on-error: ${{ endsWith(matrix.runner, '-arm') }}
     runs-on: ${{ matrix.runner }}
     # The oldest supported Debian determines the required glibc.
     container: rust:1.95-bookworm
@@ -39,6 +42,7 @@ jobs:
       - uses: actions/upload-artifact@v6
         with:
           name: release-${{ matrix.runner }}
+          overwrite: true
           path: target/packages
 
   clients-chart-site:
@@ -56,16 +60,22 @@ jobs:
       - uses: actions/upload-artifact@v6
         with:
           name: release-clients-chart
+          overwrite: true
           path: target/packages
       - uses: actions/upload-pages-artifact@v4
         with:
           path: target/site
+          # A failed job can be repeated for 30 days.
+          retention-days: 30
 
   image:
     needs: check
     strategy:
+      fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    # The build for arm64 has never run, so the release goes out without it if it fails.
+    continue-on-error: ${{ endsWith(matrix.runner, '-arm') }}
     runs-on: ${{ matrix.runner }}
     permissions:
       contents: read
@@ -113,7 +123,6 @@ jobs:
         include:
           - { registry: crates, secret: CRATES_TOKEN }
           - { registry: pypi, secret: PYPI_TOKEN }
-          - { registry: npm, secret: NPM_TOKEN }
           - { registry: maven, secret: MAVEN_TOKEN }
     runs-on: ubuntu-24.04
     steps:
@@ -124,11 +133,6 @@ jobs:
           path: target/packages
       - if: matrix.registry == 'crates'
         run: rustup default 1.95
-      - if: matrix.registry == 'npm'
-        uses: actions/setup-node@v5
-        with:
-          node-version: "20"
-          registry-url: https://registry.npmjs.org
       - if: matrix.registry == 'maven'
         uses: actions/setup-java@v5
         with:
@@ -141,13 +145,41 @@ jobs:
           if [[ -z "$TOKEN" ]]; then
             echo "::warning::Nothing was uploaded to ${{ matrix.registry }}, because the secret ${{ matrix.secret }} is not set."
           else
-            CARGO_REGISTRY_TOKEN="$TOKEN" TWINE_PASSWORD="$TOKEN" NODE_AUTH_TOKEN="$TOKEN" .ci/release upload ${{ matrix.registry }}
+            CARGO_REGISTRY_TOKEN="$TOKEN" TWINE_PASSWORD="$TOKEN" .ci/release upload ${{ matrix.registry }}
           fi
         env:
           TOKEN: ${{ secrets[matrix.secret] }}
           MAVEN_USERNAME: ${{ matrix.registry == 'maven' && secrets.MAVEN_USERNAME || '' }}
           MAVEN_GPG_KEY: ${{ matrix.registry == 'maven' && secrets.MAVEN_GPG_KEY || '' }}
           MAVEN_GPG_PASSPHRASE: ${{ matrix.registry == 'maven' && secrets.MAVEN_GPG_PASSPHRASE || '' }}
+
+  # npm trusts this workflow's identity instead of a token. That needs npm 11.5.1, which Node.js 24 includes.
+  npm:
+    needs: publish
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: read
+      id-token: write
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/download-artifact@v7
+        with:
+          name: release-clients-chart
+          path: target/packages
+      - uses: actions/setup-node@v5
+        with:
+          node-version: "24"
+          registry-url: https://registry.npmjs.org
+      - run: .ci/release upload npm
+
+  go:
+    needs: publish
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v5
+      - run: .ci/release upload go
 
   site:
     needs: publish

@@ -1,13 +1,18 @@
-"""`.ci/release prepare` and `verify`, in a copy of the checkout. Nothing is uploaded."""
+"""The steps of `.ci/release`, in a copy of the checkout. Uploads go only to local stand-ins."""
 
+import json
 import os
+import re
 import shutil
 import subprocess
+import tarfile
 import tomllib
 import zipfile
 
 import pytest
+import yaml
 
+from tests.deploy.registries import Registries, programs
 from tests.support.tools import ROOT
 
 VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
@@ -40,14 +45,21 @@ def run(clone):
 
 
 @pytest.mark.ci
-def test_prepare_sets_all_names_and_verify_refuses_what_is_left(run, clone):
+@pytest.mark.parametrize("is_prepared", [False, True], ids=["as-it-is", "prepared"])
+def test_prepare_sets_all_names_and_verify_refuses_what_is_left(run, clone, is_prepared):
+    """The release runs this test too, in a checkout that is already prepared."""
+    if is_prepared:
+        run(f"{PREPARE} https://github.com/no-such-shop/atoll --maintainer 'A <a@shops.test>' && {COMMIT}")
     run(f"{PREPARE} git@git.test:shops/atoll {OPTIONS}", "must have the form https://")
     for address in ("https://github.com/shops", "https://github.com/shops/atoll/issues", f"{ADDRESS}/tree/main"):
         run(f"{PREPARE} {address} {OPTIONS}", "must have the form https://")
     for address in ("https://atoll.example/source/atoll", "https://github.com/OWNER/REPOSITORY"):
         run(f"{PREPARE} {address} {OPTIONS}", "is a placeholder")
     run(f"{PREPARE} {ADDRESS} --maintainer nobody", "must have the form 'NAME")
+    pom = clone / "clients/java/pom.xml"
+    pom.write_text(re.sub("<groupId>[^<]*", "<groupId>example.atoll", pom.read_text(), count=1))
     run(f"{PREPARE} {ADDRESS} --maintainer 'A <a@shops.test>'", "pass --java-group")
+    run("git reset --quiet --hard")
     error_types = run("git grep atoll.example/errors")
 
     run(f"{PREPARE} https://git.test/former/atoll.git {OPTIONS} --java-group test.1-former.new")
@@ -57,6 +69,8 @@ def test_prepare_sets_all_names_and_verify_refuses_what_is_left(run, clone):
     assert "the Maven group is test.my-shops.atoll." in run(f"{PREPARE} https://github.com/moved/atoll --maintainer 'A <a@shops.test>'")
     run("git reset --quiet --hard")
     assert run("git grep -lE 'git.test/former|1-?former'") == "tests/deploy/test_publishing.py\n"
+    # Only Maven's coordinates keep the hyphen, and they never lose it.
+    run("! git grep -E 'test/my-shops|myshops.atoll:atoll' -- . ':!tests/deploy/test_publishing.py'")
     assert run("git grep atoll.example/errors") == error_types
     for name, text in {
         "clients/python/pyproject.toml": f'"{ADDRESS}"',
@@ -84,6 +98,98 @@ def test_prepare_sets_all_names_and_verify_refuses_what_is_left(run, clone):
         (clone / name).write_text(text)
 
 
+@pytest.mark.ci
+def test_a_clone_on_windows_has_the_same_bytes(run):
+    run("git clone --quiet --config core.autocrlf=true . ../windows && diff --recursive --brief --exclude .git . ../windows")
+
+
+@pytest.mark.ci
+def test_untried_platforms_do_not_gate_the_release():
+    for name in ("pr", "release"):
+        for job in yaml.safe_load((ROOT / f".github/workflows/{name}.yaml").read_text())["jobs"].values():
+            assert not re.search("macos|-arm", str(job)) or job.get("continue-on-error"), job
+
+
+@pytest.fixture
+def packages(run, clone):
+    """The folder for the files of a release, in a prepared clone."""
+    run(f"{PREPARE} {ADDRESS} {OPTIONS} && {COMMIT} && mkdir -p target/packages")
+    return clone / "target/packages"
+
+
+def check_repeatable(run, registries, name, uploads, **variables):
+    """The registry stores each upload, but its answer is an error. So each attempt gets one package further."""
+    command = f".ci/release upload {name}"
+    variables |= registries.variables()
+    for count, _ in enumerate(uploads, 1):
+        said = run(f"! {command} 2>&1", **variables)
+        assert registries.uploads == uploads[:count], said
+    run(command, **variables)
+    assert registries.uploads == uploads
+
+
+@pytest.mark.ci
+@pytest.mark.needs("curl", "npm")
+def test_uploads_of_crates_npm_and_go_can_be_repeated(run, packages, tmp_path):
+    with Registries(VERSION) as registries:
+        path = programs(tmp_path)
+        check_repeatable(run, registries, "crates", ["dynamo-core", "atoll-client"], PATH=path)
+        run(".ci/release upload crates", "status 503", PATH=path, CRATES_INDEX_URL=f"{registries.url}/down")
+
+    (tmp_path / "package.json").write_text(json.dumps({"name": "atoll-client", "version": VERSION}))
+    with tarfile.open(packages / f"atoll-client-{VERSION}.tgz", "w:gz") as archive:
+        archive.add(tmp_path / "package.json", "package/package.json")
+    with Registries(VERSION) as registries:
+        (tmp_path / "npmrc").write_text(f"{registries.url.removeprefix('http:')}/npm/:_authToken=test\nfetch-retries=0\nupdate-notifier=false\n")
+        settings = {"npm_config_userconfig": str(tmp_path / "npmrc"), "npm_config_cache": str(tmp_path / "cache")}
+        check_repeatable(run, registries, "npm", ["npm"], **settings)
+        # The first version is uploaded by hand, before the workflow rehearses it.
+        run(".ci/release upload npm --dry-run", **settings, **registries.variables())
+        assert registries.uploads == ["npm"]
+
+    run(f"git clone --quiet --bare . ../origin && git remote add origin ../origin && git tag v{VERSION}")
+    hook = tmp_path / "origin/hooks/pre-receive"
+    hook.symlink_to("/bin/false")
+    advice = run("! .ci/release upload go 2>&1").partition("in your clone: ")[2]
+    hook.unlink()
+    run(advice)
+    hook.symlink_to("/bin/false")
+    run(".ci/release upload go")
+    assert run("git -C ../origin tag") == f"clients/go/v{VERSION}\n"
+
+
+@pytest.mark.ci
+def test_publish_can_be_repeated_and_adds_a_late_architecture(run, packages, tmp_path):
+    (packages / f"atoll-{VERSION}.tgz").touch()
+    path = programs(tmp_path)
+    run(".ci/release publish registry.test", "connection lost", PATH=path)
+    assert (tmp_path / "image").read_text().endswith("-amd64\n")
+    (tmp_path / "arm64").touch()
+    run(".ci/release publish registry.test", PATH=path)
+    assert (tmp_path / "image").read_text().endswith("-arm64\n")
+    assert (tmp_path / "drafts").read_text() == f"v{VERSION}\n"
+
+
+@pytest.mark.crates
+@pytest.mark.needs("curl", "mvn")
+def test_uploads_to_pypi_and_maven_can_be_repeated(run, clone, packages, tmp_path):
+    run(f"python3 -m pip wheel --quiet --no-deps --wheel-dir {packages} clients/python")
+    with Registries(VERSION) as registries:
+        check_repeatable(run, registries, "pypi", ["pypi"])
+
+    server = "<server><id>central</id><username>test</username><password>test</password></server>"
+    (tmp_path / "settings.xml").write_text(f"<settings><servers>{server}</servers></settings>")
+    with Registries(VERSION) as registries:
+        java = clone / "clients/java"
+        (java / ".mvn").mkdir(exist_ok=True)
+        (java / ".mvn/maven.config").write_text(f"--settings={tmp_path}/settings.xml\n-Dgpg.skip\n")
+        check_repeatable(run, registries, "maven", ["maven"])
+        for module in re.findall("<module>(.*)</module>", (java / "pom.xml").read_text()):
+            artifact = re.search(r"</parent>\s*<artifactId>(.*)</", (java / module / "pom.xml").read_text())[1]
+            for end in (".pom", ".jar", "-sources.jar", "-javadoc.jar"):
+                assert f"test/my-shops/atoll/{artifact}/{VERSION}/{artifact}-{VERSION}{end}".encode() in registries.body, artifact + end
+
+
 @pytest.mark.crates
 @pytest.mark.needs("mvn")
 def test_prepared_clients_can_be_published(run, clone, tmp_path):
@@ -94,7 +200,7 @@ def test_prepared_clients_can_be_published(run, clone, tmp_path):
     with zipfile.ZipFile(next(clone.glob("target/packages/*.whl"))) as wheel:
         assert b"](.." not in wheel.read(f"atoll_client-{VERSION}.dist-info/METADATA")
     for kind in ("sources", "javadoc"):
-        assert len(list(clone.glob(f"clients/java/*/target/*-{kind}.jar"))) == 2
+        assert len(list(clone.glob(f"clients/java/*/target/*-{kind}.jar"))) == (clone / "clients/java/pom.xml").read_text().count("<module>")
 
     # Go asks most hosts where a module's repository is, but it knows the layout of GitHub. Git then reads the local copy instead.
     address = "https://github.com/no-such-owner/no-such-repository"
