@@ -14,6 +14,15 @@ mkdir ioredis/node_modules
 mv node_modules/connect-redis-8 ioredis/node_modules/connect-redis
 cp app.mjs sessions.mjs ioredis
 """
+GENERATED_EXPRESS = """
+npx --yes express-generator@4.16.1 --no-view --force .
+npm install --silent --no-audit --no-fund --ignore-scripts connect-redis@9.0.0 express-session@1.19.0 redis@6.4.0
+sed -i '/express.static/r added.js' app.js
+"""
+EXPRESS_ROUTES = """
+app.get("/login", (req, res, next) => logIn(req, res, next, "ann"));
+app.get("/me", (req, res) => res.send(req.session.user));
+"""
 # What a project contains before its recipe is added.
 DJANGO_CACHE = """
 from os import environ
@@ -58,9 +67,14 @@ def install(*names: str) -> Path:
                 cached("sessions/python", script, "sessions/apps/python/requirements.txt")
             case "express" | "ioredis":
                 require("npm")
-                node_redis, sessions, ioredis = recipe("Express")
+                node_redis, sessions, _, ioredis = recipe("Express")
                 script = append("session-client.mjs", node_redis) + append("sessions.mjs", sessions) + append("ioredis/session-client.mjs", ioredis)
                 cached("sessions/node", script + NODE, "sessions/apps/node")
+            case "generated-express":
+                require("npm")
+                node_redis, sessions, use, _ = recipe("Express")
+                script = append("session-client.mjs", node_redis) + append("sessions.mjs", sessions) + append("added.js", use + EXPRESS_ROUTES)
+                cached("sessions/generated-express", script + GENERATED_EXPRESS)
             case "spring":
                 require("mvn", "javac")
                 (configuration,) = recipe("Spring")
