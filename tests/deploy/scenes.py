@@ -16,10 +16,11 @@ SCENES = [
     # A host that leaves answers for a minute what others still ask it.
     Scene(["docs/operations.md#Remove a host"], "atoll dev --hosts 4"),
     Scene(["bench/README.md", "docs/monitoring.md", "docs/operations.md"]),
-    Scene(["docs/tour.md"]),
+    # The tutorial sends its readers on to the carts, with the cluster that they have.
+    Scene(["docs/tour.md", "docs/carts.md"]),
     Scene(["docs/security.md"], "atoll dev --secure"),
     Scene(["docs/api.md", "docs/loading.md"]),
-    Scene(["docs/carts.md", "docs/types.md", "docs/modelling.md"]),
+    Scene(["docs/types.md", "docs/modelling.md"]),
     Scene(["docs/backups.md"], "atoll dev --hosts 1"),
     Scene(["README.md", "docs/buckets.md", "docs/feed.md"]),
     Scene(["docs/reliability.md"]),
