@@ -36,6 +36,8 @@ type attempt struct {
 	startedAt   atomic.Pointer[time.Time]
 	isTraced    atomic.Bool
 	connections atomic.Int32
+	// address is the IP address and port that the attempt uses or is dialing, as a string.
+	address atomic.Value
 
 	// done is closed when response or err is set.
 	done     chan struct{}
@@ -99,9 +101,15 @@ func (c *Client) exchange(ctx context.Context, r *request, a *attempt) (response
 }
 
 func (c *Client) newHTTPRequest(ctx context.Context, r *request, a *attempt) (*http.Request, error) {
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+	ctx = httptrace.WithClientTrace(context.WithValue(ctx, attemptKey{}, a), &httptrace.ClientTrace{
 		GetConn: func(string) { a.isTraced.Store(true) },
-		GotConn: func(httptrace.GotConnInfo) { a.connections.Add(1) },
+		DNSDone: func(info httptrace.DNSDoneInfo) { a.endpoint.addresses.noteLookup(len(info.Addrs)) },
+		GotConn: func(info httptrace.GotConnInfo) {
+			a.connections.Add(1)
+			if info.Conn != nil && info.Conn.RemoteAddr() != nil {
+				a.address.Store(info.Conn.RemoteAddr().String())
+			}
+		},
 	})
 	message, err := http.NewRequestWithContext(ctx, r.method, a.endpoint.base+r.path, bytes.NewReader(r.body))
 	if err != nil {

@@ -256,6 +256,7 @@ func (c *call) noteOverdue(now time.Time) {
 		switch {
 		case !a.isOverdue && c.untilOverdue(a, now) <= 0:
 			a.isOverdue = true
+			a.avoidAddress()
 			c.client.regions.noteOverdue(a.endpoint)
 			c.client.probeIfNeeded()
 			c.ping()

@@ -101,14 +101,19 @@ func New(config Config) (*Client, error) {
 // It uses no proxy, and keeps enough idle connections. tlsConfig may be nil.
 func NewTransport(tlsConfig *tls.Config) *http.Transport {
 	keepAlive := net.KeepAliveConfig{Enable: true, Idle: keepAliveIdle, Interval: keepAliveInterval, Count: keepAliveCount}
-	return &http.Transport{
-		DialContext:         (&net.Dialer{Timeout: connectTimeout, KeepAliveConfig: keepAlive}).DialContext,
+	return newTransport(tlsConfig, net.Dialer{Timeout: connectTimeout, KeepAliveConfig: keepAlive})
+}
+
+func newTransport(tlsConfig *tls.Config, dialer net.Dialer) *http.Transport {
+	transport := &http.Transport{
 		TLSClientConfig:     tlsConfig,
 		TLSHandshakeTimeout: handshakeTimeout,
 		MaxIdleConnsPerHost: maxInFlight,
 		IdleConnTimeout:     idleTimeout,
 		DisableCompression:  true,
 	}
+	transport.DialContext = dialSilentLast(dialer, transport.CloseIdleConnections)
+	return transport
 }
 
 // Close ends all calls with [ErrClosed], and stops probing. It closes the connections, unless they

@@ -19,6 +19,9 @@ func (c *Client) probe(e *endpoint, path, required string, timeout time.Duration
 	ctx, cancel := context.WithDeadline(c.lifetime, a.deadline)
 	defer cancel()
 	a.response, a.err = c.exchange(ctx, r, a)
+	if ctx.Err() != nil {
+		a.avoidAddress()
+	}
 	return a, classify(r, a, parse)
 }
 

@@ -34,6 +34,7 @@ type endpoint struct {
 	region *region
 	// slots has an element for each request in flight.
 	slots      chan struct{}
+	addresses  addresses
 	isPinged   atomic.Bool
 	avoidUntil time.Time
 	isRefusing bool
