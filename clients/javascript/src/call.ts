@@ -25,6 +25,7 @@ export interface CallPlan {
   timeoutMs: number;
   /** Time after which a silent endpoint counts as failed, and the next attempt starts. */
   hedgeMs: number;
+  onSilence(endpoint: string): void;
   graceMs: number;
   signal: AbortSignal | undefined;
   attempt(
@@ -258,6 +259,7 @@ export class Call {
       } else if (performance.now() >= flight.silentAt) {
         // A router may notice an outage only after the first pings.
         flight.silentAt = performance.now() + (this.#target?.requiresServing ? OUTAGE_PAUSE_MS : this.#plan.hedgeMs);
+        this.#plan.onSilence(endpoint);
         this.#regions.noteSilence(endpoint);
       }
     }

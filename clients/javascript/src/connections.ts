@@ -36,7 +36,7 @@ export function hasFreeSlot(endpoint: string, kind: RequestKind): boolean {
   return routers.get(originOf(endpoint))?.lanes[kind].hasFreeSlot ?? true;
 }
 
-function originOf(endpoint: string): string {
+export function originOf(endpoint: string): string {
   return endpoint.split('/', 3).join('/');
 }
 

@@ -117,3 +117,9 @@ export const WATCH_POLL_WITH_FALLBACK_MS = 5_000;
 
 /** The same while watches take turns on too few connections. A shorter turn means more requests. */
 export const WATCH_TURN_MS = 500;
+
+/** How long the addresses of a name have to answer a ping. If none does, the resolver's order applies. */
+export const ADDRESS_SEARCH_MS = 5_000;
+
+/** How long the address that answered first is used. The resolver's order then applies, so DNS changes take effect. */
+export const ADDRESS_CHOICE_MS = 30_000;

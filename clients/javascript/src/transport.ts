@@ -1,10 +1,10 @@
 // What all calls of a client share: endpoints, credentials and times.
 
+import { Addresses } from './addresses.js';
 import { RetryBudget } from './budget.js';
 import { Call, type CallAnswer, type CallPlan } from './call.js';
 import { type Bytes, encodeHeaders, type Query, withQuery } from './encoding.js';
 import { invalid } from './error.js';
-import { exchange } from './exchange.js';
 import { GRACE_MS, HEDGE_MS_MIN, SLOW_GRACE_MS, TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX } from './limits.js';
 import type { CallOptions } from './options.js';
 import { Regions } from './regions.js';
@@ -49,6 +49,7 @@ export class Transport {
   readonly warnings: RetryWarnings;
   readonly #budget = new RetryBudget();
   readonly #authorization: Record<string, string>;
+  readonly #addresses: Addresses;
   readonly #ca: string | undefined;
   #fetchWithCa: Promise<typeof fetch> | undefined;
 
@@ -58,7 +59,7 @@ export class Transport {
     this.timeoutMs = checkedTimeout(timeoutMs);
     this.regions = new Regions(endpoints, fallbackEndpoints, async (url, required, signal) => {
       const headers = { ...this.#authorization, [REQUIRE_SERVING]: required };
-      return exchange(await this.#fetch(), url, { method: 'GET', headers, signal });
+      return this.#addresses.exchange(await this.#fetch(), url, { method: 'GET', headers, signal }, true);
     });
     this.#authorization = encodeHeaders({ authorization: apiKey ? `Bearer ${String(apiKey).trim()}` : undefined });
     if (ca !== undefined) {
@@ -67,6 +68,7 @@ export class Transport {
       if (!urls.every((url) => /^https:/i.test(url))) throw invalid('with ca, all endpoints must be https://');
     }
     this.#ca = ca;
+    this.#addresses = new Addresses(ca, this.#authorization);
   }
 
   /** Returns the response to `request`. Throws on an error response. */
@@ -82,7 +84,7 @@ export class Transport {
       if (isHedge) headers['x-atoll-hedge'] = 'true';
       // The coordinator then asks the other replicas if they have the write.
       if (idempotencyKey !== undefined && (isRepeated || request.isRepeated)) headers['x-atoll-repeated'] = 'true';
-      return exchange(send, endpoint + target, { method, headers, body, signal });
+      return this.#addresses.exchange(send, endpoint + target, { method, headers, body, signal }, isHedge);
     };
     const hedgeMs = {
       call: Math.min(Math.max(timeoutMs / 10, HEDGE_MS_MIN), timeoutMs / 2),
@@ -91,7 +93,8 @@ export class Transport {
     }[kind];
     const graceMs = kind === 'call' ? GRACE_MS : SLOW_GRACE_MS;
     const { signal } = options;
-    const plan: CallPlan = { kind, idempotencyKey, timeoutMs, hedgeMs, graceMs, signal, attempt };
+    const onSilence = (endpoint: string) => this.#addresses.noteSilence(endpoint);
+    const plan: CallPlan = { kind, idempotencyKey, timeoutMs, hedgeMs, graceMs, signal, attempt, onSilence };
     return new Call(plan, this.regions, this.#budget).run();
   }
 
