@@ -278,7 +278,7 @@ impl Node {
         self.life = ProcessState::Running;
         self.clock.restart(now);
         self.status = Status::new(now);
-        self.actor = if self.clean || keeps_epoch {
+        self.actor = if keeps_epoch {
             Actor::resumed(self.id, self.epoch)
         } else {
             Actor::restarted(self.id, self.epoch)
