@@ -76,6 +76,8 @@ pub struct Edit {
     pub found: BTreeSet<PutId>,
     /// True for a delete whose coordinator found no CRDT, before finalization or with a context from then.
     pub is_tombstone: bool,
+    /// True for a delete that has made a plain tombstone, with a context from before the first change.
+    pub predates_crdt: bool,
     /// The place of its last version in the order of last-write-wins; `None` if it has made none.
     pub rank: Option<(Generation, Hlc)>,
 }
@@ -85,7 +87,15 @@ impl Edit {
     #[must_use]
     pub fn new(effect: Effect) -> Self {
         let (half_seen, found) = (BTreeSet::new(), BTreeSet::new());
-        Self { effect, recounts: 0, half_seen, found, is_tombstone: false, rank: None }
+        Self {
+            effect,
+            recounts: 0,
+            half_seen,
+            found,
+            is_tombstone: false,
+            predates_crdt: false,
+            rank: None,
+        }
     }
 }
 
@@ -260,10 +270,14 @@ fn check_added_stay(
         };
         let is_later_tombstone =
             |(_, put, edit): &Write<'_>| edit.is_tombstone && put.stamps.1 >= add.stamps.0;
+        let deletes_absent_key =
+            |(_, put, edit): &Write<'_>| edit.predates_crdt && put.stamps.1 >= add.stamps.0;
         let issue = if let Some(issue) = writes.iter().find_map(cause_of_late) {
             Some(issue)
         } else if promises.rule == Reconciliation::Lww && writes.iter().any(is_later_tombstone) {
             Some(KnownIssue::LwwCheckoutTakesUnseen)
+        } else if promises.rule == Reconciliation::Lww && writes.iter().any(deletes_absent_key) {
+            Some(KnownIssue::DeleteOfAbsentKeyWins)
         } else {
             None
         };

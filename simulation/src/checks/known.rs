@@ -60,6 +60,8 @@ known_issues! {
     CheckoutLeavesCart = "checkout-leaves-cart",
     /// In a last-write-wins bucket, such a delete removes changes that it has not seen.
     LwwCheckoutTakesUnseen = "lww-checkout-takes-unseen",
+    /// So does a delete with the context of a plain tombstone, at any cluster version.
+    DeleteOfAbsentKeyWins = "delete-of-absent-key-wins",
     /// A put without a context saves a session that was read just before its logout arrived.
     SaveInFlightUndoesLogout = "save-in-flight-undoes-logout",
     /// The clock of a key that is written without a pause is never truncated.

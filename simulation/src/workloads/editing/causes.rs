@@ -108,6 +108,14 @@ impl World {
             let versions = Versions(all.iter().filter(|other| other.key == version.key).collect());
             let entry = self.history.edits.get_mut(&version.put).expect("its effect is known");
             entry.is_tombstone |= version.is_tombstone;
+            let covers_no_crdt = |context: &CausalContext| {
+                context.seen.is_none()
+                    && !versions.iter().any(|it| it.is_crdt && context.clock.covers(&it.dot))
+            };
+            entry.predates_crdt |=
+                matches!(version.effect, Effect::Delete { has_context: true, .. })
+                    && !version.is_crdt
+                    && version.context.as_ref().is_some_and(covers_no_crdt);
             match &version.effect {
                 Effect::Increment(_) => self.note_recount(version, &versions),
                 Effect::Add if Role::of(version.key) == Role::Cart => {

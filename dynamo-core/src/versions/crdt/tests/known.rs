@@ -109,6 +109,20 @@ fn a_checkout_at_a_host_without_the_cart_keeps_what_it_has_not_seen() {
 }
 
 #[test]
+#[should_panic(expected = "delete-of-absent-key-wins")]
+fn a_delete_with_the_context_of_a_404_keeps_a_new_set() {
+    let mut replicas = Replicas::new(Lww);
+    replicas.write(0, Action::Delete).unwrap();
+    replicas.heal();
+    let read = read_context(&replicas.records[0], None);
+    replicas.change(0, &json!({"add": ["pen"]})).unwrap();
+    replicas.context = read;
+    replicas.write(1, Action::Delete).unwrap();
+    replicas.heal();
+    assert_eq!(replicas.read(2), Some(json!(["pen"])), "delete-of-absent-key-wins");
+}
+
+#[test]
 #[should_panic(expected = "conversion-undoes-delete")]
 fn a_delete_removes_the_value_that_is_being_converted() {
     let mut replicas = Replicas { converts: true, ..Replicas::new(Siblings) };
