@@ -169,6 +169,8 @@ pub(crate) enum Answer {
         context: CausalContext,
         etag: Option<Etag>,
         is_hinted: bool,
+        /// True if the context leaves out the tombstone of this delete, so the next put keeps it.
+        omits_tombstone: bool,
     },
     /// The first proposal of a write is too low.
     Outranked(Outranked),

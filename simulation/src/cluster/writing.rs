@@ -23,7 +23,7 @@ use dynamo_core::versions::client_view::{version_set_etag, write_context};
 use dynamo_core::versions::crdt::Format;
 use dynamo_core::versions::idempotency::cache::DedupCache;
 use dynamo_core::versions::messages::coordinate::Condition;
-use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::{Content, Record};
 
 /// The request that a write belongs to.
 #[derive(Debug, Clone, Copy)]
@@ -286,7 +286,13 @@ impl World {
     fn acknowledge(&mut self, at: usize, asker: Requester, written: &Written, hint: Ticket) {
         let context = write_context(written.context.as_ref(), &written.minted, self.nodes[at].id);
         let etag = version_set_etag(&written.minted.record, self.wall(at));
-        let answer = Answer::Stored { context, etag, is_hinted: written.outcome.hinted > 0 };
+        let own = written.minted.record.sibling(&written.minted.dot);
+        let omits_tombstone = written.minted.replayed
+            && own.is_some_and(|own| {
+                own.content == Content::Tombstone && !context.clock.covers(&own.dot)
+            });
+        let is_hinted = written.outcome.hinted > 0;
+        let answer = Answer::Stored { context, etag, is_hinted, omits_tombstone };
         if self.config.is(Mutant::ResponseBeforeHint) || self.config.is(Mutant::AckBeforeStore) {
             return self.answer(at, asker, answer);
         }

@@ -204,7 +204,7 @@ impl World {
             }
             // These clients send only the contexts of reads.
             Answer::Stored { .. } if self.config.has_crdts() => self.finish(client, PutEnd::Ok),
-            Answer::Stored { context, etag, .. } => {
+            Answer::Stored { context, etag, omits_tombstone, .. } => {
                 let key = current.key;
                 if let (Task::Put(command, _), false) = (&current.task, current.is_resent) {
                     let id = command.put_id;
@@ -212,7 +212,7 @@ impl World {
                     if command_is_blind(&self.history.puts, id) {
                         session.seen.clear();
                     }
-                    session.seen.insert(id);
+                    session.seen.extend((!omits_tombstone).then_some(id));
                     session.context = Some(context);
                     session.etag = etag;
                     session.own = Some(id);

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use crate::id::NodeId;
 use crate::limits::TAG_CHOICES_MAX;
 use crate::time::WallMs;
+use crate::versions::apply::command::Action;
 use crate::versions::apply::put::Minted;
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::dot::Dot;
@@ -79,6 +80,14 @@ fn dots_of(sibling: &Sibling, record: &Record, puts: PutsOf<'_>) -> Vec<Dot> {
     dots
 }
 
+/// True for a further attempt to delete plain values without a context.
+fn is_replayed_blind_delete(before: Option<&CausalContext>, minted: &Minted) -> bool {
+    minted.replayed
+        && before.is_none()
+        && minted.request == Action::Delete.fingerprint()
+        && !minted.record.siblings().any(is_crdt)
+}
+
 /// The context of a client that has put with `before` and is shown nothing but its own write.
 pub fn write_context(
     before: Option<&CausalContext>,
@@ -95,7 +104,13 @@ pub fn write_context(
     // The put followed the versions that the client was shown, and duplicates of them. A replayed put
     // has the whole record for its delta, which the client was not shown.
     let mut clock = if minted.replayed { shown } else { minted.delta.clock().clone() };
-    if !minted.found_nothing() {
+    if is_replayed_blind_delete(before, minted) {
+        // What the first attempt has deleted is known only if the record has no other version. The dot
+        // alone would let the next put replace the tombstone at a stale replica, but not those values.
+        if own.is_some_and(|own| minted.record.siblings().all(|other| other.is_same_put(own))) {
+            clock = minted.record.clock().clone();
+        }
+    } else if !minted.found_nothing() {
         clock.insert(minted.dot, stamp.wall());
     }
     // Equal values are shown as one, so the client knows them too.

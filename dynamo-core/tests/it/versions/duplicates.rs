@@ -155,6 +155,22 @@ fn a_late_attempt_is_answered_with_the_dot_of_the_first() {
 }
 
 #[test]
+fn the_context_of_a_replayed_delete_covers_its_tombstone_only_with_the_deleted_value() {
+    let mut actor = Actor::resumed(node(0), 1);
+    let mut apply =
+        |local: &Record, command| coordinate_put(local, &command, &mut actor, NOW).expect("legal");
+    let delete = |context| PutCommand { action: Content::Tombstone.into(), ..put(P, context) };
+    let value = apply(&Record::default(), put(1, None));
+    let deleted = apply(&value.record, delete(Some(context_of(&value.record))));
+    let concurrent = apply(&deleted.record, put(2, None));
+    for (local, is_covered) in [(&deleted.record, true), (&concurrent.record, false)] {
+        let clock = write_context(None, &apply(local, delete(None)), node(0)).clock;
+        let covered = [value.dot, deleted.dot, concurrent.dot].map(|dot| clock.covers(&dot));
+        assert_eq!(covered, [is_covered, is_covered, false]);
+    }
+}
+
+#[test]
 fn a_put_id_used_for_two_objects_is_two_puts() {
     let Scene { a, q, .. } = Scene::new();
     let mut misused = put(P, None);
