@@ -70,9 +70,13 @@ pub async fn run(
         let usable = settings.access().and_then(|access| Routers::check(&access));
         usable.map_err(|why| Invalid::new(format!("regions.{name}"), why))?;
     }
+    let directory = context.config.data_dir.clone();
+    let open = move || Ok(ProgressFile::open(&directory)?);
+    let opening = context.open_files("store", &context.config.data_dir, open);
+    let Some(progress) = context.serve_health_during(opening).await?? else { return Ok(()) };
     let listeners = context.bind()?;
     on_bound(&listeners);
-    let Some(parts) = Parts::build(&context).await? else { return Ok(()) };
+    let Some(parts) = Parts::build(&context, progress).await? else { return Ok(()) };
     parts.serve(&context, listeners).await
 }
 
@@ -89,8 +93,10 @@ struct Parts {
 
 impl Parts {
     /// `None` if the process shuts down before it knows its identity.
-    async fn build(context: &Context) -> Result<Option<Self>, RunError> {
-        let Some((progress, identity)) = identity_of(context).await? else { return Ok(None) };
+    async fn build(context: &Context, progress: ProgressFile) -> Result<Option<Self>, RunError> {
+        let Some((progress, identity)) = identity_of(context, progress).await? else {
+            return Ok(None);
+        };
         let config = &context.config;
         let (me, clock) = (identity.node(), context.clock.clone());
         let metrics = Metrics::register(&context.registry)?;
@@ -268,12 +274,8 @@ async fn show(worker: Arc<Worker>, stop: Shutdown) {
 /// agent.
 async fn identity_of(
     context: &Context,
+    progress: ProgressFile,
 ) -> Result<Option<(Arc<ProgressFile>, PeerIdentity)>, RunError> {
-    let directory = context.config.data_dir.clone();
-    let opening = tokio::task::spawn_blocking(move || ProgressFile::open(&directory));
-    let progress = opening
-        .await
-        .map_err(|error| RunError::Failed(format!("opening the progress file: {error}")))??;
     let known = progress.node()?;
     let me = match known {
         Some(node) => node,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::state::{NodeState, Stamp};
-use dynamo_core::membership::view::Membership;
+use dynamo_core::membership::view::{Delta, Membership};
 use service_kit::config::Override;
 use service_kit::http::server::ServerLimits;
 use service_kit::launch::{self, CommonFlags, Listeners, RunError, Service, ServiceContext};
@@ -75,8 +75,10 @@ impl Service for MembershipService {
     const NAME: &'static str = "membership-svc";
 
     async fn run(context: ServiceContext<Config>) -> Result<(), RunError> {
+        let opened = context.serve_health_during(open_store(&context)).await??;
+        let Some(opened) = opened else { return Ok(()) };
         let listeners = context.bind()?;
-        run(context, listeners).await
+        serve(context, listeners, opened).await
     }
 }
 
@@ -85,18 +87,28 @@ impl Service for MembershipService {
 /// # Errors
 /// The data directory cannot be used, or a listener cannot be served.
 pub async fn run(context: ServiceContext<Config>, listeners: Listeners) -> Result<(), RunError> {
+    let Some(opened) = open_store(&context).await? else { return Ok(()) };
+    serve(context, listeners, opened).await
+}
+
+/// `None` if the process is asked to stop first.
+async fn open_store(
+    context: &ServiceContext<Config>,
+) -> Result<Option<(Store, Identity, Delta)>, RunError> {
+    let directory = context.config.data_dir.clone();
+    let clock = context.clock.clone();
+    let mut entropy = context.entropy;
+    let open = move || Ok(Store::open(&directory, clock.wall(), || NodeId::random(&mut entropy))?);
+    context.open_files("store", &context.config.data_dir, open).await
+}
+
+async fn serve(
+    context: ServiceContext<Config>,
+    listeners: Listeners,
+    (store, identity, everything): (Store, Identity, Delta),
+) -> Result<(), RunError> {
     let config = Arc::clone(&context.config);
     let advertised = listeners.api_addr().to_string();
-    let opened = {
-        let (config, mut entropy) = (Arc::clone(&config), context.entropy);
-        let now = context.clock.wall();
-        tokio::task::spawn_blocking(move || {
-            Store::open(&config.data_dir, now, || NodeId::random(&mut entropy))
-        })
-    };
-    let (store, identity, everything) = opened
-        .await
-        .map_err(|error| RunError::Failed(format!("opening the data directory: {error}")))??;
     let zone = config.zone()?;
     let mut me = first_state(&config, identity, zone, &advertised, &mut context.entropy.clone());
     // The storage node may have been running all along. Its last report holds until it reports

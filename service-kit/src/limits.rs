@@ -340,6 +340,20 @@ pub const AUDIT_LINE_BYTES_MAX: u64 = 16 * 1024;
 /// commit of the store has half as many.
 pub const UNSYNCED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
+/// Time for which a file must stay unreadable on a working volume before it counts as damaged. It
+/// outlasts the 30 seconds after which Linux resets a disk that does not respond.
+pub const UNREADABLE_TIME: Duration = Duration::from_secs(45);
+
+/// Pause between two attempts of a start to open its files.
+pub const OPEN_RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Time of opening the files after which probes are answered, and between two updates of the
+/// progress in `/readyz`.
+pub const OPENING_TICK: Duration = Duration::from_millis(500);
+
+/// Time between two lines of the log with the progress of a start.
+pub const OPENING_LOG_INTERVAL: Duration = Duration::from_secs(5);
+
 /// Time over which the deletes of a client are summed into one audit entry. It bounds the growth
 /// of the log, whatever the rate of deletes.
 pub const BULK_DELETE_INTERVAL: Duration = Duration::from_secs(60);

@@ -3,6 +3,7 @@
 //! never asks another process, because one slow dependency would otherwise take every instance out
 //! of service at once.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -93,6 +94,39 @@ impl Readiness {
         }
         let ready = conditions.iter().all(|c| c.reason.is_none());
         self.shared.ready.send_if_modified(|was| std::mem::replace(was, ready) != ready);
+    }
+}
+
+/// What a thread is doing during a start, as the reason of a condition. Clones share it.
+#[derive(Debug, Clone)]
+pub(crate) struct Activity(Arc<Mutex<String>>);
+
+thread_local! {
+    static ACTIVITY: RefCell<Option<Activity>> = const { RefCell::new(None) };
+}
+
+impl Activity {
+    pub(crate) fn new(text: &str) -> Self {
+        Self(Arc::new(Mutex::new(text.to_owned())))
+    }
+
+    pub(crate) fn get(&self) -> String {
+        self.0.lock().clone()
+    }
+
+    /// Runs `work`, whose calls of [`report_activity`] change this activity.
+    pub(crate) fn follow<T>(self, work: impl FnOnce() -> T) -> T {
+        ACTIVITY.set(Some(self));
+        let done = work();
+        ACTIVITY.set(None);
+        done
+    }
+}
+
+/// Says what the start is doing. It has an effect only on the thread that opens a service's files.
+pub fn report_activity(text: String) {
+    if let Some(activity) = ACTIVITY.with_borrow(Clone::clone) {
+        *activity.0.lock() = text;
     }
 }
 

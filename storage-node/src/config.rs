@@ -19,8 +19,8 @@ use service_kit::telemetry::TelemetryConfig;
 use service_kit::tls::config::{Callers, TlsConfig};
 
 use crate::limits::{
-    COORDINATED_MAX_DEFAULT, REPLICA_MESSAGES_MAX_DEFAULT, SCRUB_INTERVAL_S_DEFAULT,
-    STORE_CACHE_BYTES_DEFAULT,
+    COORDINATED_MAX_DEFAULT, MEMTABLE_BYTES, REPLICA_MESSAGES_MAX_DEFAULT,
+    SCRUB_INTERVAL_S_DEFAULT, STORE_CACHE_BYTES_DEFAULT,
 };
 use crate::store::EngineKind;
 
@@ -87,6 +87,9 @@ pub struct StoreSettings {
     pub engine: EngineKind,
     /// Page cache size in bytes.
     pub cache_bytes: usize,
+    /// Bytes of recent writes in memory at which a checkpoint begins, up to 128 MiB; 0 for a quarter
+    /// of `cache_bytes`. Active sessions should fit into it.
+    pub memtable_bytes: u64,
     /// Maximum bytes of memory for idempotency keys. Ten minutes of keys take about 35 MB
     /// for every 1,000 writes a second. At the limit the oldest keys are evicted early.
     pub idempotency_bytes: usize,
@@ -200,6 +203,7 @@ impl Default for StoreSettings {
         Self {
             engine: EngineKind::default(),
             cache_bytes: STORE_CACHE_BYTES_DEFAULT,
+            memtable_bytes: 0,
             idempotency_bytes: DEDUP_BYTES_DEFAULT,
             tree: true,
         }
@@ -264,6 +268,9 @@ impl Validate for StorageConfig {
             let reason = format!("must be at least {CACHE_BYTES_MIN}");
             return Err(Invalid::new("store.cache_bytes", reason));
         }
+        if self.store.memtable_bytes != 0 {
+            checks::within("store.memtable_bytes", self.store.memtable_bytes, MEMTABLE_BYTES)?;
+        }
         if self.store.idempotency_bytes < DEDUP_BYTES_MIN {
             let reason = format!("must be at least {DEDUP_BYTES_MIN}");
             return Err(Invalid::new("store.idempotency_bytes", reason));
@@ -323,7 +330,7 @@ mod tests {
     #[test]
     fn each_wrong_setting_is_named() {
         type Edit = fn(&mut StorageConfig);
-        let cases: [(Edit, &str); 10] = [
+        let cases: [(Edit, &str); 11] = [
             (
                 |c| {
                     c.auth.mode = Some(AuthMode::Keys);
@@ -336,6 +343,7 @@ mod tests {
             (|c| c.membership.clear(), "membership"),
             (|c| c.membership = "no-port".to_owned(), "membership"),
             (|c| c.store.cache_bytes = 5, "store.cache_bytes"),
+            (|c| c.store.memtable_bytes = 128, "store.memtable_bytes"),
             (|c| c.store.idempotency_bytes = 5, "store.idempotency_bytes"),
             (|c| c.limits.coordinated = 0, "limits.coordinated"),
             (|c| c.limits.body_bytes = VALUE_BYTES_MAX, "limits.body_bytes"),

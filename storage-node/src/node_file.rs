@@ -16,8 +16,8 @@ use dynamo_core::cluster_version::{ClusterVersion, Format, Unsupported};
 use dynamo_core::id::{ClusterId, Incarnation, NodeId, StoreId};
 use serde::{Deserialize, Serialize};
 use service_kit::disk::checked_json;
+use service_kit::disk::damage::{Examined, Symptom, examine};
 use service_kit::disk::datadir::{read_bounded, write_atomic};
-use service_kit::disk::suspect::is_damage;
 
 use crate::engine::space::{DirVolume, with_reserve};
 use crate::limits::NODE_FILE_BYTES_MAX;
@@ -113,9 +113,18 @@ pub fn read_node_file(data_dir: &Path) -> Result<Option<NodeFile>, NodeFileError
     match read_bounded(&path, NODE_FILE_BYTES_MAX) {
         Ok(Some(text)) => parse(&text, &path).map(Some),
         Ok(None) => Ok(None),
-        Err(error) if is_damage(&error) => Err(NodeFileError::Damaged { path }),
         Err(source) => Err(NodeFileError::Io { path, source }),
     }
+}
+
+/// As [`read_node_file`], but reports damage only once it has proved to last. Blocks.
+pub fn examine_node_file(data_dir: &Path) -> Result<Examined<Option<NodeFile>>, NodeFileError> {
+    let symptom = |error: &NodeFileError| match error {
+        NodeFileError::Damaged { .. } => Some(Symptom::WrongContent),
+        NodeFileError::Io { source, .. } => Symptom::of(source),
+        _ => None,
+    };
+    examine(&node_file_path(data_dir), || read_node_file(data_dir), symptom)
 }
 
 /// Parses the text of the file at `path`.

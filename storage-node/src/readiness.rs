@@ -1,48 +1,13 @@
-//! The store in `/readyz`: while its files are opened, and afterwards. The check of a suspect file
-//! may take hours, so probes and metrics are answered meanwhile.
+//! The open store in `/readyz`.
 
 use std::sync::Arc;
 
-use prometheus::Gauge;
-use service_kit::launch::{RunError, ServiceContext};
 use service_kit::readiness::Readiness;
 use service_kit::shutdown::Shutdown;
 
-use crate::config::StorageConfig;
-use crate::limits::{AGENT_RETRY, OPENING_TICK, STORE_READY_GRACE};
+use crate::limits::{AGENT_RETRY, STORE_READY_GRACE};
 use crate::node::Node;
 use crate::service::STORE_READY;
-
-/// Waits for `opening`. If that takes long, the health port is served meanwhile, and `/readyz` shows
-/// the fraction `checked`. `None` if the process is asked to stop during a check.
-pub(crate) async fn await_opening<T>(
-    context: &ServiceContext<StorageConfig>,
-    checked: &Gauge,
-    opening: impl Future<Output = T>,
-) -> Result<Option<T>, RunError> {
-    tokio::pin!(opening);
-    if let Ok(opened) = tokio::time::timeout(OPENING_TICK, &mut opening).await {
-        return Ok(Some(opened));
-    }
-    let waiting = async {
-        loop {
-            let part = checked.get();
-            // The next start begins the check again.
-            if part < 1.0 && context.shutdown.is_requested() {
-                return None;
-            }
-            let reason = match part {
-                1.0.. => "opening the files".to_owned(),
-                _ => format!("checking a suspect file: {:.0} %", (100.0 * part).floor()),
-            };
-            context.readiness.clear(STORE_READY, reason);
-            if let Ok(opened) = tokio::time::timeout(OPENING_TICK, &mut opening).await {
-                return Some(opened);
-            }
-        }
-    };
-    context.serve_health_during(waiting).await
-}
 
 /// Keeps readiness in step with the state of the store. After the store began empty, it records the
 /// new inventory and reports it to the agent at once.
@@ -51,7 +16,9 @@ pub(crate) async fn watch_store(node: Arc<Node>, readiness: Readiness, stop: Shu
     let mut life = node.store.life();
     loop {
         let state = *states.borrow_and_update();
-        if state.serves_reads() {
+        if let Some(reason) = node.store.reopen_failure() {
+            readiness.clear(STORE_READY, reason);
+        } else if state.serves_reads() {
             readiness.set(STORE_READY);
         }
         if node.store.life() != life {

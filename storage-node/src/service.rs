@@ -13,6 +13,7 @@ use service_kit::audit::AuditLog;
 use service_kit::auth::api_keys::{ApiKeys, with_keys};
 use service_kit::bulk_deletes::BulkDeletes;
 use service_kit::config::{Invalid, Secret};
+use service_kit::disk::damage::Examined;
 use service_kit::disk::datadir::create_private_dir;
 use service_kit::http::server::ServerLimits;
 use service_kit::launch::{Listeners, RunError, Service, ServiceContext};
@@ -45,12 +46,12 @@ use crate::host::publish_problems;
 use crate::last_backup::LastBackup;
 use crate::metrics::Metrics;
 use crate::node::Node;
-use crate::node_file::{NodeFileError, read_node_file};
+use crate::node_file::examine_node_file;
 use crate::peers::health::PeerHealth;
 use crate::peers::probe::Prober;
 use crate::peers::sender::Peers;
 use crate::possession::Possession;
-use crate::readiness::{await_opening, watch_store};
+use crate::readiness::watch_store;
 use crate::standing::{MEMBER_READY, Standing};
 use crate::store::hints::{HINTS_FILE, HintCaps, HintFile, HintStore};
 use crate::store::{RECORDS_FILE, Store};
@@ -58,7 +59,7 @@ use crate::vault::Vault;
 
 /// Readiness condition: the store serves reads. A store that accepts no writes, or on a full disk
 /// only deletes, is still ready. It can be read, and coordinators and routers send writes to other
-/// nodes.
+/// nodes. A store that has failed to reopen its files is not ready.
 pub const STORE_READY: &str = "store";
 
 /// File in the data directory with the last ring that was seen.
@@ -90,39 +91,47 @@ pub async fn run(
     context.readiness.require(STORE_READY);
     context.readiness.require(MEMBER_READY);
     let secrets = context.config.secrets()?;
-    let data_dir = context.config.data_dir.clone();
-    create_private_dir(&data_dir)
-        .map_err(|error| RunError::io(data_dir.display().to_string(), error))?;
-    let Some(me) = identity_of(&context).await? else { return Ok(()) };
-    let settings = context.config.store.clone();
     let metrics = Metrics::register(&context.registry)?;
-    let (now, mut entropy) = (context.clock.wall(), context.entropy);
-    // Opening writes a little, so the reserve for a full disk is prepared first.
-    let (dir, show, mono) = (data_dir.clone(), metrics.space.clone(), context.clock.mono());
-    let space = tokio::task::spawn_blocking(move || Arc::new(Space::of_dir(dir, show, mono)));
-    let space =
-        space.await.map_err(|error| RunError::Failed(format!("inspecting the disk: {error}")))?;
-    let checked = metrics.space.checked.clone();
-    checked.set(1.0);
-    let opening = tokio::task::spawn_blocking(move || {
-        open_data_dir(&data_dir, me, &settings, now, &mut entropy, Some(&checked))
-    });
-    let opened = await_opening(&context, &metrics.space.checked, opening).await?;
-    let Some(opened) = opened else { return Ok(()) };
-    let opened = opened
-        .map_err(|error| RunError::Failed(format!("opening the data: {error}")))?
-        .map_err(|error| open_failure(&error))?;
-    let parts = Parts::build(&context, opened, metrics, &space, &secrets)?;
+    let opened = context.serve_health_during(open(&context, &metrics)).await??;
+    let Some((opened, space)) = opened else { return Ok(()) };
+    let parts = Parts::build(&context, opened, metrics, &Arc::new(space), &secrets)?;
     parts.serve(&context, on_bound).await
+}
+
+/// Opens the data directory. `None` if the process is asked to stop first.
+async fn open(
+    context: &Context,
+    metrics: &Metrics,
+) -> Result<Option<(OpenedDir, Space)>, RunError> {
+    let metrics = metrics.space.clone();
+    metrics.checked.set(1.0);
+    let Some(me) = identity_of(context).await? else { return Ok(None) };
+    let config = Arc::clone(&context.config);
+    let clock = context.clock.clone();
+    let mut entropy = context.entropy;
+    let open = move || {
+        let dir = &config.data_dir;
+        // Opening writes a little, so the reserve for a full disk is prepared first.
+        let space = Space::of_dir(dir.clone(), metrics.clone(), clock.mono());
+        let checked = Some(&metrics.checked);
+        let opened = open_data_dir(dir, me, &config.store, clock.wall(), &mut entropy, checked);
+        Ok((opened.map_err(|error| open_failure(&error))?, space))
+    };
+    context.open_files(STORE_READY, &context.config.data_dir, open).await
 }
 
 /// The identity of this host's node, from the data directory. If that is new or its node file is
 /// damaged, the local agent is asked.
 async fn identity_of(context: &Context) -> Result<Option<NodeId>, RunError> {
-    match read_node_file(&context.config.data_dir) {
-        Ok(Some(file)) => return Ok(Some(file.node_id)),
-        Ok(None) | Err(NodeFileError::Damaged { .. }) => {}
-        Err(error) => return Err(open_failure(&OpenError::NodeFile(error))),
+    let dir = context.config.data_dir.clone();
+    let read = move || {
+        create_private_dir(&dir).map_err(|error| RunError::io(dir.display().to_string(), error))?;
+        examine_node_file(&dir).map_err(|error| open_failure(&error.into()))
+    };
+    match context.open_files(STORE_READY, &context.config.data_dir, read).await? {
+        None => return Ok(None),
+        Some(Examined::Intact(Some(file))) => return Ok(Some(file.node_id)),
+        Some(_) => context.readiness.clear(STORE_READY, "waiting for the membership agent"),
     }
     // This process has no identity yet. It asks the agent under a random node id, in the role of a
     // router, which may have any id.

@@ -39,6 +39,7 @@ READ = {
     ("docs/install.md", "cargo install"): "crates",
     ("docs/monitoring.md", "helm upgrade"): "kubernetes",
     ("docs/operations.md", "atoll safe-to-stop"): "package",
+    ("docs/runbooks/AtollFilesSetAside.md", "STAMP="): "volumes",
     ("bench/README.md", "cargo build"): "performance",
     ("bench/README.md", "just cost target"): "performance",
     ("bench/README.md", "just cost tail"): "performance",

@@ -10,9 +10,9 @@ use dynamo_core::id::{Incarnation, NodeId};
 use dynamo_core::membership::history::{Event, Outline};
 use serde::{Deserialize, Serialize};
 use service_kit::disk::checked_json;
+use service_kit::disk::damage::{Examined, Symptom, examine};
 use service_kit::disk::datadir::write_atomic;
 use service_kit::disk::state_file::{AnyFormat, StateFileError};
-use service_kit::disk::suspect::is_damage;
 
 /// The format that every release reads.
 const FORMAT: u32 = 2;
@@ -77,10 +77,10 @@ impl NodeFile {
     /// The directory does not belong to an agent, or belongs to a newer version.
     pub(super) fn read(directory: &Path) -> Result<Option<Self>, StateFileError> {
         let path = directory.join(NODE_FILE);
-        let text = match std::fs::read(&path) {
-            Ok(text) => text,
+        let text = match examine(&path, || std::fs::read(&path), Symptom::of) {
+            Ok(Examined::Intact(text)) => text,
+            Ok(Examined::Damaged(_)) => Vec::new(),
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) if is_damage(&error) => Vec::new(),
             Err(error) => return Err(StateFileError::Io { path, error }),
         };
         let Some(json) = checked_json::verified(&text) else {

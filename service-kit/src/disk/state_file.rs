@@ -24,6 +24,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::config::Invalid;
+use crate::disk::damage::{Symptom, is_full};
 use crate::disk::datadir::create_private_dir;
 use crate::disk::suspect;
 use crate::disk::synced_file::{Unsynced, drop_cached_pages};
@@ -73,10 +74,10 @@ impl StateFileError {
         Self::Foreign { path: path.to_owned(), reason: reason.into() }
     }
 
-    /// True if the file itself is damaged, so that a new one solves the problem.
-    fn is_damage(&self) -> bool {
+    /// `None` unless the file itself may be damaged.
+    fn symptom(&self) -> Option<Symptom> {
         match self {
-            Self::Damaged(_) => true,
+            Self::Damaged(_) => Some(Symptom::WrongContent),
             Self::Database(error) => match &**error {
                 redb::Error::Corrupted(_)
                 | redb::Error::UpgradeRequired(_)
@@ -84,11 +85,11 @@ impl StateFileError {
                 | redb::Error::TableTypeMismatch { .. }
                 | redb::Error::TableIsMultimap(_)
                 | redb::Error::TypeDefinitionChanged { .. }
-                | redb::Error::TableDoesNotExist(_) => true,
-                redb::Error::Io(error) => suspect::is_damage(error),
-                _ => false,
+                | redb::Error::TableDoesNotExist(_) => Some(Symptom::WrongContent),
+                redb::Error::Io(error) => Symptom::of(error),
+                _ => None,
             },
-            Self::Foreign { .. } | Self::Io { .. } | Self::Abandoned | Self::Stalled => false,
+            Self::Foreign { .. } | Self::Io { .. } | Self::Abandoned | Self::Stalled => None,
         }
     }
 
@@ -104,7 +105,7 @@ impl StateFileError {
                 return false;
             }
         };
-        matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+        is_full(error)
     }
 }
 
@@ -259,7 +260,7 @@ pub fn open<T>(
         Ok((file, content))
     };
     let path = directory.join(name);
-    let opened = suspect::open_or_renew(&path, whole, StateFileError::is_damage, io)?;
+    let opened = suspect::open_or_renew(&path, whole, StateFileError::symptom, io)?;
     let ((file, content), why) = opened;
     Ok((file, content, why))
 }

@@ -9,7 +9,7 @@
 //!
 //! Not here: restoring the content, which is up to the owner of the file.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fmt::Display;
 use std::fs::File;
 use std::io;
@@ -17,24 +17,17 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
 
+use super::damage::{Examined, Symptom, examine};
+
 /// Suffix of the mark of a file.
 const MARK: &str = ".suspect";
 
 /// Suffix of a damaged file that is set aside. The next damaged one replaces it.
 const ASIDE: &str = ".damaged";
 
-/// Error code of a disk that fails to read (`EIO`).
-const DISK_FAILURE: i32 = 5;
-
 thread_local! {
     /// The mark of the file that this thread is using.
     static IN_USE: RefCell<Option<Arc<Path>>> = const { RefCell::new(None) };
-}
-
-/// True if a read failed because the file is damaged, and not for lack of permissions or memory.
-pub fn is_damage(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
-        || error.raw_os_error() == Some(DISK_FAILURE)
 }
 
 /// Opens the database at `path`; `open` reads all of it. If the file is damaged, it is set aside,
@@ -45,19 +38,30 @@ pub fn is_damage(error: &io::Error) -> bool {
 pub fn open_or_renew<T, E: Display>(
     path: &Path,
     open: impl Fn() -> Result<T, E>,
-    is_damage: impl Fn(&E) -> bool,
-    aside: impl Fn(io::Error) -> E,
+    symptom: impl Fn(&E) -> Option<Symptom>,
+    io_error: impl Fn(io::Error) -> E,
 ) -> Result<(T, Option<String>), E> {
     let mark = Mark::of(path);
-    let mut why = "the storage engine panicked while opening it".to_owned();
-    if !mark.is_made() {
-        match mark.watch(|| catch_unwind(AssertUnwindSafe(&open))) {
-            Ok(Err(error)) if is_damage(&error) => why = error.to_string(),
-            Ok(opened) => return opened.map(|opened| (opened, None)),
-            Err(_) => {}
+    let has_panicked = Cell::new(false);
+    let attempt = || {
+        has_panicked.set(true);
+        if !mark.is_made() {
+            if let Ok(opened) = mark.watch(|| catch_unwind(AssertUnwindSafe(&open))) {
+                has_panicked.set(false);
+                return opened;
+            }
+            // The process has survived, so it can try again.
+            mark.remove().map_err(&io_error)?;
         }
-    }
-    set_aside(path).and_then(|()| mark.remove()).map_err(aside)?;
+        Err(io_error(io::Error::other("the storage engine panicked while opening it")))
+    };
+    let symptom =
+        |error: &E| if has_panicked.get() { Some(Symptom::WrongContent) } else { symptom(error) };
+    let why = match examine(path, attempt, symptom)? {
+        Examined::Intact(opened) => return Ok((opened, None)),
+        Examined::Damaged(why) => why,
+    };
+    set_aside(path).and_then(|()| mark.remove()).map_err(io_error)?;
     open().map(|opened| (opened, Some(why)))
 }
 
@@ -181,7 +185,8 @@ mod tests {
             if marked {
                 File::create(with_suffix(&path, MARK)).unwrap();
             }
-            let opened = open_or_renew(&path, open, |error| error == "rot", |e| e.to_string());
+            let symptom = |error: &String| (error == "rot").then_some(Symptom::WrongContent);
+            let opened = open_or_renew(&path, open, symptom, |e| e.to_string());
             let found = match &opened {
                 Ok((text, why)) => Ok((text.as_str(), why.as_deref())),
                 Err(error) => Err(error.as_str()),

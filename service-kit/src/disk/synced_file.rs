@@ -55,7 +55,7 @@ impl Kept {
     }
 
     fn sync(&mut self, file: &impl StorageBackend) -> io::Result<()> {
-        let synced = self.restore(file).and_then(|()| file.sync_data().map_err(sync_error));
+        let synced = self.restore(file).and_then(|()| file.sync_data()).map_err(write_error);
         match synced {
             Ok(()) => self.clear(),
             Err(_) => self.is_lost = true,
@@ -64,9 +64,9 @@ impl Kept {
     }
 }
 
-/// Hides the error number of a failed sync. Callers take `EIO` for a file that cannot be read, and
-/// replace it, but this file is intact.
-fn sync_error(error: io::Error) -> io::Error {
+/// Hides the error number of a failed write or sync. Callers take `EIO` for a file that cannot be
+/// read, but this file is intact.
+fn write_error(error: io::Error) -> io::Error {
     let is_eio = error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error());
     if is_eio { io::Error::other(error) } else { error }
 }
@@ -181,7 +181,7 @@ impl<F: StorageBackend> StorageBackend for SyncedFile<F> {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file.set_len(len)
+        self.file.set_len(len).map_err(write_error)
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -194,7 +194,7 @@ impl<F: StorageBackend> StorageBackend for SyncedFile<F> {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.file.write(offset, data)?;
+        self.file.write(offset, data).map_err(write_error)?;
         let mut kept = self.unsynced.kept();
         kept.writes.push((offset, data.into()));
         kept.bytes += data.len();

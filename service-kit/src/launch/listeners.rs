@@ -20,7 +20,7 @@ use crate::http::accept::{Acceptor, DrainReport, Protocol};
 use crate::http::admin;
 use crate::http::routes::Routes;
 use crate::http::server::{BoundListener, HttpServer, ServerLimits, ServerMetrics};
-use crate::limits::{DRAIN_TIMEOUT_MS, KEEP_ALIVE_IDLE};
+use crate::limits::{DRAIN_TIMEOUT_MS, KEEP_ALIVE_IDLE, OPENING_TICK};
 use crate::metrics::HandshakeMetrics;
 use crate::peer::auth::PeerAuthConfig;
 use crate::process::file_limit;
@@ -313,7 +313,7 @@ impl<C: ServiceConfig> ServiceContext<C> {
         Ok(tokio::spawn(acceptor.serve(listener, protocol, self.shutdown.clone(), drain)))
     }
 
-    /// Serves the metrics and health routes until `work` is done, for a long start. Call it before
+    /// Serves the metrics and health routes until `work` is done, if that takes long. Call it before
     /// [`Self::bind`]: the API refuses connections meanwhile, so that callers turn elsewhere at once.
     ///
     /// # Errors
@@ -322,6 +322,10 @@ impl<C: ServiceConfig> ServiceContext<C> {
         &self,
         work: impl Future<Output = T>,
     ) -> Result<T, RunError> {
+        let mut work = std::pin::pin!(work);
+        if let Ok(done) = tokio::time::timeout(OPENING_TICK, &mut work).await {
+            return Ok(done);
+        }
         let (_, address) = self.config.base().addresses()?;
         let listener = bind(address)?;
         // The server that follows registers the same metrics.

@@ -5,6 +5,7 @@
 
 mod flags;
 mod listeners;
+mod opening;
 mod watchdog;
 
 pub use flags::CommonFlags;

@@ -5,26 +5,20 @@
 //!
 //! Time is counted in ticks of this process, so a pause of the whole machine counts as one.
 
-use std::fs::File;
-use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
+use service_kit::disk::damage::probe_writes;
 use tokio::time::{sleep, timeout};
 
 use crate::engine::space::Space;
 use crate::limits::{DISK_PROBE_INTERVAL, DISK_PROBE_TICK, DISK_STALL_TICKS};
 
-/// Name of the file in the data directory. It is never read.
-const PROBE_FILE: &str = "probe";
-
 /// Probes the disk of `data_dir` until it is dropped.
 pub(crate) async fn run(data_dir: PathBuf, space: Arc<Space>) {
-    let path = data_dir.join(PROBE_FILE);
     watch(&space, move || {
         // A failing or full disk is reported by the store's own writes.
-        if let Err(error) = sync(&path) {
+        if let Err(error) = probe_writes(&data_dir) {
             tracing::debug!(%error, "the probe of the disk failed");
         }
     })
@@ -46,10 +40,4 @@ async fn watch(space: &Space, probe: impl Fn() + Clone + Send + 'static) {
             tracing::info!("the disk completes writes again");
         }
     }
-}
-
-fn sync(path: &Path) -> io::Result<()> {
-    let file = File::options().write(true).create(true).truncate(false).mode(0o600).open(path)?;
-    file.write_all_at(&[0], 0)?;
-    file.sync_data()
 }

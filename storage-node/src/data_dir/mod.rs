@@ -14,11 +14,11 @@
 //! A start fails if an operator must act first: the directory belongs to another node, another
 //! cluster or a newer build, or it is in use. A damaged file does not stop the start, be it cut
 //! short, empty, unreadable, written by another program, or an older state. It is set aside, and
-//! the node begins empty under a new epoch and refills from its peers.
+//! the node begins empty under a new epoch and refills from its peers. A failing volume is no
+//! damage, see [`service_kit::disk::damage`].
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::entropy::Entropy;
@@ -27,6 +27,7 @@ use dynamo_core::repair::transfer::Inventory;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::actor::{Actor, forgotten_epoch};
 use prometheus::Gauge;
+use service_kit::disk::damage::{Examined, examine};
 use service_kit::disk::synced_file::drop_cached_pages;
 
 use crate::config::StoreSettings;
@@ -34,9 +35,8 @@ use crate::engine::Engine;
 use crate::engine::aside::{set_aside, sync_dir};
 use crate::engine::space::is_full;
 use crate::epoch::StartupWrites;
-use crate::limits::{UNREADABLE_OPENS_MAX, UNREADABLE_PAUSE};
 use crate::node_file::{
-    NODE_FILE_FORMAT, NodeFile, NodeFileError, read_node_file, write_node_file,
+    NODE_FILE_FORMAT, NodeFile, NodeFileError, examine_node_file, node_file_path, write_node_file,
 };
 use crate::store::hints::{HINTS_FILE, HintFile, open_hints};
 use crate::store::seal::{Identity, identify, seal_open};
@@ -78,7 +78,9 @@ impl OpenError {
     /// True if an operator must act first and no restart helps.
     pub fn is_refusal(&self) -> bool {
         match self {
-            Self::NodeFile(error) => !matches!(error, NodeFileError::Io { .. }),
+            Self::NodeFile(error) => {
+                !matches!(error, NodeFileError::Io { .. } | NodeFileError::Damaged { .. })
+            }
             Self::Foreign { .. } => true,
             Self::Engine { source, .. } => matches!(source, EngineError::Format(_)),
             Self::SetAside { .. } => false,
@@ -122,15 +124,27 @@ pub fn open_data_dir(
     entropy: &mut impl Entropy,
     checked: Option<&Gauge>,
 ) -> Result<OpenedDir, OpenError> {
+    // A sync may have failed while `node.json` still says "clean". The next attempt must not trust it.
+    open_files(data_dir, me, settings, now, entropy, checked)
+        .inspect_err(|_| drop_all_cached_pages(data_dir))
+}
+
+fn open_files(
+    data_dir: &Path,
+    me: NodeId,
+    settings: &StoreSettings,
+    now: WallMs,
+    entropy: &mut impl Entropy,
+    checked: Option<&Gauge>,
+) -> Result<OpenedDir, OpenError> {
     let kind = settings.engine;
     let path = data_dir.join(RECORDS_FILE);
     let known = known_node(data_dir, me, now)?;
     if known.is_none_or(|file| !file.clean) {
         // The last process may have ended while its syncs were failing.
-        let files = std::fs::read_dir(data_dir).into_iter().flatten().flatten();
-        files.for_each(|file| drop_cached_pages(&file.path()));
+        drop_all_cached_pages(data_dir);
     }
-    let open = || open_main_file(kind, data_dir, settings.cache_bytes, checked);
+    let open = || open_main_file(settings, data_dir, checked);
     let found = open_or_set_aside(&path, now, open)?;
     let (found, before) = match known {
         Some(file) => (found, file),
@@ -170,6 +184,11 @@ pub fn open_data_dir(
     Ok(OpenedDir { file, beginning, actor, records: engine, hints, inventory })
 }
 
+fn drop_all_cached_pages(data_dir: &Path) {
+    let files = std::fs::read_dir(data_dir).into_iter().flatten().flatten();
+    files.for_each(|file| drop_cached_pages(&file.path()));
+}
+
 /// Seals the records for the incarnation in `file`, then writes `file`. On a full disk it writes as
 /// much as it can, because the data can still be read.
 fn begin(
@@ -196,12 +215,12 @@ fn begin(
 
 /// Reads `node.json`. `None` if it is missing or damaged.
 fn known_node(data_dir: &Path, me: NodeId, now: WallMs) -> Result<Option<NodeFile>, OpenError> {
-    let read = match read_node_file(data_dir) {
-        Err(NodeFileError::Damaged { path }) => {
-            put_aside(&path, now, "its checksum is wrong")?;
-            return Ok(None);
+    let read = match examine_node_file(data_dir)? {
+        Examined::Intact(read) => read,
+        Examined::Damaged(why) => {
+            put_aside(&node_file_path(data_dir), now, &why)?;
+            None
         }
-        read => read?,
     };
     let Some(mut file) = read else { return Ok(None) };
     file.check_node(data_dir, me)?;
@@ -253,12 +272,11 @@ fn recover_node_file(
 
 /// Opens the main file. It counts as damaged if its stored facts cannot be read.
 fn open_main_file(
-    kind: EngineKind,
+    settings: &StoreSettings,
     data_dir: &Path,
-    cache_bytes: usize,
     checked: Option<&Gauge>,
 ) -> Result<Records, EngineError> {
-    let engine = open_records(kind, data_dir, cache_bytes, checked)?;
+    let engine = open_records(settings, data_dir, checked)?;
     let identity = identify(engine.as_ref())?;
     let node = meta::stored_node(engine.as_ref())?;
     let inventory = meta::stored_inventory(engine.as_ref())?;
@@ -303,26 +321,13 @@ fn open_or_set_aside<T>(
     open: impl Fn() -> Result<T, EngineError>,
 ) -> Result<T, OpenError> {
     let error = |source| OpenError::Engine { path: path.to_owned(), source };
-    let mut opened = open();
-    for _ in 1..UNREADABLE_OPENS_MAX {
-        if !matches!(opened, Err(EngineError::Unreadable(_))) {
-            break;
-        }
-        pause(UNREADABLE_PAUSE);
-        opened = open();
-    }
-    match opened {
-        Ok(file) => Ok(file),
-        Err(EngineError::Damaged(why) | EngineError::Unreadable(why)) => {
+    match examine(path, &open, EngineError::symptom).map_err(error)? {
+        Examined::Intact(file) => Ok(file),
+        Examined::Damaged(why) => {
             put_aside(path, now, &why)?;
             open().map_err(error)
         }
-        Err(source) => Err(error(source)),
     }
-}
-
-fn pause(time: Duration) {
-    std::thread::sleep(time);
 }
 
 fn put_aside(path: &Path, now: WallMs, why: &str) -> Result<(), OpenError> {

@@ -1,15 +1,21 @@
 //! Quarantine for damaged files. The file is renamed with a timestamp so that an operator can
 //! inspect it, and an empty file replaces it. Nothing else records this: a missing file is created
 //! at startup.
+//!
+//! Invariant: the commit log gets the timestamp of its main file, and is renamed first. So no new
+//! store overwrites it, and an operator can move both back.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use dynamo_core::time::WallMs;
+use service_kit::disk::damage::probe;
 use service_kit::disk::suspect::Mark;
 use service_kit::time::Clock;
 
+use super::files::{RECORDS_FILE, log_paths};
 use crate::limits::SET_ASIDE_MAX;
 
 /// Separates the original name of a file from the time at which it was set aside.
@@ -22,6 +28,9 @@ pub(crate) trait Place: std::fmt::Debug + Send + Sync {
 
     /// Makes a file that was created here durable in its directory.
     fn settle(&self) -> io::Result<()>;
+
+    /// Checks that the volume works.
+    fn probe(&self) -> io::Result<()>;
 }
 
 /// A file of a data directory.
@@ -40,25 +49,37 @@ impl Place for FilePlace {
     fn settle(&self) -> io::Result<()> {
         sync_dir(directory_of(&self.path))
     }
+
+    fn probe(&self) -> io::Result<()> {
+        probe(directory_of(&self.path))
+    }
 }
 
-/// Renames the closed file at `path`, durably, and removes its mark as suspect. Then removes the
-/// oldest files set aside beyond [`SET_ASIDE_MAX`]. Does nothing if there is no file.
+/// Renames the closed file at `path` and its log, durably, and removes its mark as suspect. Then
+/// removes copies beyond [`SET_ASIDE_MAX`]. Does nothing if there is no file.
 ///
 /// Fails if the file cannot be renamed; it then keeps its name.
 pub(crate) fn set_aside(path: &Path, now: WallMs, why: &str) -> io::Result<()> {
-    let directory = directory_of(path);
-    let aside = (now.0..).map(|at| with_suffix(path, at)).find(|name| !name.exists());
-    let Some(aside) = aside else { return Err(io::ErrorKind::AlreadyExists.into()) };
-    match std::fs::rename(path, &aside) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        renamed => renamed?,
+    if !path.try_exists()? {
+        return Ok(());
     }
+    let directory = directory_of(path);
+    let at = timestamp(path, now)?;
+    if path.ends_with(RECORDS_FILE) {
+        for log in log_paths(directory) {
+            if has_content(&log)? {
+                std::fs::rename(&log, with_suffix(&log, at))?;
+            }
+        }
+        sync_dir(directory)?;
+    }
+    let aside = with_suffix(path, at);
+    std::fs::rename(path, &aside)?;
     Mark::of(path).remove()?;
     sync_dir(directory)?;
     tracing::error!(why, ?aside, "a damaged file was set aside; a new one takes its place");
     // The damaged file is renamed already. One old file too many does no harm.
-    if let Err(error) = remove_oldest(path) {
+    if let Err(error) = remove_surplus(path) {
         tracing::warn!(%error, "older files that were set aside could not be removed");
     }
     Ok(())
@@ -70,35 +91,57 @@ fn with_suffix(path: &Path, at: u64) -> PathBuf {
     PathBuf::from(name)
 }
 
-fn remove_oldest(path: &Path) -> io::Result<()> {
-    let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
-    let name = name.unwrap_or_default();
-    let mut all = all_aside(directory_of(path))?;
-    all.retain(|(of, ..)| *of == name);
-    let surplus = all.len().saturating_sub(SET_ASIDE_MAX);
-    for (_, _, path) in all.into_iter().take(surplus) {
+fn has_content(path: &Path) -> io::Result<bool> {
+    Ok(path.try_exists()? && path.metadata()?.len() > 0)
+}
+
+/// A timestamp above that of all copies of `path`, or that of an attempt which a crash has interrupted.
+fn timestamp(path: &Path, now: WallMs) -> io::Result<u64> {
+    let Some((last, files)) = copies_of(path)?.pop() else { return Ok(now.0) };
+    for file in files {
+        if has_content(&file.with_extension(""))? || file == with_suffix(path, last) {
+            return Ok(now.0.max(last + 1));
+        }
+    }
+    Ok(last)
+}
+
+/// A failing disk also damages the empty stores that follow. They must not displace the full one.
+fn remove_surplus(path: &Path) -> io::Result<()> {
+    let mut copies = copies_of(path)?;
+    let surplus = copies.len().saturating_sub(SET_ASIDE_MAX);
+    copies.pop();
+    let length = |file: &PathBuf| file.metadata().map_or(0, |file| file.len());
+    copies.sort_by_cached_key(|(_, files)| files.iter().map(length).sum::<u64>());
+    for path in copies.into_iter().take(surplus).flat_map(|(_, files)| files) {
         std::fs::remove_file(&path)?;
         tracing::warn!(?path, "an older file that was set aside was removed");
     }
     Ok(())
 }
 
-/// Files set aside in a directory: original name, time, and path. Sorted by name, then time.
-fn all_aside(directory: &Path) -> io::Result<Vec<(String, u64, PathBuf)>> {
-    let mut all = Vec::new();
+/// The timestamps and files of the copies of `path`, the oldest first.
+fn copies_of(path: &Path) -> io::Result<Vec<(u64, Vec<PathBuf>)>> {
+    let all = all_aside(directory_of(path))?.into_iter();
+    Ok(all.filter(|((of, _), _)| path.ends_with(of)).map(|((_, at), files)| (at, files)).collect())
+}
+
+/// Files set aside in a directory, by original name and timestamp. A log is listed with its main file.
+fn all_aside(directory: &Path) -> io::Result<BTreeMap<(String, u64), Vec<PathBuf>>> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
     for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         let Some((of, at)) = name.rsplit_once(MARK) else { continue };
-        if let Ok(at) = at.parse() {
-            all.push((of.to_owned(), at, entry.path()));
-        }
+        let Ok(at) = at.parse() else { continue };
+        let is_log = log_paths(directory).any(|log| log.ends_with(of));
+        let of = if is_log { RECORDS_FILE } else { of };
+        all.entry((of.to_owned(), at)).or_default().push(entry.path());
     }
-    all.sort();
     Ok(all)
 }
 
-/// Number of files set aside in a directory.
+/// Number of files set aside in a directory. A main file and its log count as one.
 pub(crate) fn count_aside(directory: &Path) -> io::Result<usize> {
     Ok(all_aside(directory)?.len())
 }
@@ -106,7 +149,7 @@ pub(crate) fn count_aside(directory: &Path) -> io::Result<usize> {
 /// Removes every file set aside in a directory, and returns their number.
 pub(crate) fn remove_all_aside(directory: &Path) -> io::Result<usize> {
     let all = all_aside(directory)?;
-    for (_, _, path) in &all {
+    for path in all.values().flatten() {
         std::fs::remove_file(path)?;
         tracing::warn!(?path, "a file that was set aside was removed to make room");
     }
@@ -133,7 +176,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_few_are_kept_per_file() {
+    fn a_log_stays_with_its_main_file_also_after_a_crash() {
+        for renamed in 0..=2 {
+            let dir = tempfile::tempdir().unwrap();
+            let records = dir.path().join(RECORDS_FILE);
+            let files: Vec<_> = log_paths(dir.path()).chain([records.clone()]).collect();
+            files.iter().for_each(|file| std::fs::write(file, "data").unwrap());
+            for log in &files[..renamed] {
+                std::fs::rename(log, with_suffix(log, 5)).unwrap();
+                // The next start creates it again.
+                File::create(log).unwrap();
+            }
+            set_aside(&records, WallMs(9), "test").unwrap();
+            for file in &files {
+                let aside = with_suffix(file, if renamed == 0 { 9 } else { 5 });
+                assert_eq!(std::fs::read(aside).unwrap(), b"data");
+            }
+            assert_eq!(count_aside(dir.path()).unwrap(), 1);
+        }
+    }
+
+    #[test]
+    fn the_newest_and_the_largest_are_kept_per_file() {
         let dir = tempfile::tempdir().unwrap();
         let (records, hints) = (dir.path().join("records.redb"), dir.path().join("hints.redb"));
         set_aside(&records, WallMs(1), "nothing is there").unwrap();
@@ -146,8 +210,8 @@ mod tests {
         std::fs::write(&hints, "h").unwrap();
         set_aside(&hints, WallMs(1), "test").unwrap();
         let names = all_aside(dir.path()).unwrap();
-        let times: Vec<_> = names.iter().map(|(of, at, _)| (of.as_str(), *at)).collect();
-        assert_eq!(times, [("hints.redb", 1), ("records.redb", 100), ("records.redb", 101)]);
+        let times: Vec<_> = names.keys().map(|(of, at)| (of.as_str(), *at)).collect();
+        assert_eq!(times, [("hints.redb", 1), ("records.redb", 100), ("records.redb", 102)]);
         assert_eq!(remove_all_aside(dir.path()).unwrap(), 3);
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     }

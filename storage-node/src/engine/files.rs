@@ -17,6 +17,7 @@ use super::logged::{Budget, LoggedEngine, OpenSegment, SEGMENTS};
 use super::memory::MemoryEngine;
 use super::redb_engine::RedbEngine;
 use super::space::{DirVolume, ReservedFile};
+use crate::config::StoreSettings;
 use crate::engine::Engine;
 
 /// The tables of the main file. redb finds them by name. The commit log has only their places in
@@ -71,13 +72,14 @@ fn open_redb(
 
 /// Opens the main file of a data directory. `checked` shows the finished fraction of its checks.
 pub fn open_records(
-    kind: EngineKind,
+    settings: &StoreSettings,
     data_dir: &Path,
-    cache_bytes: usize,
     checked: Option<&Gauge>,
 ) -> Result<Arc<dyn Engine>, EngineError> {
+    let kind = settings.engine;
+    let cache_bytes = settings.cache_bytes;
     let path = data_dir.join(RECORDS_FILE);
-    let logged = || open_logged(path.clone(), data_dir, cache_bytes, checked);
+    let logged = || open_logged(path.clone(), data_dir, settings, checked);
     let alone = || open_redb(DiskFile::new(path.clone()), cache_bytes, TABLES, checked);
     match kind {
         EngineKind::Logged => Ok(Arc::new(logged()?)),
@@ -98,10 +100,10 @@ pub fn open_records(
 fn open_logged(
     path: PathBuf,
     data_dir: &Path,
-    cache_bytes: usize,
+    settings: &StoreSettings,
     checked: Option<&Gauge>,
 ) -> Result<LoggedEngine, EngineError> {
-    let base = open_redb(DiskFile::paced(path), cache_bytes, LOGGED_TABLES, checked)?;
+    let base = open_redb(DiskFile::paced(path), settings.cache_bytes, LOGGED_TABLES, checked)?;
     let (directory, unsynced) = (data_dir.to_owned(), <[Unsynced; SEGMENTS]>::default());
     let open: OpenSegment = Box::new(move |segment| {
         let path = log_path(&directory, segment);
@@ -114,7 +116,8 @@ fn open_logged(
         Ok(Box::new(ReservedFile { file, volume: DirVolume::of_file(&path) }))
     });
     let disk = statvfs(data_dir).map_or(u64::MAX, |disk| disk.f_blocks * disk.f_frsize);
-    LoggedEngine::open(base, TABLES.len(), open, Budget::new(cache_bytes as u64, disk))
+    let budget = Budget::new(settings.cache_bytes as u64, settings.memtable_bytes, disk);
+    LoggedEngine::open(base, TABLES.len(), open, budget)
 }
 
 fn io_error(error: DatabaseError) -> io::Error {
@@ -127,4 +130,9 @@ fn io_error(error: DatabaseError) -> io::Error {
 /// A file of the commit log.
 pub(crate) fn log_path(data_dir: &Path, segment: usize) -> PathBuf {
     data_dir.join(format!("records.log.{segment}"))
+}
+
+/// All files of the commit log.
+pub(crate) fn log_paths(data_dir: &Path) -> impl Iterator<Item = PathBuf> {
+    (0..SEGMENTS).map(|segment| log_path(data_dir, segment))
 }

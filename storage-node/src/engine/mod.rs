@@ -245,11 +245,21 @@ pub trait Engine: Debug + Send + Sync {
         0
     }
 
+    /// [`Self::unflushed`], less the bytes by which a running checkpoint has made the file grow.
+    fn unwritten(&self) -> u64 {
+        0
+    }
+
     /// Writes the changes that only the commit log has into the file, so that they free its pages.
     /// It returns early if the process stops.
     ///
     /// Returns [`EngineError`], if the engine accepts no writes.
     fn flush(&self) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    /// As [`Self::flush`], and then removes all earlier changes from the files of the commit log.
+    fn empty_log(&self) -> Result<(), EngineError> {
         Ok(())
     }
 

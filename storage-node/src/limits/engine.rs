@@ -34,7 +34,7 @@ pub const BUFFER_AGE_MAX: Duration = Duration::from_millis(50);
 /// be enough.
 pub const BUFFER_JOBS_MAX: usize = 1_000;
 
-/// Size of the memtable at which a checkpoint begins, as a part of the page cache. Larger checkpoints
+/// Default size of the memtable at which a checkpoint begins, as a part of the page cache. Larger checkpoints
 /// cost less per change. But while they are behind, the changes take up to four times this size.
 pub const MEMTABLE_PART_OF_CACHE: u64 = 4;
 
@@ -43,6 +43,10 @@ pub const MEMTABLE_PART_OF_DISK: u64 = 64;
 
 /// Bounds of that size.
 pub const MEMTABLE_BYTES: RangeInclusive<u64> = 256 * 1024..=128 * 1024 * 1024;
+
+/// Part of a memtable above the default size by which it may grow while a checkpoint is behind. Its
+/// two generations then take three times its size.
+pub const MEMTABLE_EXCESS_PART: u64 = 2;
 
 /// Memory of a row in the memtable beyond its key and value: its entry in a partly filled node of the
 /// map, and the rounding of two allocations.
@@ -59,11 +63,14 @@ pub const LOG_PART_OF_DISK: u64 = 16;
 /// takes four to six seconds at the 125 MB/s of a cloud volume.
 pub const LOG_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
-/// Size of a short log, as a part of the memtable.
+/// Size of a short log, as a part of the bytes by which the memtable may grow beyond its size.
 pub const SHORT_LOG_PART_OF_MEMTABLE: u64 = 2;
 
 /// Bytes of one read of a replay, unless a frame is larger.
 pub const LOG_READ_BYTES: usize = 4 * 1024 * 1024;
+
+/// Unreadable blocks in a file of the log at which a replay gives up. A disk can take seconds for each.
+pub const LOG_BAD_BLOCKS_MAX: usize = 1024;
 
 /// Time after which a stop abandons its checkpoint. The next start then replays the log.
 pub const CHECKPOINT_STOP_TIME: Duration = Duration::from_secs(3);
@@ -230,10 +237,6 @@ pub const CHECK_GAP_PAGES: u64 = 32;
 /// Time between two lines of the log with the progress of a check.
 pub const CHECK_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Time of opening the files after which probes are answered, and between two updates of the
-/// progress in `/readyz`.
-pub const OPENING_TICK: Duration = Duration::from_millis(500);
-
 /// Time between two counts of the pages in use. A count of a changed file below
 /// [`QUICK_REPAIR_FILE_BYTES`] takes a commit.
 pub const USAGE_INTERVAL: Duration = Duration::from_secs(10);
@@ -282,19 +285,13 @@ pub const DAMAGES_MAX: u32 = 3;
 /// Time without a sign of damage after which earlier ones no longer count.
 pub const DAMAGE_CALM: Duration = Duration::from_secs(3_600);
 
-/// Failed attempts in a row to read a file from the disk before the file is replaced.
-pub const UNREADABLE_OPENS_MAX: u32 = 5;
-
-/// Pause between these attempts at the start of the process.
-pub const UNREADABLE_PAUSE: Duration = Duration::from_millis(200);
-
 /// Unreadable records at one time at which the file is reopened. If that does not help, it is
 /// replaced. A few are repaired one by one from other replicas. So many mean that the disk or the
 /// file is failing. A full copy is then safer than finding the rest one by one.
 pub const UNREADABLE_RECORDS_MAX: usize = 1_000;
 
-/// Files set aside that are kept per file. The oldest is deleted first. They are evidence for an
-/// operator and useless to the node, so all are deleted when the disk is full.
+/// Copies set aside that are kept of each file: the newest and the largest. A rebuild needs their
+/// space, so all are deleted when the disk is nearly full.
 pub const SET_ASIDE_MAX: usize = 2;
 
 /// Bytes reserved for deletes on a full disk: their log, and the pages that two commits of a

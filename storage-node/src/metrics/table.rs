@@ -76,6 +76,8 @@ metrics! {
             "Size of the data disk.";
         pub data_bytes: IntGauge = "atoll_store_data_bytes",
             "Disk bytes used by the files in the data directory.";
+        pub log_disk_bytes: IntGauge = "atoll_store_log_disk_bytes",
+            "Disk bytes used by the files of the commit log.";
         pub reclaimable_bytes: IntGauge = "atoll_store_reclaimable_bytes",
             "Bytes of free pages in the files. A compaction returns at least these to the disk.";
         pub compacting: IntGauge = "atoll_store_compacting", "1 while a compaction runs.";
@@ -87,7 +89,7 @@ metrics! {
         pub ran_out: IntCounter = "atoll_store_ran_out_total",
             "Writes that ran out of disk space.";
         pub set_aside: IntGauge = "atoll_store_set_aside_files",
-            "Quarantined damaged files that are still on disk.";
+            "Quarantined damaged files that are still on disk. A data file and its log count as one.";
     }
 
     pub struct StoreMetrics {

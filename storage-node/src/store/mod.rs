@@ -389,6 +389,11 @@ impl Store {
         self.writer.state()
     }
 
+    /// The reason why the files could not be reopened, until they are open again.
+    pub fn reopen_failure(&self) -> Option<String> {
+        self.writer.reopen_failure()
+    }
+
     /// Changes of the state.
     pub fn watch_state(&self) -> watch::Receiver<StoreState> {
         self.writer.watch()

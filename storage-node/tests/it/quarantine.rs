@@ -77,7 +77,7 @@ async fn node_with_a_damaged_file_continues_with_an_empty_one() {
     let aside = aside.filter(|entry| {
         entry.as_ref().unwrap().file_name().to_string_lossy().contains(".damaged-")
     });
-    assert_eq!(aside.count(), 1);
+    assert_eq!(aside.count(), 3, "the data file and its log");
 }
 
 /// Regression: exchanges treated an unreadable record as a refusal of the replica, and never

@@ -88,7 +88,7 @@ async fn a_damaged_file_is_set_aside() {
         .unwrap()
         .filter(|entry| entry.as_ref().unwrap().file_name().to_string_lossy().contains(".damaged-"))
         .count();
-    assert_eq!(aside, 1);
+    assert_eq!(aside, 3, "the data file and its log");
     let read = client.get(cluster.address(2), "k", Ask::default()).await.unwrap();
     assert_eq!(read.texts(), ["v"]);
 }

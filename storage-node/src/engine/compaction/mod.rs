@@ -64,9 +64,9 @@ pub struct CompactionStatus {
     pub is_running: bool,
     /// The finished fraction of the running compaction.
     pub progress: f64,
-    /// Bytes that the files take on the disk.
+    /// Bytes that the files take on the disk, with the commit log.
     pub file_bytes: u64,
-    /// Bytes of their pages in use. A compaction returns at least the rest.
+    /// Bytes of their pages in use. A compaction returns about the rest.
     pub used_bytes: u64,
     /// Free bytes without which a compaction is refused.
     pub room_needed: u64,
@@ -240,8 +240,10 @@ impl Upkeep {
             needed = needed.max(if file.can_release() { working } else { usage.used + room.low });
         }
         self.metrics.reclaimable_bytes.set(i64::try_from(all.reclaimable()).unwrap_or(i64::MAX));
+        let log_bytes = self.space.log_bytes();
         let status = &mut self.control.lock().status;
-        (status.file_bytes, status.used_bytes) = (all.allocated, all.used);
+        status.file_bytes = all.allocated + log_bytes;
+        status.used_bytes = all.used;
         status.room_needed = needed;
         Ok(all)
     }

@@ -1,4 +1,5 @@
-//! One compaction. Each file uses the first strategy for which the disk has room:
+//! One compaction. It first empties the commit log, so that no file keeps a value that was deleted
+//! before. Each file then uses the first strategy for which the disk has room:
 //!
 //! 1. It is copied.
 //! 2. Its free pages are released, and it is copied.
@@ -12,6 +13,7 @@
 
 use std::time::Instant;
 
+use super::super::Engine;
 use super::super::redb_engine::RedbEngine;
 use super::super::space::{Headroom, Level};
 use super::{CompactionError, CompactionOutcome, Control, Upkeep};
@@ -32,7 +34,8 @@ impl Upkeep {
         let begun = Instant::now();
         self.metrics.compacting.set(1);
         let bytes = |flushes| {
-            let measured = self.measure(flushes).map(|usage| usage.allocated);
+            let measured =
+                self.measure(flushes).map(|usage| usage.allocated + self.space.log_bytes());
             measured.unwrap_or_else(|_| self.control.lock().status.file_bytes)
         };
         let bytes_before = bytes(true);
@@ -59,7 +62,7 @@ impl Upkeep {
             let Some(file) = engine.file() else { continue };
             let used = file.usage(false, false).inspect_err(|error| file.note_failure(error))?.used;
             let end = (done + used as f64 / total).min(1.0);
-            let compacted = self.compact_file(file, Span(done, end));
+            let compacted = self.compact_with_log(engine.as_ref(), file, Span(done, end));
             if let Err(CompactionError::Engine(error)) = &compacted {
                 file.note_failure(error);
             }
@@ -67,6 +70,22 @@ impl Upkeep {
             done = end;
         }
         Ok(())
+    }
+
+    fn compact_with_log(
+        &self,
+        engine: &dyn Engine,
+        file: &RedbEngine,
+        span: Span,
+    ) -> Result<(), CompactionError> {
+        let working = self.working_room(&self.headroom()?);
+        if !self.has_room(engine.unflushed() + working / 2)? {
+            // This makes room for the checkpoint.
+            self.compact_file(file, span)?;
+        }
+        self.ensure_available(engine.unflushed() + working / 2)?;
+        engine.empty_log()?;
+        self.compact_file(file, span)
     }
 
     fn compact_file(&self, file: &RedbEngine, span: Span) -> Result<(), CompactionError> {
@@ -92,8 +111,12 @@ impl Upkeep {
 
     /// Makes sure that a few commits find room, with the reserve if necessary.
     fn ensure_working_room(&self) -> Result<(), CompactionError> {
+        self.ensure_available(self.working_room(&self.headroom()?))
+    }
+
+    fn ensure_available(&self, needed: u64) -> Result<(), CompactionError> {
         let room = self.headroom()?;
-        let (needed, free) = (self.working_room(&room), room.free + room.reserve);
+        let free = room.free + room.reserve;
         if self.has_room(needed)? { Ok(()) } else { Err(CompactionError::NoRoom { needed, free }) }
     }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use crate::limits::{
     CHECKPOINT_STOP_TIME, LOG_BYTES_MAX, LOG_PART_OF_DISK, LOG_TIMES_MEMTABLE, MEMTABLE_BYTES,
-    MEMTABLE_PART_OF_CACHE, MEMTABLE_PART_OF_DISK, SHORT_LOG_PART_OF_MEMTABLE,
+    MEMTABLE_EXCESS_PART, MEMTABLE_PART_OF_CACHE, MEMTABLE_PART_OF_DISK,
+    SHORT_LOG_PART_OF_MEMTABLE,
 };
 
 /// The limits of one engine.
@@ -15,6 +16,8 @@ use crate::limits::{
 pub(crate) struct Budget {
     /// Memory of the rows of one generation.
     pub(crate) memtable_bytes: u64,
+    /// Bytes by which a generation may exceed its limits while the previous checkpoint runs.
+    pub(crate) excess_bytes: u64,
     /// Bytes of the frames of one generation.
     pub(crate) long_log_bytes: u64,
     pub(crate) short_log_bytes: u64,
@@ -38,17 +41,20 @@ impl Fill {
 }
 
 impl Budget {
-    /// The limits for a page cache and a volume of these sizes.
-    pub(crate) fn new(cache_bytes: u64, disk_bytes: u64) -> Self {
+    /// The limits for a page cache, a memtable (0 for the default) and a volume of these sizes.
+    pub(crate) fn new(cache_bytes: u64, memtable_bytes: u64, disk_bytes: u64) -> Self {
         let (least, most) = MEMTABLE_BYTES.into_inner();
-        let wanted = (cache_bytes / MEMTABLE_PART_OF_CACHE).min(most);
+        let default = (cache_bytes / MEMTABLE_PART_OF_CACHE).min(most);
+        let wanted = if memtable_bytes == 0 { default } else { memtable_bytes };
+        let excess = default.clamp(wanted / MEMTABLE_EXCESS_PART, wanted);
         let fit = |bytes: u64| bytes.min(disk_bytes / MEMTABLE_PART_OF_DISK).max(least);
         let memtable_bytes = fit(wanted);
         let longest = (disk_bytes / LOG_PART_OF_DISK).clamp(least, LOG_BYTES_MAX);
         Self {
             memtable_bytes,
+            excess_bytes: fit(excess),
             long_log_bytes: longest.min(LOG_TIMES_MEMTABLE * memtable_bytes),
-            short_log_bytes: fit(wanted / SHORT_LOG_PART_OF_MEMTABLE),
+            short_log_bytes: fit(excess / SHORT_LOG_PART_OF_MEMTABLE),
             stop_time: CHECKPOINT_STOP_TIME,
         }
     }
@@ -57,14 +63,19 @@ impl Budget {
         if is_long { self.long_log_bytes } else { self.short_log_bytes }
     }
 
-    /// The fill of a generation that takes `memory` and `logged` bytes. The smaller limit is the
-    /// scale. Of the larger one, only as many last bytes count.
+    /// The fill of a generation that takes `memory` and `logged` bytes. The allowed excess is the
+    /// scale. Of each limit, only as many last bytes count.
     pub(super) fn fill(self, is_long: bool, memory: u64, logged: u64) -> Fill {
         let log_bytes = self.log_bytes(is_long);
-        let full = self.memtable_bytes.min(log_bytes);
+        let full = self.excess_bytes.min(log_bytes);
         let of_memory = memory.saturating_sub(self.memtable_bytes - full);
         let of_log = logged.saturating_sub(log_bytes - full);
         Fill { bytes: of_memory.max(of_log), full }
+    }
+
+    /// Memory of a generation that has no room left.
+    pub(super) fn memory_max(self) -> u64 {
+        self.memtable_bytes + self.excess_bytes
     }
 
     /// Bytes of the frames of a generation that has no room left.
@@ -79,17 +90,19 @@ mod tests {
 
     #[test]
     fn the_sizes_follow_the_cache_and_the_volume() {
-        // In MiB: cache, volume; memtable, long log, short log.
+        // In MiB: cache, setting, volume; memtable, its bound, long log, short log.
         let rows = [
-            (64, 10_240, [16, 128, 8]),
-            (192, 10_240, [48, 256, 24]),
-            (192, 1_024, [16, 64, 16]),
-            (4_096, 1 << 20, [128, 256, 64]),
+            (64, 0, 10_240, [16, 32, 128, 8]),
+            (192, 0, 10_240, [48, 96, 256, 24]),
+            (192, 0, 1_024, [16, 32, 64, 16]),
+            (4_096, 0, 1 << 20, [128, 256, 256, 64]),
+            (96, 128, 10_240, [128, 192, 256, 32]),
+            (4_096, 16, 10_240, [16, 32, 128, 8]),
         ];
-        for (cache, disk, expected) in rows {
-            let budget = Budget::new(cache << 20, disk << 20);
-            let sizes = [budget.memtable_bytes, budget.long_log_bytes, budget.short_log_bytes];
-            assert_eq!(sizes.map(|bytes| bytes >> 20), expected, "{cache} {disk}");
+        for (cache, setting, disk, expected) in rows {
+            let it = Budget::new(cache << 20, setting << 20, disk << 20);
+            let sizes = [it.memtable_bytes, it.memory_max(), it.long_log_bytes, it.short_log_bytes];
+            assert_eq!(sizes.map(|bytes| bytes >> 20), expected, "{cache} {setting} {disk}");
         }
     }
 }

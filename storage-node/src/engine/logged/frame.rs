@@ -139,11 +139,22 @@ fn read_change(reader: &mut Reader, table: TableId) -> Result<Change, DecodeErro
     Ok((table, key, value))
 }
 
-/// Bytes that a frame of `log` at the start of `block` takes, by its unverified header.
-pub(super) fn claimed_size(block: &[u8], log: u64) -> Option<usize> {
-    let header = header_at(block, 0, log)?;
-    let length = u32::from_be_bytes(*header[24..].first_chunk()?);
-    Some((HEADER + length as usize).next_multiple_of(BLOCK))
+/// What the header of a frame says.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Header {
+    pub(super) number: u64,
+    /// Bytes that the frame takes in the log.
+    pub(super) size: usize,
+}
+
+impl Header {
+    /// The header of a frame of `log` at the start of `block`, regardless of its checksum.
+    pub(super) fn unverified(block: &[u8], log: u64) -> Option<Self> {
+        let header = header_at(block, 0, log)?;
+        let number = u64::from_be_bytes(*header[16..].first_chunk()?);
+        let length = u32::from_be_bytes(*header[24..].first_chunk()?);
+        Some(Self { number, size: (HEADER + length as usize).next_multiple_of(BLOCK) })
+    }
 }
 
 fn header_at(file: &[u8], at: usize, log: u64) -> Option<&[u8]> {

@@ -3,7 +3,8 @@
 //! A start leaves the replayed changes in the memtable. It first *drains* the log, which means that
 //! it writes all changes into the main file, only if it could not accept a write otherwise: the disk
 //! may lack the room for their pages, or the memtable or the log is at its bound. Reopening after a
-//! failure always drains the log, which proves that the failure is over.
+//! failure does the same. Only after a full disk does it always drain the log, which proves that there
+//! is room: a quota does not show in the free space.
 
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -13,6 +14,7 @@ use super::super::redb_engine::RedbEngine;
 use super::checkpoint::{Next, POSITION_KEY, Position};
 use super::log::Log;
 use super::memtable::{Generation, Memtable};
+use super::replay::Replayed;
 use super::{Journal, LoggedEngine};
 use crate::engine::{Commit, Engine, TableId};
 use crate::limits::COMPACTION_ROOM_BYTES;
@@ -26,36 +28,63 @@ impl LoggedEngine {
 
     /// Replays the log, and prepares it for appends.
     pub(super) fn load(&self, journal: &mut Journal, must_drain: bool) -> Result<(), EngineError> {
-        let mut log = self.open_log()?;
-        let position = Position { log: log.id, next: log.next, is_closed: false };
+        let (mut log, position) = self.open_log()?;
         log.settle()?;
-        let mut memtable = self.replay(&mut log)?;
-        let fill = self.budget.fill(journal.is_long, memtable.memory(), log.unmarked());
-        let is_at_bound = log.needs_other_file() && fill.room() == 0;
-        let lacks_room = self.base.room() < memtable.page_bytes() + COMPACTION_ROOM_BYTES;
-        if must_drain || is_at_bound || lacks_room {
-            log.shorten(self.file_bytes_max(false))?;
-            let next = || if self.base.is_stopping() { Next::Abandon } else { Next::Hurry };
-            self.drain(&mut log, memtable, false, next)?;
-            // A commit that found the disk full has left its pages in the file.
-            if self.base.room() < COMPACTION_ROOM_BYTES && self.base.can_release() {
-                self.base.release(&|| true)?;
+        self.drop_memtable();
+        let memtable = match self.replay(&mut log, position)? {
+            Replayed::TooLarge(spans) => {
+                self.drain(&mut log, |log| self.write_in_parts(log, &spans))?
             }
-            memtable = Memtable::new(self.next_generation(), Generation::new(self.tables), None);
-            memtable.rows = self.stored_rows()?;
-        } else {
-            let table = TableId(self.tables);
-            self.base.transact(Commit::Durable, &mut |tables| position.write(tables, table))?;
-            // A full generation must not grow with every start.
-            if fill.bytes >= fill.full && !log.needs_other_file() {
-                log.turn();
-                memtable.turn(self.next_generation());
+            Replayed::Memtable(memtable)
+                if must_drain || !self.can_append(journal, &log, &memtable) =>
+            {
+                // Reads go on meanwhile.
+                *self.recent_mut() = Some(memtable.clone());
+                let end = Position { log: log.id, next: log.next, is_closed: false };
+                self.drain(&mut log, |_| self.write_part(memtable.into_changes(), end, 0.0..1.0))?
             }
-        }
+            Replayed::Memtable(mut memtable) => {
+                let position = Position { is_closed: false, ..position };
+                let table = TableId(self.tables);
+                self.base.transact(Commit::Durable, &mut |tables| position.write(tables, table))?;
+                // A full generation must not grow with every start.
+                let fill = self.budget.fill(journal.is_long, memtable.memory(), log.unmarked());
+                if fill.bytes >= fill.full && !log.needs_other_file() {
+                    log.turn();
+                    memtable.turn(self.next_generation());
+                }
+                memtable
+            }
+        };
         *self.recent_mut() = Some(memtable);
         journal.frame.clear();
         journal.log = Ok(log);
         Ok(())
+    }
+
+    fn can_append(&self, journal: &Journal, log: &Log, memtable: &Memtable) -> bool {
+        let fill = self.budget.fill(journal.is_long, memtable.memory(), log.unmarked());
+        let is_at_bound = log.needs_other_file() && fill.room() == 0;
+        !is_at_bound && self.base.room() >= memtable.page_bytes() + COMPACTION_ROOM_BYTES
+    }
+
+    /// Has `write` take all changes of `log` into the main file. Returns the empty memtable.
+    fn drain(
+        &self,
+        log: &mut Log,
+        write: impl FnOnce(&Log) -> Result<(), EngineError>,
+    ) -> Result<Memtable, EngineError> {
+        log.shorten(self.file_bytes_max(false))?;
+        write(log)?;
+        self.release_log(log)?;
+        // A commit that found the disk full has left its pages in the file.
+        if self.base.room() < COMPACTION_ROOM_BYTES && self.base.can_release() {
+            self.base.release(&|| true)?;
+        }
+        let mut memtable =
+            Memtable::new(self.next_generation(), Generation::new(self.tables), None);
+        memtable.rows = self.stored_rows()?;
+        Ok(memtable)
     }
 
     /// Replays the log on a disk that cannot be written. The main file is reopened first, because
@@ -67,44 +96,49 @@ impl LoggedEngine {
     ) -> Result<(), EngineError> {
         self.suspend(journal);
         self.base.reopen_for_reads()?;
-        let memtable = self.replay(&mut self.open_log()?)?;
-        *self.recent_mut() = Some(memtable);
         journal.log = Err(EngineError::Full(why));
+        let (mut log, position) = self.open_log()?;
+        self.drop_memtable();
+        let Replayed::Memtable(memtable) = self.replay(&mut log, position)? else {
+            let why =
+                "the commit log fits neither into the data file nor into `store.memtable_bytes`";
+            return Err(EngineError::Full(why.to_owned()));
+        };
+        *self.recent_mut() = Some(memtable);
         Ok(())
     }
 
     /// The log of the main file, or a new one if that had none so far.
-    fn open_log(&self) -> Result<Log, EngineError> {
+    fn open_log(&self) -> Result<(Log, Position), EngineError> {
         let position = Position::read(self.base.as_ref(), TableId(self.tables))?;
         let position = position.unwrap_or_else(Position::new);
         let log = Log::open(&self.open_segment, position.log, position.next)?;
         if log.is_incomplete() && !position.is_closed {
             return Err(EngineError::Damaged("its commit log is missing or cut short".to_owned()));
         }
-        Ok(log)
+        Ok((log, position))
     }
 
     /// Ends all writes before the main file is reopened. If that may undo commits, it ends the reads
     /// too, until the log is replayed.
     pub(super) fn suspend(&self, journal: &mut Journal) {
+        // The replay finds its changes again.
+        journal.checkpoint.iter_mut().for_each(|running| running.end_by(Instant::now()));
         self.end_checkpoint(journal, true);
         journal.log = Err(EngineError::Closed);
         if self.base.has_unsynced() {
-            *self.recent_mut() = None;
-            self.withdrawals.fetch_add(1, Ordering::SeqCst);
+            self.drop_memtable();
         }
     }
 
-    /// Writes all of `memtable` into the main file, durably. No checkpoint may be running.
-    fn drain(
-        &self,
-        log: &mut Log,
-        memtable: Memtable,
-        is_closed: bool,
-        next: impl Fn() -> Next,
-    ) -> Result<(), EngineError> {
-        let position = Position { log: log.id, next: log.next, is_closed };
-        self.checkpoint(memtable.into_changes(), position).run(|_| next())?;
+    /// Ends the reads, and frees the memory that a replay needs.
+    fn drop_memtable(&self) {
+        let _dropped_after_unlocking = self.recent_mut().take();
+        self.withdrawals.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Returns most of the log's space, once the main file durably has all changes.
+    fn release_log(&self, log: &mut Log) -> Result<(), EngineError> {
         log.release_all();
         log.shorten(self.file_bytes_max(false))
     }
@@ -122,9 +156,12 @@ impl LoggedEngine {
         self.end_checkpoint(&mut journal, true);
         let memtable = self.recent_mut().take().ok_or(EngineError::Closed);
         let log = std::mem::replace(&mut journal.log, Err(EngineError::Closed));
-        let next = || deadline.map_or(Next::Hurry, Next::until);
-        let drained =
-            synced.and(log).and_then(|mut log| self.drain(&mut log, memtable?, true, next));
+        let drained = synced.and(log).and_then(|mut log| {
+            let position = Position { log: log.id, next: log.next, is_closed: true };
+            let checkpoint = self.checkpoint(memtable?.into_changes(), position);
+            checkpoint.run(|_| deadline.map_or(Next::Hurry, Next::until))?;
+            self.release_log(&mut log)
+        });
         self.base.close();
         drained
     }

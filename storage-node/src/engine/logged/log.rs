@@ -5,18 +5,20 @@
 //! The main file stores a position: it has all frames with smaller numbers. The other frames must
 //! follow each other without a gap. A frame is synced before the next one is written, so only the
 //! last one can be torn, and it was not acknowledged. Any other missing frame means damage.
+//!
+//! A block that the disk cannot read matters only if a frame that the main file lacks may be in it.
 
 use std::io;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use bytes::{Buf, Bytes};
 use redb::StorageBackend;
+use service_kit::readiness::report_activity;
 
 use super::super::error::EngineError;
 use super::super::redb_engine::errors::{read_error, write_error};
-use super::frame::{BLOCK, Frame, FrameBuffer, claimed_size, read_frame};
-use crate::limits::LOG_READ_BYTES;
+use super::frame::{Frame, FrameBuffer};
+use super::scan::Scan;
 
 /// Number of files.
 pub(crate) const SEGMENTS: usize = 2;
@@ -37,8 +39,8 @@ struct Segment {
     end: u64,
 }
 
-/// The consecutive frames of one file that the main file lacks.
-struct Span {
+/// Consecutive frames of one file that the main file lacks.
+pub(super) struct Span {
     file: usize,
     numbers: Range<u64>,
     bytes: Range<u64>,
@@ -49,42 +51,10 @@ impl Segment {
     fn regular_length(&self) -> u64 {
         self.length.max(1).next_multiple_of(GROWTH)
     }
-
-    /// Calls `each` with every intact frame of `log` and its offset. It reads to the end of the
-    /// file, because only a later frame tells a damaged frame from a torn one.
-    fn scan(
-        &self,
-        log: u64,
-        mut each: impl FnMut(u64, Frame) -> Result<(), EngineError>,
-    ) -> Result<(), EngineError> {
-        let mut at = 0;
-        let mut buffer = Bytes::new();
-        while at < self.length {
-            let left = usize::try_from(self.length - at).unwrap_or(usize::MAX);
-            let wanted = claimed_size(&buffer, log).unwrap_or(BLOCK).min(left);
-            if buffer.len() < wanted {
-                let mut bytes = vec![0; wanted.max(LOG_READ_BYTES).min(left)];
-                self.file.read(at, &mut bytes).map_err(read_error)?;
-                buffer = bytes.into();
-                continue;
-            }
-            let frame = read_frame(&buffer, 0, log)?;
-            let size = frame.as_ref().map_or(BLOCK, Frame::size);
-            if let Some(frame) = frame {
-                each(at, frame)?;
-            }
-            buffer.advance(size.min(left));
-            at += size as u64;
-        }
-        Ok(())
-    }
 }
 
-fn expect_frame(expected: u64, found: u64) -> Result<(), EngineError> {
-    if found == expected {
-        return Ok(());
-    }
-    Err(EngineError::Damaged(format!("commit {expected} is missing in the log")))
+fn unreadable() -> EngineError {
+    EngineError::Unreadable("a needed block of the commit log cannot be read".to_owned())
 }
 
 /// An open log.
@@ -143,39 +113,121 @@ impl Log {
     }
 
     /// Calls `each` with the frames from number `next` and their file, in order within each file.
-    /// Returns the file with the last frame, after which new frames are appended.
+    /// Returns their places, the oldest first. New frames are appended after them.
     ///
-    /// Returns [`EngineError::Damaged`] if a frame is missing.
+    /// It reads to the end of both files, because only a later frame tells a damaged frame from a
+    /// torn one. Returns [`EngineError::Damaged`] if a frame is missing, and
+    /// [`EngineError::Unreadable`] if one may be in an unreadable block.
     pub(super) fn read(
         &mut self,
         each: &mut dyn FnMut(usize, Frame) -> Result<(), EngineError>,
-    ) -> Result<usize, EngineError> {
-        let mut spans = Vec::new();
+    ) -> Result<Vec<Span>, EngineError> {
+        let mut spans = Vec::<Span>::new();
+        let mut scans = Vec::new();
+        let total: u64 = self.segments.iter().map(|segment| segment.length).sum();
+        let mut done = 0;
         for (file, segment) in self.segments.iter().enumerate() {
-            let mut span = None;
-            segment.scan(self.id, |at, frame| {
-                if frame.number < self.next {
-                    return Ok(());
-                }
-                let numbers = frame.number..frame.number;
-                let span = span.get_or_insert(Span { file, numbers, bytes: at..at });
-                expect_frame(span.numbers.end, frame.number)?;
-                span.numbers.end += 1;
-                span.bytes.end = at + frame.size() as u64;
-                each(file, frame)
-            })?;
-            spans.extend(span);
+            scans.push(Scan::run(
+                segment.file.as_ref(),
+                0..segment.length,
+                self.id,
+                |at, frame| {
+                    report_activity(format!(
+                        "reading the commit log: {} %",
+                        100 * (done + at) / total
+                    ));
+                    if frame.number < self.next {
+                        return Ok(());
+                    }
+                    let end = at + frame.size() as u64;
+                    match spans.last_mut() {
+                        Some(span) if span.file == file && span.numbers.end == frame.number => {
+                            span.numbers.end += 1;
+                            span.bytes.end = end;
+                        }
+                        _ => spans.push(Span {
+                            file,
+                            numbers: frame.number..frame.number + 1,
+                            bytes: at..end,
+                        }),
+                    }
+                    each(file, frame)
+                },
+            )?);
+            done += segment.length;
         }
         spans.sort_by_key(|span| span.numbers.start);
-        for Span { file, numbers, bytes } in spans {
-            expect_frame(self.next, numbers.start)?;
-            self.segments[file].end = bytes.end;
-            self.current = file;
+        self.check(&spans, &scans)?;
+        for Span { file, numbers, bytes } in &spans {
+            self.segments[*file].end = bytes.end;
+            self.current = *file;
             self.mark = bytes.start;
             self.marked_frame = numbers.start;
             self.next = numbers.end;
         }
-        Ok(self.current)
+        Ok(spans)
+    }
+
+    /// Checks that `spans` have all frames that the main file lacks.
+    fn check(&self, spans: &[Span], scans: &[Scan]) -> Result<(), EngineError> {
+        let blocks: usize = scans.iter().map(|scan| scan.bad_blocks.len()).sum();
+        let mut next = self.next;
+        for (index, span) in spans.iter().enumerate() {
+            let is_split = spans[..index].iter().any(|earlier| earlier.file == span.file);
+            if span.numbers.start != next || is_split {
+                let missing = EngineError::Damaged(format!("commit {next} is missing in the log"));
+                return Err(if blocks > 0 { unreadable() } else { missing });
+            }
+            next = span.numbers.end;
+        }
+        // A further frame would follow the newest one, or begin a file that is not needed otherwise.
+        let newest = scans.iter().filter_map(|scan| scan.newest).max();
+        for (file, scan) in scans.iter().enumerate() {
+            let may_follow = |(number, end)| number >= next || scan.bad_blocks.contains(&end);
+            let may_begin =
+                scan.bad_blocks.contains(&0) && spans.iter().all(|span| span.file != file);
+            if may_begin || (scan.newest == newest && newest.is_some_and(may_follow)) {
+                return Err(unreadable());
+            }
+        }
+        if blocks > 0 {
+            tracing::warn!(
+                blocks,
+                "unused blocks of the commit log are unreadable; check the disk"
+            );
+        }
+        Ok(())
+    }
+
+    /// Calls `each` with the frames that [`Self::read`] has found, in order. It also gets the fraction of
+    /// their bytes that has been read.
+    pub(super) fn read_again(
+        &self,
+        spans: &[Span],
+        mut each: impl FnMut(Frame, f64) -> Result<(), EngineError>,
+    ) -> Result<(), EngineError> {
+        let total: u64 = spans.iter().map(|span| span.bytes.end - span.bytes.start).sum();
+        let mut done = 0;
+        for span in spans {
+            let mut expected = span.numbers.clone();
+            let file = self.segments[span.file].file.as_ref();
+            Scan::run(file, span.bytes.clone(), self.id, |_, frame| {
+                if expected.next() != Some(frame.number) {
+                    return Err(unreadable());
+                }
+                done += frame.size();
+                each(frame, done as f64 / total as f64)
+            })?;
+            if !expected.is_empty() {
+                return Err(unreadable());
+            }
+        }
+        Ok(())
+    }
+
+    /// The file that is written.
+    pub(super) fn current(&self) -> usize {
+        self.current
     }
 
     /// Writes and syncs a frame. After an error no further frame may be written.
@@ -249,6 +301,16 @@ impl Log {
         debug_assert!(!self.needs_other_file());
         self.current = 1 - self.current;
         self.mark();
+    }
+
+    /// Removes all that follows the needed frames from the files, durably.
+    pub(super) fn erase_released(&mut self) -> Result<(), EngineError> {
+        self.shorten(GROWTH)?;
+        for Segment { file, length, end } in &self.segments {
+            file.write(*end, &vec![0; (length - end) as usize]).map_err(write_error)?;
+            file.sync_data().map_err(write_error)?;
+        }
+        Ok(())
     }
 
     /// Shortens each file to `bytes`, or to the frames that are still needed.

@@ -52,8 +52,8 @@ pub(super) type Changes = BTreeMap<RowKey, Option<Bytes>>;
 pub(super) struct Generation {
     pub(super) tables: Vec<Arc<Changes>>,
     /// Estimated bytes that the changes take in memory, and as pages of the main file.
-    memory: u64,
-    page_bytes: u64,
+    pub(super) memory: u64,
+    pub(super) page_bytes: u64,
     /// Number of rows by table at its end. Empty if that is not known.
     final_rows: Vec<u64>,
 }

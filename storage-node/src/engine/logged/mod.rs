@@ -6,7 +6,7 @@
 //! | module | what |
 //! |---|---|
 //! | `frame` | the format of the log |
-//! | `log`, `counts` | its two files; the numbers of rows in each frame |
+//! | `log`, `scan`, `counts` | its two files; reading one of them; the numbers of rows in each frame |
 //! | `memtable` | the memtable: changes that are not in the main file yet, and reads over both |
 //! | `transaction` | the changes of a write until it is committed |
 //! | `checkpoint` | writing the memtable into the main file |
@@ -29,8 +29,7 @@
 //! - A log is replayed only over the main file it was written for, without looking up its rows there.
 //!   They count as [`Engine::unflushed`], for which the writer reserves space before its first job.
 //! - The memtable has at most two generations, each within the [`Budget`] and one commit, however
-//!   often the process crashes. Writes slow down before that bound, and wait at it. Only a replay
-//!   over a large file adds to it: the rows of the checkpoints that were not durable yet.
+//!   often the process crashes. Writes slow down before that bound, and wait at it.
 //!
 //! After a failure the engine accepts no writes until it is reopened, as with redb alone.
 
@@ -43,6 +42,7 @@ mod log;
 mod memtable;
 mod plan;
 mod replay;
+mod scan;
 mod schedule;
 #[cfg(test)]
 mod tests;
@@ -100,9 +100,13 @@ struct Journal {
     /// Changes that are not in the log yet: buffered ones, and those of the current transaction.
     frame: FrameBuffer,
     checkpoint: Option<Running>,
+    /// Bytes that the main file took on the disk when that checkpoint began.
+    allocated_before: Option<u64>,
     /// True if the current generation may have a long log. It is cleared only when a generation
     /// begins, since writes would otherwise find the log beyond its bound.
     is_long: bool,
+    /// True if the next generation must begin in the other file of the log.
+    must_turn: bool,
     /// True while the disk has no room for a long log.
     is_disk_low: bool,
     /// See [`Engine::checkpoint_wait`].
@@ -158,7 +162,9 @@ impl LoggedEngine {
             log: Err(EngineError::Closed),
             frame: FrameBuffer::new(),
             checkpoint: None,
+            allocated_before: None,
             is_long: true,
+            must_turn: false,
             is_disk_low: false,
             waited: None,
             waited_bytes: 0,
@@ -331,9 +337,10 @@ impl Engine for LoggedEngine {
 
     fn reopen(&self) -> Result<(), EngineError> {
         let mut journal = self.journal();
+        let was_full = matches!(journal.log, Err(EngineError::Full(_)));
         self.suspend(&mut journal);
         self.base.reopen()?;
-        self.load(&mut journal, true)
+        self.load(&mut journal, was_full)
     }
 
     fn reopen_for_reads(&self) -> Result<(), EngineError> {
@@ -391,8 +398,32 @@ impl Engine for LoggedEngine {
         self.with(|memtable| Ok(memtable.page_bytes())).unwrap_or(0)
     }
 
+    fn unwritten(&self) -> u64 {
+        let journal = self.journal();
+        let before = journal.checkpoint.as_ref().and(journal.allocated_before);
+        let grown =
+            self.base.allocated().zip(before).map_or(0, |(now, then)| now.saturating_sub(then));
+        let left = self.with(|memtable| {
+            let written = memtable.old.as_ref().map_or(0, |old| old.page_bytes.min(grown));
+            Ok(memtable.page_bytes() - written)
+        });
+        left.unwrap_or(0)
+    }
+
     fn flush(&self) -> Result<(), EngineError> {
         self.checkpoint_now()
+    }
+
+    fn empty_log(&self) -> Result<(), EngineError> {
+        let withdrawals = self.withdrawals.load(Ordering::SeqCst);
+        self.journal().must_turn = true;
+        self.checkpoint_now()?;
+        let mut journal = self.journal();
+        // A reopening has abandoned the checkpoint.
+        if self.withdrawals.load(Ordering::SeqCst) != withdrawals {
+            return Err(EngineError::Closed);
+        }
+        journal.change_log(|log, _| log.erase_released())
     }
 
     fn close(&self) {

@@ -3,32 +3,70 @@
 //! The file that was written last becomes the current generation, and the other file the previous
 //! one, whose checkpoint was interrupted. That is the state before the crash. So the limits of the
 //! memtable and of the log hold across any number of crashes.
+//!
+//! Invariant: a replay keeps no more rows in memory than a running engine with this budget may. A log
+//! with more, which a process with more memory has written, goes into the main file in parts.
+
+use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use service_kit::readiness::report_activity;
 
 use super::super::error::EngineError;
 use super::super::readers::read_ahead;
-use super::log::{Log, SEGMENTS};
-use super::memtable::{Generation, Memtable, RowKey};
+use super::checkpoint::{Next, Position};
+use super::frame::Change;
+use super::log::{Log, SEGMENTS, Span};
+use super::memtable::{Changes, Generation, Memtable, RowKey};
 use super::{LoggedEngine, counts};
 use crate::engine::{Engine, TableId};
 use crate::limits::{CHECKPOINT_AHEAD_ROWS, CHECKPOINT_READERS};
 
+/// The changes that only the log has.
+pub(super) enum Replayed {
+    Memtable(Memtable),
+    /// They do not fit into memory.
+    TooLarge(Vec<Span>),
+}
+
+fn add(generation: &mut Generation, changes: Vec<Change>) {
+    for (table, key, to) in changes {
+        // A slice would keep the whole buffer of the read in memory.
+        generation.set(table, RowKey::of(&key), to.as_deref().map(Bytes::copy_from_slice));
+    }
+}
+
 impl LoggedEngine {
-    /// The changes that only `log` has.
-    pub(super) fn replay(&self, log: &mut Log) -> Result<Memtable, EngineError> {
+    /// Reads `log`, which the main file has up to `position`.
+    pub(super) fn replay(
+        &self,
+        log: &mut Log,
+        position: Position,
+    ) -> Result<Replayed, EngineError> {
         let mut files: [_; SEGMENTS] = std::array::from_fn(|_| Generation::new(self.tables));
         let mut counted: [_; SEGMENTS] = Default::default();
-        let current = log.read(&mut |file, frame| {
-            let changes = frame.changes()?;
-            counted[file] = changes.last().and_then(|last| counts::read(last, self.tables));
-            for (table, key, to) in changes {
-                // A slice would keep the whole buffer of the read in memory.
-                let to = to.as_deref().map(Bytes::copy_from_slice);
-                files[file].set(table, RowKey::of(&key), to);
+        let mut is_needed = !position.is_closed;
+        let mut fits = true;
+        let read = log.read(&mut |file, frame| {
+            is_needed = true;
+            fits &= files[file].memory <= self.budget.memory_max();
+            if fits {
+                let changes = frame.changes()?;
+                counted[file] = changes.last().and_then(|last| counts::read(last, self.tables));
+                add(&mut files[file], changes);
             }
             Ok(())
-        })?;
+        });
+        match read {
+            Ok(spans) if !fits => return Ok(Replayed::TooLarge(spans)),
+            Ok(_) => {}
+            Err(EngineError::Unreadable(_)) if !is_needed => {
+                tracing::warn!("the commit log is unreadable, but not needed; check the disk");
+            }
+            Err(error) => return Err(error),
+        }
+        let current = log.current();
         files.swap(0, current);
         let [new, old] = files;
         let old = log.needs_other_file().then_some(old);
@@ -37,7 +75,42 @@ impl LoggedEngine {
             Some(rows) => rows,
             None => self.count_rows(&memtable)?,
         };
-        Ok(memtable)
+        Ok(Replayed::Memtable(memtable))
+    }
+
+    /// Writes the frames of `spans` into the main file, one memtable at a time. Each part advances
+    /// the position, so a start that is interrupted has not worked in vain.
+    pub(super) fn write_in_parts(&self, log: &Log, spans: &[Span]) -> Result<(), EngineError> {
+        let mut part = Generation::new(self.tables);
+        let mut written = 0.0;
+        log.read_again(spans, |frame, read| {
+            let position = Position { log: log.id, next: frame.number + 1, is_closed: false };
+            add(&mut part, frame.changes()?);
+            if part.memory >= self.budget.memtable_bytes || position.next == log.next {
+                let full = std::mem::replace(&mut part, Generation::new(self.tables));
+                self.write_part(full.tables, position, written..read)?;
+                written = read;
+            }
+            Ok(())
+        })
+    }
+
+    /// Durably writes `changes`, which are this `part` of the log, unless the process stops.
+    pub(super) fn write_part(
+        &self,
+        changes: Vec<Arc<Changes>>,
+        position: Position,
+        part: Range<f64>,
+    ) -> Result<(), EngineError> {
+        let between = |done: f64| {
+            let percent = 100.0 * (part.start + done * (part.end - part.start));
+            report_activity(format!("writing the commit log into the data file: {percent:.0} %"));
+            if self.base.is_stopping() { Next::Abandon } else { Next::Hurry }
+        };
+        if between(0.0) == Next::Abandon {
+            return Err(EngineError::Closed);
+        }
+        self.checkpoint(changes, position).run(between)
     }
 
     /// The number of rows of each table in the main file.

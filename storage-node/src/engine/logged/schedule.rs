@@ -155,8 +155,9 @@ impl LoggedEngine {
         }
         journal.is_long = !journal.is_disk_low;
         let kept = self.file_bytes_max(journal.is_long);
+        let must_turn = std::mem::take(&mut journal.must_turn);
         let marked = journal.change_log(|log, _| {
-            if log.written() >= self.file_bytes_min() {
+            if must_turn || log.written() >= self.file_bytes_min() {
                 log.turn();
             } else {
                 log.mark();
@@ -176,6 +177,7 @@ impl LoggedEngine {
         let position = Position { log: log.id, next: log.marked_frame, is_closed: false };
         let ends_durably = log.needs_other_file();
         let work = Checkpoint { ends_durably, ..self.checkpoint(old.tables, position) };
+        journal.allocated_before = self.base.allocated();
         match Running::start(work, time) {
             Ok(running) => *checkpoint = Some(running),
             Err(error) => journal.log = Err(EngineError::Io(error.to_string())),
@@ -188,7 +190,7 @@ impl LoggedEngine {
         self.await_checkpoint()?;
         let mut journal = self.journal();
         self.sync_log(&mut journal)?;
-        if journal.unmarked() > 0 {
+        if journal.unmarked() > 0 || journal.must_turn {
             self.begin_checkpoint(&mut journal, Duration::ZERO);
         }
         drop(journal);

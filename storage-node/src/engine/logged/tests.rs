@@ -7,7 +7,7 @@ use super::frame::BLOCK;
 use super::*;
 use crate::engine::files::LOGGED_TABLES;
 use crate::engine::memory::MemoryEngine;
-use crate::engine::test_disk::FaultyDisk;
+use crate::engine::test_disk::{Fault, FaultyDisk, places};
 
 const KIB: u64 = 1024;
 const TABLE: TableId = TableId(0);
@@ -15,6 +15,7 @@ const TABLE: TableId = TableId(0);
 /// A stop has time for one commit, of eight rows.
 const BUDGET: Budget = Budget {
     memtable_bytes: 64 * KIB,
+    excess_bytes: 64 * KIB,
     long_log_bytes: 512 * KIB,
     short_log_bytes: 32 * KIB,
     stop_time: Duration::ZERO,
@@ -182,6 +183,101 @@ fn a_start_drains_the_log_only_at_its_bound() {
         assert_eq!(started.base.rows(TABLE), Ok(stored));
         started.flush().unwrap();
         assert_eq!(started.base.rows(TABLE), Ok(20 + newer_rows));
+    }
+}
+
+#[test]
+fn a_bad_sector_of_the_log_matters_only_where_a_needed_frame_may_be() {
+    // Each frame has two blocks. File 0 has four that are not needed, and file 1 has two that are.
+    for (file, block) in (0..SEGMENTS).flat_map(|file| (0..10).map(move |block| (file, block))) {
+        let disk = FaultyDisk::default();
+        let engine = open(&disk, AMPLE).unwrap();
+        (0..4).for_each(|key| put(&engine, key + 1, 5_000));
+        engine.flush().unwrap();
+        (4..6).for_each(|key| put(&engine, key + 1, 5_000));
+        let expected = content(&engine);
+        disk.lose_power(&mut SplitMix::new(1));
+        disk.break_log_sector(file, block * BLOCK);
+        let found = open(&disk, AMPLE).map(|engine| content(&engine) == expected);
+        if matches!((file, block), (0, 0) | (1, 0..=4)) {
+            assert!(matches!(found, Err(EngineError::Unreadable(_))), "{file} {block}: {found:?}");
+        } else {
+            assert_eq!(found, Ok(true), "{file} {block}");
+        }
+        crash(&disk, AMPLE).close_by(None).unwrap();
+        disk.break_log_sector(file, block * BLOCK);
+        assert!(content(&open(&disk, AMPLE).unwrap()) == expected, "after a complete stop");
+    }
+}
+
+#[test]
+fn a_large_file_with_a_bad_sector_in_use_is_not_reopened() {
+    let disk = FaultyDisk::default();
+    disk.claim_length(1 << 30);
+    let engine = open(&disk, AMPLE).unwrap();
+    (0..8).for_each(|key| put(&engine, key, 3_000));
+    engine.close_by(None).unwrap();
+    disk.break_sector_with(&[5; 100]);
+    let engine = open(&disk, AMPLE).unwrap();
+    engine.get(TABLE, &5u64.to_be_bytes()).unwrap_err();
+    assert!(matches!(engine.reopen(), Err(EngineError::Unreadable(_))));
+}
+
+#[test]
+fn a_log_beyond_the_budget_is_written_in_parts_that_survive_power_cuts() {
+    for seed in 0..u64::from(count(16)) {
+        let mut random = SplitMix::new(seed);
+        let disk = FaultyDisk::default();
+        let engine = open(&disk, AMPLE).unwrap();
+        if seed % 2 == 0 {
+            turn_log(&engine);
+        }
+        (0..150).for_each(|_| change_rows(&engine, random.next_u64(), 200).unwrap());
+        turn_log(&engine);
+        (0..30).for_each(|_| change_rows(&engine, random.next_u64(), 200).unwrap());
+        let expected = content(&engine);
+        for _ in 0..3 {
+            disk.lose_power(&mut random);
+            disk.fail_power_after(random.below(120));
+            drop(open(&disk, BUDGET));
+        }
+        let started = crash(&disk, BUDGET);
+        let old = started.with(|memtable| Ok(memtable.old.clone())).unwrap();
+        assert!(old.is_none_or(|old| old.memory < BUDGET.memory_max() + 8 * KIB), "seed {seed}");
+        assert!(content(&started) == expected, "seed {seed}");
+    }
+}
+
+#[test]
+fn the_first_write_after_a_failed_sync_waits_for_no_checkpoint() {
+    let disk = FaultyDisk::default();
+    let engine = open(&disk, AMPLE).unwrap();
+    (0..20).for_each(|key| put(&engine, key, 3_000));
+    disk.set_fault(Fault::Sync);
+    engine.transact(Commit::Durable, &mut |it| it.put(TABLE, b"failed", b"")).unwrap_err();
+    disk.set_fault(Fault::None);
+    engine.reopen().unwrap();
+    put(&engine, 20, 1);
+    assert_eq!(engine.base.rows(TABLE), Ok(0));
+    let expected = content(&engine);
+    assert!(content(&crash(&disk, AMPLE)) == expected);
+}
+
+#[test]
+fn an_emptied_log_has_no_earlier_value() {
+    for length in [0, 1 << 40] {
+        let disk = FaultyDisk::default();
+        disk.claim_length(length);
+        let engine = open(&disk, BUDGET).unwrap();
+        (0..200).for_each(|_| put(&engine, 7, 100));
+        engine.flush().unwrap();
+        engine.empty_log().unwrap();
+        put(&engine, 8, 100);
+        assert_eq!(crash(&disk, BUDGET).rows(TABLE), Ok(2));
+        assert_eq!(longest_file(&disk), 256 * KIB);
+        for file in 0..SEGMENTS {
+            disk.change_log(file, |log| assert!(places(log, &[7; 100]).is_empty()));
+        }
     }
 }
 

@@ -2,28 +2,32 @@
 //! must be reopened.
 
 use redb::{DatabaseError, StorageError, TableError};
+use service_kit::disk::damage::Symptom;
 
 use super::super::error::EngineError;
 use super::super::space::is_full;
-
-/// The operating system's error number for a disk that fails to read or write.
-const EIO: i32 = rustix::io::Errno::IO.raw_os_error();
 
 pub(in super::super) fn storage_error(error: &StorageError) -> EngineError {
     match error {
         StorageError::Corrupted(what) => EngineError::Damaged(what.clone()),
         StorageError::DatabaseClosed => EngineError::Closed,
         StorageError::Io(error) if is_full(error) => EngineError::Full(error.to_string()),
+        StorageError::Io(error) if Symptom::of(error) == Some(Symptom::Unreadable) => {
+            EngineError::Unreadable(error.to_string())
+        }
         other => EngineError::Io(other.to_string()),
     }
 }
 
 pub(in super::super) fn write_error(error: std::io::Error) -> EngineError {
-    storage_error(&StorageError::Io(error))
+    if is_full(&error) {
+        EngineError::Full(error.to_string())
+    } else {
+        EngineError::Io(error.to_string())
+    }
 }
 
-/// Errors as for opening a file: an unreadable disk means lost data, and a file that ends early is
-/// damaged.
+/// Errors as for opening a file: a file that ends early is damaged.
 pub(in super::super) fn read_error(error: std::io::Error) -> EngineError {
     open_error(DatabaseError::Storage(StorageError::Io(error)))
 }
@@ -43,7 +47,6 @@ pub(super) fn table_error(error: TableError) -> EngineError {
 }
 
 pub(in super::super) fn open_error(error: DatabaseError) -> EngineError {
-    use std::io::ErrorKind;
     match error {
         DatabaseError::DatabaseAlreadyOpen => EngineError::Locked,
         // No Atoll build ever wrote an older redb format, so the version byte is damaged.
@@ -53,12 +56,9 @@ pub(in super::super) fn open_error(error: DatabaseError) -> EngineError {
         // redb reports a senseless header as invalid data. A file that is shorter than its header
         // says gives an unexpected end of file.
         DatabaseError::Storage(StorageError::Io(error))
-            if matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof) =>
+            if Symptom::of(&error) == Some(Symptom::WrongContent) =>
         {
             EngineError::Damaged(error.to_string())
-        }
-        DatabaseError::Storage(StorageError::Io(error)) if error.raw_os_error() == Some(EIO) => {
-            EngineError::Unreadable(error.to_string())
         }
         DatabaseError::Storage(error) => storage_error(&error),
         DatabaseError::RepairAborted => EngineError::Damaged("repair was not possible".to_owned()),

@@ -16,6 +16,7 @@ use super::super::error::EngineError;
 use super::errors::write_error;
 use super::format::{DurableCommit, bytes_of, pages_of};
 use super::page_set::PageSet;
+use super::suspicion::FailedRead;
 use super::{Open, RedbEngine, Writing};
 use crate::engine::Commit;
 use crate::limits::{PUNCH_PAGES_MAX, STORE_PAGE_BYTES};
@@ -62,6 +63,11 @@ impl RedbEngine {
                 return Ok(Usage { allocated, used: writing.used.unwrap_or(allocated) });
             }
         })
+    }
+
+    /// Bytes that the file takes on the disk.
+    pub(crate) fn allocated(&self) -> Option<u64> {
+        self.with(|open| open.blocks.allocated().map_err(write_error)).ok()
     }
 
     /// An empty commit that saves the allocator's state. The pages that the previous commit has
@@ -138,6 +144,7 @@ pub(super) struct WatchedFile {
     pub(super) punchable: Punchable,
     /// Counts the bytes of all writes.
     pub(super) written: Arc<AtomicU64>,
+    pub(super) failed_read: FailedRead,
 }
 
 impl StorageBackend for WatchedFile {
@@ -155,7 +162,9 @@ impl StorageBackend for WatchedFile {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.file.read(offset, out)
+        self.file
+            .read(offset, out)
+            .inspect_err(|_| *self.failed_read.lock() = Some((offset, out.len())))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

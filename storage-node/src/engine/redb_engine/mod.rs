@@ -159,9 +159,12 @@ impl RedbEngine {
 
     fn open_database(&self, file: OpenFile) -> Result<Open, EngineError> {
         let punchable = Punchable::default();
-        let written = Arc::clone(&self.written);
-        let backend =
-            WatchedFile { file: file.backend, punchable: Arc::clone(&punchable), written };
+        let backend = WatchedFile {
+            file: file.backend,
+            punchable: Arc::clone(&punchable),
+            written: Arc::clone(&self.written),
+            failed_read: Arc::clone(&self.suspicion.failed_read),
+        };
         let database = Builder::new().set_cache_size(self.cache_bytes).create_with_backend(backend);
         let views = self.tables.iter().map(|_| ArcSwapOption::empty()).collect();
         Ok(Open { views, database: database.map_err(open_error)?, blocks: file.blocks, punchable })
@@ -218,7 +221,9 @@ impl RedbEngine {
         // The old handle holds the file's lock, so it is dropped before the file is opened again.
         self.shut(&mut slot)?;
         let open = self.guarded(|| {
-            let open = self.open_database(self.file.open().map_err(open_error)?)?;
+            let file = self.file.open().map_err(open_error)?;
+            self.suspicion.repeat_failed_read(file.blocks.as_ref())?;
+            let open = self.open_database(file)?;
             // Only the process that has the lock may remove it. It may fill the disk.
             if let Err(error) = self.file.remove_copy() {
                 tracing::warn!(%error, "the copy of an unfinished compaction could not be removed");

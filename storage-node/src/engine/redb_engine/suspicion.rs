@@ -3,21 +3,29 @@
 //! Invariant: the file stays marked until a check passes, so a check interrupted by a shutdown or
 //! crash is repeated at the next start.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use prometheus::Gauge;
 use service_kit::disk::suspect::Mark;
+use service_kit::readiness::report_activity;
 
 use super::super::error::EngineError;
 use super::RedbEngine;
 use super::check::check;
+use super::errors::read_error;
 use super::file::Blocks;
 use crate::limits::CHECK_LOG_INTERVAL;
+
+/// The offset and the length of the last read that has failed.
+pub(super) type FailedRead = Arc<Mutex<Option<(u64, usize)>>>;
 
 pub(super) struct Suspicion {
     /// `None` if the file has no path of its own.
     pub(super) mark: Option<Mark>,
+    pub(super) failed_read: FailedRead,
     /// Shows the finished fraction of a check.
     checked: Option<Gauge>,
     /// See [`RedbEngine::note_failure`].
@@ -27,9 +35,15 @@ pub(super) struct Suspicion {
 }
 
 impl Suspicion {
-    /// The opening of a marked file counts as a part of its check: a stop waits for neither.
+    /// The opening of a marked file counts as a part of its check.
     pub(super) fn new(mark: Option<Mark>, checked: Option<Gauge>) -> Self {
-        let suspicion = Self { mark, checked, is_raised: false.into(), is_stopping: false.into() };
+        let suspicion = Self {
+            mark,
+            failed_read: Arc::default(),
+            checked,
+            is_raised: false.into(),
+            is_stopping: false.into(),
+        };
         suspicion.show(if suspicion.is_marked() { 0.0 } else { 1.0 });
         suspicion
     }
@@ -40,6 +54,22 @@ impl Suspicion {
 
     fn show(&self, part: f64) {
         self.checked.iter().for_each(|gauge| gauge.set(part));
+        if part < 1.0 {
+            report_activity(format!("checking a suspect file: {:.0} %", (100.0 * part).floor()));
+        }
+    }
+
+    /// Repeats the read that has failed. Opening a large file reads few pages, so it would otherwise
+    /// succeed despite a bad sector, and the file would fail again and again.
+    pub(super) fn repeat_failed_read(&self, blocks: &dyn Blocks) -> Result<(), EngineError> {
+        let mut failed = self.failed_read.lock();
+        let Some((offset, length)) = *failed else { return Ok(()) };
+        let read = blocks.read(offset, &mut vec![0; length]).map_err(read_error);
+        if matches!(read, Err(EngineError::Unreadable(_))) {
+            return read;
+        }
+        *failed = None;
+        Ok(())
     }
 
     /// Checks the file, and shows the progress.

@@ -5,14 +5,10 @@
 use std::io;
 
 use redb::StorageBackend;
+pub(crate) use service_kit::disk::damage::is_full;
 
 use super::volume::Volume;
 use crate::limits::SPACE_RELEASE_BYTES;
-
-/// True if an operation failed for lack of space.
-pub(crate) fn is_full(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-}
 
 /// Runs `write`, which needs about `bytes`, until it finds room or the reserve is empty.
 pub(crate) fn with_reserve(

@@ -234,6 +234,17 @@ impl Space {
         })
     }
 
+    /// True if half of the room for deletes is left beside the `owed` bytes of a checkpoint.
+    pub(crate) fn has_room_for_deletes(&self, owed: u64) -> bool {
+        let _inner = self.inner.lock();
+        self.balance().is_ok_and(|it| it.free + it.reserve >= owed + it.marks.deletes / 2)
+    }
+
+    /// Bytes that the files of the commit log take on the disk.
+    pub(crate) fn log_bytes(&self) -> u64 {
+        self.volume.log_bytes()
+    }
+
     /// Claims at least `least` bytes for values, and `wanted` bytes if there is room. Returns the
     /// bytes by which the claims and the reserve have grown.
     fn grant(&self, least: u64, wanted: u64, now: Mono) -> Result<u64, Shortage> {
@@ -368,6 +379,7 @@ impl Space {
         self.metrics.free_bytes.set(show(room.free));
         self.metrics.total_bytes.set(show(room.total));
         self.metrics.data_bytes.set(show(self.volume.used()?));
+        self.metrics.log_disk_bytes.set(show(self.log_bytes()));
         self.metrics.reserve_bytes.set(show(self.volume.reserved()?));
         self.metrics.set_aside.set(show(self.volume.aside()? as u64));
         Ok(())

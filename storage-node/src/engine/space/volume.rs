@@ -10,6 +10,7 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use super::super::aside::{count_aside, directory_of, remove_all_aside};
 use super::super::disk_file::STAT_BLOCK_BYTES;
+use super::super::files::log_paths;
 
 /// Name of the reserve in the data directory.
 pub const RESERVE_FILE: &str = "reserve";
@@ -34,6 +35,11 @@ pub(crate) trait Volume: Debug + Send + Sync {
     /// Bytes that the files of the data directory take.
     fn used(&self) -> io::Result<u64> {
         Ok(0)
+    }
+
+    /// The part of that which the commit log takes.
+    fn log_bytes(&self) -> u64 {
+        0
     }
 
     /// Bytes of the reserve.
@@ -96,6 +102,11 @@ impl Volume for DirVolume {
         // A file may be renamed or removed meanwhile.
         let files = std::fs::read_dir(&self.dir)?.filter_map(|entry| entry.ok()?.metadata().ok());
         Ok(files.map(|file| file.blocks() * STAT_BLOCK_BYTES).sum())
+    }
+
+    fn log_bytes(&self) -> u64 {
+        let files = log_paths(&self.dir).filter_map(|path| path.metadata().ok());
+        files.map(|file| file.blocks() * STAT_BLOCK_BYTES).sum()
     }
 
     fn reserved(&self) -> io::Result<u64> {

@@ -79,6 +79,10 @@ impl Place for Boundless {
         Err(io::ErrorKind::Unsupported.into())
     }
 
+    fn probe(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     fn settle(&self) -> io::Result<()> {
         Ok(())
     }
@@ -108,6 +112,7 @@ const MEMTABLE_BYTES: u64 = 64 * 1024;
 fn budget(bytes: u64) -> Budget {
     Budget {
         memtable_bytes: bytes,
+        excess_bytes: bytes,
         long_log_bytes: 2 * bytes,
         short_log_bytes: bytes,
         stop_time: Duration::MAX,
@@ -123,6 +128,8 @@ struct Disk {
     /// The length that the main file claims.
     length: Option<u64>,
     fault: Fault,
+    /// The file and the offset of a sector that cannot be read.
+    bad_sector: Option<(usize, usize)>,
     /// Bytes of all blocks.
     capacity: Option<u64>,
     /// Bytes that others use.
@@ -252,6 +259,17 @@ impl FaultyDisk {
         *disk = Disk { files, cuts, capacity, others, reserve, ..kept };
     }
 
+    /// Makes a sector in a file of the log unreadable, until the next power cut.
+    pub(crate) fn break_log_sector(&self, segment: usize, offset: usize) {
+        self.0.lock().unwrap().bad_sector = Some((1 + segment, offset));
+    }
+
+    /// The same for the first sector of the main file that has these `bytes`.
+    pub(crate) fn break_sector_with(&self, bytes: &[u8]) {
+        let mut disk = self.0.lock().unwrap();
+        disk.bad_sector = Some((disk.main, places(&disk.files[disk.main].current, bytes)[0]));
+    }
+
     /// Changes the durable content of a file of the log.
     pub(crate) fn change_log(&self, segment: usize, change: impl FnOnce(&mut Vec<u8>)) {
         let file = &mut self.0.lock().unwrap().files[1 + segment];
@@ -274,6 +292,10 @@ impl FaultyDisk {
 }
 
 impl Place for FaultyDisk {
+    fn probe(&self) -> io::Result<()> {
+        self.0.lock().unwrap().check(&[Fault::Sync, Fault::Full, Fault::Read])
+    }
+
     fn set_aside(&self, _: &str) -> io::Result<()> {
         let mut disk = self.0.lock().unwrap();
         disk.check(&[])?;
@@ -391,6 +413,10 @@ impl StorageBackend for Session {
         let mut disk = self.lock()?;
         disk.check(&[Fault::Read])?;
         let from = usize::try_from(offset).unwrap();
+        let is_hit = |(file, at)| file == self.file && (from..from + out.len()).contains(&at);
+        if disk.bad_sector.is_some_and(is_hit) {
+            return Err(rustix::io::Errno::IO.into());
+        }
         let bytes = disk.files[self.file].current.get(from..from + out.len());
         out.copy_from_slice(bytes.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?);
         Ok(())

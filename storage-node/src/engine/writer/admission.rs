@@ -1,5 +1,12 @@
 //! The writer and the free space: it claims room before it accepts values, see
 //! [`super::super::space`].
+//!
+//! Claims are estimates, which a checkpoint turns into facts. So values that find no room wait for a
+//! checkpoint before they are refused. Invariant: the writer itself, and so a delete, waits for one only
+//! when the reserve runs out.
+
+use std::sync::Arc;
+use std::thread::JoinHandle;
 
 use super::super::error::{EngineError, StoreError};
 use super::super::space::{Level, Metered, Shortage, bytes_of_job};
@@ -7,6 +14,17 @@ use super::super::state::StoreState;
 use super::WriteJob;
 use super::commits::Loop;
 use crate::limits::SPACE_COMMIT_BYTES;
+
+/// A checkpoint that the writer has asked for because the disk is nearly full.
+#[derive(Default)]
+pub(super) struct Flush {
+    /// The thread that waits for it.
+    thread: Option<JoinHandle<Result<(), EngineError>>>,
+    /// True while values wait for it.
+    pub(super) delays_values: bool,
+    /// True if values have waited for one, and none has been granted room since.
+    is_tried: bool,
+}
 
 /// Bytes of the allowance that a job needs.
 fn needs(job: &dyn WriteJob) -> u64 {
@@ -32,6 +50,9 @@ pub(super) fn apply_within(
 impl Loop {
     /// Checks the free space of the disk, and updates the state.
     pub(super) fn look_for_space(&mut self) {
+        if self.flush.thread.as_ref().is_some_and(JoinHandle::is_finished) {
+            self.end_flush();
+        }
         let now = self.clock.mono();
         // Neither a full disk nor an idle writer needs an allowance.
         let keeps = self.shared.space.level() == Level::Ample && !self.claim.has_lapsed(now);
@@ -39,9 +60,13 @@ impl Loop {
         let level = self.shared.space.check(now);
         self.show_level(level);
         self.engine.fit_log(self.shared.space.spare());
+        self.flush.delays_values &= level == Level::Ample;
         // Early checkpoints keep the log from growing into the room for deletes.
         if level == Level::Low && self.engine.log_bytes() >= SPACE_COMMIT_BYTES {
-            self.flush();
+            self.begin_flush();
+            if !self.shared.space.has_room_for_deletes(self.engine.unwritten()) {
+                self.end_flush();
+            }
         }
     }
 
@@ -53,10 +78,24 @@ impl Loop {
         }
     }
 
-    /// Writes the changes of the log into the file, which turns the estimate of their pages into fact.
-    /// The log then returns its space.
-    fn flush(&mut self) {
-        match self.engine.flush() {
+    /// Begins to write the changes of the log into the file. False if that is not possible.
+    fn begin_flush(&mut self) -> bool {
+        if self.flush.thread.is_none() && self.broken.is_none() {
+            let engine = Arc::clone(&self.engine);
+            let builder = std::thread::Builder::new().name("store-flush".to_owned());
+            match builder.spawn(move || engine.flush()) {
+                Ok(thread) => self.flush.thread = Some(thread),
+                Err(error) => self.fail(EngineError::Io(error.to_string()), Vec::new()),
+            }
+        }
+        self.flush.thread.is_some()
+    }
+
+    /// Waits for the end of that. The log then returns its space.
+    pub(super) fn end_flush(&mut self) {
+        let Some(thread) = self.flush.thread.take() else { return };
+        self.flush.is_tried |= std::mem::take(&mut self.flush.delays_values);
+        match thread.join().unwrap_or(Err(EngineError::Closed)) {
             Ok(()) => {
                 self.engine.fit_log(0);
                 self.claim.settle(0, self.engine.unflushed());
@@ -65,7 +104,8 @@ impl Loop {
         }
     }
 
-    /// Answers the jobs that have expired or for which there is no room, and returns the others.
+    /// Answers the jobs that have expired or for which there is no room, and returns the others,
+    /// unless it delays them.
     /// The allowance covers at least the first of these that adds values.
     pub(super) fn admit(&mut self, mut jobs: Vec<Box<dyn WriteJob>>) -> Vec<Box<dyn WriteJob>> {
         loop {
@@ -75,16 +115,21 @@ impl Loop {
             let Some(first) = first.filter(|_| wanted > self.claim.allowance()) else {
                 return jobs;
             };
-            let least = needs(jobs[first].as_ref());
-            let mut renewed = self.claim.renew(least, wanted, self.clock.mono());
-            if renewed.is_err() && self.engine.unflushed() > 0 {
-                self.flush();
-                if self.broken.is_some() {
-                    continue;
-                }
-                renewed = self.claim.renew(least, wanted, self.clock.mono());
+            if self.flush.delays_values {
+                // It cannot wait, because a delete of its key follows.
+                self.shared.refuse(jobs.remove(first), StoreError::Full);
+                continue;
             }
-            let Err(shortage) = renewed else { return jobs };
+            let least = needs(jobs[first].as_ref());
+            let Err(shortage) = self.claim.renew(least, wanted, self.clock.mono()) else {
+                self.flush.is_tried = false;
+                return jobs;
+            };
+            if !self.flush.is_tried && self.engine.unflushed() > 0 && self.begin_flush() {
+                self.flush.delays_values = true;
+                self.delayed.put_back(jobs, self.clock.mono());
+                return Vec::new();
+            }
             if shortage == Shortage::Low {
                 self.shared.space.refuse_values();
                 self.show_level(self.shared.space.level());

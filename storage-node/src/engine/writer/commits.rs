@@ -9,7 +9,7 @@ use service_kit::time::Clock;
 use super::super::error::{EngineError, StoreError};
 use super::super::queue::{Gather, Taken};
 use super::super::space::{Claim, Metered};
-use super::admission::apply_within;
+use super::admission::{Flush, apply_within};
 use super::delayed::{Batch, Delayed};
 use super::recovery::Recovery;
 use super::{CommitHook, OnFailure, ReplacementPolicy, WriteJob, WriterParts, WriterState};
@@ -34,7 +34,8 @@ pub(super) struct Loop {
     pub(super) claim: Claim,
     /// Jobs that are committed before the queued ones.
     pub(super) first: Vec<Box<dyn WriteJob>>,
-    delayed: Delayed,
+    pub(super) delayed: Delayed,
+    pub(super) flush: Flush,
     /// Expected size of the next batch.
     expected: usize,
     /// Jobs that are committed to memory only.
@@ -64,6 +65,7 @@ impl Loop {
             recovery: Recovery::default(),
             first: Vec::new(),
             delayed: Delayed::default(),
+            flush: Flush::default(),
             expected: 0,
             unsynced: 0,
             unsynced_since: None,
@@ -101,7 +103,8 @@ impl Loop {
             }
             let (gather, wait) =
                 (self.gather(), if self.delayed.len() > 0 { wait.min(UPKEEP_PAUSE) } else { wait });
-            let headroom = self.engine.headroom();
+            let no_room = self.flush.delays_values.then_some(Headroom { free: 0, bytes_per_s: 0 });
+            let headroom = no_room.or_else(|| self.engine.headroom());
             // Small values may be queued behind many large ones.
             let bytes = if headroom.is_some() { usize::MAX } else { COMMIT_BYTES_MAX };
             match self.shared.queue.take(COMMIT_JOBS_MAX, bytes, Some(wait), gather) {
@@ -112,6 +115,7 @@ impl Loop {
             }
         }
         self.refuse_delayed(StoreError::Closed);
+        self.end_flush();
         if self.unsynced > 0 {
             self.commit(Vec::new());
         }

@@ -55,6 +55,12 @@ impl Delayed {
         std::mem::take(self).jobs
     }
 
+    /// Returns the `jobs` of the last batch, ahead of all others.
+    pub(super) fn put_back(&mut self, jobs: Jobs, now: Mono) {
+        self.arrivals.splice(..0, vec![now; jobs.len()]);
+        self.jobs.splice(..0, jobs);
+    }
+
     /// Takes the largest jobs as far as too many wait.
     pub(super) fn take_excess(&mut self) -> Jobs {
         let mut is_kept = vec![false; self.jobs.len()];

@@ -168,6 +168,8 @@ struct WriterState {
     queue: Queue<Box<dyn WriteJob>>,
     state: AtomicU8,
     watch: watch::Sender<StoreState>,
+    /// See [`Writer::reopen_failure`]. A change of `state` follows each change.
+    reopen_failure: Mutex<Option<String>>,
     space: Arc<Space>,
     /// True while a check is queued.
     checking: AtomicBool,
@@ -240,6 +242,7 @@ impl Writer {
             queue: Queue::new(STORE_QUEUE_MAX, STORE_QUEUE_BYTES_MAX),
             state: AtomicU8::new(StoreState::Healthy as u8),
             watch: watch::channel(StoreState::Healthy).0,
+            reopen_failure: Mutex::default(),
             space: Arc::clone(&parts.home.space),
             checking: AtomicBool::new(false),
             first_at: AtomicU64::new(0),
@@ -296,6 +299,11 @@ impl Writer {
     /// The current state of the file.
     pub(crate) fn state(&self) -> StoreState {
         self.shared.state()
+    }
+
+    /// The reason why the file could not be reopened, until it is open again.
+    pub(crate) fn reopen_failure(&self) -> Option<String> {
+        self.shared.reopen_failure.lock().clone()
     }
 
     /// Changes of the state.

@@ -1,21 +1,23 @@
 //! Recovery after a failure. The writer accepts no writes and reopens the file after a pause. If
 //! there are signs of damage, it checks the file page by page. It replaces a damaged file by an
-//! empty one.
+//! empty one, by the same rule as a start: see [`service_kit::disk::damage`].
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use dynamo_core::time::Mono;
+use service_kit::disk::damage::{Diagnosis, Failures, Symptom};
 
 use super::super::error::{EngineError, StoreError};
 use super::super::redb_engine::RedbEngine;
 use super::super::space::Level;
 use super::super::state::StoreState;
 use super::WriteJob;
+use super::admission::Flush;
 use super::commits::Loop;
 use super::renewal::{RenewStep, SuspectedDamage};
 use crate::limits::{
     DAMAGE_CALM, DAMAGES_MAX, REOPEN_BACKOFF_MAX, REOPEN_BACKOFF_MIN, REOPEN_CALM,
-    SPACE_CHECK_INTERVAL, UNREADABLE_OPENS_MAX,
+    SPACE_CHECK_INTERVAL,
 };
 
 /// The history of earlier failures.
@@ -26,8 +28,8 @@ pub(super) struct Recovery {
     /// Signs of damage that a check did not confirm, and the time of the last one.
     damages: u32,
     damaged_at: Mono,
-    /// Number of successive attempts to open the file at which the disk could not read it.
-    unreadable: u32,
+    /// The failed attempts to reopen the file.
+    failures: Failures,
     /// True if the file must be checked after it is reopened.
     check: bool,
     /// True if the file must be replaced, whatever its state.
@@ -109,6 +111,7 @@ impl Loop {
         // commit. So the epoch ends before any job is answered.
         (self.on_failure)();
         (self.unsynced, self.unsynced_since) = (0, None);
+        self.flush = Flush::default();
         self.broken = Some(error);
     }
 
@@ -117,7 +120,9 @@ impl Loop {
         if self.recovery.is_outdated {
             return self.quarantine("it comes from an old snapshot");
         }
-        if matches!(error, EngineError::Damaged(_)) && self.recovery.damaged(self.clock.mono()) {
+        let is_repeated =
+            matches!(error, EngineError::Damaged(_)) && self.recovery.damaged(self.clock.mono());
+        if is_repeated && self.place.probe().is_ok() {
             return self.quarantine(&error.to_string());
         }
         self.recovery.begin(self.clock.mono());
@@ -147,12 +152,15 @@ impl Loop {
                 }
                 // The process stops, and has ended the check.
                 Err(EngineError::Closed) if !self.refuse_for(Duration::ZERO) => return false,
-                Err(error) if self.is_beyond_use(&error) => {
-                    return self.quarantine(&error.to_string());
-                }
                 Err(error) => {
-                    tracing::error!(%error, "failed to reopen the store");
+                    let reason = match self.diagnose(&error) {
+                        Diagnosis::Damaged => return self.quarantine(&error.to_string()),
+                        Diagnosis::Undecided => format!("retrying to open the files: {error}"),
+                        Diagnosis::VolumeFails(why) => format!("the volume fails, retrying: {why}"),
+                    };
+                    tracing::error!(%error, reason, "failed to reopen the store");
                     full = matches!(error, EngineError::Full(_));
+                    *self.shared.reopen_failure.lock() = (!full).then_some(reason);
                     if full {
                         self.shared.space.ran_out(self.clock.mono());
                     }
@@ -198,31 +206,31 @@ impl Loop {
         if self.recovery.check {
             self.engine.verify()?;
         }
-        self.replacement.confirm(self.engine.as_ref())
+        self.replacement.confirm(self.engine.as_ref())?;
+        self.recovery.failures = Failures::default();
+        *self.shared.reopen_failure.lock() = None;
+        Ok(())
     }
 
-    fn is_beyond_use(&mut self, error: &EngineError) -> bool {
-        match error {
-            EngineError::Damaged(_) | EngineError::Format(_) => true,
-            EngineError::Unreadable(_) => {
-                self.recovery.unreadable += 1;
-                self.recovery.unreadable >= UNREADABLE_OPENS_MAX
-            }
-            EngineError::Io(_)
-            | EngineError::Full(_)
-            | EngineError::Locked
-            | EngineError::Closed => {
-                self.recovery.unreadable = 0;
-                false
-            }
+    fn diagnose(&mut self, error: &EngineError) -> Diagnosis {
+        let symptom = match error {
+            // This process has written the file.
+            EngineError::Format(_) => Some(Symptom::WrongContent),
+            error => error.symptom(),
+        };
+        let probed = self.place.probe();
+        if let Some(symptom) = symptom {
+            return self.recovery.failures.add(symptom, probed, Instant::now());
         }
+        self.recovery.failures = Failures::default();
+        probed.map_or_else(Diagnosis::VolumeFails, |()| Diagnosis::Undecided)
     }
 
     fn serve_again(&mut self) {
         self.commit_hook.reopened(self.engine.as_ref());
         let now = self.clock.mono();
         self.recovery.healthy_since = now;
-        (self.recovery.unreadable, self.recovery.check) = (0, false);
+        self.recovery.check = false;
         let level = self.shared.space.check(now);
         let room = level == Level::Ample;
         self.shared.set_state(if room { StoreState::Healthy } else { StoreState::Full });
@@ -250,6 +258,7 @@ impl Loop {
             }
         }
         self.recovery = Recovery::default();
+        *self.shared.reopen_failure.lock() = None;
         self.serve_again();
         self.first = self.replacement.first_jobs();
         tracing::warn!("the store is empty and accepts writes; it will be rebuilt from its peers");

@@ -61,6 +61,10 @@ impl Engine for DamagedPage {
 }
 
 impl Place for DamagedPage {
+    fn probe(&self) -> std::io::Result<()> {
+        Ok(())
+    }
+
     fn set_aside(&self, _: &str) -> std::io::Result<()> {
         let mut stuck = self.stuck.lock().unwrap();
         if *stuck > 0 {

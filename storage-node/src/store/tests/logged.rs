@@ -11,6 +11,7 @@ use simulation::strategy;
 
 use super::super::tables::{NAMES, RECORDS};
 use super::super::{EngineKind, RECORDS_FILE, open_records};
+use crate::config::StoreSettings;
 use crate::engine::aside::{Place, set_aside};
 use crate::engine::error::EngineError;
 use crate::engine::memory::MemoryEngine;
@@ -343,7 +344,7 @@ fn an_earlier_build_opens_the_file_after_a_crash_and_so_does_this_one_again() {
     disk.lose_power(&mut random);
     let earlier = disk.open_with(EARLIER).unwrap();
     // That release drains the log when it starts.
-    earlier.reopen().unwrap();
+    earlier.empty_log().unwrap();
     assert!(is_there(&earlier, RECORDS, b"checkpointed") && is_there(&earlier, RECORDS, b"logged"));
     assert_eq!(earlier.rows(RECORDS), Ok(2));
     put(&earlier, RECORDS, b"earlier");
@@ -353,12 +354,16 @@ fn an_earlier_build_opens_the_file_after_a_crash_and_so_does_this_one_again() {
     assert!(is_there(&engine, RECORDS, b"earlier") && is_there(&engine, NAMES, b"checkpointed"));
 }
 
+fn settings(engine: EngineKind) -> StoreSettings {
+    StoreSettings { engine, cache_bytes: 1 << 22, ..StoreSettings::default() }
+}
+
 #[test]
 fn both_engines_notice_that_a_needed_log_is_missing() {
     for kind in [EngineKind::Logged, EngineKind::Redb] {
         let dir = tempfile::tempdir().unwrap();
         let copy = tempfile::tempdir().unwrap();
-        let open = |kind, dir| open_records(kind, dir, 1 << 22, None);
+        let open = |kind, dir| open_records(&settings(kind), dir, None);
         let _running = open(EngineKind::Logged, dir.path()).unwrap();
         std::fs::copy(dir.path().join(RECORDS_FILE), copy.path().join(RECORDS_FILE)).unwrap();
         assert!(matches!(open(kind, copy.path()), Err(EngineError::Damaged(_))), "{kind:?}");
@@ -368,7 +373,7 @@ fn both_engines_notice_that_a_needed_log_is_missing() {
 #[test]
 fn a_store_can_switch_between_engines_with_and_without_a_log() {
     let dir = tempfile::tempdir().unwrap();
-    let open = |kind| open_records(kind, dir.path(), 4 * 1024 * 1024, None).unwrap();
+    let open = |kind| open_records(&settings(kind), dir.path(), None).unwrap();
     let keys = [EngineKind::Redb, EngineKind::Logged, EngineKind::Redb, EngineKind::Logged];
     for (number, kind) in (0u8..).zip(keys) {
         let engine = open(kind);

@@ -33,7 +33,7 @@ use crate::engine::space::Space;
 use crate::engine::test_disk::{Fault, FaultyDisk};
 use crate::engine::writer::{Location, RenewStep, ReplacementPolicy, StoreState};
 use crate::epoch::EpochKeeper;
-use crate::limits::{UNREADABLE_OPENS_MAX, UNREADABLE_RECORDS_MAX};
+use crate::limits::UNREADABLE_RECORDS_MAX;
 use crate::metrics::Metrics;
 use crate::node_file::{NodeFile, read_node_file};
 
@@ -215,40 +215,23 @@ fn many_unreadable_records_are_replaced_and_few_are_not() {
 
 #[test]
 #[ignore = "slow: `just test-full`"]
-fn the_file_of_an_unreadable_disk_is_replaced_by_an_empty_one() {
-    let disk = FaultyDisk::default();
-    let dir = tempfile::tempdir().unwrap();
-    let actor = Actor::restarted(ME, 0);
-    let (store, metrics) = store_at(disk.open().unwrap(), dir.path(), actor, |m| disk.home(m));
-    put(&store, "k", command(1, "v", None), Durability::Fsync).unwrap();
-    disk.set_fault(Fault::Broken);
-    put(&store, "k", command(2, "w", None), Durability::Fsync).unwrap_err();
-    wait_for(&store, StoreState::Quarantined);
-    assert_eq!(store.read(&object("k")), Err(StoreError::Unavailable), "no absence");
-    assert!(metrics.records_file.reopens.get() >= 5);
-    disk.set_fault(Fault::None);
-    wait_for(&store, StoreState::Healthy);
-    assert_eq!(store.read(&object("k")), Ok(None));
-    assert_eq!((store.life(), disk.times_aside()), (1, 1));
-}
-
-#[test]
-#[ignore = "slow: `just test-full`"]
-fn a_readable_file_is_kept_however_often_its_sync_fails() {
-    let disk = FaultyDisk::default();
-    let dir = tempfile::tempdir().unwrap();
-    let actor = Actor::restarted(ME, 0);
-    let (store, metrics) = store_at(disk.open().unwrap(), dir.path(), actor, |m| disk.home(m));
-    put(&store, "k", command(1, "v", None), Durability::Fsync).unwrap();
-    disk.set_fault(Fault::Sync);
-    put(&store, "k", command(2, "w", None), Durability::Fsync).unwrap_err();
-    wait::until(|| {
-        disk.times_aside() > 0 || metrics.records_file.reopens.get() > UNREADABLE_OPENS_MAX.into()
-    });
-    disk.set_fault(Fault::None);
-    wait_for(&store, StoreState::Healthy);
-    assert!(store.read(&object("k")).unwrap().is_some());
-    assert_eq!(disk.times_aside(), 0);
+fn a_file_is_kept_while_its_volume_fails() {
+    for fault in [Fault::Broken, Fault::Sync] {
+        let disk = FaultyDisk::default();
+        let dir = tempfile::tempdir().unwrap();
+        let actor = Actor::restarted(ME, 0);
+        let (store, metrics) = store_at(disk.open().unwrap(), dir.path(), actor, |m| disk.home(m));
+        put(&store, "k", command(1, "v", None), Durability::Fsync).unwrap();
+        disk.set_fault(fault);
+        put(&store, "k", command(2, "w", None), Durability::Fsync).unwrap_err();
+        wait::until(|| metrics.records_file.reopens.get() > 5);
+        assert!(store.reopen_failure().unwrap().starts_with("the volume fails"));
+        assert_ne!(store.read(&object("k")), Ok(None));
+        disk.set_fault(Fault::None);
+        wait_for(&store, StoreState::Healthy);
+        assert!(store.read(&object("k")).unwrap().is_some());
+        assert_eq!((disk.times_aside(), store.reopen_failure()), (0, None));
+    }
 }
 
 #[test]

@@ -21,7 +21,7 @@ use crate::engine::error::{EngineError, StoreError};
 use crate::engine::space::{Level, Volume};
 use crate::engine::test_disk::FaultyDisk;
 use crate::engine::writer::StoreState;
-use crate::engine::{Commit, Tables};
+use crate::engine::{Commit, Engine, Tables};
 use crate::metrics::Metrics;
 
 const MIB: u64 = 1024 * 1024;
@@ -177,6 +177,32 @@ fn deletes_go_on_while_another_program_takes_every_free_byte() {
         store.state() == StoreState::Full
     });
     check_reads_and_deletes(&store, &metrics, values, || disk.fill_up());
+    assert!(store.close());
+}
+
+#[test]
+fn deletes_do_not_wait_for_a_checkpoint_while_the_reserve_lasts() {
+    let disk = FaultyDisk::default();
+    let dir = tempfile::tempdir().unwrap();
+    disk.set_capacity(512 * MIB, 0);
+    let (store, _) = store_with_large_log(&disk, dir.path());
+    let big = "x".repeat(66_000);
+    for n in 0..20 {
+        put(&store, &format!("big{n}"), command(n, &big, None), Durability::Fsync).unwrap();
+    }
+    std::thread::scope(|scope| {
+        // No checkpoint can end while this commit lasts.
+        let mut blocking = |_: &mut dyn Tables| {
+            disk.fill_up();
+            let writes = scope.spawn(|| {
+                fill(&store, 1_000);
+                (0..20).for_each(|n| delete(&store, &format!("big{n}"), 20_000 + n).unwrap());
+            });
+            wait::until(|| writes.is_finished());
+            Ok(())
+        };
+        store.engine.file().unwrap().transact(Commit::Buffered, &mut blocking).unwrap();
+    });
     assert!(store.close());
 }
 

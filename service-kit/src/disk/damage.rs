@@ -1,0 +1,185 @@
+//! Tells a damaged file from a volume that fails.
+//!
+//! Invariant: a file is given up only if successive attempts to open it have failed, and a [`probe`]
+//! of its volume has succeeded after each of them. For wrong content, two attempts are enough. Read
+//! errors must last for [`UNREADABLE_TIME`].
+
+use std::fmt::Display;
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::Path;
+use std::time::Instant;
+
+use super::synced_file::drop_cached_pages;
+use crate::limits::{OPEN_RETRY_PAUSE, UNREADABLE_TIME};
+use crate::readiness::report_activity;
+
+/// Name of the probe's file in a data directory.
+const PROBE_FILE: &str = "probe";
+
+/// A whole block, so that writing it needs no read, and replaces a bad sector.
+static PROBE_CONTENT: [u8; 4096] = [0xa7; 4096];
+
+/// A failure that may mean that a file is damaged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Symptom {
+    WrongContent,
+    /// The disk has reported an error for a read.
+    Unreadable,
+}
+
+impl Symptom {
+    /// The symptom in a failed read; `None` for other causes, such as missing permissions.
+    pub fn of(error: &io::Error) -> Option<Self> {
+        if matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof) {
+            return Some(Self::WrongContent);
+        }
+        let is_eio = error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error());
+        is_eio.then_some(Self::Unreadable)
+    }
+}
+
+/// True if an operation failed for lack of space.
+pub fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+}
+
+/// Writes and syncs a small file in `directory`.
+pub fn probe_writes(directory: &Path) -> io::Result<File> {
+    let mut options = File::options();
+    options.read(true).write(true).create(true).truncate(false).mode(0o600);
+    let file = options.open(directory.join(PROBE_FILE))?;
+    file.write_all_at(&PROBE_CONTENT, 0)?;
+    file.sync_data()?;
+    Ok(file)
+}
+
+/// Checks that the volume of `directory` stores a block, and reads it back from the device.
+pub fn probe(directory: &Path) -> io::Result<()> {
+    let file = probe_writes(directory)?;
+    #[cfg(target_os = "linux")]
+    rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).ok();
+    let mut read = vec![0; PROBE_CONTENT.len()];
+    file.read_exact_at(&mut read, 0)?;
+    if read == PROBE_CONTENT { Ok(()) } else { Err(io::Error::other("it returns wrong data")) }
+}
+
+/// What the failures of a file prove.
+#[derive(Debug)]
+pub enum Diagnosis {
+    Damaged,
+    /// Another attempt is needed.
+    Undecided,
+    VolumeFails(io::Error),
+}
+
+/// Successive failures of one file on a working volume.
+#[derive(Debug, Default)]
+pub struct Failures {
+    since: Option<Instant>,
+}
+
+impl Failures {
+    /// Adds a failure, with the result of the [`probe`] that followed it.
+    pub fn add(&mut self, symptom: Symptom, probed: io::Result<()>, now: Instant) -> Diagnosis {
+        let is_content = symptom == Symptom::WrongContent;
+        // A full disk explains no wrong content.
+        if let Some(error) = probed.err().filter(|error| !(is_content && is_full(error))) {
+            self.since = None;
+            return Diagnosis::VolumeFails(error);
+        }
+        if self.since.is_some_and(|since| is_content || now - since >= UNREADABLE_TIME) {
+            return Diagnosis::Damaged;
+        }
+        self.since.get_or_insert(now);
+        Diagnosis::Undecided
+    }
+}
+
+/// The result of [`examine`].
+#[derive(Debug)]
+pub enum Examined<T> {
+    Intact(T),
+    /// With the reason.
+    Damaged(String),
+}
+
+/// Repeats `open` until the file at `path` is known to be intact or damaged. Blocks.
+///
+/// # Errors
+/// An error of `open` that has no `symptom`, or that came while the volume was failing.
+pub fn examine<T, E: Display>(
+    path: &Path,
+    open: impl Fn() -> Result<T, E>,
+    symptom: impl Fn(&E) -> Option<Symptom>,
+) -> Result<Examined<T>, E> {
+    let directory = path.parent().unwrap_or(path);
+    let mut failures = Failures::default();
+    loop {
+        let error = match open() {
+            Ok(opened) => return Ok(Examined::Intact(opened)),
+            Err(error) => error,
+        };
+        let Some(symptom) = symptom(&error) else { return Err(error) };
+        // Only what the device returns counts.
+        drop_cached_pages(path);
+        match failures.add(symptom, probe(directory), Instant::now()) {
+            Diagnosis::Damaged => return Ok(Examined::Damaged(error.to_string())),
+            Diagnosis::VolumeFails(_) => return Err(error),
+            Diagnosis::Undecided if symptom == Symptom::WrongContent => {}
+            Diagnosis::Undecided => {
+                report_activity(format!("retrying {}: {error}", path.display()));
+                std::thread::sleep(OPEN_RETRY_PAUSE);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::time::Duration;
+
+    use super::Symptom::{Unreadable, WrongContent};
+    use super::*;
+
+    /// The second at which the file counts as damaged, if it fails once a second. The probe fails
+    /// with `error` while `is_down`.
+    fn damaged_at(symptom: Symptom, error: ErrorKind, is_down: fn(u64) -> bool) -> Option<u64> {
+        let begun = Instant::now();
+        let mut failures = Failures::default();
+        (0..1_000).find(|second| {
+            let probed = if is_down(*second) { Err(error.into()) } else { Ok(()) };
+            let now = begun + Duration::from_secs(*second);
+            matches!(failures.add(symptom, probed, now), Diagnosis::Damaged)
+        })
+    }
+
+    #[test]
+    fn only_failures_on_a_working_volume_count() {
+        use ErrorKind::{Other, StorageFull};
+        assert_eq!(damaged_at(WrongContent, Other, |_| false), Some(1));
+        assert_eq!(damaged_at(WrongContent, Other, |second| second < 30), Some(31));
+        assert_eq!(damaged_at(WrongContent, StorageFull, |_| true), Some(1));
+        assert_eq!(damaged_at(Unreadable, Other, |_| false), Some(45));
+        assert_eq!(damaged_at(Unreadable, Other, |second| second < 30), Some(75));
+        assert_eq!(damaged_at(Unreadable, Other, |second| second % 40 == 0), None);
+        assert_eq!(damaged_at(Unreadable, StorageFull, |_| true), None);
+    }
+
+    #[test]
+    fn a_file_is_kept_if_its_error_passes_or_its_volume_fails() {
+        let dir = tempfile::tempdir().unwrap();
+        let examine_after = |errors: u32| {
+            let attempts = Cell::new(0);
+            let open =
+                || if attempts.replace(attempts.get() + 1) < errors { Err("bad") } else { Ok(()) };
+            examine(&dir.path().join("file"), open, |_| Some(WrongContent))
+        };
+        assert!(matches!(examine_after(1), Ok(Examined::Intact(()))));
+        assert!(matches!(examine_after(2), Ok(Examined::Damaged(_))));
+        std::fs::remove_dir_all(dir.path()).unwrap();
+        assert!(matches!(examine_after(2), Err("bad")));
+    }
+}
