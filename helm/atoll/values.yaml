@@ -200,7 +200,7 @@ storage:
   handoverSeconds: 10
   ## @param storage.config Extra settings, merged over the generated file
   config: {}
-  ## @param storage.resources [object] Resources; an eighth of the memory is the page cache (`store.cache_bytes`), a sixth is for messages (`limits.body_bytes`), a sixth, up to 256 MiB, for idempotency keys
+  ## @param storage.resources [object] Resources; the memory limit sets the page cache (1/16), the memtable (1/12, up to 128 MiB), messages (1/6) and idempotency keys (1/6, up to 256 MiB)
   resources:
     requests: {cpu: 250m, memory: 256Mi}
     limits: {memory: 1536Mi}

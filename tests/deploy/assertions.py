@@ -352,20 +352,23 @@ def stopping(r: Rendered, sources: Sources) -> None:
 
 
 def memory(r: Rendered, sources: Sources) -> None:
-    """Bodies, which take up to twice their size, pages, half as much for the commit log, and idempotency keys fit into the memory of their
-    container, with room for the rest."""
+    """The worst case fits into the memory of a container: bodies at twice their size, idempotency keys, the page caches of a file and of
+    its compacted copy, and two generations of the memtable at their bound."""
     if not any(o["metadata"]["name"].endswith("-config") for o in r.of("ConfigMap")):
         return
     units = {"Mi": 2**20, "Gi": 2**30}
     for name in ("request-router", "storage-node"):
         settings = r.settings()[SERVICES[name][1]]
         limit = r.containers()[name]["resources"]["limits"]["memory"]
-        most = 2 * settings["limits"]["body_bytes"] + 1.5 * settings.get("store", {}).get("cache_bytes", 0)
+        most = 2 * settings["limits"]["body_bytes"]
         if name == "storage-node":
             env = {e["name"]: e.get("value") for e in r.containers()[name].get("env", [])}
             most += int(env.get("ATOLL_STORE__IDEMPOTENCY_BYTES", settings["store"].get("idempotency_bytes", 256 * 2**20)))
+            cache = settings["store"]["cache_bytes"]
+            memtable = int(env.get("ATOLL_STORE__MEMTABLE_BYTES", cache / 4))
+            most += 2 * cache + 2 * (memtable + max(memtable / 2, cache / 4))
         part = most / (int(limit[:-2]) * units[limit[-2:]])
-        assert 0.3 < part < 0.7, f"{name}: {most} bytes in {limit}"
+        assert 0.3 < part <= (0.875 if name == "storage-node" else 0.7), f"{name}: {most} bytes in {limit}"
 
 
 def hooks(r: Rendered, sources: Sources) -> None:

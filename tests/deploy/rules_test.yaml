@@ -1348,6 +1348,38 @@ tests:
       - eval_time: 622m
         alertname: AtollDiskAlmostFull
         exp_alerts: []
+  - name: AtollDiskAlmostFull rests while the log and the reserve grow
+    interval: 1m
+    input_series:
+      - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '1000000000x600 1000000000-40000000x20 200000000x80'}
+      - {series: 'atoll_store_log_disk_bytes{namespace="shop",pod="atoll-0"}', values: '0x600 0+25000000x20 500000000x80'}
+      - {series: 'atoll_store_reserve_bytes{namespace="shop",pod="atoll-0"}', values: '0x600 0+15000000x20 300000000x80'}
+      - {series: 'atoll_store_reclaimable_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
+      - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '10000000000x700'}
+    alert_rule_test:
+      - eval_time: 620m
+        alertname: AtollDiskAlmostFull
+        exp_alerts: []
+      - eval_time: 677m
+        alertname: AtollDiskFillsUp
+        exp_alerts: []
+  - name: AtollDiskAlmostFull fires if the data grows beside the log
+    interval: 1m
+    input_series:
+      - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '2000000000x600 2000000000-60000000x20'}
+      - {series: 'atoll_store_log_disk_bytes{namespace="shop",pod="atoll-0"}', values: '0x600 0+25000000x20 500000000x80'}
+      - {series: 'atoll_store_reserve_bytes{namespace="shop",pod="atoll-0"}', values: '0x600 0+15000000x20 300000000x80'}
+      - {series: 'atoll_store_reclaimable_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
+      - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '10000000000x700'}
+    alert_rule_test:
+      - eval_time: 620m
+        alertname: AtollDiskAlmostFull
+        exp_alerts:
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical}
+            exp_annotations:
+              summary: "A disk will be full within four hours"
+              description: "The disk of atoll-0 is three quarters full, and will be full within four hours. A host that is down stops tombstone removal on all others: see `atoll health`."
+              runbook_url: docs/runbooks/AtollDiskAlmostFull.md
   - name: AtollDiskFillsUp fires
     interval: 1m
     input_series:

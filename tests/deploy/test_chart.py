@@ -273,6 +273,20 @@ def test_restarts(chart: Chart) -> None:
             raise AssertionError(f"{change} does not restart the pods")
 
 
+@pytest.mark.parametrize(("change", "mib"), [
+    ("replicaCount=3", 128),
+    ("storage.resources.limits.memory=768Mi", 64),
+    ("storage.resources.limits.memory=8Gi", 128),
+    ("storage.config.store.cache_bytes=99999999", 0),
+    ("storage.config.store.memtable_bytes=9999999", 0),
+    ("image.tag=0.7.0", 0),
+])
+def test_memtable(chart: Chart, change: str, mib: int) -> None:
+    """The memtable follows the memory limit, unless the user has chosen a size or the image lacks the setting."""
+    env = {e["name"]: e.get("value") for e in chart.render("--set", change).containers()["storage-node"].get("env", [])}
+    assert env.get("ATOLL_STORE__MEMTABLE_BYTES", "0") == str(mib * 2**20)
+
+
 def test_releases(chart: Chart) -> None:
     """Of two releases in one namespace, neither selects a pod of the other, and no name is taken twice."""
     one, two = chart.render(release="one"), chart.render(release="two")

@@ -100,7 +100,7 @@ storage.toml:
   cluster_secret_file: /etc/atoll/cluster-secret/{{ $v.clusterSecret.key }}
   hints:
     handover_s: {{ int $v.storage.handoverSeconds }}
-  {{- with include "atoll.memoryPart" (dict "values" $v.storage "part" 8 "least" 1048576) }}
+  {{- with include "atoll.memoryPart" (dict "values" $v.storage "part" 16 "least" 1048576) }}
   store:
     cache_bytes: {{ . }}
   {{- end }}

@@ -103,14 +103,27 @@ certificates. */}}
 {{- toYaml (merge (dict "httpGet" $get) (deepCopy .values) .defaults) -}}
 {{- end -}}
 
-{{/* Environment of the storage node: less memory for idempotency keys than the default, if its limit is small.
-Version 0.1 refuses this setting, and its pods read the ConfigMap again when they restart during an upgrade. */}}
+{{/* Environment of the storage node: the memtable, and less memory for idempotency keys than the default, if its limit is small.
+Older releases refuse these settings, and their pods read the ConfigMap again when they restart during an upgrade. */}}
 {{- define "atoll.storageEnv" -}}
-{{- $bytes := include "atoll.memoryPart" (dict "values" .Values.storage "part" 6 "least" 8388608) -}}
-{{- $isSet := or .Values.existingConfigMap (dig "store" "idempotency_bytes" "" (.Values.storage.config | default dict)) -}}
-{{- if and $bytes (not $isSet) (lt (int64 $bytes) 268435456) -}}
-- name: ATOLL_STORE__IDEMPOTENCY_BYTES
-  value: {{ $bytes | quote }}
+{{- $store := dig "store" dict (.Values.storage.config | default dict) | default dict -}}
+{{- $env := list -}}
+{{- $keys := include "atoll.memoryPart" (dict "values" .Values.storage "part" 6 "least" 8388608) -}}
+{{- if and $keys (not $store.idempotency_bytes) (lt (int64 $keys) 268435456) -}}
+{{- $env = append $env (dict "name" "ATOLL_STORE__IDEMPOTENCY_BYTES" "value" $keys) -}}
+{{- end -}}
+{{- $memtable := include "atoll.memoryPart" (dict "values" .Values.storage "part" 12 "least" 262144) -}}
+{{- /* With a cache of the user's choice, the memtable follows the cache. */ -}}
+{{- $isSet := or (hasKey $store "memtable_bytes") (hasKey $store "cache_bytes") -}}
+{{- range .Values.storage.extraEnv -}}
+{{- $isSet = or $isSet (has .name (list "ATOLL_STORE__MEMTABLE_BYTES" "ATOLL_STORE__CACHE_BYTES")) -}}
+{{- end -}}
+{{- $isOldImage := regexMatch "^v?0[.][0-7]([.-]|$)" (toString .Values.image.tag) -}}
+{{- if and $memtable (not $isSet) (not $isOldImage) -}}
+{{- $env = append $env (dict "name" "ATOLL_STORE__MEMTABLE_BYTES" "value" (min (int64 $memtable) 134217728 | toString)) -}}
+{{- end -}}
+{{- if and $env (not .Values.existingConfigMap) -}}
+{{- toYaml $env -}}
 {{- end -}}
 {{- end -}}
 
