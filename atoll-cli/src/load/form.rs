@@ -97,6 +97,11 @@ pub(super) fn recognize(input: impl Read + 'static, expected: Expected<'_>) -> i
     let has_preamble = header.as_ref().is_some_and(|header| header.follows_text);
     let mut text = Cursor::new(head).chain(text);
     let mut notes = Vec::new();
+    if options.header_line.is_none()
+        && let (Some(header), Some(key)) = (&header, expected.column)
+    {
+        notes.extend(header.doubt(key));
+    }
     let spelling = header.as_ref().and_then(|header| header.spelling.clone());
     let records: Box<dyn Records> =
         match (header.zip(spelling.as_deref().or(expected.column)), first) {

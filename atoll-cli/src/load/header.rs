@@ -41,6 +41,8 @@ pub(super) struct Candidate {
     width: usize,
     is_widest: bool,
     follows_gap: bool,
+    /// True if it has the shape of the last row above it, and may belong to the same table.
+    continues_table: bool,
     has_open_quote: bool,
 }
 
@@ -56,10 +58,41 @@ impl Candidate {
         names.filter(|name| name.to_lowercase() == key).map(str::to_owned).collect()
     }
 
-    /// False for a label with its value, and for numbers below other rows. There, a cell such as
-    /// the country code `ID` is data.
-    fn looks_like_names(&self) -> bool {
-        !(self.is_labeled() || (self.follows_text && has_number(&self.cells)))
+    /// False for a label with its value, for a further row of a table, and for numbers that are
+    /// hardly names. There, a cell such as the country code `ID` is data.
+    fn looks_like_names(&self, key: &str) -> bool {
+        !(self.is_labeled()
+            || self.continues_table
+            || self.has_values(key)
+            || (self.follows_text && has_number(&self.cells)))
+    }
+
+    /// True for a number or date before the column `key`, and for a decimal fraction anywhere.
+    /// Years and dates after that column are common names.
+    fn has_values(&self, key: &str) -> bool {
+        let is_number = |text: &[u8]| {
+            text.first().is_some_and(u8::is_ascii_digit)
+                && text.iter().all(|byte| b"0123456789.,:/- ".contains(byte))
+        };
+        let is_fraction =
+            |text: &[u8]| is_number(text) && text.split(|byte| b".,".contains(byte)).count() == 2;
+        let names = || self.cells.iter().map(name);
+        names().take_while(|text| !is_same_name(text, key.as_bytes())).any(is_number)
+            || names().any(is_fraction)
+    }
+
+    /// A warning if this header may be a row of data.
+    pub(super) fn doubt(&self, key: &str) -> Option<String> {
+        let reason = match &self.spelling {
+            Some(spelling) => format!("it has {spelling:?} instead of {key:?}"),
+            None if self.has_values(key) => "it has numbers".to_owned(),
+            None => return None,
+        };
+        let line = self.line;
+        Some(format!(
+            "line {line} is used as the header, although {reason}; if it is data, add a header \
+             line, or else confirm it with --header-line {line}"
+        ))
     }
 
     /// Fails if one of the `rows` with the column `key` may be the header instead.
@@ -128,7 +161,7 @@ pub(super) fn find(
         exact.is_none_or(|exact| row.width > 1 && row.line < exact.line && rank(row) < rank(exact))
     };
     let others = separators.iter().flat_map(rows).filter(|row| may_be_header(row) && is_above(row));
-    let others = others.filter(|row| is_given || row.looks_like_names());
+    let others = others.filter(|row| is_given || row.looks_like_names(key));
     if let Some(other) = others.filter(|row| !row.spellings(key).is_empty()).min_by_key(rank)
         && let [spelling] = other.spellings(key).as_slice()
     {
@@ -153,6 +186,8 @@ fn candidates(
 ) -> impl Iterator<Item = Candidate> {
     let mut rows = Rows::new(head, separator, options.quoting, 1);
     let (mut widest, mut last_filled) = (0, 0);
+    // The number of cells in the last row that is not empty, unless it has labels.
+    let mut cells_above: Option<usize> = None;
     std::iter::from_fn(move || {
         let line = rows.advance().ok()??;
         let width = rows.cells.iter().filter(|cell| !name(cell).is_empty()).count();
@@ -166,11 +201,13 @@ fn candidates(
             width,
             is_widest: width > widest,
             follows_gap: line > last_filled + 1,
+            continues_table: (2..=widest).contains(&width) && cells_above == Some(rows.cells.len()),
             has_open_quote: rows.last_line() > line && !rows.is_well_quoted(),
         };
         widest = widest.max(width);
         if width > 0 {
             last_filled = rows.last_line();
+            cells_above = (!row.is_labeled()).then_some(row.cells.len());
         }
         Some(row)
     })
@@ -228,9 +265,10 @@ fn why_not(
             "this is neither JSON nor a table (CSV, TSV) with a column {key:?}; it begins with \
              {names}{similar}; --separator sets a custom separator"
         ),
-        _ if similar.is_empty() => format!(
+        _ if similar.is_empty() || header.has_values(key) => format!(
             "this is a table (CSV, TSV), but its header has no column {key:?}; its columns: \
-             {names}; if that is data, add a header line that names the columns"
+             {names}; if that is data, add a header line that names the columns; \
+             --header-line selects the header"
         ),
         _ => format!(
             "this is a table (CSV, TSV), but its header has no column {key:?}; its columns: \

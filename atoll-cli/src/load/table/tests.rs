@@ -4,6 +4,8 @@ use crate::load::args::{Quoting, TableOptions};
 use crate::load::form::{Expected, recognize};
 use crate::load::line::tests::transcript;
 
+const OTHER_CASE: &str = "line …is used as the header, although it has ID instead of id";
+
 /// The notes about a file, then its records, or the reason why it is refused.
 fn read(input: impl Read + 'static, key: &str, table: TableOptions) -> Vec<String> {
     match recognize(input, Expected { bytes_max: 999, encoding: None, column: Some(key), table }) {
@@ -365,7 +367,7 @@ fn an_ambiguous_header_is_left_to_the_user() {
 
 #[test]
 fn a_column_matches_in_another_case_unless_one_matches_exactly() {
-    check(plain(), &[("ID;name\n1;a", &["2 {ID:1,name:a}"])]);
+    check(plain(), &[("ID;name\n1;a", &[OTHER_CASE, "2 {ID:1,name:a}"])]);
     for (text, spelling) in [("v,ÖL\n1,2", Some("ÖL")), ("ÖL,öl\n1,2", None)] {
         let expected =
             Expected { bytes_max: 999, encoding: None, column: Some("öl"), table: plain() };
@@ -378,16 +380,39 @@ fn the_letter_case_does_not_decide_which_row_is_the_header() {
     check(
         plain(),
         &[
-            ("ID,v\n1,a\n\nid,v\n2,b", &["2 {ID:1,v:a}", "4 header HeaderSkipped", "5 {ID:2,v:b}"]),
+            (
+                "ID,v\n1,a\n\nid,v\n2,b",
+                &[OTHER_CASE, "2 {ID:1,v:a}", "4 header HeaderSkipped", "5 {ID:2,v:b}"],
+            ),
             ("ID,v\n1,a\nid,v,w\n2,b,c", &["lines 1 and 3 both have id…"]),
-            (",ID,lang\n0,a,id", &["2 {column 1:0,ID:a,lang:id}…"]),
+            (",ID,lang\n0,a,id", &[OTHER_CASE, "2 {column 1:0,ID:a,lang:id}…"]),
             (",code,country\n0,a,ID\n1,b,DE", &["this is a table…no column id…"]),
-            ("Sorted by:,Id\n\nID,v\n1,a", &["the header is in line 3…", "4 {ID:1,v:a}"]),
+            (
+                "Sorted by:,Id\n\nID,v\n1,a",
+                &[OTHER_CASE, "the header is in line 3…", "4 {ID:1,v:a}"],
+            ),
             ("Sorted by:,ID\n\nid,v\n1,a", &["the header is in line 3…", "4 {id:1,v:a}"]),
-            ("ID,2026\n1,a", &["2 {ID:1,2026:a}"]),
+            ("ID,2026\n1,a", &[OTHER_CASE, "2 {ID:1,2026:a}"]),
             ("id,ÖL\nid,öl\n1,a", &["2 header HeaderSkipped", "3 {id:1,ÖL:a}"]),
         ],
     );
+}
+
+#[test]
+fn a_row_of_data_is_not_silently_the_header() {
+    let refused = ["this is a table…no column id…add a header line"];
+    check(
+        plain(),
+        &[
+            ("1001,Desk,ID\n1002,Lamp,DE", &refused),
+            ("Desk,ID,12.50\nLamp,DE,3.00", &refused),
+            ("Article,Country\na1,DE\n\na2,ID\na3,US", &refused),
+            ("Desk,ID\nLamp,DE", &[OTHER_CASE, "2 {Desk:Lamp,ID:DE}…"]),
+            ("1001,id\n1002,de", &["line 1 is used…it has numbers", "2 {1001:1002,id:de}…"]),
+        ],
+    );
+    let given = TableOptions { header_line: Some(1), ..plain() };
+    check(given, &[("2026,ID\n5,a", &["2 {2026:5,ID:a}…"])]);
 }
 
 #[test]
