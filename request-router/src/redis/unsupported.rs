@@ -116,6 +116,13 @@ pub(super) fn check_atomic(command: &Command, settings: &RedisConfig) -> Result<
     if let Some(race) = command.race()
         && let Some(key) = command.keys().find(|key| !settings.is_relaxed(key))
     {
+        // The lock of phpredis has the prefix of its session, and loses saves if it is relaxed.
+        if key.ends_with(b"_LOCK") {
+            return Err(Failure::unsupported(format_args!(
+                "this command is not atomic in Atoll: {race}. Keep locks in a real Redis. For \
+                 PHP sessions, turn redis.session.locking_enabled off"
+            )));
+        }
         return Err(Failure::unsupported(format_args!(
             "this command is not atomic in Atoll: {race}. Keep locks, limits and caches in a \
              real Redis. If the key '{}' is a session, add its prefix to the \
