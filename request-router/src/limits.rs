@@ -302,6 +302,10 @@ pub const REDIS_STRANGER_COMMANDS_MAX: usize = 16;
 /// it with every request.
 pub const REDIS_REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Time for which a new Redis connection waits for the cluster's API keys; longer: `AUTH` gets
+/// `TRYAGAIN`. A restarting host waits up to four seconds for its peers before it uses them.
+pub const REDIS_API_KEYS_WAIT: Duration = Duration::from_secs(5);
+
 /// Time in which a Redis client must show an API key; later: the connection ends.
 pub const REDIS_STRANGER_TIMEOUT: Duration = Duration::from_secs(10);
 

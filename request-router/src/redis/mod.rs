@@ -66,6 +66,7 @@ use self::reads::RecentReads;
 use self::refusals::RefusalLog;
 use self::reply::Reply;
 use self::table::{COMMANDS, Name};
+use crate::limits::REDIS_API_KEYS_WAIT;
 use crate::state::App;
 
 /// The state that all Redis connections of a router share.
@@ -148,6 +149,13 @@ impl Protocol for Redis {
         if let Some(failure) = eviction {
             return Box::pin(async move { self.refuse(stream, client.ip(), failure).await });
         }
-        Box::pin(async move { connection::serve(&self, stream, client.ip(), dialed).await })
+        Box::pin(async move {
+            // Some clients take any error of `AUTH` for a wrong password. The keys come with the ring.
+            if self.app.keys.as_ref().is_some_and(|keys| !keys.knows_cluster()) {
+                let ring = tokio::time::timeout(REDIS_API_KEYS_WAIT, self.app.watch.first());
+                self.app.shutdown.unless_requested(ring).await;
+            }
+            connection::serve(&self, stream, client.ip(), dialed).await;
+        })
     }
 }

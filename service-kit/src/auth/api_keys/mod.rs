@@ -411,6 +411,13 @@ impl ApiKeys {
     }
 
     fn denied(&self, denial: Denial, key: &str, source: IpAddr) -> Problem {
+        if matches!(denial, Denial::Unknown | Denial::Wrong) && !self.knows_cluster() {
+            // The key may be valid, so this is no failure of its source. Clients try another host
+            // only after this code.
+            let detail = "this host has not loaded the cluster's API keys yet, and its key file \
+                          lacks this one; try again, or use another host";
+            return Problem::new(ErrorCode::NotReady, detail).retry_after_s(1);
+        }
         self.count(denial.as_str());
         let failure = self.0.failures.lock().count(source, self.0.clock.mono());
         match failure {
@@ -433,12 +440,6 @@ impl ApiKeys {
                 let detail = "too many requests without valid credentials";
                 return Problem::new(ErrorCode::TooManyRequests, detail).retry_after_s(wait_s);
             }
-        }
-        if matches!(denial, Denial::Unknown | Denial::Wrong) && !self.knows_cluster() {
-            // The key may be valid, and clients try another host only after this code.
-            let detail =
-                "this host has not joined a cluster yet, and its key file lacks this API key";
-            return Problem::new(ErrorCode::NotReady, detail);
         }
         Problem::new(ErrorCode::Unauthorized, REFUSAL)
     }

@@ -185,7 +185,12 @@ fn an_unknown_key_may_be_valid_until_the_first_ring() {
     let scene = scene(|_| {});
     let stranger = format!("Bearer {}", mint(&id("other"), &mut OsEntropy));
     scene.keys.0.cluster.store(None);
-    assert_eq!(ask(&scene.keys, Some(&stranger)).unwrap_err().code(), ErrorCode::NotReady);
+    for _ in 0..=FAILED_AUTH_BURST {
+        let problem = ask(&scene.keys, Some(&stranger)).unwrap_err();
+        assert_eq!(problem.code(), ErrorCode::NotReady);
+        assert!(problem.detail().contains("try again"));
+    }
+    assert_eq!(counted(&scene, "unknown"), 0);
 }
 
 #[test]
