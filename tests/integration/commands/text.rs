@@ -54,6 +54,9 @@ pub(super) fn no_message_has_control_characters(cluster: &Cluster) {
 pub(super) fn a_value_is_exact_in_a_pipe_and_escaped_on_a_terminal(cluster: &Cluster) {
     run(cluster, &["put", "shown", "k", HOSTILE], "");
     assert_eq!(run(cluster, &["get", "shown", "k"], ""), HOSTILE);
+    if !cfg!(target_os = "linux") {
+        return;
+    }
     for words in ["get shown k", "watch shown k --count 1", "export shown"] {
         // `script` of util-linux gives a command a terminal.
         let line = format!("'{ATOLL}' --endpoint {} {words}", cluster.router(1));

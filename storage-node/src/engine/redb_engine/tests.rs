@@ -77,6 +77,7 @@ fn the_pages_in_use_are_those_that_redb_counts() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs holes in files")]
 fn rows_that_shrink_free_pages_which_are_released_beside_commits() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("file");
