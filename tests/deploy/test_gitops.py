@@ -20,7 +20,7 @@ pytestmark = pytest.mark.kubernetes
 
 def sync(release: Release, *values: str) -> None:
     """Runs the hook of upgrades to its end, then applies everything that is no hook."""
-    files = ["-f", release.chart / "values-gitops.yaml", "-f", release.folder / "values.yaml"]
+    files = ["-f", release.folder / "values.yaml"]
     given = [word for value in ("service.type=NodePort,podAntiAffinity.type=soft", *values) for word in ("--set", value)]
     objects = [o for o in yaml.safe_load_all(run("helm", "template", RELEASE, release.chart, "-n", release.namespace, *files, *given)) if o]
     assert not [o for o in objects if o["kind"] == "Secret"], "a render has secrets"
