@@ -160,6 +160,7 @@ class _Attempts(Generic[T]):
         for send in self._open:
             if send not in self._silent and send.started_at is not None and now >= self._silent_at(send, now):
                 self._silent.add(send)
+                send.endpoint.addresses.note_silence(send.address)
                 self._regions.note_silence(send.endpoint)
                 # A slow request does not show whether the region is there. A ping does.
                 self._pings.begin()

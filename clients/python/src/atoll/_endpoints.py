@@ -2,8 +2,10 @@
 
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from urllib.parse import quote, urlsplit
+
+from ._addresses import Addresses
 
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 
@@ -15,6 +17,7 @@ class Endpoint:
     port: int
     # The prefix of all paths, if the router is behind a proxy.
     path: str
+    addresses: Addresses = field(default_factory=Addresses, compare=False, repr=False)
 
     @property
     def authority(self) -> str:

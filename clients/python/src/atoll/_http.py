@@ -41,6 +41,7 @@ class Connection:
         self._has_keepalive = has_keepalive
         self._process = current_process()
         self._socket: socket.socket | None = None
+        self._address: object = None
         self._http = h11.Connection(h11.CLIENT, max_incomplete_event_size=limits.HEAD_BYTES_MAX)
         self._tls_context = tls
         self._tls: ssl.SSLObject | None = None
@@ -57,6 +58,10 @@ class Connection:
             return isinstance(from_system(error), BlockingIOError)
         return False
 
+    def is_avoided(self) -> bool:
+        """True if its address has left a request unanswered while this connection was idle, and the name has others."""
+        return self.idle_since is not None and self._endpoint.addresses.was_silent_since(self._address, self.idle_since)
+
     def interrupt(self) -> None:
         """Ends the request that another thread or task is waiting for."""
         if self._socket is not None:
@@ -70,9 +75,10 @@ class Connection:
     def exchange(self, send: Send, deadline: float, on_open: Callable[[], None]) -> Exchange[Response | NoResponse]:
         """`deadline` is when the router has to respond. `on_open` is called once a new connection is ready."""
         self.idle_since = None
+        send.address = self._address
         try:
             if self._socket is None:
-                yield from self._open()
+                yield from self._open(send)
                 on_open()
             is_written = yield from self._send(send, deadline)
             response = yield from self._receive()
@@ -86,10 +92,12 @@ class Connection:
             self.idle_since = time.monotonic()
         return response
 
-    def _open(self) -> Exchange[None]:
+    def _open(self, send: Send) -> Exchange[None]:
         host, port = self._endpoint.host, self._endpoint.port
-        addresses = _numeric(host, port) or (yield from self._perform(Resolve(host, port)))
+        addresses = _numeric(host, port) or self._endpoint.addresses.order((yield from self._perform(Resolve(host, port))))
         for index, (family, _, _, _, address) in enumerate(addresses):
+            self._address = address
+            send.address = address
             # An address that drops packets leaves time for the others.
             is_last = index + 1 == len(addresses)
             until = time.monotonic() + limits.CONNECT_TIMEOUT / (1 if is_last else 2 * len(addresses))

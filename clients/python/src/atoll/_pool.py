@@ -52,7 +52,7 @@ class _Pool:
             except IndexError:
                 return None
             # On Windows a socket stays bound to its first event loop.
-            if (last_loop is loop or sys.platform != "win32") and connection.is_quiet():
+            if (last_loop is loop or sys.platform != "win32") and connection.is_quiet() and not connection.is_avoided():
                 return connection
             connection.close()
 

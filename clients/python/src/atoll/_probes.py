@@ -23,6 +23,8 @@ def _probe(path: str, endpoint: Endpoint, headers: Mapping[str, str], timeout: f
 def note_result(regions: Regions, send: Send, result: Done[Any] | Failure | None) -> bool:
     """Records the result of an attempt or a ping; `None` is a silent ping. Returns whether a router accepted the request."""
     region = regions.of(send.endpoint)
+    if result is None:
+        send.endpoint.addresses.note_silence(send.address)
     if result is None or (isinstance(result, Failure) and result.is_endpoint_down):
         region.note_failure(send.endpoint, since=send.started_at if send.lane is Lane.PROBE else None)
     elif isinstance(result, Failure) and result.is_not_serving:

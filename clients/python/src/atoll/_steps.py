@@ -50,7 +50,7 @@ class NoResponse:
 
 @dataclass(eq=False, repr=False)
 class Send:
-    """One request. The runner fills in the last four fields. Times are those of `time.monotonic`."""
+    """One request. The runner fills in the last five fields. Times are those of `time.monotonic`."""
 
     endpoint: Endpoint
     lane: Lane
@@ -62,6 +62,8 @@ class Send:
     deadline: float
     # When the request got its connection slot.
     started_at: float | None = None
+    # The socket address that the request uses, or is connecting to.
+    address: object = None
     # True as soon as the endpoint may have received any of it.
     is_sent: bool = False
     # True if the router refused the connection for its limit, and the client has other calls or connections to wait for.
