@@ -27,12 +27,15 @@
 
   <modules>
     <module>client</module>
+    <module>client-shaded</module>
     <module>spring-session</module>
+    <module>spring-session-starter</module>
   </modules>
 
   <properties>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
+    <test.options>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</test.options>
     <!-- The tests with this tag need a cluster, which tests/java starts for them. -->
     <excludedGroups>cluster</excludedGroups>
   </properties>
@@ -68,7 +71,7 @@
         <artifactId>maven-surefire-plugin</artifactId>
         <version>3.6.1</version>
         <configuration>
-          <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
+          <argLine>${test.options}</argLine>
         </configuration>
       </plugin>
       <plugin>

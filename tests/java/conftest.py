@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.java.cluster import Cluster, start
-from tests.java.projects import block, build_shop, resolve_client, shell
+from tests.java.projects import block, build_shop, resolve, shell
 from tests.support.tools import ROOT
 
 
@@ -22,12 +22,17 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="session")
 def classpath(installed: Path, tmp_path_factory: pytest.TempPathFactory) -> str:
-    return resolve_client(tmp_path_factory.mktemp("program"))
+    return resolve(tmp_path_factory.mktemp("program"), block("xml", "atoll-client"))
 
 
 @pytest.fixture(scope="session", params=["3.5.16", "4.2.0"])
-def shop_jar(installed: Path, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return build_shop(tmp_path_factory.mktemp("shop"), request.param)
+def boot_version(request: pytest.FixtureRequest) -> str:
+    return str(request.param)
+
+
+@pytest.fixture(scope="session")
+def shop_jar(installed: Path, boot_version: str, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return build_shop(tmp_path_factory.mktemp("shop"), boot_version)
 
 
 @pytest.fixture

@@ -12,6 +12,7 @@ README = (ROOT / "clients/java/README.md").read_text()
 JVM_OPTIONS = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 PACKAGES = ["example.atoll", "java.nio.charset", "java.nio.file", "java.security", "java.time", "java.util", "java.util.concurrent", "java.util.function"]
 SPRING_PACKAGES = [f"org.springframework.{name}" for name in ("boot", "boot.autoconfigure", "http", "web.bind.annotation", "web.server", "web.util")]
+BOOT = "<groupId>org.springframework.boot</groupId>"
 POM = """<project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   {parent}
@@ -38,22 +39,28 @@ def shell(script: str, folder: Path, **variables: str) -> None:
     subprocess.run(["bash", "-ec", script], cwd=folder, env=os.environ | variables | {"MAVEN_OPTS": " ".join(JVM_OPTIONS)}, check=True)
 
 
-def resolve_client(folder: Path) -> str:
-    """Returns the class path of a project that has only the README's dependency."""
+def boot_parent(version: str) -> str:
+    return f"<parent>{BOOT}<artifactId>spring-boot-starter-parent</artifactId><version>{version}</version></parent>"
+
+
+def starters(*names: str) -> str:
+    return "".join(f"<dependency>{BOOT}<artifactId>spring-boot-starter-{name}</artifactId></dependency>" for name in names)
+
+
+def resolve(folder: Path, dependencies: str, parent: str = "") -> str:
+    """Returns the class path of a project that has only these dependencies."""
     plugin = "<plugin><artifactId>maven-dependency-plugin</artifactId><version>3.6.1</version></plugin>"
-    (folder / "pom.xml").write_text(POM.format(parent="", dependencies=block("xml", "atoll-client"), plugins=plugin))
+    (folder / "pom.xml").write_text(POM.format(parent=parent, dependencies=dependencies, plugins=plugin))
     shell("mvn --quiet --batch-mode dependency:build-classpath -Dmdep.outputFile=classpath", folder)
     return (folder / "classpath").read_text()
 
 
 def build_shop(folder: Path, boot_version: str) -> Path:
     """Returns the executable jar of the README's shop."""
-    group = "<groupId>org.springframework.boot</groupId>"
-    starters = "".join(f"<dependency>{group}<artifactId>spring-boot-starter-{name}</artifactId></dependency>" for name in ("web", "security"))
     pom = POM.format(
-        parent=f"<parent>{group}<artifactId>spring-boot-starter-parent</artifactId><version>{boot_version}</version></parent>",
-        dependencies=starters + block("xml", "atoll-spring-session"),
-        plugins=f"<plugin>{group}<artifactId>spring-boot-maven-plugin</artifactId></plugin>",
+        parent=boot_parent(boot_version),
+        dependencies=starters("web", "security", "actuator") + block("xml", "atoll-spring-session"),
+        plugins=f"<plugin>{BOOT}<artifactId>spring-boot-maven-plugin</artifactId></plugin>",
     )
     (folder / "pom.xml").write_text(pom)
     sources = folder / "src/main/java/shop"

@@ -44,7 +44,8 @@ def evaluating(cluster, classpath, expression, setup=""):
 
 def test_junit_tests_that_need_a_cluster(installed, cluster):
     cluster.atoll("bucket set prices --reconciliation lww --feed-s 1d")
-    shell("mvn --batch-mode --no-transfer-progress --fail-at-end test -Dgroups=cluster -DexcludedGroups=other -DfailIfNoTests", installed, **cluster.variables)
+    selection = "--projects client,spring-session -Dgroups=cluster -DexcludedGroups=other -DfailIfNoTests"
+    shell(f"mvn --batch-mode --no-transfer-progress --fail-at-end test {selection}", installed, **cluster.variables)
 
 
 def test_the_readme_prints_what_its_comments_say(classpath, cluster):

@@ -26,6 +26,7 @@ from tests.support.http import Client
 pytestmark = [pytest.mark.java, pytest.mark.needs("javac", "mvn")]
 # For the tests that allow no error, even if the machine stalls.
 PATIENT = "--atoll.timeout=30s"
+SERIALIZED_TEXT = "rO0ABXQABWFsaWNl"
 
 
 def new_key(cluster):
@@ -96,14 +97,14 @@ def test_logins_and_logouts_beside_parallel_requests(shop_jar, cluster, seed, ro
         """Returns how many of the parallel requests were logged in, and were still running after the post."""
         assert browser.get(path).status == 200
         ended.append(copy.copy(browser))
-        pages = ["/cart", *(f"/set?name={name}&delayMs={delays.randrange(100)}" for name in "ab")]
+        pages = ["/cart", *(f"/{page}?name={page}&delayMs={delays.randrange(100)}" for page in ("set", "async", "stream"))]
         parallel = [pool.submit(copy.copy(browser).get, page) for page in pages]
         assert browser.post(path, **form).status == 302
         late = [request for request in parallel if not request.done()]
         assert {request.result().status for request in parallel} <= {200, 302}
         return sum(request.result().status == 200 for request in late)
 
-    with shop(shop_jar, cluster, PATIENT) as address, ThreadPoolExecutor(3) as pool:
+    with shop(shop_jar, cluster, PATIENT) as address, ThreadPoolExecutor(4) as pool:
         late_saves = 0
         for _ in range(rounds):
             browser = Browser(address)
@@ -116,6 +117,35 @@ def test_logins_and_logouts_beside_parallel_requests(shop_jar, cluster, seed, ro
     print(f"{rounds} logins and logouts; {late_saves} requests of a session ended after its logout")
     assert late_saves > 0
     assert " ERROR " not in log_of(cluster)
+
+
+def test_asynchronous_pages_and_quick_clicks_lose_nothing(shop_jar, cluster):
+    with shop(shop_jar, cluster, PATIENT) as address:
+        browser = Browser(address).log_in()
+        assert [int(browser.get("/click").text) for _ in range(60)] == list(range(1, 61))
+        names = set()
+        for number in range(200):
+            for page in "async", "stream":
+                assert browser.get(f"/{page}?name={page}{number}&delayMs={number % 5}").status == 200
+            names |= {f"async{number}", f"stream{number}", f"stream{number}-late"}
+        assert names <= set(browser.get("/attributes").json())
+    assert " ERROR " not in log_of(cluster)
+
+
+def test_the_shop_accepts_any_click_and_prunes_old_orders(shop_jar, cluster):
+    def order(*items):
+        for item in items:
+            assert browser.post("/cart", item=item, click="blå").status == 200
+        order_id = browser.get("/cart").json()["orderId"]
+        assert browser.post("/orders", orderId=order_id).json() == dict.fromkeys(items, 1)
+        return order_id
+
+    with shop(shop_jar, cluster, PATIENT) as address:
+        browser = Browser(address).log_in()
+        old = order("book", "book", "pen")
+        cluster.send("PUT", f"/v1/kv/order-history/alice/{old}", json.dumps({"id": old, "time": 1, "lines": {}}))
+        recent = order("mug")
+        assert cluster.get("/v1/kv/carts/alice").json()["orders"] == [f"{recent} 1 mug"]
 
 
 def test_views_are_touches_and_parallel_changes_are_kept(shop_jar, cluster):
@@ -142,7 +172,7 @@ def test_views_are_touches_and_parallel_changes_are_kept(shop_jar, cluster):
 def test_the_incomplete_copy_of_a_fallback_node_is_no_logout(shop_jar, binary, tmp_path):
     def make_incomplete(browser):
         """Saves as a request that began before the outage, and returns whether only fallback nodes have received that."""
-        change = json.dumps({"update": {"attributes": {"update": {"late": {"set": ""}}, "drop": ["flash"]}}})
+        change = json.dumps({"update": {"attributes": {"update": {"late": {"set": SERIALIZED_TEXT}}, "drop": ["flash"]}}})
         cluster.send("POST", browser.session_path(), change, x_atoll_context=contexts[browser])
         stored = browser.stored_session(cluster)
         return stored.status == 200 and "created_ms" not in stored.json()
@@ -160,10 +190,25 @@ def test_the_incomplete_copy_of_a_fallback_node_is_no_logout(shop_jar, binary, t
         eventually("the session is whole", lambda: '"late"' in browser.get("/attributes").text, 120)
 
 
-def test_a_bucket_without_delete_wins_stops_the_start(shop_jar, cluster):
-    with shop(shop_jar, cluster, PATIENT, "--atoll.session.bucket=carts") as address:
-        assert address is None
-    assert "atoll bucket set carts --delete-wins" in log_of(cluster)
+def test_a_wrong_configuration_stops_the_start(shop_jar, cluster):
+    key = new_key(cluster)
+    for options, message in {
+        "--atoll.session.bucket=carts": "atoll bucket set carts --delete-wins",
+        "--atoll.session.bucket=other": "no access to the session bucket other",
+        "--atoll.api-key=mistyped --atoll.session.enabled=false": "refuses the API key",
+        "--atoll.ca-file=": "certificate is not trusted",
+    }.items():
+        with shop(shop_jar, cluster, PATIENT, *options.split(), key=key) as address:
+            assert address is None, options
+        assert message in log_of(cluster)
+
+
+def test_the_client_works_without_the_sessions(shop_jar, cluster):
+    with shop(shop_jar, cluster, PATIENT, "--atoll.session.enabled=false", "--atoll.session.bucket=other") as address:
+        browser = Browser(address).log_in()
+        assert browser.cookie.startswith("JSESSIONID=")
+        assert browser.get("/cart").status == 200
+        assert browser.get("/actuator/health").status == 200
 
 
 def test_the_shop_starts_without_the_cluster_and_applies_springs_properties(shop_jar, cluster):
@@ -171,14 +216,16 @@ def test_the_shop_starts_without_the_cluster_and_applies_springs_properties(shop
     for host in 1, 2, 3:
         cluster.atoll(f"dev stop {host}")
     options = [f"--server.servlet.session.{option}" for option in ("timeout=600", "cookie.name=ID", "cookie.secure=true", "cookie.same-site=strict")]
-    with shop(shop_jar, cluster, PATIENT, *options, key=key) as address:
+    with shop(shop_jar, cluster, PATIENT, *options, "--management.endpoint.health.probes.enabled=true", key=key) as address:
         assert "Cannot check the session bucket sessions yet: unreachable" in log_of(cluster)
+        assert [Browser(address).get(f"/actuator/health{group}").status for group in ("", "/liveness", "/readiness")] == [503, 200, 200]
         for host in 1, 2, 3:
             cluster.atoll(f"dev start {host}")
         browser = Browser(address)
         cookie = eventually("a session is saved", lambda: browser.get("/login").headers.get("set-cookie"))
         assert re.fullmatch(r"ID=\w+; Path=/; Secure; HttpOnly; SameSite=Strict", cookie)
         assert browser.stored_session(cluster).json()["ttl_s"] == 600
+        eventually("the shop is healthy", lambda: browser.get("/actuator/health").status == 200)
     assert key not in log_of(cluster)
 
 

@@ -171,7 +171,15 @@ public final class AtollClient implements AutoCloseable {
      * {@code java.time} in ISO 8601.
      */
     public Builder objectMapper(ObjectMapper mapper) {
-      json = new Json(Objects.requireNonNull(mapper, "mapper"));
+      return objectMapper((Object) mapper);
+    }
+
+    /**
+     * Sets an {@code ObjectMapper} of Jackson 2 or 3 for your values. The client uses a copy, which
+     * refuses the types and annotations of the other version.
+     */
+    public Builder objectMapper(Object mapper) {
+      json = Json.of(mapper);
       return this;
     }
 
@@ -202,6 +210,7 @@ public final class AtollClient implements AutoCloseable {
       Arguments.check(
           isEncrypted || sslContext == null,
           "with a CA file or an SSL context, all endpoints must be https://");
+      Packaging.warnIfSpringFindsHttpClient();
       return new AtollClient(this);
     }
 

@@ -11,6 +11,14 @@ public class AtollException extends RuntimeException {
   private final Outcome outcome;
   private final String idempotencyKey;
 
+  /** Creates an error for the tests of an application. The idempotency key is null for a read. */
+  public AtollException(String code, Outcome outcome, boolean isRetryable, String idempotencyKey) {
+    this(
+        Problem.local(code, "created by the application").withRetryable(isRetryable),
+        outcome == Outcome.UNKNOWN,
+        idempotencyKey);
+  }
+
   AtollException(Problem problem) {
     this(problem, problem.maybeApplied(), null);
   }

@@ -1,8 +1,11 @@
 package example.atoll;
 
+import java.net.InetAddress;
+import java.net.Socket;
+import java.util.ArrayDeque;
 import java.util.HashMap;
 import java.util.Map;
-import java.util.concurrent.atomic.AtomicReference;
+import java.util.Queue;
 import org.apache.hc.client5.http.classic.methods.HttpUriRequestBase;
 
 /**
@@ -12,12 +15,6 @@ import org.apache.hc.client5.http.classic.methods.HttpUriRequestBase;
  * #abandon}. So an attempt that was abandoned as unsent is never applied.
  */
 final class Attempt {
-  private enum State {
-    UNSENT,
-    SENT,
-    ABANDONED
-  }
-
   final Request request;
   final Endpoint endpoint;
   final long deadline;
@@ -34,7 +31,12 @@ final class Attempt {
   Exception error;
   boolean hasLeftQueue;
 
-  private final AtomicReference<State> state = new AtomicReference<>(State.UNSENT);
+  /** The resolved addresses that the worker has not yet tried. */
+  final Queue<InetAddress> untried = new ArrayDeque<>();
+
+  private volatile InetAddress address;
+  private boolean isSent;
+  private boolean isAbandoned;
   private volatile long startedAt = Time.NEVER;
 
   Attempt(Request request, Endpoint endpoint, long deadline) {
@@ -56,15 +58,33 @@ final class Attempt {
     return startedAt;
   }
 
-  boolean beginSending() {
-    return state.compareAndSet(State.UNSENT, State.SENT);
+  /** Notes the worker's socket. One that is not connected is about to try the next address. */
+  void noteSocket(Socket socket) {
+    address = socket.isConnected() ? socket.getInetAddress() : untried.poll();
   }
 
-  void abandon() {
-    state.compareAndSet(State.UNSENT, State.ABANDONED);
+  void avoidAddress() {
+    endpoint.addresses.noteSilent(address);
   }
 
-  boolean maybeSent() {
-    return state.get() == State.SENT;
+  synchronized boolean beginSending() {
+    if (isSent || isAbandoned) {
+      return false;
+    }
+    isSent = true;
+    return true;
+  }
+
+  /** A proxy that asks for a password has not forwarded the request, so it may be sent again. */
+  synchronized void noteProxyChallenge() {
+    isSent = false;
+  }
+
+  synchronized void abandon() {
+    isAbandoned = true;
+  }
+
+  synchronized boolean maybeSent() {
+    return isSent;
   }
 }

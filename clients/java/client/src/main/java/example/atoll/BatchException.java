@@ -13,6 +13,11 @@ public final class BatchException extends AtollException {
 
   private final transient List<OperationResult> results;
 
+  /** Creates an error for the tests of an application. At least one result must be a failure. */
+  public BatchException(List<OperationResult> results, Outcome outcome) {
+    this(List.copyOf(results), outcome == Outcome.UNKNOWN, null);
+  }
+
   BatchException(List<OperationResult> results, boolean maybeApplied, AtollException cause) {
     super(summarize(results, maybeApplied, cause));
     this.results = results;
@@ -31,6 +36,7 @@ public final class BatchException extends AtollException {
         errors.add(failed.error());
       }
     }
+    Arguments.check(!errors.isEmpty(), "no operation has failed");
     AtollException first = errors.get(0);
     String detail =
         "%s of %s operations failed, the first with %s: %s"

@@ -26,7 +26,7 @@ final class BatchLine {
             && !request.headers.containsKey(Headers.IF_MATCH)
             && !request.headers.containsKey(Headers.IF_NONE_MATCH),
         "an operation of a batch takes no condition, conversion, quorum, durability or timeout");
-    encoded = Json.DEFAULT.encode(document(operation));
+    encoded = Json.PROTOCOL.encode(document(operation));
   }
 
   private Map<String, Object> document(Operation operation) {

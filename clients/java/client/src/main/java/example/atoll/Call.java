@@ -12,7 +12,7 @@ import java.util.function.Function;
 
 /**
  * Makes the attempts of one request, by the rules of clients/README.md. All decisions are made on
- * the caller's thread. Each attempt has a worker, which only does the HTTP exchange.
+ * the caller's thread. Each attempt in flight has a worker, which only does the HTTP exchange.
  */
 final class Call<T> {
   private final Dispatcher dispatcher;
@@ -263,6 +263,7 @@ final class Call<T> {
     for (Attempt attempt : open) {
       if (!attempt.isOverdue && untilOverdue(attempt, now) <= 0) {
         attempt.isOverdue = true;
+        attempt.avoidAddress();
         regions.noteOverdue(attempt.endpoint);
         dispatcher.prober().probeIfNeeded();
         ping();

@@ -1,6 +1,5 @@
 package example.atoll;
 
-import com.fasterxml.jackson.databind.annotation.JsonSerialize;
 import java.util.Collection;
 import java.util.HashMap;
 import java.util.List;
@@ -16,7 +15,6 @@ import java.util.stream.Stream;
  * Change.update("book", Change.increment(2)).andDrop("coupon")
  * }</pre>
  */
-@JsonSerialize(using = Json.Refusal.class)
 public abstract sealed class Change {
   private Change() {}
 

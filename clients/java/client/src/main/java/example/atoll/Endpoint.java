@@ -1,13 +1,13 @@
 package example.atoll;
 
-import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicBoolean;
 
 /** A router or a load balancer. The lock of {@link Regions} guards the mutable fields. */
 final class Endpoint {
   final String url;
   final Region region;
-  final Semaphore slots = new Semaphore(Limits.MAX_IN_FLIGHT, true);
+  final Slots slots = new Slots();
+  final Addresses addresses = new Addresses();
   final AtomicBoolean isPinged = new AtomicBoolean();
   long avoidUntil = Time.LONG_AGO;
   boolean isRefusing;

@@ -1,11 +1,12 @@
 package example.atoll;
 
 import com.fasterxml.jackson.core.type.TypeReference;
-import com.fasterxml.jackson.databind.annotation.JsonSerialize;
 import java.time.Instant;
 import java.util.Comparator;
 import java.util.List;
 import java.util.Optional;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
 
 /**
  * The state of a key. The methods that return its value are empty for an absent key, and fail with
@@ -18,12 +19,17 @@ import java.util.Optional;
  *     batches, listings and feeds
  * @param deleted whether the key had a value, and the cluster still knows of its deletion
  */
-@JsonSerialize(using = Json.Refusal.class)
 public record KeyState(List<Version> siblings, String context, String etag, boolean deleted)
     implements OperationResult {
   /** Copies the siblings. */
   public KeyState {
     siblings = List.copyOf(siblings);
+  }
+
+  /** Returns a state for the tests of an application. Without a version, the key is absent. */
+  public static KeyState of(Version... siblings) {
+    String etag = Stream.of(siblings).map(Version::etag).collect(Collectors.joining("-"));
+    return new KeyState(List.of(siblings), etag, etag, false);
   }
 
   /** Returns true if the key has any value. */
@@ -57,7 +63,7 @@ public record KeyState(List<Version> siblings, String context, String etag, bool
     return version().map(version -> version.json(type));
   }
 
-  /** Returns the value, decoded as the JSON of a generic type. */
+  /** Returns the value, decoded as the JSON of a {@link JsonType generic type}. */
   public <T> Optional<T> json(TypeReference<T> type) {
     return version().map(version -> version.json(type));
   }

@@ -147,6 +147,7 @@ final class Prober {
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
     }
+    attempt.avoidAddress();
     transport.cancel(attempt);
     return new Probe(attempt, Failure.unreachable(attempt, new IOException("no response")));
   }

@@ -3,8 +3,11 @@ package example.atoll;
 import java.io.IOException;
 import java.io.InterruptedIOException;
 import java.net.Socket;
+import java.util.Optional;
+import java.util.function.Consumer;
 import javax.net.ssl.SSLSocket;
 import org.apache.hc.client5.http.io.ManagedHttpClientConnection;
+import org.apache.hc.core5.http.ClassicHttpRequest;
 import org.apache.hc.core5.http.config.Http1Config;
 import org.apache.hc.core5.http.impl.io.DefaultBHttpClientConnection;
 import org.apache.hc.core5.http.impl.io.SocketHolder;
@@ -16,15 +19,18 @@ import org.apache.hc.core5.io.CloseMode;
  */
 final class QuietConnection extends DefaultBHttpClientConnection
     implements ManagedHttpClientConnection {
+  private final Consumer<Socket> onUse;
   private volatile boolean isClosed;
 
-  private QuietConnection() {
+  private QuietConnection(Consumer<Socket> onUse) {
     super(Http1Config.DEFAULT);
+    this.onUse = onUse;
   }
 
   /** The pool passes no socket, and binds one when it connects. */
-  static ManagedHttpClientConnection create(Socket socket) throws IOException {
-    var connection = new QuietConnection();
+  static ManagedHttpClientConnection create(Socket socket, Consumer<Socket> onUse)
+      throws IOException {
+    var connection = new QuietConnection(onUse);
     if (socket != null) {
       connection.bind(socket);
     }
@@ -34,6 +40,7 @@ final class QuietConnection extends DefaultBHttpClientConnection
   @Override
   public void bind(Socket socket) throws IOException {
     super.bind(socket);
+    onUse.accept(socket);
     checkNotClosed();
   }
 
@@ -49,6 +56,11 @@ final class QuietConnection extends DefaultBHttpClientConnection
       super.close(CloseMode.IMMEDIATE);
       throw new InterruptedIOException("the connection is closed");
     }
+  }
+
+  @Override
+  protected void onRequestSubmitted(ClassicHttpRequest request) {
+    Optional.ofNullable(getSocket()).ifPresent(onUse);
   }
 
   @Override

@@ -1,29 +1,10 @@
 package example.atoll;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
-import java.io.InputStream;
-import java.io.Reader;
-import java.nio.ByteBuffer;
-import java.nio.file.Path;
-import java.util.List;
-import java.util.Objects;
-import java.util.Optional;
 import java.util.UUID;
 import java.util.function.Consumer;
 
 /** Makes the requests for the keys of a bucket, both for single calls and for batches. */
 record Requests(String bucket, long timeout, Json json) {
-  /** The JSON of these types is not their content, so storing one is a mistake. */
-  private static final List<Class<?>> NOT_VALUES =
-      List.of(
-          InputStream.class,
-          Reader.class,
-          ByteBuffer.class,
-          Path.class,
-          Optional.class,
-          UpdateAction.class);
-
   Requests {
     Arguments.check(!bucket.isEmpty(), "the bucket's name is empty");
   }
@@ -39,22 +20,10 @@ record Requests(String bucket, long timeout, Json json) {
   }
 
   Request put(String key, Object value, Consumer<PutOptions> options) {
-    Objects.requireNonNull(value, "value");
-    Arguments.check(
-        NOT_VALUES.stream().noneMatch(type -> type.isInstance(value)),
-        value.getClass().getName() + " is not a value: pass its content");
+    Content content = Content.of(value, json);
     Request request = write("PUT", key);
-    if (value instanceof byte[] bytes) {
-      // An abandoned attempt may read the body after the call has returned.
-      request.body = bytes.clone();
-      request.header(Headers.CONTENT_TYPE, "application/octet-stream");
-    } else if (value instanceof String text) {
-      request.body = Arguments.unicode(text).getBytes(UTF_8);
-      request.header(Headers.CONTENT_TYPE, "text/plain; charset=utf-8");
-    } else {
-      request.body = json.encode(value);
-      request.header(Headers.CONTENT_TYPE, "application/json");
-    }
+    request.body = content.bytes();
+    request.header(Headers.CONTENT_TYPE, content.type());
     options.accept(new PutOptions(request));
     return request;
   }
@@ -75,7 +44,7 @@ record Requests(String bucket, long timeout, Json json) {
     if (change.removes()) {
       request.checkRemoval();
     }
-    request.body = Json.DEFAULT.encode(change.document(json));
+    request.body = Json.PROTOCOL.encode(change.document(json));
     request.header(Headers.CONTENT_TYPE, "application/json");
     return request;
   }

@@ -2,25 +2,30 @@ package example.atoll;
 
 import java.io.IOException;
 import java.io.InterruptedIOException;
+import java.net.InetAddress;
 import java.net.URI;
+import java.net.UnknownHostException;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.RejectedExecutionException;
-import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 import javax.net.ssl.SSLContext;
+import org.apache.hc.client5.http.SystemDefaultDnsResolver;
+import org.apache.hc.client5.http.auth.AuthCache;
 import org.apache.hc.client5.http.classic.ExecChain;
 import org.apache.hc.client5.http.classic.methods.HttpUriRequestBase;
 import org.apache.hc.client5.http.config.ConnectionConfig;
 import org.apache.hc.client5.http.config.RequestConfig;
 import org.apache.hc.client5.http.config.TlsConfig;
 import org.apache.hc.client5.http.impl.ChainElement;
+import org.apache.hc.client5.http.impl.auth.BasicAuthCache;
 import org.apache.hc.client5.http.impl.classic.CloseableHttpClient;
 import org.apache.hc.client5.http.impl.classic.HttpClientBuilder;
 import org.apache.hc.client5.http.impl.io.PoolingHttpClientConnectionManagerBuilder;
@@ -34,6 +39,7 @@ import org.apache.hc.core5.http.ClassicHttpResponse;
 import org.apache.hc.core5.http.Header;
 import org.apache.hc.core5.http.HttpEntity;
 import org.apache.hc.core5.http.HttpException;
+import org.apache.hc.core5.http.HttpStatus;
 import org.apache.hc.core5.http.io.SocketConfig;
 import org.apache.hc.core5.http.io.entity.ByteArrayEntity;
 import org.apache.hc.core5.io.CloseMode;
@@ -75,6 +81,12 @@ final class Transport implements AutoCloseable {
   private static final String ATTEMPT = Attempt.class.getName();
   private static final AtomicInteger WORKER_COUNT = new AtomicInteger();
 
+  /** The attempt of a worker. HttpClient passes no context to its resolver and connections. */
+  private static final ThreadLocal<Attempt> CURRENT = new ThreadLocal<>();
+
+  /** With it, a proxy has to ask for its password only once. */
+  private final AuthCache proxyLogins = new BasicAuthCache();
+
   private final ExecutorService workers = Executors.newCachedThreadPool(Transport::newWorker);
   private final CountDownLatch closed = new CountDownLatch(1);
   private final Regions regions;
@@ -107,7 +119,9 @@ final class Transport implements AutoCloseable {
 
   private static HttpClientConnectionManager newPool(SSLContext tls) {
     return PoolingHttpClientConnectionManagerBuilder.create()
-        .setConnectionFactory(QuietConnection::create)
+        .setConnectionFactory(
+            socket -> QuietConnection.create(socket, used -> CURRENT.get().noteSocket(used)))
+        .setDnsResolver(new Resolver())
         // The slots of the endpoints limit the connections.
         .setMaxConnTotal(Integer.MAX_VALUE)
         .setMaxConnPerRoute(Integer.MAX_VALUE)
@@ -124,6 +138,16 @@ final class Transport implements AutoCloseable {
                 HostnameVerificationPolicy.BOTH,
                 new DefaultHostnameVerifier()))
         .build();
+  }
+
+  private static final class Resolver extends SystemDefaultDnsResolver {
+    @Override
+    public InetAddress[] resolve(String host) throws UnknownHostException {
+      Attempt attempt = CURRENT.get();
+      attempt.untried.clear();
+      attempt.untried.addAll(attempt.endpoint.addresses.order(super.resolve(host)));
+      return attempt.untried.toArray(InetAddress[]::new);
+    }
   }
 
   private static Thread newWorker(Runnable task) {
@@ -149,16 +173,43 @@ final class Transport implements AutoCloseable {
           }
           finished.accept(attempt);
         };
+    Slots slots = attempt.endpoint.slots;
+    if (!needsSlot) {
+      dispatch(work);
+    } else if (slots.takeOrQueue(attempt, work)) {
+      dispatch(() -> useSlot(slots, work));
+    }
+  }
+
+  private void dispatch(Runnable work) {
     if (!execute(work)) {
-      attempt.error = new IOException("the client is closed");
-      finished.accept(attempt);
+      // The client is closed, so the work fails at once, and wakes its call.
+      work.run();
+    }
+  }
+
+  /** Runs the first work, and then any that is queued. */
+  private void useSlot(Slots slots, Runnable first) {
+    Runnable work = first;
+    try {
+      while (work != null) {
+        work.run();
+        work = slots.nextOrRelease();
+      }
+    } finally {
+      if (work != null) {
+        // An Error ends this worker, so another takes over the slot.
+        dispatch(() -> useSlot(slots, slots.nextOrRelease()));
+      }
     }
   }
 
   void cancel(Attempt attempt) {
     attempt.abandon();
-    // Closing a TLS connection can block.
-    execute(attempt.message::cancel);
+    if (!attempt.endpoint.slots.remove(attempt)) {
+      // Closing a TLS connection can block.
+      execute(attempt.message::cancel);
+    }
   }
 
   /** Runs a task in the background. Returns false if the client is closed. */
@@ -187,7 +238,8 @@ final class Transport implements AutoCloseable {
     }
     message.setConfig(
         RequestConfig.custom()
-            .setAuthenticationEnabled(false)
+            // Only the challenge of a proxy is answered.
+            .setTargetPreferredAuthSchemes(List.of())
             .setExpectContinueEnabled(
                 request.body != null && request.body.length > MAX_IMMEDIATE_BODY_BYTES)
             .setProtocolUpgradeEnabled(false)
@@ -197,37 +249,32 @@ final class Transport implements AutoCloseable {
   }
 
   private void exchangeInSlot(Attempt attempt, boolean wasAvoided) {
-    Semaphore slots = attempt.endpoint.slots;
-    try {
-      if (!slots.tryAcquire(Time.until(attempt.deadline), TimeUnit.NANOSECONDS)) {
-        return;
+    // The slots of a frozen router become free when its calls have succeeded elsewhere.
+    if (Time.now() < attempt.deadline) {
+      attempt.hasLeftQueue = !wasAvoided && regions.isAvoided(attempt.endpoint);
+      if (!attempt.hasLeftQueue) {
+        attempt.markStarted();
+        exchange(attempt);
       }
-    } catch (InterruptedException e) {
-      Thread.currentThread().interrupt();
-      return;
-    }
-    try {
-      // The slots of a frozen router become free when its calls have succeeded elsewhere.
-      if (Time.now() < attempt.deadline) {
-        attempt.hasLeftQueue = !wasAvoided && regions.isAvoided(attempt.endpoint);
-        if (!attempt.hasLeftQueue) {
-          attempt.markStarted();
-          exchange(attempt);
-        }
-      }
-    } finally {
-      slots.release();
     }
   }
 
   private void exchange(Attempt attempt) {
+    if (isClosed()) {
+      attempt.error = new IOException("the client is closed");
+      return;
+    }
     HttpClientContext context = HttpClientContext.create();
-    context.setAttribute(ATTEMPT, attempt);
+    context.setAuthCache(proxyLogins);
+    context.setUserToken(attempt.endpoint.addresses.poolLabel());
+    CURRENT.set(attempt);
     try {
       attempt.response = http.execute(attempt.message, context, Transport::read);
     } catch (IOException | RuntimeException e) {
       // HttpClient reports a cancellation or a closed pool with unchecked exceptions.
       attempt.error = e;
+    } finally {
+      CURRENT.remove();
     }
   }
 
@@ -235,13 +282,17 @@ final class Transport implements AutoCloseable {
   private static ClassicHttpResponse sendConnected(
       ClassicHttpRequest message, ExecChain.Scope scope, ExecChain chain)
       throws IOException, HttpException {
-    var attempt = (Attempt) scope.clientContext.getAttribute(ATTEMPT);
+    Attempt attempt = CURRENT.get();
     if (!attempt.beginSending()) {
       throw new InterruptedIOException("the attempt was abandoned, or has already been sent");
     }
     long millisLeft = TimeUnit.NANOSECONDS.toMillis(Time.until(attempt.deadline));
     message.setHeader(Headers.TIMEOUT, Math.max(millisLeft, 1));
-    return chain.proceed(message, scope);
+    ClassicHttpResponse response = chain.proceed(message, scope);
+    if (response.getCode() == HttpStatus.SC_PROXY_AUTHENTICATION_REQUIRED) {
+      attempt.noteProxyChallenge();
+    }
+    return response;
   }
 
   private static Response read(ClassicHttpResponse response) throws IOException {

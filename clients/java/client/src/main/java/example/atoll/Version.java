@@ -3,7 +3,6 @@ package example.atoll;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import com.fasterxml.jackson.core.type.TypeReference;
-import com.fasterxml.jackson.databind.annotation.JsonSerialize;
 import java.io.UncheckedIOException;
 import java.time.Instant;
 import java.util.Arrays;
@@ -12,7 +11,6 @@ import java.util.Map;
 import java.util.Optional;
 
 /** One value of a key. It is immutable. */
-@JsonSerialize(using = Json.Refusal.class)
 public final class Version {
   record Attributes(
       String contentType,
@@ -32,6 +30,25 @@ public final class Version {
     this.json = json;
   }
 
+  /** Returns the version that a put of this value would store, for the tests of an application. */
+  public static Version of(Object value) {
+    return stored(value, Json.DEFAULT);
+  }
+
+  /** Like {@link #of(Object)}, with an {@code ObjectMapper} of Jackson 2 or 3. */
+  public static Version of(Object value, Object mapper) {
+    return stored(value, Json.of(mapper));
+  }
+
+  private static Version stored(Object value, Json json) {
+    Content content = Content.of(value, json);
+    String etag = Integer.toHexString(Arrays.hashCode(content.bytes()));
+    return new Version(
+        content.bytes(),
+        new Attributes(content.type(), "", Map.of(), etag, Optional.empty(), Optional.empty()),
+        json);
+  }
+
   /** Returns a copy of the value. The value of a CRDT is JSON. */
   public byte[] bytes() {
     return value.clone();
@@ -46,12 +63,13 @@ public final class Version {
    * Returns the value, decoded as JSON. JSON's {@code null} becomes null.
    *
    * @throws UncheckedIOException if the value is not the JSON of this type
+   * @throws IllegalArgumentException if the type needs a JSON library that the client is not using
    */
   public <T> T json(Class<T> type) {
     return json.decode(value, type);
   }
 
-  /** Like {@link #json(Class)}, for a generic type. */
+  /** Like {@link #json(Class)}, for a {@link JsonType generic type}. */
   public <T> T json(TypeReference<T> type) {
     return json.decode(value, type.getType());
   }

@@ -18,12 +18,16 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
 import java.util.UUID;
+import java.util.concurrent.locks.Lock;
+import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
+import org.springframework.core.serializer.support.SerializationFailedException;
 import org.springframework.session.Session;
 
 /**
- * One request's copy of a session. Like Spring's other sessions, it is not thread-safe.
+ * One request's copy of a session. It is thread-safe, because an asynchronous page uses it while
+ * the request's first thread saves it.
  *
  * <p>Only the first write of a new, random ID lacks a causal context. Every later write has one, or
  * is a touch, so it loses to a delete. A copy that has noticed the end of its session writes
@@ -31,6 +35,12 @@ import org.springframework.session.Session;
  * StoredSession}.
  */
 public final class AtollSession implements Session {
+  /** Spring stores a bean with {@code @SessionScope} in an attribute with this prefix. */
+  private static final String SCOPED_BEAN = "scopedTarget.";
+
+  /** It is held during a save. A monitor would pin a virtual thread before Java 24. */
+  private final Lock lock = new ReentrantLock();
+
   private final Bucket bucket;
   private final AttributeCodec codec;
   private final Instant creationTime;
@@ -44,15 +54,18 @@ public final class AtollSession implements Session {
   /** The names of the attributes that have been set or removed since the last save. */
   private final Set<String> modified = new HashSet<>();
 
+  /** The encodings that could not be read. They stay stored, for servers that can read them. */
+  private final Set<String> unreadable = new HashSet<>();
+
   /** Null until the first save. */
   private String context;
 
-  private String id;
-  private Instant lastAccessedTime;
-  private Duration ttl;
+  private volatile String id;
+  private volatile Instant lastAccessedTime;
+  private volatile Duration ttl;
   private Duration savedTtl;
   private boolean needsTouch = true;
-  private boolean hasEnded;
+  private volatile boolean hasEnded;
 
   AtollSession(Bucket bucket, AttributeCodec codec, Duration ttl) {
     this.bucket = bucket;
@@ -87,38 +100,68 @@ public final class AtollSession implements Session {
    */
   @Override
   public String changeSessionId() {
-    String newId = newId();
-    if (context != null && !hasEnded) {
-      moveTo(newId);
+    lock.lock();
+    try {
+      String newId = newId();
+      if (context != null && !hasEnded) {
+        moveTo(newId);
+      }
+      id = newId;
+      return id;
+    } finally {
+      lock.unlock();
     }
-    id = newId;
-    return id;
   }
 
   @Override
   @SuppressWarnings("unchecked") // The interface lets the caller choose the type.
   public <T> T getAttribute(String name) {
-    if (saved.containsKey(name) && !modified.contains(name)) {
-      values.computeIfAbsent(name, absent -> codec.decode(saved.get(absent)));
+    lock.lock();
+    try {
+      if (saved.containsKey(name) && !modified.contains(name)) {
+        values.computeIfAbsent(name, this::decode);
+      }
+      return (T) values.get(name);
+    } finally {
+      lock.unlock();
     }
-    return (T) values.get(name);
   }
 
   @Override
   public Set<String> getAttributeNames() {
-    Set<String> names = new HashSet<>(saved.keySet());
-    names.removeAll(modified);
-    names.addAll(values.keySet());
-    return names;
+    lock.lock();
+    try {
+      Set<String> names = new HashSet<>(saved.keySet());
+      names.removeAll(modified);
+      names.removeIf(name -> !values.containsKey(name) && decode(name) == null);
+      names.addAll(values.keySet());
+      return names;
+    } finally {
+      lock.unlock();
+    }
+  }
+
+  private Object decode(String name) {
+    String text = saved.get(name);
+    Object value = unreadable.contains(text) ? null : codec.decode(name, text);
+    if (value == null) {
+      unreadable.add(text);
+    }
+    return value;
   }
 
   @Override
   public void setAttribute(String name, Object value) {
-    modified.add(Objects.requireNonNull(name, "name"));
-    if (value == null) {
-      values.remove(name);
-    } else {
-      values.put(name, value);
+    lock.lock();
+    try {
+      modified.add(Objects.requireNonNull(name, "name"));
+      if (value == null) {
+        values.remove(name);
+      } else {
+        values.put(name, value);
+      }
+    } finally {
+      lock.unlock();
     }
   }
 
@@ -140,8 +183,13 @@ public final class AtollSession implements Session {
   /** Makes the next save renew the session. The cluster counts the TTL from that save. */
   @Override
   public void setLastAccessedTime(Instant time) {
-    lastAccessedTime = Objects.requireNonNull(time, "time");
-    needsTouch = true;
+    lock.lock();
+    try {
+      lastAccessedTime = Objects.requireNonNull(time, "time");
+      needsTouch = true;
+    } finally {
+      lock.unlock();
+    }
   }
 
   @Override
@@ -152,7 +200,12 @@ public final class AtollSession implements Session {
   /** Sets the session's TTL. With a negative one it never expires, and with zero it ends. */
   @Override
   public void setMaxInactiveInterval(Duration interval) {
-    ttl = Objects.requireNonNull(interval, "interval");
+    lock.lock();
+    try {
+      ttl = Objects.requireNonNull(interval, "interval");
+    } finally {
+      lock.unlock();
+    }
   }
 
   @Override
@@ -161,31 +214,55 @@ public final class AtollSession implements Session {
   }
 
   void save() {
-    if (hasEnded) {
-      return;
+    lock.lock();
+    try {
+      if (hasEnded) {
+        return;
+      }
+      if (ttl.isZero()) {
+        bucket.delete(id);
+        hasEnded = true;
+        return;
+      }
+      Map<String, String> assigned = encodeScopedBeans();
+      Set<String> removed = new HashSet<>();
+      for (String name : modified) {
+        if (values.containsKey(name)) {
+          assigned.put(name, codec.encode(values.get(name)));
+        } else if (saved.containsKey(name)) {
+          removed.add(name);
+        }
+      }
+      // Frameworks often set an attribute to the value that it already has.
+      assigned.entrySet().removeIf(entry -> entry.getValue().equals(saved.get(entry.getKey())));
+      store(assigned, removed);
+      saved.putAll(assigned);
+      saved.keySet().removeAll(removed);
+      savedTtl = ttl;
+      modified.clear();
+      needsTouch = false;
+    } finally {
+      lock.unlock();
     }
-    if (ttl.isZero()) {
-      bucket.delete(id);
-      hasEnded = true;
-      return;
-    }
-    Map<String, String> assigned = new HashMap<>();
-    Set<String> removed = new HashSet<>();
-    for (String name : modified) {
-      if (values.containsKey(name)) {
-        assigned.put(name, codec.encode(values.get(name)));
-      } else if (saved.containsKey(name)) {
-        removed.add(name);
+  }
+
+  /**
+   * Spring sets the beans that a request has used only when the request ends. By then the browser
+   * may have the response, and its next request would read the old state. So the save that precedes
+   * the response includes them.
+   */
+  private Map<String, String> encodeScopedBeans() {
+    Map<String, String> encoded = new HashMap<>();
+    for (String name : values.keySet()) {
+      if (name.startsWith(SCOPED_BEAN) && !modified.contains(name)) {
+        try {
+          encoded.put(name, codec.encode(values.get(name)));
+        } catch (SerializationFailedException e) {
+          // Another thread may be changing the bean. The last save reports a lasting failure.
+        }
       }
     }
-    // Frameworks often set an attribute to the value that it already has.
-    assigned.entrySet().removeIf(entry -> entry.getValue().equals(saved.get(entry.getKey())));
-    store(assigned, removed);
-    saved.putAll(assigned);
-    saved.keySet().removeAll(removed);
-    savedTtl = ttl;
-    modified.clear();
-    needsTouch = false;
+    return encoded;
   }
 
   private void store(Map<String, String> assigned, Set<String> removed) {

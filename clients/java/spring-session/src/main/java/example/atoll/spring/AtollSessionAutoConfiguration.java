@@ -1,14 +1,20 @@
 package example.atoll.spring;
 
 import example.atoll.AtollClient;
+import example.atoll.AtollException;
+import example.atoll.Bucket;
 import java.nio.file.Path;
 import java.time.temporal.ChronoUnit;
+import java.util.List;
+import java.util.Objects;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.boot.convert.DurationStyle;
+import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
@@ -17,6 +23,7 @@ import org.springframework.session.SessionRepository;
 import org.springframework.session.config.SessionRepositoryCustomizer;
 import org.springframework.session.config.annotation.web.http.EnableSpringHttpSession;
 import org.springframework.util.Assert;
+import org.springframework.util.ClassUtils;
 import org.springframework.util.StringUtils;
 
 /**
@@ -26,10 +33,21 @@ import org.springframework.util.StringUtils;
 @AutoConfiguration(
     beforeName = {ServletSessionConfiguration.OF_BOOT_3, ServletSessionConfiguration.OF_BOOT_4})
 @EnableConfigurationProperties(AtollProperties.class)
+@Import({Boot3HealthConfiguration.class, Boot4HealthConfiguration.class})
 public final class AtollSessionAutoConfiguration {
+  private static final String USE_MAPPER = "atoll.use-application-mapper";
+
+  /** An application may lack either class. Like Spring, this prefers Jackson 3. */
+  private static final List<String> MAPPERS =
+      List.of(
+          "tools.jackson.databind.json.JsonMapper", "com.fasterxml.jackson.databind.ObjectMapper");
+
   @Bean
   @ConditionalOnMissingBean
-  AtollClient atollClient(AtollProperties properties) {
+  AtollClient atollClient(
+      AtollProperties properties,
+      ApplicationContext context,
+      ObjectProvider<AtollClientCustomizer> customizers) {
     Assert.state(!properties.endpoints().isEmpty(), "Set atoll.endpoints to the URLs of routers");
     AtollClient.Builder builder =
         AtollClient.builder()
@@ -40,12 +58,47 @@ public final class AtollSessionAutoConfiguration {
     if (StringUtils.hasText(properties.caFile())) {
       builder.caFile(Path.of(properties.caFile()));
     }
-    return builder.build();
+    if (context.getEnvironment().getProperty(USE_MAPPER, Boolean.class, false)) {
+      builder.objectMapper(findMapper(context));
+    }
+    customizers.orderedStream().forEach(customizer -> customizer.customize(builder));
+    AtollClient client = builder.build();
+    try {
+      checkCredentials(client.bucket(properties.session().bucket()));
+    } catch (RuntimeException e) {
+      client.close();
+      throw e;
+    }
+    return client;
+  }
+
+  /** Any bucket will do, because a valid key without access to it gets a different error. */
+  private static void checkCredentials(Bucket bucket) {
+    try {
+      bucket.properties();
+    } catch (AtollException e) {
+      StartupCheck.failIfMisconfigured(e);
+    }
+  }
+
+  private static Object findMapper(ApplicationContext context) {
+    ClassLoader loader = context.getClassLoader();
+    return MAPPERS.stream()
+        .filter(name -> ClassUtils.isPresent(name, loader))
+        .map(name -> ClassUtils.resolveClassName(name, loader))
+        .map(type -> context.getBeanProvider(type).getIfAvailable())
+        .filter(Objects::nonNull)
+        .findFirst()
+        .orElseThrow(
+            () ->
+                new IllegalStateException(
+                    USE_MAPPER + " is set, but the application has no Jackson mapper bean"));
   }
 
   @Configuration(proxyBeanMethods = false)
   @ConditionalOnWebApplication(type = ConditionalOnWebApplication.Type.SERVLET)
   @ConditionalOnMissingBean(SessionRepository.class)
+  @ConditionalOnProperty(name = "atoll.session.enabled", matchIfMissing = true)
   @EnableSpringHttpSession
   @Import(ServletSessionConfiguration.class)
   static class RepositoryConfiguration {

@@ -2,6 +2,7 @@ package example.atoll.spring;
 
 import example.atoll.AtollException;
 import example.atoll.Bucket;
+import example.atoll.ErrorCodes;
 import java.lang.System.Logger;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
@@ -60,13 +61,19 @@ public class AtollSessionRepository implements SessionRepository<AtollSession>, 
    * Checks the bucket. If the cluster cannot be asked, the first use of a session checks it
    * instead.
    *
-   * @throws IllegalStateException if the bucket lacks {@code delete_wins}
+   * @throws IllegalStateException if the bucket lacks {@code delete_wins}, the API key is refused,
+   *     or the cluster's certificate is not trusted
    */
   @Override
   public void afterPropertiesSet() {
     try {
       checkBucket();
     } catch (AtollException e) {
+      StartupCheck.failIfMisconfigured(e);
+      if (e.hasCode(ErrorCodes.FORBIDDEN)) {
+        throw new IllegalStateException(
+            "The API key has no access to the session bucket " + bucket.name(), e);
+      }
       LOG.log(
           Level.WARNING,
           "Cannot check the session bucket {0} yet: {1}",
@@ -104,6 +111,10 @@ public class AtollSessionRepository implements SessionRepository<AtollSession>, 
       checkBucket();
       bucket.delete(id);
     }
+  }
+
+  Bucket bucket() {
+    return bucket;
   }
 
   private void checkBucket() {

@@ -1,6 +1,5 @@
 package example.atoll.spring;
 
-import com.fasterxml.jackson.databind.JsonNode;
 import example.atoll.Bucket;
 import example.atoll.Change;
 import example.atoll.KeyState;
@@ -50,21 +49,26 @@ record StoredSession(
     if (state.version().flatMap(Version::type).filter("map"::equals).isEmpty()) {
       return Optional.empty();
     }
-    JsonNode map = state.json(JsonNode.class).orElseThrow();
-    if (!map.has(CREATED) || map.path(FORMAT).asInt() != CURRENT_FORMAT) {
+    // This copy has the default mapper, so the application's settings cannot affect a session.
+    Map<?, ?> map = Version.of(state.bytes().orElseThrow()).json(Map.class);
+    if (!map.containsKey(CREATED) || number(map, FORMAT) != CURRENT_FORMAT) {
       return Optional.empty();
     }
     Map<String, String> attributes = new HashMap<>();
-    map.path(ATTRIBUTES)
-        .properties()
-        .forEach(field -> attributes.put(field.getKey(), field.getValue().asText()));
+    if (map.get(ATTRIBUTES) instanceof Map<?, ?> fields) {
+      fields.forEach((name, value) -> attributes.put(name.toString(), String.valueOf(value)));
+    }
     return Optional.of(
         new StoredSession(
-            Instant.ofEpochMilli(map.path(CREATED).asLong()),
-            Duration.ofSeconds(map.path(TTL).asLong()),
+            Instant.ofEpochMilli(number(map, CREATED)),
+            Duration.ofSeconds(number(map, TTL)),
             attributes,
             state.expiresAt(),
             state.context()));
+  }
+
+  private static long number(Map<?, ?> map, String field) {
+    return map.get(field) instanceof Number number ? number.longValue() : 0;
   }
 
   static Change creation(Instant createdAt, Duration ttl, Map<String, String> attributes) {

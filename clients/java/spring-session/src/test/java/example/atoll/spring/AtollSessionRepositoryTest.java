@@ -98,6 +98,27 @@ class AtollSessionRepositoryTest {
   }
 
   @Test
+  void unreadableAttributeIsAbsentAndCanBeReplaced() {
+    bucket.change(id, Change.update("attributes", Change.update("old", Change.assign("AAAA"))));
+    AtollSession view = find();
+    assertEquals(Set.of("user"), view.getAttributeNames());
+    assertNull(view.getAttribute("old"));
+    save(view, "theme", "dark");
+    assertTrue(bucket.get(id).text().orElseThrow().contains("\"AAAA\""));
+    save(view, "old", "new");
+    assertEquals("new", find().getAttribute("old"));
+  }
+
+  @Test
+  void scopedBeanIsSavedBeforeSpringSetsItAgain() {
+    save(created, "scopedTarget.clicks", new int[] {1});
+    AtollSession view = find();
+    view.<int[]>getAttribute("scopedTarget.clicks")[0]++;
+    repository.save(view);
+    assertEquals(2, find().<int[]>getAttribute("scopedTarget.clicks")[0]);
+  }
+
+  @Test
   void copyRemovesWhatItHasSaved() {
     save(created, "flash", "hello");
     save(created, "flash", null);

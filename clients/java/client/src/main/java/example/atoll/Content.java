@@ -1,0 +1,39 @@
+package example.atoll;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.InputStream;
+import java.io.Reader;
+import java.nio.ByteBuffer;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.Objects;
+import java.util.Optional;
+
+/** The bytes and the content type with which a value is stored. */
+record Content(byte[] bytes, String type) {
+  /** The JSON of these types is not their content, so storing one is a mistake. */
+  private static final List<Class<?>> NOT_VALUES =
+      List.of(
+          InputStream.class,
+          Reader.class,
+          ByteBuffer.class,
+          Path.class,
+          Optional.class,
+          UpdateAction.class);
+
+  static Content of(Object value, Json json) {
+    Objects.requireNonNull(value, "value");
+    Arguments.check(
+        NOT_VALUES.stream().noneMatch(type -> type.isInstance(value)),
+        value.getClass().getName() + " is not a value: pass its content");
+    if (value instanceof byte[] bytes) {
+      // An abandoned attempt may read the body after the call has returned.
+      return new Content(bytes.clone(), "application/octet-stream");
+    }
+    if (value instanceof String text) {
+      return new Content(Arguments.unicode(text).getBytes(UTF_8), "text/plain; charset=utf-8");
+    }
+    return new Content(json.encode(value), "application/json");
+  }
+}

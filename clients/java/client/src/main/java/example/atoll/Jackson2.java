@@ -1,0 +1,148 @@
+package example.atoll;
+
+import com.fasterxml.jackson.annotation.JsonProperty;
+import com.fasterxml.jackson.databind.BeanDescription;
+import com.fasterxml.jackson.databind.DeserializationConfig;
+import com.fasterxml.jackson.databind.DeserializationFeature;
+import com.fasterxml.jackson.databind.JsonDeserializer;
+import com.fasterxml.jackson.databind.JsonSerializer;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.SerializationConfig;
+import com.fasterxml.jackson.databind.SerializationFeature;
+import com.fasterxml.jackson.databind.deser.BeanDeserializerModifier;
+import com.fasterxml.jackson.databind.introspect.Annotated;
+import com.fasterxml.jackson.databind.introspect.AnnotatedClass;
+import com.fasterxml.jackson.databind.introspect.NopAnnotationIntrospector;
+import com.fasterxml.jackson.databind.module.SimpleModule;
+import com.fasterxml.jackson.databind.ser.BeanSerializerModifier;
+import com.fasterxml.jackson.datatype.jsr310.JavaTimeModule;
+import java.io.IOException;
+import java.lang.reflect.Type;
+
+/**
+ * Converts values with Jackson 2. The shaded jar has this class twice: for its own relocated
+ * Jackson, and for that of the application.
+ */
+final class Jackson2 implements Json.Codec {
+  private static final JsonGuard GUARD =
+      new JsonGuard(ObjectMapper.class, JsonProperty.class.getPackageName());
+
+  private final ObjectMapper original;
+  private volatile ObjectMapper guarded;
+
+  /** Takes an {@link ObjectMapper}, or null for the default one. */
+  Jackson2(Object mapper) {
+    original = mapper == null ? Defaults.newMapper() : (ObjectMapper) mapper;
+  }
+
+  @Override
+  public byte[] write(Object value) throws IOException {
+    return mapper().writeValueAsBytes(value);
+  }
+
+  @Override
+  public <T> T read(byte[] value, Type type) throws IOException {
+    return mapper().readValue(value, mapper().constructType(type));
+  }
+
+  /** The copy is made late, because an application may configure a mapper until its first use. */
+  private ObjectMapper mapper() {
+    if (guarded == null) {
+      guarded = copy(original).registerModule(new Checks());
+    }
+    return guarded;
+  }
+
+  private static ObjectMapper copy(ObjectMapper mapper) {
+    try {
+      return mapper.copy();
+    } catch (IllegalStateException e) {
+      // This subclass does not override copy(), and the copy constructor is protected.
+      return new ObjectMapper(mapper) {
+        private static final long serialVersionUID = 1;
+      };
+    }
+  }
+
+  /** It is a separate class so that an application with its own mapper needs no JavaTimeModule. */
+  private static final class Defaults {
+    static ObjectMapper newMapper() {
+      return new ObjectMapper()
+          .registerModule(new JavaTimeModule())
+          .disable(SerializationFeature.WRITE_DATES_AS_TIMESTAMPS)
+          .disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
+          .enable(DeserializationFeature.FAIL_ON_TRAILING_TOKENS);
+    }
+  }
+
+  private static final class Checks extends SimpleModule {
+    private static final long serialVersionUID = 1;
+
+    @Override
+    public void setupModule(SetupContext context) {
+      context.appendAnnotationIntrospector(new ClassCheck());
+      context.addBeanSerializerModifier(new WriteCheck());
+      context.addBeanDeserializerModifier(new ReadCheck());
+    }
+  }
+
+  private static final class ClassCheck extends NopAnnotationIntrospector {
+    private static final long serialVersionUID = 1;
+
+    @Override
+    public Object findSerializer(Annotated element) {
+      return check(element);
+    }
+
+    @Override
+    public Object findKeySerializer(Annotated element) {
+      return check(element);
+    }
+
+    @Override
+    public Object findDeserializer(Annotated element) {
+      return check(element);
+    }
+
+    @Override
+    public Object findKeyDeserializer(Annotated element) {
+      return check(element);
+    }
+
+    /** Jackson asks this before it inspects a bean, which can fail with a less helpful error. */
+    @Override
+    public Object findValueInstantiator(AnnotatedClass type) {
+      GUARD.checkValue(type.getRawType());
+      return null;
+    }
+
+    private static Object check(Annotated element) {
+      if (element instanceof AnnotatedClass) {
+        GUARD.checkClass(element.getRawType());
+      }
+      return null;
+    }
+  }
+
+  private static final class WriteCheck extends BeanSerializerModifier {
+    private static final long serialVersionUID = 1;
+
+    @Override
+    public JsonSerializer<?> modifySerializer(
+        SerializationConfig config, BeanDescription bean, JsonSerializer<?> converter) {
+      GUARD.checkConverter(bean.getBeanClass(), converter);
+      return converter;
+    }
+  }
+
+  private static final class ReadCheck extends BeanDeserializerModifier {
+    private static final long serialVersionUID = 1;
+
+    @Override
+    public JsonDeserializer<?> modifyDeserializer(
+        DeserializationConfig config, BeanDescription bean, JsonDeserializer<?> converter) {
+      GUARD.checkConverter(bean.getBeanClass(), converter);
+      return converter;
+    }
+  }
+}
