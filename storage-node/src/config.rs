@@ -87,8 +87,8 @@ pub struct StoreSettings {
     pub engine: EngineKind,
     /// Page cache size in bytes.
     pub cache_bytes: usize,
-    /// Bytes of recent writes in memory at which a checkpoint begins, up to 128 MiB; 0 for a quarter
-    /// of `cache_bytes`. Active sessions should fit into it.
+    /// Bytes of recent writes in memory at which a checkpoint begins, from 256 KiB to 128 MiB; 0 for a
+    /// quarter of `cache_bytes`. Active sessions should fit into it.
     pub memtable_bytes: u64,
     /// Maximum bytes of memory for idempotency keys. Ten minutes of keys take about 35 MB
     /// for every 1,000 writes a second. At the limit the oldest keys are evicted early.

@@ -107,6 +107,12 @@ certificates. */}}
 Older releases refuse these settings, and their pods read the ConfigMap again when they restart during an upgrade. */}}
 {{- define "atoll.storageEnv" -}}
 {{- $store := dig "store" dict (.Values.storage.config | default dict) | default dict -}}
+{{- with $store.memtable_bytes -}}
+{{- $third := include "atoll.memoryPart" (dict "values" $.Values.storage "part" 3 "least" 262144) | default 134217728 -}}
+{{- if or (lt (int64 .) 262144) (gt (int64 .) (min (int64 $third) 134217728)) -}}
+{{- fail "storage.config.store.memtable_bytes must be a number of bytes from 262144 to 134217728, and at most a third of the memory limit" -}}
+{{- end -}}
+{{- end -}}
 {{- $env := list -}}
 {{- $keys := include "atoll.memoryPart" (dict "values" .Values.storage "part" 6 "least" 8388608) -}}
 {{- if and $keys (not $store.idempotency_bytes) (lt (int64 $keys) 268435456) -}}

@@ -117,6 +117,7 @@ fn open_logged(
     });
     let disk = statvfs(data_dir).map_or(u64::MAX, |disk| disk.f_blocks * disk.f_frsize);
     let budget = Budget::new(settings.cache_bytes as u64, settings.memtable_bytes, disk);
+    tracing::info!(memtable_bytes = budget.memtable_bytes, "opening the commit log");
     LoggedEngine::open(base, TABLES.len(), open, budget)
 }
 

@@ -1,0 +1,3 @@
+# expect: memtable_bytes must be a number of bytes
+storage:
+  config: {store: {memtable_bytes: 128Mi}}
