@@ -322,6 +322,7 @@ impl Call<'_> {
     fn note_silence(&self) {
         for (base, _) in &self.flights.0 {
             self.caller.endpoints.silent(base, Instant::now());
+            self.caller.http.avoid_address(base, self.deadline - self.timeout);
         }
         if self.route.may_fail_over && !self.flights.0.is_empty() {
             self.caller.endpoints.probe_all(Instant::now());

@@ -2,11 +2,12 @@
 //! and does not interpret the response.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::{Bytes, BytesMut};
 use dynamo_core::time::WallMs;
 use dynamo_core::wire::headers;
+use parking_lot::RwLock;
 use reqwest::header::{CONTENT_LENGTH, HeaderMap, HeaderValue};
 use reqwest::{Method, StatusCode};
 
@@ -15,6 +16,7 @@ use crate::limits::{
     ANSWER_BYTES_MAX, CONNECT_TIMEOUT, IDLE_CONNECTIONS_MAX, IDLE_TIMEOUT, WATCH_PROBE_IDLE,
     WATCH_PROBE_INTERVAL, WATCH_UNACKNOWLEDGED_MAX,
 };
+use crate::transport::addresses::Addresses;
 use crate::transport::tls;
 
 const REQUIRE_SERVING: &str = "x-atoll-require-serving";
@@ -155,12 +157,55 @@ pub(crate) enum ExchangeError {
     Url(#[source] reqwest::Error),
 }
 
+#[derive(Debug)]
+struct Pools {
+    requests: reqwest::Client,
+    /// The connections of watches. The kernel probes them, as silence is no sign of a failure there.
+    watches: reqwest::Client,
+}
+
+#[derive(Debug)]
+struct PoolSettings {
+    default_headers: HeaderMap,
+    tls: rustls::ClientConfig,
+    addresses: Addresses,
+}
+
+impl PoolSettings {
+    /// Empty pools.
+    fn pools(&self) -> Result<Pools, Error> {
+        let builder = || {
+            reqwest::Client::builder()
+                .user_agent(concat!("atoll-client/", env!("CARGO_PKG_VERSION")))
+                .default_headers(self.default_headers.clone())
+                .tls_backend_preconfigured(self.tls.clone())
+                .dns_resolver(self.addresses.clone())
+                .no_proxy()
+                .redirect(reqwest::redirect::Policy::none())
+                .retry(reqwest::retry::never())
+                .tcp_nodelay(true)
+                .connect_timeout(CONNECT_TIMEOUT)
+                .pool_idle_timeout(IDLE_TIMEOUT)
+                .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
+                .http1_only()
+        };
+        let probed =
+            builder().tcp_keepalive(WATCH_PROBE_IDLE).tcp_keepalive_interval(WATCH_PROBE_INTERVAL);
+        #[cfg(target_os = "linux")]
+        let probed = probed.tcp_user_timeout(WATCH_UNACKNOWLEDGED_MAX);
+        let failed = |error| Error::Config(format!("cannot create the HTTP client: {error}"));
+        Ok(Pools {
+            requests: builder().build().map_err(failed)?,
+            watches: probed.build().map_err(failed)?,
+        })
+    }
+}
+
 /// Connections to all addresses.
 #[derive(Debug, Clone)]
 pub(crate) struct Http {
-    pool: reqwest::Client,
-    /// The connections of watches. The kernel probes them, as silence is no sign of a failure there.
-    watches: reqwest::Client,
+    pools: Arc<RwLock<Pools>>,
+    settings: Arc<PoolSettings>,
     /// True if hosts that are not named by URL are reached over TLS.
     secured: bool,
 }
@@ -184,30 +229,20 @@ impl Http {
             default_headers.insert(reqwest::header::AUTHORIZATION, value);
         }
         let tls = tls::config(ca)?;
-        let builder = || {
-            reqwest::Client::builder()
-                .user_agent(concat!("atoll-client/", env!("CARGO_PKG_VERSION")))
-                .default_headers(default_headers.clone())
-                .tls_backend_preconfigured(tls.clone())
-                .no_proxy()
-                .redirect(reqwest::redirect::Policy::none())
-                .retry(reqwest::retry::never())
-                .tcp_nodelay(true)
-                .connect_timeout(CONNECT_TIMEOUT)
-                .pool_idle_timeout(IDLE_TIMEOUT)
-                .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-                .http1_only()
-        };
-        let probed =
-            builder().tcp_keepalive(WATCH_PROBE_IDLE).tcp_keepalive_interval(WATCH_PROBE_INTERVAL);
-        #[cfg(target_os = "linux")]
-        let probed = probed.tcp_user_timeout(WATCH_UNACKNOWLEDGED_MAX);
-        let failed = |error| Error::Config(format!("cannot create the HTTP client: {error}"));
-        Ok(Self {
-            pool: builder().build().map_err(failed)?,
-            watches: probed.build().map_err(failed)?,
-            secured,
-        })
+        let settings = PoolSettings { default_headers, tls, addresses: Addresses::default() };
+        let pools = Arc::new(RwLock::new(settings.pools()?));
+        Ok(Self { pools, settings: Arc::new(settings), secured })
+    }
+
+    /// Notes an overdue attempt at `base` that has `begun` then. If its name has other addresses, later
+    /// attempts use new connections, to the next one.
+    pub(crate) fn avoid_address(&self, base: &str, begun: Instant) {
+        if let Ok(url) = reqwest::Url::parse(base)
+            && url.domain().is_some_and(|name| self.settings.addresses.rotate(name, begun))
+            && let Ok(pools) = self.settings.pools()
+        {
+            *self.pools.write() = pools;
+        }
     }
 
     /// The base URL of a host that the ring knows by `address` (`host:port`).
@@ -226,7 +261,10 @@ impl Http {
         remaining: Duration,
     ) -> Result<Answer, ExchangeError> {
         let url = format!("{base}{}", request.path);
-        let pool = if request.pace == Pace::Watch { &self.watches } else { &self.pool };
+        let pool = match request.pace {
+            Pace::Watch => self.pools.read().watches.clone(),
+            _ => self.pools.read().requests.clone(),
+        };
         let mut builder =
             pool.request(request.method.clone(), url).headers(request.headers.clone());
         // A deadline below one millisecond must not become 0, which would mean "none".

@@ -6,12 +6,14 @@
 //! | [`exchange`] | one HTTP exchange with one address |
 //! | [`tls`] | trust in `https://` endpoints |
 //! | [`endpoints`] | the addresses, and the suspect ones among them |
+//! | [`addresses`] | the order of the IP addresses of one name |
 //! | [`outage`] | the failures of a region since its last success |
 //! | [`policy`], [`backoff`] | what is retried, and when |
 //! | [`call`] | one call: attempts over several addresses until one answers |
 //!
 //! Not here: the meaning of the requests.
 
+mod addresses;
 pub(crate) mod backoff;
 mod budget;
 pub(crate) mod call;

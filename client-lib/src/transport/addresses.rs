@@ -1,0 +1,58 @@
+//! The order of the addresses of a name that stands for several routers.
+//!
+//! A frozen router still accepts connections, so in the resolver's order every hedge could return to
+//! it. After an overdue attempt, the name gets a fixed order in which its first address comes last.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Instant;
+
+use parking_lot::Mutex;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+
+/// The resolver of a client. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Addresses(Arc<Mutex<HashMap<String, Order>>>);
+
+#[derive(Debug, Default)]
+struct Order {
+    addresses: Vec<SocketAddr>,
+    rotated_at: Option<Instant>,
+}
+
+impl Addresses {
+    /// Sorts the addresses that a lookup of `name` has `found`.
+    fn sort(&self, name: &str, mut found: Vec<SocketAddr>) -> Vec<SocketAddr> {
+        let mut names = self.0.lock();
+        let order = names.entry(name.to_owned()).or_default();
+        if order.rotated_at.is_some() {
+            found.sort_by_key(|address| order.addresses.iter().position(|known| known == address));
+        }
+        order.addresses.clone_from(&found);
+        found
+    }
+
+    /// Notes an overdue attempt at `name`. True if that changes the order. Attempts that have `begun`
+    /// before the last change say nothing about it.
+    pub(super) fn rotate(&self, name: &str, begun: Instant) -> bool {
+        let mut names = self.0.lock();
+        let Some(order) = names.get_mut(name) else { return false };
+        if order.addresses.len() < 2 || order.rotated_at > Some(begun) {
+            return false;
+        }
+        order.addresses.rotate_left(1);
+        order.rotated_at = Some(Instant::now());
+        true
+    }
+}
+
+impl Resolve for Addresses {
+    fn resolve(&self, name: Name) -> Resolving {
+        let this = self.clone();
+        Box::pin(async move {
+            let found = tokio::net::lookup_host((name.as_str(), 0)).await?.collect();
+            Ok(Box::new(this.sort(name.as_str(), found).into_iter()) as Addrs)
+        })
+    }
+}
