@@ -276,7 +276,13 @@ async fn identity_of(
     context: &Context,
     progress: ProgressFile,
 ) -> Result<Option<(Arc<ProgressFile>, PeerIdentity)>, RunError> {
-    let known = progress.node()?;
+    let directory = &context.config.data_dir;
+    let progress = Arc::new(progress);
+    let file = Arc::clone(&progress);
+    let read = move || Ok((file.node()?, file.cluster()?));
+    let Some((known, cluster)) = context.open_files("store", directory, read).await? else {
+        return Ok(None);
+    };
     let me = match known {
         Some(node) => node,
         None => {
@@ -293,13 +299,16 @@ async fn identity_of(
             }
         }
     };
-    let cluster = progress.cluster()?;
     // The wall clock in seconds is greater than the number of restarts, even if the file with that
     // number was lost.
     let floor = Incarnation(context.clock.wall().0 / 1000);
-    let incarnation = progress.begin(me, floor)?;
+    let file = Arc::clone(&progress);
+    let begin = move || Ok(file.begin(me, floor)?);
+    let Some(incarnation) = context.open_files("store", directory, begin).await? else {
+        return Ok(None);
+    };
     tracing::info!(node = %me, incarnation = incarnation.0, "anti-entropy worker starts");
     let identity = PeerIdentity::new(me, incarnation, ProcessRole::Worker, cluster)
         .proven_by(context.peer_auth.clone());
-    Ok(Some((Arc::new(progress), identity)))
+    Ok(Some((progress, identity)))
 }

@@ -2,7 +2,8 @@
 //!
 //! Invariant: a file is given up only if successive attempts to open it have failed, and a [`probe`]
 //! of its volume has succeeded after each of them. For wrong content, two attempts are enough. Read
-//! errors must last for [`UNREADABLE_TIME`].
+//! errors must last for [`UNREADABLE_TIME`], and always be those of the same block: a volume that fails
+//! one read in a thousand passes most probes, while no large file on it opens.
 
 use std::fmt::Display;
 use std::fs::File;
@@ -18,8 +19,11 @@ use crate::readiness::report_activity;
 /// Name of the probe's file in a data directory.
 const PROBE_FILE: &str = "probe";
 
+/// The unit in which a disk fails.
+const BLOCK: usize = 4096;
+
 /// A whole block, so that writing it needs no read, and replaces a bad sector.
-static PROBE_CONTENT: [u8; 4096] = [0xa7; 4096];
+static PROBE_CONTENT: [u8; BLOCK] = [0xa7; BLOCK];
 
 /// A failure that may mean that a file is damaged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,8 +40,39 @@ impl Symptom {
             return Some(Self::WrongContent);
         }
         let is_eio = error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error());
-        is_eio.then_some(Self::Unreadable)
+        let is_bad_block = error.get_ref().is_some_and(|inner| inner.is::<BadBlock>());
+        (is_eio || is_bad_block).then_some(Self::Unreadable)
     }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the block at offset {offset}: {source}")]
+struct BadBlock {
+    offset: u64,
+    source: io::Error,
+}
+
+/// Fills `out` from `offset` with `read`. After a disk error it tries once more, block by block, so
+/// that the text of its error names the block.
+pub fn read_naming_block(
+    offset: u64,
+    out: &mut [u8],
+    read: impl Fn(u64, &mut [u8]) -> io::Result<()>,
+) -> io::Result<()> {
+    let is_unreadable = |error: &io::Error| Symptom::of(error) == Some(Symptom::Unreadable);
+    match read(offset, out) {
+        Err(error) if is_unreadable(&error) => {}
+        read => return read,
+    }
+    for (block, offset) in out.chunks_mut(BLOCK).zip((offset..).step_by(BLOCK)) {
+        match read(offset, block) {
+            Err(source) if is_unreadable(&source) => {
+                return Err(io::Error::other(BadBlock { offset, source }));
+            }
+            read => read?,
+        }
+    }
+    Ok(())
 }
 
 /// True if an operation failed for lack of space.
@@ -78,12 +113,24 @@ pub enum Diagnosis {
 #[derive(Debug, Default)]
 pub struct Failures {
     since: Option<Instant>,
+    /// The text of the last error.
+    last: String,
 }
 
 impl Failures {
     /// Adds a failure, with the result of the [`probe`] that followed it.
-    pub fn add(&mut self, symptom: Symptom, probed: io::Result<()>, now: Instant) -> Diagnosis {
+    pub fn add(
+        &mut self,
+        symptom: Symptom,
+        error: &impl Display,
+        probed: io::Result<()>,
+        now: Instant,
+    ) -> Diagnosis {
         let is_content = symptom == Symptom::WrongContent;
+        let previous = std::mem::replace(&mut self.last, error.to_string());
+        if !is_content && previous != self.last {
+            self.since = None;
+        }
         // A full disk explains no wrong content.
         if let Some(error) = probed.err().filter(|error| !(is_content && is_full(error))) {
             self.since = None;
@@ -124,7 +171,7 @@ pub fn examine<T, E: Display>(
         let Some(symptom) = symptom(&error) else { return Err(error) };
         // Only what the device returns counts.
         drop_cached_pages(path);
-        match failures.add(symptom, probe(directory), Instant::now()) {
+        match failures.add(symptom, &error, probe(directory), Instant::now()) {
             Diagnosis::Damaged => return Ok(Examined::Damaged(error.to_string())),
             Diagnosis::VolumeFails(_) => return Err(error),
             Diagnosis::Undecided if symptom == Symptom::WrongContent => {}
@@ -152,7 +199,7 @@ mod tests {
         (0..1_000).find(|second| {
             let probed = if is_down(*second) { Err(error.into()) } else { Ok(()) };
             let now = begun + Duration::from_secs(*second);
-            matches!(failures.add(symptom, probed, now), Diagnosis::Damaged)
+            matches!(failures.add(symptom, &"the same", probed, now), Diagnosis::Damaged)
         })
     }
 
@@ -166,6 +213,28 @@ mod tests {
         assert_eq!(damaged_at(Unreadable, Other, |second| second < 30), Some(75));
         assert_eq!(damaged_at(Unreadable, Other, |second| second % 40 == 0), None);
         assert_eq!(damaged_at(Unreadable, StorageFull, |_| true), None);
+    }
+
+    #[test]
+    fn read_errors_in_changing_blocks_prove_nothing() {
+        for (blocks, expected) in [(1, Some(45)), (7, None)] {
+            let begun = Instant::now();
+            let mut failures = Failures::default();
+            let damaged_at = (0..1_000).find(|second| {
+                let bad = second % blocks * BLOCK as u64;
+                let read = |at: u64, out: &mut [u8]| {
+                    let is_hit = (at..at + out.len() as u64).contains(&bad);
+                    if is_hit { Err(rustix::io::Errno::IO.into()) } else { Ok(()) }
+                };
+                let error = read_naming_block(0, &mut [0; 8 * BLOCK], read).unwrap_err();
+                let now = begun + Duration::from_secs(*second);
+                matches!(
+                    failures.add(Symptom::of(&error).unwrap(), &error, Ok(()), now),
+                    Diagnosis::Damaged
+                )
+            });
+            assert_eq!(damaged_at, expected);
+        }
     }
 
     #[test]

@@ -18,6 +18,7 @@ use parking_lot::{Mutex, MutexGuard};
 use redb::backends::FileBackend;
 use redb::{Builder, Database, DatabaseError, StorageBackend};
 
+use super::damage::read_naming_block;
 use crate::limits::UNSYNCED_BYTES_MAX;
 
 /// File mode: only the owner may read the data.
@@ -177,7 +178,7 @@ impl<F: StorageBackend> StorageBackend for SyncedFile<F> {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        super::misses::tallied(|| self.file.read(offset, out))
+        super::misses::tallied(|| read_naming_block(offset, out, |at, out| self.file.read(at, out)))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 use redb::DatabaseError;
+use service_kit::disk::damage::read_naming_block;
 use service_kit::disk::synced_file::Unsynced;
 
 use super::aside::{directory_of, sync_dir};
@@ -107,7 +108,7 @@ impl DataFile for DiskFile {
 
 impl Blocks for File {
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.read_exact_at(out, offset)
+        read_naming_block(offset, out, |at, out| self.read_exact_at(out, at))
     }
 
     fn length(&self) -> io::Result<u64> {

@@ -53,8 +53,12 @@ impl Segment {
     }
 }
 
-fn unreadable() -> EngineError {
-    EngineError::Unreadable("a needed block of the commit log cannot be read".to_owned())
+/// The text names the blocks, because only a repetition of the same error proves damage.
+fn unreadable(commit: u64, scans: &[Scan]) -> EngineError {
+    let first: Vec<_> = scans.iter().filter_map(|scan| scan.bad_blocks.first()).collect();
+    EngineError::Unreadable(format!(
+        "commit {commit} may be in bad blocks of the log, from offsets {first:?}"
+    ))
 }
 
 /// An open log.
@@ -176,7 +180,7 @@ impl Log {
             let is_split = spans[..index].iter().any(|earlier| earlier.file == span.file);
             if span.numbers.start != next || is_split {
                 let missing = EngineError::Damaged(format!("commit {next} is missing in the log"));
-                return Err(if blocks > 0 { unreadable() } else { missing });
+                return Err(if blocks > 0 { unreadable(next, scans) } else { missing });
             }
             next = span.numbers.end;
         }
@@ -187,7 +191,7 @@ impl Log {
             let may_begin =
                 scan.bad_blocks.contains(&0) && spans.iter().all(|span| span.file != file);
             if may_begin || (scan.newest == newest && newest.is_some_and(may_follow)) {
-                return Err(unreadable());
+                return Err(unreadable(next, scans));
             }
         }
         if blocks > 0 {
@@ -211,15 +215,16 @@ impl Log {
         for span in spans {
             let mut expected = span.numbers.clone();
             let file = self.segments[span.file].file.as_ref();
-            Scan::run(file, span.bytes.clone(), self.id, |_, frame| {
-                if expected.next() != Some(frame.number) {
-                    return Err(unreadable());
+            let scan = Scan::run(file, span.bytes.clone(), self.id, |_, frame| {
+                if frame.number != expected.start {
+                    return Ok(());
                 }
+                expected.start += 1;
                 done += frame.size();
                 each(frame, done as f64 / total as f64)
             })?;
             if !expected.is_empty() {
-                return Err(unreadable());
+                return Err(unreadable(expected.start, &[scan]));
             }
         }
         Ok(())

@@ -186,6 +186,8 @@ impl LoggedEngine {
             // The existing data can be read on a full disk too. The next write reports the full
             // disk.
             Err(EngineError::Full(why)) => engine.load_for_reads(&mut engine.journal(), why)?,
+            // If another thread has met a bad sector, redb reports only that something has failed.
+            Err(error @ EngineError::Io(_)) => engine.base.reopen_for_reads().and(Err(error))?,
             loaded => loaded?,
         }
         Ok(engine)

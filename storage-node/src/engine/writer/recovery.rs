@@ -220,7 +220,7 @@ impl Loop {
         };
         let probed = self.place.probe();
         if let Some(symptom) = symptom {
-            return self.recovery.failures.add(symptom, probed, Instant::now());
+            return self.recovery.failures.add(symptom, error, probed, Instant::now());
         }
         self.recovery.failures = Failures::default();
         probed.map_or_else(Diagnosis::VolumeFails, |()| Diagnosis::Undecided)
