@@ -70,10 +70,6 @@ impl Candidate {
     /// True for a number or date before the column `key`, and for a decimal fraction anywhere.
     /// Years and dates after that column are common names.
     fn has_values(&self, key: &str) -> bool {
-        let is_number = |text: &[u8]| {
-            text.first().is_some_and(u8::is_ascii_digit)
-                && text.iter().all(|byte| b"0123456789.,:/- ".contains(byte))
-        };
         let is_fraction =
             |text: &[u8]| is_number(text) && text.split(|byte| b".,".contains(byte)).count() == 2;
         let names = || self.cells.iter().map(name);
@@ -85,7 +81,9 @@ impl Candidate {
     pub(super) fn doubt(&self, key: &str) -> Option<String> {
         let reason = match &self.spelling {
             Some(spelling) => format!("it has {spelling:?} instead of {key:?}"),
-            None if self.has_values(key) => "it has numbers".to_owned(),
+            None if self.has_values(key) || is_number(key.as_bytes()) => {
+                "it has numbers".to_owned()
+            }
             None => return None,
         };
         let line = self.line;
@@ -342,6 +340,12 @@ pub(super) fn has_other_separator(header: &ByteRecord, text: &[u8], own: u8) -> 
         let mut rows = Rows::new(text, *separator, None, 1);
         rows.advance().is_ok() && is_similar(header, &rows.cells)
     })
+}
+
+/// True for a number, a date or a time.
+fn is_number(text: &[u8]) -> bool {
+    text.first().is_some_and(u8::is_ascii_digit)
+        && text.iter().all(|byte| b"0123456789.,:/- ".contains(byte))
 }
 
 /// True if a cell begins with a digit, which is common in data and rare in headers.

@@ -413,6 +413,8 @@ fn a_row_of_data_is_not_silently_the_header() {
     );
     let given = TableOptions { header_line: Some(1), ..plain() };
     check(given, &[("2026,ID\n5,a", &["2 {2026:5,ID:a}…"])]);
+    let by_position = read(&b"1,Desk\n2,Lamp"[..], "1", plain());
+    assert!(by_position[0].contains("it has numbers"), "{by_position:?}");
 }
 
 #[test]
