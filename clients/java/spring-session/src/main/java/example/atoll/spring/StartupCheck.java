@@ -11,7 +11,8 @@ final class StartupCheck {
 
   static void failIfMisconfigured(AtollException error) {
     if (error.hasCode(ErrorCodes.UNAUTHORIZED)) {
-      throw new IllegalStateException("Atoll refuses the API key. Check atoll.api-key.", error);
+      throw new IllegalStateException(
+          "Atoll refuses the API key. Check ATOLL_API_KEY or atoll.api-key.", error);
     }
     for (Throwable cause = error; cause != null; cause = cause.getCause()) {
       if (cause instanceof CertificateException || cause instanceof SSLPeerUnverifiedException) {
