@@ -31,7 +31,7 @@ impl LoggedEngine {
         let (mut log, position) = self.open_log()?;
         log.settle()?;
         self.drop_memtable();
-        let memtable = match self.replay(&mut log, position)? {
+        let memtable = match self.replay(&mut log, position, journal.tip)? {
             Replayed::TooLarge(spans) => {
                 self.drain(&mut log, |log| self.write_in_parts(log, &spans))?
             }
@@ -58,6 +58,7 @@ impl LoggedEngine {
         };
         *self.recent_mut() = Some(memtable);
         journal.frame.clear();
+        journal.tip = Some(log.tip());
         journal.log = Ok(log);
         Ok(())
     }
@@ -99,7 +100,7 @@ impl LoggedEngine {
         journal.log = Err(EngineError::Full(why));
         let (mut log, position) = self.open_log()?;
         self.drop_memtable();
-        let Replayed::Memtable(memtable) = self.replay(&mut log, position)? else {
+        let Replayed::Memtable(memtable) = self.replay(&mut log, position, journal.tip)? else {
             let why =
                 "the commit log fits neither into the data file nor into `store.memtable_bytes`";
             return Err(EngineError::Full(why.to_owned()));

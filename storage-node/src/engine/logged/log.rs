@@ -61,6 +61,15 @@ fn unreadable(commit: u64, scans: &[Scan]) -> EngineError {
     ))
 }
 
+/// The place of the latest frame that this process has written, or was about to write. No later frame
+/// exists, which a start after a crash cannot know.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Tip {
+    log: u64,
+    number: u64,
+    file: usize,
+}
+
 /// An open log.
 #[derive(Debug)]
 pub(super) struct Log {
@@ -124,6 +133,7 @@ impl Log {
     /// [`EngineError::Unreadable`] if one may be in an unreadable block.
     pub(super) fn read(
         &mut self,
+        tip: Option<Tip>,
         each: &mut dyn FnMut(usize, Frame) -> Result<(), EngineError>,
     ) -> Result<Vec<Span>, EngineError> {
         let mut spans = Vec::<Span>::new();
@@ -161,7 +171,7 @@ impl Log {
             done += segment.length;
         }
         spans.sort_by_key(|span| span.numbers.start);
-        self.check(&spans, &scans)?;
+        self.check(&spans, &scans, tip)?;
         for Span { file, numbers, bytes } in &spans {
             self.segments[*file].end = bytes.end;
             self.current = *file;
@@ -173,7 +183,7 @@ impl Log {
     }
 
     /// Checks that `spans` have all frames that the main file lacks.
-    fn check(&self, spans: &[Span], scans: &[Scan]) -> Result<(), EngineError> {
+    fn check(&self, spans: &[Span], scans: &[Scan], tip: Option<Tip>) -> Result<(), EngineError> {
         let blocks: usize = scans.iter().map(|scan| scan.bad_blocks.len()).sum();
         let mut next = self.next;
         for (index, span) in spans.iter().enumerate() {
@@ -186,7 +196,11 @@ impl Log {
         }
         // A further frame would follow the newest one, or begin a file that is not needed otherwise.
         let newest = scans.iter().filter_map(|scan| scan.newest).max();
+        let tip = tip.filter(|tip| tip.log == self.id && tip.number <= next);
         for (file, scan) in scans.iter().enumerate() {
+            if tip.is_some_and(|tip| tip.number < next || tip.file != file) {
+                continue;
+            }
             let may_follow = |(number, end)| number >= next || scan.bad_blocks.contains(&end);
             let may_begin =
                 scan.bad_blocks.contains(&0) && spans.iter().all(|span| span.file != file);
@@ -228,6 +242,11 @@ impl Log {
             }
         }
         Ok(())
+    }
+
+    /// The place of the next frame.
+    pub(super) fn tip(&self) -> Tip {
+        Tip { log: self.id, number: self.next, file: self.current }
     }
 
     /// The file that is written.

@@ -62,7 +62,7 @@ use parking_lot::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
 pub(crate) use self::budget::Budget;
 use self::checkpoint::Running;
 use self::frame::FrameBuffer;
-use self::log::Log;
+use self::log::{Log, Tip};
 pub(crate) use self::log::{OpenSegment, SEGMENTS};
 use self::memtable::{Memtable, Over, Row, RowKey, change, page};
 use self::transaction::Transaction;
@@ -97,6 +97,8 @@ pub(crate) struct LoggedEngine {
 struct Journal {
     /// The log, or the error that prevents writes until the engine is reopened.
     log: Result<Log, EngineError>,
+    /// It outlasts a failure of the log.
+    tip: Option<Tip>,
     /// Changes that are not in the log yet: buffered ones, and those of the current transaction.
     frame: FrameBuffer,
     checkpoint: Option<Running>,
@@ -133,6 +135,7 @@ impl Journal {
     /// Writes and syncs the pending changes, after which the tables have so many `rows`.
     fn append(&mut self, rows: &[u64]) -> Result<(), EngineError> {
         let has_room = self.is_long && !self.is_disk_low;
+        self.tip = self.log.as_ref().ok().map(Log::tip).or(self.tip);
         self.change_log(|log, frame| {
             if frame.len() == 0 {
                 return Ok(());
@@ -160,6 +163,7 @@ impl LoggedEngine {
     ) -> Result<Self, EngineError> {
         let journal = Journal {
             log: Err(EngineError::Closed),
+            tip: None,
             frame: FrameBuffer::new(),
             checkpoint: None,
             allocated_before: None,

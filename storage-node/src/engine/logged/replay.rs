@@ -17,7 +17,7 @@ use super::super::error::EngineError;
 use super::super::readers::read_ahead;
 use super::checkpoint::{Next, Position};
 use super::frame::Change;
-use super::log::{Log, SEGMENTS, Span};
+use super::log::{Log, SEGMENTS, Span, Tip};
 use super::memtable::{Changes, Generation, Memtable, RowKey};
 use super::{LoggedEngine, counts};
 use crate::engine::{Engine, TableId};
@@ -43,12 +43,13 @@ impl LoggedEngine {
         &self,
         log: &mut Log,
         position: Position,
+        tip: Option<Tip>,
     ) -> Result<Replayed, EngineError> {
         let mut files: [_; SEGMENTS] = std::array::from_fn(|_| Generation::new(self.tables));
         let mut counted: [_; SEGMENTS] = Default::default();
         let mut is_needed = !position.is_closed;
         let mut fits = true;
-        let read = log.read(&mut |file, frame| {
+        let read = log.read(tip, &mut |file, frame| {
             is_needed = true;
             fits &= files[file].memory <= self.budget.memory_max();
             if fits {
@@ -63,6 +64,10 @@ impl LoggedEngine {
             Ok(_) => {}
             Err(EngineError::Unreadable(_)) if !is_needed => {
                 tracing::warn!("the commit log is unreadable, but not needed; check the disk");
+                // A write makes the disk replace a bad sector, which could cost the store after a crash.
+                if let Err(error) = log.erase_released() {
+                    tracing::warn!(%error, "the commit log could not be overwritten");
+                }
             }
             Err(error) => return Err(error),
         }

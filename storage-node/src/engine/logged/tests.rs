@@ -186,15 +186,48 @@ fn a_start_drains_the_log_only_at_its_bound() {
     }
 }
 
+/// Each frame has two blocks. File 0 has four frames that are not needed, and file 1 has two that are.
+fn with_frames_in_both_files() -> (FaultyDisk, LoggedEngine) {
+    let disk = FaultyDisk::default();
+    let engine = open(&disk, AMPLE).unwrap();
+    (0..4).for_each(|key| put(&engine, key + 1, 5_000));
+    engine.flush().unwrap();
+    (4..6).for_each(|key| put(&engine, key + 1, 5_000));
+    (disk, engine)
+}
+
+fn first_blocks() -> impl Iterator<Item = (usize, usize)> {
+    (0..SEGMENTS).flat_map(|file| (0..10).map(move |block| (file, block)))
+}
+
+#[test]
+fn a_running_process_knows_which_sectors_of_the_log_it_needs() {
+    for (file, block) in first_blocks() {
+        let (disk, engine) = with_frames_in_both_files();
+        let expected = content(&engine);
+        disk.break_log_sector(file, block * BLOCK);
+        let found = engine.reopen().map(|()| content(&engine) == expected);
+        if matches!((file, block), (1, 0..=3)) {
+            assert!(matches!(found, Err(EngineError::Unreadable(_))), "{file} {block}: {found:?}");
+        } else {
+            assert_eq!(found, Ok(true), "{file} {block}");
+        }
+    }
+}
+
+#[test]
+fn a_start_overwrites_an_unreadable_log_that_it_does_not_need() {
+    let (disk, engine) = with_frames_in_both_files();
+    engine.close_by(None).unwrap();
+    disk.break_log_sector(0, 0);
+    open(&disk, AMPLE).unwrap();
+    disk.change_log(0, |log| assert!(log.iter().all(|byte| *byte == 0)));
+}
+
 #[test]
 fn a_bad_sector_of_the_log_matters_only_where_a_needed_frame_may_be() {
-    // Each frame has two blocks. File 0 has four that are not needed, and file 1 has two that are.
-    for (file, block) in (0..SEGMENTS).flat_map(|file| (0..10).map(move |block| (file, block))) {
-        let disk = FaultyDisk::default();
-        let engine = open(&disk, AMPLE).unwrap();
-        (0..4).for_each(|key| put(&engine, key + 1, 5_000));
-        engine.flush().unwrap();
-        (4..6).for_each(|key| put(&engine, key + 1, 5_000));
+    for (file, block) in first_blocks() {
+        let (disk, engine) = with_frames_in_both_files();
         let expected = content(&engine);
         disk.lose_power(&mut SplitMix::new(1));
         disk.break_log_sector(file, block * BLOCK);
