@@ -120,6 +120,12 @@ async fn look(client: &Client, bucket: &BucketDocument, is_lowered: bool) -> Res
     Ok(Left::Drops { count, unknown })
 }
 
+/// True if the host is a former replica, and still has its copy.
+pub(super) fn is_outgoing(state: TransferState) -> bool {
+    use TransferState::{Dropping, Grace, Pushing, Releasing, WaitingForOwners};
+    matches!(state, WaitingForOwners | Releasing | Grace | Pushing | Dropping)
+}
+
 /// How many of the `foreign` partitions a worker has yet to drop. A partition that it is copying
 /// for another bucket is dropped afterwards, but its report shows only the copying.
 fn undropped(
@@ -127,9 +133,6 @@ fn undropped(
     foreign: &BTreeSet<PartitionId>,
     is_lowered: bool,
 ) -> usize {
-    use TransferState::{Dropping, Grace, Pushing, Releasing, WaitingForOwners};
-    let is_outgoing =
-        |state| matches!(state, WaitingForOwners | Releasing | Grace | Pushing | Dropping);
     let moving = report.partitions.iter().filter(|view| foreign.contains(&view.partition));
     moving.filter(|view| is_lowered || is_outgoing(view.state)).count()
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use atoll_client::{Client, CompactionDocument, CompactionEnd, NodeReport};
 use clap::Args;
 
+use super::bucket_wait::is_outgoing;
 use crate::exit;
 use crate::human::bytes;
 use crate::output::{Done, Failure, Output, table};
@@ -41,6 +42,9 @@ impl Compact {
         if self.dry_run && !output.is_json() {
             show(&nodes, output)?;
         }
+        if !self.dry_run {
+            warn_of_old_copies(client, &nodes, output).await;
+        }
         let mut failures = Vec::new();
         for files in &mut nodes {
             let done = match &files.report {
@@ -66,6 +70,22 @@ impl Compact {
             return Ok(exit::OK);
         }
         Err(Failure::new(exit::FAILURE, failures.join("; ")))
+    }
+}
+
+/// A former replica gets no more deletes, so its copy keeps their values until it is dropped.
+async fn warn_of_old_copies(client: &Client, nodes: &[Files], output: Output) {
+    let Ok(transfers) = client.cluster().transfers().await else { return };
+    for files in nodes {
+        let worker = transfers.nodes.iter().find(|worker| worker.node == files.node);
+        let report = worker.and_then(|worker| worker.report.as_ref());
+        if report.is_some_and(|it| it.partitions.iter().any(|view| is_outgoing(view.state))) {
+            output.note(format!(
+                "warning: {} still has old copies of partitions, which can hold deleted values; \
+                 compact it again when `atoll transfers` shows none",
+                files.name
+            ));
+        }
     }
 }
 

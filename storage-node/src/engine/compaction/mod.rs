@@ -97,6 +97,8 @@ struct Upkeep {
 #[derive(Debug, Default)]
 struct Control {
     status: CompactionStatus,
+    /// True from a request until its compaction begins.
+    is_requested: bool,
     is_stopped: bool,
 }
 
@@ -115,20 +117,23 @@ impl Compactor {
         Ok(Self { upkeep, thread: Mutex::new(Some(builder.spawn(move || own.serve())?)) })
     }
 
-    /// Starts a compaction, unless one runs.
+    /// Starts a compaction. If one is running, another follows it, because the running one may keep
+    /// values that were deleted after it began. The status shows both as one.
     pub fn start(&self) -> Result<(), CompactionError> {
         let mut control = self.upkeep.control.lock();
-        let Control { status, is_stopped } = &mut *control;
+        let Control { status, is_requested, is_stopped } = &mut *control;
         if *is_stopped {
             return Err(CompactionError::Stopped);
         }
         if status.is_running {
+            *is_requested = true;
             return Ok(());
         }
         if status.room_free < status.room_needed {
             let (needed, free) = (status.room_needed, status.room_free);
             return Err(CompactionError::NoRoom { needed, free });
         }
+        *is_requested = true;
         (status.is_running, status.progress) = (true, 0.0);
         self.upkeep.changed.notify_all();
         Ok(())

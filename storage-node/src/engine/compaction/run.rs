@@ -32,6 +32,7 @@ impl Upkeep {
     /// Compacts all files, and records the outcome.
     pub(super) fn compact(&self) {
         let begun = Instant::now();
+        self.control.lock().is_requested = false;
         self.metrics.compacting.set(1);
         let bytes = |flushes| {
             let measured =
@@ -50,9 +51,9 @@ impl Upkeep {
         }
         self.metrics.compacting.set(0);
         let (ended, took) = (self.clock.wall(), begun.elapsed());
-        let status = &mut self.control.lock().status;
+        let Control { status, is_requested, .. } = &mut *self.control.lock();
         status.last = Some(CompactionOutcome { ended, took, bytes_before, bytes_after, error });
-        (status.is_running, status.progress) = (false, 0.0);
+        (status.is_running, status.progress) = (*is_requested, 0.0);
     }
 
     fn compact_files(&self) -> Result<(), CompactionError> {

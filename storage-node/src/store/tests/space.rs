@@ -19,7 +19,7 @@ use super::{ME, block_on, command, context, object, put, store_at, texts};
 use crate::engine::compaction::{CompactionError, CompactionOutcome, Compactor};
 use crate::engine::error::{EngineError, StoreError};
 use crate::engine::space::{Level, Volume};
-use crate::engine::test_disk::FaultyDisk;
+use crate::engine::test_disk::{FaultyDisk, places};
 use crate::engine::writer::StoreState;
 use crate::engine::{Commit, Engine, Tables};
 use crate::metrics::Metrics;
@@ -353,6 +353,30 @@ fn a_file_in_which_a_compaction_finds_damage_is_checked_and_replaced() {
     wait::until(|| disk.times_aside() == 1);
     wait_for(&store, StoreState::Healthy);
     assert_eq!(compact(&compactor).error, None);
+}
+
+#[test]
+fn a_compaction_that_is_requested_during_another_erases_the_deletes_in_between() {
+    const SECRET: &str = "the address of a former customer";
+    let disk = FaultyDisk::default();
+    let dir = tempfile::tempdir().unwrap();
+    let (store, compactor) = compacted(&disk, dir.path(), 256 * MIB);
+    let filler = "x".repeat(64 * 1024);
+    for n in 0..64 {
+        put(&store, &format!("big{n}"), command(n + 1, &filler, None), Durability::Fsync).unwrap();
+    }
+    wait::until(|| compactor.start().is_ok());
+    wait::until(|| {
+        let status = compactor.status();
+        status.progress > 0.0 || !status.is_running
+    });
+    put(&store, "k", command(100, SECRET, None), Durability::Fsync).unwrap();
+    delete(&store, "k", 101).unwrap();
+    assert_eq!(compact(&compactor).error, None);
+    assert_eq!(disk.replace(SECRET.as_bytes(), b""), 0);
+    for file in 0..2 {
+        disk.change_log(file, |log| assert!(places(log, SECRET.as_bytes()).is_empty()));
+    }
 }
 
 /// True if every value that [`fill`] wrote can be read. They are more than fit in memory.
