@@ -44,6 +44,8 @@ pub(super) struct Candidate {
     /// True if it has the shape of the last row above it, and may belong to the same table.
     continues_table: bool,
     has_open_quote: bool,
+    /// True if a cell differs only in its digits from the cell below, as `A1001` and `A1002` do.
+    resembles_next: bool,
 }
 
 impl Candidate {
@@ -84,6 +86,7 @@ impl Candidate {
             None if self.has_values(key) || is_number(key.as_bytes()) => {
                 "it has numbers".to_owned()
             }
+            None if self.resembles_next => "it resembles the next row".to_owned(),
             None => return None,
         };
         let line = self.line;
@@ -169,7 +172,10 @@ pub(super) fn find(
     }
     if let Some(exact) = exact {
         exact.check_is_only_header(&found, key)?;
-        return Ok(exact.clone());
+        let mut below = candidates(head, exact.separator, options);
+        let next = below.find(|row| row.line > exact.line && row.width > 0);
+        let resembles_next = next.is_some_and(|next| has_same_pattern(&exact.cells, &next.cells));
+        return Ok(Candidate { resembles_next, ..exact.clone() });
     }
     let samples: Vec<Vec<_>> =
         separators.iter().map(|separator| rows(separator).take(SAMPLE_ROWS).collect()).collect();
@@ -201,6 +207,7 @@ fn candidates(
             follows_gap: line > last_filled + 1,
             continues_table: (2..=widest).contains(&width) && cells_above == Some(rows.cells.len()),
             has_open_quote: rows.last_line() > line && !rows.is_well_quoted(),
+            resembles_next: false,
         };
         widest = widest.max(width);
         if width > 0 {
@@ -340,6 +347,16 @@ pub(super) fn has_other_separator(header: &ByteRecord, text: &[u8], own: u8) -> 
         let mut rows = Rows::new(text, *separator, None, 1);
         rows.advance().is_ok() && is_similar(header, &rows.cells)
     })
+}
+
+/// True if two different rows have a column whose cells have digits in the same places, and are
+/// otherwise equal.
+fn has_same_pattern(one: &ByteRecord, other: &ByteRecord) -> bool {
+    let shape = |cell: &[u8]| -> Vec<u8> {
+        name(cell).iter().map(|byte| if byte.is_ascii_digit() { b'0' } else { *byte }).collect()
+    };
+    let mut shapes = one.iter().map(shape).zip(other.iter().map(shape));
+    !is_same_header(one, other) && shapes.any(|(one, other)| one == other && one.contains(&b'0'))
 }
 
 /// True for a number, a date or a time.

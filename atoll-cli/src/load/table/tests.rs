@@ -408,6 +408,8 @@ fn a_row_of_data_is_not_silently_the_header() {
             ("Desk,ID,12.50\nLamp,DE,3.00", &refused),
             ("Article,Country\na1,DE\n\na2,ID\na3,US", &refused),
             ("Desk,ID\nLamp,DE", &[OTHER_CASE, "2 {Desk:Lamp,ID:DE}…"]),
+            ("A1,id\nA2,de", &["line 1 is used…resembles the next row", "2 {A1:A2,id:de}…"]),
+            ("id,101\nde,102", &["line 1 is used…resembles the next row", "2 {id:de,101:102}…"]),
             ("1001,id\n1002,de", &["line 1 is used…it has numbers", "2 {1001:1002,id:de}…"]),
         ],
     );
