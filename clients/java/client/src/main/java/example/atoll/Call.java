@@ -3,7 +3,9 @@ package example.atoll;
 import example.atoll.Regions.Target;
 import java.util.ArrayList;
 import java.util.Collections;
+import java.util.LinkedHashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
@@ -26,6 +28,9 @@ final class Call<T> {
   private final long grace;
   private final List<Attempt> open = new ArrayList<>();
   private final BlockingQueue<Attempt> finished = new LinkedBlockingQueue<>();
+
+  /** The latest one of each endpoint. The reported failure may hide them. */
+  private final Map<Endpoint, Exception> networkErrors = new LinkedHashMap<>();
 
   private Visit visit;
   private T result;
@@ -109,7 +114,10 @@ final class Call<T> {
       }
     }
     if (problem != null) {
-      throw new AtollException(problem, maybeApplied, request.idempotencyKey());
+      var error = new AtollException(problem, maybeApplied, request.idempotencyKey());
+      networkErrors.values().remove(problem.cause());
+      networkErrors.values().forEach(error::addSuppressed);
+      throw error;
     }
     return result;
   }
@@ -319,6 +327,9 @@ final class Call<T> {
       return true;
     }
     maybeApplied |= request.isWrite && failure.problem().maybeApplied();
+    if (attempt.error != null) {
+      networkErrors.put(attempt.endpoint, attempt.error);
+    }
     // Other routers may still serve, and a proxy may end a poll only because it is long.
     if (failure.isNotServing() || (failure.isDown() && request.isWatch)) {
       ping();

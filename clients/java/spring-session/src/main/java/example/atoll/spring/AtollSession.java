@@ -234,7 +234,7 @@ public final class AtollSession implements Session {
         }
       }
       // Frameworks often set an attribute to the value that it already has.
-      assigned.entrySet().removeIf(entry -> entry.getValue().equals(saved.get(entry.getKey())));
+      assigned.entrySet().removeIf(entry -> isUnchanged(entry.getKey(), entry.getValue()));
       store(assigned, removed);
       saved.putAll(assigned);
       saved.keySet().removeAll(removed);
@@ -244,6 +244,15 @@ public final class AtollSession implements Session {
     } finally {
       lock.unlock();
     }
+  }
+
+  /** Reading alone can change a value's encoding: a {@code HashMap} forgets its capacity. */
+  private boolean isUnchanged(String name, String text) {
+    if (text.equals(saved.get(name))) {
+      return true;
+    }
+    Object unmodified = saved.containsKey(name) ? decode(name) : null;
+    return unmodified != null && text.equals(codec.encode(unmodified));
   }
 
   /**

@@ -7,17 +7,23 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import example.atoll.AtollClient;
+import example.atoll.AtollException;
 import example.atoll.Bucket;
 import example.atoll.Change;
 import java.io.IOException;
+import java.net.InetAddress;
+import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.UUID;
+import java.util.stream.Stream;
 import org.apache.hc.core5.http.HttpRequestInterceptor;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.BeforeEach;
@@ -107,6 +113,48 @@ class AtollSessionRepositoryTest {
     assertTrue(bucket.get(id).text().orElseThrow().contains("\"AAAA\""));
     save(view, "old", "new");
     assertEquals("new", find().getAttribute("old"));
+  }
+
+  @Test
+  void beanThatWasOnlyReadDoesNotOverwriteParallelChange() {
+    var emptied = new HashMap<String, Integer>(Map.of("book", 1));
+    emptied.clear();
+    save(created, "scopedTarget.cart", emptied);
+    AtollSession view = find();
+    Object read = view.getAttribute("scopedTarget.cart");
+    save(find(), "scopedTarget.cart", Map.of("pen", 1));
+    save(view, "scopedTarget.cart", read);
+    assertEquals(Map.of("pen", 1), find().getAttribute("scopedTarget.cart"));
+  }
+
+  @Test
+  void untrustedCertificateStopsTheStartBesideFrozenRouter() throws IOException {
+    String working = System.getenv("ATOLL_ENDPOINTS").split(",")[0];
+    try (var frozen = new ServerSocket(0, 9, InetAddress.getLoopbackAddress());
+        AtollClient client =
+            AtollClient.builder()
+                .endpoints(working, "https://127.0.0.1:" + frozen.getLocalPort())
+                .timeout(Duration.ofSeconds(10))
+                .build()) {
+      var untrusting = new AtollSessionRepository(client.bucket("sessions"));
+      assertThrows(IllegalStateException.class, untrusting::afterPropertiesSet);
+    }
+  }
+
+  @Test
+  void wrongKeyStopsTheStartAlsoWhenItsAddressIsThrottled() {
+    String last = System.getenv("ATOLL_ENDPOINTS").replaceAll(".*,", "");
+    // The timeout leaves no time to wait for the end of the throttling.
+    try (AtollClient client =
+        builder().endpoints(last).apiKey("mistyped").timeout(Duration.ofMillis(900)).build()) {
+      AtollException throttled =
+          Stream.generate(() -> assertThrows(AtollException.class, client.bucket("b")::properties))
+              .limit(500)
+              .filter(error -> error.status() == 429)
+              .findFirst()
+              .orElseThrow();
+      assertThrows(IllegalStateException.class, () -> StartupCheck.failIfMisconfigured(throttled));
+    }
   }
 
   @Test
