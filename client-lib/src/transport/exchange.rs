@@ -164,11 +164,17 @@ struct Pools {
     watches: reqwest::Client,
 }
 
-#[derive(Debug)]
 struct PoolSettings {
     default_headers: HeaderMap,
     tls: rustls::ClientConfig,
     addresses: Addresses,
+}
+
+/// The TLS settings would fill a page.
+impl std::fmt::Debug for PoolSettings {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PoolSettings").field("addresses", &self.addresses).finish_non_exhaustive()
+    }
 }
 
 impl PoolSettings {
