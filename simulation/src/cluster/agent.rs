@@ -183,7 +183,7 @@ impl World {
             }
         };
         let clock = self.host_clock(at);
-        self.send(at, from, Body::GossipResponse { round, message, clock });
+        self.send(at, from, Body::GossipResponse { round, message, clock, sent: now });
     }
 
     pub(crate) fn gossip_answered(
@@ -192,9 +192,11 @@ impl World {
         round: RoundId,
         message: Option<Box<GossipMessage>>,
         clock: Reading,
+        sent: Mono,
     ) {
         let Some((_, asked)) = self.nodes[at].agent.rounds.remove(&round) else { return };
-        if let Some(message) = &message {
+        // A restart reuses the numbers of rounds. A real agent gets no response to an earlier process.
+        if let Some(message) = message.as_ref().filter(|_| sent >= asked) {
             self.clock_read(at, message.from, clock, asked);
         }
         let event = match message {

@@ -78,6 +78,7 @@ pub(crate) enum Body {
         message: Option<Box<GossipMessage>>,
         /// The times that it states.
         clock: Reading,
+        sent: Mono,
     },
 }
 

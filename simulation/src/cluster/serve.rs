@@ -50,7 +50,8 @@ impl World {
                 }
                 Body::Gossip { round, .. } => {
                     let clock = self.host_clock(at);
-                    self.send(at, from, Body::GossipResponse { round, message: None, clock });
+                    let sent = self.now;
+                    self.send(at, from, Body::GossipResponse { round, message: None, clock, sent });
                 }
                 _ => {}
             }
@@ -79,8 +80,8 @@ impl World {
             Body::Answer { .. } => {}
             Body::Gossip { .. } | Body::GossipResponse { .. } if self.is_agent_stalled(at) => {}
             Body::Gossip { round, message } => self.gossip_asked(at, from, round, *message),
-            Body::GossipResponse { round, message, clock } => {
-                self.gossip_answered(at, round, message, clock);
+            Body::GossipResponse { round, message, clock, sent } => {
+                self.gossip_answered(at, round, message, clock, sent);
             }
         }
     }
