@@ -37,6 +37,8 @@ pub(crate) struct Claim {
     space: Arc<Space>,
     /// Bytes for the pages of changes that only the commit log has.
     owed: u64,
+    /// The part of that which a running checkpoint has written.
+    written: u64,
     /// Bytes that new values may take before the writer has to ask again.
     allowance: u64,
     renewed: Mono,
@@ -44,7 +46,7 @@ pub(crate) struct Claim {
 
 impl Claim {
     pub(crate) fn new(space: Arc<Space>) -> Self {
-        Self { space, owed: 0, allowance: 0, renewed: Mono(0) }
+        Self { space, owed: 0, written: 0, allowance: 0, renewed: Mono(0) }
     }
 
     pub(crate) fn allowance(&self) -> u64 {
@@ -54,6 +56,13 @@ impl Claim {
     /// Notes that writes have `spent` bytes of the allowance, and that the log now `owes` so many.
     pub(crate) fn settle(&mut self, spent: u64, owes: u64) {
         self.set(owes, self.allowance.saturating_sub(spent));
+    }
+
+    /// Notes that so many of the owed `bytes` are in the file already. They stay claimed until their
+    /// checkpoint ends, but must not make the disk look full by counting twice.
+    pub(crate) fn note_written(&mut self, bytes: u64) {
+        self.space.written.fetch_add(bytes.wrapping_sub(self.written), Ordering::Relaxed);
+        self.written = bytes;
     }
 
     /// True if the allowance is old, so that the reserve should no longer keep it.

@@ -140,6 +140,8 @@ pub struct Space {
     working: AtomicU64,
     /// The sum of all [`Claim`]s.
     claimed: AtomicU64,
+    /// The part of that which a running checkpoint has already taken from the free space.
+    written: AtomicU64,
     /// See [`Self::spare`].
     spare: AtomicU64,
     is_stalled: AtomicBool,
@@ -184,6 +186,7 @@ impl Space {
             level: AtomicU8::new(Level::Ample as u8),
             working: AtomicU64::new(0),
             claimed: AtomicU64::new(0),
+            written: AtomicU64::new(0),
             spare: AtomicU64::new(u64::MAX),
             is_stalled: AtomicBool::new(false),
             inner: Mutex::new(Inner { checked: now, granted: now, blind: false }),
@@ -359,8 +362,10 @@ impl Space {
         }
         self.spare.store(balance.unclaimed().saturating_sub(2 * marks.low), Ordering::Relaxed);
         let is_reserved = self.fill_reserve(balance)?;
+        let claimed = balance.claimed.saturating_sub(self.written.load(Ordering::Relaxed));
+        let unclaimed = Balance { claimed, ..balance }.unclaimed();
         match self.level() {
-            Level::Ample if is_reserved && balance.unclaimed() >= marks.low => {}
+            Level::Ample if is_reserved && unclaimed >= marks.low => {}
             Level::Ample => self.set(Level::Low, "disk space is low"),
             _ if balance.free >= balance.ample() && self.has_space_beyond_reserve(balance) => {
                 self.set(Level::Ample, "there is space again");

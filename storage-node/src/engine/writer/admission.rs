@@ -56,7 +56,10 @@ impl Loop {
         let now = self.clock.mono();
         // Neither a full disk nor an idle writer needs an allowance.
         let keeps = self.shared.space.level() == Level::Ample && !self.claim.has_lapsed(now);
-        self.claim.settle(if keeps { 0 } else { u64::MAX }, self.engine.unflushed());
+        let owed = self.engine.unflushed();
+        self.claim.settle(if keeps { 0 } else { u64::MAX }, owed);
+        let unwritten = if self.flush.delays_values { self.engine.unwritten() } else { owed };
+        self.claim.note_written(owed.saturating_sub(unwritten));
         let level = self.shared.space.check(now);
         self.show_level(level);
         self.engine.fit_log(self.shared.space.spare());
