@@ -76,7 +76,8 @@ pub async fn run(
     let Some(progress) = context.serve_health_during(opening).await?? else { return Ok(()) };
     let listeners = context.bind()?;
     on_bound(&listeners);
-    let Some(parts) = Parts::build(&context, progress).await? else { return Ok(()) };
+    let Some((progress, identity)) = identity_of(&context, progress).await? else { return Ok(()) };
+    let parts = Parts::build(&context, progress, identity)?;
     parts.serve(&context, listeners).await
 }
 
@@ -92,11 +93,11 @@ struct Parts {
 }
 
 impl Parts {
-    /// `None` if the process shuts down before it knows its identity.
-    async fn build(context: &Context, progress: ProgressFile) -> Result<Option<Self>, RunError> {
-        let Some((progress, identity)) = identity_of(context, progress).await? else {
-            return Ok(None);
-        };
+    fn build(
+        context: &Context,
+        progress: Arc<ProgressFile>,
+        identity: PeerIdentity,
+    ) -> Result<Self, RunError> {
         let config = &context.config;
         let (me, clock) = (identity.node(), context.clock.clone());
         let metrics = Metrics::register(&context.registry)?;
@@ -163,7 +164,7 @@ impl Parts {
             movement: Arc::new(movement),
             regions,
         });
-        Ok(Some(Self { worker, client, caller, reach, progress, reaper, status }))
+        Ok(Self { worker, client, caller, reach, progress, reaper, status })
     }
 
     async fn serve(self, context: &Context, listeners: Listeners) -> Result<(), RunError> {
