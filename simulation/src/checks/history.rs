@@ -42,6 +42,8 @@ pub struct PutEntry {
     pub forgotten: bool,
     /// True if a process that knew it has ended before its journal had it.
     pub is_unjournaled: bool,
+    /// True if the only node that knew it to be replaced has dropped its copy of the key.
+    pub is_left_behind: bool,
     /// Number of its attempts that have reached a coordinator, including resent messages.
     pub attempts: u32,
     /// True if its acknowledgement says that a fallback has taken part.
@@ -76,6 +78,7 @@ impl PutEntry {
             minted: 0,
             forgotten: false,
             is_unjournaled: false,
+            is_left_behind: false,
             attempts: 0,
             is_hinted: false,
             versions: Vec::new(),

@@ -130,6 +130,7 @@ pub fn check_superseded_gone(history: &History) -> Result<Findings, String> {
             let issue = match history.puts.get(back).filter(|back| is_second(back)) {
                 Some(back) if back.forgotten => KnownIssue::ReplacedValueReturns,
                 Some(back) if back.is_unjournaled => KnownIssue::CrashForgetsPut,
+                Some(back) if back.is_left_behind => KnownIssue::MoveForgetsPut,
                 _ => return Err(what),
             };
             findings.entry(issue).or_insert(what);

@@ -50,6 +50,8 @@ known_issues! {
     ReplacedValueReturns = "replaced-value-returns",
     /// The same after a crash, because the put's id was not in the journal yet.
     CrashForgetsPut = "crash-forgets-put",
+    /// The same after a move, because only a former replica knew the first version.
+    MoveForgetsPut = "move-forgets-put",
     /// An increment that two coordinators took counts twice.
     IncrementCountsTwice = "increment-counts-twice",
     /// The second attempt of a change outlives the removal that saw the change.

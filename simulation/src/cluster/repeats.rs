@@ -47,6 +47,19 @@ impl World {
         self.forget_puts(at);
     }
 
+    /// Notes the replaced puts that only this node knows, before it drops a key that has moved.
+    pub(crate) fn leave_puts_behind(&mut self, at: usize, key: Key) {
+        let record = &self.nodes[at].store.peek(key);
+        let others = (0..self.nodes.len()).filter(|node| *node != at);
+        let told = others.flat_map(|node| self.superseded_puts(node, key, record));
+        let known: BTreeSet<PutId> = told.map(|(put, _)| put).collect();
+        for (put, _) in self.superseded_puts(at, key, record) {
+            if !known.contains(&put) {
+                self.history.puts.entry(put).and_modify(|entry| entry.is_left_behind = true);
+            }
+        }
+    }
+
     /// The puts that a node sends with `record`, which reflects them without naming them.
     pub(crate) fn superseded_puts(
         &self,

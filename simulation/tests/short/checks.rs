@@ -37,6 +37,7 @@ fn good() -> History {
         minted: 1,
         forgotten: false,
         is_unjournaled: false,
+        is_left_behind: false,
         attempts: 1,
         is_hinted: false,
         versions: Vec::new(),

@@ -67,6 +67,11 @@ fn crash_forgets_put() {
 }
 
 #[test]
+fn move_forgets_put() {
+    check_still_occurs(KnownIssue::MoveForgetsPut, SimConfig::copies, 711_600_049);
+}
+
+#[test]
 fn wrong_expiry_after_start() {
     check_still_occurs(
         KnownIssue::WrongExpiryAfterStart,
