@@ -1,7 +1,5 @@
 //! Store errors. They indicate whether a failed write may have been applied.
 
-use service_kit::disk::damage::Symptom;
-
 /// A failure of the file below the store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EngineError {
@@ -26,17 +24,6 @@ pub enum EngineError {
     /// The file is closed, or being reopened.
     #[error("the file is being reopened")]
     Closed,
-}
-
-impl EngineError {
-    /// `None` unless the file itself may be damaged.
-    pub(crate) fn symptom(&self) -> Option<Symptom> {
-        match self {
-            Self::Damaged(_) => Some(Symptom::WrongContent),
-            Self::Unreadable(_) => Some(Symptom::Unreadable),
-            Self::Io(_) | Self::Full(_) | Self::Locked | Self::Format(_) | Self::Closed => None,
-        }
-    }
 }
 
 /// The reason why an operation of the store failed.

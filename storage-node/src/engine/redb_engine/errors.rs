@@ -7,6 +7,17 @@ use service_kit::disk::damage::Symptom;
 use super::super::error::EngineError;
 use super::super::space::is_full;
 
+impl EngineError {
+    /// `None` unless the file itself may be damaged.
+    pub(crate) fn symptom(&self) -> Option<Symptom> {
+        match self {
+            Self::Damaged(_) => Some(Symptom::WrongContent),
+            Self::Unreadable(_) => Some(Symptom::Unreadable),
+            Self::Io(_) | Self::Full(_) | Self::Locked | Self::Format(_) | Self::Closed => None,
+        }
+    }
+}
+
 pub(in super::super) fn storage_error(error: &StorageError) -> EngineError {
     match error {
         StorageError::Corrupted(what) => EngineError::Damaged(what.clone()),
