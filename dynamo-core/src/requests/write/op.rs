@@ -352,7 +352,7 @@ impl WriteOp {
             return self.on_refused(failure, own);
         }
         self.step = Step::Put;
-        let mut command = self.command.clone();
+        let mut command = PutCommand { read_rank: self.read_rank, ..self.command.clone() };
         if let Some((subject, arrived)) = self.to_propose {
             let found = self.read_rank.join(own.record().rank());
             command.attempt.proposal = Some(subject.only_proposal(found, arrived));

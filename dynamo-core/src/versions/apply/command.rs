@@ -109,6 +109,9 @@ pub struct PutCommand {
     pub attempt: Attempt,
     /// True if the coordinator has merged the records of the replicas that respond.
     pub has_read: bool,
+    /// The highest rank that this read has found. The store may have lost it since: a coordinator
+    /// that is no replica removes its record when it has delivered a hint.
+    pub read_rank: Rank,
     /// What the read of a change or a touch has found, in a last-write-wins bucket.
     pub base: Option<Box<Base>>,
     /// The reconciliation of this bucket.
@@ -127,6 +130,7 @@ impl PutCommand {
             context: None,
             attempt: Attempt::default(),
             has_read: false,
+            read_rank: Rank::default(),
             base: None,
             reconciliation: Reconciliation::Siblings,
             format: Format::default(),

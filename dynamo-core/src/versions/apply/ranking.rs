@@ -54,8 +54,9 @@ pub(super) fn check(
     }
     // These leave concurrent writes in place. A delete without a context would take later ones.
     let merges = command.action.is_edit() || (is_crdt_delete && !proposal.deletes_all);
-    if proposal.round == Round::First && !merges && !proposal.follows(local.rank()) {
-        return Err(PutRefusal::Outranked(local.rank()));
+    let found = local.rank().max(command.read_rank);
+    if proposal.round == Round::First && !merges && !proposal.follows(found) {
+        return Err(PutRefusal::Outranked(found));
     }
     Ok(())
 }

@@ -155,6 +155,19 @@ fn a_plain_put_stores_first_and_reports_the_ranks_of_its_replicas() {
 }
 
 #[test]
+fn a_login_is_outranked_by_a_logout_that_its_store_has_dropped_since_the_read() {
+    let logout = Host::new(2, true).complete(numbered(1, Action::Delete)).record;
+    let own = Own { delete_wins: true, record: logout.clone(), ..Own::default() };
+    let mut run = Run::start_at(proposed(numbered(2, value()), 1, true), Lww, 2, own);
+    let effect = run.op.on_event(read(logout.clone()), &mut run.own, now());
+    let WriteEffect::Put(command) = effect else { panic!("{effect:?}") };
+    let mut actor = Actor::restarted(node(1), 0);
+    let puts = run.own.cache.of(KeyHash(1));
+    let stored = coordinate_put_in(&Record::default(), &command, &mut actor, puts, WALL);
+    assert_eq!(stored.err(), Some(PutRefusal::Outranked(logout.rank())));
+}
+
+#[test]
 fn a_report_covers_a_quorum_and_not_only_the_coordinator() {
     let (own, higher) =
         (minted(1).record.rank(), Host::new(2, true).complete(write(Action::Delete)));
