@@ -172,8 +172,15 @@ pub(crate) fn read_ahead(engine: &dyn Engine, rows: &[(TableId, &[u8])], threads
 
 fn in_parallel<T: Sync>(items: &[T], threads: usize, read: impl Fn(&T) + Sync) {
     std::thread::scope(|scope| {
+        let mut started = Vec::new();
         for part in items.chunks(items.len().div_ceil(threads).max(1)) {
-            std::thread::Builder::new().spawn_scoped(scope, || part.iter().for_each(&read)).ok();
+            let builder = std::thread::Builder::new();
+            started.extend(builder.spawn_scoped(scope, || part.iter().for_each(&read)).ok());
+        }
+        // Dropping a handle would detach its thread. If that thread ends at the same moment, glibc
+        // reads its freed stack, and the process crashes.
+        for thread in started {
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         }
     });
 }
