@@ -95,6 +95,8 @@ pub enum Mutant {
     ReadFallbacksUncounted,
     /// A replica reports the stamp of a higher version, but not its generation.
     ReportLacksGeneration,
+    /// A store checks a proposal against its own record only, although the read has found more.
+    ReadRankIgnored,
     /// A change or touch is applied on top of a write that has arrived since its read.
     EditIgnoresBase,
     /// Every host uses only its own clock.
@@ -141,7 +143,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 63] = [
+    pub const ALL: [Self; 64] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -184,6 +186,7 @@ impl Mutant {
         Self::CrdtDeleteStampedLate,
         Self::ReadFallbacksUncounted,
         Self::ReportLacksGeneration,
+        Self::ReadRankIgnored,
         Self::EditIgnoresBase,
         Self::OwnClockOnly,
         Self::TrustsOwnClockAtStart,
@@ -287,7 +290,9 @@ impl Mutant {
                 SimConfig::stalling(2 * seed)
             }
             Self::EditIgnoresBase => SimConfig::stalling(2 * seed + 1),
-            Self::ReadFallbacksUncounted => SimConfig::stalling(6 * seed + 1),
+            Self::ReadFallbacksUncounted | Self::ReadRankIgnored => {
+                SimConfig::stalling(6 * seed + 1)
+            }
             Self::ReportLacksGeneration => SimConfig::stalling(3 * seed + 2),
             _ => return None,
         })

@@ -7,6 +7,7 @@ use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::{Action, Attempt, PutCommand};
 use dynamo_core::versions::clock::context::CausalContext;
+use dynamo_core::versions::clock::rank::Rank;
 use dynamo_core::versions::crdt::stored::is_crdt;
 use dynamo_core::versions::record::Record;
 
@@ -122,6 +123,9 @@ impl World {
             Mutant::CrdtDeleteStampedLate if deletes_crdt => {
                 let attempt = Attempt { proposal: None, ..command.attempt };
                 Some(PutCommand { attempt, ..command.clone() })
+            }
+            Mutant::ReadRankIgnored => {
+                Some(PutCommand { read_rank: Rank::default(), ..command.clone() })
             }
             Mutant::EditIgnoresBase => Some(PutCommand { base: None, ..command.clone() }),
             _ => None,
