@@ -58,7 +58,9 @@ def ten_commands(lab):
 def on_the_hosts(lab):
     machine = lab.machines[1]
     assert "rack-3" in machine.run("atoll", "status")
-    assert "API key 'app'" in lab.machines[0].file("/var/lib/atoll/router/audit.log").read_text()
+    # While the cluster forms, the command tries one router after the other.
+    audit = "".join(founder.file("/var/lib/atoll/router/audit.log").read_text() for founder in lab.machines[:3])
+    assert "API key 'app'" in audit
     assert "read,write,delete" in machine.run("atoll", "keys", "list")
     machine.shell("install -d -o atoll /var/backups/atoll; echo LOCATION=/var/backups/atoll >> /etc/atoll/backup.env")
     machine.shell("timeout 60 systemctl start atoll-scheduled-backup || { journalctl --no-pager -u atoll-scheduled-backup; exit 1; }")
