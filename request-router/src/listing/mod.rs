@@ -10,7 +10,7 @@ use std::sync::Arc;
 use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::requests::listing::page::{Draft, NoPage, PageOp, PagePlan, Refusal};
 use dynamo_core::time::Mono;
-use dynamo_core::versions::messages::coordinate::VersionsView;
+use dynamo_core::versions::messages::coordinate::{ReadOptions, VersionsView};
 use futures_util::{StreamExt, stream};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 
@@ -117,6 +117,9 @@ fn refused(refusal: Refusal) -> Problem {
 
 /// Reads the keys that live at one replica and are deleted at another. That also brings the stale
 /// replica up to date.
+///
+/// The reads need as many primaries as the page did. A fallback could otherwise take the place of
+/// the replica that has just reported the delete.
 async fn read_doubtful(
     app: &App,
     origin: Origin<'_>,
@@ -130,7 +133,13 @@ async fn read_doubtful(
         return Ok(draft);
     }
     app.metrics.list.conflicts.inc_by(doubtful.len() as u64);
-    let mut results = versions(app, origin, params, until, &doubtful).await.into_iter();
+    let ring = app.ring()?;
+    let options = |object: &ObjectKey| {
+        let primaries = ring.view.replica_sets(object).readers_needed(params.r);
+        let pr = (!params.notfound_ok).then_some(primaries.into());
+        ReadOptions { pr, ..params.read_options() }
+    };
+    let mut results = versions(app, origin, options, until, &doubtful).await.into_iter();
     draft.settle(|_| results.next().map_or(Ok(true), |found| Ok(found?.sibling_count > 0)))
 }
 
@@ -138,13 +147,13 @@ async fn read_doubtful(
 pub(crate) async fn versions(
     app: &App,
     origin: Origin<'_>,
-    params: &ListParams,
+    options: impl Fn(&ObjectKey) -> ReadOptions + Copy,
     until: Mono,
     objects: &[&ObjectKey],
 ) -> Vec<Result<VersionsView, Refused>> {
     let read = |index: usize| async move {
         let get = Get {
-            options: params.read_options(),
+            options: options(objects[index]),
             values: false,
             ..Get::new(objects[index].clone(), until)
         };

@@ -1,6 +1,7 @@
 //! Listings of keys: pages, streams, nodes in trouble, and nodes that disagree.
 
 use dynamo_core::key::ObjectKey;
+use dynamo_core::params::Quorum;
 use dynamo_core::versions::record::{Content, Record, Sibling};
 use service_kit::http::error::{ErrorCode, Outcome};
 
@@ -195,6 +196,20 @@ fn doubtful_keys_are_read() {
     assert!(cluster.metric("atoll_list_conflicts_total") >= 2.0);
     // If a read fails, the page ends before its key.
     assert_eq!(keys(&cluster.survey("/v1/kv/b?r=3&prefix=sure")), ["sure"]);
+}
+
+#[test]
+fn no_fallback_decides_about_a_doubtful_key() {
+    let cluster = Cluster::start(3);
+    put(&cluster, &["b/deleted"]);
+    let object = ObjectKey::parse("b", "deleted").unwrap();
+    let old = cluster.shared.records.lock().unwrap()[&object].clone();
+    delete(&cluster, "/v1/kv/b/deleted");
+    cluster.nodes[0].keep(&object, &old);
+    for (query, pr) in [("r=3", Some(Quorum::from(3))), ("r=3&notfound_ok", None)] {
+        assert_eq!(keys(&cluster.survey(&format!("/v1/kv/b?{query}"))), [""; 0]);
+        assert_eq!(cluster.shared.gets.lock().unwrap().last().unwrap().pr, pr, "{query}");
+    }
 }
 
 #[test]

@@ -101,7 +101,7 @@ pub(super) async fn page(
     }
     let until = call.app.clock.mono().plus(params.timeout);
     let objects: Vec<&ObjectKey> = draft.candidates.iter().map(|key| &key.object).collect();
-    let found = versions(call.app, call.origin(), params, until, &objects).await;
+    let found = versions(call.app, call.origin(), |_| params.read_options(), until, &objects).await;
     let (mut details, mut last) = (Vec::with_capacity(objects.len()), None);
     for (object, found) in objects.into_iter().zip(found) {
         match found {
