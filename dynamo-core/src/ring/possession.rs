@@ -11,8 +11,10 @@
 //! - a read asks owners and holders. All but N − R of them must respond, as usual. So it meets
 //!   every quorum of a write, whichever of these nodes the writer took for owners and holders.
 //!
-//! A node that has left the ring may be dead, and then never gives its copy up. So it takes no part
-//! once all owners hold the partition, if there are at least [`QUORUM_SURVIVES_FROM`] of them.
+//! A node that is leaving the cluster may be dead, and then never gives its copy up. So it takes no
+//! part once all owners hold the partition, if there are at least [`QUORUM_SURVIVES_FROM`] of them.
+//! Its copy misses writes from then on, which is safe because it never becomes an owner again. A
+//! member that owns nothing can, so it takes part like any former holder.
 //!
 //! Any chain of changes of the ring or of N works, as no history of moves is kept.
 //!
@@ -175,13 +177,13 @@ pub struct Placement {
     /// Per partition the number of nodes from the start of its list that hold it without gap, at
     /// most 255: the fast path of every request.
     held_prefix: Vec<u8>,
-    /// Per partition the number of nodes that hold it: all, and those of the ring.
+    /// Per partition the number of nodes that hold it: all, and those that are not leaving.
     held_by: Vec<(usize, usize)>,
 }
 
 impl Placement {
-    /// Combines the two.
-    pub fn new(ring: Arc<Ring>, mut holdings: Holdings) -> Self {
+    /// Combines the two. The nodes in `leaving` can never own a partition again.
+    pub fn new(ring: Arc<Ring>, mut holdings: Holdings, leaving: &[NodeId]) -> Self {
         let size = ring.partitions();
         holdings.by_node.retain(|_, held| held.partitions() == size);
         let held_prefix = size
@@ -194,7 +196,7 @@ impl Placement {
             .collect();
         let mut held_by = vec![(0, 0); size.len()];
         for (node, held) in holdings.iter() {
-            let is_member = ring.nodes().contains(&node);
+            let is_member = !leaving.contains(&node);
             for partition in held.iter() {
                 if let Some((all, members)) = held_by.get_mut(partition.0 as usize) {
                     (*all, *members) = (*all + 1, *members + usize::from(is_member));

@@ -83,6 +83,10 @@ fn run(seed: u64) {
     let mut world = World::new(seed, HOSTS, &[0, 1, 2, 3]);
     let objects = objects();
     let mut wiped = false;
+    // A host that owns nothing either has weight 0 and may return, or has left for good.
+    let hosts_return = seed % 4 != 3;
+    let mut left = Vec::new();
+    world.hosts.iter_mut().for_each(|host| host.stays_member = hosts_return);
     for _ in 0..STEPS {
         match world.rng.below(100) {
             0..=24 => {
@@ -119,7 +123,10 @@ fn run(seed: u64) {
             }
             97 => {
                 let owners = owners(&mut world);
-                world.change(&owners);
+                if hosts_return || !owners.iter().any(|host| left.contains(host)) {
+                    left.extend(world.owners.iter().copied().filter(|host| !owners.contains(host)));
+                    world.change(&owners);
+                }
             }
             99 => {
                 let n = 2 + u8::from(world.rng.chance(1, 2));
@@ -133,6 +140,27 @@ fn run(seed: u64) {
     }
     world.settle();
     world.check_settled();
+}
+
+#[test]
+fn a_drained_member_that_returns_before_its_handover_has_missed_no_write() {
+    let mut world = World::new(0, 4, &[0, 1, 2, 3]);
+    world.hosts[1].stays_member = true;
+    world.change(&[3, 2, 0, 3]);
+    // The worker of the drained host does not run.
+    for _ in 0..300 {
+        for at in [0, 2, 3] {
+            world.poll(at);
+        }
+        perform_one(&mut world);
+        world.pass(Duration::from_secs(1));
+    }
+    for object in objects().iter().cycle().take(100) {
+        world.write(object);
+    }
+    // It takes the place of a host that leaves.
+    world.change(&[3, 0, 1, 3]);
+    world.check_reads();
 }
 
 #[test]

@@ -45,6 +45,8 @@ pub(crate) struct Host {
     pub(crate) records: BTreeMap<ObjectKey, Record>,
     actor: Actor,
     pub(crate) up: bool,
+    /// False if it is leaving whenever it owns nothing.
+    pub(crate) stays_member: bool,
     pub(crate) scheduler: TransferScheduler,
     pub(crate) disk: BTreeMap<PartitionId, Progress>,
 }
@@ -76,6 +78,7 @@ impl World {
             records: BTreeMap::new(),
             actor: Actor::restarted(id(index), 0),
             up: true,
+            stays_member: false,
             scheduler: TransferScheduler::new(id(index), []),
             disk: BTreeMap::new(),
         });

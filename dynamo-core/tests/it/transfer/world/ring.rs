@@ -29,7 +29,7 @@ pub(super) fn view_of(
 ) -> ClusterView {
     let info = |(index, host): (usize, &Host)| {
         let advertised = host.inventory.advertised();
-        let is_member = owners.contains(&index);
+        let is_member = owners.contains(&index) || host.stays_member;
         let status = if is_member { MemberStatus::Member } else { MemberStatus::Leaving };
         NodeInfo {
             id: host.id,
