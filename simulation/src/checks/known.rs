@@ -78,6 +78,8 @@ known_issues! {
     SnapshotServesDeletedValues = "snapshot-serves-deleted-values",
     /// A strict quorum below a majority consists of former owners that a transfer has not waited for.
     SmallQuorumMissesMove = "small-quorum-misses-move",
+    /// A former holder that lacks a write takes the place of a leaving node that has it.
+    LeaveMissesWrite = "leave-misses-write",
     /// A force-removed node that still coordinates acknowledges writes that the cluster refuses.
     RemovedHostAcknowledgesWrites = "removed-host-acknowledges-writes",
     /// A partitioned host changes a CRDT that has expired by a TTL which it has not received.
