@@ -23,9 +23,13 @@ pub(in super::super) fn storage_error(error: &StorageError) -> EngineError {
         StorageError::Corrupted(what) => EngineError::Damaged(what.clone()),
         StorageError::DatabaseClosed => EngineError::Closed,
         StorageError::Io(error) if is_full(error) => EngineError::Full(error.to_string()),
-        StorageError::Io(error) if Symptom::of(error) == Some(Symptom::Unreadable) => {
-            EngineError::Unreadable(error.to_string())
-        }
+        StorageError::Io(error) => match Symptom::of(error) {
+            // redb reports a senseless header as invalid data. A truncated file, or a damaged
+            // reference to a page, gives an unexpected end of file.
+            Some(Symptom::WrongContent) => EngineError::Damaged(error.to_string()),
+            Some(Symptom::Unreadable) => EngineError::Unreadable(error.to_string()),
+            None => EngineError::Io(error.to_string()),
+        },
         other => EngineError::Io(other.to_string()),
     }
 }
@@ -38,9 +42,9 @@ pub(in super::super) fn write_error(error: std::io::Error) -> EngineError {
     }
 }
 
-/// Errors as for opening a file: a file that ends early is damaged.
+/// A file that ends early is damaged.
 pub(in super::super) fn read_error(error: std::io::Error) -> EngineError {
-    open_error(DatabaseError::Storage(StorageError::Io(error)))
+    storage_error(&StorageError::Io(error))
 }
 
 pub(super) fn transaction_error(error: &redb::TransactionError) -> EngineError {
@@ -63,13 +67,6 @@ pub(in super::super) fn open_error(error: DatabaseError) -> EngineError {
         // No Atoll build ever wrote an older redb format, so the version byte is damaged.
         DatabaseError::UpgradeRequired(version) => {
             EngineError::Damaged(format!("file format {version} does not exist"))
-        }
-        // redb reports a senseless header as invalid data. A file that is shorter than its header
-        // says gives an unexpected end of file.
-        DatabaseError::Storage(StorageError::Io(error))
-            if Symptom::of(&error) == Some(Symptom::WrongContent) =>
-        {
-            EngineError::Damaged(error.to_string())
         }
         DatabaseError::Storage(error) => storage_error(&error),
         DatabaseError::RepairAborted => EngineError::Damaged("repair was not possible".to_owned()),

@@ -135,6 +135,18 @@ fn no_read_fails_while_a_file_is_packed_and_replaced_by_its_copy() {
     check_thinned(engine, &path);
 }
 
+/// A flipped bit in a reference can point past the end of a file that redb has opened.
+#[test]
+fn a_page_past_the_end_of_an_open_file_is_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("file");
+    write(&open(&path), 0..500, value);
+    let engine = open(&path);
+    std::fs::File::options().write(true).open(&path).unwrap().set_len(4096).unwrap();
+    let read = engine.get(TableId(0), &key(0));
+    assert!(matches!(read, Err(EngineError::Damaged(_))), "{read:?}");
+}
+
 #[test]
 fn a_start_removes_the_copy_of_an_unfinished_compaction() {
     let dir = tempfile::tempdir().unwrap();
