@@ -28,6 +28,7 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::actor::{Actor, forgotten_epoch};
 use prometheus::Gauge;
 use service_kit::disk::damage::{Examined, examine};
+use service_kit::disk::suspect::Mark;
 use service_kit::disk::synced_file::drop_cached_pages;
 
 use crate::config::StoreSettings;
@@ -124,9 +125,18 @@ pub fn open_data_dir(
     entropy: &mut impl Entropy,
     checked: Option<&Gauge>,
 ) -> Result<OpenedDir, OpenError> {
-    // A sync may have failed while `node.json` still says "clean". The next attempt must not trust it.
-    open_files(data_dir, me, settings, now, entropy, checked)
-        .inspect_err(|_| drop_all_cached_pages(data_dir))
+    let mut attempt = || {
+        // A sync may have failed while `node.json` still says "clean". The next attempt must not trust it.
+        open_files(data_dir, me, settings, now, entropy, checked)
+            .inspect_err(|_| drop_all_cached_pages(data_dir))
+    };
+    let mark = Mark::of(&data_dir.join(RECORDS_FILE));
+    let was_suspect = mark.is_made();
+    match attempt() {
+        // The next attempt checks the whole file, and sets it aside if it is damaged.
+        Err(_) if !was_suspect && mark.is_made() => attempt(),
+        opened => opened,
+    }
 }
 
 fn open_files(
@@ -158,7 +168,7 @@ fn open_files(
     let store_id = named.unwrap_or_else(|| StoreId::random(entropy));
     // Peers reject a lower incarnation than they have seen, and a snapshot or a new disk has one.
     let incarnation = Incarnation((before.incarnation.0 + 1).max(now.0 / 1_000));
-    let error = |source| OpenError::Engine { path: path.clone(), source };
+    let error = |source| first_commit_error(&path, source);
     let clean = was_clean && named.is_some() && before.is_checked();
     let actor = Actor::started(me, before.epoch, now);
     let epoch = actor.id().epoch;
@@ -182,6 +192,17 @@ fn open_files(
     tracing::info!(store = %store_id, epoch, incarnation = incarnation.0, clean, "data opened");
     let Records { engine, inventory, .. } = records;
     Ok(OpenedDir { file, beginning, actor, records: engine, hints, inventory })
+}
+
+/// The first commit reads pages that the opening does not. Damage in them marks the file as suspect,
+/// since every later start would otherwise fail in the same way.
+fn first_commit_error(path: &Path, source: EngineError) -> OpenError {
+    if source.symptom().is_some()
+        && let Err(error) = Mark::of(path).make()
+    {
+        tracing::warn!(%error, "a file could not be marked as suspect");
+    }
+    OpenError::Engine { path: path.to_owned(), source }
 }
 
 fn drop_all_cached_pages(data_dir: &Path) {
