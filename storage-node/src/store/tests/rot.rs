@@ -217,6 +217,30 @@ fn a_file_that_ended_the_process_is_checked_at_the_next_start() {
     }
 }
 
+/// The saved usage counts have a page of their own here, which no read before the first commit needs.
+#[test]
+fn damage_that_only_the_first_commit_reads_does_not_prevent_a_start() {
+    let [mut image, _] = images();
+    let dir = tempfile::tempdir().unwrap();
+    image.write(dir.path());
+    let path = dir.path().join(RECORDS_FILE);
+    let counts = [b"counts".as_slice(), &[0; 6_000]].concat();
+    let database = redb::Database::open(&path).unwrap();
+    let transaction = database.begin_write().unwrap();
+    let meta = redb::TableDefinition::<&[u8], &[u8]>::new("meta");
+    transaction.open_table(meta).unwrap().insert(b"usage".as_slice(), counts.as_slice()).unwrap();
+    transaction.commit().unwrap();
+    drop(database);
+    image.records = std::fs::read(&path).unwrap();
+    // redb counts pages of 8 KiB from the end of its header, and sets bit 59 in a reference to one.
+    let page = (places(&image.records, &counts)[0] as u64 - 4096) / 8192;
+    for at in places(&image.records, &(page | 1 << 59).to_le_bytes()) {
+        // The reference now points past the end of the file.
+        image.records[at + 2] ^= 1;
+    }
+    assert_eq!(check(&image, "a damaged reference"), (0, true));
+}
+
 #[test]
 fn torn_truncated_and_foreign_files_never_prevent_a_start() {
     let images = images();
