@@ -23,6 +23,11 @@ def synchronous(client: Client) -> None:
     assert_type(bucket.touch("k", ttl=5), bool)
     assert_type(client.batch([Change("b", "k", {"increment": 1})]), list[WriteResult])
     assert_type(client.batch([Touch("b", "k", ttl=5)]), list[bool])
+    read = bucket.get("k")
+    bucket.put("k", "v", context=read, if_match=read)
+    bucket.change("k", {"drop": ["a"]}, context=read, if_match=read)
+    client.batch(Delete("b", entry.key, context=entry) for entry in bucket.list_values())
+    bucket.delete("k", if_match=read.version)  # type: ignore[arg-type]
     bucket.change("k", {"add": "x"})  # type: ignore[typeddict-item]
     bucket.touch("k", tll=5)  # type: ignore[call-arg]
     bucket.get("k", r="most")  # type: ignore[arg-type]

@@ -16,6 +16,7 @@ from ._attempt import REPEATED, Call, may_be_outage
 from ._call import Caller, backoff, sleep
 from ._changes import AnyChange, encode_touch_ttl
 from ._client import BaseClient
+from ._conditions import Seen, context_for_change, context_of, require_value
 from ._encoding import Durability, Duration, Key, Quorum, Value, WriteQuorum, encode_json, encode_key, encode_time, encode_ttl, encode_value, name_write
 from ._errors import AtollError, BatchError, refusal
 from ._results import GetResult, WriteResult, parse_version
@@ -79,7 +80,7 @@ class Put(_Write):
 
     value: Value
     _: KW_ONLY
-    context: str | None = None
+    context: Seen | None = None
     content_type: str | None = None
     meta: Mapping[str, str] | None = None
     ttl: Duration | None = None
@@ -90,7 +91,7 @@ class Put(_Write):
         return {
             "op": "put",
             "value_base64": base64.b64encode(body).decode(),
-            "context": self.context,
+            "context": context_of(self.context),
             "content_type": content_type,
             "meta": dict(self.meta) if self.meta else None,
             "ttl_s": encode_ttl(self.ttl),
@@ -103,12 +104,13 @@ class Delete(_Write):
     """Deletes a key in a batch."""
 
     _: KW_ONLY
-    context: str | None = None
+    context: Seen | None = None
 
     _usual_count = 0
 
     def _fields(self) -> dict[str, Any]:
-        return {"op": "delete", "context": self.context}
+        require_value("delete", self.context)
+        return {"op": "delete", "context": context_of(self.context)}
 
 
 @dataclass(frozen=True)
@@ -117,11 +119,11 @@ class Change(_Write):
 
     change: AnyChange
     _: KW_ONLY
-    context: str | None = None
+    context: Seen | None = None
     ttl: Duration | None = None
 
     def _fields(self) -> dict[str, Any]:
-        return {"op": "change", "change": self.change, "context": self.context, "ttl_s": encode_ttl(self.ttl)}
+        return {"op": "change", "change": self.change, "context": context_for_change(self.change, self.context), "ttl_s": encode_ttl(self.ttl)}
 
 
 @dataclass(frozen=True)

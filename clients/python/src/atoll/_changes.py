@@ -5,6 +5,7 @@ from datetime import timedelta
 from typing import Any, TypedDict, TypeVar, Unpack
 
 from ._attempt import REPEATED, Call
+from ._conditions import Seen, condition_headers, context_for_change, require_value
 from ._encoding import Durability, Duration, Key, Quorum, WriteQuorum, encode_json, encode_ttl
 from ._objects import BaseBucket, write_headers
 from ._results import GetResult, WriteResult, parse_state, parse_touch, parse_write
@@ -37,7 +38,7 @@ AnyChange = CounterChange | SetChange | RegisterChange | MapChange
 class Options(TypedDict, total=False):
     """They mean the same as the arguments of `put`."""
 
-    if_match: str | None
+    if_match: Seen | None
     w: WriteQuorum | None
     pw: Quorum | None
     durability: Durability | None
@@ -46,7 +47,7 @@ class Options(TypedDict, total=False):
 
 
 class ChangeOptions(Options, total=False):
-    context: str | None
+    context: Seen | None
     ttl: Duration | None
     if_absent: bool
     convert: bool
@@ -58,6 +59,8 @@ def change(bucket: BaseBucket, key: Key, change: AnyChange, **options: Unpack[Ch
     Maps nest up to four deep. `set` with a whole number also assigns a counter. `context` limits `remove`, `drop` and an assignment to what
     that read has shown. Without `ttl` the expiry stays, unless the bucket has one. With `convert` it first converts a plain JSON value: an
     integer to a counter, an array of strings to a set, an object to a map.
+
+    Pass the result of a read as `context` and `if_match`. If that read has no context, a change with `remove` or `drop` raises `ValueError`.
     """
     return _change(bucket, key, change, parse_write, None, **options)
 
@@ -93,14 +96,15 @@ def _change(
     return_body: bool | None,
     /,
     *,
-    context: str | None = None,
+    context: Seen | None = None,
     ttl: Duration | None = None,
     if_absent: bool = False,
     convert: bool = False,
     **options: Unpack[Options],
 ) -> Plan[T]:
     query = {"ttl_s": encode_ttl(ttl), "return_body": return_body, "convert": True if convert else None}
-    return _send(bucket, key, encode_json(change), parse, query, context, if_absent, **options)
+    body = encode_json(change)
+    return _send(bucket, key, body, parse, query, context_for_change(change, context, options.get("if_match")), if_absent, **options)
 
 
 def _send(
@@ -113,7 +117,7 @@ def _send(
     if_absent: bool,
     /,
     *,
-    if_match: str | None = None,
+    if_match: Seen | None = None,
     w: WriteQuorum | None = None,
     pw: Quorum | None = None,
     durability: Durability | None = None,
@@ -122,10 +126,12 @@ def _send(
 ) -> Plan[T]:
     """Sends a change, or a touch if there is no `body`."""
     is_touch = body is None
+    if is_touch:
+        require_value("touch", if_match)
     headers = {
-        **write_headers(context, if_match, idempotency_key),
+        **condition_headers(context, if_match, if_absent),
+        **write_headers(idempotency_key),
         "content-type": None if is_touch else "application/json",
-        "if-none-match": "*" if if_absent else None,
     }
     if not is_touch:
         # A change looks for an earlier call anyway. A counter remembers only a few retries, which first attempts must not displace.

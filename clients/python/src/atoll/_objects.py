@@ -7,9 +7,10 @@ from datetime import datetime
 from . import _limits as limits
 from ._attempt import REPEATED, Call
 from ._call import Caller, backoff, sleep
+from ._conditions import Seen, condition_headers, require_value
 from ._encoding import Durability, Duration, Key, Quorum, Value, WriteQuorum, encode_key, encode_time, encode_ttl, encode_value, name_write
 from ._errors import AtollError
-from ._results import CONTEXT, EXPIRES_AT, META_PREFIX, GetResult, Version, WriteResult, parse_get, parse_write
+from ._results import EXPIRES_AT, META_PREFIX, GetResult, Version, WriteResult, parse_get, parse_write
 from ._steps import Plan
 
 
@@ -47,12 +48,12 @@ def put(
     key: Key,
     value: Value,
     *,
-    context: str | None = None,
+    context: Seen | None = None,
     content_type: str | None = None,
     meta: Mapping[str, str] | None = None,
     ttl: Duration | None = None,
     expires_at: datetime | None = None,
-    if_match: str | None = None,
+    if_match: Seen | None = None,
     if_absent: bool = False,
     w: WriteQuorum | None = None,
     pw: Quorum | None = None,
@@ -64,12 +65,14 @@ def put(
 
     The value replaces the versions that `context` covers. It becomes a sibling of all others, unless the bucket is `lww`. `if_match` and
     `if_absent` are not locks: two writers can both pass them.
+
+    Pass the result of a read as `context` and `if_match`. If that read found nothing, `if_match` means that the key must still be absent.
     """
     body, content_type = encode_value(value, content_type)
     headers = {
-        **write_headers(context, if_match, idempotency_key),
+        **condition_headers(context, if_match, if_absent),
+        **write_headers(idempotency_key),
         "content-type": content_type,
-        "if-none-match": "*" if if_absent else None,
         EXPIRES_AT: encode_time(expires_at),
         **{META_PREFIX + name: text for name, text in (meta or {}).items()},
     }
@@ -81,17 +84,21 @@ def delete(
     bucket: BaseBucket,
     key: Key,
     *,
-    context: str | None = None,
-    if_match: str | None = None,
+    context: Seen | None = None,
+    if_match: Seen | None = None,
     w: WriteQuorum | None = None,
     pw: Quorum | None = None,
     durability: Durability | None = None,
     idempotency_key: str | None = None,
     timeout: float | None = None,
 ) -> Plan[WriteResult]:
-    """Deletes the versions that `context` covers. Without a context it deletes what a read finds."""
+    """Deletes the versions that `context` covers. Without a context it deletes what a read finds.
+
+    Pass the result of a read as `context` or `if_match`. If that read found nothing, the call raises `ValueError`.
+    """
+    require_value("delete", context, if_match)
     query = {"w": w, "pw": pw, "durability": durability}
-    headers = write_headers(context, if_match, idempotency_key)
+    headers = {**condition_headers(context, if_match), **write_headers(idempotency_key)}
     return bucket._caller.call(Call("DELETE", bucket._object_path(key), parse_write, query, headers, is_write=True), timeout)
 
 
@@ -140,10 +147,8 @@ def update(
             yield sleep(backoff(conflicts, error.retry_after))
 
 
-def write_headers(context: str | None, if_match: str | None, idempotency_key: str | None) -> dict[str, str | None]:
+def write_headers(idempotency_key: str | None) -> dict[str, str | None]:
     return {
-        CONTEXT: context,
-        "if-match": if_match if if_match in (None, "*") else f'"{if_match}"',
         "idempotency-key": name_write(idempotency_key),
         # If the caller supplied the idempotency key, an earlier call may have sent this write.
         REPEATED: None if idempotency_key is None else "true",

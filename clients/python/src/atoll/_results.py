@@ -46,7 +46,7 @@ class Version:
 
 @dataclass(frozen=True)
 class GetResult:
-    """The state of a key. It is true if the key has any value.
+    """The state of a key. It is true if the key has any value. Pass it to a write as `context` or `if_match`.
 
     Attributes:
         siblings: The versions: none, one, or several that were written concurrently.

@@ -9,6 +9,7 @@ from typing import Any, Generic, Protocol, TypeVar
 from . import _limits as limits
 from ._attempt import Call
 from ._call import backoff, jittered, sleep
+from ._conditions import Seen, context_of
 from ._encoding import Key, Quorum, decode_key, encode_key, key_bytes
 from ._errors import AtollError
 from ._objects import BaseBucket, get
@@ -91,7 +92,7 @@ def feed(
     return _Feed(bucket, {"cursor": cursor, "shard": shard, "limit": page_size}, timeout)
 
 
-def watch(bucket: BaseBucket, key: Key, *, context: str | None = None, r: Quorum | None = None) -> Stream[GetResult]:
+def watch(bucket: BaseBucket, key: Key, *, context: Seen | None = None, r: Quorum | None = None) -> Stream[GetResult]:
     """Yields the current state of a key, then each update, indefinitely. With `context`, it starts at the first state not covered by it.
 
     Updates may be coalesced, but the last state is never missed. After the first state, transient failures are logged and retried.
@@ -161,11 +162,11 @@ class _Feed:
 
 
 class _Watch:
-    def __init__(self, bucket: BaseBucket, key: Key, context: str | None, r: Quorum | None) -> None:
+    def __init__(self, bucket: BaseBucket, key: Key, context: Seen | None, r: Quorum | None) -> None:
         self._bucket = bucket
         self._key = key
         self._r = r
-        self._context = context
+        self._context = context_of(context)
         self._has_state = context is not None
 
     def advance(self) -> Plan[GetResult]:
