@@ -21,6 +21,8 @@ class _BadAnswer(str):
 
 BAD_ANSWER: str = _BadAnswer("bad_answer")
 
+_FACTS = ("outcome", "retryable", "status", "request_id", "retry_after", "context", "idempotency_key")
+
 
 class AtollError(Exception):
     """A call failed.
@@ -34,31 +36,70 @@ class AtollError(Exception):
         retry_after: Seconds that the cluster asks the caller to wait.
         context: The key's context, if the refusal has one.
         idempotency_key: The idempotency key of the failed write. Retry with it, and it is applied once.
+
+    `type(error)(*error.args)` has the same attributes, also if `args` has passed through JSON, as in a task queue.
     """
 
-    def __init__(self, detail: str, code: str = "", *, outcome: Outcome = "not_applied", retryable: bool = False) -> None:
-        super().__init__(detail)
+    # An error that has only a text may be what is left of any other.
+    outcome: Outcome = "unknown"
+
+    def __init__(self, detail: str, code: str = "", *rest: Any, outcome: Outcome | None = None, retryable: bool = False) -> None:
+        """`rest` is for rebuilding an error from its `args`."""
+        super().__init__(detail, *rest[1:])
         self.detail = detail
         self.code = code
-        self.outcome = outcome
+        if outcome or code or retryable:
+            self.outcome = outcome or "not_applied"
         self.retryable = retryable
         self.status: int | None = None
         self.request_id: str | None = None
         self.retry_after: float | None = None
         self.context: str | None = None
         self.idempotency_key: str | None = None
+        if rest:
+            self._restore(rest[0])
+
+    @property
+    def args(self) -> tuple[Any, ...]:
+        """The text, the code and the other attributes. They are read now, because a call sets some of them after creating the error."""
+        given = super().args
+        # The constructor of an application's subclass may not accept more.
+        if not given or type(self).__init__ is not AtollError.__init__:
+            return given
+        return given[0], str(self.code), self._facts(), *given[1:]
+
+    @args.setter
+    def args(self, args: tuple[Any, ...]) -> None:
+        args = tuple(args)
+        if args[1:3] == (self.code, self._facts()):
+            args = args[:1] + args[3:]
+        Exception.__init__(self, *args)
+
+    def _facts(self) -> dict[str, Any]:
+        return {name: value for name, value in vars(self).items() if name in _FACTS}
+
+    def _restore(self, facts: Mapping[str, Any]) -> None:
+        if not isinstance(facts, Mapping):
+            raise TypeError("outcome and retryable are keyword arguments")
+        vars(self).update({name: facts[name] for name in _FACTS if name in facts})
+        if self.code == "bad_answer":
+            self.code = BAD_ANSWER
 
     def __str__(self) -> str:
-        doubt = " (the write may have happened)" if self.outcome == "unknown" else ""
+        doubt = " (the write may have happened)" if vars(self).get("outcome") == "unknown" else ""
         return f"{self.code}: {self.detail}{doubt}"
 
 
 class NotFoundError(AtollError):
     """A single value was expected, but the key has none. The code is `not_found`."""
 
+    outcome = "not_applied"
+
 
 class SiblingsError(AtollError):
     """A single value was expected, but the key has siblings. The code is `siblings`."""
+
+    outcome = "not_applied"
 
 
 class BatchError(AtollError):
@@ -69,6 +110,18 @@ class BatchError(AtollError):
     """
 
     results: Sequence[object] = ()
+
+    def _facts(self) -> dict[str, Any]:
+        # That module imports this one.
+        from ._results import describe_result
+
+        return super()._facts() | {"results": [describe_result(result) for result in self.results]}
+
+    def _restore(self, facts: Mapping[str, Any]) -> None:
+        from ._results import restore_result
+
+        super()._restore(facts)
+        self.results = [restore_result(description) for description in facts.get("results", ())]
 
 
 def refusal(status: int, problem: Mapping[str, Any]) -> AtollError:

@@ -1,0 +1,90 @@
+"""An error keeps its meaning when it is copied or rebuilt."""
+
+import copy
+import json
+import pickle
+
+import pytest
+from atoll import AtollError, BatchError, Change, Delete, Get, NotFoundError, Put, Touch
+from scripted import Scene
+
+
+def from_args(error):
+    """What Celery does with the exception of a task."""
+    return type(error)(*json.loads(json.dumps(error.args)))
+
+
+COPIES = [copy.copy, copy.deepcopy, lambda error: pickle.loads(pickle.dumps(error)), from_args, lambda error: from_args(from_args(error))]
+
+
+class OutOfStock(AtollError):
+    def __init__(self, product):
+        super().__init__(product, "out_of_stock")
+
+
+def meaning(result):
+    if not isinstance(result, AtollError):
+        return result
+    return type(result), str(result), repr(result), result.outcome, vars(result) | {"results": [meaning(one) for one in getattr(result, "results", ())]}
+
+
+def error_of(call):
+    with pytest.raises(AtollError) as raised:
+        call()
+    for duplicate in COPIES:
+        assert meaning(duplicate(raised.value)) == meaning(raised.value)
+    return raised.value
+
+
+def test_a_write_that_may_have_happened_stays_unknown(connect):
+    with Scene() as scene:
+        bucket = connect(scene.add([{"status": 200, "body": "a captive portal"}])).bucket("b")
+        error = error_of(lambda: bucket.change("k", {"increment": 1}))
+    rebuilt = from_args(error)
+    assert (rebuilt.outcome, rebuilt.idempotency_key) == ("unknown", scene.requests[0].headers["idempotency-key"])
+    assert rebuilt.code == "bad_answer" and rebuilt.code in {"bad_response"}
+    assert str(rebuilt) == f"bad_answer: {error.args[0]} (the write may have happened)"
+    for text in (str(error), error.args[0]):
+        assert AtollError(text).outcome == BatchError(text).outcome == "unknown"
+
+
+def test_refusals_and_subclasses_keep_their_attributes(connect, closed_port, bucket):
+    bucket.put("k", "1", w="all")
+    bucket.put("k", "2", w="all")
+    calls = [lambda: bucket.put("k", "3", if_absent=True), bucket.get("k").json, bucket.get("absent").json, lambda: connect(closed_port).bucket("b").get("k")]
+    rebuilt = [from_args(error_of(call)) for call in calls]
+    assert [error.code for error in rebuilt] == ["precondition_failed", "siblings", "not_found", "unreachable"]
+    assert {error.outcome for error in rebuilt} == {"not_applied"}
+
+
+def test_a_batch_error_keeps_its_results(client, bucket, name):
+    bucket.put("siblings", b"\xff", meta={"a": "b"}, ttl=600, w="all")
+    bucket.put("siblings", "text", w="all")
+    bucket.put("plain", "text", w="all")
+    bucket.change("counter", {"increment": 1}, w="all")
+    reads = [Get(name, key) for key in ("siblings", "counter", "absent")]
+    writes = [Put(name, "new", "v"), Delete(name, "old"), Touch(name, "missing", ttl=5), Change(name, "plain", {"increment": 1})]
+    rebuilt = from_args(error_of(lambda: client.batch(reads + writes)))
+    assert (rebuilt.outcome, rebuilt.results[1].json(), rebuilt.results[-1].code) == ("unknown", 1, "wrong_type")
+
+
+def test_errors_that_an_application_makes():
+    for error, text, outcome in [
+        (AtollError("why", "timeout"), "timeout: why", "not_applied"),
+        (AtollError("why", retryable=True), ": why", "not_applied"),
+        (AtollError("why", outcome="unknown"), ": why (the write may have happened)", "unknown"),
+        (AtollError("why"), ": why", "unknown"),
+        (NotFoundError("why"), ": why", "not_applied"),
+        (OutOfStock("why"), "out_of_stock: why", "not_applied"),
+    ]:
+        assert (str(error), error.outcome, error.args[0], repr(error)) == (text, outcome, "why", f"{type(error).__name__}('why')")
+        for duplicate in COPIES:
+            assert meaning(duplicate(error)) == meaning(error)
+
+
+def test_an_application_can_add_to_the_args():
+    error = AtollError("why", "timeout", outcome="unknown")
+    error.args += ("during checkout",)
+    for duplicate in COPIES:
+        assert vars(duplicate(error)) == vars(error)
+    assert repr(from_args(error)) == "AtollError('why', 'during checkout')"
