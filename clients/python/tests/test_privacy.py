@@ -1,6 +1,9 @@
 """Keys, values and API keys stay out of logs and exceptions."""
 
+import asyncio
+import contextlib
 import logging
+import sys
 import traceback
 
 import httpx
@@ -75,6 +78,50 @@ def test_errors_of_connections_quote_nothing_secret(connect, step):
     with Scene() as scene, pytest.raises(AtollError) as raised:
         connect(scene.add([step]), api_key=API_KEY).bucket("b").get(KEY)
     assert SECRET not in all_texts(raised.value)
+
+
+@pytest.mark.parametrize("kind", [Client, AsyncClient])
+@pytest.mark.parametrize(
+    "settings",
+    [{"ca_file": "missing.pem"}, {"endpoints": "no URL"}, {"endpoints": None}, {"timeout": 0}, {"api_key": API_KEY + "é"}, {"api_key": API_KEY + "\r\nx: y"}],
+    ids=["CA file", "endpoint", "no endpoint", "timeout", "key", "key with a line break"],
+)
+def test_a_report_of_bad_settings_has_no_variable_with_the_api_key(kind, settings):
+    with pytest.raises((ValueError, TypeError)) as raised:
+        kind(**{"endpoints": "https://127.0.0.1:1", "system_ca": True, "api_key": API_KEY} | settings)
+    report = traceback.TracebackException(raised.type, raised.value, raised.tb.tb_next, capture_locals=True)
+    text = "".join(report.format())
+    assert "timeout = " in text and API_KEY not in text
+
+
+@pytest.mark.parametrize("kind", [Client, AsyncClient])
+def test_no_frame_of_a_call_has_a_variable_with_the_api_key(kind, closed_port):
+    """A signal handler, such as Celery's time limit, can raise in any frame. That includes those of h11 and asyncio."""
+    entered, leaking = set(), set()
+
+    def inspect_frame(frame, event, _):
+        if event == "return" and frame.f_code.co_filename != __file__:
+            entered.add(frame.f_code.co_name)
+            for value in frame.f_locals.values():
+                # An object that is under construction may have no `repr` yet.
+                with contextlib.suppress(AttributeError):
+                    if API_KEY in repr(value):
+                        leaking.add(frame.f_code.co_qualname)
+
+    with Scene() as scene:
+        router = scene.add([{"fault": "reset"}, {"status": 204}])
+        client = kind(closed_port, fallback_endpoints=router, api_key=API_KEY, timeout=PATIENCE)
+        finish = asyncio.run if kind is AsyncClient else lambda result: result
+        sys.setprofile(inspect_frame)
+        try:
+            finish(client.bucket("b").put("k", "v"))
+            with pytest.raises(ValueError):
+                finish(client.bucket("b").put("k", "v", meta={"owner": "Zoë"}))
+        finally:
+            sys.setprofile(None)
+            finish(client.close())
+    assert {request.headers["authorization"] for request in scene.requests} == {f"Bearer {API_KEY}"}
+    assert {"encode_headers", "_send", "_receive"} <= entered and not leaking
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])

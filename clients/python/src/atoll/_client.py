@@ -11,8 +11,8 @@ from typing import TypeVar
 
 from . import _blocking
 from . import _limits as limits
+from ._api_key import ApiKey
 from ._call import Caller
-from ._encoding import encode_headers
 from ._endpoints import parse_endpoints
 from ._pool import Pools
 from ._probes import look_for_recovery
@@ -47,6 +47,9 @@ class BaseClient:
             system_ca: Trust the CAs of the system, alone or beside those of `ca_file`.
             timeout: Seconds for a call, with all its attempts. At most 60.
         """
+        key = ApiKey(api_key)
+        del api_key
+        key.prepare()
         has_ca = system_ca or ca_file is not None
         urls = parse_endpoints(endpoints, has_ca)
         if not urls:
@@ -54,9 +57,8 @@ class BaseClient:
         fallback_urls = parse_endpoints(fallback_endpoints or (), has_ca)
         if shared := set(urls) & set(fallback_urls):
             raise ValueError(f"{min(map(str, shared))} is in both endpoints and fallback_endpoints")
-        headers = encode_headers({"user-agent": "atoll-client-python", "authorization": None if api_key is None else f"Bearer {api_key.strip()}"})
-        self._caller = Caller(Regions(urls, fallback_urls), headers, timeout)
-        self._pools = Pools(_tls_context(ca_file, system_ca) if has_ca else None)
+        self._caller = Caller(Regions(urls, fallback_urls), {"user-agent": "atoll-client-python"}, timeout)
+        self._pools = Pools(_tls_context(ca_file, system_ca) if has_ca else None, key)
         self._call_slots = PerProcess(lambda: Slots(lambda: limits.ASYNC_CALLS_MAX))
         self._lookout = PerProcess(dict[str, threading.Thread])
 

@@ -17,6 +17,7 @@ from typing import Any, TypeVar
 import h11
 
 from . import _limits as limits
+from ._api_key import ApiKey
 from ._endpoints import Endpoint
 from ._process import current_process
 from ._steps import Connect, Exchange, NoResponse, Read, Resolve, Response, Send, Step, Write, from_system
@@ -34,10 +35,11 @@ class _Broken(Exception):
 class Connection:
     """It connects with its first request. It can take another one only while `idle_since` is set."""
 
-    def __init__(self, endpoint: Endpoint, tls: ssl.SSLContext | None, has_keepalive: bool) -> None:
+    def __init__(self, endpoint: Endpoint, tls: ssl.SSLContext | None, key: ApiKey, has_keepalive: bool) -> None:
         # When the last response was read to its end.
         self.idle_since: float | None = None
         self._endpoint = endpoint
+        self._key = key
         self._has_keepalive = has_keepalive
         self._process = current_process()
         self._socket: socket.socket | None = None
@@ -139,8 +141,9 @@ class Connection:
         headers = [("host", self._endpoint.authority), *send.headers.items(), ("x-atoll-timeout-ms", str(timeout_ms))]
         if send.method in ("POST", "PUT", "PATCH"):
             headers.append(("content-length", str(len(send.body or b""))))
-        events = h11.Request(method=send.method, target=self._endpoint.path + send.target, headers=headers), h11.Data(send.body or b""), h11.EndOfMessage()
-        rest = memoryview(b"".join(self._http.send(event) or b"" for event in events))
+        head = self._http.send(h11.Request(method=send.method, target=self._endpoint.path + send.target, headers=headers))
+        body = self._http.send(h11.Data(send.body or b"")) + self._http.send(h11.EndOfMessage())
+        rest = self._key.complete_request(head, body)
         send.is_sent = True
         try:
             if self._tls is None:

@@ -14,6 +14,7 @@ import time
 from functools import partial
 
 from . import _limits as limits
+from ._api_key import ApiKey
 from ._attempt import is_connection_limit
 from ._endpoints import Endpoint
 from ._http import Connection
@@ -105,9 +106,10 @@ def _idle_time(connection: Connection) -> float:
 class Pools:
     """Threads and event loops may share it. Each process has its own connections."""
 
-    def __init__(self, tls: ssl.SSLContext | None) -> None:
+    def __init__(self, tls: ssl.SSLContext | None, key: ApiKey) -> None:
         self.is_closed = False
         self._tls = tls
+        self._key = key
         self._pools = PerProcess(dict[tuple[Endpoint, Lane], _Pool])
 
     def close(self) -> None:
@@ -144,7 +146,7 @@ class Pools:
 
     def _on_connection(self, pool: _Pool, lane: Lane, send: Send, loop: Loop) -> Exchange[None]:
         deadline = min(send.deadline, time.monotonic() + limits.WATCH_CHECK_TIMEOUT) if lane is Lane.WATCH_CHECK else send.deadline
-        connection = pool.take(loop) or Connection(send.endpoint, self._tls, has_keepalive=lane is Lane.WATCH)
+        connection = pool.take(loop) or Connection(send.endpoint, self._tls, self._key, has_keepalive=lane is Lane.WATCH)
         is_kept = False
         opening = Ticket(loop)
         try:

@@ -56,7 +56,6 @@ class Send:
     lane: Lane
     method: str
     target: str
-    # They include the API key.
     headers: Mapping[str, str] = field(repr=False)
     body: bytes | None
     deadline: float
