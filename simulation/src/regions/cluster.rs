@@ -60,6 +60,8 @@ fn info(node: &Node) -> NodeInfo {
         founding_store: None,
         epoch: 0,
         buckets: None,
+        #[expect(deprecated, reason = "the field was released")]
+        reads_states: true,
     }
 }
 

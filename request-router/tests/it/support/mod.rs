@@ -95,6 +95,8 @@ fn info(id: NodeId, address: SocketAddr, partitions: Partitions) -> NodeInfo {
         founding_store: None,
         epoch: 1,
         buckets: None,
+        #[expect(deprecated, reason = "the field was released")]
+        reads_states: true,
     }
 }
 
