@@ -35,6 +35,9 @@ func (b *Bucket) Get(ctx context.Context, key string, options ...Option) (Object
 
 // Put stores a []byte or a string verbatim, and any other value as encoding/json does. The value replaces the versions
 // of [WithCausalContext]. It becomes a sibling of all others, unless the bucket is last-write-wins.
+//
+// A value that JSON would not keep fails with [ErrInvalidArgument]: one that contains a struct with content
+// but no exported field, or a string that is not UTF-8.
 func (b *Bucket) Put(ctx context.Context, key string, value any, options ...Option) (WriteResult, error) {
 	r := objectRequest(forPut, http.MethodPut, b.name, key, options)
 	r.setValue(value)

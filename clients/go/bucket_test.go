@@ -82,7 +82,8 @@ func testConditions(t *testing.T, _ *cluster, b *Bucket) {
 	first := must(b.Put(ctx, "k", 1, IfAbsent()))(t)
 	err := fails(t, errOf(b.Put(ctx, "k", 2, IfAbsent())), ErrPreconditionFailed, NotApplied)
 	equal(t, err.Status == 412 && err.RequestID != "" && err.IdempotencyKey != "", true)
-	must(b.Put(ctx, "k", 3, IfMatch(first.ETag)))(t)
+	fails(t, errOf(b.Put(ctx, "k", 2, IfMatch(first.ETag), IfAbsent())), Code("bad_header"), NotApplied)
+	must(b.Put(ctx, "k", 3, IfMatch("*"), IfMatch(first.ETag)))(t)
 	fails(t, errOf(b.Delete(ctx, "k", IfMatch(first.ETag))), ErrPreconditionFailed, NotApplied)
 	must(b.Delete(ctx, "k", IfMatch("*")))(t)
 }

@@ -3,6 +3,8 @@ package atoll
 import (
 	"context"
 	"crypto/tls"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -76,7 +78,12 @@ func TestCanceledWriteIsUnknownOnlyIfSent(t *testing.T) {
 		cancel()
 		<-r.Context().Done()
 	})}).Bucket("b")
-	fails(t, b.Change(ctx, "k", Increment(1)), context.Canceled, Unknown)
+	sent := fails(t, b.Change(ctx, "k", Increment(1)), context.Canceled, Unknown)
+	var rebuilt Error
+	check(t, json.Unmarshal(must(json.Marshal(sent))(t), &rebuilt))
+	for _, same := range []error{&rebuilt, fmt.Errorf("wrapped: %w", sent), errors.Join(io.EOF, sent)} {
+		equal(t, fails(t, same, context.Canceled, Unknown).IdempotencyKey, sent.IdempotencyKey)
+	}
 	fails(t, b.Change(ctx, "k", Increment(1)), context.Canceled, NotApplied)
 }
 
@@ -203,6 +210,8 @@ func TestInvalidArgumentsAreRefusedWithoutShowingSecrets(t *testing.T) {
 		errOf(collect(b.Watch(ctx, "k", WithTimeout(time.Second)))),
 		errOf(b.client.Batch(ctx, []Op{OpGet("b", "secret"), OpDelete("b", "secret")})),
 		errOf(b.client.Batch(ctx, []Op{OpPut("b", "k", 1, IfAbsent())})), errOf(b.client.Batch(ctx, []Op{{}})),
+		errOf(b.client.Batch(ctx, []Op{OpDelete("b", "k", IfMatch("e1"))})), errOf(b.client.Batch(ctx, nil, WithCausalContext("c1"))),
+		errOf(b.Put(ctx, "k", 1, IfMatch("e1"), IfMatch("*"))), errOf(b.Touch(ctx, "k", WithCausalContext("c1"))),
 	}
 	for _, option := range []Option{
 		WithReverse(), WithTTL(0), WithTimeout(time.Hour), IfMatch(""), WithIdempotencyKey(""), WithIdempotencyKey("secret\n"),

@@ -124,7 +124,7 @@ func TestSecuredCluster(t *testing.T) {
 	c := startCluster(t, []int{0, 100, 200}, "--secure")
 	for name, test := range map[string]func(*testing.T, *cluster, *Bucket){
 		"values": testValues, "keys": testKeys, "siblings": testSiblings, "conditions": testConditions,
-		"changes": testChanges, "touches": testTouches, "credentials": testCredentials,
+		"changes": testChanges, "touches": testTouches, "credentials": testCredentials, "losses": testLosses,
 		"batches": testBatches, "listings": testListings, "watches": testWatches, "feeds": testFeeds,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, c, connect(t, c.config).Bucket(name)) })

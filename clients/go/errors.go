@@ -88,11 +88,13 @@ func (e *Error) Error() string {
 }
 
 // Is matches the error's [Code] and [ErrOutcomeUnknown]. A timeout matches [context.DeadlineExceeded],
-// whether the client or the router noticed it first.
+// whether the client or the router noticed it first. All of this also holds for an error that is rebuilt from its fields.
 func (e *Error) Is(target error) bool {
 	switch target {
 	case ErrOutcomeUnknown:
 		return e.Outcome == Unknown
+	case context.Canceled:
+		return e.Code == ErrCanceled
 	case context.DeadlineExceeded:
 		return e.Code == ErrTimeout || e.Code == "deadline_exceeded"
 	}

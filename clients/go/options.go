@@ -137,14 +137,18 @@ func WithMeta(meta map[string]string) Option {
 // It is not a lock: concurrent writers can both pass it.
 func IfMatch(etag string) Option {
 	return Option{"IfMatch", forWrites, func(r *request) {
+		condition := `"` + etag + `"`
 		switch etag {
 		case "":
 			r.fail(invalid("the ETag is empty: use IfAbsent for a key without a value"))
 		case "*":
-			r.header.Set("If-Match", etag)
-		default:
-			r.header.Set("If-Match", `"`+etag+`"`)
+			condition = etag
 		}
+		// Any ETag implies "*".
+		if earlier := r.header.Get("If-Match"); earlier != "" && earlier != "*" && earlier != condition {
+			r.fail(invalid("a write takes only one IfMatch"))
+		}
+		r.header.Set("If-Match", condition)
 	}}
 }
 

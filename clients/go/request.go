@@ -118,6 +118,7 @@ func (r *request) encodeJSON(value any) []byte {
 	if err := encoder.Encode(value); err != nil {
 		r.fail(invalid("%w", err))
 	}
+	r.fail(checkNoLoss(value, buffer.Bytes()))
 	return bytes.TrimSuffix(buffer.Bytes(), []byte("\n"))
 }
 
