@@ -59,7 +59,8 @@ func (c Config) Format(state fmt.State, verb rune) {
 	fmt.Fprintf(state, fmt.FormatString(state, verb), redactedConfig(c))
 }
 
-// LogValue keeps the API key out of structured logs.
+// LogValue keeps the API key out of structured logs. Package slog calls it only if the Config is an
+// attribute of its own: the JSON of a Config has the key, and so has that of a struct that contains one.
 func (c Config) LogValue() slog.Value { return slog.StringValue(fmt.Sprintf("%+v", c)) }
 
 // Client makes calls to a cluster. It is safe for concurrent use.

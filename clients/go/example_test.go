@@ -3,6 +3,7 @@ package atoll_test
 import (
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log"
@@ -47,8 +48,9 @@ func ExampleBucket_ChangeAndGet() {
 	ctx := context.Background()
 
 	add := atoll.Fields{"lines": atoll.Fields{"book": atoll.Increment(2)}}
+	click := rand.Text()
 	for range 2 {
-		cart, err := client.Bucket("carts").ChangeAndGet(ctx, "dana", add, atoll.WithIdempotencyKey("click-1"))
+		cart, err := client.Bucket("carts").ChangeAndGet(ctx, "dana", add, atoll.WithIdempotencyKey(click))
 		if err != nil {
 			log.Fatal(err)
 		}
@@ -70,12 +72,14 @@ func ExampleBucket_TouchAndGet() {
 
 	sessions := client.Bucket("sessions")
 	ttl := atoll.WithTTL(30 * time.Minute)
+	// Keys appear in URLs, and so in logs. The key is therefore a hash of the session ID.
+	keyOf := func(id string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(id))) }
 	issued := rand.Text()
-	if _, err := sessions.Put(ctx, issued, "alice", ttl); err != nil {
+	if _, err := sessions.Put(ctx, keyOf(issued), "alice", ttl); err != nil {
 		log.Fatal(err)
 	}
-	for _, id := range []string{issued, "invented"} {
-		session, err := sessions.TouchAndGet(ctx, id, ttl)
+	for _, id := range []string{issued, "invented", "", keyOf(issued)} {
+		session, err := sessions.TouchAndGet(ctx, keyOf(id), ttl)
 		if err != nil {
 			log.Fatal(err)
 		}
@@ -83,6 +87,8 @@ func ExampleBucket_TouchAndGet() {
 	}
 	// Prints:
 	// logged in: true
+	// logged in: false
+	// logged in: false
 	// logged in: false
 }
 

@@ -4,6 +4,8 @@ package main
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"net/http/httptrace"
 	"os"
 	"strings"
 	"time"
@@ -17,17 +19,45 @@ func expect(holds bool, what string) {
 	}
 }
 
+func logSettings(config atoll.Config) {
+	var log strings.Builder
+	for _, handler := range []slog.Handler{slog.NewJSONHandler(&log, nil), slog.NewTextHandler(&log, nil)} {
+		slog.New(handler).Info("starting", "value", settings{Atoll: config}, "pointer", &settings{Atoll: config})
+	}
+	expect(strings.Count(log.String(), config.CAFile) == 4, "the log has the settings")
+	expect(!strings.Contains(log.String(), strings.TrimSpace(config.APIKey)), "the log has no API key")
+}
+
+// repeatCanceledChange cancels one change before the server can have it, and one after the server has applied it.
+func repeatCanceledChange(ctx context.Context, bucket *atoll.Bucket) {
+	for _, traceWith := range []func(cancel func()) *httptrace.ClientTrace{
+		func(cancel func()) *httptrace.ClientTrace {
+			return &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { cancel() }}
+		},
+		func(cancel func()) *httptrace.ClientTrace {
+			return &httptrace.ClientTrace{GotFirstResponseByte: cancel}
+		},
+	} {
+		canceled, cancel := context.WithCancel(ctx)
+		check(changeWithRetry(httptrace.WithClientTrace(canceled, traceWith(cancel)), bucket, "k", atoll.Increment(1)))
+	}
+	read, err := bucket.Get(ctx, "k")
+	check(err)
+	count, err := read.Text()
+	check(err)
+	expect(count == "2", "each canceled change counts once")
+}
+
 func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
 	examples(ctx)
 
-	client, err := atoll.New(atoll.Config{Endpoints: os.Args[1:], CAFile: ".atoll-dev/ca.crt", APIKey: os.Getenv("ATOLL_API_KEY"), Timeout: time.Minute})
+	config := atoll.Config{Endpoints: os.Args[1:], CAFile: ".atoll-dev/ca.crt", APIKey: os.Getenv("ATOLL_API_KEY"), Timeout: time.Minute}
+	client, err := atoll.New(config)
 	check(err)
-	for _, invented := range []string{"", "..", strings.Repeat("/../", 7), strings.Repeat("A", 2000)} {
-		_, err := currentUser(ctx, client.Bucket("sessions"), invented)
-		expect(err == errNoSession, "an invented ID is no session")
-	}
+	logSettings(config)
+	repeatCanceledChange(ctx, client.Bucket("repeated"))
 
 	bucket := client.Bucket("followed")
 	_, err = bucket.Put(ctx, "k", "v")
