@@ -1,6 +1,7 @@
 // Multiple operations in one request. Only lines with retryable errors are resent, with the same idempotency keys.
 
 import type { Change } from './change.js';
+import { contextFor } from './conditions.js';
 import {
   encodeTime,
   encodeValue,
@@ -24,7 +25,8 @@ import { checkLineSpelling, checkSpelling } from './spelling.js';
 import { type ApiRequest, checkedTimeout, type Transport } from './transport.js';
 
 interface WriteFields {
-  context?: string | undefined;
+  /** A read, or its context. A batch has no conditions, such as `ifMatch`. */
+  context?: ReadResult | string | undefined;
   /** The default is made of the batch's `idempotencyKey` and the position of the operation. */
   idempotencyKey?: string | undefined;
 }
@@ -140,7 +142,8 @@ function encodeLine(operation: BatchOperation, defaultName: string): Line {
   checkLineSpelling[op]?.(operation);
   const object = { op, bucket: operation.bucket, key: percentEncode(operation.key) };
   if (operation.op === 'get') return { op, text: stringify(object), idempotencyKey: undefined, inDoubt: false };
-  const { context, idempotencyKey = defaultName } = operation;
+  const { idempotencyKey = defaultName } = operation;
+  const context = contextFor(operation.op === 'change' ? operation : operation.op, operation.context);
   return {
     op,
     text: stringify({ ...object, context, idempotency_key: idempotencyKey, ...contentFields(operation) }),
@@ -184,7 +187,8 @@ function decodeLine(line: Line, fields: AnswerLine, batchKey: string | undefined
 /** The error of a whole request, converted to the error of one line. */
 function lineError(line: Line, error: AtollError): AtollError {
   const detail = error.message.slice(`${error.code}: `.length);
-  return new AtollError({ ...error, detail, cause: error, outcome: outcomeOf(line, error) }, line.idempotencyKey);
+  const { idempotencyKey } = line;
+  return new AtollError({ ...error, detail, cause: error, outcome: outcomeOf(line, error), idempotencyKey });
 }
 
 function outcomeOf(line: Line, { outcome }: Pick<AtollError, 'outcome'>): AtollError['outcome'] {

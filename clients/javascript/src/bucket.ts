@@ -1,4 +1,5 @@
 import type { Change } from './change.js';
+import { conditionHeaders, type Effect } from './conditions.js';
 import {
   bucketPath,
   encodeTime,
@@ -42,10 +43,15 @@ import { checkSpelling } from './spelling.js';
 import type { ApiRequest, Transport } from './transport.js';
 import { watchStates } from './watch.js';
 
+/** Marks a `MergeAction` of any copy of this module. Bundlers and frameworks may load several. */
+const MERGE_ACTION = Symbol.for('atoll-client.MergeAction');
+
 /** A result of a merge that is not a value. TypeScript would widen a symbol that an async merge returns. */
 class MergeAction {
   // Private, so that no other object has this type.
-  constructor(private readonly action: string) {}
+  constructor(private readonly action: string) {
+    Object.defineProperty(this, MERGE_ACTION, { value: action });
+  }
 
   toString(): string {
     return this.action;
@@ -62,6 +68,8 @@ type Merged = Value | MergeAction;
 /** Merges the siblings of a key into one value. It may be called more than once. */
 export type Merge = (siblings: readonly Version[]) => Merged | Promise<Merged>;
 
+type Write = Omit<ApiRequest, 'path'> & { effect: Effect };
+
 /** The objects of one bucket. A bucket need not be created. */
 export class Bucket {
   readonly name: string;
@@ -77,6 +85,10 @@ export class Bucket {
   /** Reads an object. A missing one is not an error: it has no siblings. */
   async get(key: Key, options: GetOptions = {}): Promise<ReadResult> {
     checkSpelling.get(options);
+    return this.#get(key, options);
+  }
+
+  async #get(key: Key, options: GetOptions): Promise<ReadResult> {
     return readResult(await this.#transport.send(this.#getRequest(key, options), options));
   }
 
@@ -95,7 +107,7 @@ export class Bucket {
     };
     return this.#write(
       key,
-      { method: 'PUT', query: { ttl_s: options.ttlSeconds }, headers, body: bytes },
+      { effect: 'put', method: 'PUT', query: { ttl_s: options.ttlSeconds }, headers, body: bytes },
       options,
       writeResult,
     );
@@ -108,7 +120,7 @@ export class Bucket {
   }
 
   #delete(key: Key, options: DeleteOptions): Promise<WriteResult> {
-    return this.#write(key, { method: 'DELETE', query: {} }, options, writeResult);
+    return this.#write(key, { effect: 'delete', method: 'DELETE', query: {} }, options, writeResult);
   }
 
   /** Updates a CRDT: a counter, set, register or map. Concurrent updates merge, and the first determines the type. */
@@ -127,14 +139,15 @@ export class Bucket {
    */
   async touch(key: Key, options: TouchOptions = {}): Promise<boolean> {
     checkSpelling.touch(options);
-    return this.#write(key, { method: 'PATCH', query: { ttl_s: options.ttlSeconds } }, options, touchResult);
+    const query = { ttl_s: options.ttlSeconds };
+    return this.#write(key, { effect: 'touch', method: 'PATCH', query }, options, touchResult);
   }
 
   /** Like {@link touch}, but returns what {@link get} would. */
   async touchAndGet(key: Key, options: TouchOptions = {}): Promise<ReadResult> {
     checkSpelling.touch(options);
     const query = { ttl_s: options.ttlSeconds, return_body: true };
-    return this.#write(key, { method: 'PATCH', query }, options, readResult);
+    return this.#write(key, { effect: 'touch', method: 'PATCH', query }, options, readResult);
   }
 
   /**
@@ -144,19 +157,22 @@ export class Bucket {
    */
   async update(key: Key, merge: Merge, options: UpdateOptions = {}): Promise<WriteResult> {
     checkSpelling.update(options);
+    // Unlike the spread below, this also finds a condition that is inherited or a getter of a class.
+    const { ifMatch, ifNoneMatch }: DeleteOptions = options;
     for (let round = 1; ; round++) {
-      const { siblings, context, expiresAt } = await this.get(key, options);
+      const { siblings, context, expiresAt } = await this.#get(key, options);
       const type = siblings.find((version) => version.type)?.type;
       if (type)
         throw invalid(`the key has a ${type}, and update would turn it into a plain value; use change`, 'wrong_type');
       const merged = await merge(siblings);
+      const action = Object(merged)[MERGE_ACTION];
       // A delete without a context would remove a value that the merge has not seen.
-      if (merged === KEEP || (merged === DELETE && siblings.length === 0)) {
+      if (action === 'keep' || (action === 'delete' && siblings.length === 0)) {
         return { context, etag: siblings.length === 1 ? siblings[0]?.etag : undefined };
       }
-      const write = { ...options, context, expiresAt, idempotencyKey: undefined };
+      const write = { ...options, ifMatch, ifNoneMatch, context, expiresAt, idempotencyKey: undefined };
       try {
-        return await (merged instanceof MergeAction ? this.#delete(key, write) : this.#put(key, merged, write));
+        return await (action === 'delete' ? this.#delete(key, write) : this.#put(key, merged as Value, write));
       } catch (error) {
         const isConflict = error instanceof AtollError && error.status === 409 && error.outcome === 'not_applied';
         if (!isConflict || round === ROUNDS) throw error;
@@ -207,17 +223,16 @@ export class Bucket {
 
   async #write<Result>(
     key: Key,
-    write: Omit<ApiRequest, 'path'>,
+    { effect, ...write }: Write,
     options: DeleteOptions,
     parse: (answer: Answer, idempotencyKey: string) => Result,
   ): Promise<Result> {
-    const { w, pw, durability, context, ifMatch, ifNoneMatch, idempotencyKey = randomName() } = options;
-    const conditions = { 'if-match': quoted(ifMatch), 'if-none-match': quoted(ifNoneMatch) };
+    const { w, pw, durability, idempotencyKey = randomName() } = options;
     const request = {
       ...write,
       path: `${this.#path}/${keyPath(key)}`,
       query: { ...write.query, w, pw, durability },
-      headers: { ...write.headers, ...conditions, 'x-atoll-context': context },
+      headers: { ...write.headers, ...conditionHeaders(effect, options) },
       idempotencyKey,
       // An earlier call may have sent it. A change (POST) looks for that anyway, and a counter remembers only a few
       // retries, which first attempts must not displace.
@@ -227,16 +242,13 @@ export class Bucket {
   }
 }
 
-function changeRequest(change: Change, options: ChangeOptions, returnBody?: true): Omit<ApiRequest, 'path'> {
+function changeRequest(change: Change, options: ChangeOptions, returnBody?: true): Write {
   checkSpelling.change(options);
   return {
+    effect: { change },
     method: 'POST',
     query: { ttl_s: options.ttlSeconds, return_body: returnBody, convert: options.convert ? true : undefined },
     headers: { 'content-type': 'application/json' },
     body: utf8(stringify(change)),
   };
-}
-
-function quoted(etag: string | undefined): string | undefined {
-  return etag === undefined || etag === '*' ? etag : `"${etag}"`;
 }

@@ -1,11 +1,12 @@
 // Wire encoding of keys and values.
 
-import { invalid } from './error.js';
+import { checkContent } from './content.js';
+import { AtollError, invalid } from './error.js';
 
 /** 1 to 1,024 bytes. A string is encoded as UTF-8. */
 export type Key = string | Uint8Array;
 
-/** Text, bytes, or `{ json: … }` for anything that `JSON.stringify` takes. */
+/** Text, bytes, or `{ json: … }` for what JSON can hold. A `Map`, a `Set` or `NaN`, for example, is refused. */
 export type Value = string | Uint8Array | { json: unknown };
 
 export type Bytes = Uint8Array<ArrayBuffer>;
@@ -102,8 +103,9 @@ export function encodeValue(value: Value): { bytes: Bytes; contentType: string }
 export function stringify(value: unknown): string {
   let text: string | undefined;
   try {
-    text = JSON.stringify(value);
+    text = JSON.stringify(value, checkContent);
   } catch (error) {
+    if (error instanceof AtollError) throw error;
     throw invalid(`the value is not JSON-serializable: ${error}`);
   }
   if (text === undefined) throw invalid(`the value is not JSON-serializable: it is ${typeof value}`);

@@ -11,7 +11,14 @@ export interface Failure {
   requestId?: string | undefined;
   retryAfterMs?: number | undefined;
   cause?: unknown;
+  idempotencyKey?: string | undefined;
 }
+
+/** The properties of an error, as `{ ...error }` or its JSON has them. */
+type ErrorCopy = Omit<Failure, 'detail'> & { message?: string };
+
+/** Marks an `AtollError` of any copy of this module. Bundlers and frameworks may load several. */
+const BRAND = Symbol.for('atoll-client.AtollError');
 
 /** The failure of a call. */
 export class AtollError extends Error {
@@ -31,16 +38,37 @@ export class AtollError extends Error {
   /** The idempotency key of the failed write. Retry with it, and the write is applied only once. */
   readonly idempotencyKey: string | undefined;
 
-  constructor(failure: Failure, idempotencyKey?: string) {
-    super(`${failure.code}: ${failure.detail}`, failure.cause === undefined ? {} : { cause: failure.cause });
+  /** Also rebuilds an error from a copy of its properties. With only its message, the outcome is `unknown`. */
+  constructor(source: Failure | ErrorCopy | string = '', idempotencyKey?: string) {
+    const failure = typeof source === 'string' ? fromMessage(source) : source;
+    super(messageOf(failure), failure.cause === undefined ? {} : { cause: failure.cause });
     this.code = failure.code;
     this.outcome = failure.outcome;
     this.retryable = failure.retryable;
     this.status = failure.status;
     this.requestId = failure.requestId;
     this.retryAfterMs = failure.retryAfterMs;
-    this.idempotencyKey = idempotencyKey;
+    this.idempotencyKey = idempotencyKey ?? failure.idempotencyKey;
   }
+}
+
+Object.defineProperty(AtollError.prototype, BRAND, { value: true });
+Object.defineProperty(AtollError, Symbol.hasInstance, {
+  value(this: unknown, candidate: unknown): boolean {
+    // An application's subclass inherits this function, and must not match every `AtollError`.
+    if (this !== AtollError) return Function.prototype[Symbol.hasInstance].call(this, candidate);
+    return BRAND in Object(candidate);
+  },
+});
+
+function messageOf(failure: Failure | ErrorCopy): string {
+  return 'detail' in failure ? `${failure.code}: ${failure.detail}` : (failure.message ?? failure.code);
+}
+
+/** Libraries that copy errors call the constructor with the message, or with nothing. */
+function fromMessage(message: string): ErrorCopy {
+  const [code = ''] = message.split(':');
+  return { code, message, outcome: 'unknown', retryable: false };
 }
 
 /** An invalid argument. Nothing was sent. */

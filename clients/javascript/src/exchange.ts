@@ -2,6 +2,7 @@
 
 import { type Bytes, parseObject, textOf } from './encoding.js';
 import { type Failure, type Problem, refusal } from './error.js';
+import { apiKeyOf, mayReveal, withoutApiKey } from './secrets.js';
 
 export interface Answer {
   status: number;
@@ -43,7 +44,7 @@ export async function exchange(send: typeof fetch, url: string, init: RequestIni
     const response = await send(url, { ...init, cache: 'no-store', redirect: 'manual' });
     answer = { status: response.status, headers: response.headers, body: new Uint8Array(await response.arrayBuffer()) };
   } catch (error) {
-    return unreachable(new URL(url), error);
+    return unreachable(new URL(url), apiKeyOf(init), error);
   }
   const { status, headers, body } = answer;
   if ((status >= 200 && status <= 300) || status === 304) return { answer };
@@ -53,6 +54,7 @@ export async function exchange(send: typeof fetch, url: string, init: RequestIni
   // A missing object is a result of a read or a touch. Any other 404 is about the route.
   if (problem?.code === 'not_found' && (init.method === 'GET' || init.method === 'PATCH')) return { answer };
   const failure = refusal(status, { ...problem, retry_after_s: Math.max(0, Number(headers.get('retry-after'))) });
+  failure.detail = withoutApiKey(String(failure.detail), apiKeyOf(init));
   if (problem) {
     const isConnectionLimit = failure.code === 'overloaded' && /connections/.test(failure.detail);
     const isNotServing = status === 503 && headers.has('x-atoll-not-serving');
@@ -63,27 +65,18 @@ export async function exchange(send: typeof fetch, url: string, init: RequestIni
   return { failure, source: 'proxy', isConnectionLimit };
 }
 
-function unreachable(url: URL, error: unknown): FailedAttempt {
+function unreachable(url: URL, apiKey: string | undefined, error: unknown): FailedAttempt {
   const reason = error instanceof Error && error.cause instanceof Error ? error.cause : error;
-  // Applications log errors, and the path has the key, which may be a session ID. Some `fetch` functions quote it.
-  const text = String(reason instanceof AggregateError ? reason.errors[0] : reason);
+  const text = withoutApiKey(String(reason instanceof AggregateError ? reason.errors[0] : reason), apiKey);
   const failure: Failure = {
     code: 'unreachable',
     detail: `${url.origin} did not respond: ${text.replaceAll(url.pathname + url.search, '')}`,
     outcome: neverConnected(reason) ? 'not_applied' : 'unknown',
     retryable: true,
-    cause: quotesRequest(error, url.pathname) ? undefined : error,
+    cause: mayReveal(error, [url.pathname, apiKey]) ? undefined : error,
   };
   // A router that has no capacity for a TLS handshake closes the connection.
   return { failure, source: 'network', isConnectionLimit: isClosedInHandshake(reason) };
-}
-
-/** True if an error or one of its causes has the path, or raw bytes of a response, which may echo the API key. */
-function quotesRequest(error: unknown, path: string, depth = 4): boolean {
-  if (typeof error === 'string') return error.includes(path);
-  if (typeof error !== 'object' || error === null || depth === 0) return false;
-  const { message, cause, data } = Object(error);
-  return Boolean(data) || [message, cause, ...Object.values(error)].some((one) => quotesRequest(one, path, depth - 1));
 }
 
 /** True if the request certainly did not leave. Only Node.js reports this: in a browser all failures look alike. */

@@ -1,4 +1,6 @@
-// The options of calls. Each may be `undefined`, so that the context of a missing object can be passed as it is.
+// The options of calls. Each may be `undefined`, which is the same as leaving it out.
+
+import type { ReadResult } from './results.js';
 
 /** A number of replicas. The default is the bucket's. */
 export type Quorum = number | 'one' | 'quorum' | 'all';
@@ -30,10 +32,13 @@ export interface WriteOptions extends CallOptions {
 }
 
 export interface DeleteOptions extends WriteOptions {
-  /** The context of a read. The write replaces the versions of that read, and no others. */
-  context?: string | undefined;
-  /** Write only if the object has this `etag`, or with `*` if it exists. This is not a lock. */
-  ifMatch?: string | undefined;
+  /** A read, or its context. The write replaces the versions of that read. A delete refuses a read that found nothing. */
+  context?: ReadResult | string | undefined;
+  /**
+   * Write only if the object is as this read found it, has this `etag`, or with `*` if it exists. This is not a lock.
+   * After a read that found nothing, the object must still be missing, and a delete or touch is refused.
+   */
+  ifMatch?: ReadResult | string | undefined;
   /** Write only if the object does not have this `etag`, or with `*` if it is missing. This is not a lock. */
   ifNoneMatch?: string | undefined;
 }
@@ -53,8 +58,8 @@ export interface ValueOptions {
 export interface PutOptions extends DeleteOptions, ValueOptions {}
 
 export interface ChangeOptions extends DeleteOptions {
-  /** The context of a read. It limits `remove`, `drop` and the assignment of a counter to what that read has shown. */
-  context?: string | undefined;
+  /** A read, or its context. It limits `remove`, `drop` and the assignment of a counter to what that read has shown. */
+  context?: ReadResult | string | undefined;
   /** Time to live of the whole object, in whole seconds. If omitted, the expiry is kept unless the bucket has a TTL. */
   ttlSeconds?: number | undefined;
   /** First converts plain JSON: an integer to a counter, an array of strings to a set, an object to a map. */
@@ -99,6 +104,6 @@ export interface FeedOptions extends CallOptions {
 
 /** `timeoutMs` is for the initial state only. */
 export interface WatchOptions extends GetOptions {
-  /** The context of a read. The watch skips the current state if that read already returned it. */
-  context?: string | undefined;
+  /** A read, or its context. The watch skips the current state if that read already returned it. */
+  context?: ReadResult | string | undefined;
 }

@@ -1,6 +1,7 @@
 // The results of reads and writes, from single responses and from the JSON of siblings and batches.
 
 import type { ValueType } from './change.js';
+import { checkContent } from './content.js';
 import { type Bytes, fromBase64, parseObject, percentDecode, textOf, utf8 } from './encoding.js';
 import { badAnswer, invalid } from './error.js';
 import type { Answer } from './exchange.js';
@@ -63,12 +64,18 @@ export class Version {
 export class ReadResult {
   /** All values. It is empty if the object is missing. */
   readonly siblings: readonly Version[];
-  /** Pass it to the next write, which then replaces these siblings. */
+  /** Identifies these siblings to a write that replaces them. Pass the read itself as `context`, because this may be `undefined`. */
   readonly context: string | undefined;
+  /**
+   * Identifies this state of the key. It is `undefined` if the object is missing, and for siblings from a batch, a listing
+   * or a feed. So pass the read itself as `ifMatch`.
+   */
+  readonly etag: string | undefined;
 
-  constructor(siblings: readonly Version[], context: string | undefined) {
+  constructor(siblings: readonly Version[], context: string | undefined, etagOfSiblings?: string) {
     this.siblings = siblings;
     this.context = context;
+    this.etag = siblings.length === 1 ? siblings[0]?.etag : etagOfSiblings;
   }
 
   /** The latest expiry of the siblings. `undefined` if one never expires, or if there are none. */
@@ -150,7 +157,7 @@ export function readResult(answer: Answer, idempotencyKey?: string): ReadResult 
   if (context === undefined) throw badAnswer('response has no context', idempotencyKey);
   if (answer.status !== 300) return new ReadResult([new Version(headerFields(answer.headers), answer.body)], context);
   const siblings = parseObject<{ siblings: unknown }>(textOf(answer.body))?.siblings;
-  return new ReadResult(versionsOf(siblings, idempotencyKey), context);
+  return new ReadResult(versionsOf(siblings, idempotencyKey), context, unquoted(answer.headers.get('etag')));
 }
 
 export function writeResult(answer: Answer, idempotencyKey: string): WriteResult {
@@ -188,7 +195,7 @@ function headerFields(headers: Headers): VersionFields {
 }
 
 export function metaHeaders(meta: Record<string, string> = {}): Record<string, string> {
-  return Object.fromEntries(Object.entries(meta).map(([name, value]) => [META + name, value]));
+  return Object.fromEntries(Object.entries(checkContent('meta', meta)).map(([name, value]) => [META + name, value]));
 }
 
 function bytesOf({ value, value_base64 }: VersionFields): Bytes {

@@ -1,7 +1,9 @@
-// Refuses misspelled options. Ignoring `ttl` would store a session that never expires.
+// Refuses misspelled options, and conditions that a call does not have. Ignoring `ttl` would store a session that never
+// expires, and ignoring `ifMatch` would overwrite a newer value.
 // Other unknown properties pass, because programs share one object between calls or with other libraries.
 
 import type { BatchOperation, BatchOptions } from './batch.js';
+import { isRead } from './conditions.js';
 import { invalid } from './error.js';
 import type {
   ChangeOptions,
@@ -16,7 +18,7 @@ import type {
 } from './options.js';
 import type { ClientOptions } from './transport.js';
 
-/** Throws `invalid_argument` if a property is another spelling of an option that is not given. */
+/** Throws `invalid_argument` if a property is another spelling of an option that is not given, or would be dropped. */
 type Check = (options: object) => void;
 
 /** What all spellings of a name share. Case, separators and the unit of a TTL do not count. */
@@ -25,7 +27,17 @@ function stem(name: string): string {
     .toLowerCase()
     .replace(/[_-]/g, '')
     .replace(/^ttl(in)?(s|ms|(milli)?sec(ond)?s?|millis|min(ute)?s?|hours?|days?)?$/, 'ttl')
-    .replace(/^ifabsent$/, 'ifnonematch');
+    .replace(/^(only)?if(absent|missing|notexists?|notmatch)$/, 'ifnonematch')
+    .replace(/^(only)?if(present|exists?|matches|etag)$/, 'ifmatch')
+    .replace(/^(causal|xatoll)context$/, 'context');
+}
+
+const CONDITIONS = new Set(['ifmatch', 'ifnonematch', 'ifmodifiedsince', 'ifunmodifiedsince']);
+
+function isCondition(name: string, value: unknown): boolean {
+  // Other libraries also have an option `context`, which is an object of their own.
+  if (stem(name) === 'context') return typeof value === 'string' || isRead(value);
+  return CONDITIONS.has(stem(name));
 }
 
 function checkOf<Options>(...names: (keyof Options & string)[]): Check {
@@ -33,9 +45,16 @@ function checkOf<Options>(...names: (keyof Options & string)[]): Check {
   return (options) => {
     if (options && typeof options === 'string') throw invalid(`expected an object with options: ${names.join(', ')}`);
     const values = options as Record<string, unknown>;
-    for (const given in values) {
+    // A loop over the properties does not find the getters of a class.
+    const givenNames = ['context', 'ifMatch', 'ifNoneMatch'];
+    for (const given in values) givenNames.push(given);
+    for (const given of givenNames) {
+      if ((values?.[given] ?? false) === false) continue;
       const meant = byStem.get(stem(given));
-      if (meant === undefined || values[meant] !== undefined || (values[given] ?? false) === false) continue;
+      if (meant === undefined && isCondition(given, values[given])) {
+        throw invalid(`${given} is not an option here, and would have no effect; the options are ${names.join(', ')}`);
+      }
+      if (meant === undefined || values[meant] !== undefined) continue;
       throw invalid(
         `${given} is not an option; use ${meant === 'ifNoneMatch' ? "ifNoneMatch, with '*' or an etag" : meant}`,
       );
@@ -45,8 +64,8 @@ function checkOf<Options>(...names: (keyof Options & string)[]): Check {
 
 const CALL = ['timeoutMs', 'signal'] as const;
 const READ = [...CALL, 'r', 'pr', 'notfoundOk'] as const;
-const WRITE = [...CALL, 'w', 'pw', 'durability', 'idempotencyKey', 'ifMatch'] as const;
-const DELETE = [...WRITE, 'context', 'ifNoneMatch'] as const;
+const CONDITION = ['ifMatch', 'ifNoneMatch'] as const;
+const WRITE = [...CALL, ...CONDITION, 'w', 'pw', 'durability', 'idempotencyKey', 'context'] as const;
 const VALUE = ['contentType', 'meta', 'ttlSeconds'] as const;
 const LINE = ['context', 'idempotencyKey'] as const;
 
@@ -54,11 +73,11 @@ const LINE = ['context', 'idempotencyKey'] as const;
 export const checkSpelling = {
   client: checkOf<ClientOptions>('endpoints', 'fallbackEndpoints', 'apiKey', 'ca', 'timeoutMs', 'onWarning'),
   get: checkOf<GetOptions>(...READ),
-  put: checkOf<PutOptions>(...DELETE, ...VALUE, 'expiresAt'),
-  delete: checkOf<DeleteOptions>(...DELETE),
-  change: checkOf<ChangeOptions>(...DELETE, 'ttlSeconds', 'convert'),
-  touch: checkOf<TouchOptions>(...WRITE, 'ttlSeconds'),
-  update: checkOf<UpdateOptions>(...READ, ...VALUE, 'w', 'pw', 'durability'),
+  put: checkOf<PutOptions>(...WRITE, ...VALUE, 'expiresAt'),
+  delete: checkOf<DeleteOptions>(...WRITE),
+  change: checkOf<ChangeOptions>(...WRITE, 'ttlSeconds', 'convert'),
+  touch: checkOf<TouchOptions & DeleteOptions>(...WRITE, 'ttlSeconds'),
+  update: checkOf<UpdateOptions & DeleteOptions>(...READ, ...VALUE, ...CONDITION, 'w', 'pw', 'durability'),
   list: checkOf<ListOptions>(...CALL, 'prefix', 'start', 'end', 'reverse', 'pageSize', 'r'),
   feed: checkOf<FeedOptions>(...CALL, 'cursor', 'shard', 'pageSize'),
   watch: checkOf<WatchOptions>(...READ, 'context'),
@@ -67,6 +86,7 @@ export const checkSpelling = {
 
 /** The same for the operations of a batch. */
 export const checkLineSpelling: Partial<Record<BatchOperation['op'], Check>> = {
+  get: checkOf<BatchOperation>('bucket', 'key'),
   put: checkOf<PutOptions>(...LINE, ...VALUE, 'expiresAt'),
   delete: checkOf<DeleteOptions>(...LINE),
   change: checkOf<ChangeOptions>(...LINE, 'ttlSeconds'),

@@ -1,6 +1,7 @@
 // There is no log of events. Each poll sends the context of the last state, and the cluster responds as soon as it has
 // anything that this context does not cover. So nothing is missed while a connection is lost.
 
+import { isRead } from './conditions.js';
 import { AtollError } from './error.js';
 import { WATCH_POLL_MS, WATCH_POLL_WITH_FALLBACK_MS } from './limits.js';
 import type { WatchOptions } from './options.js';
@@ -22,8 +23,8 @@ export function watchStates(
   async function* generate() {
     checkSpelling.watch(options);
     const get = request();
-    let { context } = options;
-    for (let isFirst = context === undefined; ; isFirst = false) {
+    let context = isRead(options.context) ? options.context.context : options.context;
+    for (let isFirst = options.context === undefined; ; isFirst = false) {
       let state: ReadResult;
       // No listener stays across a `yield`, where the application may abandon the iterator.
       const stopListening = onAbort(options.signal, () => stop.abort(options.signal?.reason));

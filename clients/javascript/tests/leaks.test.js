@@ -114,3 +114,26 @@ test('errors show neither the key nor the API key', async (t) => {
   t.mock.method(globalThis, 'fetch', (url) => Promise.reject(new TypeError(`request to ${url} failed`)));
   await assertNoSecrets('http://atoll.invalid');
 });
+
+test('the API key is in no error that quotes the headers of a request', async (t) => {
+  const echo = ({ headers }) => ({ status: 400, problem: { code: 'bad_header', detail: headers.authorization } });
+  const { client, bucket, url } = await clientOf(t, echo, { apiKey: SECRETS.apiKey });
+  const shown = [client, bucket, bucket.watch('k'), await bucket.get('k').catch((thrown) => thrown)];
+  assert.equal(shown.at(-1).code, 'bad_header');
+  shown.push(await bucket.put('k', 'v', { meta: { a: '\n' } }).catch((thrown) => thrown));
+  for (const one of shown) {
+    assert.doesNotMatch(inspect(one, { depth: null, showHidden: true }) + JSON.stringify(one), /secret/);
+  }
+
+  const failures = [
+    (headers) => new TypeError(`"${headers.authorization}" is an invalid header value`),
+    (headers) => new TypeError('failed', { cause: new AggregateError([new Error(headers.authorization)]) }),
+    (headers) => Object.assign(new Error('failed'), { a: { b: { c: { d: { headers } } } } }),
+    (headers) => Object.assign(new Error('failed'), { headers: new Headers(headers) }),
+  ];
+  const { mock } = t.mock.method(globalThis, 'fetch');
+  for (const failure of failures) {
+    mock.mockImplementation((_, { headers }) => Promise.reject(failure(headers)));
+    await assertNoSecrets(url);
+  }
+});

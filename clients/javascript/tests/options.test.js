@@ -49,12 +49,75 @@ test('a misspelled option is refused with its right name, and nothing is sent', 
   assert.deepEqual(requests, []);
 });
 
+test('a condition or context that a call would drop is refused, and nothing is sent', async (t) => {
+  const { client, bucket, requests } = await connect(t, ['stored']);
+  const change = { increment: 1 };
+  const line = (op) => (options) =>
+    client.batch([
+      { op: 'put', bucket: 'b', key: 'other', value: 'v' },
+      Object.assign(options, { op, bucket: 'b', key: 'k', value: 'v', change }),
+    ]);
+  const withNeither = [
+    (options) => bucket.get('k', options),
+    (options) => bucket.list(options).next(),
+    (options) => bucket.listValues(options).next(),
+    (options) => bucket.feed(options).next(),
+    (options) => client.batch([], options),
+    line('get'),
+  ];
+  const update = (options) => bucket.update('k', () => 'v', options);
+  const withContext = [
+    (options) => bucket.watch('k', options).next(),
+    ...['put', 'delete', 'change', 'touch'].map(line),
+  ];
+  const withBoth = [
+    (options) => bucket.put('k', 'v', options),
+    (options) => bucket.delete('k', options),
+    (options) => bucket.change('k', change, options),
+    (options) => bucket.changeAndGet('k', change, options),
+    (options) => bucket.touch('k', options),
+    (options) => bucket.touchAndGet('k', options),
+  ];
+  const absent = { siblings: [] };
+  const spellings = [
+    'if_match',
+    'If-None-Match',
+    'ifAbsent',
+    'ifNotExists',
+    'ifExists',
+    'ifUnmodifiedSince',
+    'causalContext',
+  ];
+  const mistakes = [
+    [[...withNeither, ...withContext], { ifMatch: 'e' }, { ifMatch: absent }, { ifNoneMatch: '*' }],
+    [[...withNeither, update], { context: 'c' }, { context: absent }],
+    [[...withNeither, ...withContext, ...withBoth, update], ...spellings.map((name) => ({ [name]: 'x' }))],
+    [withBoth, { ifNoneMatch: true }, { ifNoneMatch: absent }],
+  ];
+  for (const [calls, ...options] of mistakes) {
+    for (const call of calls) {
+      for (const one of options) {
+        const message = new RegExp(`^invalid_argument: ${Object.keys(one)} `);
+        await assert.rejects(call({ ...one }), { outcome: 'not_applied', message });
+      }
+    }
+  }
+  const withGetter = new (class {
+    get ifMatch() {
+      return 'e';
+    }
+  })();
+  await assert.rejects(line('put')(withGetter), { code: 'invalid_argument' });
+  assert.deepEqual(requests, []);
+});
+
 test('harmless extra properties are ignored', async (t) => {
   const { bucket, requests } = await connect(t, ['stored']);
   const harmless = [
     { user: 'a', ws: {}, timeout: 9 },
     { ttl: undefined, if_absent: false },
     { ttl: 5, ttlSeconds: 5 },
+    { ifMatch: undefined, context: undefined, ifExists: undefined, etag: 'of a version' },
   ];
   for (const options of harmless) await bucket.put('k', 'v', options);
   await bucket.delete('k', { ttl: 5 });

@@ -9,6 +9,9 @@ export async function use(client: Client): Promise<ReadResult | undefined> {
   client.isOnFallback = true;
   const read = await bucket.get('k');
   await bucket.put('k', { json: read.json<number[]>()?.length }, { context: read.context });
+  await bucket.put('k', '', { context: read, ifMatch: read });
+  await bucket.touch('k', { ifMatch: read.etag });
+  await client.batch([{ op: 'delete', bucket: 'b', key: 'k', context: read }]);
   await bucket.update('k', (siblings) => (siblings.length > 1 ? DELETE : KEEP));
   await bucket.update('k', async () => DELETE);
   // @ts-expect-error: a read is no value.

@@ -1,0 +1,62 @@
+// The context and the condition of a write, which may be given as the result of a read.
+//
+// A read that found nothing has no ETag, and often no context. Passed on as they are, they would mean "no condition".
+
+import { stringify } from './encoding.js';
+import { invalid } from './error.js';
+import type { DeleteOptions } from './options.js';
+import type { ReadResult } from './results.js';
+
+/** What a write does to the key: a put, a delete, a touch, or this change. */
+export type Effect = 'put' | 'delete' | 'touch' | { change: unknown };
+
+/** Tests the shape, because a read may come from another copy of this module, or through `structuredClone`. */
+export function isRead(value: unknown): value is ReadResult {
+  return Array.isArray(Object(value).siblings);
+}
+
+/** The context to send. Throws if the write could then remove something that the read did not see. */
+export function contextFor(effect: Effect, context: DeleteOptions['context']): string | undefined {
+  if (!isRead(context)) return context;
+  if (context.siblings.length === 0) checkAfterAbsentRead(effect, context);
+  return context.context;
+}
+
+export function conditionHeaders(effect: Effect, options: DeleteOptions): Record<string, string | undefined> {
+  const { ifMatch, ifNoneMatch } = options;
+  // The server would take `true` for an ETag that nothing has, and so write in any case.
+  if (ifNoneMatch && typeof ifNoneMatch !== 'string') throw invalid("ifNoneMatch must be '*' or an etag");
+  const context = contextFor(effect, options.context);
+  const headers = { 'x-atoll-context': context, 'if-none-match': quoted(ifNoneMatch) };
+  if (!isRead(ifMatch)) return { ...headers, 'if-match': quoted(ifMatch) };
+  if (ifMatch.siblings.length === 0) {
+    checkAfterAbsentRead(effect, ifMatch);
+    // A condition is not a lock, so a removal also needs the context.
+    const limit = isRemoval(effect) ? ifMatch.context : undefined;
+    return { 'x-atoll-context': context ?? limit, 'if-none-match': '*' };
+  }
+  if (!ifMatch.etag) throw invalid('the read in ifMatch has no etag; read the key with get');
+  return { ...headers, 'if-match': quoted(ifMatch.etag) };
+}
+
+/**
+ * The context of a deleted key limits the removals of a change. It does not limit a touch, or a delete in a `lww` bucket,
+ * and the client does not know the kind of the bucket.
+ */
+function checkAfterAbsentRead(effect: Effect, read: ReadResult): void {
+  if (effect === 'delete' || effect === 'touch') throw invalid(`the read found nothing to ${effect}`);
+  if (!read.context && isRemoval(effect)) throw invalid('the read found nothing to drop or remove');
+}
+
+function isRemoval(effect: Effect): boolean {
+  return typeof effect === 'object' && removes(JSON.parse(stringify(effect.change)));
+}
+
+function removes(change: unknown): boolean {
+  const { drop, remove, update } = Object(change);
+  return drop?.length > 0 || remove?.length > 0 || Object.values(update ?? {}).some(removes);
+}
+
+function quoted(etag: string | undefined): string | undefined {
+  return etag === undefined || etag === '*' ? etag : `"${etag}"`;
+}

@@ -1,0 +1,123 @@
+// A read as the context or the condition of a write.
+
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import { Cluster, collect, texts } from './cluster.js';
+
+const cluster = await Cluster.start({ oneHost: true });
+after(() => cluster.stop());
+const client = cluster.client();
+const bucket = client.bucket('conditions');
+await cluster.makeLww('lww');
+const lww = client.bucket('lww');
+
+const REFUSED = { code: 'invalid_argument', outcome: 'not_applied' };
+const FAILED = { code: 'precondition_failed' };
+const NESTED = { update: { a: { update: { tags: { add: ['x'] } } } } };
+const REMOVALS = [{ drop: ['a'] }, { update: { a: { update: { tags: { remove: ['x'] } } } } }];
+
+async function inBatch(target, key, operation) {
+  const [{ result, error }] = await client.batch([{ bucket: target.name, key, ...operation }]);
+  assert.ifError(error);
+  return result;
+}
+
+async function readDeleted(target, key) {
+  await target.change(key, NESTED);
+  await target.delete(key);
+  return target.get(key);
+}
+
+test('every kind of read has the etag', async () => {
+  assert.equal((await bucket.get('etag')).etag, undefined);
+  const { etag } = await bucket.put('etag', 'a');
+  assert.ok(etag);
+  const reads = [
+    await bucket.get('etag'),
+    await inBatch(bucket, 'etag', { op: 'get' }),
+    ...(await collect(bucket.listValues({ prefix: 'etag' }))),
+    (await bucket.watch('etag').next()).value,
+  ];
+  for (const read of reads) assert.equal(read.etag, etag);
+});
+
+test('a read is the context and the condition of a write, also after a copy', async () => {
+  await bucket.put('read', 'a');
+  const read = await bucket.get('read');
+  await bucket.put('read', 'b', { context: structuredClone(read), ifMatch: structuredClone(read) });
+  await assert.rejects(bucket.put('read', 'c', { ifMatch: read }), FAILED);
+  await assert.rejects(bucket.delete('read', { ifMatch: read }), FAILED);
+  await assert.rejects(
+    bucket.update('read', () => 'c', Object.create({ ifMatch: read })),
+    FAILED,
+  );
+  assert.deepEqual(texts((await bucket.watch('read', { context: read }).next()).value), ['b']);
+  await inBatch(bucket, 'read', { op: 'put', value: 'c', context: await bucket.get('read') });
+  await inBatch(bucket, 'read', { op: 'delete', context: read });
+  await bucket.delete('read', { context: read });
+  assert.deepEqual(texts(await bucket.get('read')), ['c']);
+});
+
+test('a read of siblings keeps its condition, or is refused', async () => {
+  for (const value of ['a', 'b']) await bucket.put('siblings', value);
+  const read = await bucket.get('siblings');
+  const withoutEtag = await inBatch(bucket, 'siblings', { op: 'get' });
+  await assert.rejects(bucket.put('siblings', 'mine', { ifMatch: withoutEtag }), REFUSED);
+  await bucket.put('siblings', 'merged', { ifMatch: read });
+  await assert.rejects(bucket.put('siblings', 'mine', { ifMatch: read }), FAILED);
+  assert.deepEqual(texts(await bucket.get('siblings')), ['merged']);
+});
+
+test('after a read that found nothing, a write needs the key to be still missing', async () => {
+  const writes = {
+    put: (key, options) => lww.put(key, 'v', options),
+    // The value of a register is no removal.
+    change: (key, options) => lww.change(key, { update: { drop: { set: { remove: ['x'] } } }, drop: [] }, options),
+  };
+  for (const [name, write] of Object.entries(writes)) {
+    const reads = { [`new ${name}`]: await lww.get(`new ${name}`), [name]: await readDeleted(lww, name) };
+    for (const [key, read] of Object.entries(reads)) {
+      await write(key, { context: read, ifMatch: read });
+      await assert.rejects(write(key, { context: read, ifMatch: read }), FAILED);
+    }
+  }
+});
+
+test('after a read that found nothing, no removal hits a new value', async () => {
+  for (const target of [bucket, lww]) {
+    const reads = { never: await target.get('never'), deleted: await readDeleted(target, 'deleted') };
+    for (const [key, read] of Object.entries(reads)) {
+      await target.change(key, NESTED);
+      for (const options of [{ context: read }, { ifMatch: read }]) {
+        await assert.rejects(target.delete(key, options), REFUSED);
+        await assert.rejects(target.touch(key, { ...options, ttlSeconds: 1 }), REFUSED);
+      }
+      await assert.rejects(inBatch(target, key, { op: 'delete', context: read }), REFUSED);
+      for (const change of REMOVALS) {
+        const calls = [
+          () => target.change(key, change, { context: read }),
+          () => inBatch(target, key, { op: 'change', change, context: read }),
+        ];
+        for (const call of calls) await (key === 'deleted' ? call() : assert.rejects(call, REFUSED));
+        await assert.rejects(target.changeAndGet(key, change, { ifMatch: read }), key === 'deleted' ? FAILED : REFUSED);
+      }
+      assert.deepEqual((await target.get(key)).json(), { a: { tags: ['x'] } });
+    }
+  }
+});
+
+test('a watch after a read that found nothing starts with the first value', async () => {
+  const watch = bucket.watch('watched', { context: await bucket.get('watched') });
+  const [{ value }] = await Promise.all([watch.next(), bucket.put('watched', 'a')]);
+  assert.equal(value.text(), 'a');
+});
+
+test('undefined is no condition, and the context of another library is none', async () => {
+  const { context, etag } = await lww.get('plain');
+  await lww.put('plain', 'theirs');
+  await inBatch(lww, 'plain', { op: 'put', value: 'mine', context, ifMatch: etag, ifNoneMatch: undefined });
+  await lww.update('plain', ([version]) => `${version.text()}!`, { context: { user: 'a' } });
+  assert.equal((await lww.get('plain', { context: { user: 'a' } })).text(), 'mine!');
+  await lww.delete('plain', { context, ifMatch: etag });
+  assert.deepEqual(texts(await lww.get('plain')), []);
+});
