@@ -1,15 +1,21 @@
 // Runs the examples of the installed README. A comment behind `console.log` is what it prints.
 
 import assert from 'node:assert/strict';
-import { readFile, writeFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
 import { PATIENT_MS, run } from './cluster.js';
+import { blocks, programOf, readme } from './page.js';
 
-const readme = await readFile(new URL('../README.md', import.meta.resolve('atoll-client')), 'utf8');
+/** Runs the first example that contains `text`, with these variables in its scope, and returns the value of `result`. */
+export function runBlock(text, variables, result) {
+  const block = blocks.find((one) => one.includes(text));
+  const start = new Function(...Object.keys(variables), `return (async () => {\n${block}\nreturn ${result};\n})()`);
+  return start(...Object.values(variables));
+}
 
 /** Defines a function of the README, with these variables in its scope. */
 export function readmeFunction(name, variables = {}) {
-  const [source] = readme.match(new RegExp(`^async function ${name}\\(.*?^}`, 'ms'));
+  const [source] = readme.match(new RegExp(`^(async )?function ${name}\\(.*?^}`, 'ms'));
   return new Function(...Object.keys(variables), `return ${source}`)(...Object.values(variables));
 }
 
@@ -20,10 +26,7 @@ export async function runExamples(cluster, { secure }) {
     // Until the hosts have indexed the bucket, a feed prints warnings.
     for (const products of cluster.viaEachHost('products')) await products.feed().next();
   }
-  const blocks = [...readme.matchAll(/^```js\n(.*?)^```/gms)].map((match) => match[1]);
-  const program = blocks
-    .filter((block) => block.includes('https://') === secure)
-    .join('')
+  const program = programOf({ secure })
     .replace(/https?:\/\/127\.0\.0\.1:7([789])00/g, (_, digit) => cluster.endpoints[digit - 7])
     .replace('new Client({', `$& timeoutMs: ${PATIENT_MS},`);
   const expected = [...program.matchAll(/console\.log.* \/\/ (.*)/g)].map((match) => match[1]);

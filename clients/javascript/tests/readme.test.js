@@ -1,21 +1,95 @@
 import assert from 'node:assert/strict';
+import { createHash, randomUUID } from 'node:crypto';
+import { once } from 'node:events';
 import { after, test } from 'node:test';
-import { Cluster, collect, eventually } from './cluster.js';
-import { readmeFunction } from './readme.js';
+import { AtollError } from 'atoll-client';
+import express from 'express';
+import fastify from 'fastify';
+import { Cluster, eventually } from './cluster.js';
+import { readmeFunction, runBlock } from './readme.js';
 
 const cluster = await Cluster.start({ oneHost: true });
 after(() => cluster.stop());
 const client = cluster.client();
+const quiet = { log() {} };
 
-test('the session check rejects invented IDs', async () => {
+// tests/examples has the stories of the quick start and of the other session functions.
+test('a saved theme neither creates a session nor undoes a logout', async (t) => {
   await cluster.makeSessions('sessions');
-  const sessions = client.bucket('sessions');
-  const currentUser = readmeFunction('currentUser', { sessions });
-  for (const invented of [undefined, '', '..', 'a'.repeat(36), '/../'.repeat(9), 'a'.repeat(2000)]) {
-    assert.equal(await currentUser(invented), undefined);
+  const scope = { client, createHash, randomUUID, console: quiet };
+  const page = await runBlock('function logIn', scope, '{ sessions, keyOf, logIn, currentUser, setTheme, logOut }');
+  for (const invented of [undefined, null, ['a'], {}, '', '..']) {
+    assert.equal(await page.currentUser(invented), undefined);
+    await page.setTheme(invented, 'dark');
+    await page.logOut(invented);
   }
-  assert.deepEqual(await collect(sessions.list()), []);
+  assert.equal((await page.sessions.get(page.keyOf('..'))).context, undefined);
+
+  const id = await page.logIn('bob');
+  await page.setTheme(id, 'dark');
+  assert.deepEqual((await page.sessions.get(page.keyOf(id))).json(), { user: 'bob', theme: 'dark' });
+  const put = page.sessions.put.bind(page.sessions);
+  t.mock.method(page.sessions, 'put', (...args) => page.logOut(id).then(() => put(...args)));
+  await assert.rejects(page.setTheme(id, 'light'), { code: 'key_deleted' });
+  await page.setTheme(id, 'light');
+  assert.equal(await page.currentUser(id), undefined);
 });
+
+test('the merge keeps the cities of all siblings, also when it runs again', async () => {
+  const visits = client.bucket('visits');
+  await visits.put('alice', { json: ['Lima', 'Rome'] });
+  await visits.put('alice', { json: ['Rome', 'Kyiv'] });
+  for (let n = 0; n < 2; n++) await runBlock('visits.update', { client, console: quiet });
+  assert.deepEqual((await visits.get('alice')).json().sort(), ['Kyiv', 'Lima', 'Oslo', 'Rome']);
+});
+
+test('the write with a context replaces siblings, and keeps their expiry', async (t) => {
+  const notes = client.bucket('notes');
+  await notes.put('today', 'fog', { ttlSeconds: 7200 });
+  const { expiresAt } = await notes.get('today');
+  const stored = [];
+  t.mock.method(notes, 'delete', async (key) => stored.push(await notes.get(key)));
+  await runBlock("notes.put('today'", { client: { bucket: () => notes }, console: quiet });
+  assert.deepEqual([stored[0].text(), stored[0].expiresAt], ['sun', expiresAt]);
+});
+
+/** Each serves `route` until the test ends, with the README's error handler if there is a `log`, and returns its URL. */
+const FRAMEWORKS = {
+  async Express(t, route, log) {
+    // In this environment, Express itself logs nothing.
+    const app = express().set('env', 'test').get('/:name', route);
+    if (log) app.use(readmeFunction('expressErrorHandler', { AtollError, console: { error: log } }));
+    const server = app.listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    t.after(() => server.close());
+    return `http://127.0.0.1:${server.address().port}`;
+  },
+  async Fastify(t, route, log) {
+    const app = fastify({ logger: log && { level: 'error', stream: { write: log } } });
+    if (log) app.setErrorHandler(readmeFunction('fastifyErrorHandler', { AtollError }));
+    t.after(() => app.close());
+    return app.get('/:name', route).listen({ port: 0, host: '127.0.0.1' });
+  },
+};
+
+for (const [name, serve] of Object.entries(FRAMEWORKS)) {
+  test(`the error handler keeps the status of Atoll from the visitors of ${name}`, async (t) => {
+    async function route(request) {
+      if (request.params.name === 'own') throw Object.assign(new Error('no such page'), { status: 404 });
+      await client.bucket('pages').put('missing', '', { ifMatch: '*' });
+    }
+    async function visit(url) {
+      const response = await fetch(url);
+      return [response.status, await response.text()];
+    }
+    assert.equal((await visit(`${await serve(t, route)}/atoll`))[0], 412);
+    const logged = [];
+    const url = await serve(t, route, (entry) => logged.push(entry));
+    assert.deepEqual(await visit(`${url}/atoll`), [500, 'Internal Server Error']);
+    assert.match(logged.join(), /precondition_failed/);
+    assert.equal((await visit(`${url}/own`))[0], 404);
+  });
+}
 
 test('the feed loop applies deletes, and survives an expired cursor', async () => {
   const follow = readmeFunction('follow');
