@@ -62,15 +62,16 @@ READ = {
     ("helm/atoll/README.md", "yaml router"): "chart",
     ("helm/atoll/UPGRADING.md", "kubectl get pvc"): "volumes",
     ("helm/atoll/UPGRADING.md", "kubectl delete"): "volumes",
-    ("helm/atoll/README.md", "atoll keys new"): "gitops",
+    ("helm/atoll/UPGRADING.md", "helm uninstall"): "volumes",
+    ("helm/atoll/README.md", "(umask 077; set -C; atoll keys new"): "gitops",
     ("helm/atoll/README.md", "yaml replicaCount"): "gitops",
 }
 # Blocks that a test runs in its own words, with the sum of the text that it had in mind.
 TOLD = {
-    ("docker/README.md", "docker build"): ("dockerfile", "2faa8f35"),
+    ("docker/README.md", "docker build"): ("dockerfile", "c3d89ecd"),
     ("docker/README.md", "sudo docker/make-secrets"): ("compose", "4205c630"),
     ("docker/README.md", "docker compose"): ("compose", "395ecd2e"),
-    ("docker/README.md", "docker run"): ("compose", "a25d6d9b"),
+    ("docker/README.md", "docker run"): ("compose", "3ffa1f09"),
     ("docs/redis.md", "atoll import"): ("migration", "2b780131"),
     ("helm/atoll/README.md", "helm install"): ("kubernetes", "44c7a552"),
     ("helm/atoll/README.md", "helm upgrade"): ("kubernetes", "bdc0b2d1"),
@@ -87,7 +88,6 @@ NOWHERE = {
     ("docs/sizing.md", "busy cores"): "formulas",
     ("docs/sizing.md", "IOPS per volume"): "formulas",
     ("helm/atoll/README.md", "yaml apiVersion"): "needs cert-manager",
-    ("helm/atoll/UPGRADING.md", "helm uninstall"): "needs a cluster of Kubernetes with a wrong storage class",
     ("docs/retries.md", "text"): "pseudocode",
 }
 

@@ -46,7 +46,7 @@ BEFORE = {
     # A reader takes longer to type than the hosts take to hear of the bucket.
     "curl -X PUT 'localhost:7700/v1/kv/sessions": "for p in 77 78 79; do until curl -s localhost:${p}00/v1/ring | grep -q lww; do sleep 0.2; done; done; sleep 1",
     "atoll audit verify": "atoll bucket set carts --n 3",
-    "openssl rand": "mkdir -p /etc/atoll/auth /etc/atoll/tls",
+    "(umask 077; set -C; openssl rand -hex 32 > /etc": "mkdir -p /etc/atoll/auth /etc/atoll/tls",
 }
 
 # Commands that only look. A reader repeats them until the cluster has come to the state that the page shows.
