@@ -47,7 +47,7 @@ def add_button(product: str) -> str:
 def contents(user: str | None, cart: Cart) -> str:
     if not cart.lines:
         return "<p>It is empty.</p>"
-    rows = "".join(row(name, count, cart.context or "") for name, count in cart.lines.items())
+    rows = "".join(row(name, count, cart.read.context or "") for name, count in cart.lines.items())
     total = sum(cost(name, count) for name, count in cart.lines.items())
     checkout = button(f"Check out for ${total}", "checkout", shown=json.dumps(cart.lines), order=cart.order_id)
     return f"<ul>{rows}</ul>{checkout if user else '<p>Log in to check out.</p>'}"

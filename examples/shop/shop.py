@@ -15,7 +15,7 @@ from wsgiref.types import StartResponse, WSGIEnvironment
 
 import page
 from atoll import AtollError, Client
-from store import GUEST, Store
+from store import Store, guest_of
 
 FORM_BYTES_MAX = 16384
 
@@ -62,7 +62,10 @@ def respond(environ: WSGIEnvironment) -> Response:
         except (KeyError, ValueError):
             return Response(400, page.message("This form is not valid."))
         except AtollError as error:
-            if error.status not in (400, 409):
+            # A reload cures none of these.
+            if error.status == 413:
+                return Response(409, page.message("Your cart is full."))
+            if error.status not in (400, 409, 422):
                 raise
             return Response(error.status, page.message("This page is out of date. Please look at your cart again."))
     if environ["PATH_INFO"] != "/":
@@ -70,7 +73,7 @@ def respond(environ: WSGIEnvironment) -> Response:
     # A cookie without a session identifies a guest.
     new_session = "" if session else secrets.token_hex(16)
     user = store.user_of(session) if session else None
-    return Response(200, page.shop(user, store.cart(user or GUEST + (session or new_session))), new_session)
+    return Response(200, page.shop(user, store.cart(user or guest_of(session or new_session))), new_session)
 
 
 def read_form(environ: WSGIEnvironment) -> dict[str, str]:
@@ -86,12 +89,12 @@ def act(path: str, form: dict[str, str], session: str) -> Response:
             raise ValueError("no name")
         # A real shop checks a password here. The merge comes first: if it fails, the browser still has the guest's cookie for a retry.
         if session:
-            store.merge(GUEST + session, form["user"])
+            store.merge(guest_of(session), form["user"])
         return Response(303, new_session=store.log_in(form["user"]))
     if not session:
         return Response(303)
     user = store.user_of(session)
-    owner = user or GUEST + session
+    owner = user or guest_of(session)
     match path:
         case "/add" if form["product"] in page.PRODUCTS:
             store.add(owner, line_of(form), form["request"])

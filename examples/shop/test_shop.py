@@ -15,7 +15,7 @@ import httpx
 import pytest
 from atoll import AtollError, Client
 from cluster import PATIENCE, Cluster, until
-from store import GUEST, Store
+from store import Store, digest, guest_of
 
 RUN = Path(__file__).with_name("run")
 
@@ -131,6 +131,21 @@ def test_each_option_has_a_line_with_plus_minus_and_a_quantity_box(tab, store):
     assert store.cart("grace").lines == {"pen:blue": 4}
 
 
+def test_a_form_that_is_sent_again_with_another_option_adds_that_option(tab, store):
+    tab.post("/login", data={"user": "olga"})
+    fields = form(tab, "add", "pen")
+    for ink in ("blue", "black", "black"):
+        tab.post("/add", data=fields | {"ink": ink}).raise_for_status()
+    assert cart(store, "olga") == {"pen:blue": 1, "pen:black": 1}
+
+
+def test_a_full_cart_is_no_server_error(tab, store):
+    tab.post("/login", data={"user": "paul"})
+    store.carts.change("paul", {"update": {"orders": {"add": [f"{number} 1 pen" for number in range(10_000)]}}})
+    response = tab.post("/add", data=form(tab, "add", "book"))
+    assert (response.status_code, "is full" in response.text) == (409, True)
+
+
 def test_a_stale_minus_does_not_hide_a_later_add(tab):
     tab.post("/login", data={"user": "heidi"})
     stale = []
@@ -147,12 +162,34 @@ def test_a_guest_cart_is_merged_once(tab, store):
     store.add("ivan", "book", "earlier")
     press(tab, "add", "book")
     assert "Log in to check out" in press(tab, "add", "plant")
-    guest = GUEST + tab.cookies["shop_session"]
+    guest = guest_of(tab.cookies["shop_session"])
     assert store.carts.get(guest).version.expires_at
     at_once(lambda: tab.post("/login", data={"user": "ivan"}).raise_for_status(), lambda: store.merge(guest, "ivan"))
     assert "Thank you" in press(tab, "checkout")
     store.merge(guest, "ivan")
     assert (cart(store, "ivan"), orders(store, "ivan")) == ({}, [{"book": 2, "plant": 1}])
+
+
+def test_a_repeated_login_adds_what_the_guest_has_added_since(tab, store):
+    press(tab, "add", "book")
+    session = tab.cookies["shop_session"]
+    # The response to this login is lost, so the browser keeps the guest's cookie.
+    store.merge(guest_of(session), "rita")
+    for product in ("book", "pen"):
+        press(tab, "add", product)
+    tab.post("/login", data={"user": "rita"}).raise_for_status()
+    store.merge(guest_of(session), "rita")
+    assert cart(store, "rita") == {"book": 2, "pen": 1}
+
+
+def test_a_login_that_meets_another_with_different_lines_keeps_the_guest_cart(tab, store):
+    press(tab, "add", "book")
+    guest = guest_of(tab.cookies["shop_session"])
+    # The other login has used the idempotency key, but this one does not read its count.
+    store.carts.change("sam", {"update": {"lines": {"update": {"plant": {"increment": 1}}}}}, idempotency_key=f"{guest}-0")
+    assert tab.post("/login", data={"user": "sam"}).status_code == 422
+    assert "1 × book" in tab.get("/").text
+    assert cart(store, "sam") == {"plant": 1}
 
 
 def test_only_what_was_shown_is_ordered_and_only_once(tab, store):
@@ -207,7 +244,7 @@ def test_a_form_does_not_order_another_cart_with_the_same_etag(store):
         user = f"twin{number}"
         store.add(user, "book", "click")
         own = store.cart(user)
-        other = by_etag.setdefault(own.etag, own)
+        other = by_etag.setdefault(own.read.etag, own)
         if other is not own:
             break
     assert other.order_id != own.order_id
@@ -269,12 +306,23 @@ def test_a_checkout_gives_up_if_its_reads_stay_stale(store, monkeypatch):
 def test_a_session_slides_and_ends_with_the_logout(tab, store):
     tab.post("/login", data={"user": "dave"})
     session = tab.cookies["shop_session"]
-    store.sessions.touch(session, ttl=900)
-    before = store.sessions.get(session).expires_at
+    store.sessions.touch(digest(session), ttl=900)
+    before = store.sessions.get(digest(session)).expires_at
     tab.get("/")
-    assert (store.sessions.get(session).expires_at - before).total_seconds() > 800
+    assert (store.sessions.get(digest(session)).expires_at - before).total_seconds() > 800
     assert "Log in" in press(tab, "logout")
     assert store.user_of(session) is None
+
+
+def test_no_key_contains_a_session_id(tab, store):
+    press(tab, "add", "book")
+    guest = tab.cookies["shop_session"]
+    tab.post("/login", data={"user": "tina"})
+    session = tab.cookies["shop_session"]
+    keys = [*store.sessions.list(), *store.carts.list()]
+    assert {digest(session), guest_of(guest)} <= set(keys)
+    assert not [key for key in keys if guest in key or session in key]
+    assert store.user_of(digest(session)) is None
 
 
 def test_bad_forms_are_refused(tab):

@@ -52,13 +52,17 @@ class Tab(NamedTuple):
     def minus_to_zero(self) -> None:
         """Takes the line down to nothing, reloading the page in between."""
         while quantity := (cart := self.store.cart(self.user)).lines.get(BOOK):
-            self.store.set_quantity(self.user, BOOK, quantity - 1, cart.context)
+            self.store.set_quantity(self.user, BOOK, quantity - 1, cart.read.context)
 
     def remove(self) -> None:
         self.store.remove(self.user, BOOK, self.context)
 
     def log_in(self) -> None:
         self.store.merge(f"guest-{self.user}", self.user)
+
+    def add_as_guest_and_log_in(self) -> None:
+        self.store.add(f"guest-{self.user}", BOOK, "later")
+        self.log_in()
 
     def check_out(self) -> None:
         assert self.store.check_out(self.user, {BOOK: 3}, self.order_id), f"the checkout of {self.user} was refused"
@@ -93,6 +97,7 @@ RECIPES = {
     "remove and minus to zero, then add": Recipe((Tab.remove, Tab.minus_to_zero), 1, Tab.add),
     "remove and add": Recipe((Tab.remove, Tab.add), 1),
     "merge a guest cart, then retry": Recipe((Tab.log_in, Tab.log_in), 5, Tab.log_in),
+    "merge, then add as a guest and merge": Recipe((Tab.log_in, Tab.log_in), 6, Tab.add_as_guest_and_log_in),
     "check out in both tabs, then retry": Recipe((Tab.check_out, Tab.check_out), 0, Tab.check_out, ([{BOOK: 3}],)),
     # The first checkout is refused, or has finished before the second, or is concurrent with it.
     "check out different contents": Recipe(
@@ -119,7 +124,7 @@ def prepare(title: str, user: str, stores: list) -> Trial:
         for click in range(2):
             stores[click].add(f"guest-{user}", BOOK, f"before-{click}")
     pages = [store.cart(user) for store in stores]
-    return Trial(title, tuple(Tab(stores[number], user, number, page.context, page.order_id) for number, page in enumerate(pages)))
+    return Trial(title, tuple(Tab(stores[number], user, number, page.read.context, page.order_id) for number, page in enumerate(pages)))
 
 
 def act(trial: Trial) -> None:
