@@ -1,4 +1,5 @@
-"""The Python program of docs/carts.md and docs/modelling.md, as printed: guest merge, checkout, recovery, order history and sales rank together.
+"""The Python program of docs/carts.md and docs/modelling.md, as printed: guest merge, checkout, recovery, order history and sales rank together,
+and a logout during a network partition.
 
 Only the arguments of its `Client` are replaced. The expected orders follow from what the customers put into their carts, not from what Atoll returns."""
 
@@ -15,6 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from tests.chaos.faults import SIDES
 from tests.deploy.blocks import blocks, steps
 from tests.support.harness import PORTS_PER_HOST, Dev, eventually, free_base
 from tests.support.hosts import Hosts
@@ -24,6 +26,8 @@ from tests.support.tools import ROOT
 PAGES = ["docs/carts.md", "docs/modelling.md"]
 # A busy machine gets time for each call.
 TIMEOUT_S = 60
+# A call on the minority side of a partition is retried for this long.
+PARTITION_TIMEOUT_S = 10
 AT_ONCE = 6
 # Few enough for all to be in the ranking.
 PRODUCTS = ["book:hardcover", "mug", "red pen", "plant"]
@@ -216,6 +220,79 @@ def decline_twice_beside_an_unreadable_cart(manual):
     assert manual.carts.get("slow").json()["lines"] == {"pen": 2}
 
 
+def through(manual, hosts, k):
+    """Makes the program's next logins, checks and logouts go to the router of host `k`."""
+    manual.client.close()
+    manual.client = manual.Client(hosts.url(k), timeout=PARTITION_TIMEOUT_S)
+    manual.accounts = manual.client.bucket("accounts")
+    manual.sessions = manual.client.bucket("sessions")
+
+
+def start_session(manual, user, password):
+    return manual.start_session(user, lambda stored: stored == password)
+
+
+def settle(hosts):
+    eventually("the hints are delivered and the replicas equal", lambda: hosts.hints() == 0 and not hosts.unequal(), 300, 1)
+
+
+def log_out_with_default_quorums(manual, hosts, users):
+    """One side changes the password. On the other, the old one still works, and every second user logs out everywhere too."""
+    for user in users:
+        manual.set_password(user, "old")
+    before = {user: start_session(manual, user, "old") for user in users}
+    settle(hosts)
+    hosts.cut(*SIDES)
+    through(manual, hosts, SIDES[0][0])
+    meanwhile = []
+    for user in users:
+        manual.set_password(user, "new")
+        assert manual.current_user(before[user]) is None
+    through(manual, hosts, SIDES[1][0])
+    for number, user in enumerate(users):
+        assert manual.current_user(before[user]) == user
+        if number % 2:
+            manual.log_out_everywhere(user)
+        meanwhile.append(start_session(manual, user, "old"))
+        assert manual.current_user(meanwhile[-1]) == user
+    hosts.heal()
+    settle(hosts)
+    for k in hosts.numbers():
+        through(manual, hosts, k)
+        assert not any(map(manual.current_user, [*before.values(), *meanwhile]))
+        for user in users:
+            assert start_session(manual, user, "old") is None
+            assert manual.current_user(start_session(manual, user, "new")) == user
+
+
+def log_out_with_strict_quorums(manual, hosts, users):
+    """Each account has two of its replicas on one side. The logout succeeds only there, and the other side refuses everything."""
+    hosts.atoll(*re.search(r"`atoll (bucket set accounts .*?)`", (ROOT / PAGES[1]).read_text())[1].split())
+    eventually("all routers know the quorums", lambda: all(get_json(f"{hosts.url(k)}/v1/buckets/accounts")["props"]["pw"] for k in hosts.numbers()))
+    before = {user: start_session(manual, user, "new") for user in users}
+    settle(hosts)
+    hosts.cut(*SIDES)
+    for user in users:
+        minorities = []
+        for k, _ in SIDES:
+            through(manual, hosts, k)
+            try:
+                manual.set_password(user, "newest")
+            except manual.AtollError:
+                minorities.append(k)
+        assert len(minorities) == 1
+        for k, _ in SIDES:
+            through(manual, hosts, k)
+            for attempt in (functools.partial(manual.current_user, before[user]), functools.partial(start_session, manual, user, "new")):
+                with pytest.raises(manual.AtollError) if k in minorities else contextlib.nullcontext():
+                    assert attempt() is None
+    hosts.heal()
+    settle(hosts)
+    assert not any(map(manual.current_user, before.values()))
+    for user in users:
+        assert manual.current_user(start_session(manual, user, "newest")) == user
+
+
 @pytest.fixture(autouse=True)
 def importable_client(python_client, monkeypatch):
     monkeypatch.syspath_prepend(python_client)
@@ -258,8 +335,19 @@ def test_orders_are_exact_while_a_host_is_killed(binary, seed, customers=300):
         with ThreadPoolExecutor(AT_ONCE) as pool:
             list(pool.map(lambda task: task(), tasks))
         hosts.ready(victim)
-        eventually("the hints are delivered and the replicas equal", lambda: hosts.hints() == 0 and not hosts.unequal(), 300, 1)
+        settle(hosts)
         shop.recover()
         shop.check_ids()
         shop.check()
+        hosts.assert_no_lost_writes()
+
+
+@pytest.mark.chaos
+@pytest.mark.isolated
+def test_a_logout_everywhere_during_a_network_partition(binary, accounts=8):
+    """Four hosts are cut into 2 | 2."""
+    with Hosts(binary, 4) as hosts, program(binary, [hosts.url(k) for k in hosts.numbers()]) as manual:
+        users = [f"user-{number}" for number in range(accounts)]
+        log_out_with_default_quorums(manual, hosts, users)
+        log_out_with_strict_quorums(manual, hosts, users[:2])
         hosts.assert_no_lost_writes()
