@@ -1,5 +1,6 @@
 """The examples of the README and the manual, on a real cluster."""
 
+import hashlib
 import re
 import subprocess
 import sys
@@ -38,12 +39,34 @@ def test_the_examples_print_what_they_say(cluster, tmp_path, page):
     assert printed.splitlines() == re.findall(r"print\(.*\)  # (.*)", program)
 
 
-def test_the_session_check_rejects_invented_ids(cluster, bucket):
+def test_the_examples_pass_the_type_checker(tmp_path):
+    programs = {
+        "readme": blocks("README.md"),
+        "api_page": blocks("../../docs/api.md"),
+        "feed_page": blocks("../../docs/feed.md"),
+        "carts_and_modelling_pages": blocks("../../docs/carts.md") + blocks("../../docs/modelling.md"),
+        # One read is an argument, and the other a variable of a function without annotations.
+        "misspelt": [block.replace("cart.etag", "cart.etga").replace('session.json()["user"]', "session.jsno()") for block in blocks("README.md")],
+    }
+    for name, program in programs.items():
+        assert program, name
+        (tmp_path / f"{name}.py").write_text("".join(program))
+    command = [sys.executable, "-m", "mypy", "--check-untyped-defs", "--cache-dir", Path(sys.prefix) / "mypy-examples", "."]
+    report = subprocess.run(command, cwd=tmp_path, check=False, stdout=subprocess.PIPE, text=True).stdout
+    errors = re.findall(r"^(\w+)\.py:\d+: error: (.*?)(?:;|  \[)", report, re.MULTILINE)
+    assert errors == [("misspelt", f'"GetResult" has no attribute "{name}"') for name in ("etga", "jsno")], report
+
+
+def test_an_invented_session_id_leaves_not_even_a_tombstone(cluster, bucket):
+    """The stories of tests/examples try more IDs, but none that is missing or invalid Unicode."""
     cluster.make_sessions(bucket.name)
-    current_user = readme_function("current_user", sessions=bucket)
-    for invented in [None, "", "..", "a" * 32, "/../" * 8, "a" * 2000]:
+    key_of = readme_function("key_of", hashlib=hashlib)
+    current_user = readme_function("current_user", sessions=bucket, key_of=key_of)
+    log_out = readme_function("log_out", sessions=bucket, key_of=key_of)
+    for invented in [None, "\udcff", "a" * 32]:
         assert current_user(invented) is None
-    assert list(bucket.list()) == []
+        log_out(invented)
+        assert bucket.get(key_of(invented), r="all").context is None
 
 
 def test_the_feed_loop_applies_deletes_and_survives_an_expired_cursor(cluster, bucket):
