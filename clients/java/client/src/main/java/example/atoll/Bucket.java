@@ -50,6 +50,9 @@ public final class Bucket {
    * Stores a {@code byte[]} or a {@code String} verbatim, and any other value as JSON. The value
    * replaces the versions of its {@link PutOptions#context context}. It becomes a sibling of all
    * others, unless the bucket is last-write-wins.
+   *
+   * @throws IllegalArgumentException if the JSON would lose content, such as a Kotlin {@code val
+   *     isPaid} without Jackson's Kotlin module
    */
   public WriteResult put(String key, Object value) {
     return put(key, value, options -> {});

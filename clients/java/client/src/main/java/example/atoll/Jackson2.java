@@ -1,23 +1,35 @@
 package example.atoll;
 
 import com.fasterxml.jackson.annotation.JsonProperty;
+import com.fasterxml.jackson.core.JsonGenerator;
 import com.fasterxml.jackson.databind.BeanDescription;
 import com.fasterxml.jackson.databind.DeserializationConfig;
 import com.fasterxml.jackson.databind.DeserializationFeature;
+import com.fasterxml.jackson.databind.JavaType;
 import com.fasterxml.jackson.databind.JsonDeserializer;
 import com.fasterxml.jackson.databind.JsonSerializer;
 import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.PropertyName;
 import com.fasterxml.jackson.databind.SerializationConfig;
 import com.fasterxml.jackson.databind.SerializationFeature;
+import com.fasterxml.jackson.databind.SerializerProvider;
 import com.fasterxml.jackson.databind.deser.BeanDeserializerModifier;
 import com.fasterxml.jackson.databind.introspect.Annotated;
 import com.fasterxml.jackson.databind.introspect.AnnotatedClass;
+import com.fasterxml.jackson.databind.introspect.BeanPropertyDefinition;
 import com.fasterxml.jackson.databind.introspect.NopAnnotationIntrospector;
 import com.fasterxml.jackson.databind.module.SimpleModule;
+import com.fasterxml.jackson.databind.ser.BeanPropertyWriter;
 import com.fasterxml.jackson.databind.ser.BeanSerializerModifier;
 import com.fasterxml.jackson.datatype.jsr310.JavaTimeModule;
 import java.io.IOException;
+import java.lang.reflect.Member;
 import java.lang.reflect.Type;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
+import java.util.Set;
+import java.util.stream.Collectors;
 
 /**
  * Converts values with Jackson 2. The shaded jar has this class twice: for its own relocated
@@ -48,7 +60,7 @@ final class Jackson2 implements Json.Codec {
   /** The copy is made late, because an application may configure a mapper until its first use. */
   private ObjectMapper mapper() {
     if (guarded == null) {
-      guarded = copy(original).registerModule(new Checks());
+      guarded = copy(original).registerModule(new Checks(new Trial(copy(original))));
     }
     return guarded;
   }
@@ -78,10 +90,16 @@ final class Jackson2 implements Json.Codec {
   private static final class Checks extends SimpleModule {
     private static final long serialVersionUID = 1;
 
+    private final transient Trial trial;
+
+    Checks(Trial trial) {
+      this.trial = trial;
+    }
+
     @Override
     public void setupModule(SetupContext context) {
       context.appendAnnotationIntrospector(new ClassCheck());
-      context.addBeanSerializerModifier(new WriteCheck());
+      context.addBeanSerializerModifier(new WriteCheck(trial));
       context.addBeanDeserializerModifier(new ReadCheck());
     }
   }
@@ -127,11 +145,104 @@ final class Jackson2 implements Json.Codec {
   private static final class WriteCheck extends BeanSerializerModifier {
     private static final long serialVersionUID = 1;
 
+    private final transient Trial trial;
+
+    WriteCheck(Trial trial) {
+      this.trial = trial;
+    }
+
     @Override
     public JsonSerializer<?> modifySerializer(
         SerializationConfig config, BeanDescription bean, JsonSerializer<?> converter) {
       GUARD.checkConverter(bean.getBeanClass(), converter);
       return converter;
+    }
+
+    /** At this stage, Jackson has removed the properties that it ignores. */
+    @Override
+    public List<BeanPropertyWriter> orderProperties(
+        SerializationConfig config, BeanDescription bean, List<BeanPropertyWriter> writers) {
+      boolean hasKotlinModule =
+          config.getAnnotationIntrospector().allIntrospectors().stream()
+              .anyMatch(ReadBack::isKotlinModule);
+      Set<String> read = trial.readProperties(bean.getType());
+      List<ReadBack.Property> written =
+          writers.stream().map(writer -> describe(writer, read)).toList();
+      Optional<ReadBack> check = ReadBack.of(bean.getBeanClass(), written, hasKotlinModule, trial);
+      List<BeanPropertyWriter> checked = new ArrayList<>(writers);
+      for (int i = 0; check.isPresent() && i < writers.size(); i++) {
+        BeanPropertyWriter writer = writers.get(i);
+        // One writer checks the whole object. The copy of a subclass would lose its behavior.
+        if (writer.getClass() == BeanPropertyWriter.class) {
+          checked.set(i, new CheckingWriter(writer, writer.getFullName(), check.get()));
+          break;
+        }
+      }
+      return checked;
+    }
+
+    private static ReadBack.Property describe(BeanPropertyWriter writer, Set<String> read) {
+      Member source = writer.getMember() == null ? null : writer.getMember().getMember();
+      return new ReadBack.Property(writer.getName(), source, read.contains(writer.getName()));
+    }
+  }
+
+  private static final class CheckingWriter extends BeanPropertyWriter {
+    private static final long serialVersionUID = 1;
+
+    private final transient ReadBack readBack;
+
+    CheckingWriter(BeanPropertyWriter writer, PropertyName name, ReadBack readBack) {
+      super(writer, name);
+      this.readBack = readBack;
+    }
+
+    @Override
+    protected BeanPropertyWriter _new(PropertyName name) {
+      return new CheckingWriter(this, name, readBack);
+    }
+
+    @Override
+    public void serializeAsField(Object bean, JsonGenerator output, SerializerProvider context)
+        throws Exception {
+      super.serializeAsField(bean, output, context);
+      readBack.check(bean);
+    }
+
+    @Override
+    public void serializeAsElement(Object bean, JsonGenerator output, SerializerProvider context)
+        throws Exception {
+      super.serializeAsElement(bean, output, context);
+      readBack.check(bean);
+    }
+  }
+
+  /** The application's mapper without the checks. */
+  private record Trial(ObjectMapper mapper) implements Json.Codec {
+    @Override
+    public byte[] write(Object value) throws IOException {
+      return mapper.writeValueAsBytes(value);
+    }
+
+    @Override
+    public <T> T read(byte[] value, Type type) throws IOException {
+      return mapper
+          .readerFor(mapper.constructType(type))
+          .without(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
+          .readValue(value);
+    }
+
+    Set<String> readProperties(JavaType type) {
+      try {
+        BeanDescription bean = mapper.getDeserializationConfig().introspect(type);
+        return bean.findProperties().stream()
+            .filter(BeanPropertyDefinition::couldDeserialize)
+            .map(BeanPropertyDefinition::getName)
+            .collect(Collectors.toSet());
+      } catch (RuntimeException e) {
+        // A class that cannot be read can still be written.
+        return Set.of();
+      }
     }
   }
 

@@ -100,7 +100,7 @@ final class JsonGuard {
     return Stream.of(element.getDeclaredAnnotations()).map(Annotation::annotationType);
   }
 
-  private static Stream<Class<?>> hierarchy(Class<?> type) {
+  static Stream<Class<?>> hierarchy(Class<?> type) {
     Stream<Class<?>> parents =
         Stream.concat(Stream.ofNullable(type.getSuperclass()), Stream.of(type.getInterfaces()));
     return Stream.concat(Stream.of(type), parents.flatMap(JsonGuard::hierarchy));
