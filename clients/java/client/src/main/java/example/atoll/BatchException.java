@@ -11,7 +11,9 @@ import java.util.Objects;
 public final class BatchException extends AtollException {
   private static final long serialVersionUID = 1;
 
-  private final transient List<OperationResult> results;
+  /** It is null in an error that was serialized by release 0.8.0 or earlier. */
+  @SuppressWarnings("serial") // The JDK's immutable lists are serializable.
+  private final List<OperationResult> results;
 
   /** Creates an error for the tests of an application. At least one result must be a failure. */
   public BatchException(List<OperationResult> results, Outcome outcome) {
@@ -23,7 +25,7 @@ public final class BatchException extends AtollException {
     this.results = results;
   }
 
-  /** Returns the results of all operations, in their order. They are not serialized. */
+  /** Returns the results of all operations, in their order. */
   public List<OperationResult> results() {
     return Objects.requireNonNullElse(results, List.of());
   }

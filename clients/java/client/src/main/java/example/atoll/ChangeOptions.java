@@ -10,7 +10,8 @@ public final class ChangeOptions extends WriteOptions<ChangeOptions> {
 
   /**
    * Removes or replaces only what the read with this {@link KeyState#context() context} returned. A
-   * change that removes anything refuses an empty context.
+   * change that removes anything refuses an empty context. With an empty context, an assignment
+   * replaces all increments of a counter: after a read that found nothing, add {@link #ifAbsent}.
    */
   public ChangeOptions context(String context) {
     request.context(context);

@@ -1,10 +1,12 @@
 package example.atoll;
 
+import java.io.Serializable;
+
 /**
  * The result of an {@link Operation}. That of a get is a {@link KeyState}, and that of a put or
  * delete a {@link WriteResult}.
  */
-public sealed interface OperationResult
+public sealed interface OperationResult extends Serializable
     permits KeyState,
         WriteResult,
         OperationResult.Changed,

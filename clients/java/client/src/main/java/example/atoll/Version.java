@@ -3,15 +3,22 @@ package example.atoll;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import com.fasterxml.jackson.core.type.TypeReference;
+import java.io.Serializable;
 import java.io.UncheckedIOException;
+import java.lang.reflect.Type;
 import java.time.Instant;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.Map;
 import java.util.Optional;
 
-/** One value of a key. It is immutable. */
-public final class Version {
+/**
+ * One value of a key. It is immutable. A mapper is not serialized with it: if the client had one of
+ * yours, a deserialized version refuses {@code json}.
+ */
+public final class Version implements Serializable {
+  private static final long serialVersionUID = 1;
+
   record Attributes(
       String contentType,
       String type,
@@ -20,9 +27,35 @@ public final class Version {
       Optional<Instant> lastModified,
       Optional<Instant> expiresAt) {}
 
-  private final byte[] value;
-  private final Attributes attributes;
-  private final Json json;
+  /** The serialized form. Its times can be null. */
+  private record Saved(
+      byte[] value,
+      String contentType,
+      String type,
+      Map<String, String> metadata,
+      String etag,
+      Instant lastModified,
+      Instant expiresAt,
+      boolean hasDefaultMapper)
+      implements Serializable {
+    private Object readResolve() {
+      var attributes =
+          new Attributes(
+              contentType,
+              type,
+              metadata,
+              etag,
+              Optional.ofNullable(lastModified),
+              Optional.ofNullable(expiresAt));
+      return new Version(value, attributes, hasDefaultMapper ? Json.DEFAULT : null);
+    }
+  }
+
+  private final transient byte[] value;
+  private final transient Attributes attributes;
+
+  /** It is null if serialization has left the application's mapper behind. */
+  private final transient Json json;
 
   Version(byte[] value, Attributes attributes, Json json) {
     this.value = value;
@@ -66,12 +99,33 @@ public final class Version {
    * @throws IllegalArgumentException if the type needs a JSON library that the client is not using
    */
   public <T> T json(Class<T> type) {
-    return json.decode(value, type);
+    return decode(type);
   }
 
   /** Like {@link #json(Class)}, for a {@link JsonType generic type}. */
   public <T> T json(TypeReference<T> type) {
-    return json.decode(value, type.getType());
+    return decode(type.getType());
+  }
+
+  private <T> T decode(Type type) {
+    if (json == null) {
+      // The default mapper could misread the value without an error.
+      throw new IllegalStateException(
+          "the client's mapper was not serialized: pass bytes() to your mapper");
+    }
+    return json.decode(value, type);
+  }
+
+  private Object writeReplace() {
+    return new Saved(
+        value,
+        contentType(),
+        attributes.type,
+        Map.copyOf(attributes.metadata),
+        etag(),
+        lastModified().orElse(null),
+        expiresAt().orElse(null),
+        json == Json.DEFAULT);
   }
 
   /** Returns the content type. */

@@ -6,8 +6,14 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.fasterxml.jackson.databind.ObjectMapper;
+import java.io.ByteArrayInputStream;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
+import java.io.ObjectInputStream;
+import java.io.ObjectOutputStream;
+import java.io.PrintWriter;
+import java.io.StringWriter;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -15,6 +21,7 @@ import java.util.Iterator;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.ForkJoinTask;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.logging.Level;
@@ -54,10 +61,17 @@ class AtollClientTest {
     AtollException error = assertThrows(AtollException.class, () -> bucket.put("secret", "secret"));
     assertEquals("Bearer secret", scene.headers("authorization").get(0));
     assertEquals(scene.headers("idempotency-key").get(0), error.idempotencyKey().orElseThrow());
-    assertFalse(
-        List.of(client, bucket, error, AtollClient.builder().apiKey("secret"))
-            .toString()
-            .contains("secret"));
+    AtollClient.Builder builder = AtollClient.builder().apiKey("secret");
+    assertFalse(List.of(client, bucket, builder).toString().contains("secret"));
+    assertFalse(reportOf(error).contains("secret"));
+    assertFalse(new String(serialize(error), UTF_8).contains("secret"));
+  }
+
+  /** Returns the messages of an error, its causes and its suppressed errors. */
+  private static String reportOf(Exception error) {
+    var report = new StringWriter();
+    error.printStackTrace(new PrintWriter(report));
+    return report.toString();
   }
 
   @Test
@@ -85,7 +99,10 @@ class AtollClientTest {
             () -> AtollClient.builder().endpoints(url).fallbackEndpoints(url + "/").build(),
             () -> AtollClient.builder().endpoints(url).sslContext(SSLContext.getDefault()).build(),
             () -> AtollClient.builder().apiKey("secret\nmore"),
-            () -> AtollClient.builder().caFile(Path.of("pom.xml")),
+            () -> AtollClient.builder().apiKey("secret\0"),
+            () -> AtollClient.builder().apiKey("“secret”"),
+            () -> AtollClient.builder().apiKey("secret").caFile(Path.of("pom.xml")),
+            () -> AtollClient.builder().apiKey("secret").caFile(Path.of("missing.crt")),
             () -> AtollClient.builder().timeout(Duration.ofSeconds(61)),
             () -> client.bucket(""),
             () -> bucket.get(""),
@@ -94,19 +111,57 @@ class AtollClientTest {
             () -> bucket.put("k", new KeyState(List.of(), "", "", false)),
             () -> bucket.put("k", Optional.of("v")),
             () -> bucket.put("k", "v", o -> o.ttl(Duration.ZERO)),
-            () -> bucket.put("k", "v", o -> o.ifMatch("")),
             () -> bucket.put("k", "v", o -> o.metadata(Map.of("name", "Zoë"))),
-            () -> bucket.delete("k", o -> o.context("")),
-            () ->
-                bucket.change("k", Change.update("lines", Change.drop("pen")), o -> o.context("")),
             () -> Change.update("a", Change.increment(1)).andUpdate("a", Change.increment(1)),
-            () -> client.batch(List.of(Operation.get("b", "k"), Operation.delete("b", "k"))),
-            () -> client.batch(List.of(Operation.put("b", "k", "v", PutOptions::ifAbsent))));
+            () -> client.batch(List.of(Operation.get("b", "k"), Operation.delete("b", "k"))));
+    checkRefused(mistakes);
+  }
+
+  @Test
+  void refusesToDropConditionOrContext() throws IOException {
+    Bucket bucket = connect("stored");
+    KeyState absent = KeyState.of();
+    Change add = Change.increment(1);
+    List<Executable> mistakes =
+        new ArrayList<>(
+            List.of(
+                () -> bucket.put("k", "v", o -> o.ifMatch(absent.etag())),
+                () -> bucket.change("k", add, o -> o.ifMatch(absent.etag())),
+                () -> bucket.touch("k", o -> o.ifMatch(absent.etag())),
+                () -> bucket.delete("k", o -> o.ifMatch(absent.etag())),
+                () -> bucket.delete("k", o -> o.context(absent.context()))));
+    List<Operation> operations =
+        new ArrayList<>(
+            List.of(
+                Operation.put("b", "k", "v", PutOptions::ifAbsent),
+                Operation.put("b", "k", "v", o -> o.ifMatch("e")),
+                Operation.change("b", "k", add, ChangeOptions::ifAbsent),
+                Operation.change("b", "k", add, o -> o.ifMatch("e")),
+                Operation.touch("b", "k", o -> o.ifMatch("e")),
+                Operation.delete("b", "k", o -> o.ifMatch("e")),
+                Operation.delete("b", "k", o -> o.context(absent.context()))));
+    for (Change removal :
+        List.of(
+            Change.remove("pen"),
+            Change.add("ink").andRemove("pen"),
+            Change.update("ink", add).andDrop("pen"),
+            Change.update("cart", Change.update("lines", Change.drop("pen"))))) {
+      mistakes.add(() -> bucket.change("k", removal, o -> o.context(absent.context())));
+      mistakes.add(() -> bucket.changeAndGet("k", removal, o -> o.context(absent.context())));
+      operations.add(Operation.change("b", "k", removal, o -> o.context(absent.context())));
+    }
+    for (Operation operation : operations) {
+      mistakes.add(() -> client.batch(List.of(Operation.put("b", "first", "v"), operation)));
+    }
+    checkRefused(mistakes);
+  }
+
+  private void checkRefused(List<Executable> mistakes) {
     for (Executable mistake : mistakes) {
       Exception error =
           assertThrows(
               IllegalArgumentException.class, mistake, "mistake " + mistakes.indexOf(mistake));
-      assertFalse(error.getMessage().contains("secret"));
+      assertFalse(reportOf(error).contains("secret"));
     }
     assertEquals(List.of(), scene.requests);
   }
@@ -230,5 +285,68 @@ class AtollClientTest {
     assertEquals(
         Outcome.UNKNOWN, ((OperationResult.Failed) error.results().get(999)).error().outcome());
     assertEquals("not_sent", ((OperationResult.Failed) error.results().get(1000)).error().code());
+  }
+
+  @Test
+  void errorsKeepTheirMeaningWhenSerialized() throws Exception {
+    Bucket bucket = connect("reset");
+    List<Executable> calls =
+        List.of(
+            () -> bucket.get("k"),
+            () -> bucket.put("k", "v"),
+            () -> client.batch(List.of(Operation.get("b", "j"), Operation.put("b", "k", "v"))));
+    for (Executable call : calls) {
+      AtollException error = assertThrows(AtollException.class, call);
+      assertEquals(meaningOf(error), meaningOf(copy(error)));
+      // A task of a pool rebuilds an error that has a suitable constructor.
+      ForkJoinTask<?> task = ForkJoinTask.adapt(() -> {});
+      scene.threads.submit(() -> task.completeExceptionally(error));
+      assertEquals(meaningOf(error), meaningOf(assertThrows(AtollException.class, task::join)));
+    }
+  }
+
+  @Test
+  void serializedBatchKeepsAllResults() throws Exception {
+    List<OperationResult> results =
+        List.of(
+            KeyState.of(Version.of(1)),
+            KeyState.of(Version.of(2, new ObjectMapper())),
+            new WriteResult("context", "", 1),
+            new OperationResult.Changed(),
+            new OperationResult.Touched(true),
+            new OperationResult.Failed(new AtollException("timeout", Outcome.UNKNOWN, true, "k")));
+    var error = new BatchException(results, Outcome.UNKNOWN);
+    BatchException copy = (BatchException) copy(error);
+    assertEquals(meaningOf(error), meaningOf(copy));
+    assertEquals(Optional.of(1), ((KeyState) copy.results().get(0)).json(Integer.class));
+    KeyState withOwnMapper = (KeyState) copy.results().get(1);
+    assertThrows(IllegalStateException.class, () -> withOwnMapper.json(Integer.class));
+  }
+
+  private static List<Object> meaningOf(AtollException error) {
+    List<Object> meaning =
+        new ArrayList<>(
+            List.of(error.code(), error.outcome(), error.isRetryable(), error.idempotencyKey()));
+    if (error instanceof BatchException batch) {
+      for (OperationResult result : batch.results()) {
+        meaning.add(
+            result instanceof OperationResult.Failed failed ? meaningOf(failed.error()) : result);
+      }
+    }
+    return meaning;
+  }
+
+  private static byte[] serialize(AtollException error) throws IOException {
+    var bytes = new ByteArrayOutputStream();
+    try (var output = new ObjectOutputStream(bytes)) {
+      output.writeObject(error);
+    }
+    return bytes.toByteArray();
+  }
+
+  private static AtollException copy(AtollException error) throws Exception {
+    try (var input = new ObjectInputStream(new ByteArrayInputStream(serialize(error)))) {
+      return (AtollException) input.readObject();
+    }
   }
 }
