@@ -153,8 +153,8 @@ def test_a_bad_file_deletes_no_product(update_catalogue, manual, name):
 
 @pytest.mark.parametrize("failing", ["load products-in-file", "list products-in-file"])
 def test_a_failed_command_deletes_no_product(update_catalogue, failing):
-    strict = f'atoll() {{ if [[ "$*" == "{failing} "* ]]; then command atoll "$@" --endpoint no-url; else command atoll "$@"; fi; }}'
-    code, keys = update_catalogue(GOOD_FILES["quoted"], strict)
+    broken = f'atoll() {{ if [[ "$*" == "{failing} "* ]]; then return 75; fi; command atoll "$@"; }}'
+    code, keys = update_catalogue(GOOD_FILES["quoted"], broken)
     assert code != 0
     assert keys == sorted(PRODUCTS + DISCONTINUED)
 
@@ -167,7 +167,7 @@ TRIM_VIEWED = command("curl $VIEWED -H")
 
 @pytest.fixture
 def viewer(shell):
-    """Runs commands for a new user, and then returns the items that are stored."""
+    """A new user, and a function that runs commands for that user."""
     user = unique()
     start = [command("VIEWED=").replace("alice", user), command("view()")]
     return user, lambda *commands: shell(*start, *commands).stdout
@@ -356,8 +356,8 @@ def test_no_session_outlasts_its_account(manual, user):
 
 
 def test_an_invented_id_or_a_session_without_a_token_is_no_user(manual, user):
-    manual.sessions.put(manual.session_key("older"), {"user": user}, ttl=1800)
-    stored_key = manual.session_key(log_in(manual, user))
+    manual.sessions.put(manual.key_of("older"), {"user": user}, ttl=1800)
+    stored_key = manual.key_of(log_in(manual, user))
     keys = list(manual.sessions.list())
     for invented in [None, "", "..", "a" * 2000, "größe", "\udc80", stored_key, "older"]:
         assert manual.current_user(invented) is None
