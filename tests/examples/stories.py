@@ -4,6 +4,7 @@ A story acts through the page's code, and reads the result from the cluster. The
 
 import contextlib
 import hashlib
+import json
 import uuid
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -12,7 +13,7 @@ from urllib.parse import quote
 
 from tests.examples.driver import Driver
 from tests.examples.relay import Relay
-from tests.support.http import fetch, get_json, post_json, request
+from tests.support.http import fetch, get_json, request
 
 Lines = dict[str, int]
 TIMEOUT_S = 60
@@ -60,7 +61,8 @@ class Shop(NamedTuple):
         self.server.ask("add", user, product, quantity, unique())
 
     def add_elsewhere(self, user: str, product: str, quantity: int) -> None:
-        post_json(self.cart_url(user), {"update": {"lines": {"update": {product: {"increment": quantity}}}}})
+        change = {"update": {"lines": {"update": {product: {"increment": quantity}}}}}
+        fetch("POST", self.cart_url(user), json.dumps(change), timeout=TIMEOUT_S)
 
     def check_out(self, user: str) -> str:
         return self.server.ask("check_out", user, self.server.ask("show", user))
