@@ -460,7 +460,12 @@ mod tests {
         let client = builder.clone().build().unwrap();
         let failed = client.bucket("sessions").get("secret").await.unwrap_err();
         let refused = base_url("http://user:secret@a").unwrap_err();
-        let printed = format!("{builder:?} {client:?} {failed} {failed:?} {refused}");
+        let invalid = builder.clone().api_key("secret\nsecret").build().unwrap_err();
+        let direct = builder.clone().mode(Mode::ClientDriven).build().unwrap();
+        let batch = direct.batch().add(direct.bucket("b").get("k"));
+        let printed = format!(
+            "{builder:?} {client:?} {failed} {failed:?} {refused} {invalid} {invalid:?} {batch:#?}"
+        );
         assert!(!printed.contains("secret"), "{printed}");
     }
 

@@ -12,7 +12,7 @@
 //! let read = carts.get("alice").await?;
 //! // This removes the books that the read has shown. Books added since then stay.
 //! let remove = Change::update([("lines", Change::drop(["book"]))]);
-//! carts.change("alice", remove).context(read.context).await?;
+//! carts.change("alice", remove).based_on(&read).await?;
 //! # Ok(()) }
 //! ```
 //!

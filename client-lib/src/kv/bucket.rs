@@ -66,7 +66,7 @@ impl Bucket {
     /// # async fn example(client: atoll_client::Client) -> Result<(), atoll_client::Error> {
     /// let carts = client.bucket("carts");
     /// let read = carts.get("alice").await?;
-    /// carts.put("alice", "{\"book\":1}").context(read.context).w(2u8).await?;
+    /// carts.put("alice", "{\"book\":1}").based_on(&read).w(2u8).await?;
     /// # Ok(()) }
     /// ```
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Put {
@@ -74,7 +74,7 @@ impl Bucket {
     }
 
     /// Deletes an object: the versions that the context covers, or those that the coordinator
-    /// sees if none is given. A concurrent put survives.
+    /// sees if none is given. A concurrent put survives. After a read, use [`Put::based_on`].
     pub fn delete(&self, key: impl AsRef<[u8]>) -> Put {
         Put::delete(self.client.clone(), self.object(key.as_ref()))
     }
@@ -119,6 +119,7 @@ impl Bucket {
     /// ```
     ///
     /// Returns the errors of get, put and `merge`; [`Error::Contention`] after several rounds.
+    /// A write whose outcome is unknown ends the update, because `merge` could be applied twice.
     pub async fn update<F>(&self, key: impl AsRef<[u8]>, merge: F) -> Result<PutResult, Error>
     where
         F: FnMut(&Siblings) -> Result<Update, Error>,

@@ -23,11 +23,12 @@ pub(crate) type Call<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Se
 pub struct GetResult {
     /// The live versions. Empty if the object is absent or deleted.
     pub versions: Siblings,
-    /// The context of this read, for the next put. Absent if the object was never written.
+    /// The context of this read, which [`based_on`](crate::Put::based_on) sends with a write. Absent
+    /// if the object was never written.
     pub context: Option<Context>,
     /// True if the object existed and has been deleted or has expired.
     pub deleted: bool,
-    /// Entity tag of the set of versions, for [`if_match`](crate::Put::if_match).
+    /// Entity tag of the set of versions, which [`if_unchanged`](crate::Put::if_unchanged) checks.
     pub etag: Option<String>,
     /// Diagnostics on how the cluster served the request.
     pub evidence: Evidence,

@@ -8,6 +8,7 @@ use dynamo_core::id::PutId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::{Durability, Quorum, WriteQuorum};
 use dynamo_core::time::WallMs;
+use dynamo_core::versions::crdt::change::Change;
 use dynamo_core::versions::messages::coordinate::{Condition, ReadOptions};
 
 use crate::context::Context;
@@ -46,6 +47,18 @@ impl PutContent {
     /// True for a change or a touch. Only routers take these.
     pub(crate) fn is_edit(&self) -> bool {
         matches!(self, Self::Change { .. } | Self::Touch(_))
+    }
+
+    /// True if the write can remove content. A touch does so by an earlier expiry. A change that
+    /// this client cannot parse may still be valid for the server.
+    pub(crate) fn may_remove(&self) -> bool {
+        match self {
+            Self::Value { .. } => false,
+            Self::Delete | Self::Touch(_) => true,
+            Self::Change { json, .. } => {
+                Change::parse(json).ok().is_none_or(|change| change.removes())
+            }
+        }
     }
 }
 

@@ -15,7 +15,7 @@ use crate::client::Client;
 use crate::context::Context;
 use crate::error::Error;
 use crate::kv::evidence::Evidence;
-use crate::kv::get::Call;
+use crate::kv::get::{Call, GetResult};
 use crate::kv::operation::{PutContent, PutOperation};
 
 /// The result of a put or delete.
@@ -53,6 +53,8 @@ pub struct Put {
     condition: Option<Condition>,
     unless_deleted: bool,
     timeout: Option<Duration>,
+    /// The first option that cannot be honoured. Such a put is never sent.
+    invalid: Option<Error>,
 }
 
 impl Put {
@@ -93,13 +95,36 @@ impl Put {
             condition: None,
             unless_deleted: false,
             timeout: None,
+            invalid: None,
         }
     }
 
     /// The context that the writer has seen. The put supersedes exactly the versions in it. Without
-    /// a context the put is concurrent with any present version.
+    /// a context the put is concurrent with any present version, and a removal takes whatever it
+    /// finds. A read of an absent key may have no context, so pass a read to [`Put::based_on`].
     pub fn context(mut self, context: impl Into<Option<Context>>) -> Self {
         self.context = context.into();
+        self
+    }
+
+    /// Sends the context of `read`, so that the write replaces or removes only what was read.
+    ///
+    /// If the key was absent, no write can remove a value that came later. Without a context, a
+    /// delete, a touch, or a change that removes something fails with [`Error::Parameter`]. If the
+    /// key had been deleted, a delete or touch also gets the condition [`Put::if_absent`].
+    ///
+    /// In a last-write-wins bucket, the later write wins whatever its context. Use
+    /// [`Put::if_unchanged`] there.
+    pub fn based_on(mut self, read: &GetResult) -> Self {
+        self.context.clone_from(&read.context);
+        if read.context.is_none() && self.content.may_remove() {
+            return self.refuse("context", "the read found nothing to remove");
+        }
+        // In a last-write-wins bucket, a tombstone's context does not protect a later value.
+        let is_whole_object = matches!(self.content, PutContent::Delete | PutContent::Touch(_));
+        if read.versions.is_empty() && is_whole_object {
+            return self.if_absent();
+        }
         self
     }
 
@@ -178,20 +203,55 @@ impl Put {
     /// Puts only if the set of versions has this entity tag. The coordinator checks it against the
     /// versions that its read quorum knows. This makes races less likely, but does not order
     /// concurrent writers.
-    pub fn if_match(mut self, etag: impl Into<String>) -> Self {
-        self.condition = Some(Condition::Matches(vec![etag.into()]));
-        self
+    ///
+    /// A write has one condition. Two different ones fail with [`Error::Parameter`].
+    pub fn if_match(self, etag: impl Into<String>) -> Self {
+        self.only_if(Condition::Matches(vec![etag.into()]))
+    }
+
+    /// Like [`Put::based_on`], but fails with `precondition_failed` if the key has changed since
+    /// `read`. A key that was absent must still be absent. The coordinator checks it as in
+    /// [`Put::if_match`].
+    ///
+    /// Batches, listings and feeds return siblings without an entity tag. With such a read, the
+    /// write fails with [`Error::Parameter`].
+    pub fn if_unchanged(self, read: &GetResult) -> Self {
+        let put = self.based_on(read);
+        if read.versions.is_empty() {
+            return put.if_absent();
+        }
+        match &read.etag {
+            Some(etag) => put.if_match(etag),
+            None => put.refuse("condition", "the read has no ETag; read the key with a single get"),
+        }
     }
 
     /// Puts only if the object exists. The coordinator checks it as in [`Put::if_match`].
-    pub fn if_exists(mut self) -> Self {
-        self.condition = Some(Condition::Exists);
-        self
+    pub fn if_exists(self) -> Self {
+        self.only_if(Condition::Exists)
     }
 
     /// Puts only if the object does not exist. The coordinator checks it as in [`Put::if_match`].
-    pub fn if_absent(mut self) -> Self {
-        self.condition = Some(Condition::Absent);
+    pub fn if_absent(self) -> Self {
+        self.only_if(Condition::Absent)
+    }
+
+    fn only_if(mut self, condition: Condition) -> Self {
+        match (&self.condition, &condition) {
+            // An object with an entity tag exists.
+            (Some(Condition::Matches(_)), Condition::Exists) => {}
+            (None, _) | (Some(Condition::Exists), Condition::Matches(_)) => {
+                self.condition = Some(condition);
+            }
+            (Some(earlier), _) if *earlier == condition => {}
+            _ => return self.refuse("condition", "a write cannot have two different conditions"),
+        }
+        self
+    }
+
+    fn refuse(mut self, name: &str, reason: &str) -> Self {
+        let error = Error::Parameter { name: name.to_owned(), reason: reason.to_owned() };
+        self.invalid.get_or_insert(error);
         self
     }
 
@@ -219,6 +279,9 @@ impl Put {
 
     /// The put as a plain value.
     pub(crate) fn operation(self) -> Result<PutOperation, Error> {
+        if let Some(error) = self.invalid {
+            return Err(error);
+        }
         Ok(PutOperation {
             object: self.object?,
             put_id: self.put_id,

@@ -6,8 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::Serialize;
 
-use crate::error::Error;
+use crate::error::{Error, Outcome};
 use crate::kv::bucket::Bucket;
+use crate::kv::get::GetResult;
 use crate::kv::put::PutResult;
 use crate::kv::version::Siblings;
 use crate::limits::UPDATE_ROUNDS_MAX;
@@ -22,7 +23,7 @@ pub enum Update {
         /// Their content type. If absent, none is stored.
         content_type: Option<String>,
     },
-    /// The object's deletion.
+    /// The deletion of the versions it was shown. If there were none, nothing is written.
     Delete,
     /// Nothing: leave it as it is.
     Keep,
@@ -75,15 +76,8 @@ where
             )));
         }
         let put = match merge(&read.versions)? {
-            Update::Keep => {
-                return Ok(PutResult {
-                    context: read.context,
-                    etag: read.etag,
-                    siblings: Some(read.versions.len()),
-                    put_id: None,
-                    evidence: read.evidence,
-                });
-            }
+            Update::Keep => return Ok(unchanged(read)),
+            Update::Delete if read.versions.is_empty() => return Ok(unchanged(read)),
             Update::Put { value, content_type } => {
                 let put = bucket.put(key, value).keep_expiry(read.versions.expires_at());
                 let put = if let Some(ttl) = options.ttl { put.ttl(ttl) } else { put };
@@ -91,14 +85,10 @@ where
             }
             Update::Delete => bucket.delete(key),
         };
-        let put = put.context(read.context);
-        let put = match (options.exclusive, read.etag) {
-            (false, _) => put,
-            (true, Some(etag)) => put.if_match(etag),
-            (true, None) => put.if_absent(),
-        };
+        let put = if options.exclusive { put.if_unchanged(&read) } else { put.based_on(&read) };
         match put.await {
-            Err(error) if is_conflict(&error) => {
+            // After an unknown outcome, another round could apply `merge` twice.
+            Err(error) if is_conflict(&error) && error.outcome() == Outcome::NotApplied => {
                 if round >= UPDATE_ROUNDS_MAX {
                     return Err(Error::Contention { rounds: round, last: Box::new(error) });
                 }
@@ -107,6 +97,17 @@ where
             }
             done => return done,
         }
+    }
+}
+
+/// The result of an update that writes nothing.
+fn unchanged(read: GetResult) -> PutResult {
+    PutResult {
+        context: read.context,
+        etag: read.etag,
+        siblings: Some(read.versions.len()),
+        put_id: None,
+        evidence: read.evidence,
     }
 }
 

@@ -21,7 +21,7 @@ use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::messages::coordinate::{
-    ContentDto, Evidence, GetMessage, PutMessage, PutResponse, VersionsView,
+    Condition, ContentDto, Evidence, GetMessage, PutMessage, PutResponse, VersionsView,
 };
 use dynamo_core::versions::messages::replica::{
     RecentPuts, ReplicaOp, ReplicaResult, decode_request, encode_response,
@@ -338,6 +338,19 @@ async fn update_sends_the_expiry_of_the_versions_it_read() {
         panic!("{put:?}")
     };
     assert_eq!((expires_at, kept_expires_at), (in_2096, in_2096), "earlier nodes skip the second");
+}
+
+#[tokio::test]
+async fn a_write_after_an_absent_read_keeps_its_condition() {
+    let cluster = Cluster::start().await;
+    let bucket = cluster.client(Mode::ClientDriven).bucket("b");
+    let read = bucket.get("k").await.unwrap();
+    let refused = bucket.delete("k").based_on(&read).await;
+    assert!(matches!(refused, Err(Error::Parameter { .. })), "{refused:?}");
+    assert_eq!(cluster.asked("/v1/coordinate/put"), 0);
+    bucket.put("k", "v").if_unchanged(&read).await.unwrap();
+    let put = cluster.hosts.iter().find_map(|host| host.lock().unwrap().put.take()).unwrap();
+    assert_eq!(put.condition, Some(Condition::Absent));
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on shall end")]
 
 mod calls;
+mod conditions;
 mod connections;
 mod direct;
 mod fallback;

@@ -3,11 +3,12 @@
 use std::fmt::Debug;
 use std::sync::mpsc::{Sender, channel};
 
-use atoll_client::Context;
+use atoll_client::limits::TIMEOUT_MAX;
+use atoll_client::{Client, Context};
 use tracing::field::Field;
-use tracing::{Event, Level, Metadata, Subscriber, span};
+use tracing::{Event, Metadata, Subscriber, span};
 
-use crate::server::{Reaction, Server, client};
+use crate::server::{Reaction, Server};
 
 const PAGE: Reaction = Reaction::Answer(
     200,
@@ -20,15 +21,17 @@ const FAILING: Reaction = Reaction::Answer(
     r#"{"status":503,"code":"not_ready","outcome":"not_applied","retryable":true}"#,
 );
 
-struct Warnings(Sender<String>);
+const API_KEY: &str = "atoll_never_logged";
 
-impl Subscriber for Warnings {
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        *metadata.level() == Level::WARN
+struct Log(Sender<String>);
+
+impl Subscriber for Log {
+    fn enabled(&self, _: &Metadata<'_>) -> bool {
+        true
     }
 
     fn event(&self, event: &Event<'_>) {
-        let mut fields = Vec::new();
+        let mut fields = vec![event.metadata().level().to_string()];
         event.record(&mut |name: &Field, value: &dyn Debug| {
             fields.push(format!("{name}={value:?}"))
         });
@@ -46,20 +49,23 @@ impl Subscriber for Warnings {
 }
 
 #[tokio::test]
-async fn a_stuck_feed_or_watch_says_why_once() {
+async fn a_stuck_feed_or_watch_says_why_once_without_the_api_key() {
     let (sender, log) = channel();
     // The subscriber is global, because `tracing` caches for all threads whether an event is wanted.
-    tracing::subscriber::set_global_default(Warnings(sender)).unwrap();
+    tracing::subscriber::set_global_default(Log(sender)).unwrap();
     let two_failed_polls = || std::iter::repeat_n(FAILING, 6).chain([PAGE]);
     let server = Server::start(two_failed_polls()).await;
-    let bucket = client(&[server.url()]).bucket("stuck");
-    bucket.feed().timeout(atoll_client::limits::TIMEOUT_MAX).next().await.unwrap();
+    let builder = Client::builder().endpoints([server.url()]).timeout(TIMEOUT_MAX);
+    let bucket = builder.api_key(API_KEY).build().unwrap().bucket("stuck");
+    bucket.feed().timeout(TIMEOUT_MAX).next().await.unwrap();
     server.play(two_failed_polls());
     bucket.watch("secret").after(Context::from_token("C0")).next().await.unwrap();
 
-    let lines: Vec<_> = log.try_iter().filter(|line| line.contains("bucket=stuck")).collect();
+    let mut lines: Vec<_> = log.try_iter().collect();
+    assert_eq!(lines.iter().find(|line| line.contains(API_KEY)), None);
+    lines.retain(|line| line.contains("bucket=stuck"));
     let expected = ["feed", "watch"].map(|operation| {
-        format!("message=an Atoll {operation} is retrying bucket=stuck error=not_ready (503)")
+        format!("WARN message=an Atoll {operation} is retrying bucket=stuck error=not_ready (503)")
     });
     assert_eq!(lines, expected);
 }

@@ -1,0 +1,151 @@
+//! A write that depends on a read keeps its condition and its context, or is not sent.
+
+use std::time::Duration;
+
+use atoll_client::{Bucket, Change, Context, Error, GetResult, Outcome, Put, Update};
+use axum::http::Method;
+use serde_json::json;
+
+use crate::server::{Reaction, Server, client};
+
+const NOT_FOUND: &str = r#"{"status":404,"code":"not_found","outcome":"not_applied"}"#;
+const ABSENT: Reaction = Reaction::Answer(404, &[], NOT_FOUND);
+const DELETED: Reaction = Reaction::Answer(404, &[("x-atoll-context", "C")], NOT_FOUND);
+const FOUND: Reaction = Reaction::Answer(200, &[("x-atoll-context", "C"), ("etag", "\"e\"")], "1");
+const SIBLINGS_WITHOUT_ETAG: Reaction = Reaction::Answer(
+    300,
+    &[("x-atoll-context", "C")],
+    r#"{"siblings":[{"value":"1"},{"value":"2"}]}"#,
+);
+const STORED: Reaction = Reaction::Answer(204, &[("x-atoll-context", "NEW")], "");
+
+const NOT_SENT: &str = "not sent";
+
+struct Scene {
+    server: Server,
+    bucket: Bucket,
+}
+
+impl Scene {
+    async fn start() -> Self {
+        let server = Server::start([STORED]).await;
+        let bucket = client(&[server.url()]).bucket("b");
+        Self { server, bucket }
+    }
+
+    async fn read(&self, response: Reaction) -> GetResult {
+        self.server.play([response, STORED]);
+        self.bucket.get("k").await.unwrap()
+    }
+
+    /// A put, a change that adds, a change that removes, a delete and a touch.
+    fn writes(&self) -> [Put; 5] {
+        let nested = |change| Change::update([("field", change)]);
+        [
+            self.bucket.put("k", "v"),
+            self.bucket.change("k", nested(Change::set(json!({"drop": ["only a value"]})))),
+            self.bucket.change("k", nested(Change::remove(["member"]))),
+            self.bucket.delete("k"),
+            self.bucket.touch("k", Duration::from_secs(1)),
+        ]
+    }
+
+    /// The context and conditions with which the write reaches the server.
+    async fn send(&self, write: Put) -> String {
+        let before = self.server.seen().len();
+        if let Err(error) = write.await {
+            assert!(matches!(error, Error::Parameter { .. }), "{error}");
+            assert_eq!(self.server.seen().len(), before);
+            return NOT_SENT.to_owned();
+        }
+        let request = self.server.seen().remove(before);
+        let names = ["x-atoll-context", "if-match", "if-none-match"];
+        names.map(|name| request.header(name).unwrap_or("-")).join(" ")
+    }
+}
+
+#[tokio::test]
+async fn based_on_never_removes_what_the_read_did_not_see() {
+    let scene = Scene::start().await;
+    for (response, expected) in [
+        (FOUND, ["C - -"; 5]),
+        (SIBLINGS_WITHOUT_ETAG, ["C - -"; 5]),
+        (DELETED, ["C - -", "C - -", "C - -", "C - *", "C - *"]),
+        (ABSENT, ["- - -", "- - -", NOT_SENT, NOT_SENT, NOT_SENT]),
+    ] {
+        let read = scene.read(response).await;
+        for (write, expected) in scene.writes().into_iter().zip(expected) {
+            assert_eq!(scene.send(write.based_on(&read)).await, expected, "{read:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn if_unchanged_always_has_a_condition() {
+    let scene = Scene::start().await;
+    for (response, expected) in [
+        (FOUND, ["C \"e\" -"; 5]),
+        (SIBLINGS_WITHOUT_ETAG, [NOT_SENT; 5]),
+        (DELETED, ["C - *"; 5]),
+        (ABSENT, ["- - *", "- - *", NOT_SENT, NOT_SENT, NOT_SENT]),
+    ] {
+        let read = scene.read(response).await;
+        for (write, expected) in scene.writes().into_iter().zip(expected) {
+            assert_eq!(scene.send(write.if_unchanged(&read)).await, expected, "{read:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_second_condition_never_replaces_the_first() {
+    let scene = Scene::start().await;
+    let put = || scene.bucket.put("k", "v");
+    for (write, expected) in [
+        (put().if_match("e").if_absent(), NOT_SENT),
+        (put().if_never_written().if_exists(), NOT_SENT),
+        (put().if_match("e").if_match("other"), NOT_SENT),
+        (put().if_match("e").if_exists(), "- \"e\" -"),
+        (put().if_exists().if_match("e"), "- \"e\" -"),
+        (put().if_absent().if_never_written(), "- - *"),
+        (scene.bucket.delete("k").context(None::<Context>), "- - -"),
+    ] {
+        assert_eq!(scene.send(write).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_batch_keeps_conditions_and_refusals() {
+    let scene = Scene::start().await;
+    let read = scene.read(ABSENT).await;
+    let results = client(&[scene.server.url()])
+        .batch()
+        .add(scene.bucket.delete("k").based_on(&read))
+        .add(scene.bucket.change("k", Change::drop(["field"])).based_on(&read))
+        .add(scene.bucket.put("k", "v").if_unchanged(&read))
+        .await;
+    let is_right =
+        matches!(results[..], [Err(Error::Parameter { .. }), Err(Error::Parameter { .. }), Ok(_)]);
+    assert!(is_right, "{results:?}");
+    let seen = scene.server.seen();
+    assert_eq!((seen.len(), seen[1].header("if-none-match")), (2, Some("*")));
+}
+
+#[tokio::test]
+async fn update_deletes_nothing_if_it_read_nothing() {
+    let scene = Scene::start().await;
+    for response in [ABSENT, DELETED] {
+        scene.server.play([response, STORED]);
+        scene.bucket.update("k", |_| Ok(Update::Delete)).await.unwrap();
+    }
+    assert!(scene.server.seen().iter().all(|request| request.method == Method::GET));
+}
+
+#[tokio::test]
+async fn update_does_not_merge_again_if_its_write_may_have_been_applied() {
+    let conflict = r#"{"status":409,"code":"conflict","outcome":"not_applied"}"#;
+    let scene = Scene::start().await;
+    let lost = Reaction::Answer(502, &[], "");
+    scene.server.play([FOUND, lost, Reaction::Answer(409, &[], conflict), FOUND, STORED]);
+    let error = scene.bucket.update("k", |_| Ok(Update::put("merged"))).await.unwrap_err();
+    assert_eq!((error.code(), error.outcome()), (Some("conflict"), Outcome::Unknown));
+}
