@@ -1,4 +1,4 @@
-//! A shopping cart that two devices use at the same time.
+//! A shopping cart that two devices share.
 //!
 //! ```text
 //! atoll dev &
@@ -7,36 +7,53 @@
 
 #![expect(clippy::print_stdout, reason = "the example prints its result")]
 
-use atoll_client::{Change, Client, Error};
+use atoll_client::{Bucket, Change, Client, GetResult, PutId};
 use sha2::{Digest, Sha256};
+use uuid::Uuid;
 
-// ETags repeat across keys, so an order's ID is a hash of the cart's key and its ETag.
-fn order_id(user: &str, etag: &str) -> String {
-    let hash = Sha256::digest(format!("{user} {etag}"));
-    format!("{:032x}", u128::from_be_bytes(std::array::from_fn(|index| hash[index])))
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+/// Concurrent changes merge. The idempotency key makes a double click count once.
+async fn add(carts: &Bucket, user: &str, product: &str, quantity: i64, click: Uuid) -> Result<()> {
+    let line = Change::update([(product, Change::increment(quantity))]);
+    let change = Change::update([("lines", line)]);
+    carts.change(user, change).idempotency_key(PutId(click.as_u128())).await?;
+    Ok(())
+}
+
+/// Orders the lines that the customer saw. Returns false if the cart is empty or has changed.
+async fn check_out(carts: &Bucket, user: &str, shown: &GetResult) -> Result<bool> {
+    let Some(version) = shown.clone().into_one()? else { return Ok(false) };
+    let cart: serde_json::Value = serde_json::from_slice(&version.value)?;
+    let Some(lines) = cart["lines"].as_object().filter(|lines| !lines.is_empty()) else {
+        return Ok(false);
+    };
+    // ETags repeat across keys, so an order's ID is a hash of the cart's key and its ETag.
+    let etag = shown.etag.as_ref().ok_or("the cart has no ETag")?;
+    let id = u128::from_be_bytes(Sha256::digest(format!("{user} {etag}"))[..16].try_into()?);
+    let order = lines.iter().map(|(line, quantity)| format!("{id:032x} {quantity} {line}"));
+    let fields = [("lines", Change::drop(lines.keys())), ("orders", Change::add(order))];
+    let change = carts.change(user, Change::update(fields)).idempotency_key(PutId(id));
+    match change.if_unchanged(shown).await {
+        Ok(_) => Ok(true),
+        Err(error) if error.code() == Some("precondition_failed") => Ok(false),
+        Err(error) => Err(error.into()),
+    }
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Error> {
+async fn main() -> Result<()> {
     let endpoint = std::env::args().nth(1).unwrap_or_else(|| "http://127.0.0.1:7700".to_owned());
     let client = Client::builder().endpoints([endpoint]).build()?;
     let carts = client.bucket("carts");
-    let add = |line, quantity| {
-        Change::update([("lines", Change::update([(line, Change::increment(quantity))]))])
-    };
 
-    carts.change("erin", add("book", 1)).await?;
+    // Checkout turns what the phone shows into an order.
+    add(&carts, "erin", "book", 1, Uuid::new_v4()).await?;
     let on_phone = carts.get("erin").await?;
-
-    // Checkout turns what the phone shows into an order. If the cart has changed,
-    // it fails with `precondition_failed`, and the shop reads it again.
-    let etag = on_phone.etag.unwrap_or_default();
-    let order = Change::add([format!("{} 1 book", order_id("erin", &etag))]);
-    let checkout = Change::update([("lines", Change::drop(["book"])), ("orders", order)]);
-    carts.change("erin", checkout).context(on_phone.context).if_match(etag).await?;
+    println!("ordered: {}", check_out(&carts, "erin", &on_phone).await?);
 
     // The laptop needs no read to add pens.
-    carts.change("erin", add("pen", 3)).await?;
+    add(&carts, "erin", "pen", 3, Uuid::new_v4()).await?;
     for cart in &carts.get("erin").await?.versions {
         println!("after checkout: {}", String::from_utf8_lossy(&cart.value));
     }

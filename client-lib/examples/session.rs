@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! atoll dev &
-//! cargo run --example session -- http://127.0.0.1:7700
+//! cargo run -p atoll-client --example session -- http://127.0.0.1:7700
 //! ```
 //! The bucket reconciles concurrent versions itself (`lww`), and sessions expire by themselves.
 
@@ -11,6 +11,8 @@
 use std::time::Duration;
 
 use atoll_client::{BucketPatch, Client, Error};
+use sha2::{Digest, Sha256};
+use uuid::Uuid;
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
@@ -26,16 +28,24 @@ async fn main() -> Result<(), Error> {
     }
     tokio::time::sleep(Duration::from_secs(2)).await;
 
-    // Two writers without a context: both succeed, and a get returns the later value.
-    sessions.put("s-42", "{\"user\":\"alice\",\"page\":1}").ttl(Duration::from_secs(60)).await?;
-    sessions.put("s-42", "{\"user\":\"alice\",\"page\":2}").ttl(Duration::from_secs(2)).await?;
-    match sessions.get_one("s-42").await? {
+    // Keys appear in URLs, and so in logs. The key is therefore a hash of the session ID.
+    let id = Uuid::new_v4().to_string();
+    let key: String = Sha256::digest(id).iter().map(|byte| format!("{byte:02x}")).collect();
+    sessions.put(&key, r#"{"user":"alice","page":1}"#).ttl(Duration::from_secs(60)).await?;
+
+    // A save that is based on a read cannot undo a logout that came after that read.
+    let read = sessions.get(&key).await?;
+    if !read.versions.is_empty() {
+        let save = sessions.put(&key, r#"{"user":"alice","page":2}"#).based_on(&read);
+        save.ttl(Duration::from_secs(2)).await?;
+    }
+    match sessions.get_one(&key).await? {
         Some(session) => println!("session: {}", String::from_utf8_lossy(&session.value)),
         None => println!("no session"),
     }
 
     tokio::time::sleep(Duration::from_secs(3)).await;
-    match sessions.get_one("s-42").await? {
+    match sessions.get_one(&key).await? {
         Some(session) => println!("session: {}", String::from_utf8_lossy(&session.value)),
         None => println!("the session has expired"),
     }

@@ -86,5 +86,5 @@ def test_first_program(lab: Lab, built) -> None:
         subprocess.Popen([atoll, "dev", "--data", lab.program / "data"], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
     until("the cluster is healthy", 60, lambda: "healthy" in run(atoll, "health", "--strict"))
     said = run(lab.target / "debug/first-program")
-    assert said == '{"lines":{"book":2}}\n', said
+    assert said == "ordered: true\n", said
     print(said.strip())

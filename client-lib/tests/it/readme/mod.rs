@@ -1,4 +1,4 @@
-//! The README's session check and feed loop. The two included files are copies of its blocks.
+//! The README's feed loop, of which `feed.rs` is a copy. `tests/examples` runs its cart and sessions.
 
 use atoll_client::limits::TIMEOUT_MAX;
 use atoll_client::{Bucket, Client};
@@ -9,37 +9,19 @@ fn bucket_at(server: &Server) -> Bucket {
     Client::builder().endpoints([server.url()]).timeout(TIMEOUT_MAX).build().unwrap().bucket("b")
 }
 
+const README: &str = include_str!("../../../README.md");
+
 #[test]
 fn the_readme_has_the_tested_code() {
-    for code in [include_str!("session.rs"), include_str!("feed.rs")] {
-        assert!(
-            include_str!("../../../README.md").contains(&format!("```rust\n{code}```")),
-            "{code}"
-        );
-    }
+    assert!(README.contains(&format!("```rust\n{}```", include_str!("feed.rs"))));
 }
 
-mod session {
-    use super::{Reaction, Server, bucket_at};
-
-    include!("session.rs");
-
-    const FOUND: Reaction = Reaction::Answer(200, &[("x-atoll-context", "C1")], "carol");
-    const WRITTEN: Reaction = Reaction::Answer(204, &[("x-atoll-context", "C1")], "");
-    const ABSENT: Reaction =
-        Reaction::Answer(404, &[], r#"{"status":404,"code":"not_found","outcome":"not_applied"}"#);
-
-    #[tokio::test]
-    async fn only_a_live_session_has_a_user() {
-        let server = Server::start([WRITTEN, FOUND, WRITTEN, FOUND, ABSENT]).await;
-        let sessions = bucket_at(&server);
-        let id = log_in(&sessions, "carol").await.unwrap();
-        assert_eq!(current_user(&sessions, &id).await.unwrap().unwrap(), "carol");
-        assert_eq!(current_user(&sessions, &id).await.unwrap(), None, "a logout before the touch");
-        for invented in ["", "..", &"a".repeat(2000), &Uuid::new_v4().to_string()] {
-            assert_eq!(current_user(&sessions, invented).await.unwrap(), None);
-        }
-    }
+#[test]
+fn the_cart_example_has_the_functions_of_the_readme() {
+    let example = include_str!("../../../examples/cart.rs");
+    let start = example.find("use atoll_client").unwrap();
+    let end = example.find("#[tokio::main]").unwrap();
+    assert!(README.contains(&example[start..end]));
 }
 
 mod feed {
