@@ -2,6 +2,7 @@
 
 import collections
 import dataclasses
+import hashlib
 import itertools
 import json
 import math
@@ -190,7 +191,7 @@ class Carts(Shared):
         assert all(self.cookies.values()), f"a login has failed at {site.name}"
 
     def names(self) -> list[str]:
-        return [*self.writes, *(f"sessions/{cookie.split('=')[1]}" for cookie in self.cookies.values())]
+        return [*self.writes, *(f"sessions/{hashlib.sha256(cookie.split('=')[1].encode()).hexdigest()}" for cookie in self.cookies.values())]
 
     def fill(self, client: Client, name: str) -> None:
         for product in client.random.sample(self.PRODUCTS, 2):

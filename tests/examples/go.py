@@ -21,7 +21,7 @@ MISTAKES: dict[str, tuple[str, str]] = {
     "empty_cart": (" || len(cart.Lines) == 0", ""),
     "two_customers": ('user + " " + etag', "etag"),
     "quick_start": ("click := rand.Text()", 'click := "click-1"'),
-    "logout": ("_, err = sessions.Delete(ctx, sessionKey(id))", "_, err = sessions.Delete(ctx, id)"),
+    "logout": ("sessions.Delete(ctx, sessionKey(id))", "sessions.Delete(ctx, id)"),
     "invented_session_id": ('if !session.Exists() {\n\t\treturn "",', 'if session.Deleted {\n\t\treturn "",'),
     "session_id_stays_secret": ('return fmt.Sprintf("%x", sha256.Sum256([]byte(id)))', "return id"),
 }

@@ -86,6 +86,14 @@ def new_customer() -> str:
     return f"Zoë O'Neil/{unique()}"
 
 
+def key_of(session_id: str) -> str:
+    return hashlib.sha256(session_id.encode()).hexdigest()
+
+
+def similar_to(session_id: str) -> str:
+    return session_id[:-1] + ("1" if session_id[-1] == "0" else "0")
+
+
 def repeated_purchases(shop: Shop) -> None:
     user = new_customer()
     for _ in range(3):
@@ -192,12 +200,17 @@ def logout(shop: Shop) -> None:
     assert shop.server.ask("current_user", laptop) == ""
     assert shop.server.ask("current_user", phone) == user
 
+    # The login may still be on its way from another region. A logout that finds no session must leave a tombstone, which wins over it.
+    pending = similar_to(phone)
+    shop.server.ask("log_out", pending)
+    tombstone = request("GET", f"{shop.cluster}/v1/kv/sessions/{key_of(pending)}?{PATIENT}", timeout=TIMEOUT_S)
+    assert "x-atoll-context" in tombstone.headers, "the logout was not stored"
+
 
 def invented_session_id(shop: Shop) -> None:
     real = shop.server.ask("log_in", new_customer())
     stored = shop.session_keys()
-    similar = real[:-1] + ("1" if real[-1] == "0" else "0")
-    for invented in ["", " ", ".", "..", "/../" * 9, "%00", "größe", "a" * len(real), "a" * 2000, similar, *stored[:3]]:
+    for invented in ["", " ", ".", "..", "/../" * 9, "%00", "größe", "a" * len(real), "a" * 2000, similar_to(real), *stored[:3]]:
         assert shop.server.ask("current_user", invented) == "", invented
         shop.server.ask("log_out", invented)
     assert shop.session_keys() == stored
@@ -206,7 +219,7 @@ def invented_session_id(shop: Shop) -> None:
 def session_id_stays_secret(shop: Shop) -> None:
     """URLs reach logs and error reports, and keys reach backups."""
     session_id = shop.server.ask("log_in", new_customer())
-    assert hashlib.sha256(session_id.encode()).hexdigest() in shop.session_keys()
+    assert key_of(session_id) in shop.session_keys()
     shop.server.ask("current_user", session_id)
     shop.server.ask("log_out", session_id)
     assert not [one for one in shop.relay.seen if session_id in one]
