@@ -10,6 +10,7 @@ check:
 lint:
     cargo fmt --all --check
     cargo fmt --manifest-path tests/fuzz/Cargo.toml --check
+    rustfmt --check --edition 2024 tests/examples/drivers/driver.rs
     .ci/venv ruff check --quiet
     .ci/venv mypy
     npx --yes @biomejs/biome@2.6.11 lint request-router/assets tests
@@ -29,6 +30,10 @@ test-full *OPTIONS:
 # Runs system tests with pytest, for example `just test -m ci`. Most need root. See tests/README.md.
 test +ARGS:
     @.ci/venv pytest "$@"
+
+# Tests the examples of the manual and the clients' READMEs by what their text claims. OPTIONS go to pytest.
+test-examples *OPTIONS:
+    .ci/venv pytest -m examples --numprocesses=3 --dist=loadgroup --timeout=600 "$@"
 
 # Tests the Python, JavaScript, Go and Java clients and the examples against BINARY.
 [parallel]

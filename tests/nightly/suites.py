@@ -67,6 +67,7 @@ NIGHTLY = [
         system("volumes", 20),
         system("openapi", 20),
         system("java", 40),
+        system("mistakes", 20),
         system("upgrade", 25),
         # With a loopback of its own, because these tests ignore the port reservations of the others.
         # Alone, because some of them check a documented time, and the load of other suites can stall their debug build for seconds.
