@@ -82,6 +82,7 @@ func headerOption(name string, kinds callKind, header, value string) Option {
 // WithCausalContext passes the Context of a read. A put or delete replaces exactly
 // the versions that were read, a change removes or assigns only what was read, and a watch starts after it.
 // An absent key can have an empty Context. That counts as none, but a delete, [Remove] or [Drop] refuses it.
+// With an empty Context, add [IfAbsent] to an [Assign], or it erases the increments made since the read.
 func WithCausalContext(causalContext string) Option {
 	kinds := (forWrites | forWriteOps | forWatch) &^ (forTouch | forOpTouch)
 	if causalContext == "" {

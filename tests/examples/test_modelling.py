@@ -344,6 +344,18 @@ def test_simultaneous_logouts_both_take_effect_and_keep_the_new_password(manual,
     assert manual.current_user(log_in(manual, user, "new")) == user
 
 
+def test_creating_an_account_does_not_replace_one_that_was_created_meanwhile(manual, slow, relay):
+    user = new_customer()
+    relay.before_next_write(lambda: manual.set_password(user, "old"))
+    with pytest.raises(manual.AtollError, match="precondition_failed"):
+        slow.set_password(user, "new")
+    session_id = log_in(manual, user)
+    assert manual.current_user(session_id) == user
+    slow.set_password(user, "new")
+    assert manual.current_user(session_id) is None
+    assert manual.current_user(log_in(manual, user, "new")) == user
+
+
 def test_no_session_outlasts_its_account(manual, user):
     session_id = log_in(manual, user)
     manual.accounts.delete(user)

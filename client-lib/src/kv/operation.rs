@@ -60,6 +60,20 @@ impl PutContent {
             }
         }
     }
+
+    /// True for a change with `set` at any depth, which replaces the increments of a counter.
+    pub(crate) fn assigns(&self) -> bool {
+        let Self::Change { json, .. } = self else { return false };
+        Change::parse(json).is_ok_and(|change| has_assignment(&change))
+    }
+}
+
+fn has_assignment(change: &Change) -> bool {
+    match change {
+        Change::Register(_) => true,
+        Change::Map { update: Some(fields), .. } => fields.values().any(has_assignment),
+        Change::Map { update: None, .. } | Change::Counter(_) | Change::Set { .. } => false,
+    }
 }
 
 /// A put or delete.

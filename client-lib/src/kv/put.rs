@@ -110,8 +110,9 @@ impl Put {
     /// Sends the context of `read`, so that the write replaces or removes only what was read.
     ///
     /// If the key was absent, no write can remove a value that came later. Without a context, a
-    /// delete, a touch, or a change that removes something fails with [`Error::Parameter`]. If the
-    /// key had been deleted, a delete or touch also gets the condition [`Put::if_absent`].
+    /// delete, a touch, or a change that removes something fails with [`Error::Parameter`], and a
+    /// change with `set` gets the condition [`Put::if_absent`]. If the key had been deleted, a
+    /// delete or touch gets that condition.
     ///
     /// In a last-write-wins bucket, the later write wins whatever its context. Use
     /// [`Put::if_unchanged`] there.
@@ -119,6 +120,9 @@ impl Put {
         self.context.clone_from(&read.context);
         if read.context.is_none() && self.content.may_remove() {
             return self.refuse("context", "the read found nothing to remove");
+        }
+        if read.context.is_none() && self.content.assigns() {
+            return self.if_absent();
         }
         // In a last-write-wins bucket, a tombstone's context does not protect a later value.
         let is_whole_object = matches!(self.content, PutContent::Delete | PutContent::Touch(_));

@@ -38,7 +38,7 @@ impl Scene {
         self.bucket.get("k").await.unwrap()
     }
 
-    /// A put, a change that adds, a change that removes, a delete and a touch.
+    /// A put, a change that assigns, a change that removes, a delete and a touch.
     fn writes(&self) -> [Put; 5] {
         let nested = |change| Change::update([("field", change)]);
         [
@@ -71,13 +71,30 @@ async fn based_on_never_removes_what_the_read_did_not_see() {
         (FOUND, ["C - -"; 5]),
         (SIBLINGS_WITHOUT_ETAG, ["C - -"; 5]),
         (DELETED, ["C - -", "C - -", "C - -", "C - *", "C - *"]),
-        (ABSENT, ["- - -", "- - -", NOT_SENT, NOT_SENT, NOT_SENT]),
+        (ABSENT, ["- - -", "- - *", NOT_SENT, NOT_SENT, NOT_SENT]),
     ] {
         let read = scene.read(response).await;
         for (write, expected) in scene.writes().into_iter().zip(expected) {
             assert_eq!(scene.send(write.based_on(&read)).await, expected, "{read:?}");
         }
     }
+}
+
+#[tokio::test]
+async fn based_on_an_absent_read_lets_no_assignment_erase_increments() {
+    let scene = Scene::start().await;
+    let read = scene.read(ABSENT).await;
+    let nested = |change| Change::update([("set", Change::update([("set", change)]))]);
+    for (change, expected) in [
+        (Change::set(0), "- - *"),
+        (Change::update([("a", Change::increment(1)), ("b", nested(Change::set(0)))]), "- - *"),
+        (nested(Change::increment(1)), "- - -"),
+        (nested(Change::add(["set"])), "- - -"),
+    ] {
+        assert_eq!(scene.send(scene.bucket.change("k", change).based_on(&read)).await, expected);
+    }
+    let plain = scene.bucket.change("k", Change::set(0)).context(read.context);
+    assert_eq!(scene.send(plain).await, "- - -");
 }
 
 #[tokio::test]
@@ -122,12 +139,16 @@ async fn a_batch_keeps_conditions_and_refusals() {
         .add(scene.bucket.delete("k").based_on(&read))
         .add(scene.bucket.change("k", Change::drop(["field"])).based_on(&read))
         .add(scene.bucket.put("k", "v").if_unchanged(&read))
+        .add(scene.bucket.change("other", Change::set(0)).based_on(&read))
         .await;
-    let is_right =
-        matches!(results[..], [Err(Error::Parameter { .. }), Err(Error::Parameter { .. }), Ok(_)]);
+    let is_right = matches!(
+        results[..],
+        [Err(Error::Parameter { .. }), Err(Error::Parameter { .. }), Ok(_), Ok(_)]
+    );
     assert!(is_right, "{results:?}");
     let seen = scene.server.seen();
-    assert_eq!((seen.len(), seen[1].header("if-none-match")), (2, Some("*")));
+    let conditions: Vec<_> = seen[1..].iter().map(|write| write.header("if-none-match")).collect();
+    assert_eq!(conditions, [Some("*"); 2]);
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 // Multiple operations in one request. Only lines with retryable errors are resent, with the same idempotency keys.
 
 import type { Change } from './change.js';
-import { contextFor } from './conditions.js';
+import { contextInBatch } from './conditions.js';
 import {
   encodeTime,
   encodeValue,
@@ -143,7 +143,7 @@ function encodeLine(operation: BatchOperation, defaultName: string): Line {
   const object = { op, bucket: operation.bucket, key: percentEncode(operation.key) };
   if (operation.op === 'get') return { op, text: stringify(object), idempotencyKey: undefined, inDoubt: false };
   const { idempotencyKey = defaultName } = operation;
-  const context = contextFor(operation.op === 'change' ? operation : operation.op, operation.context);
+  const context = contextInBatch(operation.op === 'change' ? operation : operation.op, operation.context);
   return {
     op,
     text: stringify({ ...object, context, idempotency_key: idempotencyKey, ...contentFields(operation) }),

@@ -15,8 +15,16 @@ export function isRead(value: unknown): value is ReadResult {
   return Array.isArray(Object(value).siblings);
 }
 
+/** The context of a batch operation, which cannot have a condition. */
+export function contextInBatch(effect: Effect, context: DeleteOptions['context']): string | undefined {
+  if (needsAbsentKey(effect, context)) {
+    throw invalid('the read found nothing, so set needs a condition, which a batch cannot send; use bucket.change');
+  }
+  return contextFor(effect, context);
+}
+
 /** The context to send. Throws if the write could then remove something that the read did not see. */
-export function contextFor(effect: Effect, context: DeleteOptions['context']): string | undefined {
+function contextFor(effect: Effect, context: DeleteOptions['context']): string | undefined {
   if (!isRead(context)) return context;
   if (context.siblings.length === 0) checkAfterAbsentRead(effect, context);
   return context.context;
@@ -27,7 +35,8 @@ export function conditionHeaders(effect: Effect, options: DeleteOptions): Record
   // The server would take `true` for an ETag that nothing has, and so write in any case.
   if (ifNoneMatch && typeof ifNoneMatch !== 'string') throw invalid("ifNoneMatch must be '*' or an etag");
   const context = contextFor(effect, options.context);
-  const headers = { 'x-atoll-context': context, 'if-none-match': quoted(ifNoneMatch) };
+  const noneMatch = needsAbsentKey(effect, options.context) ? '*' : quoted(ifNoneMatch);
+  const headers = { 'x-atoll-context': context, 'if-none-match': noneMatch };
   if (!isRead(ifMatch)) return { ...headers, 'if-match': quoted(ifMatch) };
   if (ifMatch.siblings.length === 0) {
     checkAfterAbsentRead(effect, ifMatch);
@@ -46,6 +55,17 @@ export function conditionHeaders(effect: Effect, options: DeleteOptions): Record
 function checkAfterAbsentRead(effect: Effect, read: ReadResult): void {
   if (effect === 'delete' || effect === 'touch') throw invalid(`the read found nothing to ${effect}`);
   if (!read.context && isRemoval(effect)) throw invalid('the read found nothing to drop or remove');
+}
+
+/** Without a context, `set` would erase the increments that a counter has received since the read. */
+function needsAbsentKey(effect: Effect, context: DeleteOptions['context']): boolean {
+  if (!isRead(context) || context.context) return false;
+  return typeof effect === 'object' && assigns(JSON.parse(stringify(effect.change)));
+}
+
+function assigns(change: unknown): boolean {
+  const { set, update } = Object(change);
+  return set !== undefined || Object.values(update ?? {}).some(assigns);
 }
 
 function isRemoval(effect: Effect): boolean {

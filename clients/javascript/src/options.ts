@@ -32,7 +32,10 @@ export interface WriteOptions extends CallOptions {
 }
 
 export interface DeleteOptions extends WriteOptions {
-  /** A read, or its context. The write replaces the versions of that read. A delete refuses a read that found nothing. */
+  /**
+   * A read, or its context. The write replaces the versions of that read. A delete refuses a read that found nothing.
+   * If the read has no context, a change with `set` requires that the object is still missing.
+   */
   context?: ReadResult | string | undefined;
   /**
    * Write only if the object is as this read found it, has this `etag`, or with `*` if it exists. This is not a lock.

@@ -106,6 +106,29 @@ test('after a read that found nothing, no removal hits a new value', async () =>
   }
 });
 
+test('after a read that found nothing, set erases no increments', async () => {
+  const context = await bucket.get('counter');
+  const shapes = { counter: (change) => change, map: (book) => ({ update: { lines: { update: { book } } } }) };
+  for (const [key, wrap] of Object.entries(shapes)) {
+    const change = wrap({ set: 0 });
+    await assert.rejects(inBatch(bucket, key, { op: 'change', change, context }), REFUSED);
+    await bucket.change(key, change, { context });
+    const theirs = await bucket.changeAndGet(key, wrap({ increment: 5 }), { context });
+    await assert.rejects(bucket.change(key, change, { context }), FAILED);
+    await assert.rejects(bucket.changeAndGet(key, change, { context, ifNoneMatch: 'other' }), FAILED);
+    assert.deepEqual((await bucket.get(key)).json(), theirs.json());
+    await bucket.change(key, change, { context: context.context });
+  }
+
+  const deleted = await readDeleted(bucket, 'deleted counter');
+  await bucket.change('deleted counter', { increment: 5 });
+  assert.equal((await bucket.changeAndGet('deleted counter', { set: 1 }, { context: deleted })).json(), 6);
+
+  const namedSet = { update: { set: { increment: 1 } } };
+  await inBatch(bucket, 'named', { op: 'change', change: namedSet, context });
+  assert.deepEqual((await bucket.changeAndGet('named', namedSet, { context })).json(), { set: 2 });
+});
+
 test('a watch after a read that found nothing starts with the first value', async () => {
   const watch = bucket.watch('watched', { context: await bucket.get('watched') });
   const [{ value }] = await Promise.all([watch.next(), bucket.put('watched', 'a')]);

@@ -1,5 +1,7 @@
 """The result of a read as a context or a condition. No condition is ever dropped."""
 
+from functools import partial
+
 import pytest
 from atoll import AtollError, Change, Delete, Get, Put, Touch
 
@@ -89,6 +91,32 @@ def test_a_read_that_found_nothing_removes_nothing(cluster, client, bucket, name
         bucket.change("deleted", removal, context=reads["deleted"])
         assert is_outdated(lambda removal=removal: bucket.change("deleted", removal, if_match=reads["deleted"]))
     assert {entry.key: entry.json() for entry in bucket.list_values()} == {key: {"lines": {"book": ["theirs"]}} for key in reads}
+
+
+def test_a_read_that_found_nothing_erases_no_increments(client, bucket, name):
+    def nested(change):
+        return {"update": {"lines": {"update": {"book": change}}}}
+
+    reads = absent_reads(bucket)
+    absent = reads["new"]
+    for key, wrap in {"counter": dict, "map": nested}.items():
+        with pytest.raises(ValueError, match="found nothing"):
+            client.batch([Put(name, "unsent", "v"), Change(name, key, wrap({"set": 0}), context=absent)])
+        bucket.change(key, wrap({"set": 0}), context=absent)
+        theirs = bucket.change_and_get(key, wrap({"increment": 5}), context=absent)
+        for call in (bucket.change, bucket.change_and_get):
+            assert is_outdated(partial(call, key, wrap({"set": 0}), context=absent))
+        assert bucket.get(key).json() == theirs.json()
+        bucket.change(key, wrap({"set": 0}), context=absent.context)
+    assert not bucket.get("unsent")
+
+    bucket.change("deleted", {"increment": 5})
+    bucket.change("deleted", {"set": 1}, context=reads["deleted"])
+    assert bucket.get("deleted").json() == 6
+
+    named_set = {"update": {"set": {"increment": 1}}}
+    client.batch([Change(name, "named", named_set, context=absent)])
+    assert bucket.change_and_get("named", named_set, context=absent).json() == {"set": 2}
 
 
 def test_a_read_with_siblings_keeps_its_condition_or_is_refused(client, bucket, name):

@@ -16,7 +16,7 @@ from ._attempt import REPEATED, Call, may_be_outage
 from ._call import Caller, backoff, sleep
 from ._changes import AnyChange, encode_touch_ttl
 from ._client import BaseClient
-from ._conditions import Seen, context_for_change, context_of, require_value
+from ._conditions import Seen, context_for_change, context_of, needs_absent_key, require_value
 from ._encoding import Durability, Duration, Key, Quorum, Value, WriteQuorum, encode_json, encode_key, encode_time, encode_ttl, encode_value, name_write
 from ._errors import AtollError, BatchError, refusal
 from ._results import GetResult, WriteResult, parse_version
@@ -123,6 +123,8 @@ class Change(_Write):
     ttl: Duration | None = None
 
     def _fields(self) -> dict[str, Any]:
+        if needs_absent_key(self.change, self.context):
+            raise ValueError("the read found nothing, so `set` needs a condition, which a batch cannot send: use `Bucket.change`")
         return {"op": "change", "change": self.change, "context": context_for_change(self.change, self.context), "ttl_s": encode_ttl(self.ttl)}
 
 

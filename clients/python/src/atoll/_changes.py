@@ -5,7 +5,7 @@ from datetime import timedelta
 from typing import Any, TypedDict, TypeVar, Unpack
 
 from ._attempt import REPEATED, Call
-from ._conditions import Seen, condition_headers, context_for_change, require_value
+from ._conditions import Seen, condition_headers, context_for_change, needs_absent_key, require_value
 from ._encoding import Durability, Duration, Key, Quorum, WriteQuorum, encode_json, encode_ttl
 from ._objects import BaseBucket, write_headers
 from ._results import GetResult, WriteResult, parse_state, parse_touch, parse_write
@@ -60,7 +60,8 @@ def change(bucket: BaseBucket, key: Key, change: AnyChange, **options: Unpack[Ch
     that read has shown. Without `ttl` the expiry stays, unless the bucket has one. With `convert` it first converts a plain JSON value: an
     integer to a counter, an array of strings to a set, an object to a map.
 
-    Pass the result of a read as `context` and `if_match`. If that read has no context, a change with `remove` or `drop` raises `ValueError`.
+    Pass the result of a read as `context` and `if_match`. If that read has no context, a change with `remove` or `drop` raises `ValueError`,
+    and one with `set` is applied only if the key is still absent.
     """
     return _change(bucket, key, change, parse_write, None, **options)
 
@@ -104,6 +105,7 @@ def _change(
 ) -> Plan[T]:
     query = {"ttl_s": encode_ttl(ttl), "return_body": return_body, "convert": True if convert else None}
     body = encode_json(change)
+    if_absent = if_absent or needs_absent_key(change, context)
     return _send(bucket, key, body, parse, query, context_for_change(change, context, options.get("if_match")), if_absent, **options)
 
 

@@ -35,9 +35,27 @@ def context_for_change(change: object, context: Seen | None, if_match: Seen | No
     """The context to send. Without one, `remove` and `drop` would take whatever the key has by now."""
     if context is None and found_nothing(if_match) and _removes(change):
         context = if_match
-    if isinstance(context, GetResult) and context.context is None and _removes(change):
+    if _lacks_context(context) and _removes(change):
         raise ValueError("the read found nothing to remove or drop: test its result first")
     return context_of(context)
+
+
+def needs_absent_key(change: object, context: Seen | None) -> bool:
+    """Without a context, `set` would erase the increments that a counter has received since the read."""
+    return _lacks_context(context) and _assigns(change)
+
+
+def _lacks_context(seen: Seen | None) -> bool:
+    return isinstance(seen, GetResult) and seen.context is None
+
+
+def _assigns(change: object) -> bool:
+    if not isinstance(change, Mapping):
+        return False
+    if "set" in change:
+        return True
+    fields = change.get("update")
+    return isinstance(fields, Mapping) and any(map(_assigns, fields.values()))
 
 
 def _removes(change: object) -> bool:
