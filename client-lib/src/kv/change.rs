@@ -34,6 +34,9 @@ impl Change {
     }
 
     /// Sets a register. A whole number also assigns a counter, and can be incremented.
+    ///
+    /// JSON has no NaN or infinity. The conversion to [`Value`] turns them into `null`, so check
+    /// [`f64::is_finite`] first.
     pub fn set(value: impl Into<Value>) -> Self {
         Self(json!({ "set": value.into() }))
     }

@@ -36,7 +36,8 @@ impl Update {
         Self::Put { value: value.into(), content_type: None }
     }
 
-    /// Writes `value` as JSON.
+    /// Writes `value` as JSON. A NaN or an infinity becomes `null`, which cannot be read back as a
+    /// number, so check [`f64::is_finite`] first.
     ///
     /// Fails with [`Error::Merge`] if it cannot be written as JSON.
     pub fn json(value: &impl Serialize) -> Result<Self, Error> {
