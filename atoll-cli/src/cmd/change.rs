@@ -6,7 +6,7 @@ use atoll_client::Client;
 use clap::Args;
 use dynamo_core::operators::duration::parse_seconds;
 
-use crate::cmd::object::{ContextArgs, unreadable};
+use crate::cmd::object::ContextArgs;
 use crate::cmd::put::{WriteArgs, print, value};
 use crate::exit;
 use crate::output::{Done, Failure, Output};
@@ -36,14 +36,10 @@ pub struct Change {
 
 impl Change {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
-        if let Some(path) = self.context.missing_file() {
-            return Err(unreadable(path, &std::io::ErrorKind::NotFound.into()));
-        }
         let json = read_text(&value(&self.change)?[..])
             .map_err(|_| Failure::new(exit::USAGE, "the change is not valid UTF-8"))?;
         let change = client.bucket(&self.bucket).change_json(&self.key, json);
-        let mut change =
-            self.write.apply(change).context(self.context.read()?).convert(self.convert);
+        let mut change = self.context.apply(self.write.apply(change))?.convert(self.convert);
         if let Some(seconds) = self.ttl_s {
             change = change.ttl(Duration::from_secs(seconds));
         }

@@ -65,14 +65,8 @@ impl Delete {
         if self.dry_run {
             return rehearse(client, &self.bucket, &key, output).await;
         }
-        if let Some(path) = self.context.missing_file() {
-            output.note(format!(
-                "warning: there is no {}, so the delete removes all versions it finds",
-                path.display()
-            ));
-        }
         let delete = client.bucket(&self.bucket).delete(&key);
-        let done = self.write.apply(delete).context(self.context.read()?).await?;
+        let done = self.context.apply(self.write.apply(delete))?.await?;
         self.context.write(done.context.as_ref())?;
         print(&self.bucket, &key, "deleted", &done, output)
     }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use atoll_client::{Context, Siblings, Version};
+use atoll_client::{Context, GetResult, Put, Siblings, Version};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
@@ -20,7 +20,8 @@ pub(crate) struct ContextArgs {
     /// Causal context from an earlier response.
     #[arg(long, value_name = "TOKEN", conflicts_with = "context_file")]
     pub(crate) context: Option<String>,
-    /// File that keeps the context: read before the request if it exists, written after it.
+    /// File that keeps the context: read before the request, written after it. Only a put accepts a
+    /// missing file.
     #[arg(long, value_name = "FILE")]
     pub(crate) context_file: Option<PathBuf>,
 }
@@ -42,9 +43,17 @@ impl ContextArgs {
         }
     }
 
-    /// The path of the context file, if that file does not exist.
-    pub(crate) fn missing_file(&self) -> Option<&Path> {
-        self.context_file.as_deref().filter(|path| !path.exists())
+    /// Gives a delete or a change its context. Without one, it could remove what no get has read.
+    ///
+    /// Fails if the file does not exist. An empty file stands for a get that found nothing.
+    pub(crate) fn apply(&self, write: Put) -> Result<Put, Failure> {
+        match (self.read()?, &self.context_file) {
+            (None, Some(path)) if !path.exists() => {
+                Err(unreadable(path, &std::io::ErrorKind::NotFound.into()))
+            }
+            (None, Some(_)) => Ok(write.based_on(&GetResult::default())),
+            (context, _) => Ok(write.context(context)),
+        }
     }
 
     /// Keeps the context of the response in the file.

@@ -18,6 +18,11 @@ pub(super) fn a_dry_run_and_a_missing_confirmation_delete_nothing(cluster: &Clus
         let (code, said) = complaint(cluster, command, "y\n");
         assert!(code == 2 && said.contains("--yes"), "{said}");
     }
+    // A get that finds nothing leaves no context file, or an empty one.
+    for (file, reason) in [("/no/such", "cannot read"), ("/dev/null", "nothing to remove")] {
+        let (code, said) = complaint(cluster, &["delete", "b", "a1", "--context-file", file], "");
+        assert!(code != 0 && said.contains(reason), "{said}");
+    }
     assert_eq!(run(cluster, &["list", "b"], ""), all);
     assert_eq!(complaint(cluster, &["bucket", "delete", "typo", "--yes"], "").0, 3);
     let (code, said) = complaint(cluster, &["delete", "typo", "--all"], "");
