@@ -237,7 +237,8 @@ def settle(hosts):
 
 
 def log_out_with_default_quorums(manual, hosts, users):
-    """One side changes the password. On the other, the old one still works, and every second user logs out everywhere too."""
+    """One side changes the password. On the other, the old one still works: every second user logs out everywhere too,
+    and the last user's password is changed again."""
     for user in users:
         manual.set_password(user, "old")
     before = {user: start_session(manual, user, "old") for user in users}
@@ -255,14 +256,17 @@ def log_out_with_default_quorums(manual, hosts, users):
             manual.log_out_everywhere(user)
         meanwhile.append(start_session(manual, user, "old"))
         assert manual.current_user(meanwhile[-1]) == user
+    manual.set_password(users[-1], "later")
+    meanwhile.append(start_session(manual, users[-1], "later"))
+    passwords = dict.fromkeys(users, "new") | {users[-1]: "later"}
     hosts.heal()
     settle(hosts)
     for k in hosts.numbers():
         through(manual, hosts, k)
         assert not any(map(manual.current_user, [*before.values(), *meanwhile]))
-        for user in users:
+        for user, password in passwords.items():
             assert start_session(manual, user, "old") is None
-            assert manual.current_user(start_session(manual, user, "new")) == user
+            assert manual.current_user(start_session(manual, user, password)) == user
 
 
 def log_out_with_strict_quorums(manual, hosts, users):

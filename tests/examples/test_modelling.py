@@ -6,6 +6,7 @@ import gzip
 import hashlib
 import json
 import os
+import re
 import subprocess
 import sys
 import types
@@ -58,6 +59,11 @@ def shell(binary, cluster, tmp_path):
     return lambda *commands: run_shell(binary, cluster, tmp_path, *commands)
 
 
+def quoted(start):
+    """The first command in the running text that begins so."""
+    return re.search(f"`({start}.*?)`", TEXT)[1]
+
+
 def load_program(url):
     module = types.ModuleType("manual")
     exec(guide.definitions(TEXT, repr(url)), vars(module))  # noqa: S102
@@ -96,6 +102,7 @@ def test_the_program_passes_the_type_check(python_client, tmp_path):
 
 PRODUCTS = ["-rf", "50% off", "books/dune", "größe, M", 'red "gel" pen', "two\nlines"]
 DISCONTINUED = ["--all", "50%25 off", "books", "books/dune 2", "it's größe *", "sku", "two"]
+UPDATE = command("bash update-catalogue")
 ROWS = [["sku", "name"], *([key, "Name"] for key in PRODUCTS)]
 
 
@@ -106,8 +113,9 @@ def table(rows, separator=",", end="\n"):
 GOOD_FILES = {
     "quoted": table(ROWS).encode(),
     "BOM, semicolons and CRLF": table(ROWS, ";", "\r\n").encode("utf-8-sig"),
-    "title, and the key in the last column": ("Spring catalogue\n\n" + table(row[::-1] for row in ROWS)).encode(),
-    "UTF-16, tabs and a repeated key": table([*ROWS, ["books/dune", "Other"]], "\t").encode("utf-16"),
+    "the key in the last column": table(row[::-1] for row in ROWS).encode(),
+    "empty rows and columns": table([*([*row, ""] for row in ROWS), ["", "", ""]]).encode(),
+    "UTF-16": table(ROWS).encode("utf-16"),
     "compressed JSON": gzip.compress(json.dumps([{"sku": key} for key in PRODUCTS]).encode()),
 }
 BAD_FILES = {
@@ -118,44 +126,66 @@ BAD_FILES = {
     "no key column": b"id,name\nbooks/dune,Dune\n",
     "cut off": b'sku,name\nbooks/dune,Dune\n"pens/red,Red',
 }
+TITLED_FILE = ("Spring catalogue\n\n" + table(ROWS)).encode()
+# By a part of their warning.
+DOUBTFUL_FILES = {
+    "quotes enclose lines": b'sku,name,price\r\nbooks/dune,"Dune,1\r\nbooks,B,2\r\ntwo,Ruler 12",3\r\n',
+    "row of totals": b"sku,name,price\nbooks/dune,Dune,1\nbooks,B,2\nTotal,,3\n",
+    "has the key of line": table([*ROWS, ["books/dune", "Other"]]).encode(),
+    "--header-line": TITLED_FILE,
+}
 
 
 @pytest.fixture
 def update_catalogue(shell, cluster, manual, tmp_path):
-    """Runs the recipe on a bucket with all products. Returns its exit code, and the keys that remain."""
+    """Runs the recipe on a bucket with all products, after an interrupted run. Returns the finished process, and the keys that remain."""
 
-    def update(content, *before):
+    def update(content, *before, run=UPDATE):
         for key in PRODUCTS + DISCONTINUED:
             manual.client.bucket("products").put(key, "old")
+        manual.client.bucket("products-in-file").put(DISCONTINUED[0], "left over")
+        (tmp_path / "removed.keys").write_bytes(b"books/dune\0")
         if content is not None:
             (tmp_path / "products.csv").write_bytes(content)
-        code = shell(*before, command("load()"), command("prune()"), command("load products")).returncode
-        return code, sorted(map(unquote, get_json(f"{cluster}/v1/kv/products?{PATIENT}", TIMEOUT_S)["keys"]))
+        done = shell(*before, command("cat > update-catalogue"), f"{run} 2>&1")
+        return done, sorted(map(unquote, get_json(f"{cluster}/v1/kv/products?{PATIENT}", TIMEOUT_S)["keys"]))
 
     return update
 
 
 @pytest.mark.parametrize("name", GOOD_FILES)
 def test_the_catalogue_keeps_exactly_the_products_of_the_file(update_catalogue, manual, name):
-    assert update_catalogue(GOOD_FILES[name]) == (0, PRODUCTS)
+    done, keys = update_catalogue(GOOD_FILES[name])
+    assert (done.returncode, keys) == (0, PRODUCTS), done.stdout
     assert manual.client.bucket("products").get("books/dune").json()["sku"] == "books/dune"
-    assert not list(manual.client.bucket("products-in-file").list())
 
 
-@pytest.mark.parametrize("name", BAD_FILES)
-def test_a_bad_file_deletes_no_product(update_catalogue, manual, name):
-    """An interrupted run has left its files, and a part of its copy."""
-    manual.client.bucket("products-in-file").put("books/dune", "left over")
-    code, keys = update_catalogue(BAD_FILES[name], r"printf 'books\0' > products.keys", ": > products-in-file.keys")
-    assert code != 0
+@pytest.mark.parametrize("name", [*BAD_FILES, *DOUBTFUL_FILES])
+def test_a_bad_or_doubtful_file_is_reported_and_changes_no_product(update_catalogue, manual, name):
+    done, keys = update_catalogue((BAD_FILES | DOUBTFUL_FILES)[name])
+    assert done.returncode != 0
+    assert done.stdout
+    if name in DOUBTFUL_FILES:
+        assert name in done.stdout
     assert keys == sorted(PRODUCTS + DISCONTINUED)
+    assert manual.client.bucket("products").get("books/dune").text == "old"
 
 
-@pytest.mark.parametrize("failing", ["load products-in-file", "list products-in-file"])
+@pytest.mark.parametrize(
+    ("content", "run"),
+    [(TITLED_FILE, quoted("bash update-catalogue.sh --")), (table(ROWS, "\t").encode(), f"{UPDATE} --quoting csv")],
+    ids=["a title", "tabs and a cell with two lines"],
+)
+def test_an_option_confirms_a_doubtful_file(update_catalogue, content, run):
+    done, keys = update_catalogue(content, run=run)
+    assert (done.returncode, keys) == (0, PRODUCTS), done.stdout
+
+
+@pytest.mark.parametrize("failing", ["delete products-in-file", "load products-in-file", "load products", "list products-in-file"])
 def test_a_failed_command_deletes_no_product(update_catalogue, failing):
     broken = f'atoll() {{ if [[ "$*" == "{failing} "* ]]; then return 75; fi; command atoll "$@"; }}'
-    code, keys = update_catalogue(GOOD_FILES["quoted"], broken)
-    assert code != 0
+    done, keys = update_catalogue(GOOD_FILES["quoted"], broken, "export -f atoll")
+    assert done.returncode == 75
     assert keys == sorted(PRODUCTS + DISCONTINUED)
 
 
@@ -208,6 +238,31 @@ def test_a_page_without_a_cart_changes_nothing(shell, manual, change):
     assert manual.carts.get(user).json()["lines"] == {"book:hardcover": 1}
     assert shown.returncode != 0
     assert "does not exist" in shown.stdout
+
+
+@pytest.mark.parametrize("quantity", [0, -2, 1.5, "2"])
+def test_a_bad_quantity_is_not_added(manual, quantity):
+    user = new_customer()
+    with pytest.raises(ValueError, match="at least 1"):
+        manual.add(user, PEN, quantity, unique())
+    assert not manual.carts.get(user)
+
+
+def test_a_form_that_is_submitted_again_with_another_quantity_is_refused(manual):
+    user = new_customer()
+    manual.add(user, PEN, 1, "click")
+    with pytest.raises(manual.AtollError, match=re.search(r"another quantity.*?`(\w+)`", TEXT)[1]):
+        manual.add(user, PEN, 2, "click")
+    assert manual.carts.get(user).json()["lines"] == {PEN: 1}
+
+
+def test_a_line_with_the_longest_name_can_be_ordered(manual):
+    user = new_customer()
+    line = "a" * int(re.search(r"name of a line to at most (\d+) bytes", TEXT)[1])
+    manual.add(user, line, 10**18, unique())
+    order_id = manual.order_id_of(user, manual.carts.get(user).etag)
+    assert manual.check_out(user, order_id) == "ordered"
+    assert manual.orders_in(manual.carts.get(user)) == {order_id: {line: 10**18}}
 
 
 def new_guest():
@@ -359,12 +414,36 @@ def test_creating_an_account_does_not_replace_one_that_was_created_meanwhile(man
 def test_no_session_outlasts_its_account(manual, user):
     session_id = log_in(manual, user)
     manual.accounts.delete(user)
-    manual.log_out_everywhere(user)
+    with pytest.raises(LookupError, match="no such account"):
+        manual.log_out_everywhere(user)
     assert not manual.accounts.get(user)
     assert manual.current_user(session_id) is None
     assert log_in(manual, user) is None
     manual.set_password(user, "old")
     assert manual.current_user(session_id) is None
+
+
+def test_an_account_without_a_token_can_log_in_and_out(manual):
+    user = new_customer()
+    manual.accounts.change(user, {"update": {"password": {"set": "old"}}})
+    manual.sessions.put(manual.key_of(user), {"user": user}, ttl=1800)
+    assert manual.current_user(user) is None
+    session_id = log_in(manual, user)
+    assert manual.current_user(session_id) == user
+    manual.log_out_everywhere(user)
+    assert manual.current_user(session_id) is None
+
+
+@pytest.mark.parametrize("name", [None, "", "..", "ü" * 513], ids=["missing", "empty", "dots", "too long"])
+def test_an_invented_name_cannot_log_in(manual, name):
+    assert manual.start_session(name, lambda stored: True) is None
+
+
+def test_the_switch_ends_a_session_that_has_only_a_name(manual, shell, user):
+    manual.sessions.put(manual.key_of(user), user, ttl=1800)
+    shell(quoted("atoll delete sessions")).check_returncode()
+    assert manual.current_user(user) is None
+    assert manual.current_user(log_in(manual, user)) == user
 
 
 def test_an_invented_id_or_a_session_without_a_token_is_no_user(manual, user):
