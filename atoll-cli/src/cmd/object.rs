@@ -58,14 +58,18 @@ impl ContextArgs {
 
     /// Keeps the context of the response in the file.
     pub(crate) fn write(&self, context: Option<&Context>) -> Result<(), Failure> {
+        if context.is_none() {
+            return Ok(());
+        }
         keep_context(self.context_file.as_deref(), context)
     }
 }
 
-/// Writes `context` to `path`, if both are given.
+/// Writes `context` to `path`, if that is given. Without a context, the file becomes empty.
 pub(crate) fn keep_context(path: Option<&Path>, context: Option<&Context>) -> Result<(), Failure> {
-    let (Some(path), Some(context)) = (path, context) else { return Ok(()) };
-    std::fs::write(path, format!("{context}\n")).map_err(|error| {
+    let Some(path) = path else { return Ok(()) };
+    let text = context.map(|context| format!("{context}\n")).unwrap_or_default();
+    std::fs::write(path, text).map_err(|error| {
         Failure::new(exit::FAILURE, format!("cannot write {}: {error}", path.display()))
     })
 }

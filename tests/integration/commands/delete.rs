@@ -18,11 +18,7 @@ pub(super) fn a_dry_run_and_a_missing_confirmation_delete_nothing(cluster: &Clus
         let (code, said) = complaint(cluster, command, "y\n");
         assert!(code == 2 && said.contains("--yes"), "{said}");
     }
-    // A get that finds nothing leaves no context file, or an empty one.
-    for (file, reason) in [("/no/such", "cannot read"), ("/dev/null", "nothing to remove")] {
-        let (code, said) = complaint(cluster, &["delete", "b", "a1", "--context-file", file], "");
-        assert!(code != 0 && said.contains(reason), "{said}");
-    }
+    a_get_that_finds_nothing_allows_no_delete(cluster);
     assert_eq!(run(cluster, &["list", "b"], ""), all);
     assert_eq!(complaint(cluster, &["bucket", "delete", "typo", "--yes"], "").0, 3);
     let (code, said) = complaint(cluster, &["delete", "typo", "--all"], "");
@@ -30,6 +26,23 @@ pub(super) fn a_dry_run_and_a_missing_confirmation_delete_nothing(cluster: &Clus
     for command in [&["put", "b", "a1", "other"][..], &["get", "b", "a1"]] {
         let (_, said) = complaint(cluster, command, "");
         assert!(said.contains("put --replace"), "{said}");
+    }
+}
+
+fn a_get_that_finds_nothing_allows_no_delete(cluster: &Cluster) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("context");
+    let file = path.to_str().expect("UTF-8");
+    let with_file = |verb, key| complaint(cluster, &[verb, "b", key, "--context-file", file], "");
+    let (code, said) = with_file("delete", "a1");
+    assert!(code != 0 && said.contains("cannot read"), "{said}");
+    // At first there is no file. Then it has the context of an earlier get.
+    for _ in 0..2 {
+        assert_eq!(with_file("get", "absent").0, 3);
+        assert_eq!(std::fs::read_to_string(&path).expect("a file"), "");
+        let (code, said) = with_file("delete", "a1");
+        assert!(code != 0 && said.contains("nothing to remove"), "{said}");
+        run(cluster, &["get", "b", "a1", "--context-file", file], "");
     }
 }
 
