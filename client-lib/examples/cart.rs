@@ -22,6 +22,8 @@ async fn add(carts: &Bucket, user: &str, product: &str, quantity: i64, click: Uu
 }
 
 /// Orders the lines that the customer saw. Returns false if the cart is empty or has changed.
+/// Repeating a successful call makes no second order, but can return true again, even after a
+/// change. So the payment's idempotency key must be the order's ID.
 async fn check_out(carts: &Bucket, user: &str, shown: &GetResult) -> Result<bool> {
     let Some(version) = shown.clone().into_one()? else { return Ok(false) };
     let cart: serde_json::Value = serde_json::from_slice(&version.value)?;

@@ -110,13 +110,21 @@ impl Put {
     /// Sends the context of `read`, so that the write replaces or removes only what was read.
     ///
     /// If the key was absent, no write can remove a value that came later. Without a context, a
-    /// delete, a touch, or a change that removes something fails with [`Error::Parameter`], and a
-    /// change with `set` gets the condition [`Put::if_absent`]. If the key had been deleted, a
-    /// delete or touch gets that condition.
+    /// delete or a change that removes something fails with [`Error::Parameter`], and a change
+    /// with `set` gets the condition [`Put::if_absent`]. If the key had been deleted, a delete gets
+    /// that condition.
     ///
     /// In a last-write-wins bucket, the later write wins whatever its context. Use
-    /// [`Put::if_unchanged`] there.
-    pub fn based_on(mut self, read: &GetResult) -> Self {
+    /// [`Put::if_unchanged`] there. Also use it for a touch, which no context limits, and which
+    /// therefore fails here with [`Error::Parameter`].
+    pub fn based_on(self, read: &GetResult) -> Self {
+        if matches!(self.content, PutContent::Touch(_)) {
+            return self.refuse("context", "a context does not limit a touch; use if_unchanged");
+        }
+        self.with_context_of(read)
+    }
+
+    fn with_context_of(mut self, read: &GetResult) -> Self {
         self.context.clone_from(&read.context);
         if read.context.is_none() && self.content.may_remove() {
             return self.refuse("context", "the read found nothing to remove");
@@ -125,8 +133,7 @@ impl Put {
             return self.if_absent();
         }
         // In a last-write-wins bucket, a tombstone's context does not protect a later value.
-        let is_whole_object = matches!(self.content, PutContent::Delete | PutContent::Touch(_));
-        if read.versions.is_empty() && is_whole_object {
+        if read.versions.is_empty() && matches!(self.content, PutContent::Delete) {
             return self.if_absent();
         }
         self
@@ -220,7 +227,7 @@ impl Put {
     /// Batches, listings and feeds return siblings without an entity tag. With such a read, the
     /// write fails with [`Error::Parameter`].
     pub fn if_unchanged(self, read: &GetResult) -> Self {
-        let put = self.based_on(read);
+        let put = self.with_context_of(read);
         if read.versions.is_empty() {
             return put.if_absent();
         }

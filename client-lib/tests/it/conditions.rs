@@ -68,9 +68,9 @@ impl Scene {
 async fn based_on_never_removes_what_the_read_did_not_see() {
     let scene = Scene::start().await;
     for (response, expected) in [
-        (FOUND, ["C - -"; 5]),
-        (SIBLINGS_WITHOUT_ETAG, ["C - -"; 5]),
-        (DELETED, ["C - -", "C - -", "C - -", "C - *", "C - *"]),
+        (FOUND, ["C - -", "C - -", "C - -", "C - -", NOT_SENT]),
+        (SIBLINGS_WITHOUT_ETAG, ["C - -", "C - -", "C - -", "C - -", NOT_SENT]),
+        (DELETED, ["C - -", "C - -", "C - -", "C - *", NOT_SENT]),
         (ABSENT, ["- - -", "- - *", NOT_SENT, NOT_SENT, NOT_SENT]),
     ] {
         let read = scene.read(response).await;
@@ -78,6 +78,16 @@ async fn based_on_never_removes_what_the_read_did_not_see() {
             assert_eq!(scene.send(write.based_on(&read)).await, expected, "{read:?}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_touch_refuses_based_on_but_takes_a_plain_context() {
+    let scene = Scene::start().await;
+    let read = scene.read(FOUND).await;
+    let touch = || scene.bucket.touch("k", Duration::from_secs(1));
+    let error = touch().based_on(&read).await.unwrap_err();
+    assert!(error.to_string().contains("use if_unchanged"), "{error}");
+    assert_eq!(scene.send(touch().context(read.context)).await, "C - -");
 }
 
 #[tokio::test]
