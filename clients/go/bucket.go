@@ -37,7 +37,7 @@ func (b *Bucket) Get(ctx context.Context, key string, options ...Option) (Object
 // of [WithCausalContext]. It becomes a sibling of all others, unless the bucket is last-write-wins.
 //
 // A value that JSON would not keep fails with [ErrInvalidArgument]: one that contains a struct with content
-// but no exported field, or a string that is not UTF-8.
+// but no exported field.
 func (b *Bucket) Put(ctx context.Context, key string, value any, options ...Option) (WriteResult, error) {
 	r := objectRequest(forPut, http.MethodPut, b.name, key, options)
 	r.setValue(value)

@@ -7,13 +7,12 @@ import (
 	"reflect"
 	"strings"
 	"sync"
-	"unicode/utf8"
 )
 
-// checkNoLoss refuses a value whose content encoding/json has dropped or altered without an error.
+// checkNoLoss refuses a value whose content encoding/json has dropped without an error.
 func checkNoLoss(value any, encoded []byte) *Error {
-	// Each kind of loss leaves one of these marks, so most values need no search.
-	if !bytes.Contains(encoded, []byte("{}")) && !bytes.Contains(encoded, []byte(`\ufffd`)) {
+	// Such a loss leaves an empty object, so most values need no search.
+	if !bytes.Contains(encoded, []byte("{}")) {
 		return nil
 	}
 	return lossSearch{}.inValue(reflect.ValueOf(value))
@@ -33,10 +32,6 @@ func (s lossSearch) inValue(v reflect.Value) *Error {
 		return nil
 	}
 	switch v.Kind() {
-	case reflect.String:
-		if !utf8.ValidString(v.String()) {
-			return invalid("a string in JSON must be UTF-8: use []byte for other data")
-		}
 	case reflect.Pointer, reflect.Interface:
 		return s.inValue(v.Elem())
 	case reflect.Slice, reflect.Array:
@@ -76,10 +71,7 @@ func (s lossSearch) inElements(v reflect.Value) *Error {
 }
 
 func (s lossSearch) inMap(v reflect.Value) *Error {
-	for key, element := range v.Seq2() {
-		if err := s.inValue(key); err != nil {
-			return err
-		}
+	for _, element := range v.Seq2() {
 		if err := s.inValue(element); err != nil {
 			return err
 		}

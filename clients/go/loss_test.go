@@ -34,7 +34,6 @@ func testLosses(t *testing.T, _ *cluster, b *Bucket) {
 	for _, value := range []any{
 		hidden, &hidden, []unexported{{}, hidden}, map[string]any{"a": [1]*unexported{&hidden}}, struct{ unexported }{hidden},
 		struct{ Err error }{errors.New("secret")}, *big.NewInt(7), &concurrentMap,
-		exported{"secret\xff"}, map[string]int{"secret\xff": 1},
 	} {
 		for _, err := range []error{
 			errOf(b.Put(ctx, "lost", value)),
@@ -59,7 +58,7 @@ func testLosses(t *testing.T, _ *cluster, b *Bucket) {
 		`{"Empty":{}}`:                cycle,
 		`[{},7,[8],null,"/w=="]`:      []any{struct{}{}, big.NewInt(7), []big.Int{*big.NewInt(8)}, nil, []byte{255}},
 		`["1970-01-01T00:00:01Z",{}]`: []any{time.Unix(1, 0).UTC(), map[int]int{}},
-		"[\"{}\uFFFD\"]":              []string{"{}\uFFFD"},
+		`["{}\ufffd"]`:                []string{"{}\xff"},
 	} {
 		must(b.Put(ctx, want, value))(t)
 		equal(t, text(t, b, want), want)
