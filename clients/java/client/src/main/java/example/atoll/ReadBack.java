@@ -15,8 +15,8 @@ import java.util.Optional;
 import java.util.stream.Stream;
 
 /**
- * Refuses an object that would read back with other content, and without an error. For example,
- * Jackson writes Kotlin's {@code val isPaid} as "paid", and finds no such property when it reads.
+ * Refuses a Kotlin object that would read back with other content, and without an error. For
+ * example, Jackson writes {@code val isPaid} as "paid", and finds no such property when it reads.
  *
  * <p>A class does not show whether content is lost, because a constructor or setter may compute the
  * field again. So an object with a doubtful field is written and read on trial.
@@ -34,10 +34,10 @@ record ReadBack(List<Doubt> doubts, Json.Codec trial) {
     return introspector.getClass().getName().contains(".jackson.module.kotlin.");
   }
 
-  /** Returns the check for a class, or nothing if all its objects read back. */
+  /** Returns the check for a class, or nothing if it needs none. */
   static Optional<ReadBack> of(
       Class<?> type, List<Property> written, boolean hasKotlinModule, Json.Codec trial) {
-    if (hasKotlinModule && isKotlin(type)) {
+    if (hasKotlinModule || !isKotlin(type)) {
       return Optional.empty();
     }
     List<Doubt> doubts = new ArrayList<>();
@@ -64,10 +64,8 @@ record ReadBack(List<Doubt> doubts, Json.Codec trial) {
       throw new IllegalArgumentException(
           "the field %s of %s would not read back. "
                   .formatted(lost.get().getName(), value.getClass().getName())
-              + (isKotlin(value.getClass())
-                  ? "Pass a mapper with jackson-module-kotlin to objectMapper(), or set"
-                      + " atoll.use-application-mapper in Spring Boot."
-                  : "Add a setter that matches its getter."));
+              + "Pass a mapper with jackson-module-kotlin to objectMapper(), or set"
+              + " atoll.use-application-mapper in Spring Boot.");
     }
   }
 
@@ -98,16 +96,12 @@ record ReadBack(List<Doubt> doubts, Json.Codec trial) {
     if (isIgnored(field) || isIgnored(getter)) {
       return false;
     }
-    if (isKotlin(field.getDeclaringClass())) {
-      return stored.equals(name) || stored.equalsIgnoreCase(property);
-    }
-    // In Java, a final field without a setter can be meant only for other readers.
-    return stored.equals(name) && !name.equals(property);
+    return stored.equals(name) || stored.equalsIgnoreCase(property);
   }
 
   /** Jackson does not take Kotlin's {@code isOpen()} for a getter unless it returns a boolean. */
   private static Optional<Method> unwrittenGetter(Field field, List<Property> written) {
-    if (!isKotlin(field.getDeclaringClass()) || isIgnored(field)) {
+    if (isIgnored(field)) {
       return Optional.empty();
     }
     return Stream.of(field.getDeclaringClass().getMethods())
@@ -121,7 +115,7 @@ record ReadBack(List<Doubt> doubts, Json.Codec trial) {
 
   private static List<Field> fields(Class<?> type) {
     return Stream.<Class<?>>iterate(type, Objects::nonNull, Class::getSuperclass)
-        .filter(parent -> !parent.getName().startsWith("java."))
+        .filter(ReadBack::isKotlin)
         .flatMap(parent -> Stream.of(parent.getDeclaredFields()))
         .filter(field -> (field.getModifiers() & (Modifier.STATIC | Modifier.TRANSIENT)) == 0)
         .toList();

@@ -20,6 +20,15 @@ import tools.jackson.databind.json.JsonMapper;
 class ReadBackTest {
   static final List<Object> MAPPERS = List.of(new ObjectMapper(), new JsonMapper());
 
+  static class JavaEvent {
+    private boolean isTest;
+
+    public boolean isTest() {
+      return isTest;
+    }
+  }
+
+  @kotlin.Metadata
   static class Order {
     private boolean isPaid;
 
@@ -67,6 +76,7 @@ class ReadBackTest {
     Unreadable(int first, int second) {}
   }
 
+  @kotlin.Metadata
   static class Computed {
     private boolean isLarge;
 
@@ -105,6 +115,14 @@ class ReadBackTest {
     }
     Json json = Json.of(mapper);
     assertThrows(IllegalArgumentException.class, () -> Change.assign(paid).document(json));
+  }
+
+  @ParameterizedTest
+  @FieldSource("MAPPERS")
+  void writesJavaClassThatIsOnlyForOtherReaders(Object mapper) {
+    var event = new JavaEvent();
+    event.isTest = true;
+    assertEquals("{\"test\":true}", Version.of(event, mapper).text());
   }
 
   @ParameterizedTest
