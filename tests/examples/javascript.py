@@ -11,7 +11,8 @@ PAGE = "clients/javascript/README.md"
 CLIENT = ROOT / "clients/javascript"
 SETTINGS = "endpoints: [process.env.ATOLL_ENDPOINT], timeoutMs: 60_000"
 
-ID_AS_KEY = ("const keyOf = (id) => createHash('sha256').update(id).digest('hex');", "const keyOf = (id) => id;")
+HASHED_KEY = "const keyOf = (id) => createHash('sha256').update(id).digest('hex');"
+ID_FORMAT = "/^[0-9a-f-]{36}$/.test(id);"
 MISTAKES: dict[str, tuple[str, str]] = {
     # A property that a read does not have is undefined.
     "repeated_purchases": ("${cart.etag}", "${cart.eTag}"),
@@ -25,8 +26,8 @@ MISTAKES: dict[str, tuple[str, str]] = {
         "await sessions.touchAndGet(keyOf(id), { ttlSeconds: 1800 });",
         "await sessions.get(keyOf(id));\n  if (session.only()) await sessions.put(keyOf(id), { json: session.json() }, { ttlSeconds: 1800 });",
     ),
-    "invented_session_id": ID_AS_KEY,
-    "session_id_stays_secret": ID_AS_KEY,
+    "invented_session_id": (f"{ID_FORMAT}\n{HASHED_KEY}", "true;\nconst keyOf = (id) => id;"),
+    "session_id_stays_secret": (HASHED_KEY, "const keyOf = (id) => id;"),
 }
 
 

@@ -15,7 +15,7 @@ import {
   utf8,
   type Value,
 } from './encoding.js';
-import { AtollError, badAnswer, type Problem, refusal } from './error.js';
+import { AtollError, badAnswer, invalid, type Problem, refusal } from './error.js';
 import { mayBeOutage } from './exchange.js';
 import { BATCH_TIMEOUT_FACTOR, OUTAGE_NOTICE_MS, ROUNDS, TIMEOUT_MS_MAX } from './limits.js';
 import type { ChangeOptions, Quorum, TouchOptions, ValueOptions, WriteOptions } from './options.js';
@@ -36,7 +36,7 @@ export type BatchOperation = { bucket: string; key: Key } & (
   | ({ op: 'put'; value: Value } & WriteFields & ValueOptions)
   | ({ op: 'delete' } & WriteFields)
   | ({ op: 'change'; change: Change } & WriteFields & Pick<ChangeOptions, 'ttlSeconds'>)
-  | ({ op: 'touch' } & WriteFields & Pick<TouchOptions, 'ttlSeconds'>)
+  | ({ op: 'touch'; context?: string | undefined } & WriteFields & Pick<TouchOptions, 'ttlSeconds'>)
 );
 
 /** The default of `timeoutMs` is ten times the client's, at most 60,000. */
@@ -142,6 +142,8 @@ function encodeLine(operation: BatchOperation, defaultName: string): Line {
   checkLineSpelling[op]?.(operation);
   const object = { op, bucket: operation.bucket, key: percentEncode(operation.key) };
   if (operation.op === 'get') return { op, text: stringify(object), idempotencyKey: undefined, inDoubt: false };
+  // JSON would turn it into null, which means no expiry.
+  if ('ttlSeconds' in operation && Number.isNaN(operation.ttlSeconds)) throw invalid('ttlSeconds is NaN');
   const { idempotencyKey = defaultName } = operation;
   const context = contextInBatch(operation.op === 'change' ? operation : operation.op, operation.context);
   return {

@@ -26,6 +26,7 @@ export function contextInBatch(effect: Effect, context: DeleteOptions['context']
 /** The context to send. Throws if the write could then remove something that the read did not see. */
 function contextFor(effect: Effect, context: DeleteOptions['context']): string | undefined {
   if (!isRead(context)) return context;
+  if (effect === 'touch') throw invalid('a context does not limit a touch; pass the read to bucket.touch as ifMatch');
   if (context.siblings.length === 0) checkAfterAbsentRead(effect, context);
   return context.context;
 }

@@ -21,23 +21,36 @@ export function kindOf(value: object): string {
   return Object.prototype.toString.call(value).slice('[object '.length, -1);
 }
 
-/** Returns `value`, or throws if it would lose content. As the replacer of `JSON.stringify`, it gets what `toJSON` returns. */
+/** Returns `value`, or throws if it would lose content. */
 export function checkContent<T>(name: string, value: T): T {
   const lost = lostKind(value);
-  if (lost === undefined) return value;
+  if (lost !== undefined) refuse(name, lost);
+  return value;
+}
+
+/** The replacer for `JSON.stringify`. It gets what `toJSON` returns, which is null for an invalid date. */
+export function checkProperty(this: Record<string, unknown>, name: string, value: unknown): unknown {
+  if (value === null && isInvalidDate(this[name])) refuse(name, 'invalid Date');
+  return checkContent(name, value);
+}
+
+function isInvalidDate(value: unknown): boolean {
+  return kindOf(Object(value)) === 'Date' && Number.isNaN(Number(value));
+}
+
+function refuse(name: string, lost: string): never {
   const place = name === '' ? 'the value' : `the property ${JSON.stringify(name)}`;
   throw invalid(`${place} (${lost}) cannot be stored; convert it to an array, a plain object, a string or null`);
 }
 
 function lostKind(value: unknown): string | undefined {
-  if (typeof value === 'number') return Number.isFinite(value) ? undefined : String(value);
   if (typeof value === 'symbol') return 'Symbol';
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return undefined;
   const kind = kindOf(value);
   if (kind === 'Object' && !(Symbol.iterator in value)) return undefined;
+  if ((kind === 'Map' || kind === 'Set') && Object(value).size === 0) return undefined;
   if (OPAQUE.has(kind)) return kind;
-  if (kind === 'Number') return lostKind(Number(value));
-  if (kind === 'String' || kind === 'Boolean' || ArrayBuffer.isView(value)) return undefined;
+  if (kind === 'Number' || kind === 'String' || kind === 'Boolean' || ArrayBuffer.isView(value)) return undefined;
   const names = Object.keys(value);
   if (kind === 'Error' && Object(value).message && !names.includes('message')) return kind;
   // Such as `Headers`, `URLSearchParams`, an iterator, or a collection with private fields.

@@ -1,12 +1,12 @@
 // Wire encoding of keys and values.
 
-import { checkContent } from './content.js';
+import { checkProperty } from './content.js';
 import { AtollError, invalid } from './error.js';
 
 /** 1 to 1,024 bytes. A string is encoded as UTF-8. */
 export type Key = string | Uint8Array;
 
-/** Text, bytes, or `{ json: … }` for what JSON can hold. A `Map`, a `Set` or `NaN`, for example, is refused. */
+/** Text, bytes, or `{ json: … }` for what JSON can hold. A `Map` or `Set` with entries, for example, is refused. */
 export type Value = string | Uint8Array | { json: unknown };
 
 export type Bytes = Uint8Array<ArrayBuffer>;
@@ -103,7 +103,7 @@ export function encodeValue(value: Value): { bytes: Bytes; contentType: string }
 export function stringify(value: unknown): string {
   let text: string | undefined;
   try {
-    text = JSON.stringify(value, checkContent);
+    text = JSON.stringify(value, checkProperty);
   } catch (error) {
     if (error instanceof AtollError) throw error;
     throw invalid(`the value is not JSON-serializable: ${error}`);

@@ -34,13 +34,26 @@ function stem(name: string): string {
 
 const CONDITIONS = new Set(['ifmatch', 'ifnonematch', 'ifmodifiedsince', 'ifunmodifiedsince']);
 
-function isCondition(name: string, value: unknown): boolean {
-  // Other libraries also have an option `context`, which is an object of their own.
-  if (stem(name) === 'context') return typeof value === 'string' || isRead(value);
+function isCondition(name: string): boolean {
   return CONDITIONS.has(stem(name));
 }
 
+function isConditionOrContext(name: string, value: unknown): boolean {
+  // Other libraries also have an option `context`, which is an object of their own.
+  if (stem(name) === 'context') return typeof value === 'string' || isRead(value);
+  return isCondition(name);
+}
+
 function checkOf<Options>(...names: (keyof Options & string)[]): Check {
+  return checkWith(names, isConditionOrContext);
+}
+
+/** A read ignores a context, so that it can share its options with a write. */
+function checkOfRead<Options>(...names: (keyof Options & string)[]): Check {
+  return checkWith(names, isCondition);
+}
+
+function checkWith(names: string[], isRefused: (name: string, value: unknown) => boolean): Check {
   const byStem = new Map(names.map((name) => [stem(name), name]));
   return (options) => {
     if (options && typeof options === 'string') throw invalid(`expected an object with options: ${names.join(', ')}`);
@@ -51,7 +64,7 @@ function checkOf<Options>(...names: (keyof Options & string)[]): Check {
     for (const given of givenNames) {
       if ((values?.[given] ?? false) === false) continue;
       const meant = byStem.get(stem(given));
-      if (meant === undefined && isCondition(given, values[given])) {
+      if (meant === undefined && isRefused(given, values[given])) {
         throw invalid(`${given} is not an option here, and would have no effect; the options are ${names.join(', ')}`);
       }
       if (meant === undefined || values[meant] !== undefined) continue;
@@ -72,21 +85,21 @@ const LINE = ['context', 'idempotencyKey'] as const;
 /** Each call checks only its own options: `ttl` does no harm to a get. */
 export const checkSpelling = {
   client: checkOf<ClientOptions>('endpoints', 'fallbackEndpoints', 'apiKey', 'ca', 'timeoutMs', 'onWarning'),
-  get: checkOf<GetOptions>(...READ),
+  get: checkOfRead<GetOptions>(...READ),
   put: checkOf<PutOptions>(...WRITE, ...VALUE, 'expiresAt'),
   delete: checkOf<DeleteOptions>(...WRITE),
   change: checkOf<ChangeOptions>(...WRITE, 'ttlSeconds', 'convert'),
   touch: checkOf<TouchOptions & DeleteOptions>(...WRITE, 'ttlSeconds'),
   update: checkOf<UpdateOptions & DeleteOptions>(...READ, ...VALUE, ...CONDITION, 'w', 'pw', 'durability'),
-  list: checkOf<ListOptions>(...CALL, 'prefix', 'start', 'end', 'reverse', 'pageSize', 'r'),
-  feed: checkOf<FeedOptions>(...CALL, 'cursor', 'shard', 'pageSize'),
+  list: checkOfRead<ListOptions>(...CALL, 'prefix', 'start', 'end', 'reverse', 'pageSize', 'r'),
+  feed: checkOfRead<FeedOptions>(...CALL, 'cursor', 'shard', 'pageSize'),
   watch: checkOf<WatchOptions>(...READ, 'context'),
   batch: checkOf<BatchOptions>(...CALL, 'r', 'w', 'durability', 'idempotencyKey'),
 };
 
 /** The same for the operations of a batch. */
 export const checkLineSpelling: Partial<Record<BatchOperation['op'], Check>> = {
-  get: checkOf<BatchOperation>('bucket', 'key'),
+  get: checkOfRead<BatchOperation>('bucket', 'key'),
   put: checkOf<PutOptions>(...LINE, ...VALUE, 'expiresAt'),
   delete: checkOf<DeleteOptions>(...LINE),
   change: checkOf<ChangeOptions>(...LINE, 'ttlSeconds'),

@@ -58,6 +58,37 @@ test('a read is the context and the condition of a write, also after a copy', as
   assert.deepEqual(texts(await bucket.get('read')), ['c']);
 });
 
+test('a touch takes a read only as ifMatch, because a context would not protect a newer value', async () => {
+  await lww.put('touch', 'a');
+  const read = await lww.get('touch');
+  await lww.put('touch', 'newer');
+  const options = { context: read, ttlSeconds: 600 };
+  const refused = { ...REFUSED, message: /ifMatch/ };
+  await assert.rejects(lww.touch('touch', options), refused);
+  await assert.rejects(lww.touchAndGet('touch', options), refused);
+  await assert.rejects(inBatch(lww, 'touch', { op: 'touch', ...options }), refused);
+  await assert.rejects(lww.touch('touch', { ifMatch: read, ttlSeconds: 600 }), FAILED);
+  assert.equal((await lww.get('touch')).expiresAt, undefined);
+
+  const released = { context: read.context, ttlSeconds: 600 };
+  assert.equal(await lww.touch('touch', released), true);
+  assert.equal(await inBatch(lww, 'touch', { op: 'touch', ...released }), true);
+});
+
+test('a read ignores the context of the options that it shares with a write', async () => {
+  for (const contextOf of [(read) => read, (read) => read.context]) {
+    await bucket.put('shared', 'a');
+    const options = { context: contextOf(await bucket.get('shared')) };
+    await bucket.put('shared', 'b', options);
+    const reads = [
+      await bucket.get('shared', options),
+      await inBatch(bucket, 'shared', { op: 'get', ...options }),
+      ...(await collect(bucket.listValues({ prefix: 'shared', ...options }))),
+    ];
+    assert.deepEqual(reads.map(texts), [['b'], ['b'], ['b']]);
+  }
+});
+
 test('a read of siblings keeps its condition, or is refused', async () => {
   for (const value of ['a', 'b']) await bucket.put('siblings', value);
   const read = await bucket.get('siblings');

@@ -18,9 +18,9 @@ class Tags {
   }
 }
 
-const BUILT_IN = `[new Map([['a', 1]]), new Set(['a']), new Map(), new WeakMap(), new WeakRef({}), /a/, Promise.resolve(1),
+const BUILT_IN = `[new Map([['a', 1]]), new Set(['a']), new WeakMap(), new WeakRef({}), /a/, Promise.resolve(1),
   Object.assign(new Set('a'), { b: 1 }), new Error('a'), Object.assign(new Error('a'), { code: 1 }), new ArrayBuffer(1),
-  new DataView(new ArrayBuffer(1)), ['a'].values(), NaN, -Infinity, Object(NaN), Symbol('a')]`;
+  new DataView(new ArrayBuffer(1)), ['a'].values(), Symbol('a')]`;
 
 test('a write that would lose content is refused', async () => {
   const bucket = client.bucket('lossy');
@@ -38,20 +38,25 @@ test('a write that would lose content is refused', async () => {
   const values = [
     ...new Function(`return ${BUILT_IN}`)(),
     ...runInNewContext(BUILT_IN),
-    ...[new Headers({ a: 'b' }), new URLSearchParams('a=b'), new Blob(['a']), new Proxy(new Map(), {}), new Tags()],
+    ...[new Headers({ a: 'b' }), new URLSearchParams('a=b'), new Blob(['a']), new Tags()],
   ];
   const refused = { code: 'invalid_argument', outcome: 'not_applied', message: /cannot be stored; convert it/ };
   for (const write of writes) {
     for (const value of values) await assert.rejects(write(value), refused);
   }
-  await assert.rejects(line({ op: 'put', value: 'v', ttlSeconds: Number.NaN }), refused);
-  await assert.rejects(bucket.put('k', { json: { tags: new Set() } }), { message: /"tags" \(Set\)/ });
+  for (const date of [new Date('never'), runInNewContext('new Date(NaN)')]) {
+    for (const json of [date, [date], { date }]) await assert.rejects(bucket.put('k', { json }), refused);
+  }
+  await assert.rejects(line({ op: 'put', value: 'v', ttlSeconds: Number.NaN }), { message: /ttlSeconds is NaN/ });
+  await assert.rejects(bucket.put('k', { json: { tags: new Set('a') } }), { message: /"tags" \(Set\)/ });
   assert.deepEqual(await collect(bucket.list()), []);
 });
 
 test('other values are stored as JSON.stringify has them', async () => {
   const json = {
-    dates: [new Date(0), new Date(Number.NaN)],
+    date: new Date(0),
+    numbers: [Number.NaN, Number.NEGATIVE_INFINITY, Object(Number.NaN)],
+    empty: [new Map(), new Set()],
     instances: [new (class {})(), Object.assign(new Tags(), { items: ['a'] }), Object.create(null), new URL('a:b')],
     converted: Object.assign(new Set('a'), { toJSON: () => ['a'] }),
     error: Object.assign(new Error(), { message: 'a' }),

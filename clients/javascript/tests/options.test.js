@@ -57,14 +57,14 @@ test('a condition or context that a call would drop is refused, and nothing is s
       { op: 'put', bucket: 'b', key: 'other', value: 'v' },
       Object.assign(options, { op, bucket: 'b', key: 'k', value: 'v', change }),
     ]);
-  const withNeither = [
+  const reads = [
     (options) => bucket.get('k', options),
     (options) => bucket.list(options).next(),
     (options) => bucket.listValues(options).next(),
     (options) => bucket.feed(options).next(),
-    (options) => client.batch([], options),
     line('get'),
   ];
+  const batch = (options) => client.batch([], options);
   const update = (options) => bucket.update('k', () => 'v', options);
   const withContext = [
     (options) => bucket.watch('k', options).next(),
@@ -79,19 +79,12 @@ test('a condition or context that a call would drop is refused, and nothing is s
     (options) => bucket.touchAndGet('k', options),
   ];
   const absent = { siblings: [] };
-  const spellings = [
-    'if_match',
-    'If-None-Match',
-    'ifAbsent',
-    'ifNotExists',
-    'ifExists',
-    'ifUnmodifiedSince',
-    'causalContext',
-  ];
+  const spellings = ['if_match', 'If-None-Match', 'ifAbsent', 'ifNotExists', 'ifExists', 'ifUnmodifiedSince'];
   const mistakes = [
-    [[...withNeither, ...withContext], { ifMatch: 'e' }, { ifMatch: absent }, { ifNoneMatch: '*' }],
-    [[...withNeither, update], { context: 'c' }, { context: absent }],
-    [[...withNeither, ...withContext, ...withBoth, update], ...spellings.map((name) => ({ [name]: 'x' }))],
+    [[...reads, batch, ...withContext], { ifMatch: 'e' }, { ifMatch: absent }, { ifNoneMatch: '*' }],
+    [[batch, update], { context: 'c' }, { context: absent }],
+    [[batch, ...withContext, ...withBoth, update], { causalContext: 'c' }],
+    [[...reads, batch, ...withContext, ...withBoth, update], ...spellings.map((name) => ({ [name]: 'x' }))],
     [withBoth, { ifNoneMatch: true }, { ifNoneMatch: absent }],
   ];
   for (const [calls, ...options] of mistakes) {
