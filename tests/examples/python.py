@@ -10,7 +10,7 @@ from tests.support.tools import ROOT
 PAGE = "clients/python/README.md"
 CLIENT = ROOT / "clients/python"
 SETTINGS = 'Client(__import__("os").environ["ATOLL_ENDPOINT"], timeout=60)'
-HASHED_KEY = 'hashlib.sha256((session_id or "").encode(errors="replace")).hexdigest()'
+HASHED_KEY = 'hashlib.sha256((token or "").encode(errors="replace")).hexdigest()'
 
 MISTAKES: dict[str, tuple[str, str]] = {
     "repeated_purchases": ('f"{user} {cart.etag}"', 'f"{user}"'),
@@ -21,11 +21,11 @@ MISTAKES: dict[str, tuple[str, str]] = {
     "two_customers": ('f"{user} {cart.etag}"', 'f"{cart.etag}"'),
     "quick_start": ("click_id=secrets.token_hex(16)", 'click_id="click-1"'),
     "logout": (
-        "session = sessions.touch_and_get(key_of(session_id), ttl=1800)",
-        "if session := sessions.get(key_of(session_id)):\n        sessions.put(key_of(session_id), session.json(), ttl=1800)",
+        "session = sessions.touch_and_get(key_of(token), ttl=1800)",
+        "if session := sessions.get(key_of(token)):\n        sessions.put(key_of(token), session.json(), ttl=1800)",
     ),
-    "invented_session_id": (HASHED_KEY, "session_id"),
-    "session_id_stays_secret": (HASHED_KEY, "session_id"),
+    "invented_session_id": (HASHED_KEY, "token"),
+    "session_id_stays_secret": (HASHED_KEY, "token"),
 }
 
 

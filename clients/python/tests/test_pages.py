@@ -57,7 +57,7 @@ def test_the_examples_pass_the_type_checker(tmp_path):
     assert errors == [("misspelt", f'"GetResult" has no attribute "{name}"') for name in ("etga", "jsno")], report
 
 
-def test_an_invented_session_id_leaves_not_even_a_tombstone(cluster, bucket):
+def test_an_invented_session_id_makes_no_session(cluster, bucket):
     """The stories of tests/examples try more IDs, but none that is missing or invalid Unicode."""
     cluster.make_sessions(bucket.name)
     key_of = readme_function("key_of", hashlib=hashlib)
@@ -65,8 +65,9 @@ def test_an_invented_session_id_leaves_not_even_a_tombstone(cluster, bucket):
     log_out = readme_function("log_out", sessions=bucket, key_of=key_of)
     for invented in [None, "\udcff", "a" * 32]:
         assert current_user(invented) is None
-        log_out(invented)
         assert bucket.get(key_of(invented), r="all").context is None
+        log_out(invented)
+        assert not bucket.get(key_of(invented), r="all")
 
 
 def test_the_feed_loop_applies_deletes_and_survives_an_expired_cursor(cluster, bucket):

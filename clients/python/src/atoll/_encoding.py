@@ -55,7 +55,8 @@ def encode_json(value: object) -> bytes:
     while pending:
         part = pending.pop()
         if isinstance(part, dict):
-            fields = part if type(part) is dict else _with_all_values(part, dict(part.items()))
+            # Like `dumps`, this uses `items`, which a subclass may override.
+            fields = dict(part.items())
             _check_names(fields)
             pending.extend(fields.values())
         elif isinstance(part, (list, tuple)):
@@ -70,17 +71,6 @@ def _check_names(fields: Mapping[Any, object]) -> None:
         raise ValueError('two keys of a dict are the same in JSON, like 1 and "1", so one of their values would be lost')
 
 
-def _with_all_values(mapping: Mapping[Any, Any], fields: dict[Any, Any]) -> dict[Any, Any]:
-    """Returns `fields`, which were copied from `mapping`. The forms and queries of web frameworks can have several values for a key."""
-    is_partial = len(fields) < len(mapping)
-    if getlist := getattr(type(mapping), "getlist", None):
-        lists = {name: getlist(mapping, name) for name in fields}
-        is_partial |= any(len(values) > 1 and values != fields[name] for name, values in lists.items())
-    if is_partial:
-        raise ValueError(f"this {type(mapping).__name__} has several values for a key, and all but one would be lost: pass a dict of lists")
-    return fields
-
-
 def encode_value(value: Value, content_type: str | None) -> tuple[bytes, str]:
     """The bytes to store, and their content type."""
     if value is None:
@@ -89,9 +79,7 @@ def encode_value(value: Value, content_type: str | None) -> tuple[bytes, str]:
         return bytes(value), content_type or "application/octet-stream"
     if isinstance(value, str):
         return without_content(str.encode, value), content_type or "text/plain; charset=utf-8"
-    if isinstance(value, Mapping):
-        value = _with_all_values(value, dict(value))
-    return encode_json(value), content_type or "application/json"
+    return encode_json(dict(value) if isinstance(value, Mapping) else value), content_type or "application/json"
 
 
 def encode_ttl(ttl: Duration | None) -> int | None:

@@ -1,7 +1,10 @@
 """The exceptions of the client."""
 
+import re
+import string
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal
+from urllib.parse import quote, unquote
 
 Outcome = Literal["not_applied", "unknown"]
 
@@ -21,7 +24,14 @@ class _BadAnswer(str):
 
 BAD_ANSWER: str = _BadAnswer("bad_answer")
 
-_FACTS = ("outcome", "retryable", "status", "request_id", "retry_after", "context", "idempotency_key")
+_MAYBE_APPLIED = "the write may have happened"
+_NOT_APPLIED = "nothing was written"
+_MESSAGE = re.compile(
+    rf"(?P<code>[^\s:]*): (?P<detail>.*) \((?P<outcome>{_MAYBE_APPLIED}|{_NOT_APPLIED})(?P<retryable>; retryable)?(; idempotency key (?P<key>\S*))?\)",
+    re.DOTALL,
+)
+# A message escapes the spaces of an idempotency key, so that no key can pass for an outcome.
+_UNESCAPED = string.punctuation.replace("%", "")
 
 
 class AtollError(Exception):
@@ -37,57 +47,57 @@ class AtollError(Exception):
         context: The key's context, if the refusal has one.
         idempotency_key: The idempotency key of the failed write. Retry with it, and it is applied once.
 
-    `type(error)(*error.args)` has the same attributes, also if `args` has passed through JSON, as in a task queue.
+    The message states the code, the outcome, `retryable` and the idempotency key. Task queues rebuild an error from its message alone,
+    which restores these four.
     """
 
-    # An error that has only a text may be what is left of any other.
+    # An error whose message states no outcome may be what is left of any other.
     outcome: Outcome = "unknown"
 
-    def __init__(self, detail: str, code: str = "", *rest: Any, outcome: Outcome | None = None, retryable: bool = False) -> None:
-        """`rest` is for rebuilding an error from its `args`."""
-        super().__init__(detail, *rest[1:])
+    def __init__(self, detail: str, code: str = "", *, outcome: Outcome | None = None, retryable: bool = False) -> None:
+        super().__init__(detail)
         self.detail = detail
         self.code = code
-        if outcome or code or retryable:
-            self.outcome = outcome or "not_applied"
+        self.outcome = outcome or ("not_applied" if code or retryable else self.outcome)
         self.retryable = retryable
         self.status: int | None = None
         self.request_id: str | None = None
         self.retry_after: float | None = None
         self.context: str | None = None
         self.idempotency_key: str | None = None
-        if rest:
-            self._restore(rest[0])
+        if outcome is None and (message := _MESSAGE.fullmatch(str(detail))):
+            self._restore(message)
+
+    def _restore(self, message: re.Match[str]) -> None:
+        self.outcome = "unknown" if message["outcome"] == _MAYBE_APPLIED else "not_applied"
+        # An application's error with a code of its own only quotes the message.
+        if self.code:
+            return
+        self.code = BAD_ANSWER if message["code"] == BAD_ANSWER else message["code"]
+        self.detail = message["detail"]
+        self.retryable = self.retryable or message["retryable"] is not None
+        self.idempotency_key = message["key"] and unquote(message["key"])
 
     @property
     def args(self) -> tuple[Any, ...]:
-        """The text, the code and the other attributes. They are read now, because a call sets some of them after creating the error."""
-        given = super().args
-        # The constructor of an application's subclass may not accept more.
-        if not given or type(self).__init__ is not AtollError.__init__:
-            return given
-        return given[0], str(self.code), self._facts(), *given[1:]
+        """The message. It is composed now, because a call sets some attributes after creating the error."""
+        # The constructor of an application's subclass may expect something else.
+        if "args" in vars(self) or type(self).__init__ is not AtollError.__init__:
+            return super().args
+        return (AtollError.__str__(self),)
 
     @args.setter
     def args(self, args: tuple[Any, ...]) -> None:
-        args = tuple(args)
-        if args[1:3] == (self.code, self._facts()):
-            args = args[:1] + args[3:]
-        Exception.__init__(self, *args)
-
-    def _facts(self) -> dict[str, Any]:
-        return {name: value for name, value in vars(self).items() if name in _FACTS}
-
-    def _restore(self, facts: Mapping[str, Any]) -> None:
-        if not isinstance(facts, Mapping):
-            raise TypeError("outcome and retryable are keyword arguments")
-        vars(self).update({name: facts[name] for name in _FACTS if name in facts})
-        if self.code == "bad_answer":
-            self.code = BAD_ANSWER
+        vars(self)["args"] = tuple(args)
+        Exception.__init__(self, *vars(self)["args"])
 
     def __str__(self) -> str:
-        doubt = " (the write may have happened)" if vars(self).get("outcome") == "unknown" else ""
-        return f"{self.code}: {self.detail}{doubt}"
+        facts = [_MAYBE_APPLIED if self.outcome == "unknown" else _NOT_APPLIED]
+        if self.retryable:
+            facts.append("retryable")
+        if self.idempotency_key is not None:
+            facts.append(f"idempotency key {quote(str(self.idempotency_key), _UNESCAPED)}")
+        return f"{self.code}: {self.detail} ({'; '.join(facts)})"
 
 
 class NotFoundError(AtollError):
@@ -110,18 +120,6 @@ class BatchError(AtollError):
     """
 
     results: Sequence[object] = ()
-
-    def _facts(self) -> dict[str, Any]:
-        # That module imports this one.
-        from ._results import describe_result
-
-        return super()._facts() | {"results": [describe_result(result) for result in self.results]}
-
-    def _restore(self, facts: Mapping[str, Any]) -> None:
-        from ._results import restore_result
-
-        super()._restore(facts)
-        self.results = [restore_result(description) for description in facts.get("results", ())]
 
 
 def refusal(status: int, problem: Mapping[str, Any]) -> AtollError:

@@ -3,13 +3,13 @@
 import base64
 import json
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from datetime import datetime
 from email.utils import parsedate_to_datetime
 from typing import Any, Literal
 
 from ._encoding import decode_key, without_content
-from ._errors import AtollError, NotFoundError, SiblingsError
+from ._errors import NotFoundError, SiblingsError
 from ._steps import Response
 
 CONTEXT = "x-atoll-context"
@@ -213,39 +213,6 @@ def parse_version(document: Mapping[str, Any]) -> Version:
     value = document["value"].encode() if "value" in document else base64.b64decode(document["value_base64"], validate=True)
     times = _time(document.get("last_modified")), _time(document.get("expires_at"))
     return Version(value, document.get("content_type"), document.get("meta", {}), document.get("etag"), *times, document.get("type"))
-
-
-def describe_result(result: object) -> dict[str, Any]:
-    """The result of a batch operation in types that JSON has, for `BatchError.args`."""
-    if isinstance(result, AtollError):
-        return {"error": result.args}
-    if isinstance(result, WriteResult):
-        return {"write": asdict(result)}
-    if isinstance(result, GetResult):
-        return {"read": [_describe_version(version) for version in result.siblings], "context": result.context, "etag": result.etag, "deleted": result.deleted}
-    return {"touch": result}
-
-
-def restore_result(description: Mapping[str, Any]) -> object:
-    if "error" in description:
-        return AtollError(*description["error"])
-    if "write" in description:
-        return WriteResult(**description["write"])
-    if "read" in description:
-        return GetResult(tuple(map(parse_version, description["read"])), description["context"], description["etag"], description["deleted"])
-    return description["touch"]
-
-
-def _describe_version(version: Version) -> dict[str, Any]:
-    return {
-        "value_base64": base64.b64encode(version.value).decode(),
-        "content_type": version.content_type,
-        "meta": dict(version.meta),
-        "etag": version.etag,
-        "last_modified": version.last_modified and version.last_modified.isoformat(),
-        "expires_at": version.expires_at and version.expires_at.isoformat(),
-        "type": version.type,
-    }
 
 
 def _etag(response: Response) -> str | None:
