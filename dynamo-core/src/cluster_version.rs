@@ -50,6 +50,9 @@ pub enum Format {
     Feed,
     /// Registers with the force-removed nodes of linked regions.
     RemovedNodes,
+    /// The expiry rule in a write. Linked regions need not allow it: they get only records, and
+    /// earlier releases read those.
+    ExpiryRule,
 }
 
 impl Format {
@@ -64,6 +67,7 @@ impl Format {
             Self::ClusterKeys => ClusterVersion::V0_5,
             Self::TouchInterval | Self::Feed => ClusterVersion::V0_6,
             Self::RemovedNodes => ClusterVersion::V0_7,
+            Self::ExpiryRule => ClusterVersion::V0_9,
         }
     }
 }

@@ -91,6 +91,7 @@ mod tests {
                 ("bad".to_owned(), "x\r\ny: z".to_owned()),
             ],
             expires_at: None,
+            is_expiry_requested: false,
             kind: None,
             stored_len: None,
         };

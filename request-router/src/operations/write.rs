@@ -93,10 +93,11 @@ impl Write {
     }
 
     fn message(&self, content: ContentDto) -> PutMessage {
+        let random = || self.session.expiry.put_id(PutId::random(&mut OsEntropy));
         PutMessage {
             bucket: self.object.bucket().as_str().to_owned(),
             key: self.object.key().clone(),
-            put_id: self.name.unwrap_or_else(|| PutId::random(&mut OsEntropy)),
+            put_id: self.name.unwrap_or_else(random),
             context: self.context.clone(),
             content,
             w: self.w,

@@ -335,8 +335,12 @@ impl Run<'_> {
         Ok(Reply::count(gone.len()))
     }
 
-    /// The expiry of `found`, if a change would otherwise shorten it to the TTL of the bucket.
+    /// The expiry of `found`, if a change would otherwise shorten it to the TTL of the bucket. It is
+    /// needed only below the cluster version that allows expiry rules.
     fn longer_expiry(&self, found: &Found) -> Option<WallMs> {
+        if !self.expiry_rule.is_replace() {
+            return None;
+        }
         let ttl_s = self.app().ring().ok()?.view.bucket(&self.job.database.bucket).ttl_s;
         let of_bucket = expiry_of_put(None, ttl_s, None, self.app().clock.wall())?;
         found.view.expires_at.filter(|at| *at > of_bucket)

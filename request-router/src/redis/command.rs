@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use dynamo_core::time::WallMs;
+use dynamo_core::versions::record::expiry::ExpiryRule;
 use service_kit::auth::scope::Scope;
 
 use super::glob::Pattern;
@@ -76,6 +77,8 @@ pub(super) enum Verb {
     Set {
         value: Bytes,
         expires_at: Option<WallMs>,
+        /// True if `PERSIST` follows in a transaction, so the TTL of the bucket does not apply.
+        persists: bool,
     },
     /// `SET NX`, or `SETNX` if the reply is a number.
     SetNew {
@@ -169,6 +172,25 @@ impl Command {
             | Self::Scan { .. }
             | Self::Keys(_) => OperationKind::Get,
             Self::Key(..) | Self::Rename { .. } => OperationKind::Put,
+        }
+    }
+
+    /// The rule for the expiry of its writes. `RENAME` takes it from the key that it copies.
+    pub(super) fn expiry_rule(&self) -> ExpiryRule {
+        let Self::Key(_, verb) = self else { return ExpiryRule::Replace };
+        match verb {
+            Verb::Set { expires_at: Some(_), .. }
+            | Verb::Set { persists: true, .. }
+            | Verb::SetNew { expires_at: Some(_), .. }
+            | Verb::SetExisting { expires_at: Some(_), .. }
+            | Verb::Add(_, Some(_))
+            | Verb::Expire { .. }
+            | Verb::Persist
+            | Verb::GetEx { .. } => ExpiryRule::Requested,
+            Verb::Add(_, None) | Verb::RemoveFields(_) | Verb::RemoveMembers(_) => {
+                ExpiryRule::OnlyDefault
+            }
+            _ => ExpiryRule::Replace,
         }
     }
 

@@ -24,7 +24,7 @@ impl Permit {
         job: &Job<'_>,
         may_wait: bool,
     ) -> Result<Option<Self>, Failure> {
-        let run = Run { redis, job, caller: None, trace: None };
+        let run = Run::new(redis, job, None, None);
         let caller = run.permit(job.command.scopes())?;
         let of_key = match &caller {
             Some((keys, who)) => match keys.slot(who) {

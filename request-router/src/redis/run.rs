@@ -11,6 +11,7 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::delete_wins::SessionHints;
 use dynamo_core::versions::crdt::change::Kind;
 use dynamo_core::versions::messages::coordinate::SiblingView;
+use dynamo_core::versions::record::expiry::ExpiryRule;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use http::HeaderValue;
 use service_kit::auth::api_keys::{ApiKeys, Principal};
@@ -40,7 +41,9 @@ pub(super) async fn run(
     trace: Option<&HeaderValue>,
 ) -> Result<Reply, Failure> {
     let caller = permit.caller.as_deref();
-    let (run, app, kind) = (Run { redis, job, caller, trace }, &redis.app, job.command.kind());
+    let run = Run::new(redis, job, caller, trace).with_expiry(job.command.expiry_rule());
+    let app = &redis.app;
+    let kind = job.command.kind();
     let began = app.clock.mono();
     let result = async {
         let _slot = app.admission.slot(run.origin()).await?;
@@ -52,7 +55,7 @@ pub(super) async fn run(
                 Some(found) => found.into_string().map(Reply::Bulk),
                 None => Ok(Reply::Nil),
             },
-            Command::Key(key, Verb::Set { value, expires_at }) => {
+            Command::Key(key, Verb::Set { value, expires_at, .. }) => {
                 run.set(key, value, *expires_at).await.map(|()| Reply::OK)
             }
             // Boxed: inline they would enlarge the future of every command.
@@ -93,9 +96,29 @@ pub(super) struct Run<'a> {
     pub(super) job: &'a Job<'a>,
     pub(super) caller: Option<&'a Principal>,
     pub(super) trace: Option<&'a HeaderValue>,
+    /// The rule of its writes. It is fixed before the first, because the cluster version may rise.
+    pub(super) expiry_rule: ExpiryRule,
 }
 
 impl<'a> Run<'a> {
+    pub(super) fn new(
+        redis: &'a Redis,
+        job: &'a Job<'a>,
+        caller: Option<&'a Principal>,
+        trace: Option<&'a HeaderValue>,
+    ) -> Self {
+        Self { redis, job, caller, trace, expiry_rule: ExpiryRule::Replace }
+    }
+
+    /// Makes its writes follow `rule`, if the cluster version allows that.
+    fn with_expiry(self, rule: ExpiryRule) -> Self {
+        if rule.is_replace() {
+            return self;
+        }
+        let version = self.app().ring().map(|ring| ring.view.cluster_version());
+        Self { expiry_rule: rule.allowed_at(version.unwrap_or_default()), ..self }
+    }
+
     pub(super) fn app(&self) -> &'a App {
         &self.redis.app
     }
@@ -209,7 +232,8 @@ impl<'a> Run<'a> {
             alive_at = alive_at.map(|at| WallMs(at.0.saturating_sub(overlap)));
         }
         let overlap_ms = alive_at.and(has_regions.then(|| overlap.try_into().unwrap_or(u16::MAX)));
-        let session = SessionHints { alive_at, overlap_ms, is_partial, ..hints };
+        let expiry = self.expiry_rule;
+        let session = SessionHints { alive_at, overlap_ms, is_partial, expiry, ..hints };
         let write = Write { context, return_body, session, ..Write::new(object, deadline) };
         let written = self.app().write(&write, action, origin).await.map_err(|e| self.problem(e));
         match &written {
@@ -406,16 +430,17 @@ impl<'a> Run<'a> {
             return Ok(());
         }
         let SiblingView { content_type, meta, expires_at, kind, .. } = view;
+        let copy = self.with_expiry(ExpiryRule::of_copy(view.is_expiry_requested));
         if kind.is_none() {
             let value = Value { bytes, content_type, meta, expires_at, kept_expires_at: None };
-            self.replace(to, value).await?;
+            copy.replace(to, value).await?;
         } else {
             // A change would join what is there.
             let is_taken = self.read(to, false).await?.is_some();
             if is_taken {
                 self.apply(to, Action::Delete).await?;
             }
-            let copied = self.apply(to, Action::Change { json: bytes, expires_at, convert: false });
+            let copied = copy.apply(to, Action::Change { json: bytes, expires_at, convert: false });
             copied.await.map_err(|e| if is_taken { e.after_write() } else { e })?;
         }
         self.apply(from, Action::Delete).await.map_err(Failure::after_write)

@@ -269,7 +269,7 @@ fn set(arguments: &Arguments<'_>) -> Result<Request, Failure> {
     let (expires_at, flag) = expiry_and_flag(arguments, &arguments.all[2..], &["nx", "xx"])?;
     let value = arguments.at(1);
     arguments.on_key(match flag {
-        None => Verb::Set { value, expires_at },
+        None => Verb::Set { value, expires_at, persists: false },
         Some("nx") => Verb::SetNew { value, expires_at, replies_number: false },
         Some(_) => Verb::SetExisting { value, expires_at },
     })
@@ -277,7 +277,7 @@ fn set(arguments: &Arguments<'_>) -> Result<Request, Failure> {
 
 fn set_for(arguments: &Arguments<'_>, unit: Unit) -> Result<Request, Failure> {
     let expires_at = Some(arguments.time(&arguments.all[1], unit, 1)?);
-    arguments.on_key(Verb::Set { value: arguments.at(2), expires_at })
+    arguments.on_key(Verb::Set { value: arguments.at(2), expires_at, persists: false })
 }
 
 fn get_ex(arguments: &Arguments<'_>) -> Result<Request, Failure> {
@@ -361,7 +361,8 @@ pub(super) mod tests {
 
     #[test]
     fn expiries_become_times() {
-        let set = |at| Verb::Set { value: "v".into(), expires_at: Some(WallMs(at)) };
+        let set =
+            |at| Verb::Set { value: "v".into(), expires_at: Some(WallMs(at)), persists: false };
         let expire =
             |at, is_relative| Verb::Expire { at: WallMs(at), is_relative, only_first: false };
         let cases = [

@@ -185,7 +185,8 @@ fn absorb(first: &mut Verb, next: Verb, now: WallMs) -> Option<Reply> {
             Verb::Set { expires_at: Some(at), .. },
             Verb::Expire { only_first: false, .. } | Verb::Persist,
         ) if *at <= now => Some(Reply::flag(false)),
-        (Verb::Set { expires_at, .. }, Verb::Persist) => {
+        (Verb::Set { expires_at, persists, .. }, Verb::Persist) => {
+            *persists = true;
             Some(Reply::flag(expires_at.take().is_some()))
         }
         (Verb::Add(..), Verb::Expire { at, .. }) if at <= now => None,
@@ -214,7 +215,6 @@ mod tests {
         let cases = [
             ("SET k v; PEXPIREAT k 2000000", "SET k v PXAT 2000000", vec![Reply::flag(true)]),
             ("SET k a EX 5; SET k b", "SET k b", vec![Reply::OK]),
-            ("SET k v EX 5; PERSIST k", "SET k v", vec![Reply::flag(true)]),
             ("SET k v PXAT 1; EXPIRE k 5", "SET k v PXAT 1", vec![Reply::flag(false)]),
             ("GET k", "GET k", vec![]),
         ];
@@ -225,6 +225,9 @@ mod tests {
                 (read(as_one), Folded::Before(replies))
             );
         }
+        let set = Verb::Set { value: "v".into(), expires_at: None, persists: true };
+        let persisted = (Command::Key("k".into(), set), Folded::Before(vec![Reply::flag(true)]));
+        assert_eq!(folded("SET k v EX 5; PERSIST k"), Ok(Some(persisted)));
         let (hash, _) = folded("HSET k a 1; EXPIRE k 5").unwrap().unwrap();
         assert!(matches!(hash, Command::Key(_, Verb::Add(_, Some(WallMs(1_005_000))))), "{hash:?}");
     }

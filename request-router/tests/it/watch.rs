@@ -110,6 +110,7 @@ async fn coordinate_watch(State(node): State<Arc<Node>>, body: Bytes) -> Respons
                 content_type: Some("text/plain".into()),
                 meta: Vec::new(),
                 expires_at: None,
+                is_expiry_requested: false,
                 kind: None,
                 stored_len: None,
             };

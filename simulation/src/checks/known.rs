@@ -70,8 +70,6 @@ known_issues! {
     HotKeyKeepsGrowing = "hot-key-keeps-growing",
     /// A conversion to a CRDT keeps a plain value that was deleted concurrently.
     ConversionUndoesDelete = "conversion-undoes-delete",
-    /// A Redis change replaces a shorter expiry, or none, with the bucket's TTL.
-    BucketTtlReplacesExpire = "bucket-ttl-replaces-expire",
     /// A host that starts without its peers uses its wrong clock where no other host can coordinate.
     WrongExpiryAfterStart = "wrong-expiry-after-start",
     /// An old snapshot passes its check at a peer that knows of no removed tombstones.

@@ -71,7 +71,8 @@ async fn answer(
     attempt: Attempt,
 ) -> Result<(OperationResult, Vec<Bytes>), Problem> {
     let plan = plan(node, request, &message)?;
-    let action = action(node, request, kind, message.content, body)?;
+    let ttl_s = message.session.expiry.default_ttl_s(request.props.ttl_s);
+    let action = action(node, ttl_s, kind, message.content, body)?;
     let context = message
         .context
         .as_deref()
@@ -160,7 +161,7 @@ fn plan<'r>(
 /// directly.
 fn action(
     node: &Node,
-    request: &Request,
+    default_ttl_s: u64,
     kind: Kind,
     dto: ContentDto,
     body: Bytes,
@@ -189,7 +190,7 @@ fn action(
         return Err(Problem::new(ErrorCode::BadHeader, detail));
     }
     let with_default =
-        || expiry_of_put(expires_at, request.props.ttl_s, kept_expires_at, node.clock.wall());
+        || expiry_of_put(expires_at, default_ttl_s, kept_expires_at, node.clock.wall());
     match kind {
         Kind::Touch => Ok(Action::Touch { expires_at }),
         Kind::Change { converts } => {

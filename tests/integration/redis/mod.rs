@@ -1,45 +1,19 @@
 //! The Redis listener on real clusters. `tests/sessions` has real applications, and the comparison
 //! with a real Valkey.
 
+mod expiries;
 mod failover;
 mod frameworks;
 mod guards;
 mod import_race;
-mod known;
 mod overload;
 mod renewals;
 mod traffic;
 
 use tests::harness::redis::{Client, encoded};
-use tests::harness::{Cluster, Process, Service, eventually};
+use tests::harness::{Cluster, Process, Service};
 
 use super::scene::scene;
-
-/// A cluster whose database 0 has a TTL of 1,000 seconds.
-fn with_bucket_ttl() -> (Cluster, Client) {
-    let cluster = scene(1);
-    cluster.atoll_ok(&["bucket", "set", "redis-0", "--delete-wins", "--ttl-s", "1000"]);
-    let mut redis = Client::new(&cluster, 1);
-    eventually("the TTL applies", || {
-        redis.sure("SET probe v") == "+OK" && redis.sure("TTL probe") != ":-1"
-    });
-    (cluster, redis)
-}
-
-#[test]
-fn a_bucket_ttl_shortens_no_expiry_and_a_reset_stops_no_write() {
-    let (cluster, mut redis) = with_bucket_ttl();
-    redis.check(&[("HSET h a 1", ":1"), ("EXPIREAT h 4000000000", ":1")]);
-    for change in ["HSET h b 2", "HDEL h a"] {
-        redis.check(&[(change, ":1"), ("EXPIRETIME h", ":4000000000")]);
-    }
-    cluster.atoll_ok(&["bucket", "reset", "redis-0"]);
-    eventually("the TTL is gone", || {
-        redis.check(&[("SET probe v", "+OK")]);
-        redis.sure("TTL probe") == ":-1"
-    });
-    redis.check(&[("SET probe w XX", "+OK"), ("DEL h", ":1")]);
-}
 
 #[test]
 fn bad_days_get_honest_replies() {

@@ -15,6 +15,10 @@ fn small_renewals_write_nothing_and_the_interval_is_restored() {
     for renewal in ["EXPIRE s 10100", "GETEX s EX 10100", "PATCH", "batch"] {
         eventually(&format!("{renewal} is skipped"), || {
             over_http(cluster, "PUT", "redis-0/s?ttl_s=10000&w=all", "v");
+            if renewal.contains(" s ") {
+                // The first renewal over Redis records that the expiry is requested.
+                redis.sure("EXPIRE s 10001");
+            }
             let before = redis.sure("PEXPIRETIME s");
             let is_done = match renewal {
                 "PATCH" => {

@@ -14,9 +14,11 @@ use crate::time::WallMs;
 use crate::versions::apply::command::{Action, PutCommand};
 use crate::versions::apply::delete_wins;
 use crate::versions::apply::put::Minted;
+use crate::versions::crdt::visible::has_requested_expiry;
 use crate::versions::record::Record;
 use crate::versions::record::digest::RecordDigest;
 use crate::versions::record::expired::written_expiry;
+use crate::versions::record::expiry::ExpiryRule;
 
 /// The result of `command`, if it is a touch that needs no put after `read` has found its value.
 pub(super) fn skip_touch(
@@ -34,6 +36,11 @@ pub(super) fn skip_touch(
     let stored = written_expiry(&version.content).filter(|stored| *stored <= asked)?;
     let interval = Duration::from_secs(plan.touch_interval_s.into());
     if asked.since(stored) >= interval.min(asked.since(now) / TOUCH_SKIP_PART_OF_TTL) {
+        return None;
+    }
+    // Only a put can record the request.
+    let is_request = command.deletes.hints.expiry == ExpiryRule::Requested;
+    if is_request && !has_requested_expiry(&read.record, version) {
         return None;
     }
     // The put refuses a touch from before a logout.

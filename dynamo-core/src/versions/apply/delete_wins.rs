@@ -25,6 +25,7 @@ use crate::versions::clock::dot::Dot;
 use crate::versions::clock::generation::Generation;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::crdt::EditRefusal;
+use crate::versions::record::expiry::ExpiryRule;
 use crate::versions::record::{Content, Record, Sibling};
 
 /// The author of retired tombstones. No host has this id.
@@ -57,6 +58,9 @@ pub struct SessionHints {
     /// True for a touch whose client has given a time to live, not a deadline.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_renewal: bool,
+    /// Applies in every bucket. Only the Redis protocol sets it.
+    #[serde(skip_serializing_if = "ExpiryRule::is_replace")]
+    pub expiry: ExpiryRule,
 }
 
 impl SessionHints {

@@ -251,6 +251,7 @@ fn crdt_write(command: &PutCommand) -> CrdtWrite<'_> {
             Action::Put(_) | Action::Delete => Operation::Delete,
         },
         context: command.context.as_ref(),
+        expiry: command.deletes.hints.expiry,
         format: command.format,
         is_retry: command.attempt.is_retry,
         has_idempotency_key: command.attempt.has_idempotency_key,

@@ -147,13 +147,16 @@ pub fn read_view<E>(
     Ok(view(record, now, Shown { context, siblings: true, values }))
 }
 
-/// Replaces the value of a CRDT in a view of `record` by the change that makes it.
+/// Makes a view of `record` show what a copy needs: a CRDT as the change that makes it, and whether
+/// the expiry was requested.
 pub fn show_as_change(record: &Record, view: &mut VersionsView, values: &mut [Bytes]) {
-    let shown = view.siblings.iter_mut().zip(values);
-    for (sibling, value) in shown.filter(|(sibling, _)| sibling.kind.is_some()) {
-        if let Some(state) = joined(record) {
+    for (sibling, value) in view.siblings.iter_mut().zip(values) {
+        if sibling.kind.is_none() {
+            sibling.is_expiry_requested = record.siblings().all(Sibling::has_requested_expiry);
+        } else if let Some(state) = joined(record) {
             *value = state.to_change();
             sibling.len = value.len();
+            sibling.is_expiry_requested = state.has_requested_expiry();
         }
     }
 }
@@ -271,6 +274,7 @@ fn sibling_view(sibling: &Sibling, etag: String, record: &Record) -> Option<(Sib
         content_type: value.content_type.clone(),
         meta: value.meta.clone(),
         expires_at: value.expires_at,
+        is_expiry_requested: false,
         kind: None,
         stored_len: None,
     };

@@ -22,7 +22,7 @@ use super::{Crdt, EditRefusal, Event, Format, Mark, RESTORER};
 use crate::id::{ActorId, NodeId, PutId};
 use crate::limits::{
     CLOCK_TRUNCATE_AGE_MS, CRDT_PAST_BYTES_MAX, CRDT_PAST_KEPT_S, CRDT_PAST_LIVES_MAX,
-    CRDT_REMOVALS_BYTES_MAX, CRDT_REMOVALS_MAX,
+    CRDT_REMOVALS_BYTES_MAX, CRDT_REMOVALS_MAX, REQUESTED_EXPIRY_LEAD_MS,
 };
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
@@ -30,6 +30,7 @@ use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::seen::SeenDots;
+use crate::versions::record::expiry::ExpiryRule;
 use crate::versions::record::fingerprint::Fingerprint;
 use crate::versions::record::{Content, Record, Sibling, Value};
 
@@ -98,6 +99,7 @@ pub(crate) struct CrdtWrite<'a> {
     pub(crate) put_id: PutId,
     pub(crate) operation: Operation<'a>,
     pub(crate) context: Option<&'a CausalContext>,
+    pub(crate) expiry: ExpiryRule,
     /// The latest format that all hosts read.
     pub(crate) format: Format,
     /// True if another coordinator may have taken an attempt of it.
@@ -213,7 +215,9 @@ impl<'a> Draft<'a> {
         let change = Change::of_plain(&value.bytes).ok_or(EditRefusal::Inconvertible)?;
         let life = &mut self.state.life;
         life.apply(&change, creation(*dot, *stamp, *put_id, self.state.format))?;
-        life.expiry = [Mark { stamp: *stamp, dot: *dot, value: value.expires_at }].into();
+        // The mark has no lead: a join would drop two different marks with this dot.
+        let is_requested = !self.command.expiry.is_replace() && plain.has_requested_expiry();
+        life.set_expiry(Mark { stamp: *stamp, dot: *dot, value: value.expires_at }, is_requested);
         life.seen.insert_up_to(*dot);
         Ok(())
     }
@@ -303,7 +307,8 @@ impl<'a> Draft<'a> {
         attempt: Attempt,
         shown: Option<&SeenDots>,
     ) -> Result<(), EditRefusal> {
-        let (command, format, asked) = (self.command, self.state.format, self.asked_expiry());
+        let command = self.command;
+        let format = self.state.format;
         // A context of the first format does not tell if its reader has seen a retired epoch.
         let first = command.context.filter(|context| context.seen.is_none());
         let known = first.map(|context| (&context.clock, self.state.life.seen.clone()));
@@ -348,13 +353,31 @@ impl<'a> Draft<'a> {
             }
         }
         format.check_removal(!is_unsure.get())?;
-        // An empty CRDT in the first format has no creation time. Its expiry would revive content that
-        // has expired on other replicas.
-        let may_renew = format == Format::Second || life.root.kind().is_some();
-        if (asked.is_some() && may_renew) || matches!(command.operation, Operation::Touch(_)) {
-            life.expiry = [Mark { stamp, dot, value: asked }].into();
+        if self.sets_expiry() {
+            let is_requested = command.expiry == ExpiryRule::Requested;
+            let lead = Hlc::at(WallMs(if is_requested { REQUESTED_EXPIRY_LEAD_MS } else { 0 }));
+            let stamp = Hlc(stamp.0.saturating_add(lead.0));
+            let mark = Mark { stamp, dot, value: self.asked_expiry() };
+            self.state.life.set_expiry(mark, is_requested);
         }
         Ok(())
+    }
+
+    /// True if the write, which has been applied, replaces the expiry of the current life.
+    fn sets_expiry(&self) -> bool {
+        let Some(edit) = self.edit() else {
+            return matches!(self.command.operation, Operation::Touch(_));
+        };
+        // An empty CRDT in the first format has no creation time. Its expiry would revive content that
+        // has expired on other replicas.
+        if self.state.format == Format::First && self.state.kind().is_none() {
+            return false;
+        }
+        match (self.command.expiry, edit.expires_at) {
+            (ExpiryRule::OnlyDefault, Some(default)) => !self.state.life.keeps_expiry(default),
+            (ExpiryRule::Requested, None) => edit.change.adds(),
+            (_, asked) => asked.is_some(),
+        }
     }
 
     /// Refuses a removal whose target would survive because a restore has given it a new dot.

@@ -16,6 +16,7 @@ use super::{EditRefusal, Event, Format, Mark, SeenDots, join_entries};
 use crate::limits::CRDT_ENTRIES_MAX;
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
+use crate::versions::clock::hlc::Hlc;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Life {
@@ -23,8 +24,16 @@ pub(super) struct Life {
     pub(super) since: WallMs,
     pub(super) seen: SeenDots,
     pub(super) root: Field,
+    /// A requested expiry has a second mark with the same dot and stamp 0.
     pub(super) expiry: BTreeSet<Mark<Option<WallMs>>>,
     pub(super) receipts: Receipts,
+}
+
+impl Mark<Option<WallMs>> {
+    /// The second mark, which says that this expiry was requested.
+    fn request(&self) -> Self {
+        Self { stamp: Hlc::default(), ..*self }
+    }
 }
 
 impl Life {
@@ -38,7 +47,8 @@ impl Life {
             // An expiry that was set for one life must not end the other early.
             let is_endless = self.adds_without_expiry(other) || other.adds_without_expiry(self);
             let longest = expiry.iter().max_by_key(|mark| mark.value.unwrap_or(WallMs(u64::MAX)));
-            expiry = longest.filter(|_| !is_endless).cloned().into_iter().collect();
+            let kept = if is_endless { None } else { longest.map(|mark| mark.dot) };
+            expiry.retain(|mark| Some(mark.dot) == kept);
         }
         Self {
             since: self.since.min(other.since),
@@ -77,6 +87,20 @@ impl Life {
 
     pub(super) fn expires_at(&self) -> Option<WallMs> {
         self.expiry.last().and_then(|mark| mark.value)
+    }
+
+    pub(super) fn has_requested_expiry(&self) -> bool {
+        self.expiry.last().is_some_and(|mark| self.expiry.contains(&mark.request()))
+    }
+
+    /// Replaces all expiries.
+    pub(super) fn set_expiry(&mut self, mark: Mark<Option<WallMs>>, is_requested: bool) {
+        self.expiry = is_requested.then(|| mark.request()).into_iter().chain([mark]).collect();
+    }
+
+    /// True if a change leaves the expiry alone, although the TTL of the bucket ends at `default`.
+    pub(super) fn keeps_expiry(&self, default: WallMs) -> bool {
+        self.has_requested_expiry() || self.expires_at().is_some_and(|at| at > default)
     }
 
     pub(super) fn has_expired(&self, now: WallMs) -> bool {

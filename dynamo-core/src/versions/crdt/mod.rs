@@ -283,6 +283,11 @@ impl Crdt {
         self.life.expires_at()
     }
 
+    /// True if a client has requested its expiry, or that it has none.
+    pub fn has_requested_expiry(&self) -> bool {
+        self.life.has_requested_expiry()
+    }
+
     /// The expiry of the version that stores it.
     fn version_expiry(&self) -> Option<WallMs> {
         self.kind().map_or(Some(stored::DELETED), |_| self.expires_at())

@@ -70,7 +70,7 @@ impl Crdt {
             let oldest = present.marks.first().filter(|_| format == Format::First);
             let oldest = oldest.filter(|_| present.kind() == saved.kind()).cloned();
             life.root.marks.extend(oldest);
-            life.expiry = [Mark { stamp, dot, value: expiry }].into();
+            life.set_expiry(Mark { stamp, dot, value: expiry }, saved.has_requested_expiry());
             request = put_id.0;
         }
         Value {

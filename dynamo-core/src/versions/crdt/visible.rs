@@ -68,6 +68,15 @@ pub fn expiries(record: &Record) -> impl Iterator<Item = WallMs> + '_ {
     })
 }
 
+/// True if a client has requested the expiry of `version`, a sibling of `record`.
+pub(crate) fn has_requested_expiry(record: &Record, version: &Sibling) -> bool {
+    if is_crdt(version) {
+        joined(record).is_some_and(|state| state.has_requested_expiry())
+    } else {
+        version.has_requested_expiry()
+    }
+}
+
 /// The context of a reader who is shown all of `record`; `None` if nothing was ever written.
 pub fn read_context(record: &Record, fastest: Option<NodeId>) -> Option<CausalContext> {
     (!record.is_empty()).then(|| CausalContext {

@@ -152,7 +152,7 @@ pub struct PutMessage {
     /// Condition on the current version set, as far as the coordinator's read quorum knows it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub condition: Option<Condition>,
-    /// Counts only in a bucket with `delete_wins` or a touch interval.
+    /// Apart from its expiry rule, it counts only in a bucket with `delete_wins` or a touch interval.
     #[serde(default, skip_serializing_if = "SessionHints::is_empty")]
     pub session: SessionHints,
 }
@@ -191,6 +191,10 @@ pub struct SiblingView {
     /// Absolute expiry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<WallMs>,
+    /// True if a client has requested the expiry, or that there is none. Only a read with
+    /// `as_change` tells.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_expiry_requested: bool,
     /// The type of a CRDT. Its value is JSON then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<Kind>,

@@ -1,8 +1,70 @@
-//! The expiry of a value that a put writes.
+//! The expiry that a write sets, and whether a client has requested it.
+//!
+//! A plain value records a request in its put id, and a CRDT in its expiry marks. Earlier releases
+//! read both.
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
+use crate::cluster_version::{ClusterVersion, Format};
+use crate::id::PutId;
 use crate::time::WallMs;
+
+/// The first bits of the id of a put with a requested expiry.
+const REQUESTED: u128 = u32::from_be_bytes(*b"\0exp") as u128;
+
+/// The bits of such an id that stay random.
+const RANDOM_BITS: u32 = 96;
+
+/// How the expiry of a write relates to the stored one, and to the TTL of the bucket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ExpiryRule {
+    /// The expiry of the write, or else that of the bucket, replaces the stored one.
+    #[default]
+    Replace,
+    /// The client has asked for exactly this expiry, or for none.
+    Requested,
+    /// A change gets the expiry of the bucket, unless the stored one was requested or is later.
+    OnlyDefault,
+}
+
+impl ExpiryRule {
+    /// The rule that a sender may state in a cluster at `version`.
+    #[must_use]
+    pub fn allowed_at(self, version: ClusterVersion) -> Self {
+        if version.allows(Format::ExpiryRule) { self } else { Self::Replace }
+    }
+
+    /// The default TTL of the write in a bucket with `ttl_s`; 0 for none.
+    pub fn default_ttl_s(self, ttl_s: u64) -> u64 {
+        if self == Self::Requested { 0 } else { ttl_s }
+    }
+
+    /// The id for a write under this rule, made from a `random` one.
+    pub fn put_id(self, random: PutId) -> PutId {
+        if self != Self::Requested {
+            return random;
+        }
+        PutId((REQUESTED << RANDOM_BITS) | (random.0 % (1 << RANDOM_BITS)))
+    }
+
+    /// The rule of a write that copies a value with its expiry.
+    pub fn of_copy(is_requested: bool) -> Self {
+        if is_requested { Self::Requested } else { Self::Replace }
+    }
+
+    /// True for the rule that is not written in a message.
+    pub fn is_replace(&self) -> bool {
+        *self == Self::Replace
+    }
+}
+
+/// True for the id of a put with [`ExpiryRule::Requested`].
+pub(super) fn is_requested_by(put: PutId) -> bool {
+    put.0 >> RANDOM_BITS == REQUESTED
+}
 
 /// The expiry of a value that is written at `now`; `None` if it never expires. It is the first of
 /// these that is set: `asked`, the expiry that the request asks for; `ttl_s`, the time to live of

@@ -393,6 +393,7 @@ fn coordinate_messages_v1() {
             content_type: None,
             meta: vec![],
             expires_at: None,
+            is_expiry_requested: false,
             kind: None,
             stored_len: None,
         }],

@@ -65,6 +65,16 @@ fn proposals_and_their_reports_keep_their_form() {
 }
 
 #[test]
+fn expiry_rules_keep_their_form() {
+    let message = include_str!("../../../testdata/golden/operation_expiry_rules_v1.txt");
+    let mut written = Vec::new();
+    for (line, _) in decode_operations(message.into()).unwrap() {
+        encode_line(&line, [], &mut written).unwrap();
+    }
+    assert_eq!(String::from_utf8_lossy(&written), message);
+}
+
+#[test]
 fn messages_as_people_type_them_are_read_and_others_refused() {
     let put = r#"{"op":{"put":{"bucket":"b","key":"k","put_id":"0000000000000000000000000000feed","content":{"kind":"value","len":2}}}}"#;
     let cases = [

@@ -15,7 +15,7 @@ use dynamo_core::repair::survey::restore::revival::Fate;
 use dynamo_core::repair::survey::restore::rollback::{Rollback, Step, has_taken_effect};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::{Action, PutCommand};
-use dynamo_core::versions::apply::delete_wins::DeleteRule;
+use dynamo_core::versions::apply::delete_wins::{DeleteRule, SessionHints};
 use dynamo_core::versions::apply::merge::merge;
 use dynamo_core::versions::apply::put::coordinate_put;
 use dynamo_core::versions::apply::shed::shed;
@@ -23,8 +23,10 @@ use dynamo_core::versions::client_view::read_view;
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::crdt::action::ChangeAction;
 use dynamo_core::versions::crdt::change::Change;
+use dynamo_core::versions::crdt::stored::joined;
 use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::crdt::{EditRefusal, Format};
+use dynamo_core::versions::record::expiry::ExpiryRule;
 use dynamo_core::versions::record::{Record, Value};
 
 const SEEDS: u32 = 1_500;
@@ -42,6 +44,8 @@ struct Cluster {
     now: WallMs,
     random: SplitMix,
     options: Rollback,
+    /// The rule of the next writes.
+    expiry_rule: ExpiryRule,
 }
 
 fn idle(_: &mut Cluster) {}
@@ -61,7 +65,9 @@ impl Cluster {
             revival: None,
         };
         let actors = [1, 2, 3].map(|node| Actor::resumed(NodeId(node), 1));
-        Self { records: Default::default(), actors, now, random: SplitMix::new(seed), options }
+        let random = SplitMix::new(seed);
+        let expiry_rule = ExpiryRule::Replace;
+        Self { records: Default::default(), actors, now, random, options, expiry_rule }
     }
 
     /// Replaces all hosts by empty ones.
@@ -73,13 +79,14 @@ impl Cluster {
     fn write(&mut self, at: usize, action: Action) {
         self.now.0 += 1;
         let replaces = !action.is_edit();
+        let hints = SessionHints { expiry: self.expiry_rule, ..SessionHints::default() };
         let command = PutCommand {
             context: read_context(&self.records[at], None).filter(|_| replaces),
             has_read: true,
             reconciliation: self.options.rule,
             format: self.options.format,
-            deletes: DeleteRule { wins: self.options.delete_wins, ..DeleteRule::default() },
-            ..PutCommand::new(PutId(self.now.0.into()), action)
+            deletes: DeleteRule { wins: self.options.delete_wins, hints, ..DeleteRule::default() },
+            ..PutCommand::new(self.expiry_rule.put_id(PutId(self.now.0.into())), action)
         };
         let minted = coordinate_put(&self.records[at], &command, &mut self.actors[at], self.now);
         self.records[at] = minted.unwrap().record;
@@ -421,5 +428,27 @@ fn a_revival_selects_only_objects_that_expired_with_their_saved_content() {
                 }
             }
         }
+    }
+}
+
+#[test]
+fn a_rollback_keeps_a_requested_expiry_requested() {
+    for is_plain in [false, true] {
+        let mut cluster = Cluster::new(0, Lww, true, Format::Second);
+        cluster.expiry_rule = ExpiryRule::Requested;
+        if is_plain {
+            cluster.put("1", Some(500));
+        } else {
+            cluster.change(0, r#"{"increment":1}"#, Some(500));
+        }
+        let requested = cluster.expiry(Some(499));
+        let saved = cluster.back_up();
+        cluster.lose();
+        cluster.roll_back(&saved, idle);
+        cluster.expiry_rule = ExpiryRule::OnlyDefault;
+        let change = ChangeAction::new(Change::Counter(1), Bytes::new());
+        let expires_at = cluster.expiry(Some(9_000));
+        cluster.write(0, ChangeAction { expires_at, converts: true, ..change }.into());
+        assert_eq!(joined(&cluster.read()).unwrap().expires_at(), requested, "{is_plain}");
     }
 }

@@ -3,6 +3,7 @@
 use dynamo_core::requests::quorum::{ReplicaReport, Reported};
 use dynamo_core::ring::Role;
 use dynamo_core::versions::record::digest::RecordDigest;
+use dynamo_core::versions::record::expiry::ExpiryRule;
 
 use super::*;
 
@@ -72,6 +73,16 @@ fn only_a_small_extension_is_skipped() {
     for (left, asked, interval, effect) in rows {
         let record = login(&Record::default(), 1, left);
         assert_eq!(after_read(renewal(asked), &record, "eee", interval), effect, "{left} {asked}");
+    }
+}
+
+#[test]
+fn a_request_is_skipped_only_if_the_stored_expiry_was_requested_too() {
+    for (stored, effect) in [(ExpiryRule::Replace, "put"), (ExpiryRule::Requested, "ok")] {
+        let record = login(&Record::default(), stored.put_id(PutId(1)).0, DAY);
+        let mut touch = renewal(DAY);
+        touch.session.expiry = ExpiryRule::Requested;
+        assert_eq!(after_read(touch, &record, "eee", 600), effect);
     }
 }
 

@@ -12,6 +12,7 @@ use crate::versions::crdt::restore::Replacement;
 use crate::versions::crdt::stored::{is_crdt, joined};
 use crate::versions::crdt::visible::distinct;
 use crate::versions::crdt::{Crdt, Format};
+use crate::versions::record::expiry::ExpiryRule;
 use crate::versions::record::{Content, Record, Sibling, Value};
 
 /// What is equal for all objects of a rollback.
@@ -56,6 +57,8 @@ pub enum Step {
 struct Shown {
     value: Value,
     state: Option<Crdt>,
+    /// The rule under which a plain value is written again.
+    expiry: ExpiryRule,
 }
 
 impl Shown {
@@ -66,7 +69,8 @@ impl Shown {
             if let Some(state) = &state {
                 (value.bytes, value.expires_at) = (state.to_change(), state.expires_at());
             }
-            Some(Self { value, state })
+            let expiry = ExpiryRule::of_copy(sibling.has_requested_expiry());
+            Some(Self { value, state, expiry })
         };
         distinct(record.visible(at)).into_iter().filter_map(show).collect()
     }
@@ -158,13 +162,14 @@ impl Rollback {
         let siblings = (1..).zip(versions.into_iter().map(Some).chain(deletes)).map(|(at, it)| {
             stamp = Hlc::after(stamp, now);
             let (dot, put_id) = author.version(at);
+            let put_id = it.as_ref().map_or(put_id, |shown| shown.expiry.put_id(put_id));
             let write = Replacement { dot, stamp, put_id, format: self.format, now };
             let replace = |state: Crdt, saved| {
                 Content::Value(state.replaced(saved, joined(history).as_ref(), write))
             };
             let content = match (it, joined(present)) {
-                (Some(Shown { value, state: None }), _) => Content::Value(value),
-                (Some(Shown { value, state: Some(saved) }), state) => {
+                (Some(Shown { value, state: None, .. }), _) => Content::Value(value),
+                (Some(Shown { value, state: Some(saved), .. }), state) => {
                     replace(state.unwrap_or_default(), Some((&saved, value.expires_at)))
                 }
                 (None, Some(state)) if !begins_generation => replace(state, None),

@@ -20,6 +20,8 @@
 //! once, in the order of their dots. Its flags are 1 if it is repeated, and 2 if it has an
 //! idempotency key.
 //!
+//! A requested expiry is listed twice, first with stamp 0. Releases before 0.9.0 go by the last mark.
+//!
 //! Earlier lives are listed oldest first. Releases before 0.6.0 read them all, and keep the last.
 //!
 //! A removal has seen nearly the same dots as its CRDT, including an entry for each former host. So

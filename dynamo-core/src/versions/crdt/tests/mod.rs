@@ -3,6 +3,7 @@
 
 mod convert;
 mod duplicates;
+mod expiry;
 mod formats;
 mod generations;
 mod known;
