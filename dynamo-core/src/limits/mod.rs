@@ -102,7 +102,8 @@ pub const SIBLINGS_MAX: usize = 100;
 /// writes can exceed it, see [`RECORD_MESSAGE_BYTES_MAX`].
 pub const RECORD_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Bytes of an encoded causal context token. Larger ones are 400 `bad_context`.
+/// Bytes of an encoded causal context token. Larger ones are 400 `bad_context`, and the reads of a
+/// key that needs a larger one fail.
 pub const CONTEXT_BYTES_MAX: usize = 4 * 1024;
 
 /// Tokens that one context header may join (a client-driven read holds one per replica).

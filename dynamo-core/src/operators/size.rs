@@ -1,11 +1,13 @@
-//! Finds objects that are close to a size limit, before their writes are refused.
+//! Finds objects that are close to a size limit, before their writes or reads fail.
 
-use crate::limits::{CRDT_ENTRIES_MAX, RECORD_BYTES_MAX, SIZE_WARN_PERCENT};
+use crate::limits::{CONTEXT_BYTES_MAX, CRDT_ENTRIES_MAX, RECORD_BYTES_MAX, SIZE_WARN_PERCENT};
 use crate::versions::apply::put::Minted;
 use crate::versions::crdt::stored::is_delete;
+use crate::versions::crdt::visible::read_context;
 
-/// The names of the limits, in metrics and logs.
-pub const SIZE_LIMITS: [&str; 3] = ["value_bytes", "sibling_bytes", "entries"];
+/// The names of the limits, in metrics and logs. The context is first, so that no other limit hides
+/// it: only it makes a key unreadable.
+pub const SIZE_LIMITS: [&str; 4] = ["context_bytes", "value_bytes", "sibling_bytes", "entries"];
 
 /// An object's size, measured against one limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,7 +23,9 @@ pub fn near_limit(write: &Minted, value_bytes_max: usize) -> Option<NearLimit> {
     let record = &write.record;
     let written = record.sibling(&write.dot).filter(|new| !write.replayed && !is_delete(new))?;
     let sibling_bytes = if record.sibling_count() > 1 { record.payload_bytes() } else { 0 };
+    let context = read_context(record, Some(write.dot.actor.node))?;
     let sizes = [
+        (context.token_len(), CONTEXT_BYTES_MAX),
         (written.content.length(), value_bytes_max),
         (sibling_bytes, RECORD_BYTES_MAX),
         (write.entries, CRDT_ENTRIES_MAX),

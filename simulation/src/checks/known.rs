@@ -68,6 +68,8 @@ known_issues! {
     SaveInFlightUndoesLogout = "save-in-flight-undoes-logout",
     /// The clock of a key that is written without a pause is never truncated.
     HotKeyKeepsGrowing = "hot-key-keeps-growing",
+    /// The context of a CRDT keeps an entry for every host that has ever changed it.
+    ContextKeepsFormerHosts = "context-keeps-former-hosts",
     /// A conversion to a CRDT keeps a plain value that was deleted concurrently.
     ConversionUndoesDelete = "conversion-undoes-delete",
     /// A host that starts without its peers uses its wrong clock where no other host can coordinate.

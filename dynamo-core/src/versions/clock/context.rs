@@ -63,6 +63,34 @@ impl CausalContext {
     pub fn rank(&self) -> Rank {
         Rank { generation: self.generation, stamp: self.stamp }
     }
+
+    /// The length of its token, also beyond [`CONTEXT_BYTES_MAX`].
+    pub fn token_len(&self) -> usize {
+        // Base64 has four characters for three bytes.
+        ((self.form(0).as_slice().len() + MAC_BYTES) * 4).div_ceil(3)
+    }
+
+    /// The bytes of its token before the MAC.
+    fn form(&self, flags: u8) -> Writer {
+        let mut form = Writer::with_capacity(128);
+        form.u8(CONTEXT_FORMAT);
+        let fastest = self.fastest.map_or(0, |_| FLAG_FASTEST);
+        let generation = if self.generation.is_first() { 0 } else { FLAG_GENERATION };
+        form.u8(flags | fastest | generation | self.seen.as_ref().map_or(0, |_| FLAG_SEEN));
+        if let Some(node) = self.fastest {
+            form.u128(node.0);
+        }
+        form.varint(self.stamp.0);
+        if generation != 0 {
+            form.varint(self.generation.0.0);
+        }
+        let seen = self.seen.iter().flat_map(|seen| seen.actors());
+        let table = NodeTable::of(actors(&self.clock).chain(seen));
+        table.write(&mut form);
+        write_clock(&self.clock, &table, false, &mut form);
+        self.seen.iter().for_each(|seen| seen.write_beside(&self.clock, &table, &mut form));
+        form
+    }
 }
 
 /// Why a context header is refused.
@@ -164,23 +192,7 @@ impl ContextKeys {
         context: &CausalContext,
         flags: u8,
     ) -> Result<String, ContextError> {
-        let mut form = Writer::with_capacity(128);
-        form.u8(CONTEXT_FORMAT);
-        let fastest = context.fastest.map_or(0, |_| FLAG_FASTEST);
-        let generation = if context.generation.is_first() { 0 } else { FLAG_GENERATION };
-        form.u8(flags | fastest | generation | context.seen.as_ref().map_or(0, |_| FLAG_SEEN));
-        if let Some(node) = context.fastest {
-            form.u128(node.0);
-        }
-        form.varint(context.stamp.0);
-        if generation != 0 {
-            form.varint(context.generation.0.0);
-        }
-        let seen = context.seen.iter().flat_map(|seen| seen.actors());
-        let table = NodeTable::of(actors(&context.clock).chain(seen));
-        table.write(&mut form);
-        write_clock(&context.clock, &table, false, &mut form);
-        context.seen.iter().for_each(|seen| seen.write_beside(&context.clock, &table, &mut form));
+        let mut form = context.form(flags);
         let key = self.keys.first().expect("a key ring is never empty");
         let tag = mac(key, object, form.as_slice());
         form.raw(&tag);

@@ -8,6 +8,7 @@ mod dedup_cache;
 mod duplicates;
 mod golden;
 mod growth;
+mod long_contexts;
 mod operations;
 mod paper_versioning;
 mod params_and_names;
