@@ -56,6 +56,8 @@ pub struct SimConfig {
     pub candidates: usize,
     /// Membership changes that are committed during the run.
     pub changes: usize,
+    /// Most changes set a weight to 0, undo that, or let a member leave.
+    pub drains: bool,
     /// Founders that lose their volume. As many candidates are the same hosts with an empty one.
     pub lost_volumes: usize,
     /// Time between two gossip rounds of a node.
@@ -81,6 +83,8 @@ pub struct SimConfig {
     pub keys: usize,
     /// Clients, each with one request at a time.
     pub clients: usize,
+    /// Those of them whose routers run 0.8.0.
+    pub old_routers: usize,
     /// Requests of each client.
     pub requests: usize,
     /// Further clients, which list all keys again and again.
@@ -174,6 +178,7 @@ impl SimConfig {
             nodes,
             candidates,
             changes,
+            drains: false,
             lost_volumes: 0,
             gossip: Duration::from_millis(one_of(&mut rng, &[150, 400, 1_000])),
             late: (changes > 0 && rng.chance(1, 4)).then(|| index(&mut rng, nodes)),
@@ -192,6 +197,7 @@ impl SimConfig {
             ),
             keys: 1 + index(&mut rng, 4),
             clients: 2 + index(&mut rng, 3),
+            old_routers: if seed % 13 < 3 { 2 } else { 0 },
             requests: 25,
             listers: 0,
             watchers: 0,
@@ -358,19 +364,6 @@ impl SimConfig {
         node.checked_sub(self.nodes).filter(|host| *host < self.lost_volumes).unwrap_or(node)
     }
 
-    /// The run of a seed in which keys are listed while the ring changes. Nothing is deleted or lost.
-    #[must_use]
-    pub fn listing(seed: u64) -> Self {
-        Self {
-            r: if seed.is_multiple_of(3) { 2 } else { 1 },
-            keys: 12,
-            listers: 2,
-            workload: Workload::Interleaved,
-            amnesiac: None,
-            ..Self::moving(seed)
-        }
-    }
-
     /// The run of a seed with buckets of 1, 2, 3 and 5 copies, whose N and ring change. No disk is
     /// lost. In every third run deleted and expired records are removed, in the others keys are
     /// listed.
@@ -462,6 +455,12 @@ impl SimConfig {
             pause_ms: 400,
             ..Self::of(seed).settled()
         }
+    }
+
+    /// The same run before the first router is upgraded.
+    #[must_use]
+    pub fn with_old_routers(self) -> Self {
+        Self { old_routers: usize::MAX, ..self }
     }
 
     /// The same run with a bug.

@@ -5,6 +5,7 @@ use crate::cluster::hint_expiry::EXPIRING_HINTS_MUST_COVER;
 use crate::cluster::starting::STARTING_MUST_COVER;
 use crate::cluster::volumes::REPLACING_MUST_COVER;
 use crate::workloads::copies::COPIES_MUST_COVER;
+use crate::workloads::draining::DRAINING_MUST_COVER;
 use crate::workloads::editing::EDITING_MUST_COVER;
 use crate::workloads::following::FOLLOWING_MUST_COVER;
 use crate::workloads::ordering::{ORDERING_MUST_COVER, STALLING_MUST_COVER};
@@ -53,6 +54,8 @@ pub const STRICT: Kind = Kind {
     one_of: 10,
     must_cover: &["strict read checked", "host replaced itself", "read with a pending owner"],
 };
+pub const DRAINING: Kind =
+    Kind { name: "draining", of: SimConfig::draining, one_of: 10, must_cover: DRAINING_MUST_COVER };
 pub const FULL_DISK: Kind = Kind {
     name: "full_disk",
     of: |seed| SimConfig { full_disks: true, ..SimConfig::of(seed) },
@@ -161,6 +164,7 @@ pub const KINDS: &[Kind] = &[
     STALLING_EDITS,
     EXPIRING_HINTS,
     STARTING,
+    DRAINING,
 ];
 
 /// Behaviours that every batch of runs must reach. The simulation does not test a behaviour that it
@@ -254,6 +258,7 @@ const REAPING_MUST_COVER: &[&str] = &[
 
 /// Behaviours that every batch of listing runs must reach.
 const LISTING_MUST_COVER: &[&str] = &[
+    "doubtful key was deleted",
     "listing complete",
     "page of a listing refused",
     "page of a listing with a pending owner",

@@ -44,7 +44,7 @@
 //!
 //! The checks allow what Dynamo's model allows, and nothing else:
 //!
-//! - a read with a sloppy quorum is stale, and so is the read of a CRDT removal without a context;
+//! - a read is stale after a fallback or during a move, and so is the read of a CRDT removal without a context;
 //! - concurrent writes become siblings, or are ordered by timestamp if their quorums do not overlap;
 //! - a write of unknown outcome appears at any later time, or never;
 //! - a write is lost with all of its copies, as when a buffered write meets a power loss.
@@ -59,6 +59,7 @@
 //! - no key is absent once every node that must answer for it has it on its disk;
 //! - no key is deleted if each of these nodes has a value that the delete has not seen;
 //! - reads that all replicas answer never go backwards;
+//! - reads and writes without fallbacks meet, unless the key is being moved;
 //! - strict reads show strict writes, also while the ring changes and after a lost volume.
 //!
 //! Where the last write wins, a write with a majority and without fallbacks must win over all such

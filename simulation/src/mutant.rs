@@ -52,6 +52,8 @@ pub enum Mutant {
     ReadersAloneConfirm,
     /// A get relies on a new owner that is still copying the partition.
     NewOwnerReadsEarly,
+    /// A get waits for one reply, whatever its quorum is.
+    ReadQuorumTooSmall,
     /// A strict request counts a replica although that knows other owners.
     OtherRingsIgnored,
     /// A node deletes the data that it no longer owns as soon as it receives the ring.
@@ -82,11 +84,15 @@ pub enum Mutant {
     RefusalForgetsAttempts,
     /// A router trusts the refusal of a resent message, although the first copy may be applied.
     RefusalForgetsFirstCopy,
+    /// A write that was withdrawn from a stalled disk is applied when the disk resumes.
+    WithdrawnWriteApplied,
     /// A replica reports a higher rank only when it first sees a version.
     LossReportedOnce,
     /// A last-write-wins put is acknowledged although replicas keep a later version that its
     /// coordinator did not know.
     LostLastWriteAcknowledged,
+    /// A plain put stores before it reads, and is stored again above a write that has read it.
+    PutSkipsRead,
     /// Each attempt of a write gets its rank from its own coordinator.
     AttemptsChooseRanks,
     /// The delete of a CRDT gets its stamp when the store applies it.
@@ -107,6 +113,8 @@ pub enum Mutant {
     CacheTrustedAfterFailedSync,
     /// The names of an owner that is still copying count for a listing.
     PendingOwnerLists,
+    /// Fallbacks count in the read of a key that one replica lists and another has deleted.
+    DoubtfulReadIsSloppy,
     /// A page of a listing ends where the longest response does.
     LongestPageEnds,
     /// Only writes that a node coordinates wake those who wait at it.
@@ -143,7 +151,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 64] = [
+    pub const ALL: [Self; 68] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -166,6 +174,7 @@ impl Mutant {
         Self::ReleasesOnAdvertisement,
         Self::ReadersAloneConfirm,
         Self::NewOwnerReadsEarly,
+        Self::ReadQuorumTooSmall,
         Self::OtherRingsIgnored,
         Self::DropBeforeConfirmed,
         Self::KeepsEpochOnRemoval,
@@ -180,8 +189,10 @@ impl Mutant {
         Self::ReapWithoutEvidence,
         Self::RefusalForgetsAttempts,
         Self::RefusalForgetsFirstCopy,
+        Self::WithdrawnWriteApplied,
         Self::LossReportedOnce,
         Self::LostLastWriteAcknowledged,
+        Self::PutSkipsRead,
         Self::AttemptsChooseRanks,
         Self::CrdtDeleteStampedLate,
         Self::ReadFallbacksUncounted,
@@ -192,6 +203,7 @@ impl Mutant {
         Self::TrustsOwnClockAtStart,
         Self::CacheTrustedAfterFailedSync,
         Self::PendingOwnerLists,
+        Self::DoubtfulReadIsSloppy,
         Self::LongestPageEnds,
         Self::MergeWakesNobody,
         Self::WatchBeginsAfterRead,
@@ -240,6 +252,11 @@ impl Mutant {
             Self::ReapForgetsCounters => SimConfig::reaping_in_one_epoch(seed),
             Self::ReapWithoutEvidence | Self::ShedsByOwnClock => SimConfig::reaping(seed),
             Self::NewOwnerReadsEarly | Self::OtherRingsIgnored => SimConfig::strict(seed),
+            Self::ReadQuorumTooSmall => SimConfig::draining(3 * seed + 1),
+            Self::WithdrawnWriteApplied => SimConfig::stalling(seed),
+            Self::DoubtfulReadIsSloppy => {
+                SimConfig { nodes: 6, loss: 150, ..SimConfig::listing_deletes(seed).settled() }
+            }
             Self::RefusalForgetsFirstCopy => SimConfig { breaks: 500, ..SimConfig::of(seed) },
             Self::OwnClockOnly => SimConfig { skew: true, ..SimConfig::reaping(seed) },
             Self::CacheTrustedAfterFailedSync => {
@@ -282,10 +299,13 @@ impl Mutant {
     /// The run for a bug in the order of writes.
     fn run_with_ranks(self, seed: u64) -> Option<SimConfig> {
         Some(match self {
-            Self::LostLastWriteAcknowledged => SimConfig::last_write(seed),
-            Self::LossReportedOnce => {
-                SimConfig { breaks: 900, keys: 24, ..SimConfig::last_write(seed) }
-            }
+            Self::LostLastWriteAcknowledged => SimConfig::last_write(seed).with_old_routers(),
+            Self::PutSkipsRead => SimConfig { old_routers: 0, ..SimConfig::stalling(2 * seed) },
+            Self::LossReportedOnce => SimConfig {
+                breaks: 900,
+                keys: 24,
+                ..SimConfig::last_write(seed).with_old_routers()
+            },
             Self::AttemptsChooseRanks | Self::CrdtDeleteStampedLate => {
                 SimConfig::stalling(2 * seed)
             }
@@ -293,7 +313,7 @@ impl Mutant {
             Self::ReadFallbacksUncounted | Self::ReadRankIgnored => {
                 SimConfig::stalling(6 * seed + 1)
             }
-            Self::ReportLacksGeneration => SimConfig::stalling(3 * seed + 2),
+            Self::ReportLacksGeneration => SimConfig::stalling(3 * seed + 2).with_old_routers(),
             _ => return None,
         })
     }

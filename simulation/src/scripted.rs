@@ -4,18 +4,20 @@
 use std::time::Duration;
 
 use dynamo_core::id::PutId;
-use dynamo_core::limits::{CLOCK_ACTORS_THRESHOLD, CLOCK_TRUNCATE_AGE_MS};
+use dynamo_core::limits::{CLOCK_ACTORS_THRESHOLD, CLOCK_TRUNCATE_AGE_MS, TIMEOUT_MS_DEFAULT};
 use dynamo_core::membership::registers::StagedChange;
 use dynamo_core::params::Durability;
-use dynamo_core::versions::apply::command::{Action, PutCommand};
+use dynamo_core::time::Mono;
+use dynamo_core::versions::apply::command::{Action, Attempt, PutCommand};
 use dynamo_core::versions::apply::put::Minted;
 
+use crate::checks::history::{PutEnd, PutEntry};
 use crate::cluster::network::{ClientOp, Request};
 use crate::cluster::node::{Purpose, Requester};
 use crate::cluster::store::Key;
 use crate::cluster::world::{World, id_of, index_of};
 use crate::config::SimConfig;
-use crate::values::{context_of, put};
+use crate::values::{context_of, put, text_of};
 
 const KEY: Key = 0;
 
@@ -48,6 +50,40 @@ impl World {
             self.network.cut(at, other);
             self.network.cut(other, at);
         }
+    }
+
+    fn separate(&mut self, some: &[usize], others: &[usize]) {
+        for (one, other) in some.iter().flat_map(|one| others.iter().map(move |it| (*one, *it))) {
+            self.network.cut(one, other);
+            self.network.cut(other, one);
+        }
+    }
+
+    fn set_weight(&mut self, at: usize, node: usize, weight: u32) {
+        self.commit(at, StagedChange::SetWeight { node: id_of(node), weight });
+    }
+
+    /// Has the node `at` coordinate a put, until that is acknowledged.
+    fn put_with_quorum(&mut self, at: usize, id: u128) {
+        let command = put(id, None);
+        let body = command.action.content().as_ref().and_then(text_of);
+        self.history.puts.insert(PutId(id), PutEntry { body, ..PutEntry::begun(0, KEY, self.now) });
+        let ask = ClientOp::Put {
+            key: KEY,
+            command,
+            condition: None,
+            ring: self.nodes[at].agent.version(),
+            attempt: Attempt::default(),
+            proposer: None,
+            timeout_ms: TIMEOUT_MS_DEFAULT,
+            left_ms: TIMEOUT_MS_DEFAULT,
+        };
+        self.coverage.remove("write acknowledged");
+        self.serve_ask(at, Requester { client: self.nodes.len(), request: 0 }, ask);
+        self.run_until_covered("write acknowledged");
+        let entry = self.history.puts.get_mut(&PutId(id)).expect("it was inserted");
+        entry.end = Some(PutEnd::Ok);
+        entry.ended = self.now;
     }
 
     fn run_until(&mut self, what: &str, is_reached: impl Fn(&Self) -> bool) {
@@ -164,4 +200,45 @@ pub fn truncation_after_clock_jump() {
         node.clock.advance(2 * CLOCK_TRUNCATE_AGE_MS);
     }
     world.run_until_covered("clock truncated");
+}
+
+/// A drained member gets its partition back while another member is leaving. A write from in between is
+/// only on the leaving node, on an unreachable owner, and on an owner that never came to hold the
+/// partition. A read at the returned member must find it.
+pub fn read_after_a_drain_is_undone(strict: bool) {
+    let mut world = World::started(SimConfig { nodes: 5, strict, ..SimConfig::calm(0) });
+    let [drained, leaving, staying] = world.owners(KEY)[..] else { panic!("N is 3") };
+    let fallbacks = &world.sets(0, KEY).fallbacks;
+    let (fast, slow) = (index_of(fallbacks[0]), index_of(fallbacks[1]));
+    world.put_with_quorum(staying, 1);
+    for node in &mut world.nodes {
+        node.releases_from = Mono(u64::MAX);
+    }
+
+    world.set_weight(staying, drained, 0);
+    world.commit(staying, StagedChange::Leave { node: id_of(leaving) });
+    assert_eq!(world.commits, 2);
+    world.isolate(slow);
+    world.nodes[staying].stalled_until = Mono(u64::MAX);
+    world.run_until("one new owner holds the partition", |world| {
+        world.sets(drained, KEY).holders.contains(&id_of(fast))
+    });
+
+    world.network.join();
+    world.separate(&[drained, fast], &[leaving, staying, slow]);
+    world.run_until("the other one is reachable", |world| {
+        world.nodes[staying].view.reachable(id_of(slow))
+    });
+    world.put_with_quorum(staying, 2);
+
+    world.network.join();
+    world.set_weight(drained, drained, 100);
+    world.set_weight(drained, slow, 0);
+    assert_eq!(world.commits, 4);
+    world.isolate(staying);
+    world.isolate(slow);
+    let asker = Requester { client: world.nodes.len(), request: 0 };
+    world.serve_ask(drained, asker, ClientOp::Get { key: KEY });
+    world.run_until("the read ends", |world| world.nodes[drained].gets.is_empty());
+    assert!(!strict || world.coverage.contains_key("strict read checked"), "the read has failed");
 }

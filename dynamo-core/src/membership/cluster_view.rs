@@ -440,8 +440,6 @@ fn replication<'a>(
     n_max: u8,
 ) -> ByBucket<Replication> {
     let nodes: Vec<&NodeInfo> = nodes.filter(|node| node.status.may_hold()).collect();
-    let leaving = nodes.iter().filter(|node| node.status == MemberStatus::Leaving);
-    let leaving: Vec<NodeId> = leaving.map(|node| node.id).collect();
     let named = nodes.iter().flat_map(|node| &node.buckets).flat_map(ByBucket::names);
     let told = ByBucket::from_fn(classes.names().chain(named), |bucket| {
         let sets = nodes.iter().map(|node| node.buckets.as_ref().map(|all| all.get(bucket)));
@@ -452,7 +450,7 @@ fn replication<'a>(
             Some((node.id, set.cloned().or_else(|| presumed(ring, node, *n, n_max))?))
         };
         let holdings: Holdings = nodes.iter().zip(sets).filter_map(held).collect();
-        Replication { n: *n, placement: Placement::new(Arc::clone(ring), holdings, &leaving) }
+        Replication { n: *n, placement: Placement::new(Arc::clone(ring), holdings) }
     })
 }
 

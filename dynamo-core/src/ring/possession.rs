@@ -11,10 +11,9 @@
 //! - a read asks owners and holders. All but N − R of them must respond, as usual. So it meets
 //!   every quorum of a write, whichever of these nodes the writer took for owners and holders.
 //!
-//! A node that is leaving the cluster may be dead, and then never gives its copy up. So it takes no
-//! part once all owners hold the partition, if there are at least [`QUORUM_SURVIVES_FROM`] of them.
-//! Its copy misses writes from then on, which is safe because it never becomes an owner again. A
-//! member that owns nothing can, so it takes part like any former holder.
+//! Every former holder takes part, also one that is leaving the cluster. It may have the only copy of a
+//! write among the nodes that respond: another former holder can become an owner again without a
+//! transfer. So a dead one counts as a failed replica until it is back, or force-removed.
 //!
 //! Any chain of changes of the ring or of N works, as no history of moves is kept.
 //!
@@ -28,7 +27,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::id::{NodeId, PartitionId};
-use crate::limits::QUORUM_SURVIVES_FROM;
 use crate::ring::partition_set::PartitionSet;
 use crate::ring::ring::Ring;
 
@@ -177,13 +175,13 @@ pub struct Placement {
     /// Per partition the number of nodes from the start of its list that hold it without gap, at
     /// most 255: the fast path of every request.
     held_prefix: Vec<u8>,
-    /// Per partition the number of nodes that hold it: all, and those that are not leaving.
-    held_by: Vec<(usize, usize)>,
+    /// Per partition the number of nodes that hold it.
+    held_by: Vec<usize>,
 }
 
 impl Placement {
-    /// Combines the two. The nodes in `leaving` can never own a partition again.
-    pub fn new(ring: Arc<Ring>, mut holdings: Holdings, leaving: &[NodeId]) -> Self {
+    /// Combines the two.
+    pub fn new(ring: Arc<Ring>, mut holdings: Holdings) -> Self {
         let size = ring.partitions();
         holdings.by_node.retain(|_, held| held.partitions() == size);
         let held_prefix = size
@@ -194,13 +192,10 @@ impl Placement {
                 u8::try_from(held.count()).unwrap_or(u8::MAX)
             })
             .collect();
-        let mut held_by = vec![(0, 0); size.len()];
-        for (node, held) in holdings.iter() {
-            let is_member = !leaving.contains(&node);
-            for partition in held.iter() {
-                if let Some((all, members)) = held_by.get_mut(partition.0 as usize) {
-                    (*all, *members) = (*all + 1, *members + usize::from(is_member));
-                }
+        let mut held_by = vec![0; size.len()];
+        for partition in holdings.iter().flat_map(|(_, held)| held.iter()) {
+            if let Some(holders) = held_by.get_mut(partition.0 as usize) {
+                *holders += 1;
             }
         }
         Self { ring, holdings, held_prefix, held_by }
@@ -226,9 +221,8 @@ impl Placement {
     /// True if the first `n` nodes of the partition's list hold it, and no others take part. Then the
     /// preference list says everything.
     pub fn is_at_rest(&self, partition: PartitionId, n: u8) -> bool {
-        let (all, members) = self.held_by.get(partition.0 as usize).copied().unwrap_or_default();
+        let holders = self.held_by.get(partition.0 as usize).copied().unwrap_or_default();
         let owners = self.ring.preference_list(partition).primaries(n).len();
-        let holders = if owners >= QUORUM_SURVIVES_FROM.into() { members } else { all };
         self.is_settled(partition, n) && holders <= owners
     }
 

@@ -13,8 +13,8 @@ use dynamo_core::requests::quorum::Outcome as Applied;
 use dynamo_core::requests::routing::{
     AttemptCause, AttemptEnd, Race, RaceEffect, RaceEvent, RaceFailure, RaceKind, is_proposer,
 };
+use dynamo_core::requests::write::Proposer;
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::apply::proposal::{Proposal, Subject};
 use dynamo_core::versions::messages::coordinate::PutMessage;
 use dynamo_core::versions::messages::operations::{
     Deadlines, OperationLine, OperationMessage, RankReport,
@@ -48,9 +48,8 @@ struct Attempts<'a> {
     first: &'a FirstAttempt,
     /// Time at which a write began. The coordinators compare it with their own clocks.
     began: Option<WallMs>,
-    /// The proposal of the present round, and the write that it is for.
-    proposal: Option<(Subject, Proposal)>,
-    /// The report that has ended the first round.
+    proposer: Option<Proposer<String>>,
+    /// The report of the attempt that has just ended.
     report: Option<Box<RankReport>>,
     running: Vec<Running<'a>>,
     /// The response of the attempt that has just ended, and its node.
@@ -77,7 +76,7 @@ impl Router {
         let began = (kind != RaceKind::Read).then(|| self.clock.wall());
         let running = Vec::with_capacity(1);
         self.metrics.forwards.inc();
-        let proposal = began.and_then(|began| self.first_proposal(&forward, message, began));
+        let proposer = began.and_then(|began| self.proposer(&forward, message, began));
         let mut attempts = Attempts {
             router: self,
             forward,
@@ -85,7 +84,7 @@ impl Router {
             value,
             first,
             began,
-            proposal,
+            proposer,
             report: None,
             running,
             answer: None,
@@ -93,18 +92,18 @@ impl Router {
         async move { attempts.run(kind).await }
     }
 
-    fn first_proposal(
+    fn proposer(
         &self,
         forward: &Forward<'_>,
         message: &OperationMessage,
         now: WallMs,
-    ) -> Option<(Subject, Proposal)> {
+    ) -> Option<Proposer<String>> {
         let (view, bucket) = (&forward.ring.view, forward.object.bucket());
         if !is_proposer(self.status.get(), view.bucket(bucket).reconciliation) {
             return None;
         }
-        let subject = message.subject(forward.has_idempotency_key, view.delete_wins(bucket))?;
-        Some((subject, subject.first_proposal(now, self.clock.mono())))
+        let subject = message.subject(view.delete_wins(bucket))?;
+        Some(Proposer::start(subject, now, self.clock.mono()))
     }
 }
 
@@ -168,24 +167,23 @@ impl<'a> Attempts<'a> {
 
     fn begin_second_round(&mut self) {
         self.running.clear();
-        if let Some(((subject, proposal), report)) =
-            self.proposal.as_mut().zip(self.report.as_ref())
-        {
-            *proposal = subject.second_proposal(*proposal, report.rank);
+        if let (Some(proposer), Some(report)) = (&mut self.proposer, self.report.take()) {
+            proposer.on_outranked((*report).into());
         }
     }
 
     /// The response that has just come, with the fallbacks of both rounds.
     fn take_answer(&mut self) -> (NodeId, Answer) {
         let (coordinator, mut answer) = self.answer.take().expect("one has just come");
-        let before = self.report.as_ref().map_or(0, |report| report.hinted);
-        answer.evidence.hinted = answer.evidence.hinted.max(before);
+        if let Some(proposer) = &self.proposer {
+            answer.evidence.hinted = proposer.hinted(answer.evidence.hinted);
+        }
         (coordinator, answer)
     }
 
     /// The message of this round. A delete gets the context that its first round has found.
     fn message(&self) -> Cow<'a, OperationMessage> {
-        match (self.message, self.report.as_ref().and_then(|report| report.context.clone())) {
+        match (self.message, self.proposer.as_ref().and_then(Proposer::context).cloned()) {
             (OperationMessage::Put(delete), context @ Some(_)) => {
                 Cow::Owned(OperationMessage::Put(PutMessage { context, ..delete.clone() }))
             }
@@ -209,7 +207,7 @@ impl<'a> Attempts<'a> {
             repeated: is_retry || may_be_retry,
             first: !is_retry && may_be_retry,
             sent: began,
-            proposal: self.proposal.map(|(_, proposal)| proposal),
+            proposal: self.proposer.as_ref().map(Proposer::proposal),
         };
         let counted = router.balance.sending(node);
         let reply = Box::pin(async move {

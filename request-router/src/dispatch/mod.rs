@@ -65,8 +65,6 @@ pub(crate) struct Forward<'a> {
     origin: Origin<'a>,
     /// True for a put whose first attempt may be the client's retry, and would do harm if it were.
     may_be_retry: bool,
-    /// True if the client has chosen the id of a write.
-    has_idempotency_key: bool,
 }
 
 impl<'a> Forward<'a> {
@@ -75,17 +73,7 @@ impl<'a> Forward<'a> {
         let props = ring.view.bucket(object.bucket());
         let required = get.options.r.unwrap_or(props.r).resolve(props.n).unwrap_or(props.n);
         let (purpose, preferred, deadline) = (Purpose::Read, *preferred, *deadline);
-        Self {
-            object,
-            purpose,
-            ring,
-            preferred,
-            deadline,
-            required,
-            origin,
-            may_be_retry: false,
-            has_idempotency_key: false,
-        }
+        Self { object, purpose, ring, preferred, deadline, required, origin, may_be_retry: false }
     }
 
     pub(crate) fn write(
@@ -102,18 +90,7 @@ impl<'a> Forward<'a> {
         };
         let preferred = context.as_deref().and_then(peek_fastest);
         let (purpose, deadline) = (Purpose::Write, *deadline);
-        let has_idempotency_key = write.name.is_some();
-        Self {
-            object,
-            purpose,
-            ring,
-            preferred,
-            deadline,
-            required,
-            origin,
-            may_be_retry,
-            has_idempotency_key,
-        }
+        Self { object, purpose, ring, preferred, deadline, required, origin, may_be_retry }
     }
 
     /// The same operation with another deadline.

@@ -8,7 +8,9 @@ pub(crate) mod ask;
 use std::sync::Arc;
 
 use dynamo_core::key::{Bucket, ObjectKey};
-use dynamo_core::requests::listing::page::{Draft, NoPage, PageOp, PagePlan, Refusal};
+use dynamo_core::requests::listing::page::{
+    Draft, NoPage, PageOp, PagePlan, Refusal, primaries_to_settle,
+};
 use dynamo_core::time::Mono;
 use dynamo_core::versions::messages::coordinate::{ReadOptions, VersionsView};
 use futures_util::{StreamExt, stream};
@@ -117,9 +119,6 @@ fn refused(refusal: Refusal) -> Problem {
 
 /// Reads the keys that live at one replica and are deleted at another. That also brings the stale
 /// replica up to date.
-///
-/// The reads need as many primaries as the page did. A fallback could otherwise take the place of
-/// the replica that has just reported the delete.
 async fn read_doubtful(
     app: &App,
     origin: Origin<'_>,
@@ -135,7 +134,7 @@ async fn read_doubtful(
     app.metrics.list.conflicts.inc_by(doubtful.len() as u64);
     let ring = app.ring()?;
     let options = |object: &ObjectKey| {
-        let primaries = ring.view.replica_sets(object).readers_needed(params.r);
+        let primaries = primaries_to_settle(&ring.view.replica_sets(object), params.r);
         let pr = (!params.notfound_ok).then_some(primaries.into());
         ReadOptions { pr, ..params.read_options() }
     };

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use crate::checks::history::{History, PutEnd, PutEntry};
 use crate::checks::invariants::Promises;
 use crate::checks::known::{Findings, KnownIssue};
+use crate::checks::order::cause_of_second_rank;
 use crate::cluster::store::Key;
 use dynamo_core::id::PutId;
 use dynamo_core::params::Reconciliation;
@@ -208,7 +209,7 @@ fn check_kept(
             (false, _, true) if edit.rank.is_none() || edit.rank > login.rank => None,
             // Clocks order a login and a logout that know nothing of each other.
             (false, _, true) => return None,
-            (true, true, true) => cause_of_second_rank(made, promises),
+            (true, true, true) => cause_of_second_rank(made, promises.connected),
             (true, true, false) => Some(KnownIssue::RemovedChangeReturns),
             (true, false, false) if edit.is_tombstone => Some(KnownIssue::CheckoutLeavesCart),
             (true, false, _) => None,
@@ -217,22 +218,6 @@ fn check_kept(
         Some((issue, format!("{what} is back: {}, which put {id} took", name.0)))
     };
     writes.iter().filter_map(of_removal).chain(recount).collect()
-}
-
-/// The limit by which a put can outrank a delete that has seen one of its versions.
-fn cause_of_second_rank(put: &PutEntry, promises: Promises) -> Option<KnownIssue> {
-    if put.has_several_proposers() {
-        return Some(KnownIssue::RetryAppliedTwice);
-    }
-    let ranks: BTreeSet<_> = put.versions.iter().map(|made| made.delta.rank()).collect();
-    if ranks.len() < 2 {
-        None
-    } else if put.versions.iter().all(|made| made.skips_read) {
-        Some(KnownIssue::PutInFlightReturns)
-    } else {
-        // The second round has reached no replica that remembers the first.
-        (!promises.connected).then_some(KnownIssue::RetryAppliedTwice)
-    }
 }
 
 fn check_added_stay(
@@ -265,7 +250,8 @@ fn check_added_stay(
                 (put.has_several_proposers() || may_be_missed)
                     .then_some(KnownIssue::RetryAppliedTwice)
             } else {
-                (!promises.connected).then_some(KnownIssue::RetryAppliedTwice)
+                let has_missed_first = !promises.connected && !put.is_made_knowingly;
+                has_missed_first.then_some(KnownIssue::RetryAppliedTwice)
             }
         };
         let is_later_tombstone =

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use crate::checks::edits::check_edits;
 use crate::checks::history::PutEnd;
-use crate::checks::invariants::{Promises, check, check_ended};
+use crate::checks::invariants::{Promises, check, check_ended, check_refused_never_stored};
 use crate::checks::known::Findings;
-use crate::checks::order::check_order;
+use crate::checks::order::{check_order, check_successors};
 use crate::checks::ring_audit::agree;
 use crate::cluster::founding::{PARTITIONS, buckets};
 use crate::cluster::store::Key;
@@ -74,7 +74,9 @@ impl World {
             };
             let is_ordered = self.config.orders_its_writes();
             let ordered = is_ordered.then(|| check_order(&self.history, self.config.strict));
-            for checked in [checked].into_iter().chain(ordered) {
+            let refusals = check_refused_never_stored(&self.history).map(|()| Findings::new());
+            let successors = check_successors(&self.history, promises.connected);
+            for checked in [refusals, successors, checked].into_iter().chain(ordered) {
                 match checked {
                     Ok(findings) => self.findings.extend(findings),
                     Err(what) => self.violate(what),

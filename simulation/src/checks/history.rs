@@ -40,14 +40,20 @@ pub struct PutEntry {
     /// True if a node that remembered it has lost power. If another coordinator made a version of it,
     /// that version may stand beside the one that superseded the first.
     pub forgotten: bool,
-    /// True if a process that knew it has ended before its journal had it.
+    /// True if a coordinator of it has ended before its journal or another node had it.
     pub is_unjournaled: bool,
     /// True if the only node that knew it to be replaced has dropped its copy of the key.
     pub is_left_behind: bool,
     /// Number of its attempts that have reached a coordinator, including resent messages.
     pub attempts: u32,
+    /// Those of them that had a router's first proposal.
+    pub first_round_attempts: u32,
+    /// True if an attempt has made a version although it had reached a replica that remembers another.
+    pub is_made_knowingly: bool,
     /// True if its acknowledgement says that a fallback has taken part.
     pub is_hinted: bool,
+    /// True if a coordinator that had missed a change of the ring or of N has acknowledged it.
+    pub has_outdated_ring: bool,
     /// Its versions, in a last-write-wins bucket.
     pub versions: Vec<MadeVersion>,
     /// Time when a coordinator last made a version of it.
@@ -80,7 +86,10 @@ impl PutEntry {
             is_unjournaled: false,
             is_left_behind: false,
             attempts: 0,
+            first_round_attempts: 0,
+            is_made_knowingly: false,
             is_hinted: false,
+            has_outdated_ring: false,
             versions: Vec::new(),
             last_minted: Mono(0),
             stamps: (Hlc(u64::MAX), Hlc::default()),
@@ -89,6 +98,12 @@ impl PutEntry {
             began,
             ended: Mono(u64::MAX),
         }
+    }
+
+    /// True if its acknowledgement rests on a quorum of the key's present primaries.
+    #[must_use]
+    pub fn has_reached_primaries(&self) -> bool {
+        !self.is_hinted && !self.has_outdated_ring
     }
 
     /// True if its versions have their ranks from different proposers.
@@ -129,8 +144,8 @@ pub struct History {
     pub edits: BTreeMap<PutId, Edit>,
     /// In such a run: the value of each key after everything has healed.
     pub values: BTreeMap<Key, Option<String>>,
-    /// The keys that a host has coordinated as the last resort, with a wrong clock that it had been
-    /// unable to compare.
+    /// The keys for which a host has coordinated a write as the last resort, with a wrong clock that
+    /// it had been unable to compare.
     pub served_with_wrong_clock: BTreeSet<Key>,
     /// True if deleted and expired records are removed after a while.
     pub reaps: bool,

@@ -174,6 +174,19 @@ pub fn check_refused_never_seen(history: &History) -> Result<(), String> {
     Ok(())
 }
 
+/// Checks that no coordinator has made a version of a write that was refused as not applied. That also
+/// covers changes and touches, which no read tells apart.
+///
+/// # Errors
+/// A refused write that was stored.
+pub fn check_refused_never_stored(history: &History) -> Result<(), String> {
+    let is_false = |put: &PutEntry| put.end == Some(PutEnd::Fail) && put.minted > 0;
+    match history.puts.iter().find(|(_, put)| is_false(put)) {
+        Some((id, _)) => Err(format!("false refusal: put {id} was not applied, but is stored")),
+        None => Ok(()),
+    }
+}
+
 /// Checks that all primaries of a key hold the same in the end.
 ///
 /// # Errors

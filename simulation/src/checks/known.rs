@@ -1,5 +1,5 @@
 //! The known issues: faults of Atoll that are not fixed yet. Each has a section under its name in
-//! `docs/known-issues.md`, or in `docs/upgrade-earlier.md` if an upgrade ends it. The limits that cannot be
+//! `docs/known-issues.md`, or on an upgrade page if an upgrade ends it. The limits that cannot be
 //! fixed are treated alike, and have an anchor in `docs/reliability.md`.
 //!
 //! A check that finds a violation with the cause of a known issue records it in [`Findings`], and
@@ -42,10 +42,14 @@ known_issues! {
     RemoveAfterFailover = "remove-after-failover",
     /// A removal with a truncated context leaves old items.
     RemoveFromOldList = "remove-from-old-list",
-    /// The second round of a plain put replaces a write that has seen its first round.
+    /// The second round of a plain put through a router of 0.8.0 replaces a write that has read its first.
     PutInFlightReturns = "put-in-flight-returns",
+    /// So does that of any put, if one attempt has stored it while another was outranked.
+    HedgedPutReturns = "hedged-put-returns",
     /// A second attempt of a write replaces or deletes a later write.
     RetryAppliedTwice = "retry-applied-twice",
+    /// Two proposers have ranked the attempts of one write, and one of them outranks the next write.
+    RetryOutranksNextWrite = "retry-outranks-next-write",
     /// The second version of a retried put outlives the write that replaced the put.
     ReplacedValueReturns = "replaced-value-returns",
     /// The same after a crash, because the put's id was not in the journal yet.
@@ -78,8 +82,6 @@ known_issues! {
     SnapshotServesDeletedValues = "snapshot-serves-deleted-values",
     /// A strict quorum below a majority consists of former owners that a transfer has not waited for.
     SmallQuorumMissesMove = "small-quorum-misses-move",
-    /// A former holder that lacks a write takes the place of a leaving node that has it.
-    LeaveMissesWrite = "leave-misses-write",
     /// A force-removed node that still coordinates acknowledges writes that the cluster refuses.
     RemovedHostAcknowledgesWrites = "removed-host-acknowledges-writes",
     /// A partitioned host changes a CRDT that has expired by a TTL which it has not received.

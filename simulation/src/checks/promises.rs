@@ -28,14 +28,18 @@ impl SimConfig {
             && self.amnesiac.is_none()
     }
 
-    /// True if a strict read must show every strict write that was acknowledged before it:
-    /// the two quorums overlap, and no member loses what it has acknowledged.
+    /// True if the quorums of reads and writes overlap, and no member loses what it has acknowledged.
     #[must_use]
-    pub fn reads_its_writes(&self) -> bool {
-        self.strict
-            && (self.copies || self.r + self.w > self.n)
+    pub fn reads_meet_writes(&self) -> bool {
+        (self.copies || self.r + self.w > self.n)
             && self.durability == Durability::Fsync
             && self.amnesiac.is_none()
+    }
+
+    /// True if a strict read must show every strict write that was acknowledged before it.
+    #[must_use]
+    pub fn reads_its_writes(&self) -> bool {
+        self.strict && self.reads_meet_writes()
     }
 
     /// True if a write must win over those that were acknowledged before it began.

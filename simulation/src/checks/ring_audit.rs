@@ -21,7 +21,8 @@ pub fn placement(view: &ClusterView, n: u8) -> Result<(), String> {
         let zone = |id: &NodeId| view.node(*id).and_then(|node| node.zone.clone()).ok_or(*id);
         nodes.iter().map(zone).collect::<BTreeSet<_>>().len()
     };
-    let members: Vec<NodeId> = view.members().map(|member| member.id).collect();
+    let undrained = view.members().filter(|member| member.weight > 0);
+    let members: Vec<NodeId> = undrained.map(|member| member.id).collect();
     let zones = zones_of(&members).min(wanted);
     for partition in ring.partitions().iter() {
         if ring.owner(partition).is_none() {

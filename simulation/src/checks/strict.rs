@@ -34,14 +34,20 @@ pub fn missed(
 }
 
 impl World {
+    /// The puts that a read of `record` knows.
+    pub(crate) fn known_puts(&self, key: Key, record: &Record) -> BTreeSet<PutId> {
+        let mut known = self.audit.puts_within(key, record.clock());
+        known.extend(self.reaped.get(&key).into_iter().flatten());
+        known
+    }
+
     pub(crate) fn check_strict_read(&mut self, run: &GetRun, record: &Record) {
         if !self.config.reads_its_writes() {
             return;
         }
         self.covered("strict read checked");
         let (key, began) = (run.key, run.began);
-        let mut known = self.audit.puts_within(key, record.clock());
-        known.extend(self.reaped.get(&key).into_iter().flatten());
+        let known = self.known_puts(key, record);
         for put in missed(&self.history, key, began, &known, self.config.reconciliation) {
             let what = format!("strict reads: the read of key {key} at {began:?} missed put {put}");
             if run.stranded.contains(&put) {

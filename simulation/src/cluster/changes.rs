@@ -24,7 +24,7 @@ impl World {
     pub(crate) fn plan_changes(&mut self) {
         for _ in 0..self.config.changes {
             // With several N, later changes meet moves that have half ended.
-            let within = if self.config.copies { 10_000 } else { 3_500 };
+            let within = if self.config.copies || self.config.drains { 10_000 } else { 3_500 };
             let pause = Duration::from_millis(200 + self.rng.below(within));
             self.after(pause, Event::Fault(Fault::Change));
         }
@@ -66,6 +66,9 @@ impl World {
         // A host that loses its volume must recover without the administrator.
         for nodes in [&mut members, &mut candidates] {
             nodes.retain(|node| self.config.host_of(index_of(*node)) >= self.config.lost_volumes);
+        }
+        if self.config.drains && self.rng.chance(4, 5) {
+            return self.choose_drain(at, &members);
         }
         let joining = pick(&candidates, &mut self.rng);
         let leaving = pick(&members, &mut self.rng).filter(|_| spare);
@@ -209,7 +212,7 @@ fn nodes_with(membership: &Membership, status: MemberStatus) -> Vec<NodeId> {
     nodes
 }
 
-fn pick(nodes: &[NodeId], entropy: &mut impl Entropy) -> Option<NodeId> {
+pub(crate) fn pick(nodes: &[NodeId], entropy: &mut impl Entropy) -> Option<NodeId> {
     let index = usize::try_from(entropy.below(nodes.len() as u64)).ok()?;
     nodes.get(index).copied()
 }

@@ -30,7 +30,7 @@ impl World {
         deadline: Mono,
         write: Option<(u64, ReadNeeds)>,
     ) {
-        let of_poll = self.needs_of_poll(asker, at, key);
+        let of_poll = self.needs_of_poll(asker, at, key).or(self.needs_of_lister(asker, key));
         let is_promised = of_poll.is_none() && self.is_promised(at, key);
         let is_everywhere = is_promised || self.is_everywhere(key);
         let living = if self.is_everywhere(key) { self.living(key) } else { Vec::new() };
@@ -45,6 +45,7 @@ impl World {
         let node = &self.nodes[at];
         let (pr, notfound_ok) =
             (if self.config.strict { r } else { 0 }, self.trusts_own_tombstone(at, key));
+        let r = if self.config.is(Mutant::ReadQuorumTooSmall) { 1 } else { r };
         let of_client = ReadNeeds { r, pr, notfound_ok, explain: false, lookup: None };
         let needs = write.map_or(of_poll.unwrap_or(of_client), |(_, needs)| needs);
         let plan = GetPlan {
@@ -72,6 +73,8 @@ impl World {
                 }
                 let (id, began) = (self.number(), self.now);
                 let stranded = self.stranded_puts(at, key);
+                let layout_at_rest =
+                    if self.sets(at, key).is_at_rest() { self.known_layout(at, key) } else { None };
                 let run = GetRun {
                     op,
                     key,
@@ -81,6 +84,7 @@ impl World {
                     is_everywhere,
                     living,
                     stranded,
+                    layout_at_rest,
                     write,
                 };
                 self.drive_get(at, id, run, effects);
@@ -232,7 +236,8 @@ impl World {
 
     /// Gives a client the response to its get.
     fn show(&mut self, at: usize, run: &GetRun, outcome: &GetOutcome) {
-        if self.consumer_at(run.asker.client).is_some() {
+        let client = run.asker.client;
+        if self.consumer_at(client).is_some() || self.lister_at(client).is_some() {
             return self.send_entry(at, run.asker, outcome);
         }
         let versions = if self.config.has_crdts() {
@@ -242,6 +247,7 @@ impl World {
             self.versions_written(&outcome.record)
         };
         self.check_strict_read(run, &outcome.record);
+        self.check_fresh_read(at, run, outcome);
         let answer = Answer::Got {
             versions,
             etag: version_set_etag(&outcome.record, self.wall(at)),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::checks::fresh::Layout;
 use crate::cluster::agent::Agent;
 use crate::cluster::clocks::HostClock;
 use crate::cluster::hint_expiry::HintExpiry;
@@ -88,6 +89,8 @@ pub(crate) struct GetRun {
     pub(crate) living: Vec<Dot>,
     /// The puts that it may miss, by the limit of small strict quorums.
     pub(crate) stranded: BTreeSet<PutId>,
+    /// The layout with which it began, unless the key was moving.
+    pub(crate) layout_at_rest: Option<Layout>,
     /// The number of the write that this read is for, and its requirements.
     pub(crate) write: Option<(u64, ReadNeeds)>,
 }
@@ -179,6 +182,8 @@ pub(crate) struct Node {
     pub(crate) full_until: Mono,
     /// Until then, its agent hears no gossip.
     pub(crate) stalled_until: Mono,
+    /// Its worker releases no partition before this time.
+    pub(crate) releases_from: Mono,
     pub(crate) durable: Ticket,
     pub(crate) waiting: Vec<(Ticket, AfterCommit)>,
     pub(crate) view: FailureDetector,
@@ -228,6 +233,7 @@ impl Node {
             stall: None,
             full_until: Mono(0),
             stalled_until: Mono(0),
+            releases_from: Mono(0),
             durable: 0,
             waiting: Vec::new(),
             view: FailureDetector::new(),

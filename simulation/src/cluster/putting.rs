@@ -165,6 +165,7 @@ impl World {
 
     fn write_local(&mut self, at: usize, id: u64, run: &mut PutRun) -> Vec<PutEffect> {
         let base = self.nodes[at].store.peek(run.key);
+        let knows_attempt = self.knows_another_attempt(at, run);
         let applied = if self.now < run.terms.deadline {
             self.coordinate(at, run.key, &run.command)
         } else {
@@ -174,6 +175,12 @@ impl World {
             Ok(applied) => applied,
             Err(failure) => return self.advance_put(at, run, PutEvent::LocalFailed(failure)),
         };
+        if knows_attempt && !minted.replayed {
+            self.history
+                .puts
+                .entry(run.command.put_id)
+                .and_modify(|it| it.is_made_knowingly = true);
+        }
         self.note_for_order(run, base, &minted);
         run.minted = Some(Arc::new(minted));
         let mut effects = self.advance_put(at, run, PutEvent::Minted);
@@ -185,6 +192,14 @@ impl World {
             self.nodes[at].waiting.push((ticket, AfterCommit::LocalDone(id)));
         }
         effects
+    }
+
+    /// True if the coordinator `at`, or a replica that it has read, remembers the put.
+    fn knows_another_attempt(&self, at: usize, run: &PutRun) -> bool {
+        let node = &self.nodes[at];
+        let remembered = node.memory.of(object(run.key).position());
+        remembered.get(run.command.put_id, node.store.peek(run.key).clock()).is_some()
+            || node.writes.get(&run.write).is_some_and(|write| write.has_found_attempt)
     }
 
     fn note_for_order(&mut self, run: &PutRun, base: Record, minted: &Minted) {
@@ -203,7 +218,8 @@ impl World {
             }
             _ => return,
         };
-        let (proposer, skips_read) = (run.terms.proposer, proposal.is_some_and(|it| it.skips_read));
+        let proposer = run.terms.proposer;
+        let skips_read = proposal.is_some_and(|it| it.skips_read) && self.config.old_routers > 0;
         entry.versions.push(MadeVersion {
             at: self.now,
             proposer,

@@ -1,12 +1,13 @@
 //! The deduplication cache of a simulated node, and its journal.
 
 use crate::cluster::founding::object;
-use crate::cluster::node::PutRun;
+use crate::cluster::node::{Node, PutRun};
 use crate::cluster::store::Key;
 use crate::cluster::world::World;
 use crate::mutant::Mutant;
 use dynamo_core::id::{KeyHash, NodeId, PutId};
 use dynamo_core::time::Mono;
+use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::crdt::stored::fingerprint;
 use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
 use dynamo_core::versions::record::{Record, Sibling};
@@ -34,8 +35,22 @@ impl World {
         node.memory.take_journal();
         let kept: BTreeSet<PutId> = node.memory.puts().collect();
         for put in before.puts().filter(|put| !kept.contains(put)) {
-            self.history.puts.entry(put).and_modify(|entry| entry.is_unjournaled = true);
+            if self.is_only_witness(at, &before, put) {
+                self.history.puts.entry(put).and_modify(|entry| entry.is_unjournaled = true);
+            }
         }
+    }
+
+    /// True if node `at` has made a version of `put` that is in its `memory`, and in no other node's.
+    fn is_only_witness(&self, at: usize, memory: &DedupCache, put: PutId) -> bool {
+        let Some(entry) = self.history.puts.get(&put) else { return false };
+        let key = object(entry.key).position();
+        let is_known_elsewhere = |dot: Dot| {
+            let knows = |node: &Node| node.memory.of(key).versions(put).any(|it| it.dot == dot);
+            self.nodes.iter().any(knows)
+        };
+        let is_own = |dot: Dot| dot.actor.node == self.nodes[at].id;
+        memory.of(key).versions(put).any(|it| is_own(it.dot) && !is_known_elsewhere(it.dot))
     }
 
     /// Notes that a node has lost power, and with it its journal.

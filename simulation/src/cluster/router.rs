@@ -26,12 +26,12 @@ use dynamo_core::requests::routing::{
     AttemptCause, AttemptEnd, Coordinators, Race, RaceEffect, RaceEvent, RaceFailure, RaceKind,
     is_proposer,
 };
-use dynamo_core::requests::write::Outranked;
+use dynamo_core::requests::write::{Outranked, Proposer};
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::apply::command::Attempt;
-use dynamo_core::versions::apply::command::PutCommand;
-use dynamo_core::versions::apply::proposal::{Proposal, Round, Subject};
+use dynamo_core::versions::apply::command::{Action, Attempt, PutCommand};
+use dynamo_core::versions::apply::proposal::Proposal;
+use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::messages::coordinate::Condition;
 use dynamo_core::versions::messages::operations::Deadlines;
 
@@ -66,10 +66,9 @@ struct Forward {
     key: Key,
     task: Task,
     began: WallMs,
-    /// The proposal of the present round, and the write that it is for.
-    proposal: Option<(Subject, Proposal)>,
-    /// True if the first round has relied on a fallback.
-    was_hinted: bool,
+    proposer: Option<Proposer<Box<CausalContext>>>,
+    /// True for a plain put at a router of 0.8.0.
+    skips_read: bool,
     deadline: Mono,
     /// The attempts that have not ended, by the numbers of their messages.
     running: BTreeMap<u64, Running>,
@@ -139,15 +138,17 @@ impl World {
         let opinion = Opinion::drawn(&mut self.rng);
         let (race, effects) = Race::start(kind_of(&task), order, deadline, &opinion, self.now);
         let (began, running) = (self.wall(self.clients[client].router.host), BTreeMap::new());
-        let (number, proposal) = (self.number(), self.first_proposal(client, key, &task));
+        let number = self.number();
+        let proposer = self.proposer(client, key, &task);
+        let skips_read = self.skips_read(client, key, &task);
         let forward = Forward {
             race,
             number,
             key,
             task,
             began,
-            proposal,
-            was_hinted: false,
+            proposer,
+            skips_read,
             deadline,
             running,
             timer: None,
@@ -156,7 +157,12 @@ impl World {
         self.drive_race(client, forward, effects);
     }
 
-    fn first_proposal(&self, client: usize, key: Key, task: &Task) -> Option<(Subject, Proposal)> {
+    fn proposer(
+        &self,
+        client: usize,
+        key: Key,
+        task: &Task,
+    ) -> Option<Proposer<Box<CausalContext>>> {
         let (Task::Put(command, condition), host) = (task, self.clients[client].router.host) else {
             return None;
         };
@@ -166,7 +172,16 @@ impl World {
         let attempt = self.attempt_of(command, condition.as_ref(), false);
         let write = write_of(command.clone(), condition.clone(), attempt);
         let subject = write.subject(self.delete_wins(host, key));
-        Some((subject, subject.first_proposal(self.wall(host), self.now)))
+        Some(Proposer::start(subject, self.wall(host), self.now))
+    }
+
+    /// Whether the router of `client` runs 0.8.0, and would let the task skip its read.
+    fn skips_read(&self, client: usize, key: Key, task: &Task) -> bool {
+        let Task::Put(command, None) = task else { return false };
+        (client < self.config.old_routers || self.config.is(Mutant::PutSkipsRead))
+            && matches!(command.action, Action::Put(_))
+            && !self.attempt_of(command, None, false).has_idempotency_key
+            && !self.delete_wins(self.clients[client].router.host, key)
     }
 
     pub(crate) fn race_timer(&mut self, client: usize, due: Mono) {
@@ -261,8 +276,10 @@ impl World {
                         self.covered("hedge won");
                     }
                     let mut answer = forward.answer.expect("one has just come");
-                    if let Answer::Stored { is_hinted, .. } = &mut answer {
-                        *is_hinted |= forward.was_hinted;
+                    if let (Answer::Stored { is_hinted, .. }, Some(proposer)) =
+                        (&mut answer, &forward.proposer)
+                    {
+                        *is_hinted = proposer.hinted(u8::from(*is_hinted)) > 0;
                     }
                     return self.client_receives(client, answer);
                 }
@@ -279,22 +296,15 @@ impl World {
     }
 
     fn begin_second_round(&mut self, forward: &mut Forward) {
-        let (Some(Answer::Outranked(report)), Some((subject, proposal)), Task::Put(command, _)) =
-            (forward.answer.take(), &mut forward.proposal, &mut forward.task)
+        let (Some(Answer::Outranked(report)), Some(proposer)) =
+            (forward.answer.take(), &mut forward.proposer)
         else {
             return self.violate("a second round follows no report".to_owned());
         };
-        if proposal.round != Round::First {
-            self.violate("a write has a third round".to_owned());
-        }
-        *proposal = subject.second_proposal(*proposal, report.rank);
-        if let Some(found) = report.context {
-            command.context = Some(*found);
-        }
+        proposer.on_outranked(report);
         if !forward.running.is_empty() {
             self.covered("second round began beside a running attempt");
         }
-        forward.was_hinted = report.hinted > 0;
         forward.running.clear();
     }
 
@@ -317,8 +327,13 @@ impl World {
         let key = forward.key;
         let ask = match forward.task.clone() {
             Task::Get => ClientOp::Get { key },
-            Task::Put(command, condition) => {
-                let proposal = forward.proposal.map(|(_, proposal)| proposal);
+            Task::Put(mut command, condition) => {
+                let proposer = forward.proposer.as_ref();
+                if let Some(found) = proposer.and_then(Proposer::context) {
+                    command.context = Some(CausalContext::clone(found));
+                }
+                let skips_read = forward.skips_read;
+                let proposal = proposer.map(|it| Proposal { skips_read, ..it.proposal() });
                 let attempt = Attempt {
                     sent: Some(forward.began),
                     proposal: proposal.filter(|_| !self.config.is(Mutant::AttemptsChooseRanks)),

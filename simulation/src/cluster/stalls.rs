@@ -16,6 +16,7 @@ use crate::cluster::network::{Endpoint, Merge, Reply, Request};
 use crate::cluster::node::ProcessState;
 use crate::cluster::store::{Key, Ticket};
 use crate::cluster::world::{Event, World};
+use crate::mutant::Mutant;
 
 #[derive(Debug)]
 pub(crate) struct Stall {
@@ -112,7 +113,8 @@ impl World {
             return;
         };
         let is_put = matches!(stall.queue[index], DiskJob::Put { .. });
-        let put = is_put.then(|| stall.queue.remove(index));
+        let is_removed = is_put && !self.config.is(Mutant::WithdrawnWriteApplied);
+        let put = is_removed.then(|| stall.queue.remove(index));
         self.covered("write withdrawn");
         self.fail_write(at, write, WriteFailure::withdrawn());
         if let Some(put) = put {

@@ -193,11 +193,10 @@ impl World {
                 Some(Answer::Declined)
             }
             _ => {
-                let (ClientOp::Get { key }
-                | ClientOp::Watch { key, .. }
-                | ClientOp::Put { key, .. }) = ask;
                 self.covered("unchecked host was the last resort");
-                if self.uses_the_wrong_clock(at) {
+                if let ClientOp::Put { key, .. } = ask
+                    && self.uses_the_wrong_clock(at)
+                {
                     self.history.served_with_wrong_clock.insert(*key);
                 }
                 None

@@ -242,7 +242,9 @@ impl World {
                 Some(done(ticket, held))
             }
             MoveEffect::Release { ticket, ring: under, buckets } => {
-                let released = under == ring && self.release(at, ticket.partition, &buckets);
+                let released = under == ring
+                    && !self.puts_off_release(at)
+                    && self.release(at, ticket.partition, &buckets);
                 Some(done(ticket, released))
             }
             MoveEffect::Drop { ticket, ring: under, buckets } => {

@@ -1,6 +1,7 @@
 //! The writes of a simulated coordinator: it performs the effects of the core's [`WriteOp`], and
 //! watches them for the checks.
 
+use crate::checks::fresh::Layout;
 use crate::cluster::founding::object;
 use crate::cluster::network::Answer;
 use crate::cluster::node::{AfterCommit, Requester};
@@ -19,6 +20,7 @@ use dynamo_core::requests::write::{
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::apply::command::{Action, Attempt};
+use dynamo_core::versions::apply::proposal::Round;
 use dynamo_core::versions::client_view::{version_set_etag, write_context};
 use dynamo_core::versions::crdt::Format;
 use dynamo_core::versions::idempotency::cache::DedupCache;
@@ -46,6 +48,10 @@ pub(crate) struct WriteRun {
     is_blind_delete: bool,
     is_plain_put: bool,
     was_refused: bool,
+    /// The layout with which it began.
+    layout: Option<Layout>,
+    /// True if a replica has told it of another attempt.
+    pub(crate) has_found_attempt: bool,
     /// The result of the last read, until the put begins.
     seen: Option<Record>,
     /// The time at which it stops waiting for a stalled disk.
@@ -100,11 +106,12 @@ impl OwnReplica for Own<'_> {
 impl World {
     pub(crate) fn start_write(&mut self, at: usize, terms: Terms, write: Write) {
         let key = terms.key;
-        let (_, r, w) = self.quorums(self.nodes[at].agent.view.as_deref(), key);
+        let (n, r, w) = self.quorums(self.nodes[at].agent.view.as_deref(), key);
         let node = &self.nodes[at];
         let plan = WritePlan {
             key: object(key).position(),
             reconciliation: self.config.reconciliation,
+            n,
             r,
             pr: if self.config.strict { r } else { 0 },
             w: w.max(1),
@@ -128,6 +135,8 @@ impl World {
         let (put, has_condition) = (write.id, write.condition.is_some());
         if let Some(entry) = self.history.puts.get_mut(&put) {
             entry.attempts += 1;
+            let is_first_round = write.attempt.proposal.is_some_and(|it| it.round == Round::First);
+            entry.first_round_attempts += u32::from(is_first_round);
         }
         let is_blind_delete = write.action == Action::Delete && write.context.is_none();
         let is_plain_put = matches!(write.action, Action::Put(_));
@@ -141,6 +150,8 @@ impl World {
             is_blind_delete,
             is_plain_put,
             was_refused: false,
+            layout: self.known_layout(at, key),
+            has_found_attempt: false,
             seen: None,
             withdraw_at,
             hint_ticket: 0,
@@ -153,6 +164,7 @@ impl World {
         match &mut event {
             WriteEvent::Read(Ok(read)) => {
                 run.seen = Some(read.record.clone());
+                run.has_found_attempt |= !read.applied.is_empty();
                 if read.fallbacks > 0 {
                     self.covered("read of a write used a fallback");
                 }
@@ -271,6 +283,9 @@ impl World {
                     self.note_delete(at, run.terms.key, run.put, &seen, has_tombstone);
                 }
             }
+            WriteEffect::Respond(Ok(_)) if !self.is_up_to_date(at, run.terms.key, run.layout) => {
+                self.history.puts.entry(run.put).and_modify(|put| put.has_outdated_ring = true);
+            }
             WriteEffect::Respond(Err(WriteFailure::Condition { .. })) => {
                 self.covered("condition failed")
             }
@@ -292,6 +307,7 @@ impl World {
                 own.content == Content::Tombstone && !context.clock.covers(&own.dot)
             });
         let is_hinted = written.outcome.hinted > 0;
+        self.covered("write acknowledged");
         let answer = Answer::Stored { context, etag, is_hinted, omits_tombstone };
         if self.config.is(Mutant::ResponseBeforeHint) || self.config.is(Mutant::AckBeforeStore) {
             return self.answer(at, asker, answer);

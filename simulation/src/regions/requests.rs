@@ -14,12 +14,12 @@ use dynamo_core::replica::accept::Accepted;
 use dynamo_core::replica::read::reply;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::quorum::{
-    GetEffect, GetEvent, GetFailure, GetOp, GetOutcome, GetPlan, LocalFailure, Outcome, PutEffect,
-    PutEvent, PutFailure, PutLookup, PutOp, PutOutcome, PutPlan, ReplicaFailure, WriteGoal,
+    GetEffect, GetEvent, GetFailure, GetOp, GetOutcome, GetPlan, LocalFailure, PutEffect, PutEvent,
+    PutFailure, PutLookup, PutOp, PutOutcome, PutPlan, ReplicaFailure, WriteGoal,
 };
 use dynamo_core::requests::write::{
-    Now, OwnReplica, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan,
-    Written, quorums_overlap,
+    Now, OwnReplica, Proposer, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp,
+    WritePlan, Written, quorums_overlap,
 };
 use dynamo_core::ring::ReplicaSets;
 use dynamo_core::time::{Mono, WallMs};
@@ -112,28 +112,31 @@ impl Request<'_> {
         }
         let subject = write.subject(self.region.view.delete_wins(self.object.bucket()));
         let wall = self.region.nodes[self.router].wall(self.now);
-        let first = subject.first_proposal(wall, Mono(0));
-        (write.attempt.sent, write.attempt.proposal) = (Some(wall), Some(first));
-        let mut report = match self.attempt(write.clone()) {
-            Err(WriteFailure::Outranked(report)) => report,
-            result => return result,
-        };
-        write.attempt.proposal = Some(subject.second_proposal(first, report.rank));
-        write.context = report.context.take().map(|context| *context).or(write.context);
-        self.attempt(write).map_err(|failure| {
-            let is_hidden = report.is_stored && failure.outcome() == Outcome::NotApplied;
-            if is_hidden { WriteFailure::Outranked(report) } else { failure }
-        })
+        let mut proposer = Proposer::start(subject, wall, Mono(0));
+        write.attempt.sent = Some(wall);
+        loop {
+            write.attempt.proposal = Some(proposer.proposal());
+            write.context = proposer.context().map(Box::as_ref).cloned().or(write.context);
+            match self.attempt(write.clone()) {
+                Err(WriteFailure::Outranked(report)) => proposer.on_outranked(report),
+                Ok(mut written) => {
+                    written.outcome.hinted = proposer.hinted(written.outcome.hinted);
+                    return Ok(written);
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
     }
 
     fn attempt(&mut self, write: Write) -> Result<Written, WriteFailure> {
-        let BucketProps { reconciliation, pr, pw, .. } = self.props;
+        let BucketProps { reconciliation, n, pr, pw, .. } = self.props;
         let (r, w) = (self.r(), self.w().count());
         let key = self.object.position();
         let format = Format::allowed(self.region.view.allows_second_crdt());
         let plan = WritePlan {
             key,
             reconciliation,
+            n,
             r,
             pr,
             w,

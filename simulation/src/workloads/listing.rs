@@ -1,34 +1,70 @@
 //! Simulated clients that list all keys, page after page, while nodes join, leave and crash. Their
 //! routers drive [`PageOp`] as the real one does.
-//!
-//! A key that every holder has from the beginning of a listing on must be listed once. Runs with
-//! listers delete nothing, so such a key lives throughout.
+//! It also reads the keys that are *doubtful*: living at one replica, and deleted at another.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::cluster::founding::{PARTITIONS, bucket_keys, object};
-use crate::cluster::network::{Body, Message, Reply, Request};
+use crate::checks::fresh::Layout;
+use crate::checks::listing::{Listed, check_listed};
+use crate::cluster::founding::{PARTITIONS, bucket_keys, key_of, object};
+use crate::cluster::network::{Body, ClientOp, Endpoint, Message, Reply, Request};
+use crate::cluster::node::Requester;
 use crate::cluster::store::Key;
 use crate::cluster::world::{Event, World, id_of, index_of};
+use crate::config::{SimConfig, Workload};
 use crate::mutant::Mutant;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::NodeId;
+use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::moves::Moves;
+use dynamo_core::params::Durability;
 use dynamo_core::requests::listing::message::{Name, NamesPage, NamesRequest};
-use dynamo_core::requests::listing::page::{NoPage, PageOp, PagePlan};
+use dynamo_core::requests::listing::page::{Draft, NoPage, PageOp, PagePlan, primaries_to_settle};
 use dynamo_core::requests::listing::range::NameRange;
+use dynamo_core::requests::write::ReadNeeds;
 use dynamo_core::ring::PartitionSet;
+use dynamo_core::time::Mono;
+use dynamo_core::versions::apply::merge::reconciled;
+use dynamo_core::versions::record::Record;
 
 /// Time that a router waits for the pages of the nodes.
 const PAGE: Duration = Duration::from_millis(700);
 
 /// Most keys of a page; small, so that a listing has several.
 const KEYS_PAGE: u64 = 3;
+
+impl SimConfig {
+    /// The run of a seed in which keys are listed while the ring changes. Nothing is lost.
+    #[must_use]
+    pub fn listing(seed: u64) -> Self {
+        let run = Self {
+            r: if seed.is_multiple_of(3) { 2 } else { 1 },
+            keys: 12,
+            listers: 2,
+            workload: Workload::Interleaved,
+            amnesiac: None,
+            ..Self::moving(seed)
+        };
+        if seed % 3 == 2 { run.with_deletes() } else { run }
+    }
+
+    /// Such a run in which keys are deleted.
+    #[must_use]
+    pub fn listing_deletes(seed: u64) -> Self {
+        Self::listing(3 * seed + 2)
+    }
+
+    fn with_deletes(self) -> Self {
+        let workload = Workload::Deleting;
+        let durability = Durability::Fsync;
+        Self { r: 2, w: 2, workload, durability, keys: 6, requests: 40, pause_ms: 300, ..self }
+    }
+}
 
 /// A client that lists.
 #[derive(Debug)]
@@ -40,11 +76,27 @@ pub(crate) struct Lister {
 
 #[derive(Debug)]
 struct Listing {
-    /// The keys that must be listed.
-    due: BTreeSet<Key>,
-    listed: Vec<Bytes>,
+    began: Mono,
+    /// A key of its bucket.
+    sample: Key,
+    layout: Option<Layout>,
+    /// As in [`Listed`].
+    present: BTreeMap<Key, bool>,
+    listed: Vec<ObjectKey>,
     range: NameRange,
     page: Option<Page>,
+    settling: Option<Settling>,
+}
+
+/// A page whose doubtful keys are being read, one after the other.
+#[derive(Debug)]
+struct Settling {
+    view: Arc<ClusterView>,
+    draft: Draft,
+    /// For each read so far: whether it has found a value, unless it has failed.
+    results: Vec<Option<bool>>,
+    /// The number of the running read.
+    call: u64,
 }
 
 #[derive(Debug)]
@@ -68,6 +120,37 @@ impl World {
         self.nodes.len() + self.clients.len() + lister
     }
 
+    pub(crate) fn lister_at(&self, endpoint: Endpoint) -> Option<usize> {
+        endpoint.checked_sub(self.lister_endpoint(0)).filter(|index| *index < self.listers.len())
+    }
+
+    fn begin_listing(&self, host: usize, sample: Key) -> Listing {
+        let present = (0..self.config.keys)
+            .filter(|key| object(*key).bucket() == object(sample).bucket())
+            .filter(|key| self.is_everywhere(*key) || self.is_promised(host, *key))
+            .map(|key| (key, self.lives_everywhere(key)));
+        Listing {
+            began: self.now,
+            sample,
+            layout: self.known_layout(host, sample),
+            present: present.collect(),
+            listed: Vec::new(),
+            range: NameRange::new(b"", b"", None, None),
+            page: None,
+            settling: None,
+        }
+    }
+
+    /// True if every holder has a value of `key` that no node knows to be superseded.
+    fn lives_everywhere(&self, key: Key) -> bool {
+        let values = self.living(key);
+        let stored = self.nodes.iter().map(|node| node.store.peek(key));
+        let hinted = self.nodes.iter().flat_map(|node| node.store.copies(key).cloned());
+        let rule = self.config.reconciliation;
+        let all = reconciled(stored.chain(hinted).fold(Record::default(), |a, b| a.sync(&b)), rule);
+        !values.is_empty() && values.iter().all(|dot| all.sibling(dot).is_some())
+    }
+
     /// Begins a listing, or its next page.
     pub(crate) fn list_step(&mut self, lister: usize) {
         if self.healed {
@@ -80,15 +163,7 @@ impl World {
         let sample = bucket_keys().nth(lister).filter(|_| self.config.copies).unwrap_or(0);
         let (bucket, host) = (object(sample).bucket(), self.listers[lister].host);
         let begun = self.listers[lister].listing.take();
-        let mut listing = begun.unwrap_or_else(|| Listing {
-            due: (0..self.config.keys)
-                .filter(|key| object(*key).bucket() == bucket)
-                .filter(|key| self.is_everywhere(*key) || self.is_promised(host, *key))
-                .collect(),
-            listed: Vec::new(),
-            range: NameRange::new(b"", b"", None, None),
-            page: None,
-        });
+        let mut listing = begun.unwrap_or_else(|| self.begin_listing(host, sample));
         let plan = PagePlan {
             bucket: bucket.clone(),
             range: listing.range.clone(),
@@ -121,9 +196,14 @@ impl World {
     pub(crate) fn lister_receives(&mut self, lister: usize, message: Message) {
         let (call, reply) = match message.body {
             Body::Reply { call, reply, .. } => (call, reply),
-            Body::Refused { call } => (call, Reply::Failed),
+            Body::Refused { call } | Body::Answer { request: call, .. } => (call, Reply::Failed),
             _ => return,
         };
+        let lives = match &reply {
+            Reply::Entry(record, _, wall) => Some(!record.visible(*wall).is_empty()),
+            _ => None,
+        };
+        self.doubtful_key_read(lister, call, lives);
         let holds_back = self.config.is(Mutant::LongestPageEnds);
         let Some(page) = self.page_of(lister, call) else { return };
         let node = id_of(message.from);
@@ -142,6 +222,7 @@ impl World {
     }
 
     pub(crate) fn list_timeout(&mut self, lister: usize, number: u64) {
+        self.doubtful_key_read(lister, number, None);
         let Some(page) = self.page_of(lister, number) else { return };
         page.feed_held_back();
         page.op.on_deadline();
@@ -170,22 +251,71 @@ impl World {
         let Some(outcome) = listing.page.as_ref().and_then(|page| page.op.outcome()) else {
             return;
         };
-        let page = listing.page.take();
-        let has_pending = page.is_some_and(|page| Moves::of(&page.view).unsettled() > 0);
+        let Some(Page { view, .. }) = listing.page.take() else { return };
         let Ok(draft) = outcome else {
             self.covered("page of a listing refused");
             return self.list_later(lister);
         };
-        listing.listed.extend(draft.candidates.iter().map(|key| key.object.key().clone()));
-        let is_over = draft.end.is_none();
-        if let Some(end) = draft.end {
-            listing.range = listing.range.after(&end);
-        }
-        if has_pending {
+        if Moves::of(&view).unsettled() > 0 {
             self.covered("page of a listing with a pending owner");
         }
-        if is_over {
-            self.check_listing(lister);
+        self.settle_page(lister, Settling { view, draft, results: Vec::new(), call: 0 });
+    }
+
+    /// Reads the next doubtful key of a page, or ends the page.
+    fn settle_page(&mut self, lister: usize, mut settling: Settling) {
+        let mut doubtful = settling.draft.candidates.iter().filter(|candidate| candidate.doubtful);
+        let next = doubtful.nth(settling.results.len());
+        let Some(key) = next.and_then(|candidate| key_of(&candidate.object)) else {
+            return self.end_page(lister, settling);
+        };
+        let sets = settling.view.replica_sets(object(key));
+        let nodes = [sets.read_targets(), sets.fallbacks].concat();
+        let to = index_of(nodes[self.rng.below(nodes.len() as u64) as usize]);
+        let request = self.number();
+        settling.call = request;
+        if let Some(listing) = &mut self.listers[lister].listing {
+            listing.settling = Some(settling);
+        }
+        let ask = Box::new(ClientOp::Get { key });
+        let body = Body::ClientOp { request, ask, may_decline: false };
+        self.send(self.lister_endpoint(lister), to, body);
+        self.after(PAGE, Event::ListTimeout { lister, page: request });
+    }
+
+    /// The requirements of a get, if it is the read of a doubtful key.
+    pub(crate) fn needs_of_lister(&self, asker: Requester, key: Key) -> Option<ReadNeeds> {
+        let lister = &self.listers[self.lister_at(asker.client)?];
+        let settling = lister.listing.as_ref().and_then(|listing| listing.settling.as_ref());
+        let view = settling.map(|settling| &*settling.view);
+        let r = self.quorums(view, key).1;
+        let pr = match view {
+            _ if self.config.is(Mutant::DoubtfulReadIsSloppy) => 0,
+            Some(view) => primaries_to_settle(&view.replica_sets(object(key)), r),
+            None => r,
+        };
+        Some(ReadNeeds { r, pr, notfound_ok: false, explain: false, lookup: None })
+    }
+
+    fn doubtful_key_read(&mut self, lister: usize, call: u64, lives: Option<bool>) {
+        let Some(listing) = &mut self.listers[lister].listing else { return };
+        let Some(mut settling) = listing.settling.take_if(|it| it.call == call) else { return };
+        if lives == Some(false) {
+            self.covered("doubtful key was deleted");
+        }
+        settling.results.push(lives);
+        self.settle_page(lister, settling);
+    }
+
+    fn end_page(&mut self, lister: usize, settling: Settling) {
+        let mut results = settling.results.into_iter();
+        let settled = settling.draft.settle(|_| results.next().flatten().ok_or(()));
+        if let (Ok(draft), Some(listing)) = (settled, &mut self.listers[lister].listing) {
+            listing.listed.extend(draft.candidates.into_iter().map(|key| key.object));
+            match draft.end {
+                Some(end) => listing.range = listing.range.after(&end),
+                None => self.check_listing(lister),
+            }
         }
         self.list_later(lister);
     }
@@ -194,14 +324,16 @@ impl World {
     fn check_listing(&mut self, lister: usize) {
         let Some(listing) = self.listers[lister].listing.take() else { return };
         self.covered("listing complete");
-        let Listing { due, listed, .. } = listing;
-        self.note(|| format!("lister {lister}: {listed:?}, due {due:?}"));
-        if !listed.is_sorted_by(|a, b| a < b) {
+        let Listing { began, sample, layout, present, listed, .. } = listing;
+        if !listed.is_sorted_by(|a, b| a.key() < b.key()) {
             self.violate(format!("listing: out of order, or a key twice: {listed:?}"));
         }
-        if let Some(key) = due.iter().find(|key| !listed.contains(object(**key).key())) {
-            self.violate(format!("listing: key {key} lives throughout and is not in {listed:?}"));
-        }
+        let is_fresh = self.config.reads_meet_writes()
+            && self.is_up_to_date(self.listers[lister].host, sample, layout);
+        let keys = listed.iter().filter_map(key_of).collect();
+        let listed = Listed { began, present, is_fresh, keys };
+        self.note(|| format!("lister {lister}: {listed:?}"));
+        self.demand(check_listed(&self.history, &listed, self.config.reconciliation));
     }
 
     /// The node's page of names.
@@ -221,7 +353,10 @@ impl World {
         let is_asked = |name: &Name| {
             name.key >= request.from && request.to.as_ref().is_none_or(|to| name.key < to.0)
         };
-        let name = |key: Key| Name { key: object(key).key().clone(), living: true };
+        let name = |key: Key| {
+            let living = !node.store.peek(key).visible(self.wall(at)).is_empty();
+            Name { key: object(key).key().clone(), living }
+        };
         let mut names: Vec<Name> = node
             .store
             .keys()
@@ -230,8 +365,11 @@ impl World {
             .filter(is_asked)
             .collect();
         names.sort_by(|a, b| a.key.cmp(&b.key));
-        let has_more = names.len() > request.living;
-        names.truncate(request.living);
+        let living = names.iter().enumerate().filter(|(_, name)| name.living);
+        let last = living.map(|(index, _)| index).nth(request.living.saturating_sub(1));
+        let length = last.map_or(names.len(), |last| last + 1);
+        let has_more = names.len() > length;
+        names.truncate(length);
         let end = names.last().filter(|_| has_more).map(|name| name.key.clone());
         Reply::Names(Box::new(NamesPage { ring: view.version(), held, names, end }))
     }

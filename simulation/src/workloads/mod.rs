@@ -13,6 +13,7 @@
 pub(crate) mod cart;
 pub(crate) mod client;
 pub(crate) mod copies;
+pub(crate) mod draining;
 pub(crate) mod editing;
 pub(crate) mod following;
 pub(crate) mod listing;

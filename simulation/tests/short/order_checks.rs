@@ -8,8 +8,9 @@ use dynamo_core::versions::apply::put::coordinate_put;
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::record::Record;
 use simulation::checks::history::{History, PutEnd, PutEntry};
+use simulation::checks::invariants::check_refused_never_stored;
 use simulation::checks::known::KnownIssue;
-use simulation::checks::order::{MadeVersion, check_order};
+use simulation::checks::order::{MadeVersion, check_order, check_successors};
 use simulation::values::{context_of, node, put};
 
 fn version(command: PutCommand, stamp_ms: u64) -> MadeVersion {
@@ -62,7 +63,9 @@ fn a_late_attempt_is_excused_only_if_it_has_another_proposer() {
     entry(&mut late, 1).versions.push(version(put(1, None), 6));
     check_order(&late, false).expect_err("one router has sent both attempts");
     entry(&mut late, 1).versions[1].proposer = 1;
-    assert!(check_order(&late, false).unwrap().into_keys().eq([KnownIssue::RetryAppliedTwice]));
+    assert!(
+        check_order(&late, false).unwrap().into_keys().eq([KnownIssue::RetryOutranksNextWrite])
+    );
 }
 
 #[test]
@@ -72,4 +75,32 @@ fn a_late_attempt_must_not_win_by_its_clock() {
     seen.stamp = Default::default();
     entry(&mut late, 1).versions.push(version(put(1, Some(seen)), 3));
     check_order(&late, false).expect_err("it supersedes the later write");
+}
+
+#[test]
+fn a_put_must_not_be_stored_again_over_a_write_that_has_read_it() {
+    let mut jobs = history(&[(0, 4), (5, 5)]);
+    entry(&mut jobs, 1).versions.push(version(put(1, None), 6));
+    check_successors(&jobs, true).expect("the second write is a rival");
+    let seen = context_of(&entry(&mut jobs, 1).versions[0].delta);
+    entry(&mut jobs, 2).versions = vec![version(put(2, Some(seen)), 5)];
+    check_successors(&jobs, true).expect_err("it is a successor");
+
+    let issue = |jobs: &History, is_connected| {
+        check_successors(jobs, is_connected).ok()?.into_keys().next()
+    };
+    assert_eq!(issue(&jobs, false), Some(KnownIssue::RetryAppliedTwice));
+    entry(&mut jobs, 1).is_made_knowingly = true;
+    assert_eq!(issue(&jobs, false), None, "the second round had found the first");
+    entry(&mut jobs, 1).first_round_attempts = 2;
+    assert_eq!(issue(&jobs, true), Some(KnownIssue::HedgedPutReturns));
+}
+
+#[test]
+fn a_refused_write_must_have_no_version() {
+    let mut writes = history(&[(0, 4)]);
+    entry(&mut writes, 1).end = Some(PutEnd::Info);
+    check_refused_never_stored(&writes).expect("its outcome is unknown");
+    entry(&mut writes, 1).end = Some(PutEnd::Fail);
+    check_refused_never_stored(&writes).expect_err("a false refusal");
 }

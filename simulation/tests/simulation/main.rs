@@ -33,6 +33,7 @@ const SEEDS_MAX: u64 = 1_000;
 /// Seeds that notice a mutant which the first seeds miss. They are tried first. If a change of the
 /// core makes other runs of them, the test takes longer. A seed above [`SEEDS_MAX`] must be replaced.
 const NOTICED_AT: &[(Mutant, u64)] = &[
+    (Mutant::DoubtfulReadIsSloppy, 53),
     (Mutant::EditIgnoresBase, 79),
     (Mutant::EmptyDeleteForgotten, 50),
     (Mutant::ExpiresUndeliveredHint, 12),
@@ -209,12 +210,24 @@ fn invariants_hold_in_strict_runs() {
 }
 
 #[test]
-fn strict_read_check_catches_its_mutants() {
-    for mutant in [Mutant::NewOwnerReadsEarly, Mutant::OtherRingsIgnored] {
-        let found = violations(mutant).find(|(_, what)| what.starts_with("strict reads"));
+fn each_check_of_a_guarantee_catches_its_mutants() {
+    for (check, mutant) in [
+        ("strict reads", Mutant::NewOwnerReadsEarly),
+        ("strict reads", Mutant::OtherRingsIgnored),
+        ("fresh reads", Mutant::ReadQuorumTooSmall),
+        ("successor undone", Mutant::PutSkipsRead),
+        ("false refusal", Mutant::WithdrawnWriteApplied),
+        ("deleted key listed", Mutant::DoubtfulReadIsSloppy),
+    ] {
+        let found = violations(mutant).find(|(_, what)| what.starts_with(check));
         println!("{mutant:?}: {found:?}");
         assert!(found.is_some(), "{mutant:?}");
     }
+}
+
+#[test]
+fn invariants_hold_in_draining_runs() {
+    check_kind(&kinds::DRAINING);
 }
 
 #[test]

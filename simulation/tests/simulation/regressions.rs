@@ -120,6 +120,16 @@ fn a_superseded_duplicate_on_a_fallback_confirms_no_absence() {
 }
 
 #[test]
+fn a_strict_read_asks_a_leaving_holder() {
+    scripted::read_after_a_drain_is_undone(true);
+}
+
+#[test]
+fn a_sloppy_read_asks_a_leaving_holder() {
+    scripted::read_after_a_drain_is_undone(false);
+}
+
+#[test]
 fn the_checks_accept_a_truncated_clock() {
     scripted::truncation_after_clock_jump();
 }

@@ -81,6 +81,7 @@ fn write_plan(node: &Node, request: &Request, put_plan: &PutPlan<'_>) -> WritePl
         delete_wins: request.view.delete_wins(request.object.bucket()),
         touch_interval_s: request.view.touch_interval_s(request.object.bucket()),
         quorums_overlap,
+        n: put_plan.n,
         has_fallbacks: !request.replicas.fallbacks.is_empty(),
         format: Format::allowed(request.view.allows_second_crdt()),
     }

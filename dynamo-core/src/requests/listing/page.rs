@@ -19,7 +19,7 @@ use super::range::NameRange;
 use crate::id::NodeId;
 use crate::key::Bucket;
 use crate::membership::cluster_view::ClusterView;
-use crate::ring::{Partitions, RingVersion};
+use crate::ring::{Partitions, ReplicaSets, RingVersion};
 
 /// The page that is asked for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,6 +65,13 @@ pub struct Draft {
     pub end: Option<Bytes>,
     /// False if some partition had too few responses, so that keys may be missing.
     pub complete: bool,
+}
+
+/// The `pr` of the read that settles a doubtful key of a page with the quorum `r`. It needs as many
+/// primaries as the page did. A fallback could otherwise take the place of the replica that has just
+/// reported the delete.
+pub fn primaries_to_settle(replicas: &ReplicaSets, r: u8) -> u8 {
+    replicas.readers_needed(r)
 }
 
 #[derive(Debug)]

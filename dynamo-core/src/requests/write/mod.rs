@@ -7,11 +7,12 @@
 //!
 //! A write reads once and puts once. The read ([`super::quorum::GetOp`]) also asks the replicas
 //! whether they remember another attempt; `needs.rs` says which writes read, and how much. If the
-//! read fails, the write is not applied. A touch may end after its read (`renewal.rs`).
+//! read fails, the write is not applied, unless it is a plain put that needs only one copy. A touch
+//! may end after its read (`renewal.rs`).
 //!
 //! In a last-write-wins bucket, a write has a proposed rank; [`crate::versions::apply::proposal`]
-//! states the invariants. If the store refuses the rank, the write ends with a report to its proposer.
-//! A plain put skips the read: it stores first, and reports the higher ranks at its replicas.
+//! states the invariants. If the store refuses the rank, the write ends with a report to its
+//! [`Proposer`].
 //!
 //! A `WriteOp` returns one effect at a time. The driver performs it, and passes the result back as
 //! the event of the same name. [`WriteEffect::Respond`] is the last effect.
@@ -21,12 +22,14 @@
 
 mod needs;
 mod op;
+mod proposer;
 mod renewal;
 mod withdrawal;
 
 use std::sync::Arc;
 
 pub use self::op::WriteOp;
+pub use self::proposer::Proposer;
 pub use self::withdrawal::{step_deadline, withdrawal_time};
 use super::failure_detector::PeerState;
 use super::quorum::{
@@ -47,6 +50,7 @@ use crate::versions::conditions::ConditionFailed;
 use crate::versions::crdt::{EditRefusal, Format};
 use crate::versions::idempotency::cache::DedupCache;
 use crate::versions::messages::coordinate::Condition;
+use crate::versions::messages::operations::RankReport;
 use crate::versions::record::Record;
 
 /// One attempt of a client's write.
@@ -64,10 +68,8 @@ pub struct Write {
 impl Write {
     /// The write as its proposer sees it.
     pub fn subject(&self, delete_wins: bool) -> Subject {
-        let Attempt { is_retry, has_idempotency_key, .. } = self.attempt;
-        let is_plain = self.condition.is_none() && !has_idempotency_key && !is_retry;
         let kind = match self.action {
-            Action::Put(_) => WriteKind::Put { is_plain },
+            Action::Put(_) => WriteKind::Put,
             Action::Delete => WriteKind::Delete { is_partial: self.session.is_partial },
             Action::Change(_) | Action::Touch { .. } => WriteKind::Edit,
         };
@@ -81,6 +83,8 @@ impl Write {
 pub struct WritePlan {
     pub key: KeyHash,
     pub reconciliation: Reconciliation,
+    /// The bucket's N.
+    pub n: u8,
     /// The bucket's R and PR, for reads before the put.
     pub r: u8,
     pub pr: u8,
@@ -215,15 +219,22 @@ pub enum WriteFailure {
 
 /// The report that a first proposal is too low.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Outranked {
+pub struct Outranked<C = Box<CausalContext>> {
     /// The highest rank at a write quorum.
     pub rank: Rank,
-    /// True if this attempt has stored the write.
+    /// True if this attempt has stored the write, as only one that
+    /// [skips its read](crate::versions::apply::proposal::Proposal::skips_read) does.
     pub is_stored: bool,
     /// The fallbacks in that quorum.
     pub hinted: u8,
     /// For a delete without a context: what it has found. The second round removes no more of a CRDT.
-    pub context: Option<Box<CausalContext>>,
+    pub context: Option<C>,
+}
+
+impl From<RankReport> for Outranked<String> {
+    fn from(RankReport { rank, stored, hinted, context }: RankReport) -> Self {
+        Self { rank, is_stored: stored, hinted, context }
+    }
 }
 
 /// The code of a store that has dropped a write because its deadline had passed.

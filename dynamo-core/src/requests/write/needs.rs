@@ -62,7 +62,11 @@ impl Need {
             }
             (Action::Put(_), _) => {
                 let must_read = (waits && follows_deletes(command)) || !command.skips_read();
-                is_lww && must_read && (waits || has_idempotency_key || is_retry || has_condition)
+                // One copy of one is a majority, whose writes have a guaranteed order.
+                let is_ordered = waits || plan.n == 1;
+                is_lww
+                    && must_read
+                    && (is_ordered || has_idempotency_key || is_retry || has_condition)
             }
         };
         if needs_quorum {

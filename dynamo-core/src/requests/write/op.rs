@@ -124,6 +124,10 @@ impl WriteOp {
                 let read = read.and_then(|read| self.learn(self.command.put_id, read, own, now));
                 match read {
                     Ok(read) => self.on_read(needs, read, own, now),
+                    Err(_) if self.is_plain_put() && self.needs_no_replica() => {
+                        self.read_fallbacks = self.read_fallbacks.max(1);
+                        self.put(own)
+                    }
                     Err(failure) => self.fail(WriteFailure::Read(failure)),
                 }
             }
@@ -137,8 +141,7 @@ impl WriteOp {
                 self.note_ranks(&read);
                 self.report(stored, own)
             }
-            // A write with w=any needs no replica. The coordinator then counts as a fallback.
-            (Step::ReadRank(stored), WriteEvent::Read(Err(_))) if self.plan.w <= 1 => {
+            (Step::ReadRank(stored), WriteEvent::Read(Err(_))) if self.needs_no_replica() => {
                 self.read_fallbacks = self.read_fallbacks.max(1);
                 self.report(stored, own)
             }
@@ -155,6 +158,21 @@ impl WriteOp {
 
     fn is_delete(&self) -> bool {
         self.command.action == Action::Delete
+    }
+
+    /// True for a last-write-wins put that reads only to find its rank or another attempt.
+    fn is_plain_put(&self) -> bool {
+        matches!(self.command.action, Action::Put(_))
+            && self.plan.reconciliation == Reconciliation::Lww
+            && !self.plan.delete_wins
+            && !self.command.attempt.has_idempotency_key
+            && !self.command.has_read
+            && self.condition.is_none()
+    }
+
+    /// True if the coordinator's copy is enough. After a failed read, it counts as a fallback.
+    fn needs_no_replica(&self) -> bool {
+        self.plan.w <= 1 && self.plan.pw == 0
     }
 
     fn is_in_round(&self, round: Round) -> bool {

@@ -11,7 +11,8 @@
 //!   above every version which a quorum had when the write began.
 //!
 //! Together they let a write win over all writes that were acknowledged before it began, whatever the
-//! clocks show and whenever an attempt resumes.
+//! clocks show and whenever an attempt resumes. An attempt reads before it stores, and one that has stored
+//! never asks for a second round. So it cannot take a write that has read it for a rival.
 //!
 //! | [`Round`] | proposal | if a version of at least that rank is found |
 //! |---|---|---|
@@ -61,6 +62,9 @@ pub struct Proposal {
     pub round: Round,
     /// True if an attempt may store without a read. The replicas then report higher ranks, and a
     /// stored attempt is no evidence that the write has won.
+    ///
+    /// Only routers of 0.8.0 set it. Delete it with their support, together with all code that reads
+    /// it, and with the ranks that replicas report (`outranked_by`), which coordinators of 0.8.0 need.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips_read: bool,
     /// True for a delete without a context. In the second round it has the one that was reported.
@@ -71,10 +75,11 @@ pub struct Proposal {
 /// The kind of a write, as far as its proposal depends on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WriteKind {
-    /// `is_plain` unless it has a condition or an idempotency key.
-    Put { is_plain: bool },
+    Put,
     /// `is_partial` as in [`SessionHints`](super::delete_wins::SessionHints).
-    Delete { is_partial: bool },
+    Delete {
+        is_partial: bool,
+    },
     /// A change or a touch.
     Edit,
 }
@@ -92,12 +97,12 @@ pub struct Subject {
 
 impl Subject {
     /// The first proposal of a router. `mono` orders the writes of one millisecond.
-    pub fn first_proposal(self, wall: WallMs, mono: Mono) -> Proposal {
+    pub(crate) fn first_proposal(self, wall: WallMs, mono: Mono) -> Proposal {
         let now = Hlc(Hlc::at(wall).0 + mono.0 % 1_000 * STAMPS_PER_MICROSECOND);
         Proposal {
             rank: self.above(Rank::default(), now),
             round: Round::First,
-            skips_read: self.kind == WriteKind::Put { is_plain: true } && !self.delete_wins,
+            skips_read: false,
             deletes_all: matches!(self.kind, WriteKind::Delete { .. }) && self.context.is_none(),
         }
     }
@@ -111,7 +116,7 @@ impl Subject {
     pub fn only_proposal(self, found: Rank, wall: WallMs) -> Proposal {
         let first = self.first_proposal(wall, Mono(0));
         let rank = self.above(found, Hlc::at(wall));
-        Proposal { rank, round: Round::Only, skips_read: false, ..first }
+        Proposal { rank, round: Round::Only, ..first }
     }
 
     /// A rank above `found`, the context and `now`. It leaves room for versions that are derived from

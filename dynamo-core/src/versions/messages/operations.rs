@@ -57,17 +57,14 @@ pub enum OperationMessage {
 
 impl OperationMessage {
     /// The write as its proposer sees it; `None` for a get.
-    pub fn subject(&self, has_idempotency_key: bool, delete_wins: bool) -> Option<Subject> {
+    pub fn subject(&self, delete_wins: bool) -> Option<Subject> {
         let (write, kind) = match self {
             Self::Get(_) => return None,
             Self::Edit(edit) => (&edit.write, WriteKind::Edit),
             Self::Put(write) if write.content == ContentDto::Tombstone => {
                 (write, WriteKind::Delete { is_partial: write.session.is_partial })
             }
-            Self::Put(write) => {
-                let is_plain = write.condition.is_none() && !has_idempotency_key;
-                (write, WriteKind::Put { is_plain })
-            }
+            Self::Put(write) => (write, WriteKind::Put),
         };
         let context = write.context.as_deref().map(peek_rank);
         Some(Subject { id: write.put_id, kind, context, delete_wins })

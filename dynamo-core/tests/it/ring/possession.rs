@@ -29,7 +29,7 @@ fn nodes(numbers: &[usize]) -> Vec<NodeId> {
 #[test]
 fn a_settled_partition_has_one_active_set() {
     let ring = ring(&[0, 1, 2, 3]);
-    let placement = Placement::new(ring.clone(), held_by(&ring, &[0, 1, 2]), &[]);
+    let placement = Placement::new(ring.clone(), held_by(&ring, &[0, 1, 2]));
     assert!(placement.is_settled(P, 3) && placement.is_settled(P, 1));
     assert!(!placement.is_settled(P, 4), "the fourth node does not hold it");
     let sets = placement.replica_sets(P, 3);
@@ -44,7 +44,7 @@ fn a_settled_partition_has_one_active_set() {
 fn a_pending_owner_takes_writes_and_the_former_holder_answers_reads() {
     // Node 0 joined in front of 1, 2 and 3, which hold the partition. Node 3 lost its place to it.
     let ring = ring(&[0, 1, 2, 3]);
-    let placement = Placement::new(ring.clone(), held_by(&ring, &[1, 2, 3]), &[]);
+    let placement = Placement::new(ring.clone(), held_by(&ring, &[1, 2, 3]));
     assert!(!placement.is_settled(P, 3));
     let sets = placement.replica_sets(P, 3);
     assert_eq!(sets.owners, nodes(&[0, 1, 2]));
@@ -60,7 +60,7 @@ fn a_pending_owner_takes_writes_and_the_former_holder_answers_reads() {
 #[test]
 fn a_node_that_left_the_ring_still_answers_while_it_holds() {
     let ring = ring(&[0, 1, 2, 0]);
-    let placement = Placement::new(ring.clone(), held_by(&ring, &[0, 9]), &[node(9)]);
+    let placement = Placement::new(ring.clone(), held_by(&ring, &[0, 9]));
     let sets = placement.replica_sets(P, 3);
     assert_eq!(sets.pending, nodes(&[1, 2]));
     assert_eq!(sets.holders, nodes(&[0, 9]));
@@ -70,23 +70,21 @@ fn a_node_that_left_the_ring_still_answers_while_it_holds() {
 #[test]
 fn former_holders_take_part_until_they_give_their_copies_up() {
     let ring = ring(&[0, 1, 2, 3]);
-    let placement = Placement::new(ring.clone(), held_by(&ring, &[0, 1, 2, 3, 9]), &[node(9)]);
+    let placement = Placement::new(ring.clone(), held_by(&ring, &[0, 1, 2, 3, 9]));
     let sets = placement.replica_sets(P, 3);
     assert_eq!(sets.readers(), nodes(&[0, 1, 2]));
     assert_eq!(sets.write_sets(), [nodes(&[0, 1, 2])]);
     assert_eq!(sets.write_targets(), nodes(&[0, 1, 2, 3, 9]));
     let is_quorum = |silent: &[usize]| sets.is_read_quorum(2, |at| !nodes(silent).contains(&at));
     assert!(is_quorum(&[9]) && is_quorum(&[0]) && !is_quorum(&[3, 9]));
-    let left = Placement::new(ring.clone(), held_by(&ring, &[0, 1, 2, 9]), &[node(9)]);
-    assert!(left.replica_sets(P, 3).is_at_rest(), "a node that is leaving may be dead");
-    let drained = Placement::new(ring.clone(), held_by(&ring, &[0, 1, 2, 9]), &[]);
+    let drained = Placement::new(ring.clone(), held_by(&ring, &[0, 1, 2, 9]));
     assert_eq!(drained.replica_sets(P, 3).write_targets(), nodes(&[0, 1, 2, 9]));
 }
 
 #[test]
 fn without_advertisements_nothing_can_be_confirmed_absent() {
     let ring = ring(&[0, 1, 2, 3]);
-    let placement = Placement::new(ring, Holdings::new(), &[]);
+    let placement = Placement::new(ring, Holdings::new());
     let sets = placement.replica_sets(P, 3);
     assert_eq!(sets.holders, []);
     assert_eq!(sets.read_targets(), nodes(&[0, 1, 2]), "the owners are still asked");
@@ -98,7 +96,7 @@ fn without_advertisements_nothing_can_be_confirmed_absent() {
 fn an_advertisement_for_another_ring_size_counts_for_nothing() {
     let ring = ring(&[0, 1, 2, 3]);
     let other = PartitionSet::full(Partitions::new(64).unwrap());
-    let placement = Placement::new(ring, Holdings::from_iter([(node(0), other)]), &[]);
+    let placement = Placement::new(ring, Holdings::from_iter([(node(0), other)]));
     assert!(!placement.is_settled(P, 1));
     assert_eq!(placement.replica_sets(P, 3).holders, []);
 }
@@ -106,7 +104,7 @@ fn an_advertisement_for_another_ring_size_counts_for_nothing() {
 #[test]
 fn an_empty_ring_has_no_replicas() {
     let ring = Arc::new(Ring::empty(Partitions::new(4).unwrap()));
-    let placement = Placement::new(ring, Holdings::new(), &[]);
+    let placement = Placement::new(ring, Holdings::new());
     assert!(!placement.is_settled(P, 3));
     assert_eq!(placement.replica_sets(P, 3), dynamo_core::ring::ReplicaSets::default());
 }

@@ -169,9 +169,7 @@ fn no_read_misses_a_write_when_a_drained_member_returns() {
     return_before_handover(&[3, 2, 0, 3], &[1, 2]).check_reads();
 }
 
-/// The known issue `leave-misses-write`.
 #[test]
-#[should_panic(expected = "missed")]
 fn no_read_misses_a_write_when_a_former_holder_replaces_a_leaving_host() {
     return_before_handover(&[3, 2, 0, 1], &[]).check_reads();
 }

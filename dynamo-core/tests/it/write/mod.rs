@@ -153,6 +153,7 @@ impl Run {
             delete_wins: own.delete_wins,
             touch_interval_s: own.touch_interval_s,
             quorums_overlap: w == 2,
+            n: 3,
             has_fallbacks: true,
             format: dynamo_core::versions::crdt::Format::Second,
         };

@@ -1,7 +1,7 @@
 //! The rank of a write in a last-write-wins bucket: its rounds, and attempts that resume late.
 
 use dynamo_core::limits::PROPOSAL_AGE_MAX;
-use dynamo_core::requests::write::Outranked;
+use dynamo_core::requests::write::{Outranked, Proposer};
 use dynamo_core::versions::apply::proposal::{Proposal, Round};
 use dynamo_core::versions::crdt::visible::read_context;
 
@@ -9,8 +9,18 @@ use super::*;
 
 /// A write with the first proposal of a router whose clock is `ahead_ms` ahead.
 fn proposed(mut write: Write, ahead_ms: i64, delete_wins: bool) -> Write {
+    write.attempt.proposal = Some(proposer(&write, ahead_ms, delete_wins).proposal());
+    write
+}
+
+fn proposer(write: &Write, ahead_ms: i64, delete_wins: bool) -> Proposer<Box<CausalContext>> {
     let clock = WallMs(WALL.0.saturating_add_signed(ahead_ms));
-    write.attempt.proposal = Some(write.subject(delete_wins).first_proposal(clock, Mono(0)));
+    Proposer::start(write.subject(delete_wins), clock, Mono(0))
+}
+
+/// The same plain put through a router of 0.8.0.
+fn skipping_read(mut write: Write) -> Write {
+    write.attempt.proposal = write.attempt.proposal.map(|it| Proposal { skips_read: true, ..it });
     write
 }
 
@@ -20,7 +30,8 @@ fn numbered(id: u128, action: Action) -> Write {
 
 fn second_round(mut write: Write, report: &Outranked, delete_wins: bool) -> Write {
     let first = write.attempt.proposal.expect("a first proposal");
-    write.attempt.proposal = Some(write.subject(delete_wins).second_proposal(first, report.rank));
+    let second = write.subject(delete_wins).second_proposal(first, report.rank);
+    write.attempt.proposal = Some(second);
     Write { context: report.context.as_deref().cloned().or(write.context), ..write }
 }
 
@@ -141,8 +152,54 @@ fn a_stalled_delete_of_a_crdt_loses_to_the_next_value() {
 }
 
 #[test]
-fn a_plain_put_stores_first_and_reports_the_ranks_of_its_replicas() {
-    let plain = || proposed(write(value()), 0, false);
+fn a_plain_put_reads_first_and_takes_a_later_write_for_its_successor() {
+    let plain = proposed(write(value()), 0, false);
+    Run::start(plain, Lww)
+        .then("check 2", read(Record::default()))
+        .then("put", stored(true))
+        .is("ok");
+}
+
+#[test]
+fn a_plain_put_that_needs_one_copy_survives_a_failed_read() {
+    let after_failed_read = |w, has_idempotency_key| {
+        let mut hedge = proposed(write(value()), 0, false);
+        hedge.attempt = Attempt { is_retry: true, has_idempotency_key, ..hedge.attempt };
+        let mut run = Run::start_at(hedge, Lww, w, Own::default());
+        let kind = GetFailureKind::QuorumUnavailable;
+        let failure = GetFailure { kind, required: w, got: 0, replicas: Vec::new() };
+        run.effect = run.op.on_event(WriteEvent::Read(Err(failure)), &mut run.own, now());
+        run
+    };
+    let run = after_failed_read(1, false).then("put", stored(false));
+    let WriteEffect::Respond(Ok(written)) = run.effect else { panic!("{}", run.shown()) };
+    assert_eq!(written.outcome.hinted, 1, "its order is not guaranteed");
+    for run in [after_failed_read(2, false), after_failed_read(1, true)] {
+        assert!(matches!(run.effect, WriteEffect::Respond(Err(WriteFailure::Read(_)))));
+    }
+}
+
+#[test]
+fn a_proposer_carries_the_report_into_the_second_round() {
+    let mut proposer = proposer(&write(Action::Delete), -2_000, false);
+    assert_eq!((proposer.proposal().round, proposer.context()), (Round::First, None));
+    let found = Host::new(1, false).complete(numbered(5, value())).record;
+    let context = read_context(&found, None).map(Box::new);
+    let rank = found.rank();
+    proposer.on_outranked(Outranked {
+        rank,
+        is_stored: false,
+        hinted: 1,
+        context: context.clone(),
+    });
+    let second = proposer.proposal();
+    assert!(second.round == Round::Second && second.deletes_all && second.rank > rank);
+    assert_eq!((proposer.context(), proposer.hinted(0)), (context.as_ref(), 1));
+}
+
+#[test]
+fn a_put_of_an_older_router_stores_first_and_reports_the_ranks_of_its_replicas() {
+    let plain = || skipping_read(proposed(write(value()), 0, false));
     Run::start(plain(), Lww).then("put", stored(false)).is("ok");
     let run = Run::start(plain(), Lww).then("put", stored(true));
     let WriteEffect::Respond(Err(failure)) = run.effect else { panic!("{}", run.shown()) };
@@ -172,7 +229,7 @@ fn a_report_covers_a_quorum_and_not_only_the_coordinator() {
     let (own, higher) =
         (minted(1).record.rank(), Host::new(2, true).complete(write(Action::Delete)));
     let outranked = PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Outranked(own)));
-    let run = Run::start(proposed(write(value()), -2_000, false), Lww)
+    let run = Run::start(skipping_read(proposed(write(value()), -2_000, false)), Lww)
         .then("put", refused(outranked))
         .then("check 2", read(higher.record.clone()));
     let WriteEffect::Respond(Err(WriteFailure::Outranked(report))) = run.effect else { panic!() };

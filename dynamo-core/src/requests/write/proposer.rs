@@ -1,0 +1,47 @@
+//! Takes a last-write-wins write through its rounds at a router. [`crate::versions::apply::proposal`]
+//! states the rule, and the router's [`Race`](crate::requests::routing::Race) says when a round ends.
+
+use super::Outranked;
+use crate::time::{Mono, WallMs};
+use crate::versions::apply::proposal::{Proposal, Round, Subject};
+
+/// The proposer of one write. `C` is a causal context: a router passes it on as a token.
+#[derive(Debug)]
+pub struct Proposer<C> {
+    subject: Subject,
+    proposal: Proposal,
+    /// What the first round of a delete without a context has found.
+    found: Option<C>,
+    /// The fallbacks that the first round has relied on.
+    hinted: u8,
+}
+
+impl<C> Proposer<C> {
+    /// Begins the first round, at the router's time.
+    pub fn start(subject: Subject, wall: WallMs, mono: Mono) -> Self {
+        Self { subject, proposal: subject.first_proposal(wall, mono), found: None, hinted: 0 }
+    }
+
+    /// Begins the second round, after `report` has ended the first.
+    pub fn on_outranked(&mut self, report: Outranked<C>) {
+        debug_assert_eq!(self.proposal.round, Round::First, "only a first proposal is reported");
+        self.proposal = self.subject.second_proposal(self.proposal, report.rank);
+        self.found = report.context;
+        self.hinted = report.hinted;
+    }
+
+    /// The proposal for all attempts of the present round.
+    pub fn proposal(&self) -> Proposal {
+        self.proposal
+    }
+
+    /// The context for these attempts, if it is not the client's.
+    pub fn context(&self) -> Option<&C> {
+        self.found.as_ref()
+    }
+
+    /// The fallbacks that the write has relied on, if its acknowledgement reports `hinted`.
+    pub fn hinted(&self, hinted: u8) -> u8 {
+        hinted.max(self.hinted)
+    }
+}
