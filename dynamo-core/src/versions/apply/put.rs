@@ -233,12 +233,13 @@ fn edited(
     ))
 }
 
-/// The clock of `touched`, and the counters that `dot` skips, which name only reaped versions.
+/// The clock of `touched`, and the counters that `dot` skips, which name only reaped versions. It must
+/// keep every gap of that clock: a gap may be a delete that the touch has not read.
 fn past_of_touch(touched: &Record, local: &Record, dot: Dot, now: WallMs) -> Dvv {
     let mut past = touched.clock().clone();
-    if touched.clock().highest(dot.actor) == local.clock().highest(dot.actor) {
-        past.insert_up_to(dot.actor, dot.counter, now);
-    }
+    let is_new_actor = past.highest(dot.actor) == 0 && local.clock().highest(dot.actor) == 0;
+    let first = if is_new_actor { 1 } else { dot.counter };
+    past.insert_run(Run { actor: dot.actor, first, last: dot.counter, at: now });
     past
 }
 

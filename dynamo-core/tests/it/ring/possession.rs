@@ -129,7 +129,7 @@ proptest! {
             }
             holdings.set(node(number), set);
         }
-        let placement = Placement::new(ring.clone(), holdings, &[]);
+        let placement = Placement::new(ring.clone(), holdings);
         for partition in partitions.iter() {
             let sets = placement.replica_sets(partition, n);
             prop_assert_eq!(placement.is_settled(partition, n), sets.is_settled());

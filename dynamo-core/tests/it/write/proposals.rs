@@ -2,7 +2,9 @@
 
 use dynamo_core::limits::PROPOSAL_AGE_MAX;
 use dynamo_core::requests::write::{Outranked, Proposer};
+use dynamo_core::versions::apply::command::Base;
 use dynamo_core::versions::apply::proposal::{Proposal, Round};
+use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::crdt::visible::read_context;
 
 use super::*;
@@ -176,6 +178,26 @@ fn a_plain_put_that_needs_one_copy_survives_a_failed_read() {
     assert_eq!(written.outcome.hinted, 1, "its order is not guaranteed");
     for run in [after_failed_read(2, false), after_failed_read(1, true)] {
         assert!(matches!(run.effect, WriteEffect::Respond(Err(WriteFailure::Read(_)))));
+    }
+}
+
+#[test]
+fn a_touch_of_a_touch_supersedes_no_delete_that_neither_has_read() {
+    let mut host = Host::new(1, false);
+    let mut read = host.complete(numbered(1, value())).record;
+    host.complete(numbered(2, Action::Delete));
+    for id in [3, 4] {
+        let touch = PutCommand {
+            base: Some(Box::new(Base { record: read.clone(), rank: read.rank() })),
+            reconciliation: Lww,
+            ..PutCommand::new(PutId(id), Action::Touch { expires_at: None })
+        };
+        let puts = host.own.cache.of(KeyHash(1));
+        let touched = coordinate_put_in(&host.own.record, &touch, &mut host.actor, puts, WALL);
+        // Another replica gets the touch before the delete, and the next touch reads from it.
+        read = touched.expect("a touch").delta;
+        host.receive(&read);
+        assert_eq!(host.winner(), [2]);
     }
 }
 
