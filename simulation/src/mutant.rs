@@ -251,7 +251,7 @@ impl Mutant {
             | Self::ReadersAloneConfirm => SimConfig::copies(seed),
             Self::ReapForgetsCounters => SimConfig::reaping_in_one_epoch(seed),
             Self::ReapWithoutEvidence | Self::ShedsByOwnClock => SimConfig::reaping(seed),
-            Self::NewOwnerReadsEarly | Self::OtherRingsIgnored => SimConfig::strict(seed),
+            Self::NewOwnerReadsEarly => SimConfig::strict(seed),
             Self::ReadQuorumTooSmall => SimConfig::draining(3 * seed + 1),
             Self::WithdrawnWriteApplied => SimConfig::stalling(seed),
             Self::DoubtfulReadIsSloppy => {

@@ -17,6 +17,7 @@ use crate::cluster::node::{Purpose, Requester};
 use crate::cluster::store::Key;
 use crate::cluster::world::{World, id_of, index_of};
 use crate::config::SimConfig;
+use crate::mutant::Mutant;
 use crate::values::{context_of, put, text_of};
 
 const KEY: Key = 0;
@@ -63,8 +64,8 @@ impl World {
         self.commit(at, StagedChange::SetWeight { node: id_of(node), weight });
     }
 
-    /// Has the node `at` coordinate a put, until that is acknowledged.
-    fn put_with_quorum(&mut self, at: usize, id: u128) {
+    /// Has the node `at` coordinate a put. Returns true if that is acknowledged.
+    fn put_with_quorum(&mut self, at: usize, id: u128) -> bool {
         let command = put(id, None);
         let body = command.action.content().as_ref().and_then(text_of);
         self.history.puts.insert(PutId(id), PutEntry { body, ..PutEntry::begun(0, KEY, self.now) });
@@ -80,10 +81,22 @@ impl World {
         };
         self.coverage.remove("write acknowledged");
         self.serve_ask(at, Requester { client: self.nodes.len(), request: 0 }, ask);
-        self.run_until_covered("write acknowledged");
+        self.run_until("the put ends", |world| world.nodes[at].writes.is_empty());
+        let is_acknowledged = self.coverage.contains_key("write acknowledged");
         let entry = self.history.puts.get_mut(&PutId(id)).expect("it was inserted");
-        entry.end = Some(PutEnd::Ok);
+        entry.end = Some(if is_acknowledged { PutEnd::Ok } else { PutEnd::Info });
         entry.ended = self.now;
+        is_acknowledged
+    }
+
+    /// Has the node `at` coordinate a get, and returns the violation that the checks find.
+    fn read_with_quorum(&mut self, at: usize) -> Option<String> {
+        let asker = Requester { client: self.nodes.len(), request: 0 };
+        self.serve_ask(at, asker, ClientOp::Get { key: KEY });
+        while !self.nodes[at].gets.is_empty() && self.step() {}
+        let is_checked = self.coverage.contains_key("strict read checked");
+        assert!(is_checked || !self.config.strict, "the read has failed");
+        self.violation.take()
     }
 
     fn run_until(&mut self, what: &str, is_reached: impl Fn(&Self) -> bool) {
@@ -210,7 +223,7 @@ pub fn read_after_a_drain_is_undone(strict: bool) {
     let [drained, leaving, staying] = world.owners(KEY)[..] else { panic!("N is 3") };
     let fallbacks = &world.sets(0, KEY).fallbacks;
     let (fast, slow) = (index_of(fallbacks[0]), index_of(fallbacks[1]));
-    world.put_with_quorum(staying, 1);
+    assert!(world.put_with_quorum(staying, 1));
     for node in &mut world.nodes {
         node.releases_from = Mono(u64::MAX);
     }
@@ -229,7 +242,7 @@ pub fn read_after_a_drain_is_undone(strict: bool) {
     world.run_until("the other one is reachable", |world| {
         world.nodes[staying].view.reachable(id_of(slow))
     });
-    world.put_with_quorum(staying, 2);
+    assert!(world.put_with_quorum(staying, 2));
 
     world.network.join();
     world.set_weight(drained, drained, 100);
@@ -237,8 +250,36 @@ pub fn read_after_a_drain_is_undone(strict: bool) {
     assert_eq!(world.commits, 4);
     world.isolate(staying);
     world.isolate(slow);
-    let asker = Requester { client: world.nodes.len(), request: 0 };
-    world.serve_ask(drained, asker, ClientOp::Get { key: KEY });
-    world.run_until("the read ends", |world| world.nodes[drained].gets.is_empty());
-    assert!(!strict || world.coverage.contains_key("strict read checked"), "the read has failed");
+    assert_eq!(world.read_with_quorum(drained), None);
+}
+
+/// Two owners are drained, and one of them has missed that. It coordinates a strict put `lead` before
+/// the other one releases the partition. Returns the violation by a strict read at the new owners.
+#[must_use]
+pub fn read_after_a_put_under_an_old_ring(
+    mutant: Option<Mutant>,
+    lead: Duration,
+) -> Option<String> {
+    let drain = || {
+        let config = SimConfig { mutant, nodes: 5, strict: true, ..SimConfig::calm(0) };
+        let mut world = World::started(SimConfig { delay_us: 5_000, flush_us: 300, ..config });
+        let [outdated, informed, staying] = world.owners(KEY)[..] else { panic!("N is 3") };
+        assert!(world.put_with_quorum(staying, 1));
+        world.nodes[outdated].stalled_until = Mono(u64::MAX);
+        let others: Vec<usize> = (0..5).filter(|at| ![outdated, informed].contains(at)).collect();
+        world.separate(&[outdated], &others);
+        world.set_weight(staying, outdated, 0);
+        world.set_weight(staying, informed, 0);
+        (world, [outdated, informed, staying])
+    };
+    let (mut rehearsal, [_, informed, _]) = drain();
+    rehearsal.run_until("the release", |world| !world.nodes[informed].confirms(KEY));
+
+    let (mut world, [outdated, informed, staying]) = drain();
+    world.run_until("the release is near", |world| world.now.plus(lead) >= rehearsal.now);
+    world.put_with_quorum(outdated, 2);
+    world.run_until("the owners know of the release", |world| {
+        !world.sets(staying, KEY).holders.contains(&id_of(informed))
+    });
+    world.read_with_quorum(staying)
 }

@@ -3,6 +3,9 @@
 
 use dynamo_core::id::NodeId;
 use dynamo_core::requests::quorum::ReplicaReply;
+use dynamo_core::versions::apply::command::{Action, PutCommand};
+use dynamo_core::versions::apply::put::Minted;
+use dynamo_core::versions::clock::dvv::Run;
 
 use crate::cluster::store::Key;
 use crate::cluster::world::World;
@@ -37,6 +40,16 @@ impl World {
         ];
         for (_, case) in cases.into_iter().filter(|(is_reached, _)| *is_reached) {
             self.covered(case);
+        }
+    }
+
+    /// Notes the situation in which a coordinator has made `minted`.
+    pub(crate) fn note_touch_case(&mut self, command: &PutCommand, minted: &Minted) {
+        let (Action::Touch { .. }, Some(base)) = (&command.action, &command.base) else { return };
+        let is_last =
+            |run: Run| run.actor == minted.dot.actor && run.last + 1 == minted.dot.counter;
+        if base.record.clock().loose().any(is_last) {
+            self.covered("touch read a gap in its coordinator's dots");
         }
     }
 

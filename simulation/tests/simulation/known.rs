@@ -51,7 +51,7 @@ fn check_still_occurs(issue: KnownIssue, of: fn(u64) -> SimConfig, pinned: u64) 
 
 #[test]
 fn retry_applied_twice() {
-    check_still_occurs(KnownIssue::RetryAppliedTwice, SimConfig::retrying, 9);
+    check_still_occurs(KnownIssue::RetryAppliedTwice, SimConfig::retrying, 4);
 }
 
 #[test]
@@ -93,6 +93,6 @@ fn small_quorum_misses_move() {
     check_still_occurs(
         KnownIssue::SmallQuorumMissesMove,
         |seed| SimConfig::strict(8 * seed + 1),
-        20,
+        63,
     );
 }

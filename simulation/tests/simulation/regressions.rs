@@ -3,10 +3,12 @@
 //! A change of the core can turn a seed into a different run, which passes without testing
 //! anything. Each seed therefore names its case, and fails if it no longer reaches it.
 
+use std::time::Duration;
+
 use simulation::kinds::{
     BUFFERED, COPIES, EDITING, Kind, RANDOM, REAPING, REBUILDING, RETRYING, STARTING, STRICT,
 };
-use simulation::{SimConfig, SimReport, scripted};
+use simulation::{Mutant, SimConfig, SimReport, scripted};
 
 use super::{SEEDS_MAX, replays, run_seed, setting};
 
@@ -49,22 +51,23 @@ const BUFFER_LOST: &str = "buffered write lost with all its copies";
 const REGRESSIONS: &[Regression] = &[
     (RANDOM, 9, &["duplicate taken out"]),
     (RANDOM, 106_688, &["write with w=any at a node that substitutes for no replica"]),
-    (STRICT, 60, &["supposed holder returned a record of an incomplete partition"]),
-    (STRICT, 731_000_730, &["strict read learns of a holder from a replica"]),
-    (EDITING, 978, &["receiver of a running hint passed its record on"]),
+    (STRICT, 89, &["supposed holder returned a record of an incomplete partition"]),
+    (STRICT, 2, &["strict read learns of a holder from a replica"]),
+    (REBUILDING, 18, &["receiver of a running hint passed its record on"]),
     (REBUILDING, 368_902_582, &["strict write reaches only half of the old and new replicas"]),
     (REAPING, 15, &["stray copy handed over", REAPED]),
     (REAPING, 10_169, &["older by its stamp than it is"]),
     (ONE_EPOCH, 2, &["first dot follows the reaped counters of another key"]),
-    (BUFFERED, 99, &["hint flushed for a disk that loses data", BUFFER_LOST]),
+    (BUFFERED, 414, &["hint flushed for a disk that loses data", BUFFER_LOST]),
     (BUFFERED_AT_FALLBACKS, 6, &["stray copy flushed", BUFFER_LOST]),
     (EDITING, 309, &["idempotency key of a cart's increment looked reused"]),
+    (EDITING, 626, &["touch read a gap in its coordinator's dots"]),
     (SKEWED_EDITS, 56, &["share of a repeated increment looked idle"]),
-    (EDITING, 78, &["logout saw one of two attempts of a plain login"]),
-    (RETRIES_AFTER_POWER_LOSS, 71, &["retry missed the node that had learned its put again"]),
+    (EDITING, 98, &["logout saw one of two attempts of a plain login"]),
+    (RETRIES_AFTER_POWER_LOSS, 185, &["retry missed the node that had learned its put again"]),
     (RETRIES_AFTER_RESTART, 30, &["retry while all nodes that remember it are down"]),
     (STARTING, 772_000_029, &["ring too small to outvote a clock"]),
-    (COPIES, 1, &["hinted copy left during a comparison"]),
+    (COPIES, 23, &["hinted copy left during a comparison"]),
     (COPIES, 81, &["strict write without a known holder"]),
     (COPIES, 2, &["strict write misses a quorum of former holders"]),
 ];
@@ -127,6 +130,17 @@ fn a_strict_read_asks_a_leaving_holder() {
 #[test]
 fn a_sloppy_read_asks_a_leaving_holder() {
     scripted::read_after_a_drain_is_undone(false);
+}
+
+#[test]
+fn a_strict_put_counts_no_replica_that_knows_other_owners() {
+    let violation = |mutant| {
+        let mut leads = (0..20).map(Duration::from_millis);
+        leads.find_map(|lead| scripted::read_after_a_put_under_an_old_ring(mutant, lead))
+    };
+    assert_eq!(violation(None), None);
+    let noticed = violation(Some(Mutant::OtherRingsIgnored));
+    assert!(noticed.is_some_and(|what| what.starts_with("strict reads")));
 }
 
 #[test]
