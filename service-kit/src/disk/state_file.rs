@@ -27,7 +27,7 @@ use crate::config::Invalid;
 use crate::disk::damage::{Symptom, is_full};
 use crate::disk::datadir::create_private_dir;
 use crate::disk::suspect;
-use crate::disk::synced_file::{Unsynced, drop_cached_pages};
+use crate::disk::synced_file::{IfMissing, Unsynced, drop_cached_pages};
 use crate::run_error::RunError;
 
 /// The table that every state file has. Its values are JSON with a checksum.
@@ -153,7 +153,7 @@ impl StateFile {
             opened.database.check_integrity()?;
             Ok(opened)
         };
-        let opened = match file.open_database().and_then(checked) {
+        let opened = match file.open_database(IfMissing::Create).and_then(checked) {
             Err(error) if error.is_full() => checked(file.open_copy()?)?,
             opened => opened?,
         };
@@ -196,14 +196,14 @@ impl StateFile {
         let mut slot = self.opened.lock();
         let opened = match slot.take() {
             Some(opened) if !(writes && opened.is_copy) => opened,
-            Some(copy) => match self.open_database() {
+            Some(copy) => match self.open_database(IfMissing::Fail) {
                 Ok(opened) => opened,
                 Err(error) => {
                     *slot = Some(copy);
                     return Err(error);
                 }
             },
-            None => self.open_database()?,
+            None => self.open_database(IfMissing::Fail)?,
         };
         let done = work(&opened.database);
         // After a disk failure redb refuses every operation, so the file must be opened again.
@@ -219,8 +219,8 @@ impl StateFile {
         builder
     }
 
-    fn open_database(&self) -> Result<Opened, StateFileError> {
-        let opened = self.unsynced.database(&self.builder(), &self.path);
+    fn open_database(&self, if_missing: IfMissing) -> Result<Opened, StateFileError> {
+        let opened = self.unsynced.database(&self.builder(), &self.path, if_missing);
         let database = opened.map_err(|error| match error {
             DatabaseError::DatabaseAlreadyOpen => {
                 let directory = self.path.parent().unwrap_or(&self.path);
@@ -388,6 +388,16 @@ mod tests {
         let (found, why) = open_up_to(2).unwrap();
         assert!(found.is_none() && why.is_some());
         assert_eq!(std::fs::read(dir.path().join("state.redb.damaged")).unwrap(), b"rot");
+    }
+
+    #[test]
+    fn a_file_that_is_gone_after_a_failure_is_not_created_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, (), _) = open(dir.path(), "state.redb", 1024 * 1024, |_| Ok(())).unwrap();
+        file.write::<()>(|_| Err(redb::StorageError::PreviousIo.into())).unwrap_err();
+        std::fs::remove_file(&file.path).unwrap();
+        assert!(file.write(|_| Ok(())).is_err());
+        assert!(!file.path.exists());
     }
 
     #[test]

@@ -24,6 +24,15 @@ use crate::limits::UNSYNCED_BYTES_MAX;
 /// File mode: only the owner may read the data.
 const MODE: u32 = 0o600;
 
+/// What opening a file does if there is none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IfMissing {
+    Create,
+    /// For a file that was open before. Its volume may be unmounted, and an empty file in the mount
+    /// point would pass for it.
+    Fail,
+}
+
 /// The writes of one file since its last good sync. They outlive the open file; clones share them.
 #[derive(Debug, Clone, Default)]
 pub struct Unsynced(Arc<Mutex<Kept>>);
@@ -89,26 +98,39 @@ impl Unsynced {
         Ok(SyncedFile { file, unsynced: self.clone() })
     }
 
-    /// Opens the file at `path`, or creates it.
+    /// Opens the file at `path`.
     ///
     /// Fails if it cannot be opened.
-    pub fn open(&self, path: &Path) -> Result<SyncedFile<FileBackend>, DatabaseError> {
-        let file = open_private(path)?;
+    pub fn open(
+        &self,
+        path: &Path,
+        if_missing: IfMissing,
+    ) -> Result<SyncedFile<FileBackend>, DatabaseError> {
+        let file = open_private(path, if_missing)?;
         Ok(self.guard(FileBackend::new(file)?)?)
     }
 
-    /// Opens the database at `path`, or creates it.
+    /// Opens the database at `path`.
     ///
     /// Fails if it cannot be opened.
-    pub fn database(&self, builder: &Builder, path: &Path) -> Result<Database, DatabaseError> {
-        builder.create_with_backend(self.open_paged(path)?)
+    pub fn database(
+        &self,
+        builder: &Builder,
+        path: &Path,
+        if_missing: IfMissing,
+    ) -> Result<Database, DatabaseError> {
+        builder.create_with_backend(self.open_paged(path, if_missing)?)
     }
 
     /// As [`Self::open`], for a file that is read page by page.
     ///
     /// Fails if it cannot be opened.
-    pub fn open_paged(&self, path: &Path) -> Result<SyncedFile<FileBackend>, DatabaseError> {
-        let file = open_private(path)?;
+    pub fn open_paged(
+        &self,
+        path: &Path,
+        if_missing: IfMissing,
+    ) -> Result<SyncedFile<FileBackend>, DatabaseError> {
+        let file = open_private(path, if_missing)?;
         // Neighbours in the file are no neighbours in the tree, so reading ahead only keeps the disk
         // busy. A file system that takes no advice works all the same.
         #[cfg(target_os = "linux")]
@@ -134,9 +156,10 @@ pub fn drop_cached_pages(path: &Path) {
 
 /// Opens or creates a file with access for its owner only. Earlier releases left the mode to the
 /// `umask`.
-fn open_private(path: &Path) -> io::Result<File> {
+fn open_private(path: &Path, if_missing: IfMissing) -> io::Result<File> {
     let mut options = OpenOptions::new();
-    let file = options.read(true).write(true).create(true).truncate(false).mode(MODE).open(path)?;
+    options.read(true).write(true).create(if_missing == IfMissing::Create).truncate(false);
+    let file = options.mode(MODE).open(path)?;
     if file.metadata()?.permissions().mode() & 0o777 != MODE {
         file.set_permissions(Permissions::from_mode(MODE))?;
     }
@@ -305,7 +328,7 @@ mod tests {
         std::fs::write(&path, b"").unwrap();
         std::fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
         let unsynced = Unsynced::default();
-        let file = unsynced.open(&path).unwrap();
+        let file = unsynced.open(&path, IfMissing::Fail).unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, MODE);
         let chunk = vec![7; UNSYNCED_BYTES_MAX / 2];
         file.set_len(chunk.len() as u64).unwrap();

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 use redb::DatabaseError;
 use service_kit::disk::damage::read_naming_block;
-use service_kit::disk::synced_file::Unsynced;
+use service_kit::disk::synced_file::{IfMissing, Unsynced};
 
 use super::aside::{directory_of, sync_dir};
 use super::redb_engine::file::{Blocks, DataFile, OpenFile};
@@ -46,8 +46,14 @@ impl DiskFile {
         &self.path
     }
 
-    fn open_at(&self, path: &Path, unsynced: &Unsynced) -> Result<OpenFile, DatabaseError> {
-        let (file, volume) = (unsynced.open_paged(path)?, DirVolume::of_file(path));
+    fn open_at(
+        &self,
+        path: &Path,
+        unsynced: &Unsynced,
+        if_missing: IfMissing,
+    ) -> Result<OpenFile, DatabaseError> {
+        let file = unsynced.open_paged(path, if_missing)?;
+        let volume = DirVolume::of_file(path);
         let backend = Box::new(ReservedFile { file, volume });
         // A handle of its own, for which the system reads ahead.
         let blocks = Box::new(OpenOptions::new().read(true).write(true).open(path)?);
@@ -57,8 +63,8 @@ impl DiskFile {
 }
 
 impl DataFile for DiskFile {
-    fn open(&self) -> Result<OpenFile, DatabaseError> {
-        let file = self.open_at(&self.path, &self.unsynced.lock().0)?;
+    fn open(&self, if_missing: IfMissing) -> Result<OpenFile, DatabaseError> {
+        let file = self.open_at(&self.path, &self.unsynced.lock().0, if_missing)?;
         // After a crash redb reads all pages of a small file, one by one. Now they are in the cache.
         let length = self.length();
         if length < QUICK_REPAIR_FILE_BYTES {
@@ -83,7 +89,7 @@ impl DataFile for DiskFile {
 
     fn create_copy(&self) -> Result<OpenFile, DatabaseError> {
         self.remove_copy()?;
-        self.open_at(&self.copy, &self.unsynced.lock().1)
+        self.open_at(&self.copy, &self.unsynced.lock().1, IfMissing::Create)
     }
 
     fn adopt_copy(&self) -> io::Result<()> {

@@ -8,7 +8,7 @@ use prometheus::Gauge;
 use redb::{DatabaseError, StorageError};
 use rustix::fs::statvfs;
 use service_kit::disk::suspect::Mark;
-use service_kit::disk::synced_file::Unsynced;
+use service_kit::disk::synced_file::{IfMissing, Unsynced};
 
 use super::aside::sync_dir;
 use super::disk_file::DiskFile;
@@ -18,7 +18,7 @@ use super::memory::MemoryEngine;
 use super::redb_engine::RedbEngine;
 use super::space::{DirVolume, ReservedFile};
 use crate::config::StoreSettings;
-use crate::engine::Engine;
+use crate::engine::{Engine, TableId};
 
 /// The tables of the main file. redb finds them by name. The commit log has only their places in
 /// this list, so a new one comes last: an earlier build then skips its changes in the log.
@@ -28,6 +28,9 @@ pub(crate) const TABLES: &[&str] =
 /// The tables of the main file with a commit log, which needs a table of its own.
 pub(crate) const LOGGED_TABLES: &[&str] =
     &["records", "meta", "tree", "names", "expiries", "outbox", "feed", "log"];
+
+/// The table with the facts about the store.
+const META: TableId = TableId(1);
 
 /// Name of the main file in the data directory.
 pub const RECORDS_FILE: &str = "records.redb";
@@ -80,7 +83,10 @@ pub fn open_records(
     let cache_bytes = settings.cache_bytes;
     let path = data_dir.join(RECORDS_FILE);
     let logged = || open_logged(path.clone(), data_dir, settings, checked);
-    let alone = || open_redb(DiskFile::new(path.clone()), cache_bytes, TABLES, checked);
+    let alone = || {
+        let mut file = open_redb(DiskFile::new(path.clone()), cache_bytes, TABLES, checked)?;
+        file.number_commits(META).map(|()| file)
+    };
     match kind {
         EngineKind::Logged => Ok(Arc::new(logged()?)),
         EngineKind::Redb => {
@@ -105,11 +111,11 @@ fn open_logged(
 ) -> Result<LoggedEngine, EngineError> {
     let base = open_redb(DiskFile::paced(path), settings.cache_bytes, LOGGED_TABLES, checked)?;
     let (directory, unsynced) = (data_dir.to_owned(), <[Unsynced; SEGMENTS]>::default());
-    let open: OpenSegment = Box::new(move |segment| {
+    let open: OpenSegment = Box::new(move |segment, if_missing: IfMissing| {
         let path = log_path(&directory, segment);
         let is_new = !path.exists();
         let unsynced = unsynced.get(segment).cloned().unwrap_or_default();
-        let file = unsynced.open(&path).map_err(io_error)?;
+        let file = unsynced.open(&path, if_missing).map_err(io_error)?;
         if is_new {
             sync_dir(&directory)?;
         }

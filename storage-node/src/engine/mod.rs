@@ -18,6 +18,7 @@
 //!
 //! Invariants:
 //! - Space for a value is preallocated in the `reserve` file before the value is accepted.
+//! - A reopened store is the same store, with all its acknowledged writes.
 //! - The log keeps every change until a durable checkpoint contains it.
 //! - A page is hole-punched only if it is durably free and unwritten since. Compaction syncs its copy
 //!   before the rename, and the rename before the next commit.
@@ -184,10 +185,18 @@ pub trait Engine: Debug + Send + Sync {
     /// After an error, no write may be attempted before [`Self::reopen`].
     fn transact(&self, commit: Commit, work: &mut Work<'_>) -> Result<(), EngineError>;
 
-    /// Closes the file and opens it again after a failure. Creates an empty file if there is none.
+    /// Closes the file and opens it again after a failure. It creates nothing, and an engine of records
+    /// fails unless it finds the same file with its last durable commit.
     ///
     /// May be retried after an error.
     fn reopen(&self) -> Result<(), EngineError>;
+
+    /// Opens an empty file in the place of one that was set aside.
+    ///
+    /// May be retried after an error.
+    fn create(&self) -> Result<(), EngineError> {
+        self.reopen()
+    }
 
     /// Closes the file and opens it again for reads, while it cannot be written. After a failed
     /// write the engine can read only what it has in memory.
@@ -265,6 +274,12 @@ pub trait Engine: Debug + Send + Sync {
 
     /// Closes the file; later calls return [`EngineError::Closed`].
     fn close(&self);
+
+    /// As [`Self::close`], for files that may be damaged: nothing moves from the log into the file,
+    /// and the log stays as it is.
+    fn abandon(&self) {
+        self.close();
+    }
 
     /// Deletes the data that a closed store keeps outside of its file.
     fn discard(&self) {}

@@ -9,10 +9,12 @@
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use service_kit::disk::synced_file::IfMissing;
+
 use super::super::error::EngineError;
 use super::super::redb_engine::RedbEngine;
 use super::checkpoint::{Next, POSITION_KEY, Position};
-use super::log::Log;
+use super::log::{Log, Tip};
 use super::memtable::{Generation, Memtable};
 use super::replay::Replayed;
 use super::{Journal, LoggedEngine};
@@ -28,9 +30,8 @@ impl LoggedEngine {
 
     /// Replays the log, and prepares it for appends.
     pub(super) fn load(&self, journal: &mut Journal, must_drain: bool) -> Result<(), EngineError> {
-        let (mut log, position) = self.open_log()?;
+        let (mut log, position) = self.open_log(journal.tip)?;
         log.settle()?;
-        self.drop_memtable();
         let memtable = match self.replay(&mut log, position, journal.tip)? {
             Replayed::TooLarge(spans) => {
                 self.drain(&mut log, |log| self.write_in_parts(log, &spans))?
@@ -98,8 +99,7 @@ impl LoggedEngine {
         self.suspend(journal);
         self.base.reopen_for_reads()?;
         journal.log = Err(EngineError::Full(why));
-        let (mut log, position) = self.open_log()?;
-        self.drop_memtable();
+        let (mut log, position) = self.open_log(journal.tip)?;
         let Replayed::Memtable(memtable) = self.replay(&mut log, position, journal.tip)? else {
             let why =
                 "the commit log fits neither into the data file nor into `store.memtable_bytes`";
@@ -109,27 +109,30 @@ impl LoggedEngine {
         Ok(())
     }
 
-    /// The log of the main file, or a new one if that had none so far.
-    fn open_log(&self) -> Result<(Log, Position), EngineError> {
+    /// The log of the main file, or a new one if that had none so far. With a `tip`, it must be the
+    /// log that this process has written.
+    fn open_log(&self, tip: Option<Tip>) -> Result<(Log, Position), EngineError> {
         let position = Position::read(self.base.as_ref(), TableId(self.tables))?;
         let position = position.unwrap_or_else(Position::new);
-        let log = Log::open(&self.open_segment, position.log, position.next)?;
+        if tip.is_some_and(|tip| tip.log != position.log) {
+            return Err(EngineError::Damaged("it is not the file that was open before".to_owned()));
+        }
+        let if_missing = if tip.is_some() { IfMissing::Fail } else { IfMissing::Create };
+        let log = Log::open(&self.open_segment, position.log, position.next, if_missing)?;
         if log.is_incomplete() && !position.is_closed {
             return Err(EngineError::Damaged("its commit log is missing or cut short".to_owned()));
         }
         Ok((log, position))
     }
 
-    /// Ends all writes before the main file is reopened. If that may undo commits, it ends the reads
-    /// too, until the log is replayed.
+    /// Ends all writes and reads until the log is replayed. The main file may come back without its
+    /// last commits, or be another one.
     pub(super) fn suspend(&self, journal: &mut Journal) {
         // The replay finds its changes again.
         journal.checkpoint.iter_mut().for_each(|running| running.end_by(Instant::now()));
         self.end_checkpoint(journal, true);
         journal.log = Err(EngineError::Closed);
-        if self.base.has_unsynced() {
-            self.drop_memtable();
-        }
+        self.drop_memtable();
     }
 
     /// Ends the reads, and frees the memory that a replay needs.

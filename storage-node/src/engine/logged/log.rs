@@ -13,6 +13,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use redb::StorageBackend;
+use service_kit::disk::synced_file::IfMissing;
 use service_kit::readiness::report_activity;
 
 use super::super::error::EngineError;
@@ -28,7 +29,7 @@ const GROWTH: u64 = 256 * 1024;
 
 /// Opens a file of the log, or creates it durably.
 pub(crate) type OpenSegment =
-    Box<dyn Fn(usize) -> io::Result<Box<dyn StorageBackend>> + Send + Sync>;
+    Box<dyn Fn(usize, IfMissing) -> io::Result<Box<dyn StorageBackend>> + Send + Sync>;
 
 #[derive(Debug)]
 struct Segment {
@@ -65,9 +66,11 @@ fn unreadable(commit: u64, scans: &[Scan]) -> EngineError {
 /// exists, which a start after a crash cannot know.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Tip {
-    log: u64,
+    pub(super) log: u64,
     number: u64,
     file: usize,
+    /// All frames with smaller numbers are on disk, so a reopening must find them.
+    pub(super) synced: u64,
 }
 
 /// An open log.
@@ -88,9 +91,14 @@ pub(super) struct Log {
 
 impl Log {
     /// Opens the files of log `id`, whose frames count from number `next`.
-    pub(super) fn open(open: &OpenSegment, id: u64, next: u64) -> Result<Self, EngineError> {
+    pub(super) fn open(
+        open: &OpenSegment,
+        id: u64,
+        next: u64,
+        if_missing: IfMissing,
+    ) -> Result<Self, EngineError> {
         let segment = |number| {
-            let file = open(number).map_err(read_error)?;
+            let file = open(number, if_missing).map_err(read_error)?;
             let length = file.len().map_err(read_error)?;
             Ok(Segment { file, length, end: 0 })
         };
@@ -185,18 +193,26 @@ impl Log {
     /// Checks that `spans` have all frames that the main file lacks.
     fn check(&self, spans: &[Span], scans: &[Scan], tip: Option<Tip>) -> Result<(), EngineError> {
         let blocks: usize = scans.iter().map(|scan| scan.bad_blocks.len()).sum();
+        let missing = |commit| {
+            if blocks > 0 {
+                return unreadable(commit, scans);
+            }
+            EngineError::Damaged(format!("commit {commit} is missing in the log"))
+        };
         let mut next = self.next;
         for (index, span) in spans.iter().enumerate() {
             let is_split = spans[..index].iter().any(|earlier| earlier.file == span.file);
             if span.numbers.start != next || is_split {
-                let missing = EngineError::Damaged(format!("commit {next} is missing in the log"));
-                return Err(if blocks > 0 { unreadable(next, scans) } else { missing });
+                return Err(missing(next));
             }
             next = span.numbers.end;
         }
+        if tip.is_some_and(|tip| tip.synced > next) {
+            return Err(missing(next));
+        }
         // A further frame would follow the newest one, or begin a file that is not needed otherwise.
         let newest = scans.iter().filter_map(|scan| scan.newest).max();
-        let tip = tip.filter(|tip| tip.log == self.id && tip.number <= next);
+        let tip = tip.filter(|tip| tip.number <= next);
         for (file, scan) in scans.iter().enumerate() {
             if tip.is_some_and(|tip| tip.number < next || tip.file != file) {
                 continue;
@@ -246,7 +262,7 @@ impl Log {
 
     /// The place of the next frame.
     pub(super) fn tip(&self) -> Tip {
-        Tip { log: self.id, number: self.next, file: self.current }
+        Tip { log: self.id, number: self.next, file: self.current, synced: self.next }
     }
 
     /// The file that is written.

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `frame` | the format of the log |
 //! | `log`, `scan`, `counts` | its two files; reading one of them; the numbers of rows in each frame |
+//! | `journal` | the state that only writers use |
 //! | `memtable` | the memtable: changes that are not in the main file yet, and reads over both |
 //! | `transaction` | the changes of a write until it is committed |
 //! | `checkpoint` | writing the memtable into the main file |
@@ -37,6 +38,7 @@ mod budget;
 mod checkpoint;
 mod counts;
 mod frame;
+mod journal;
 mod lifecycle;
 mod log;
 mod memtable;
@@ -60,9 +62,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
 
 pub(crate) use self::budget::Budget;
-use self::checkpoint::Running;
-use self::frame::FrameBuffer;
-use self::log::{Log, Tip};
+use self::journal::Journal;
 pub(crate) use self::log::{OpenSegment, SEGMENTS};
 use self::memtable::{Memtable, Over, Row, RowKey, change, page};
 use self::transaction::Transaction;
@@ -93,59 +93,6 @@ pub(crate) struct LoggedEngine {
     behind: Mutex<Weak<()>>,
 }
 
-/// The state that only writers use.
-struct Journal {
-    /// The log, or the error that prevents writes until the engine is reopened.
-    log: Result<Log, EngineError>,
-    /// It outlasts a failure of the log.
-    tip: Option<Tip>,
-    /// Changes that are not in the log yet: buffered ones, and those of the current transaction.
-    frame: FrameBuffer,
-    checkpoint: Option<Running>,
-    /// Bytes that the main file took on the disk when that checkpoint began.
-    allocated_before: Option<u64>,
-    /// True if the current generation may have a long log. It is cleared only when a generation
-    /// begins, since writes would otherwise find the log beyond its bound.
-    is_long: bool,
-    /// True if the next generation must begin in the other file of the log.
-    must_turn: bool,
-    /// True while the disk has no room for a long log.
-    is_disk_low: bool,
-    /// See [`Engine::checkpoint_wait`].
-    waited: Option<Duration>,
-    /// See [`Engine::note_waited`].
-    waited_bytes: u64,
-}
-
-impl Journal {
-    /// Bytes of the log since the last checkpoint began.
-    fn unmarked(&self) -> u64 {
-        self.log.as_ref().map_or(0, Log::unmarked)
-    }
-
-    /// Changes the log. After an error it accepts nothing more.
-    fn change_log(
-        &mut self,
-        change: impl FnOnce(&mut Log, &mut FrameBuffer) -> Result<(), EngineError>,
-    ) -> Result<(), EngineError> {
-        let log = self.log.as_mut().map_err(|error| error.clone())?;
-        change(log, &mut self.frame).inspect_err(|error| self.log = Err(error.clone()))
-    }
-
-    /// Writes and syncs the pending changes, after which the tables have so many `rows`.
-    fn append(&mut self, rows: &[u64]) -> Result<(), EngineError> {
-        let has_room = self.is_long && !self.is_disk_low;
-        self.tip = self.log.as_ref().ok().map(Log::tip).or(self.tip);
-        self.change_log(|log, frame| {
-            if frame.len() == 0 {
-                return Ok(());
-            }
-            counts::write(frame, rows)?;
-            log.append(frame, has_room)
-        })
-    }
-}
-
 impl fmt::Debug for LoggedEngine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LoggedEngine").field("base", &self.base).finish_non_exhaustive()
@@ -161,18 +108,6 @@ impl LoggedEngine {
         open_segment: OpenSegment,
         budget: Budget,
     ) -> Result<Self, EngineError> {
-        let journal = Journal {
-            log: Err(EngineError::Closed),
-            tip: None,
-            frame: FrameBuffer::new(),
-            checkpoint: None,
-            allocated_before: None,
-            is_long: true,
-            must_turn: false,
-            is_disk_low: false,
-            waited: None,
-            waited_bytes: 0,
-        };
         let engine = Self {
             base: Arc::new(base),
             open_segment,
@@ -180,7 +115,7 @@ impl LoggedEngine {
             tables,
             memtable: RwLock::new(None),
             generations: AtomicU64::new(0),
-            journal: Mutex::new(journal),
+            journal: Mutex::new(Journal::new()),
             withdrawals: AtomicU64::new(0),
             behind: Mutex::default(),
         };
@@ -349,6 +284,14 @@ impl Engine for LoggedEngine {
         self.load(&mut journal, was_full)
     }
 
+    fn create(&self) -> Result<(), EngineError> {
+        let mut journal = self.journal();
+        self.suspend(&mut journal);
+        journal.tip = None;
+        self.base.create()?;
+        self.load(&mut journal, false)
+    }
+
     fn reopen_for_reads(&self) -> Result<(), EngineError> {
         let mut journal = self.journal();
         let why = "the file was opened read-only".to_owned();
@@ -430,6 +373,11 @@ impl Engine for LoggedEngine {
             return Err(EngineError::Closed);
         }
         journal.change_log(|log, _| log.erase_released())
+    }
+
+    fn abandon(&self) {
+        self.suspend(&mut self.journal());
+        self.base.close();
     }
 
     fn close(&self) {

@@ -3,7 +3,8 @@
 use dynamo_core::entropy::{Entropy, SplitMix};
 use simulation::strategy::count;
 
-use super::frame::BLOCK;
+use super::frame::{BLOCK, FrameBuffer};
+use super::log::Log;
 use super::*;
 use crate::engine::files::LOGGED_TABLES;
 use crate::engine::memory::MemoryEngine;

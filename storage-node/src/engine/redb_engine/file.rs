@@ -4,13 +4,14 @@ use std::io;
 use std::ops::Range;
 
 use redb::{DatabaseError, StorageBackend};
+use service_kit::disk::synced_file::IfMissing;
 
 use crate::engine::paced::PacedFile;
 
 /// A redb file, and the copy that a compaction makes of it.
 pub(crate) trait DataFile: Send + Sync {
-    /// Opens the file, or creates it: at the start, and again after a failure.
-    fn open(&self) -> Result<OpenFile, DatabaseError>;
+    /// Opens the file: at the start, and again after a failure.
+    fn open(&self, if_missing: IfMissing) -> Result<OpenFile, DatabaseError>;
 
     /// Length of the file in bytes, which determines the cost of a durable commit.
     fn length(&self) -> u64;

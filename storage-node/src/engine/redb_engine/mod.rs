@@ -3,6 +3,7 @@
 //! | module | what |
 //! |---|---|
 //! | `file`, `tables`, `errors` | the file below redb; rows; redb's errors as ours |
+//! | `opening` | opening and closing it |
 //! | `format`, `page_set` | reading redb's pages without redb |
 //! | `check`, `suspicion` | the check of the whole file; its cause, progress and end |
 //! | `holes`, `rewrite` | returning free pages; writing all rows into full pages |
@@ -25,6 +26,7 @@ pub(super) mod errors;
 pub(super) mod file;
 mod format;
 pub(super) mod holes;
+mod opening;
 mod page_set;
 pub(super) mod rewrite;
 mod suspicion;
@@ -41,12 +43,14 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use prometheus::Gauge;
-use redb::{Builder, Database, Durability, ReadableDatabase, WriteTransaction};
+use redb::{Database, Durability, ReadableDatabase, WriteTransaction};
 use service_kit::disk::suspect::Mark;
+use service_kit::disk::synced_file::IfMissing;
 
-use self::errors::{open_error, storage_error, table_error, transaction_error, write_error};
-use self::file::{Blocks, DataFile, OpenFile};
-use self::holes::{Punchable, WatchedFile};
+use self::errors::{storage_error, table_error, transaction_error, write_error};
+use self::file::{Blocks, DataFile};
+use self::holes::Punchable;
+use self::opening::CommitNumbers;
 use self::rewrite::FileCopy;
 use self::suspicion::Suspicion;
 use self::tables::{OpenTables, ReadTable, definition, no_table, page_of, rows_of, value_of};
@@ -72,6 +76,7 @@ pub struct RedbEngine {
     releasing: Mutex<()>,
     /// See [`Self::take_doubt`].
     is_in_doubt: AtomicBool,
+    numbers: Option<CommitNumbers>,
 }
 
 /// An open file.
@@ -97,8 +102,7 @@ struct Writing {
     copy: Option<Result<FileCopy, EngineError>>,
     /// True if the name of the file is durable. No commit may begin before.
     is_settled: bool,
-    /// True if there are buffered commits, and the bytes of pages that [`RedbEngine::pace`] counted.
-    has_unsynced: bool,
+    /// Bytes of pages that [`RedbEngine::pace`] has counted since the last durable commit.
     unsynced: u64,
     /// [`RedbEngine::written`] after the last durable commit.
     synced_at: u64,
@@ -143,8 +147,9 @@ impl RedbEngine {
             written: Arc::default(),
             releasing: Mutex::default(),
             is_in_doubt: AtomicBool::new(false),
+            numbers: None,
         };
-        match engine.reopen() {
+        match engine.create() {
             // The existing data can be read on a full disk too. The next write reports the full
             // disk.
             Err(full @ EngineError::Full(_)) => engine.reopen_for_reads().or(Err(full))?,
@@ -155,32 +160,6 @@ impl RedbEngine {
             engine.verify()?;
         }
         Ok(engine)
-    }
-
-    fn open_database(&self, file: OpenFile) -> Result<Open, EngineError> {
-        let punchable = Punchable::default();
-        let backend = WatchedFile {
-            file: file.backend,
-            punchable: Arc::clone(&punchable),
-            written: Arc::clone(&self.written),
-            failed_read: Arc::clone(&self.suspicion.failed_read),
-        };
-        let database = Builder::new().set_cache_size(self.cache_bytes).create_with_backend(backend);
-        let views = self.tables.iter().map(|_| ArcSwapOption::empty()).collect();
-        Ok(Open { views, database: database.map_err(open_error)?, blocks: file.blocks, punchable })
-    }
-
-    /// Creates the tables durably, since readers can only open existing ones.
-    fn make_tables(&self, open: &Open) -> Result<(), EngineError> {
-        let transaction = begin(&open.database, Commit::Durable, self.is_large())?;
-        for name in self.tables {
-            transaction.open_table(definition(name)).map_err(table_error)?;
-        }
-        commit(transaction)
-    }
-
-    fn has_tables(&self, open: &Open) -> Result<(), EngineError> {
-        self.tables.iter().try_for_each(|name| open.table(name).map(drop))
     }
 
     fn is_large(&self) -> bool {
@@ -200,39 +179,6 @@ impl RedbEngine {
     /// Bytes that were written so far. Those of a buffered commit may still be in the cache.
     pub(crate) fn written(&self) -> u64 {
         self.written.load(Ordering::Relaxed)
-    }
-
-    /// Closes the file and its copy.
-    fn shut(&self, slot: &mut Option<ArcSwap<Open>>) -> Result<(), EngineError> {
-        let old = (std::mem::take(&mut *self.writing.lock()), slot.take());
-        // Closing a damaged file may panic too.
-        self.guarded(|| {
-            drop(old);
-            Ok(())
-        })
-    }
-
-    /// Closes the file and opens it again. The new handle is used only if `check` passes.
-    fn replace(
-        &self,
-        check: impl FnOnce(&Open) -> Result<(), EngineError>,
-    ) -> Result<(), EngineError> {
-        let mut slot = self.open.write();
-        // The old handle holds the file's lock, so it is dropped before the file is opened again.
-        self.shut(&mut slot)?;
-        let open = self.guarded(|| {
-            let file = self.file.open().map_err(open_error)?;
-            self.suspicion.repeat_failed_read(file.blocks.as_ref())?;
-            let open = self.open_database(file)?;
-            // Only the process that has the lock may remove it. It may fill the disk.
-            if let Err(error) = self.file.remove_copy() {
-                tracing::warn!(%error, "the copy of an unfinished compaction could not be removed");
-            }
-            check(&open)?;
-            Ok(open)
-        })?;
-        *slot = Some(ArcSwap::from_pointee(open));
-        Ok(())
     }
 
     fn name(&self, table: TableId) -> Result<&'static str, EngineError> {
@@ -332,7 +278,7 @@ impl RedbEngine {
         let committed = commit(transaction);
         self.writes.fetch_add(1, Ordering::Release);
         committed?;
-        (writing.is_changed, writing.has_unsynced) = (true, !is_durable);
+        writing.is_changed = true;
         if is_durable {
             (writing.unsynced, writing.synced_at, writing.is_measured) = (0, self.written(), false);
         }
@@ -379,9 +325,10 @@ impl RedbEngine {
         })
     }
 
-    /// True if reopening the file may undo commits.
+    /// True if reopening the file would undo commits of a checkpoint.
+    #[cfg(test)]
     pub(crate) fn has_unsynced(&self) -> bool {
-        self.writing.lock().has_unsynced
+        self.writing.lock().unsynced > 0
     }
 }
 
@@ -448,8 +395,14 @@ impl Engine for RedbEngine {
                 let tables = tables.collect::<Result<_, _>>().map_err(table_error)?;
                 let mut tables = OpenTables { tables, changes };
                 work(&mut tables)?;
+                if let Some(numbers) = &self.numbers {
+                    numbers.begin(&mut tables)?;
+                }
                 Ok(tables.changes)
             })?;
+            if let (Some(numbers), Commit::Durable) = (&self.numbers, how) {
+                numbers.note_durable();
+            }
             // A failure of the copy ends the compaction, and nothing else.
             if let (Some(changes), Some(Ok(copy))) = (changes, &mut writing.copy)
                 && let Err(error) = copy.follow(self.tables, &changes)
@@ -462,11 +415,15 @@ impl Engine for RedbEngine {
 
     fn reopen(&self) -> Result<(), EngineError> {
         // Creating the tables also proves that the file accepts writes.
-        self.replace(|open| self.make_tables(open))
+        self.replace(IfMissing::Fail, |open| self.make_tables(open))
+    }
+
+    fn create(&self) -> Result<(), EngineError> {
+        self.replace(IfMissing::Create, |open| self.make_tables(open))
     }
 
     fn reopen_for_reads(&self) -> Result<(), EngineError> {
-        self.replace(|open| self.has_tables(open))
+        self.replace(IfMissing::Fail, |open| self.has_tables(open))
     }
 
     fn verify(&self) -> Result<(), EngineError> {

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Mutex;
 
 use redb::{DatabaseError, StorageBackend};
-use service_kit::disk::synced_file::Unsynced;
+use service_kit::disk::synced_file::{IfMissing, Unsynced};
 
 use super::super::redb_engine::file::{Blocks, DataFile, OpenFile};
 use super::super::space::{ReservedFile, Volume};
@@ -52,7 +52,7 @@ impl TestFile {
 }
 
 impl DataFile for TestFile {
-    fn open(&self) -> Result<OpenFile, DatabaseError> {
+    fn open(&self, _: IfMissing) -> Result<OpenFile, DatabaseError> {
         self.open_slot(self.main(), &self.unsynced.lock().unwrap().0)
     }
 

@@ -188,7 +188,7 @@ impl FaultyDisk {
         budget: Budget,
     ) -> Result<LoggedEngine, EngineError> {
         let (disk, unsynced) = (self.clone(), <[Unsynced; SEGMENTS]>::default());
-        let open = Box::new(move |segment: usize| -> io::Result<Box<dyn StorageBackend>> {
+        let open = Box::new(move |segment: usize, _| -> io::Result<Box<dyn StorageBackend>> {
             let file = unsynced[segment].guard(disk.session(1 + segment))?;
             Ok(Box::new(ReservedFile { file, volume: disk.clone() }))
         });

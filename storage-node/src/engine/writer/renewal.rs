@@ -94,7 +94,7 @@ impl RenewStep {
             Self::SetAside => place.set_aside(why).map_err(io),
             Self::Name => replacement.name(),
             Self::Create => {
-                engine.reopen()?;
+                engine.create()?;
                 place.settle().map_err(io)
             }
             Self::Stamp => replacement.stamp(engine),

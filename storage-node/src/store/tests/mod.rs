@@ -11,6 +11,7 @@ mod logged;
 mod model;
 mod quarantine;
 mod rebuild;
+mod reopening;
 mod rot;
 mod space;
 mod tree;
