@@ -154,13 +154,13 @@ fn open_files(
         // The last process may have ended while its syncs were failing.
         drop_all_cached_pages(data_dir);
     }
-    let open = || open_main_file(settings, data_dir, checked);
-    let found = open_or_set_aside(&path, now, open)?;
-    let (found, before) = match known {
-        Some(file) => (found, file),
-        None => recover_node_file(found, me, &path, now, open, entropy)?,
+    let open = || open_main_file(settings, data_dir, checked, known.as_ref());
+    let records = open_or_set_aside(&path, now, open)?;
+    let before = match known {
+        Some(file) => file,
+        None => recover_node_file(&records, me, &path, now, entropy)?,
     };
-    let (records, was_clean) = verify_store_identity(found, &before, &path, now, open)?;
+    verify_store_identity(&records, &before, &path)?;
     let hints_path = data_dir.join(HINTS_FILE);
     let hints = open_or_set_aside(&hints_path, now, || open_hints(kind, data_dir))?;
 
@@ -168,8 +168,11 @@ fn open_files(
     let store_id = named.unwrap_or_else(|| StoreId::random(entropy));
     // Peers reject a lower incarnation than they have seen, and a snapshot or a new disk has one.
     let incarnation = Incarnation((before.incarnation.0 + 1).max(now.0 / 1_000));
-    let error = |source| first_commit_error(&path, source);
-    let clean = was_clean && named.is_some() && before.is_checked();
+    let error = |source| {
+        records.engine.abandon();
+        first_commit_error(&path, source)
+    };
+    let clean = before.clean && named.is_some() && before.is_checked();
     let actor = Actor::started(me, before.epoch, now);
     let epoch = actor.id().epoch;
     let file = NodeFile { store_id, epoch, clean: false, incarnation, ..before }
@@ -251,16 +254,14 @@ fn known_node(data_dir: &Path, me: NodeId, now: WallMs) -> Result<Option<NodeFil
     Ok(Some(file))
 }
 
-/// Restores the content of `node.json` from its copy in the records. Records without a copy were
-/// written by an earlier build and may belong to any node, so they are set aside.
+/// Restores the content of `node.json` from its copy in the records.
 fn recover_node_file(
-    found: Records,
+    found: &Records,
     me: NodeId,
     path: &Path,
     now: WallMs,
-    open: impl Fn() -> Result<Records, EngineError>,
     entropy: &mut impl Entropy,
-) -> Result<(Records, NodeFile), OpenError> {
+) -> Result<NodeFile, OpenError> {
     if let Some(node) = found.node {
         if node.node_id != me {
             let reason = format!("has the records of node {}, not {me}", node.node_id);
@@ -268,17 +269,10 @@ fn recover_node_file(
         }
         tracing::error!("node.json is lost; the records are kept, and a new epoch begins");
         let epoch = forgotten_epoch(now, node.epoch);
-        return Ok((found, NodeFile { epoch, clean: false, ..node }));
+        return Ok(NodeFile { epoch, clean: false, ..node });
     }
-    let found = if found.identity.is_some() {
-        found.engine.close();
-        put_aside(path, now, "node.json is lost, and the records do not identify their node")?;
-        open().map_err(|source| OpenError::Engine { path: path.to_owned(), source })?
-    } else {
-        found
-    };
     // A new directory may replace a lost one of the same node.
-    let file = NodeFile {
+    Ok(NodeFile {
         format: NODE_FILE_FORMAT,
         cluster_id: None,
         node_id: me,
@@ -287,51 +281,52 @@ fn recover_node_file(
         clean: false,
         incarnation: Incarnation(0),
         cluster_version: ClusterVersion::FIRST,
-    };
-    Ok((found, file))
+    })
 }
 
-/// Opens the main file. It counts as damaged if its stored facts cannot be read.
+/// Opens the main file. `known` is the content of `node.json`.
 fn open_main_file(
     settings: &StoreSettings,
     data_dir: &Path,
     checked: Option<&Gauge>,
+    known: Option<&NodeFile>,
 ) -> Result<Records, EngineError> {
-    let engine = open_records(settings, data_dir, checked)?;
+    let engine = open_records(settings, data_dir, checked, &|engine| check_facts(engine, known))?;
     let identity = identify(engine.as_ref())?;
     let node = meta::stored_node(engine.as_ref())?;
     let inventory = meta::stored_inventory(engine.as_ref())?;
     Ok(Records { engine, identity, node, inventory })
 }
 
-/// Returns the file, or an empty one if the file is an older state of the store. Also returns true
-/// if the store was closed cleanly.
-fn verify_store_identity(
-    found: Records,
-    before: &NodeFile,
-    path: &Path,
-    now: WallMs,
-    open: impl Fn() -> Result<Records, EngineError>,
-) -> Result<(Records, bool), OpenError> {
-    let Some(Identity { store, seal }) = found.identity else {
-        if before.incarnation.0 > 0 {
+/// A store counts as damaged if its facts cannot be read, or if it is older than `known`.
+fn check_facts(engine: &dyn Engine, known: Option<&NodeFile>) -> Result<(), EngineError> {
+    let Some(Identity { store, seal }) = identify(engine)? else { return Ok(()) };
+    meta::stored_inventory(engine)?;
+    let copy = meta::stored_node(engine)?;
+    match (known, seal) {
+        (Some(file), Some(seal)) if store == file.store_id => {
+            seal.fits(file).map(drop).map_err(EngineError::Damaged)
+        }
+        // They may belong to any node.
+        (None, _) if copy.is_none() => Err(EngineError::Damaged(
+            "node.json is lost, and the records do not identify their node".to_owned(),
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn verify_store_identity(found: &Records, before: &NodeFile, path: &Path) -> Result<(), OpenError> {
+    match found.identity {
+        Some(Identity { store, .. }) if store != before.store_id => {
+            let reason = format!("is store {store}, and node.json names store {}", before.store_id);
+            return Err(OpenError::Foreign { path: path.to_owned(), reason });
+        }
+        None if before.incarnation.0 > 0 => {
             tracing::error!(store = %before.store_id, "the store is missing; starting empty");
         }
-        return Ok((found, false));
-    };
-    if store != before.store_id {
-        let reason = format!("is store {store}, and node.json names store {}", before.store_id);
-        return Err(OpenError::Foreign { path: path.to_owned(), reason });
+        _ => {}
     }
-    match seal.map_or(Ok(before.clean), |seal| seal.fits(before)) {
-        Ok(clean) => Ok((found, clean)),
-        Err(why) => {
-            found.engine.close();
-            put_aside(path, now, &why)?;
-            let error = |source| OpenError::Engine { path: path.to_owned(), source };
-            Ok((open().map_err(error)?, false))
-        }
-    }
+    Ok(())
 }
 
 /// Opens a file. If it is too damaged to read, it is set aside and an empty one takes its place.

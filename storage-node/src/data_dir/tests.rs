@@ -20,7 +20,7 @@ fn open_at(dir: &Path, engine: EngineKind, seed: u64, now: WallMs) -> Result<Ope
 fn mark_clean(dir: &Path) {
     let file = read_node_file(dir).unwrap().unwrap();
     let settings = StoreSettings::default();
-    let records = open_records(&settings, dir, None).unwrap();
+    let records = open_records(&settings, dir, None, &|_| Ok(())).unwrap();
     let seal = Seal::new(file.store_id, file.incarnation, true);
     write_seal_of(records.as_ref(), seal).unwrap();
     write_node_file(dir, &NodeFile { clean: true, ..file }).unwrap();
@@ -75,7 +75,7 @@ fn a_first_start_may_end_at_any_point() {
     for written in [false, true] {
         let dir = tempfile::tempdir().unwrap();
         let settings = StoreSettings::default();
-        drop(open_records(&settings, dir.path(), None).unwrap());
+        drop(open_records(&settings, dir.path(), None, &|_| Ok(())).unwrap());
         if written {
             let file = NodeFile { epoch: 1, clean: false, ..NodeFile::sample() };
             write_node_file(dir.path(), &file).unwrap();
@@ -94,7 +94,7 @@ fn a_start_may_end_before_it_wrote_the_node_file() {
     drop((first.records, first.hints));
     // The next process has sealed the file, then ended.
     let settings = StoreSettings::default();
-    let records = open_records(&settings, dir.path(), None).unwrap();
+    let records = open_records(&settings, dir.path(), None, &|_| Ok(())).unwrap();
     seal_open(records.as_ref(), &NodeFile { incarnation: Incarnation(2), ..first.file }).unwrap();
     drop(records);
     for clean in [true, false] {
@@ -197,7 +197,7 @@ fn records_without_a_node_file_are_used_by_their_node_alone() {
     assert!(refused.unwrap_err().is_refusal());
     assert!(!node_file_path(dir.path()).exists() && count_aside(dir.path()).unwrap() == 0);
     // An earlier build did not write the owner into the records.
-    let records = open_records(&settings, dir.path(), None).unwrap();
+    let records = open_records(&settings, dir.path(), None, &|_| Ok(())).unwrap();
     crate::store::meta::forget_node(records.as_ref()).unwrap();
     drop(records);
     let opened = open(dir.path(), EngineKind::Logged, 3).unwrap();

@@ -18,7 +18,7 @@ use super::memory::MemoryEngine;
 use super::redb_engine::RedbEngine;
 use super::space::{DirVolume, ReservedFile};
 use crate::config::StoreSettings;
-use crate::engine::{Engine, TableId};
+use crate::engine::{Acceptance, Check, Engine, TableId};
 
 /// The tables of the main file. redb finds them by name. The commit log has only their places in
 /// this list, so a new one comes last: an earlier build then skips its changes in the log.
@@ -73,16 +73,17 @@ fn open_redb(
     RedbEngine::open(Box::new(file), cache_bytes, tables, mark, checked.cloned())
 }
 
-/// Opens the main file of a data directory. `checked` shows the finished fraction of its checks.
+/// Opens the main file of a data directory, if it passes `check`. `checked` shows the finished fraction of its checks.
 pub fn open_records(
     settings: &StoreSettings,
     data_dir: &Path,
     checked: Option<&Gauge>,
+    check: &Check<'_>,
 ) -> Result<Arc<dyn Engine>, EngineError> {
     let kind = settings.engine;
     let cache_bytes = settings.cache_bytes;
     let path = data_dir.join(RECORDS_FILE);
-    let logged = || open_logged(path.clone(), data_dir, settings, checked);
+    let logged = || open_logged(path.clone(), data_dir, settings, checked, check);
     let alone = || {
         let mut file = open_redb(DiskFile::new(path.clone()), cache_bytes, TABLES, checked)?;
         file.number_commits(META).map(|()| file)
@@ -92,6 +93,7 @@ pub fn open_records(
         EngineKind::Redb => {
             let file = alone()?;
             if !LoggedEngine::is_log_needed(&file, LOGGED_TABLES[TABLES.len()])? {
+                check(&file)?;
                 return Ok(Arc::new(file));
             }
             drop(file);
@@ -108,6 +110,7 @@ fn open_logged(
     data_dir: &Path,
     settings: &StoreSettings,
     checked: Option<&Gauge>,
+    check: &Check<'_>,
 ) -> Result<LoggedEngine, EngineError> {
     let base = open_redb(DiskFile::paced(path), settings.cache_bytes, LOGGED_TABLES, checked)?;
     let (directory, unsynced) = (data_dir.to_owned(), <[Unsynced; SEGMENTS]>::default());
@@ -124,7 +127,7 @@ fn open_logged(
     let disk = statvfs(data_dir).map_or(u64::MAX, |disk| disk.f_blocks * disk.f_frsize);
     let budget = Budget::new(settings.cache_bytes as u64, settings.memtable_bytes, disk);
     tracing::info!(memtable_bytes = budget.memtable_bytes, "opening the commit log");
-    LoggedEngine::open(base, TABLES.len(), open, budget)
+    LoggedEngine::open(base, TABLES.len(), open, budget, Some(Acceptance { table: META, check }))
 }
 
 fn io_error(error: DatabaseError) -> io::Error {

@@ -19,6 +19,7 @@
 //! Invariants:
 //! - Space for a value is preallocated in the `reserve` file before the value is accepted.
 //! - A reopened store is the same store, with all its acknowledged writes.
+//! - An opening that fails changes neither the log nor a row, so a later one can succeed.
 //! - The log keeps every change until a durable checkpoint contains it.
 //! - A page is hole-punched only if it is durably free and unwritten since. Compaction syncs its copy
 //!   before the rename, and the rename before the next commit.
@@ -147,6 +148,17 @@ pub type Work<'a> = dyn FnMut(&mut dyn Tables) -> Result<(), EngineError> + 'a;
 
 /// A function that reads a snapshot.
 pub type Look<'a> = dyn FnMut(&dyn Snapshot) -> Result<(), EngineError> + 'a;
+
+/// The check that a start makes of a store, before anything in it is changed.
+#[derive(Clone, Copy)]
+pub(crate) struct Acceptance<'a> {
+    /// The only table whose latest rows it needs.
+    pub(crate) table: TableId,
+    pub(crate) check: &'a Check<'a>,
+}
+
+/// A function that fails if a store must not be used.
+pub type Check<'a> = dyn Fn(&dyn Engine) -> Result<(), EngineError> + 'a;
 
 /// The writes that an engine takes while a checkpoint runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

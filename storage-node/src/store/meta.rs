@@ -63,7 +63,11 @@ pub fn stamp(engine: &dyn Engine, node: &NodeFile) -> Result<(), EngineError> {
         write_node(tables, node)?;
         write_seal(tables, Seal::new(node.store_id, node.incarnation, false))?;
         super::expiries::write_complete(tables)
-    })
+    })?;
+    // With its id only in the log, the store would pass for an empty one if the log is misread.
+    engine.flush()?;
+    // After a crash, redb goes back by one commit if it misreads the last.
+    engine.file().map_or(Ok(()), |file| file.transact(Commit::Durable, &mut |_| Ok(())))
 }
 
 /// Writes a copy of the node file, without the cluster version: the next ring brings that back, and

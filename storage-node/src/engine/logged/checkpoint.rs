@@ -43,6 +43,10 @@ const POSITION_FORMAT: u8 = 1;
 
 pub(super) const POSITION_KEY: &[u8] = b"position";
 
+/// A copy of the position, if the files of the log had frames at that time and were not erased since.
+/// Earlier releases do not update it, so it counts only while it equals the position.
+const FRAMES_KEY: &[u8] = b"has_frames";
+
 /// The position in the commit log up to which the main file has all changes. Stored in the engine's
 /// own table of the main file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,7 +95,26 @@ impl Position {
 
     /// Stores the position in the engine's own `table`.
     pub(super) fn write(self, tables: &mut dyn Tables, table: TableId) -> Result<(), EngineError> {
+        let before = Self::of_row(tables.get(table, POSITION_KEY)?)?;
+        if self.is_closed {
+            Self::forget_frames(tables, table)?;
+        } else if before.is_some_and(|before| before.next < self.next) {
+            tables.put(table, FRAMES_KEY, &self.encode())?;
+        }
         tables.put(table, POSITION_KEY, &self.encode())
+    }
+
+    /// Notes that the files of the log may be without any frame from now on.
+    pub(super) fn forget_frames(
+        tables: &mut dyn Tables,
+        table: TableId,
+    ) -> Result<(), EngineError> {
+        tables.remove(table, FRAMES_KEY)
+    }
+
+    /// True if a log without any frame cannot be the one that was written.
+    pub(super) fn has_frames(self, base: &RedbEngine, table: TableId) -> Result<bool, EngineError> {
+        Ok(base.get(table, FRAMES_KEY)? == Some(self.encode()))
     }
 
     /// The position that a main file names; `None` if it has never had a log.

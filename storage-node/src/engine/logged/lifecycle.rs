@@ -14,11 +14,11 @@ use service_kit::disk::synced_file::IfMissing;
 use super::super::error::EngineError;
 use super::super::redb_engine::RedbEngine;
 use super::checkpoint::{Next, POSITION_KEY, Position};
-use super::log::{Log, Tip};
+use super::log::{Content, Log, Tip};
 use super::memtable::{Generation, Memtable};
 use super::replay::Replayed;
 use super::{Journal, LoggedEngine};
-use crate::engine::{Commit, Engine, TableId};
+use crate::engine::{Acceptance, Commit, Engine, TableId};
 use crate::limits::COMPACTION_ROOM_BYTES;
 
 impl LoggedEngine {
@@ -29,14 +29,28 @@ impl LoggedEngine {
     }
 
     /// Replays the log, and prepares it for appends.
-    pub(super) fn load(&self, journal: &mut Journal, must_drain: bool) -> Result<(), EngineError> {
+    pub(super) fn load(
+        &self,
+        journal: &mut Journal,
+        must_drain: bool,
+        acceptance: Option<Acceptance<'_>>,
+    ) -> Result<(), EngineError> {
         let (mut log, position) = self.open_log(journal.tip)?;
         log.settle()?;
-        let memtable = match self.replay(&mut log, position, journal.tip)? {
-            Replayed::TooLarge(spans) => {
+        let replayed = self.replay(&mut log, position, journal.tip, acceptance)?;
+        if log.content == Content::Unreadable {
+            tracing::warn!("the commit log is unreadable, but not needed; check the disk");
+            // A write makes the disk replace a bad sector, which could cost the store after a crash.
+            if let Err(error) = log.erase_released() {
+                tracing::warn!(%error, "the commit log could not be overwritten");
+            }
+        }
+        let memtable = match replayed {
+            Replayed { too_large: Some(spans), memtable } => {
+                drop(memtable);
                 self.drain(&mut log, |log| self.write_in_parts(log, &spans))?
             }
-            Replayed::Memtable(memtable)
+            Replayed { memtable, .. }
                 if must_drain || !self.can_append(journal, &log, &memtable) =>
             {
                 // Reads go on meanwhile.
@@ -44,7 +58,7 @@ impl LoggedEngine {
                 let end = Position { log: log.id, next: log.next, is_closed: false };
                 self.drain(&mut log, |_| self.write_part(memtable.into_changes(), end, 0.0..1.0))?
             }
-            Replayed::Memtable(mut memtable) => {
+            Replayed { mut memtable, .. } => {
                 let position = Position { is_closed: false, ..position };
                 let table = TableId(self.tables);
                 self.base.transact(Commit::Durable, &mut |tables| position.write(tables, table))?;
@@ -95,12 +109,14 @@ impl LoggedEngine {
         &self,
         journal: &mut Journal,
         why: String,
+        acceptance: Option<Acceptance<'_>>,
     ) -> Result<(), EngineError> {
         self.suspend(journal);
         self.base.reopen_for_reads()?;
         journal.log = Err(EngineError::Full(why));
         let (mut log, position) = self.open_log(journal.tip)?;
-        let Replayed::Memtable(memtable) = self.replay(&mut log, position, journal.tip)? else {
+        let replayed = self.replay(&mut log, position, journal.tip, acceptance)?;
+        let Replayed { memtable, too_large: None } = replayed else {
             let why =
                 "the commit log fits neither into the data file nor into `store.memtable_bytes`";
             return Err(EngineError::Full(why.to_owned()));

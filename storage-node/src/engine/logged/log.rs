@@ -87,6 +87,18 @@ pub(super) struct Log {
     mark: u64,
     pub(super) marked_frame: u64,
     begun: Instant,
+    /// What [`Self::read`] has seen in the files.
+    pub(super) content: Content,
+}
+
+/// The content of the files of a log, apart from the needed frames.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Content {
+    /// No trace of any frame.
+    Blank,
+    Written,
+    /// Blocks that may have frames cannot be read.
+    Unreadable,
 }
 
 impl Log {
@@ -111,6 +123,7 @@ impl Log {
             mark: 0,
             marked_frame: next,
             begun: Instant::now(),
+            content: Content::Blank,
         })
     }
 
@@ -177,6 +190,9 @@ impl Log {
                 },
             )?);
             done += segment.length;
+        }
+        if scans.iter().any(|scan| scan.has_header || !scan.bad_blocks.is_empty()) {
+            self.content = Content::Written;
         }
         spans.sort_by_key(|span| span.numbers.start);
         self.check(&spans, &scans, tip)?;

@@ -62,6 +62,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
 
 pub(crate) use self::budget::Budget;
+use self::checkpoint::Position;
 use self::journal::Journal;
 pub(crate) use self::log::{OpenSegment, SEGMENTS};
 use self::memtable::{Memtable, Over, Row, RowKey, change, page};
@@ -70,7 +71,7 @@ use super::error::EngineError;
 use super::memory::is_empty_range;
 use super::redb_engine::RedbEngine;
 use crate::engine::{
-    Commit, Engine, Headroom, KeyRange, Look, Newest, Rows, Snapshot, TableId, Work,
+    Acceptance, Commit, Engine, Headroom, KeyRange, Look, Newest, Rows, Snapshot, TableId, Work,
 };
 use crate::limits::COMMIT_BYTES_MAX;
 
@@ -107,6 +108,7 @@ impl LoggedEngine {
         tables: usize,
         open_segment: OpenSegment,
         budget: Budget,
+        acceptance: Option<Acceptance<'_>>,
     ) -> Result<Self, EngineError> {
         let engine = Self {
             base: Arc::new(base),
@@ -120,11 +122,13 @@ impl LoggedEngine {
             behind: Mutex::default(),
         };
         // Unlock the journal first: the code below locks it again.
-        let loaded = engine.load(&mut engine.journal(), false);
+        let loaded = engine.load(&mut engine.journal(), false, acceptance);
         match loaded {
             // The existing data can be read on a full disk too. The next write reports the full
             // disk.
-            Err(EngineError::Full(why)) => engine.load_for_reads(&mut engine.journal(), why)?,
+            Err(EngineError::Full(why)) => {
+                engine.load_for_reads(&mut engine.journal(), why, acceptance)?
+            }
             // If another thread has met a bad sector, redb reports only that something has failed.
             Err(error @ EngineError::Io(_)) => engine.base.reopen_for_reads().and(Err(error))?,
             loaded => loaded?,
@@ -281,7 +285,7 @@ impl Engine for LoggedEngine {
         let was_full = matches!(journal.log, Err(EngineError::Full(_)));
         self.suspend(&mut journal);
         self.base.reopen()?;
-        self.load(&mut journal, was_full)
+        self.load(&mut journal, was_full, None)
     }
 
     fn create(&self) -> Result<(), EngineError> {
@@ -289,7 +293,7 @@ impl Engine for LoggedEngine {
         self.suspend(&mut journal);
         journal.tip = None;
         self.base.create()?;
-        self.load(&mut journal, false)
+        self.load(&mut journal, false, None)
     }
 
     fn reopen_for_reads(&self) -> Result<(), EngineError> {
@@ -301,7 +305,7 @@ impl Engine for LoggedEngine {
             journal.log = Err(EngineError::Full(why));
             return Ok(());
         }
-        self.load_for_reads(&mut journal, why)
+        self.load_for_reads(&mut journal, why, None)
     }
 
     fn verify(&self) -> Result<(), EngineError> {
@@ -372,6 +376,10 @@ impl Engine for LoggedEngine {
         if self.withdrawals.load(Ordering::SeqCst) != withdrawals {
             return Err(EngineError::Closed);
         }
+        journal.log.as_ref().map_err(Clone::clone)?;
+        let table = TableId(self.tables);
+        self.base
+            .transact(Commit::Durable, &mut |tables| Position::forget_frames(tables, table))?;
         journal.change_log(|log, _| log.erase_released())
     }
 

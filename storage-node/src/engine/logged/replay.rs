@@ -17,17 +17,17 @@ use super::super::error::EngineError;
 use super::super::readers::read_ahead;
 use super::checkpoint::{Next, Position};
 use super::frame::Change;
-use super::log::{Log, SEGMENTS, Span, Tip};
+use super::log::{Content, Log, SEGMENTS, Span, Tip};
 use super::memtable::{Changes, Generation, Memtable, RowKey};
 use super::{LoggedEngine, counts};
-use crate::engine::{Engine, TableId};
+use crate::engine::{Acceptance, Engine, TableId};
 use crate::limits::{CHECKPOINT_AHEAD_ROWS, CHECKPOINT_READERS};
 
 /// The changes that only the log has.
-pub(super) enum Replayed {
-    Memtable(Memtable),
-    /// They do not fit into memory.
-    TooLarge(Vec<Span>),
+pub(super) struct Replayed {
+    pub(super) memtable: Memtable,
+    /// Their frames, if they do not fit into memory. The memtable then lacks some.
+    pub(super) too_large: Option<Vec<Span>>,
 }
 
 fn add(generation: &mut Generation, changes: Vec<Change>) {
@@ -38,12 +38,13 @@ fn add(generation: &mut Generation, changes: Vec<Change>) {
 }
 
 impl LoggedEngine {
-    /// Reads `log`, which the main file has up to `position`.
+    /// Reads `log`, which the main file has up to `position`. Fails unless the result meets `acceptance`.
     pub(super) fn replay(
         &self,
         log: &mut Log,
         position: Position,
         tip: Option<Tip>,
+        acceptance: Option<Acceptance<'_>>,
     ) -> Result<Replayed, EngineError> {
         let mut files: [_; SEGMENTS] = std::array::from_fn(|_| Generation::new(self.tables));
         let mut counted: [_; SEGMENTS] = Default::default();
@@ -56,20 +57,22 @@ impl LoggedEngine {
                 let changes = frame.changes()?;
                 counted[file] = changes.last().and_then(|last| counts::read(last, self.tables));
                 add(&mut files[file], changes);
+            } else if let Some(Acceptance { table, .. }) = acceptance {
+                let mut changes = frame.changes()?;
+                changes.retain(|change| change.0 == table);
+                add(&mut files[file], changes);
             }
             Ok(())
         });
-        match read {
-            Ok(spans) if !fits => return Ok(Replayed::TooLarge(spans)),
-            Ok(_) => {}
+        let spans = match read {
             Err(EngineError::Unreadable(_)) if !is_needed => {
-                tracing::warn!("the commit log is unreadable, but not needed; check the disk");
-                // A write makes the disk replace a bad sector, which could cost the store after a crash.
-                if let Err(error) = log.erase_released() {
-                    tracing::warn!(%error, "the commit log could not be overwritten");
-                }
+                log.content = Content::Unreadable;
+                Vec::new()
             }
-            Err(error) => return Err(error),
+            read => read?,
+        };
+        if log.content == Content::Blank && position.has_frames(&self.base, TableId(self.tables))? {
+            return Err(EngineError::Damaged("its commit log reads as blank".to_owned()));
         }
         let current = log.current();
         files.swap(0, current);
@@ -78,9 +81,18 @@ impl LoggedEngine {
         let mut memtable = Memtable::new(self.next_generation(), new, old);
         memtable.rows = match counted[current].take() {
             Some(rows) => rows,
-            None => self.count_rows(&memtable)?,
+            None if fits => self.count_rows(&memtable)?,
+            None => self.stored_rows()?,
         };
-        Ok(Replayed::Memtable(memtable))
+        if let Some(Acceptance { check, .. }) = acceptance {
+            // At a start nobody else reads.
+            *self.recent_mut() = Some(memtable.clone());
+            let checked = check(self);
+            *self.recent_mut() = None;
+            checked?;
+        }
+        let too_large = if fits { None } else { Some(spans) };
+        Ok(Replayed { memtable, too_large })
     }
 
     /// Writes the frames of `spans` into the main file, one memtable at a time. Each part advances

@@ -16,6 +16,8 @@ use crate::limits::{LOG_BAD_BLOCKS_MAX, LOG_READ_BYTES};
 pub(super) struct Scan {
     /// Offsets of the unreadable blocks.
     pub(super) bad_blocks: BTreeSet<u64>,
+    /// True if a block begins like a frame of the log.
+    pub(super) has_header: bool,
     /// The number and the end of the newest frame that is intact, or has an unreadable block.
     pub(super) newest: Option<(u64, u64)>,
 }
@@ -39,6 +41,7 @@ impl Scan {
                 buffer = scan.read(file, at, wanted.max(LOG_READ_BYTES).min(left))?;
                 continue;
             }
+            scan.has_header |= header.is_some();
             let frame = read_frame(&buffer, 0, log)?;
             let end = at + wanted as u64;
             if frame.is_some() || scan.bad_blocks.range(at..end).next().is_some() {

@@ -193,7 +193,7 @@ impl FaultyDisk {
             Ok(Box::new(ReservedFile { file, volume: disk.clone() }))
         });
         let base = self.open_alone(tables)?;
-        LoggedEngine::open(base, tables.len() - 1, open, budget)
+        LoggedEngine::open(base, tables.len() - 1, open, budget, None)
     }
 
     /// Opens the main file without a log.

@@ -203,10 +203,13 @@ impl Loop {
     /// file has proved that it accepts writes.
     fn open_again(&mut self) -> Result<(), EngineError> {
         self.engine.reopen()?;
-        if self.recovery.check {
-            self.engine.verify()?;
+        let verified = if self.recovery.check { self.engine.verify() } else { Ok(()) };
+        let confirmed = verified.and_then(|()| self.replacement.confirm(self.engine.as_ref()));
+        if confirmed.as_ref().is_err_and(|error| error.symptom().is_some()) {
+            // Its reads could miss keys, and a stop would write the log into it.
+            self.engine.abandon();
         }
-        self.replacement.confirm(self.engine.as_ref())?;
+        confirmed?;
         self.recovery.failures = Failures::default();
         *self.shared.reopen_failure.lock() = None;
         Ok(())
@@ -242,7 +245,7 @@ impl Loop {
         self.shared.metrics.quarantines.inc();
         self.shared.set_state(StoreState::Quarantined);
         self.replacement.forget();
-        self.engine.close();
+        self.engine.abandon();
         self.engine.discard();
         let (mut told, mut done) = (false, 0);
         while let Err(error) = self.renew(why, &mut done) {

@@ -363,7 +363,7 @@ fn both_engines_notice_that_a_needed_log_is_missing() {
     for kind in [EngineKind::Logged, EngineKind::Redb] {
         let dir = tempfile::tempdir().unwrap();
         let copy = tempfile::tempdir().unwrap();
-        let open = |kind, dir| open_records(&settings(kind), dir, None);
+        let open = |kind, dir| open_records(&settings(kind), dir, None, &|_| Ok(()));
         let _running = open(EngineKind::Logged, dir.path()).unwrap();
         std::fs::copy(dir.path().join(RECORDS_FILE), copy.path().join(RECORDS_FILE)).unwrap();
         assert!(matches!(open(kind, copy.path()), Err(EngineError::Damaged(_))), "{kind:?}");
@@ -373,7 +373,7 @@ fn both_engines_notice_that_a_needed_log_is_missing() {
 #[test]
 fn a_store_can_switch_between_engines_with_and_without_a_log() {
     let dir = tempfile::tempdir().unwrap();
-    let open = |kind| open_records(&settings(kind), dir.path(), None).unwrap();
+    let open = |kind| open_records(&settings(kind), dir.path(), None, &|_| Ok(())).unwrap();
     let keys = [EngineKind::Redb, EngineKind::Logged, EngineKind::Redb, EngineKind::Logged];
     for (number, kind) in (0u8..).zip(keys) {
         let engine = open(kind);

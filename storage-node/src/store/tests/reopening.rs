@@ -13,7 +13,7 @@ use crate::engine::{Commit, Engine};
 
 fn open(kind: EngineKind, dir: &Path) -> Arc<dyn Engine> {
     let settings = StoreSettings { engine: kind, ..StoreSettings::default() };
-    open_records(&settings, dir, None).unwrap()
+    open_records(&settings, dir, None, &|_| Ok(())).unwrap()
 }
 
 fn put(engine: &dyn Engine, key: &[u8]) {
@@ -68,4 +68,14 @@ fn a_log_that_reads_as_zeros_for_a_while_costs_no_write() {
     }
     engine.reopen().unwrap();
     assert!(engine.get(RECORDS, b"only").unwrap().is_some());
+}
+
+#[test]
+fn a_log_that_was_emptied_on_purpose_is_no_damage() {
+    let disk = FaultyDisk::default();
+    let engine = disk.open().unwrap();
+    put(engine.as_ref(), b"only");
+    engine.empty_log().unwrap();
+    disk.lose_power(&mut dynamo_core::entropy::SplitMix::new(1));
+    assert!(disk.open().unwrap().get(RECORDS, b"only").unwrap().is_some());
 }

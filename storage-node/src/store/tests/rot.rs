@@ -291,3 +291,33 @@ fn a_rolled_back_file_is_replaced() {
     let old = Image { node: next.node, ..closed };
     assert_eq!(check(&old, "an old copy"), (0, true));
 }
+
+/// Regression: a start that missed the end of the log cut it off, and then set it aside. One that
+/// found no frame at all went on without them.
+#[test]
+fn a_log_that_is_misread_at_a_start_is_set_aside_with_all_its_writes() {
+    for is_restarted in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut store = filled(dir.path());
+        if is_restarted {
+            close(&store);
+            drop(store);
+            store = open(dir.path(), 2).0;
+        }
+        let large = "x".repeat(600_000);
+        put(&store, "last", command(100, &large, None), Durability::Fsync).unwrap();
+        let good = Image::of(dir.path());
+        let mut misread = good.clone();
+        misread.logs.iter_mut().for_each(|log| log.fill(0));
+        let dir = tempfile::tempdir().unwrap();
+        misread.write(dir.path());
+        drop(open(dir.path(), 3));
+        let aside = |name: &str| std::fs::read(dir.path().join(format!("{name}.damaged-3")));
+        let logs = ["records.log.0", "records.log.1"].map(|name| aside(name).unwrap());
+        assert!(logs == misread.logs, "restarted: {is_restarted}");
+        let dir_back = tempfile::tempdir().unwrap();
+        Image { records: aside(RECORDS_FILE).unwrap(), ..good }.write(dir_back.path());
+        let (store, _, _) = open(dir_back.path(), 4);
+        assert!(store.read(&object("last")).unwrap().is_some(), "restarted: {is_restarted}");
+    }
+}
