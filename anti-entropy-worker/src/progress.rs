@@ -229,7 +229,8 @@ mod tests {
         let refused = |error| matches!(error, StateFileError::Foreign { .. });
         assert!(refused(progress.begin(NodeId(8), Incarnation(0)).unwrap_err()));
         assert!(refused(progress.join_cluster(ClusterId(2)).unwrap_err()));
-        assert!(refused(ProgressFile::open(dir.path()).unwrap_err()), "two processes");
+        let second = ProgressFile::open(dir.path());
+        assert!(matches!(second, Err(StateFileError::Locked(_))), "two processes");
         let newer = Identity {
             format: FORMAT + 1,
             node_id: NodeId(7),

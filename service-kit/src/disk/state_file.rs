@@ -48,6 +48,9 @@ pub enum StateFileError {
         /// The problem.
         reason: String,
     },
+    /// Another process has the file open. It may be an earlier one whose lock has yet to expire.
+    #[error("{}: another process has it open", .0.display())]
+    Locked(PathBuf),
     #[error("state file: {0}")]
     Database(Box<redb::Error>),
     /// An error of the operating system.
@@ -89,7 +92,11 @@ impl StateFileError {
                 redb::Error::Io(error) => Symptom::of(error),
                 _ => None,
             },
-            Self::Foreign { .. } | Self::Io { .. } | Self::Abandoned | Self::Stalled => None,
+            Self::Foreign { .. }
+            | Self::Locked(_)
+            | Self::Io { .. }
+            | Self::Abandoned
+            | Self::Stalled => None,
         }
     }
 
@@ -101,7 +108,11 @@ impl StateFileError {
                 redb::Error::Io(error) => error,
                 _ => return false,
             },
-            Self::Foreign { .. } | Self::Damaged(_) | Self::Abandoned | Self::Stalled => {
+            Self::Foreign { .. }
+            | Self::Locked(_)
+            | Self::Damaged(_)
+            | Self::Abandoned
+            | Self::Stalled => {
                 return false;
             }
         };
@@ -222,10 +233,7 @@ impl StateFile {
     fn open_database(&self, if_missing: IfMissing) -> Result<Opened, StateFileError> {
         let opened = self.unsynced.database(&self.builder(), &self.path, if_missing);
         let database = opened.map_err(|error| match error {
-            DatabaseError::DatabaseAlreadyOpen => {
-                let directory = self.path.parent().unwrap_or(&self.path);
-                StateFileError::foreign(directory, "another process has it open")
-            }
+            DatabaseError::DatabaseAlreadyOpen => StateFileError::Locked(self.path.clone()),
             other => other.into(),
         })?;
         Ok(Opened { database, is_copy: false })
@@ -380,7 +388,8 @@ mod tests {
         let sealed = seal_json(&written);
         transaction.open_table(META).unwrap().insert(IDENTITY_KEY, sealed.as_slice()).unwrap();
         transaction.commit().unwrap();
-        assert!(refused(2), "another process has it open");
+        let locked = open_up_to(2).map_err(RunError::from);
+        assert!(matches!(locked, Err(RunError::Failed(_))), "a restart may find it free");
         drop(database);
         assert!(refused(1), "a newer format");
         assert_eq!(open_up_to(2).unwrap(), (Some(written), None), "all is still there");

@@ -10,7 +10,7 @@
 
 use std::fs::{File, OpenOptions, Permissions};
 use std::io;
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -160,7 +160,10 @@ fn open_private(path: &Path, if_missing: IfMissing) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(if_missing == IfMissing::Create).truncate(false);
     let file = options.mode(MODE).open(path)?;
-    if file.metadata()?.permissions().mode() & 0o777 != MODE {
+    let metadata = file.metadata()?;
+    // A file of another user is usable through its group, and only that user may change its mode.
+    let is_own = metadata.uid() == rustix::process::geteuid().as_raw();
+    if is_own && metadata.permissions().mode() & 0o777 != MODE {
         file.set_permissions(Permissions::from_mode(MODE))?;
     }
     Ok(file)

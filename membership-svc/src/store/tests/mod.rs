@@ -131,7 +131,7 @@ fn one_process_at_a_time() {
     let dir = tempfile::tempdir().unwrap();
     let (_held, ..) = open(dir.path(), mint).unwrap();
     let refused = open(dir.path(), never).unwrap_err();
-    assert!(matches!(refused, StateFileError::Foreign { .. }), "{refused}");
+    assert!(matches!(refused, StateFileError::Locked(_)), "{refused}");
 }
 
 /// Directories of other nodes, of newer versions and of other programs.
