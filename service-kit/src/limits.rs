@@ -344,6 +344,10 @@ pub const UNSYNCED_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// outlasts the 30 seconds after which Linux resets a disk that does not respond.
 pub const UNREADABLE_TIME: Duration = Duration::from_secs(45);
 
+/// Longest time for which a hung read can keep the runtime from its sockets and timers. It is well
+/// within the time limit of a peer's probe.
+pub const BLOCKED_WORKER_TICK: Duration = Duration::from_millis(100);
+
 /// Pause between two attempts of a start to open its files.
 pub const OPEN_RETRY_PAUSE: Duration = Duration::from_secs(1);
 

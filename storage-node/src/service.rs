@@ -13,6 +13,7 @@ use service_kit::audit::AuditLog;
 use service_kit::auth::api_keys::{ApiKeys, with_keys};
 use service_kit::bulk_deletes::BulkDeletes;
 use service_kit::config::{Invalid, Secret};
+use service_kit::disk::blocking::wake_idle_workers;
 use service_kit::disk::damage::Examined;
 use service_kit::disk::datadir::create_private_dir;
 use service_kit::http::server::ServerLimits;
@@ -94,6 +95,7 @@ pub async fn run(
     let metrics = Metrics::register(&context.registry)?;
     let opened = context.serve_health_during(open(&context, &metrics)).await??;
     let Some((opened, space)) = opened else { return Ok(()) };
+    wake_idle_workers(context.shutdown.clone()).map_err(|error| RunError::io("a thread", error))?;
     let parts = Parts::build(&context, opened, metrics, &Arc::new(space), &secrets)?;
     parts.serve(&context, on_bound).await
 }

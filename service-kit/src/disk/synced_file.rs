@@ -204,7 +204,8 @@ impl<F: StorageBackend> StorageBackend for SyncedFile<F> {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        super::misses::tallied(|| read_naming_block(offset, out, |at, out| self.file.read(at, out)))
+        let read = || read_naming_block(offset, out, |at, out| self.file.read(at, out));
+        super::blocking::read(|| super::misses::tallied(read))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

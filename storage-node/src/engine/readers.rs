@@ -8,7 +8,7 @@
 //! preloads, with fewer readers. Preloading is only an optimization: no result depends on it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use prometheus::Histogram;
 use service_kit::disk::misses::{self, Misses};
@@ -17,7 +17,8 @@ use tokio::sync::Semaphore;
 
 use super::{Engine, TableId};
 use crate::limits::{
-    BACKGROUND_READERS_MAX, COLD_TIME, PRELOADED_ROWS, PRELOADED_TIME, READER_WAIT, READERS_MAX,
+    BACKGROUND_READERS_MAX, COLD_TIME, INLINE_READS_COLD, INLINE_READS_MAX, PRELOADED_ROWS,
+    PRELOADED_TIME, READER_WAIT, READERS_MAX,
 };
 use crate::metrics::FileMetrics;
 
@@ -43,6 +44,8 @@ struct Pool {
     for_background: Arc<Semaphore>,
     /// The end of the cold time in microseconds; 0 if it is over.
     cold_until: AtomicU64,
+    /// Calls of [`Readers::inline`] that are under way.
+    inline: AtomicUsize,
     /// Marks of the rows that were preloaded lately, see [`Pool::mark`].
     preloaded: Box<[AtomicU64]>,
     /// Moving average of the microseconds for which a preloaded row has waited for the disk.
@@ -58,6 +61,7 @@ impl Readers {
             for_requests: Arc::new(Semaphore::new(READERS_MAX)),
             for_background: Arc::new(Semaphore::new(BACKGROUND_READERS_MAX)),
             cold_until: AtomicU64::new(0),
+            inline: AtomicUsize::new(0),
             preloaded: (0..PRELOADED_ROWS).map(|_| AtomicU64::new(0)).collect(),
             wait_us: AtomicU64::new(READER_WAIT.as_micros() as u64),
             metrics,
@@ -73,12 +77,19 @@ impl Readers {
             // Spares the next callers the clock. It fails if there was a miss meanwhile.
             cold_until.compare_exchange(until, 0, order, order).ok();
         }
-        is_cold || urgency == Urgency::Background
+        is_cold || urgency == Urgency::Background || self.0.inline.load(order) >= INLINE_READS_COLD
+    }
+
+    /// True if so many threads of requests wait for the disk that no further one may.
+    pub(crate) fn is_hung(&self) -> bool {
+        self.0.inline.load(Ordering::Relaxed) >= INLINE_READS_MAX
     }
 
     /// Runs `work` on a thread that must not wait for the disk. If it did, the file is cold.
     pub(crate) fn inline<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.0.inline.fetch_add(1, Ordering::Relaxed);
         let (result, misses) = counted(&self.0.metrics.blocking_miss_seconds, work);
+        self.0.inline.fetch_sub(1, Ordering::Relaxed);
         if misses.count > 0 {
             self.0.chill();
         }
@@ -204,6 +215,21 @@ mod tests {
     use crate::engine::test_disk::FaultyDisk;
     use crate::engine::{Commit, Tables};
     use crate::metrics::Metrics;
+
+    #[test]
+    fn reads_that_do_not_end_make_the_file_cold_and_are_bounded() {
+        fn within(readers: &Readers, reads: usize) -> (bool, bool) {
+            match reads {
+                0 => (readers.are_wanted(Urgency::Request), readers.is_hung()),
+                _ => readers.inline(|| within(readers, reads - 1)),
+            }
+        }
+        let metrics = Metrics::register(&Registry::new()).unwrap().records_file;
+        let readers = Readers::new(FaultyDisk::default().open().unwrap(), Clock::system(), metrics);
+        assert_eq!(within(&readers, INLINE_READS_MAX), (true, true));
+        assert_eq!(within(&readers, INLINE_READS_COLD), (true, false));
+        assert_eq!(within(&readers, 1), (false, false));
+    }
 
     #[tokio::test]
     async fn rows_share_a_reader_only_while_they_do_not_wait_for_the_disk() {

@@ -193,6 +193,13 @@ pub const PAGE_SAMPLE_PART: usize = 4 * BACKGROUND_READERS_MAX;
 /// cost more than the reads if most pages are cached, or the disk is fast.
 pub const READER_WAIT: Duration = Duration::from_millis(1);
 
+/// Reads under way on threads of requests from which the file counts as cold. Reads from a cache
+/// hardly overlap, so these wait for the disk.
+pub const INLINE_READS_COLD: usize = 16;
+
+/// Such reads from which further ones are refused. Each has a thread, and the runtime has only 512.
+pub const INLINE_READS_MAX: usize = 128;
+
 /// Time after a page miss for which requests leave their reads to the readers. So a thread of
 /// requests, or the writer, waits for the disk at most once in this time.
 pub const COLD_TIME: Duration = Duration::from_secs(5);

@@ -307,6 +307,9 @@ impl Store {
 
     /// As [`Self::read`], for a thread of requests. It should have preloaded the object.
     pub fn read_inline(&self, object: &ObjectKey) -> Result<Option<Record>, StoreError> {
+        if self.writer.readers().is_hung() {
+            return Err(StoreError::Unavailable);
+        }
         self.writer.readers().inline(|| self.read(object))
     }
 

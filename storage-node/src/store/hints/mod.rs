@@ -265,6 +265,9 @@ impl HintStore {
             return Ok(Vec::new());
         }
         let (range, length) = hints_of(object);
+        if self.readers().is_hung() {
+            return Err(StoreError::Unavailable);
+        }
         let page = || self.engine.page(HINTS, range, SCAN_ROWS_MAX, SCAN_BYTES_MAX);
         let rows = self.readers().inline(page).map_err(|error| self.unreadable(&error))?;
         let mut records = Vec::new();
