@@ -208,6 +208,9 @@ pub enum Command {
 
     /// Archive a removed node's data, so that its machine can rejoin
     SetAside(cmd::set_aside::SetAside),
+    /// Give up damaged files that a storage node keeps
+    #[command(subcommand)]
+    Damaged(cmd::damaged::Damaged),
     /// Write the zone of a Kubernetes node to a file, for the membership agent of its pod
     KubeZone(cmd::kube_zone::KubeZone),
     /// Sleep until terminated, for containers

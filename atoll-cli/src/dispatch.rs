@@ -42,6 +42,7 @@ pub(crate) fn run(cli: Cli) -> ExitCode {
         Command::Prepare(args) => args.run(output),
         Command::Audit(command) => command.run(output),
         Command::SetAside(args) => args.run(output),
+        Command::Damaged(command) => command.run(output),
         Command::KubeZone(args) => block_on(args.run(output)),
         Command::Version => version::run(output),
         Command::Dev(args) => block_on(dev::run(args, output)),
@@ -122,6 +123,7 @@ async fn run_with_client(command: Command, global: &Global, output: Output) -> D
         | Command::Prepare(_)
         | Command::Audit(_)
         | Command::SetAside(_)
+        | Command::Damaged(_)
         | Command::KubeZone(_)
         | Command::Version => unreachable!("handled before a client is made"),
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dynamo_core::id::NodeId;
+use dynamo_core::id::{Incarnation, NodeId};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::messages::membership::{
     LOCAL_STORAGE_PATH, NODE_PATH, NodeView, StorageReport,
@@ -14,7 +14,8 @@ use dynamo_core::membership::messages::ring::RingSnapshot;
 use dynamo_core::repair::transfer::Inventory;
 use http::Method;
 use service_kit::http::error::{ErrorCode, Problem};
-use service_kit::peer::{PeerClient, PeerIdentity, PeerRequest, PeerResponse};
+use service_kit::launch::ServiceContext;
+use service_kit::peer::{PeerClient, PeerIdentity, PeerRequest, PeerResponse, ProcessRole};
 use service_kit::readiness::Readiness;
 use service_kit::shutdown::Shutdown;
 use service_kit::telemetry::hosts::learn_names;
@@ -48,6 +49,14 @@ pub enum ClusterError {
 pub fn parse_view(json: &[u8]) -> Result<ClusterView, String> {
     let snapshot: RingSnapshot = serde_json::from_slice(json).map_err(|e| e.to_string())?;
     ClusterView::for_process(snapshot).map_err(|e| e.to_string())
+}
+
+/// The identity of a process whose files are not open yet: a random node id, in the role of a router,
+/// which may have any id.
+pub(crate) fn anonymous<C>(context: &ServiceContext<C>) -> PeerIdentity {
+    let nobody = NodeId::random(&mut context.entropy.clone());
+    PeerIdentity::new(nobody, Incarnation(0), ProcessRole::Router, None)
+        .proven_by(context.peer_auth.clone())
 }
 
 /// Asks the local agent for this host's identity until it responds. `None` if the process stops

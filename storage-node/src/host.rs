@@ -73,6 +73,7 @@ impl Node {
         HostDocument {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             store: self.store_status().to_owned(),
+            store_obstacle: self.custody.obstacle(),
             store_id: Some(self.epochs.file().store_id),
             disk_bytes,
             free_bytes: disk_bytes.and(bytes(&space.free_bytes)),

@@ -3,7 +3,7 @@
 //!
 //! | module | what |
 //! |---|---|
-//! | [`service`], [`config`], [`args`] | start and stop, settings, command line |
+//! | [`service`], `opening`, [`config`], [`args`] | start and stop, opening the data, settings, command line |
 //! | [`node`] | state that all requests share |
 //! | [`api`] | the HTTP routes |
 //! | [`coordinator`] | client gets and puts: performs the effects of the quorum machines |
@@ -17,6 +17,7 @@
 //! | [`cluster`] | follows the ring, and reports the store to the membership agent |
 //! | [`store`], [`engine`] | records and hints; below them the files, one writer each |
 //! | [`data_dir`], [`node_file`], [`epoch`] | the owner of the data, and the actor that mints |
+//! | [`last_copy`] | giving up damaged records only while other hosts have them |
 //! | [`background::age`] | noticing a store from an old snapshot |
 //! | [`metrics`], [`limits`] | metrics for operators, and all limits |
 //!
@@ -37,10 +38,12 @@ pub mod freshness;
 pub mod handoff;
 pub mod host;
 pub mod last_backup;
+pub mod last_copy;
 pub mod limits;
 pub mod metrics;
 pub mod node;
 pub mod node_file;
+mod opening;
 pub mod partitions;
 pub mod peers;
 pub mod possession;

@@ -29,6 +29,7 @@ use crate::background::Permits;
 use crate::background::load::RecentLoad;
 use crate::coordinator::group::{Group, Runner};
 use crate::engine::compaction::Compactor;
+use crate::engine::custody::Custody;
 use crate::engine::space::Space;
 use crate::epoch::EpochKeeper;
 use crate::freshness::ResponseTimes;
@@ -72,6 +73,8 @@ pub struct Node {
     pub space: Arc<Space>,
     /// The records.
     pub store: Store,
+    /// Whether they may be set aside if they are damaged.
+    pub custody: Arc<Custody>,
     pub hints: HintStore,
     /// Returns free space of the files of records and hints.
     pub compactor: Arc<Compactor>,

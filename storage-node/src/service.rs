@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use dynamo_core::id::{Incarnation, NodeId};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::messages::ring::RING_PATH;
 use dynamo_core::regions::restore::DataStatus;
@@ -14,8 +13,6 @@ use service_kit::auth::api_keys::{ApiKeys, with_keys};
 use service_kit::bulk_deletes::BulkDeletes;
 use service_kit::config::{Invalid, Secret};
 use service_kit::disk::blocking::wake_idle_workers;
-use service_kit::disk::damage::Examined;
-use service_kit::disk::datadir::create_private_dir;
 use service_kit::http::server::ServerLimits;
 use service_kit::launch::{Listeners, RunError, Service, ServiceContext};
 use service_kit::peer::{PeerClient, PeerIdentity, ProcessRole};
@@ -30,14 +27,15 @@ use tokio_util::task::TaskTracker;
 use crate::background::load::RecentLoad;
 use crate::background::{self, Permits};
 use crate::background::{measure, stall};
-use crate::cluster::{ClusterError, RING_READY, advertise, follow, learn_node, parse_view};
+use crate::cluster::{ClusterError, RING_READY, advertise, follow, parse_view};
 use crate::config::{BackgroundSettings, StorageConfig};
-use crate::data_dir::{OpenError, OpenedDir, open_data_dir};
+use crate::data_dir::{OpenError, OpenedDir};
 use crate::dedup_journal::DedupJournal;
 use crate::engine::Engine;
 use crate::engine::aside::FilePlace;
 use crate::engine::compaction::Compactor;
-use crate::engine::space::Space;
+use crate::engine::custody::Custody;
+use crate::engine::space::{Level, Space};
 use crate::engine::writer::Location;
 use crate::epoch::EpochKeeper;
 use crate::freshness::ResponseTimes;
@@ -45,9 +43,11 @@ use crate::handoff;
 use crate::handoff::schedule::Handoff;
 use crate::host::publish_problems;
 use crate::last_backup::LastBackup;
+use crate::last_copy::Custodian;
 use crate::metrics::Metrics;
 use crate::node::Node;
-use crate::node_file::examine_node_file;
+use crate::node_file::NodeFile;
+use crate::opening::{open, open_failure};
 use crate::peers::health::PeerHealth;
 use crate::peers::probe::Prober;
 use crate::peers::sender::Peers;
@@ -93,63 +93,12 @@ pub async fn run(
     context.readiness.require(MEMBER_READY);
     let secrets = context.config.secrets()?;
     let metrics = Metrics::register(&context.registry)?;
-    let opened = context.serve_health_during(open(&context, &metrics)).await??;
+    let custody = Arc::new(Custody::default());
+    let opened = context.serve_health_during(open(&context, &metrics, &custody)).await??;
     let Some((opened, space)) = opened else { return Ok(()) };
     wake_idle_workers(context.shutdown.clone()).map_err(|error| RunError::io("a thread", error))?;
-    let parts = Parts::build(&context, opened, metrics, &Arc::new(space), &secrets)?;
+    let parts = Parts::build(&context, opened, metrics, &Arc::new(space), custody, &secrets)?;
     parts.serve(&context, on_bound).await
-}
-
-/// Opens the data directory. `None` if the process is asked to stop first.
-async fn open(
-    context: &Context,
-    metrics: &Metrics,
-) -> Result<Option<(OpenedDir, Space)>, RunError> {
-    let metrics = metrics.space.clone();
-    metrics.checked.set(1.0);
-    let Some(me) = identity_of(context).await? else { return Ok(None) };
-    let config = Arc::clone(&context.config);
-    let clock = context.clock.clone();
-    let mut entropy = context.entropy;
-    let open = move || {
-        let dir = &config.data_dir;
-        // Opening writes a little, so the reserve for a full disk is prepared first.
-        let space = Space::of_dir(dir.clone(), metrics.clone(), clock.mono());
-        let checked = Some(&metrics.checked);
-        let opened = open_data_dir(dir, me, &config.store, clock.wall(), &mut entropy, checked);
-        Ok((opened.map_err(|error| open_failure(&error))?, space))
-    };
-    context.open_files(STORE_READY, &context.config.data_dir, open).await
-}
-
-/// The identity of this host's node, from the data directory. If that is new or its node file is
-/// damaged, the local agent is asked.
-async fn identity_of(context: &Context) -> Result<Option<NodeId>, RunError> {
-    let dir = context.config.data_dir.clone();
-    let read = move || {
-        create_private_dir(&dir).map_err(|error| RunError::io(dir.display().to_string(), error))?;
-        examine_node_file(&dir).map_err(|error| open_failure(&error.into()))
-    };
-    match context.open_files(STORE_READY, &context.config.data_dir, read).await? {
-        None => return Ok(None),
-        Some(Examined::Intact(Some(file))) => return Ok(Some(file.node_id)),
-        Some(_) => context.readiness.clear(STORE_READY, "waiting for the membership agent"),
-    }
-    // This process has no identity yet. It asks the agent under a random node id, in the role of a
-    // router, which may have any id.
-    let nobody = NodeId::random(&mut context.entropy.clone());
-    let identity = PeerIdentity::new(nobody, Incarnation(0), ProcessRole::Router, None)
-        .proven_by(context.peer_auth.clone());
-    let client = context.peer_client(identity);
-    Ok(learn_node(&client, &context.config.membership, &context.shutdown).await)
-}
-
-fn open_failure(error: &OpenError) -> RunError {
-    if error.is_refusal() {
-        RunError::Config(Invalid::new("data_dir", error.to_string()))
-    } else {
-        RunError::Failed(error.to_string())
-    }
 }
 
 /// A node, and the parts that only its process needs.
@@ -165,6 +114,7 @@ impl Parts {
         opened: OpenedDir,
         metrics: Metrics,
         space: &Arc<Space>,
+        custody: Arc<Custody>,
         secrets: &[Secret],
     ) -> Result<Self, RunError> {
         let config = &context.config;
@@ -173,14 +123,14 @@ impl Parts {
         let epochs =
             Arc::new(EpochKeeper::new(&config.data_dir, actor, file, metrics.epochs.clone()));
         epochs.begins_unwritten(beginning);
-        let home = |file: &str| {
+        let home = |file: &str, custody| {
             let place = FilePlace { path: config.data_dir.join(file), clock: clock.clone() };
-            Location::new(place, Arc::clone(space))
+            Location::new(place, Arc::clone(space), custody)
         };
         let compactor = start_compactor(context, [&records, &hints.engine()], space, &metrics)?;
         let store = Store::start(
             records,
-            home(RECORDS_FILE),
+            home(RECORDS_FILE, Some(Arc::clone(&custody))),
             clock.clone(),
             Arc::clone(&epochs),
             metrics.store.clone(),
@@ -188,13 +138,8 @@ impl Parts {
         )
         .map_err(|error| RunError::io("the store's writer", error))?;
         configure_store(&store, context);
-        let hints = start_hints(context, hints, home(HINTS_FILE), &metrics)?;
-        let identity =
-            PeerIdentity::new(me, file.incarnation, ProcessRole::Storage, file.cluster_id)
-                .proven_by(context.peer_auth.clone());
-        if let Some(cluster) = file.cluster_id {
-            identity.set_cluster(cluster, file.cluster_version);
-        }
+        let hints = start_hints(context, hints, home(HINTS_FILE, None), &metrics)?;
+        let identity = identity_in(&file, context);
         let client = context.peer_client(identity.clone());
         let view: Arc<ArcSwapOption<ClusterView>> = Arc::default();
         let health = Arc::new(PeerHealth::register(metrics.peers.clone(), &context.registry)?);
@@ -216,6 +161,7 @@ impl Parts {
             agent: parking_lot::Mutex::default(),
             space: Arc::clone(space),
             store,
+            custody,
             hints,
             compactor,
             last_backup: LastBackup::open(&config.data_dir, metrics.backup.clone()),
@@ -288,6 +234,16 @@ impl Parts {
             None => served,
         }
     }
+}
+
+fn identity_in(file: &NodeFile, context: &Context) -> PeerIdentity {
+    let identity =
+        PeerIdentity::new(file.node_id, file.incarnation, ProcessRole::Storage, file.cluster_id)
+            .proven_by(context.peer_auth.clone());
+    if let Some(cluster) = file.cluster_id {
+        identity.set_cluster(cluster, file.cluster_version);
+    }
+    identity
 }
 
 fn restore_dedup_cache(store: &Store, context: &Context) -> DedupJournal {
@@ -380,6 +336,14 @@ fn spawn_tasks(
     tasks.spawn(follow_links(Arc::clone(node), rings.clone(), stop.clone()));
     tasks.spawn(infallible(background::feed::run(Arc::clone(node), stop.clone())));
     tasks.spawn(infallible(background::shed::run(Arc::clone(node), client.clone(), stop.clone())));
+    let custodian = Custodian {
+        me: node.me,
+        data_dir: config.data_dir.clone(),
+        custody: Arc::clone(&node.custody),
+        client: client.clone(),
+        rings: rings.subscribe(),
+    };
+    tasks.spawn(guard_last_copy(custodian, Arc::clone(&node.space), stop.clone()));
     let telling =
         advertise(Arc::clone(node), client, config.membership.clone(), changed, stop.clone());
     tasks.spawn(async move { telling.await.map_err(cluster_failure) });
@@ -420,6 +384,15 @@ fn spawn_background(
     tasks.spawn(infallible(measure::count_load(Arc::clone(node), stop.clone())));
     let interval = Duration::from_secs(settings.scrub_interval_s);
     tasks.spawn(infallible(background::scrub::run(Arc::clone(node), interval, stop.clone())));
+}
+
+async fn guard_last_copy(
+    custodian: Custodian,
+    space: Arc<Space>,
+    stop: Shutdown,
+) -> Result<(), RunError> {
+    stop.unless_requested(custodian.run(|| space.level() != Level::Ample)).await;
+    Ok(())
 }
 
 async fn log_deletes(node: Arc<Node>, stop: Shutdown) {

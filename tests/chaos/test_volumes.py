@@ -19,6 +19,7 @@ from tests.support.http import request
 pytestmark = [pytest.mark.isolated, pytest.mark.needs("gcc")]
 
 RUNBOOK = Path(__file__).parents[2] / "docs/runbooks/AtollFilesSetAside.md"
+FAULTS = [None, "error", "short", "zeros", "hang"]
 
 
 class Volumes:
@@ -28,17 +29,23 @@ class Volumes:
         self.root = folder / "volumes"
         self.library = folder / "volume.so"
         self.control = folder / "control"
-        self.control.write_bytes(bytes(16))
+        self.control.write_bytes(bytes(32))
         sh("gcc", "-shared", "-fPIC", "-o", self.library, Path(__file__).with_name("volume.c"))
 
-    def hosts(self, binary, count):
+    def hosts(self, binary, count, settings=None):
         variables = {"LD_PRELOAD": str(self.library), "VOLUME_CONTROL": str(self.control), "VOLUME_PATH": str(self.root)}
         folders = {(k, service): self.root / str(k) / service for k in range(1, count + 1) for service in SERVICES}
-        return Hosts(binary, count, environment=dict.fromkeys(folders, variables), data_dirs=folders)
+        return Hosts(binary, count, settings=settings, environment=dict.fromkeys(folders, variables), data_dirs=folders)
 
     def set(self, is_down=False, unreadable=None):
         with self.control.open("r+b") as file:
             file.write(struct.pack("QQ", is_down, unreadable.stat().st_ino if unreadable else 0))
+
+    def fail_records(self, fault=None, numbers=()):
+        """`fault` is one of FAULTS, for the hosts with these numbers."""
+        with self.control.open("r+b") as file:
+            file.seek(16)
+            file.write(struct.pack("QQ", FAULTS.index(fault), sum(1 << k for k in numbers)))
 
     def set_aside(self):
         return sorted(path.name.split(".damaged")[0] for path in self.root.rglob("*.damaged*"))
@@ -83,6 +90,18 @@ def traffic(hosts, acknowledged):
         finally:
             stop.set()
         writing.result()
+
+
+def flip_first_byte(path):
+    content = path.read_bytes()
+    path.write_bytes(bytes([content[0] ^ 1]) + content[1:])
+
+
+def run_advised(hosts, k, command):
+    """Runs the `atoll damaged` command that health names for host `k`."""
+    advice = re.compile(rf'of host-{k} [^`"]*`atoll (damaged {command} [^`]+)`')
+    named = eventually(f"health has advice for host {k}", lambda: advice.search(hosts.atoll("health", "--json", check=False)))
+    hosts.atoll(*named[1].split())
 
 
 def await_reason(hosts, k, port):
@@ -142,10 +161,6 @@ def test_a_host_with_an_unreadable_file_rebuilds(binary, tmp_path, is_running):
 def test_the_runbook_moves_a_store_back(binary, count):
     steps = re.search(r"```\n(STAMP=.*?)```", RUNBOOK.read_text(), re.DOTALL)[1]
 
-    def flip_first_byte(path):
-        content = path.read_bytes()
-        path.write_bytes(bytes([content[0] ^ 1]) + content[1:])
-
     with Hosts(binary, count) as hosts:
         keys = fill(hosts)
         folders = {k: hosts.data_dir(k, "storage-node") for k in hosts.numbers()}
@@ -154,6 +169,8 @@ def test_the_runbook_moves_a_store_back(binary, count):
             flip_first_byte(folder / "records.redb")
         for k in folders:
             hosts.start(k)
+        for k in folders:
+            run_advised(hosts, k, "set-aside")
             eventually("the store is set aside", lambda k=k: hosts.metric(k, "storage-node", "atoll_store_set_aside_files") == 1)
         for k, folder in folders.items():
             hosts.stop(k)

@@ -12,6 +12,7 @@ pub(crate) mod commit;
 pub(crate) mod compact;
 pub(crate) mod completions;
 pub(crate) mod confirm;
+pub(crate) mod damaged;
 pub(crate) mod delete;
 pub(crate) mod delete_many;
 pub(crate) mod explain;

@@ -120,6 +120,8 @@ fn valid_lines_for_operators_parse() {
         "smoke --wait-s 1",
         "idle",
         "set-aside /var/lib/atoll",
+        "damaged set-aside /var/lib/atoll/storage",
+        "damaged delete /var/lib/atoll/storage",
         "kube-zone node-1 --label topology.kubernetes.io/zone --out /tmp/zone",
     ] {
         if let Err(error) = parse(line) {
@@ -209,6 +211,7 @@ fn invalid_lines_for_operators_are_refused() {
         "decommission a --prefix atoll- --ordinals-from 3",
         "idle now",
         "set-aside",
+        "damaged delete",
         "kube-zone node-1",
         "completions elvish2",
         "--timeout-ms 0 status",

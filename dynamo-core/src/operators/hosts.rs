@@ -262,12 +262,12 @@ impl<'a> Diagnosis<'a> {
                 format!("the disk of {name} is stalled, so it stores no writes: check its volume")
             }
             Problem::DiskFull => format!(
-                "the disk of {name} is full, so it stores no new values: enlarge it, add a host or \
-                 delete data"
+                "the disk of {name} is full, so it stores no new values: {}",
+                finding.store_obstacle().unwrap_or("enlarge it, add a host or delete data")
             ),
             Problem::StoreFailed => format!(
-                "the store of {name} has failed, so it stores no writes: see its log, and check \
-                 its disk"
+                "the store of {name} has failed, so it stores no writes: {}",
+                finding.store_obstacle().unwrap_or("see its log, and check its disk")
             ),
             Problem::StoreReplaced => format!(
                 "{name} has a new store, and has not announced it yet: it then copies its data \
@@ -333,6 +333,10 @@ impl<'a> Diagnosis<'a> {
 }
 
 impl Finding<'_> {
+    fn store_obstacle(&self) -> Option<&str> {
+        self.report?.store_obstacle.as_deref()
+    }
+
     fn join_obstacle(&self) -> Option<&str> {
         self.report?
             .join_obstacle

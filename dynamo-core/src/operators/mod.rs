@@ -6,6 +6,7 @@
 //! | [`health`] | the partitions that have all their copies, and those that do not |
 //! | [`stopping`] | the nodes that may stop now |
 //! | [`replacement`] | whether a host with an empty volume may replace its former self |
+//! | [`last_copy`] | whether a host may give up a damaged store, or delete one that was set aside |
 //! | [`upgrade`] | whether an upgrade can be finalized |
 //! | [`survey`] | the reports of all hosts on other regions |
 //! | [`evenness`] | balance of load over the nodes |
@@ -20,6 +21,7 @@ pub mod duration;
 pub mod evenness;
 pub mod health;
 pub mod hosts;
+pub mod last_copy;
 pub mod messages;
 pub mod replacement;
 pub mod size;

@@ -20,7 +20,7 @@ use crate::http::accept::{Acceptor, DrainReport, Protocol};
 use crate::http::admin;
 use crate::http::routes::Routes;
 use crate::http::server::{BoundListener, HttpServer, ServerLimits, ServerMetrics};
-use crate::limits::{DRAIN_TIMEOUT_MS, KEEP_ALIVE_IDLE, OPENING_TICK};
+use crate::limits::{DRAIN_TIMEOUT_MS, KEEP_ALIVE_IDLE};
 use crate::metrics::HandshakeMetrics;
 use crate::peer::auth::PeerAuthConfig;
 use crate::process::file_limit;
@@ -116,7 +116,7 @@ pub struct BaseSettings<'a> {
 }
 
 impl BaseSettings<'_> {
-    fn addresses(&self) -> Result<(SocketAddr, SocketAddr), Invalid> {
+    pub(super) fn addresses(&self) -> Result<(SocketAddr, SocketAddr), Invalid> {
         Ok((
             self.address("listen", self.listen)?,
             self.address("metrics_listen", self.metrics_listen)?,
@@ -313,36 +313,8 @@ impl<C: ServiceConfig> ServiceContext<C> {
         Ok(tokio::spawn(acceptor.serve(listener, protocol, self.shutdown.clone(), drain)))
     }
 
-    /// Serves the metrics and health routes until `work` is done, if that takes long. Call it before
-    /// [`Self::bind`]: the API refuses connections meanwhile, so that callers turn elsewhere at once.
-    ///
-    /// # Errors
-    /// An address that the settings or the operating system refuse.
-    pub async fn serve_health_during<T>(
-        &self,
-        work: impl Future<Output = T>,
-    ) -> Result<T, RunError> {
-        let mut work = std::pin::pin!(work);
-        if let Ok(done) = tokio::time::timeout(OPENING_TICK, &mut work).await {
-            return Ok(done);
-        }
-        let (_, address) = self.config.base().addresses()?;
-        let listener = bind(address)?;
-        // The server that follows registers the same metrics.
-        let server = self.server(Listener::Admin, ServerLimits::admin(), &Registry::new())?;
-        let routes = admin::router(self.registry.clone(), self.readiness.clone());
-        let stop = Shutdown::new();
-        let serving = server.serve(listener, routes, stop.clone(), Duration::from_secs(1));
-        let working = async {
-            let done = work.await;
-            stop.request();
-            done
-        };
-        Ok(tokio::join!(working, serving).0)
-    }
-
     /// The server of a listener, with TLS if the settings enable it.
-    fn server(
+    pub(super) fn server(
         &self,
         listener: Listener,
         limits: ServerLimits,
@@ -378,7 +350,7 @@ impl<C: ServiceConfig> ServiceContext<C> {
     }
 }
 
-fn bind(address: SocketAddr) -> Result<BoundListener, RunError> {
+pub(super) fn bind(address: SocketAddr) -> Result<BoundListener, RunError> {
     BoundListener::bind(address).map_err(|e| RunError::io(format!("bind {address}"), e))
 }
 

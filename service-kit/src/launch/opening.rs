@@ -6,13 +6,20 @@
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::pin::pin;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use prometheus::Registry;
+
+use super::listeners::bind;
 use super::{RunError, ServiceConfig, ServiceContext};
 use crate::disk::damage::{is_full, probe};
+use crate::http::admin;
+use crate::http::routes::Routes;
+use crate::http::server::ServerLimits;
 use crate::limits::{OPEN_RETRY_PAUSE, OPENING_LOG_INTERVAL, OPENING_TICK};
 use crate::readiness::{Activity, report_activity};
 use crate::shutdown::Shutdown;
+use crate::tls::Listener;
 
 const OPENING: &str = "opening the files";
 
@@ -54,6 +61,65 @@ fn outlast_outages<T>(
 }
 
 impl<C: ServiceConfig> ServiceContext<C> {
+    /// Serves the metrics and health routes until `work` is done, if that takes long. Call it before
+    /// [`Self::bind`]: the API refuses connections meanwhile, so that callers turn elsewhere at once.
+    ///
+    /// # Errors
+    /// An address that the settings or the operating system refuse.
+    pub async fn serve_health_during<T>(
+        &self,
+        work: impl Future<Output = T>,
+    ) -> Result<T, RunError> {
+        let mut work = pin!(work);
+        if let Ok(done) = tokio::time::timeout(OPENING_TICK, &mut work).await {
+            return Ok(done);
+        }
+        let routes = admin::router(self.registry.clone(), self.readiness.clone());
+        self.serve_during(Listener::Admin, routes.into(), work).await
+    }
+
+    /// Serves `routes` in the place of the API until `work` is done, for a start that waits for its
+    /// peers. Call it before [`Self::bind`].
+    ///
+    /// # Errors
+    /// An address that the settings or the operating system refuse.
+    pub async fn serve_api_during<T>(
+        &self,
+        routes: Routes,
+        work: impl Future<Output = T>,
+    ) -> Result<T, RunError> {
+        let stop = self.shutdown.child();
+        tokio::spawn(self.peer_auth.clone().follow(stop.clone()));
+        tokio::spawn(self.tls.clone().follow(stop.clone()));
+        let done = self.serve_during(Listener::Api, routes, work).await;
+        stop.request();
+        done
+    }
+
+    async fn serve_during<T>(
+        &self,
+        listener: Listener,
+        routes: Routes,
+        work: impl Future<Output = T>,
+    ) -> Result<T, RunError> {
+        let (api, admin) = self.config.base().addresses()?;
+        let (address, limits) = match listener {
+            Listener::Admin => (admin, ServerLimits::admin()),
+            Listener::Api | Listener::Other(_) => (api, ServerLimits::peer()),
+        };
+        let bound = bind(address)?;
+        // The server that follows registers the same metrics.
+        let server = self.server(listener, limits, &Registry::new())?;
+        let stop = Shutdown::new();
+        let serving = server.serve(bound, routes, stop.clone(), Duration::from_secs(1));
+        let working = async {
+            let done = work.await;
+            stop.request();
+            done
+        };
+        Ok(tokio::join!(working, serving).0)
+    }
+
     /// Runs the blocking function `open` on the files in `directory`, and repeats it while their
     /// volume fails. Meanwhile the readiness `condition` shows its activity. Returns `None` if the
     /// process is asked to stop.

@@ -16,6 +16,7 @@ use service_kit::peer::{PeerClient, PeerRequest};
 use service_kit::telemetry::hosts::host_name;
 use tokio::task::JoinSet;
 
+use crate::last_copy::empty_horizon;
 use crate::limits::{AGE_INTERVAL, AGENT_RETRY, PROBE_TIMEOUT};
 use crate::node::Node;
 use crate::store::StoreError;
@@ -46,6 +47,9 @@ impl Node {
 
     /// The response to the age check of a peer.
     pub(crate) fn horizon(&self) -> Result<HorizonResponse, StoreError> {
+        if self.custody.is_waiting() {
+            return Ok(empty_horizon(&self.clock));
+        }
         Ok(HorizonResponse {
             horizon: self.store.horizon()?,
             clock: Some(self.clock.own_wall()),

@@ -12,10 +12,10 @@
 //! been used.
 //!
 //! A start fails if an operator must act first: the directory belongs to another node, another
-//! cluster or a newer build, or it is in use. A damaged file does not stop the start, be it cut
-//! short, empty, unreadable, written by another program, or an older state. It is set aside, and
-//! the node begins empty under a new epoch and refills from its peers. A failing volume is no
-//! damage, see [`service_kit::disk::damage`].
+//! cluster or a newer build, or it is in use. A damaged `node.json` or hint file is set aside.
+//! Damaged records are only reported, be they cut short, unreadable, written by another program, or
+//! an older state: [`crate::last_copy`] decides on them. A failing volume is no damage, see
+//! [`service_kit::disk::damage`].
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use dynamo_core::repair::transfer::Inventory;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::actor::{Actor, forgotten_epoch};
 use prometheus::Gauge;
-use service_kit::disk::damage::{Examined, examine};
+use service_kit::disk::damage::{Examined, Symptom, examine};
 use service_kit::disk::suspect::Mark;
 use service_kit::disk::synced_file::drop_cached_pages;
 
@@ -65,6 +65,15 @@ pub enum OpenError {
         /// The reason.
         source: EngineError,
     },
+    /// The records may be damaged. They are as they were.
+    #[error("{path}: {source}")]
+    Records {
+        /// The main file.
+        path: PathBuf,
+        symptom: Symptom,
+        /// The reason.
+        source: EngineError,
+    },
     /// A damaged file could not be set aside.
     #[error("{path} is damaged and could not be set aside: {source}")]
     SetAside {
@@ -84,7 +93,7 @@ impl OpenError {
             }
             Self::Foreign { .. } => true,
             Self::Engine { source, .. } => matches!(source, EngineError::Format(_)),
-            Self::SetAside { .. } => false,
+            Self::Records { .. } | Self::SetAside { .. } => false,
         }
     }
 }
@@ -125,18 +134,9 @@ pub fn open_data_dir(
     entropy: &mut impl Entropy,
     checked: Option<&Gauge>,
 ) -> Result<OpenedDir, OpenError> {
-    let mut attempt = || {
-        // A sync may have failed while `node.json` still says "clean". The next attempt must not trust it.
-        open_files(data_dir, me, settings, now, entropy, checked)
-            .inspect_err(|_| drop_all_cached_pages(data_dir))
-    };
-    let mark = Mark::of(&data_dir.join(RECORDS_FILE));
-    let was_suspect = mark.is_made();
-    match attempt() {
-        // The next attempt checks the whole file, and sets it aside if it is damaged.
-        Err(_) if !was_suspect && mark.is_made() => attempt(),
-        opened => opened,
-    }
+    // A sync may have failed while `node.json` still says "clean". The next attempt must not trust it.
+    open_files(data_dir, me, settings, now, entropy, checked)
+        .inspect_err(|_| drop_all_cached_pages(data_dir))
 }
 
 fn open_files(
@@ -154,8 +154,8 @@ fn open_files(
         // The last process may have ended while its syncs were failing.
         drop_all_cached_pages(data_dir);
     }
-    let open = || open_main_file(settings, data_dir, checked, known.as_ref());
-    let records = open_or_set_aside(&path, now, open)?;
+    let records = open_main_file(settings, data_dir, checked, known.as_ref())
+        .map_err(|source| records_error(&path, source))?;
     let before = match known {
         Some(file) => file,
         None => recover_node_file(&records, me, &path, now, entropy)?,
@@ -205,7 +205,15 @@ fn first_commit_error(path: &Path, source: EngineError) -> OpenError {
     {
         tracing::warn!(%error, "a file could not be marked as suspect");
     }
-    OpenError::Engine { path: path.to_owned(), source }
+    records_error(path, source)
+}
+
+fn records_error(path: &Path, source: EngineError) -> OpenError {
+    let path = path.to_owned();
+    match source.symptom() {
+        Some(symptom) => OpenError::Records { path, symptom, source },
+        None => OpenError::Engine { path, source },
+    }
 }
 
 fn drop_all_cached_pages(data_dir: &Path) {
@@ -330,7 +338,6 @@ fn verify_store_identity(found: &Records, before: &NodeFile, path: &Path) -> Res
 }
 
 /// Opens a file. If it is too damaged to read, it is set aside and an empty one takes its place.
-/// The node then refills from its peers, which is better than never starting again.
 fn open_or_set_aside<T>(
     path: &Path,
     now: WallMs,
@@ -346,7 +353,7 @@ fn open_or_set_aside<T>(
     }
 }
 
-fn put_aside(path: &Path, now: WallMs, why: &str) -> Result<(), OpenError> {
+pub(crate) fn put_aside(path: &Path, now: WallMs, why: &str) -> Result<(), OpenError> {
     let moved = set_aside(path, now, why);
     moved.map_err(|source| OpenError::SetAside { path: path.to_owned(), source })
 }

@@ -200,6 +200,9 @@ fn records_without_a_node_file_are_used_by_their_node_alone() {
     let records = open_records(&settings, dir.path(), None, &|_| Ok(())).unwrap();
     crate::store::meta::forget_node(records.as_ref()).unwrap();
     drop(records);
+    let kept = open(dir.path(), EngineKind::Logged, 3);
+    assert!(matches!(kept, Err(OpenError::Records { .. })), "{kept:?}");
+    put_aside(&dir.path().join(RECORDS_FILE), WallMs(1), "test").unwrap();
     let opened = open(dir.path(), EngineKind::Logged, 3).unwrap();
     assert_ne!(opened.file.store_id, first.file.store_id);
     assert_eq!(count_aside(dir.path()).unwrap(), 1);

@@ -4,6 +4,8 @@
 //!
 //! Invariant: the commit log gets the timestamp of its main file, and is renamed first. So no new
 //! store overwrites it, and an operator can move both back.
+//!
+//! Not here: the decision to delete a store of records, see [`crate::last_copy`].
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -13,6 +15,7 @@ use std::path::{Path, PathBuf};
 use dynamo_core::time::WallMs;
 use service_kit::disk::damage::probe;
 use service_kit::disk::suspect::Mark;
+use service_kit::disk::synced_file::drop_cached_pages;
 use service_kit::time::Clock;
 
 use super::files::{RECORDS_FILE, log_paths};
@@ -31,6 +34,9 @@ pub(crate) trait Place: std::fmt::Debug + Send + Sync {
 
     /// Checks that the volume works.
     fn probe(&self) -> io::Result<()>;
+
+    /// Makes the next reads go to the device: the page cache may keep what an outage has returned.
+    fn drop_cached_pages(&self) {}
 }
 
 /// A file of a data directory.
@@ -53,10 +59,17 @@ impl Place for FilePlace {
     fn probe(&self) -> io::Result<()> {
         probe(directory_of(&self.path))
     }
+
+    fn drop_cached_pages(&self) {
+        drop_cached_pages(&self.path);
+        if self.path.ends_with(RECORDS_FILE) {
+            log_paths(directory_of(&self.path)).for_each(|log| drop_cached_pages(&log));
+        }
+    }
 }
 
 /// Renames the closed file at `path` and its log, durably, and removes its mark as suspect. Then
-/// removes copies beyond [`SET_ASIDE_MAX`]. Does nothing if there is no file.
+/// removes copies beyond [`SET_ASIDE_MAX`], unless they have records. Does nothing if there is no file.
 ///
 /// Fails if the file cannot be renamed; it then keeps its name.
 pub(crate) fn set_aside(path: &Path, now: WallMs, why: &str) -> io::Result<()> {
@@ -79,7 +92,9 @@ pub(crate) fn set_aside(path: &Path, now: WallMs, why: &str) -> io::Result<()> {
     sync_dir(directory)?;
     tracing::error!(why, ?aside, "a damaged file was set aside; a new one takes its place");
     // The damaged file is renamed already. One old file too many does no harm.
-    if let Err(error) = remove_surplus(path) {
+    if !path.ends_with(RECORDS_FILE)
+        && let Err(error) = surplus(path).and_then(|files| remove(&files))
+    {
         tracing::warn!(%error, "older files that were set aside could not be removed");
     }
     Ok(())
@@ -106,18 +121,29 @@ fn timestamp(path: &Path, now: WallMs) -> io::Result<u64> {
     Ok(last)
 }
 
-/// A failing disk also damages the empty stores that follow. They must not displace the full one.
-fn remove_surplus(path: &Path) -> io::Result<()> {
+/// The files of the copies of `path` beyond [`SET_ASIDE_MAX`]. A failing disk also damages the empty
+/// stores that follow. They must not displace the full one.
+pub(crate) fn surplus(path: &Path) -> io::Result<Vec<PathBuf>> {
     let mut copies = copies_of(path)?;
     let surplus = copies.len().saturating_sub(SET_ASIDE_MAX);
     copies.pop();
     let length = |file: &PathBuf| file.metadata().map_or(0, |file| file.len());
     copies.sort_by_cached_key(|(_, files)| files.iter().map(length).sum::<u64>());
-    for path in copies.into_iter().take(surplus).flat_map(|(_, files)| files) {
-        std::fs::remove_file(&path)?;
-        tracing::warn!(?path, "an older file that was set aside was removed");
+    Ok(copies.into_iter().take(surplus).flat_map(|(_, files)| files).collect())
+}
+
+/// The files of all copies of `path`.
+pub(crate) fn files_aside(path: &Path) -> io::Result<Vec<PathBuf>> {
+    Ok(copies_of(path)?.into_iter().flat_map(|(_, files)| files).collect())
+}
+
+/// Removes files of one directory that were set aside, durably.
+pub(crate) fn remove(files: &[PathBuf]) -> io::Result<()> {
+    for path in files {
+        std::fs::remove_file(path)?;
+        tracing::warn!(?path, "a file that was set aside was removed");
     }
-    Ok(())
+    files.first().map_or(Ok(()), |path| sync_dir(directory_of(path)))
 }
 
 /// The timestamps and files of the copies of `path`, the oldest first.
@@ -146,17 +172,11 @@ pub(crate) fn count_aside(directory: &Path) -> io::Result<usize> {
     Ok(all_aside(directory)?.len())
 }
 
-/// Removes every file set aside in a directory, and returns their number.
-pub(crate) fn remove_all_aside(directory: &Path) -> io::Result<usize> {
-    let all = all_aside(directory)?;
-    for path in all.values().flatten() {
-        std::fs::remove_file(path)?;
-        tracing::warn!(?path, "a file that was set aside was removed to make room");
-    }
-    if !all.is_empty() {
-        sync_dir(directory)?;
-    }
-    Ok(all.len())
+/// Removes the files set aside in a directory that have no records, and returns their number.
+pub(crate) fn remove_spare(directory: &Path) -> io::Result<usize> {
+    let spare = all_aside(directory)?.into_iter().filter(|((of, _), _)| of != RECORDS_FILE);
+    let files: Vec<_> = spare.flat_map(|(_, files)| files).collect();
+    remove(&files).map(|()| files.len())
 }
 
 /// Syncs a directory, so that created, renamed and removed files in it are durable.
@@ -209,10 +229,14 @@ mod tests {
         }
         std::fs::write(&hints, "h").unwrap();
         set_aside(&hints, WallMs(1), "test").unwrap();
+        assert_eq!(count_aside(dir.path()).unwrap(), 5, "records are not removed unasked");
+        remove(&surplus(&records).unwrap()).unwrap();
         let names = all_aside(dir.path()).unwrap();
         let times: Vec<_> = names.keys().map(|(of, at)| (of.as_str(), *at)).collect();
         assert_eq!(times, [("hints.redb", 1), ("records.redb", 100), ("records.redb", 102)]);
-        assert_eq!(remove_all_aside(dir.path()).unwrap(), 3);
+        assert_eq!(remove_spare(dir.path()).unwrap(), 1);
+        assert_eq!(count_aside(dir.path()).unwrap(), 2);
+        remove(&files_aside(&records).unwrap()).unwrap();
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }

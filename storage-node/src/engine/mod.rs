@@ -12,7 +12,7 @@
 //! | `readers` | threads that wait for the disk in place of requests and the writer |
 //! | [`state`], [`space`] | the state of a file; free space on the disk |
 //! | [`compaction`] | returning free space to the file system |
-//! | `aside` | damaged files, kept under another name |
+//! | `aside`, [`custody`] | damaged files, kept under another name; the consent that a store of records needs for that |
 //!
 //! No other module names redb. Not here: the content of the tables ([`crate::store`]).
 //!
@@ -26,6 +26,7 @@
 //! - The engine parses redb's file format to find free pages and check files, but never writes it.
 
 pub mod compaction;
+pub mod custody;
 pub mod error;
 pub mod space;
 pub mod state;

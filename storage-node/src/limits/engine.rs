@@ -297,8 +297,11 @@ pub const DAMAGE_CALM: Duration = Duration::from_secs(3_600);
 /// file is failing. A full copy is then safer than finding the rest one by one.
 pub const UNREADABLE_RECORDS_MAX: usize = 1_000;
 
+/// Pause of a writer that waits for the other hosts' word on its store.
+pub const CONSENT_TICK: Duration = Duration::from_millis(100);
+
 /// Copies set aside that are kept of each file: the newest and the largest. A rebuild needs their
-/// space, so all are deleted when the disk is nearly full.
+/// space, so all are deleted when the disk is nearly full. Records stay unless other hosts vouch.
 pub const SET_ASIDE_MAX: usize = 2;
 
 /// Bytes reserved for deletes on a full disk: their log, and the pages that two commits of a

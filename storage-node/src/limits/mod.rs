@@ -126,6 +126,16 @@ pub const BACKGROUND_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between two reports to the local membership agent if nothing changed.
 pub const ADVERTISE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Pause between two looks at damaged files, and between two rounds of questions about them.
+pub const INQUIRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time limit of one such question. A host that misses it counts as silent for that round.
+pub const INQUIRY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Time for which an operator's order to set the store aside waits for the storage node. It covers
+/// several rounds with silent hosts.
+pub const ORDER_WAIT: Duration = Duration::from_secs(30);
+
 /// Time limit of one call to the local membership agent.
 pub const AGENT_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -94,6 +94,25 @@ async fn a_damaged_file_is_set_aside() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_last_copy_is_set_aside_only_by_an_operator() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.stop(1).await.unwrap();
+    let dir = cluster.data_dir(1);
+    std::fs::write(dir.join(RECORDS_FILE), [0xaa; 4096]).unwrap();
+    let before = file(&cluster, 1);
+    let ordered = dir.clone();
+    let operator = tokio::task::spawn_blocking(move || {
+        // A node that does not wait takes no order.
+        (0..4).any(|_| storage_node::last_copy::commands::order_set_aside(&ordered).unwrap())
+    });
+    cluster.start_node(1).await.unwrap();
+    assert!(operator.await.unwrap());
+    let after = file(&cluster, 1);
+    assert!(after.node_id == before.node_id && after.store_id != before.store_id);
+    assert_eq!(storage_node::last_copy::commands::delete_set_aside(&dir).unwrap().len(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn foreign_directories_are_refused_unmodified() {
     let mut cluster = Cluster::start(3).await;
     cluster.stop(1).await.unwrap();

@@ -13,12 +13,15 @@ pub const HOST_PATH: &str = "/v1/host";
 pub const HOSTS_PATH: &str = "/v1/cluster/hosts";
 
 /// Version, capacity and content of one host.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostDocument {
     /// The version of its storage node.
     pub version: String,
     /// `healthy`, `full`, `stalled`, `read_only`, `reopening` or `quarantined`.
     pub store: String,
+    /// The reason why it keeps damaged files that it would be better off without, and the remedy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store_obstacle: Option<String>,
     /// The id of that store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store_id: Option<StoreId>,

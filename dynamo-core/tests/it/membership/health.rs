@@ -143,3 +143,14 @@ fn a_silent_router_or_worker_degrades_the_cluster_but_costs_no_quorum() {
         assert!(!stopped.detail.contains("force-remove"), "{stopped:?}");
     }
 }
+
+#[test]
+fn a_host_that_keeps_damaged_files_says_why() {
+    let view = at_rest(on_host(0, 0), 3, &[]).cluster_view().unwrap();
+    for store in ["reopening", "full"] {
+        let mut hosts = healthy(&[0, 1]);
+        hosts.push(running(2, &json!({ "store": store, "store_obstacle": "its reason" })));
+        let problems = Diagnosis::new(&view, &hosts).problems();
+        assert!(problems[0].detail.ends_with(": its reason"), "{problems:?}");
+    }
+}

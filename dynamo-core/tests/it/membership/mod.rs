@@ -13,6 +13,7 @@ mod health;
 mod history;
 mod host_addresses;
 mod host_status;
+mod last_copy;
 mod links;
 mod majority;
 mod plan;

@@ -14,8 +14,8 @@
 //! | exhausted | none: even a delete found no space, and every failed commit ends an epoch |
 //!
 //! The free space that the file system reports is only a hint, because of quotas and sparse files.
-//! The level rises only after the space was really allocated. Files set aside for an operator are
-//! removed first: live data matters more than evidence. Free pages of the files become free space,
+//! The level rises only after the space was really allocated. Files that were set aside are removed
+//! first, but records only by [`crate::last_copy`]. Free pages of the files become free space,
 //! see [`super::compaction`].
 //!
 //! | module | subject |
@@ -306,7 +306,7 @@ impl Space {
         }
     }
 
-    /// Call this when a write found no space. Removes the files set aside and empties the reserve.
+    /// Call this when a write found no space. Removes spare files and empties the reserve.
     pub(crate) fn ran_out(&self, now: Mono) {
         let mut inner = self.inner.lock();
         inner.checked = now;
@@ -355,9 +355,7 @@ impl Space {
     fn look(&self) -> io::Result<()> {
         let mut balance = self.balance()?;
         let marks = balance.marks;
-        if balance.unclaimed() < marks.low && self.volume.aside()? > 0 {
-            let files = self.volume.remove_aside()?;
-            tracing::warn!(files, "the disk is nearly full: files set aside were removed");
+        if balance.unclaimed() < marks.low && self.volume.remove_aside()? > 0 {
             balance = self.balance()?;
         }
         self.spare.store(balance.unclaimed().saturating_sub(2 * marks.low), Ordering::Relaxed);

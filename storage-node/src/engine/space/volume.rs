@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
-use super::super::aside::{count_aside, directory_of, remove_all_aside};
+use super::super::aside::{count_aside, directory_of, remove_spare};
 use super::super::disk_file::STAT_BLOCK_BYTES;
 use super::super::files::log_paths;
 
@@ -59,7 +59,7 @@ pub(crate) trait Volume: Debug + Send + Sync {
     /// Number of damaged files that are kept for an operator.
     fn aside(&self) -> io::Result<usize>;
 
-    /// Removes the damaged files kept for an operator, and returns their number.
+    /// Removes those of them that have no records, and returns their number.
     fn remove_aside(&self) -> io::Result<usize>;
 }
 
@@ -141,7 +141,7 @@ impl Volume for DirVolume {
     }
 
     fn remove_aside(&self) -> io::Result<usize> {
-        remove_all_aside(&self.dir)
+        remove_spare(&self.dir)
     }
 }
 

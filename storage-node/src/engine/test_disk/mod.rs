@@ -217,7 +217,7 @@ impl FaultyDisk {
     /// The location of the database.
     pub(crate) fn home(&self, metrics: &Metrics) -> Location {
         let space = Space::new(Box::new(self.clone()), metrics.space.clone(), Mono(0));
-        Location { place: Arc::new(self.clone()), space: Arc::new(space) }
+        Location { place: Arc::new(self.clone()), space: Arc::new(space), custody: None }
     }
 
     /// Sets the size of the disk in bytes, and the part that other files use.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use dynamo_core::time::Mono;
 use service_kit::time::Clock;
 
+use super::super::custody::Custody;
 use super::super::error::{EngineError, StoreError};
 use super::super::queue::{Gather, Taken};
 use super::super::space::{Claim, Metered};
@@ -24,6 +25,7 @@ pub(super) struct Loop {
     pub(super) shared: Arc<WriterState>,
     pub(super) engine: Arc<dyn Engine>,
     pub(super) place: Arc<dyn super::super::aside::Place>,
+    pub(super) custody: Option<Arc<Custody>>,
     pub(super) clock: Clock,
     pub(super) on_failure: OnFailure,
     pub(super) commit_hook: Box<dyn CommitHook>,
@@ -57,6 +59,7 @@ impl Loop {
             shared,
             engine: parts.engine,
             place: parts.home.place,
+            custody: parts.home.custody,
             clock: parts.clock,
             on_failure: parts.on_failure,
             commit_hook: parts.commit_hook,

@@ -43,6 +43,7 @@ use tokio::sync::watch;
 
 use self::commits::Loop;
 use super::aside::Place;
+use super::custody::Custody;
 use super::error::{EngineError, StoreError};
 use super::queue::{Queue, Rejected};
 use super::readers::Readers;
@@ -129,12 +130,18 @@ pub struct Location {
     pub(crate) place: Arc<dyn Place>,
     /// The free space on its disk.
     pub(crate) space: Arc<Space>,
+    /// The consent that setting the file aside needs; `None` if its content can be spared.
+    pub(crate) custody: Option<Arc<Custody>>,
 }
 
 impl Location {
     /// A file at `place`. All files of its directory share `space`.
-    pub fn new(place: super::aside::FilePlace, space: Arc<Space>) -> Self {
-        Self { place: Arc::new(place), space }
+    pub fn new(
+        place: super::aside::FilePlace,
+        space: Arc<Space>,
+        custody: Option<Arc<Custody>>,
+    ) -> Self {
+        Self { place: Arc::new(place), space, custody }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Recovery after a failure. The writer accepts no writes and reopens the file after a pause. If
 //! there are signs of damage, it checks the file page by page. It replaces a damaged file by an
-//! empty one, by the same rule as a start: see [`service_kit::disk::damage`].
+//! empty one, by the same rules as a start: see [`service_kit::disk::damage`] and
+//! [`custody`](super::super::custody).
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +17,7 @@ use super::admission::Flush;
 use super::commits::Loop;
 use super::renewal::{RenewStep, SuspectedDamage};
 use crate::limits::{
-    DAMAGE_CALM, DAMAGES_MAX, REOPEN_BACKOFF_MAX, REOPEN_BACKOFF_MIN, REOPEN_CALM,
+    CONSENT_TICK, DAMAGE_CALM, DAMAGES_MAX, REOPEN_BACKOFF_MAX, REOPEN_BACKOFF_MIN, REOPEN_CALM,
     SPACE_CHECK_INTERVAL,
 };
 
@@ -28,6 +29,8 @@ pub(super) struct Recovery {
     /// Signs of damage that a check did not confirm, and the time of the last one.
     damages: u32,
     damaged_at: Mono,
+    /// The time at which they became too many.
+    too_many_since: Option<Instant>,
     /// The failed attempts to reopen the file.
     failures: Failures,
     /// True if the file must be checked after it is reopened.
@@ -37,15 +40,19 @@ pub(super) struct Recovery {
 }
 
 impl Recovery {
-    /// Counts a sign of damage. True if there were too many.
-    fn damaged(&mut self, now: Mono) -> bool {
+    /// Counts a sign of damage. If there were too many, it returns the time since which that is so.
+    fn damaged(&mut self, now: Mono) -> Option<Instant> {
         if now.since(self.damaged_at) > DAMAGE_CALM {
             self.damages = 0;
+            self.too_many_since = None;
         }
         self.damaged_at = now;
         self.damages += 1;
         self.check = true;
-        self.damages >= DAMAGES_MAX
+        if self.damages >= DAMAGES_MAX {
+            self.too_many_since.get_or_insert_with(Instant::now);
+        }
+        self.too_many_since
     }
 
     /// Begins a recovery. Its pauses are short again if the store has worked for a while.
@@ -120,9 +127,11 @@ impl Loop {
         if self.recovery.is_outdated {
             return self.quarantine("it comes from an old snapshot");
         }
-        let is_repeated =
-            matches!(error, EngineError::Damaged(_)) && self.recovery.damaged(self.clock.mono());
-        if is_repeated && self.place.probe().is_ok() {
+        if matches!(error, EngineError::Damaged(_))
+            && let Some(since) = self.recovery.damaged(self.clock.mono())
+            && self.place.probe().is_ok()
+            && self.await_consent(since)
+        {
             return self.quarantine(&error.to_string());
         }
         self.recovery.begin(self.clock.mono());
@@ -153,10 +162,8 @@ impl Loop {
                 // The process stops, and has ended the check.
                 Err(EngineError::Closed) if !self.refuse_for(Duration::ZERO) => return false,
                 Err(error) => {
-                    let reason = match self.diagnose(&error) {
-                        Diagnosis::Damaged => return self.quarantine(&error.to_string()),
-                        Diagnosis::Undecided => format!("retrying to open the files: {error}"),
-                        Diagnosis::VolumeFails(why) => format!("the volume fails, retrying: {why}"),
+                    let Some(reason) = self.reason_to_retry(&error) else {
+                        return self.quarantine(&error.to_string());
                     };
                     tracing::error!(%error, reason, "failed to reopen the store");
                     full = matches!(error, EngineError::Full(_));
@@ -191,6 +198,7 @@ impl Loop {
     /// Reopens the file for reads only, since the disk may stay full for long.
     fn read_on(&mut self) {
         self.shared.set_state(StoreState::Reopening);
+        self.dismiss_case();
         match self.engine.reopen_for_reads() {
             Ok(()) => self.commit_hook.reopened(self.engine.as_ref()),
             // A copy-on-write file system may have no room even to open the file.
@@ -210,23 +218,64 @@ impl Loop {
             self.engine.abandon();
         }
         confirmed?;
+        self.dismiss_case();
         self.recovery.failures = Failures::default();
         *self.shared.reopen_failure.lock() = None;
         Ok(())
     }
 
-    fn diagnose(&mut self, error: &EngineError) -> Diagnosis {
+    /// Judges a failed attempt to reopen the file. `None` if the file is to be replaced.
+    fn reason_to_retry(&mut self, error: &EngineError) -> Option<String> {
         let symptom = match error {
             // This process has written the file.
             EngineError::Format(_) => Some(Symptom::WrongContent),
             error => error.symptom(),
         };
         let probed = self.place.probe();
-        if let Some(symptom) = symptom {
-            return self.recovery.failures.add(symptom, error, probed, Instant::now());
+        let diagnosis = if let Some(symptom) = symptom {
+            self.place.drop_cached_pages();
+            let diagnosis = self.recovery.failures.add(symptom, error, probed, Instant::now());
+            if self.may_set_aside(&diagnosis, Instant::now()) {
+                return None;
+            }
+            diagnosis
+        } else {
+            self.recovery.failures = Failures::default();
+            self.dismiss_case();
+            probed.map_or_else(Diagnosis::VolumeFails, |()| Diagnosis::Undecided)
+        };
+        Some(match diagnosis {
+            Diagnosis::VolumeFails(why) => format!("the volume fails, retrying: {why}"),
+            Diagnosis::Damaged | Diagnosis::Undecided => {
+                self.refusal().unwrap_or_else(|| format!("retrying to open the files: {error}"))
+            }
+        })
+    }
+
+    fn may_set_aside(&self, diagnosis: &Diagnosis, since: Instant) -> bool {
+        match &self.custody {
+            Some(custody) => custody.may_set_aside(diagnosis, since),
+            None => matches!(diagnosis, Diagnosis::Damaged),
         }
-        self.recovery.failures = Failures::default();
-        probed.map_or_else(Diagnosis::VolumeFails, |()| Diagnosis::Undecided)
+    }
+
+    fn refusal(&self) -> Option<String> {
+        self.custody.as_ref()?.refusal()
+    }
+
+    fn dismiss_case(&self) {
+        self.custody.iter().for_each(|custody| custody.dismiss());
+    }
+
+    /// Asks once for consent to replace a file whose checks pass. Without it, the file goes on serving.
+    fn await_consent(&self, since: Instant) -> bool {
+        while !self.may_set_aside(&Diagnosis::Damaged, since) {
+            if self.refusal().is_some() || !self.refuse_for(CONSENT_TICK) {
+                self.dismiss_case();
+                return false;
+            }
+        }
+        true
     }
 
     fn serve_again(&mut self) {
@@ -242,6 +291,7 @@ impl Loop {
     /// Replaces the damaged file by an empty one. False if the writer must end.
     fn quarantine(&mut self, why: &str) -> bool {
         tracing::error!(why, "the store's file cannot be used and is replaced by an empty one");
+        self.dismiss_case();
         self.shared.metrics.quarantines.inc();
         self.shared.set_state(StoreState::Quarantined);
         self.replacement.forget();

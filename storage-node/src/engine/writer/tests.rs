@@ -93,7 +93,7 @@ fn start(engine: Arc<DamagedPage>) -> (Writer, Metrics) {
     let writer = Writer::start(WriterParts {
         name: "test",
         engine: engine.clone(),
-        home: Location { place: engine, space: Arc::new(space) },
+        home: Location { place: engine, space: Arc::new(space), custody: None },
         clock: Clock::system(),
         metrics: metrics.records_file.clone(),
         on_failure: Box::new(|| {}),

@@ -78,7 +78,7 @@ pub(super) fn texts(record: &Record) -> Vec<String> {
 /// A location with unlimited space, on which files cannot be set aside.
 pub(crate) fn no_home(metrics: &Metrics) -> Location {
     let space = Space::new(Box::new(Boundless), metrics.space.clone(), Mono(0));
-    Location { place: Arc::new(Boundless), space: Arc::new(space) }
+    Location { place: Arc::new(Boundless), space: Arc::new(space), custody: None }
 }
 
 /// A store whose actor is persisted in `dir`.

@@ -25,9 +25,10 @@ use super::super::{RECORDS_FILE, Store};
 use super::faults::wait_for;
 use super::{ME, block_on, command, object, put, store_at, texts};
 use crate::config::StoreSettings;
-use crate::data_dir::{OpenedDir, open_data_dir};
+use crate::data_dir::{OpenError, OpenedDir, open_data_dir, put_aside};
 use crate::engine::Commit;
 use crate::engine::aside::{FilePlace, Place, count_aside};
+use crate::engine::custody::{Answer, Custody};
 use crate::engine::error::{EngineError, StoreError};
 use crate::engine::space::Space;
 use crate::engine::test_disk::{Fault, FaultyDisk};
@@ -41,15 +42,27 @@ fn place(dir: &Path) -> FilePlace {
     FilePlace { path: dir.join(RECORDS_FILE), clock: Clock::system() }
 }
 
-/// Opens a real data directory and starts its store.
+/// Opens a real data directory and starts its store. Damaged records are set aside, as if other hosts
+/// vouched for them.
 pub(super) fn open(dir: &Path, seed: u64) -> (Store, Metrics, OpenedDir) {
+    open_with(dir, seed, None)
+}
+
+fn open_with(dir: &Path, seed: u64, custody: Option<Arc<Custody>>) -> (Store, Metrics, OpenedDir) {
     let settings = StoreSettings::default();
-    let opened = open_data_dir(dir, ME, &settings, WallMs(seed), &mut SplitMix::new(seed), None);
+    let attempt =
+        || open_data_dir(dir, ME, &settings, WallMs(seed), &mut SplitMix::new(seed), None);
+    let opened = match attempt().or_else(|_| attempt()) {
+        Err(OpenError::Records { path, .. }) => {
+            put_aside(&path, WallMs(seed), "test").and_then(|()| attempt())
+        }
+        opened => opened,
+    };
     let opened = opened.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     let metrics = Metrics::register(&Registry::new()).unwrap();
     let epochs = Arc::new(EpochKeeper::new(dir, opened.actor, opened.file, metrics.epochs.clone()));
     let space = Space::of_dir(dir.to_owned(), metrics.space.clone(), Mono(0));
-    let home = Location::new(place(dir), Arc::new(space));
+    let home = Location::new(place(dir), Arc::new(space), custody);
     let engine = Arc::clone(&opened.records);
     let (of_store, of_file) = (metrics.store.clone(), metrics.records_file.clone());
     let store = Store::start(engine, home, Clock::system(), epochs, of_store, of_file).unwrap();
@@ -152,6 +165,39 @@ fn a_damaged_file_is_replaced_while_the_process_runs() {
     assert_eq!((opened.file.store_id, opened.file.epoch), (after.store_id, after.epoch + 1));
     assert_eq!(opened.inventory, None);
     assert_eq!(texts(&store.read(&object("k1")).unwrap().unwrap()), ["new"]);
+}
+
+#[test]
+fn a_damaged_store_is_kept_without_consent_and_serves_when_it_reads_again() {
+    use std::os::unix::fs::FileExt;
+    let dir = tempfile::tempdir().unwrap();
+    let custody = Arc::new(Custody::default());
+    let (store, metrics, _) = open_with(dir.path(), 1, Some(Arc::clone(&custody)));
+    put(&store, "k", command(1, "v", None), Durability::Fsync).unwrap();
+    let path = dir.path().join(RECORDS_FILE);
+    let file = std::fs::File::options().read(true).write(true).open(path).unwrap();
+    let flip = || {
+        let mut first = [0];
+        file.read_exact_at(&mut first, 0).unwrap();
+        file.write_all_at(&[first[0] ^ 1], 0).unwrap();
+    };
+    let damage = || {
+        store.engine.abandon();
+        flip();
+        store.writer.check();
+        wait::until(|| custody.is_waiting());
+        custody.case().unwrap()
+    };
+    custody.answer(&damage(), Answer::Refused("the last copy".to_owned()));
+    wait::until(|| store.reopen_failure().is_some_and(|why| why == "the last copy"));
+    assert_eq!(store.read(&object("k")), Err(StoreError::Unavailable));
+    flip();
+    wait_for(&store, StoreState::Healthy);
+    assert_eq!(texts(&store.read(&object("k")).unwrap().unwrap()), ["v"]);
+    assert!(custody.case().is_none() && metrics.records_file.quarantines.get() == 0);
+    custody.answer(&damage(), Answer::Vouched);
+    wait::until(|| store.life() == 1 && store.state() == StoreState::Healthy);
+    assert_eq!(count_aside(dir.path()).unwrap(), 1);
 }
 
 #[test]
