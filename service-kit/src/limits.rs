@@ -340,9 +340,9 @@ pub const AUDIT_LINE_BYTES_MAX: u64 = 16 * 1024;
 /// commit of the store has half as many.
 pub const UNSYNCED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Time for which a file must stay unreadable on a working volume before it counts as damaged. It
+/// Time for which a file must keep failing on a working volume before it counts as damaged. It
 /// outlasts the 30 seconds after which Linux resets a disk that does not respond.
-pub const UNREADABLE_TIME: Duration = Duration::from_secs(45);
+pub const DAMAGE_TIME: Duration = Duration::from_secs(45);
 
 /// Longest time for which a hung read can keep the runtime from its sockets and timers. It is well
 /// within the time limit of a peer's probe.

@@ -13,13 +13,13 @@ use service_kit::auth::config::{AuthConfig, AuthMode};
 use service_kit::config::{Invalid, Secret, Validate, checks};
 use service_kit::launch::RuntimeConfig;
 use service_kit::launch::ServiceConfig;
-use service_kit::limits::BODY_BUDGET_BYTES;
+use service_kit::limits::{BODY_BUDGET_BYTES, DAMAGE_TIME};
 use service_kit::peer::auth::PeerAuthConfig;
 use service_kit::telemetry::TelemetryConfig;
 use service_kit::tls::config::{Callers, TlsConfig};
 
 use crate::limits::{
-    COORDINATED_MAX_DEFAULT, MEMTABLE_BYTES, REPLICA_MESSAGES_MAX_DEFAULT,
+    COORDINATED_MAX_DEFAULT, DAMAGE_S, MEMTABLE_BYTES, REPLICA_MESSAGES_MAX_DEFAULT,
     SCRUB_INTERVAL_S_DEFAULT, STORE_CACHE_BYTES_DEFAULT,
 };
 use crate::store::EngineKind;
@@ -96,6 +96,9 @@ pub struct StoreSettings {
     /// Maintain the Merkle tree. Without it replicas are not compared and nothing is scrubbed. Switch
     /// it off only to measure its cost.
     pub tree: bool,
+    /// Seconds for which the records must keep failing on a working volume before they count as
+    /// damaged, from 1 to 86,400. Raise it if your storage has longer outages.
+    pub damage_s: u64,
 }
 
 /// Settings of the hints.
@@ -206,6 +209,7 @@ impl Default for StoreSettings {
             memtable_bytes: 0,
             idempotency_bytes: DEDUP_BYTES_DEFAULT,
             tree: true,
+            damage_s: DAMAGE_TIME.as_secs(),
         }
     }
 }
@@ -271,6 +275,7 @@ impl Validate for StorageConfig {
         if self.store.memtable_bytes != 0 {
             checks::within("store.memtable_bytes", self.store.memtable_bytes, MEMTABLE_BYTES)?;
         }
+        checks::within("store.damage_s", self.store.damage_s, DAMAGE_S)?;
         if self.store.idempotency_bytes < DEDUP_BYTES_MIN {
             let reason = format!("must be at least {DEDUP_BYTES_MIN}");
             return Err(Invalid::new("store.idempotency_bytes", reason));
@@ -330,7 +335,7 @@ mod tests {
     #[test]
     fn each_wrong_setting_is_named() {
         type Edit = fn(&mut StorageConfig);
-        let cases: [(Edit, &str); 11] = [
+        let cases: [(Edit, &str); 12] = [
             (
                 |c| {
                     c.auth.mode = Some(AuthMode::Keys);
@@ -344,6 +349,7 @@ mod tests {
             (|c| c.membership = "no-port".to_owned(), "membership"),
             (|c| c.store.cache_bytes = 5, "store.cache_bytes"),
             (|c| c.store.memtable_bytes = 128, "store.memtable_bytes"),
+            (|c| c.store.damage_s = 0, "store.damage_s"),
             (|c| c.store.idempotency_bytes = 5, "store.idempotency_bytes"),
             (|c| c.limits.coordinated = 0, "limits.coordinated"),
             (|c| c.limits.body_bytes = VALUE_BYTES_MAX, "limits.body_bytes"),

@@ -93,7 +93,7 @@ pub async fn run(
     context.readiness.require(MEMBER_READY);
     let secrets = context.config.secrets()?;
     let metrics = Metrics::register(&context.registry)?;
-    let custody = Arc::new(Custody::default());
+    let custody = Arc::new(Custody::new(Duration::from_secs(context.config.store.damage_s)));
     let opened = context.serve_health_during(open(&context, &metrics, &custody)).await??;
     let Some((opened, space)) = opened else { return Ok(()) };
     wake_idle_workers(context.shutdown.clone()).map_err(|error| RunError::io("a thread", error))?;

@@ -102,7 +102,7 @@ def repaired(hosts, k, ended):
 
 def test_corrupt_files(binary, seed, flips=60, cuts=6):
     chance = random.Random(seed)
-    settings = {"storage-node": {"background.scrub_interval_s": 5}}
+    settings = {"storage-node": {"background.scrub_interval_s": 5, "store.damage_s": 2}}
     with Hosts(binary, 3, settings=settings) as hosts:
         hosts.load("rot", OBJECTS)
         rounds = ["flip"] * -(-flips // FLIPS_PER_ROUND) + ["cut"] * -(-cuts // len(FILES))

@@ -20,6 +20,7 @@ pytestmark = [pytest.mark.isolated, pytest.mark.needs("gcc")]
 
 RUNBOOK = Path(__file__).parents[2] / "docs/runbooks/AtollFilesSetAside.md"
 FAULTS = [None, "error", "short", "zeros", "hang"]
+IMPATIENT = {"storage-node": {"store.damage_s": 1}}
 
 
 class Volumes:
@@ -161,7 +162,7 @@ def test_a_host_with_an_unreadable_file_rebuilds(binary, tmp_path, is_running):
 def test_the_runbook_moves_a_store_back(binary, count):
     steps = re.search(r"```\n(STAMP=.*?)```", RUNBOOK.read_text(), re.DOTALL)[1]
 
-    with Hosts(binary, count) as hosts:
+    with Hosts(binary, count, settings=IMPATIENT) as hosts:
         keys = fill(hosts)
         folders = {k: hosts.data_dir(k, "storage-node") for k in hosts.numbers()}
         for k, folder in folders.items():

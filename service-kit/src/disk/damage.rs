@@ -1,19 +1,20 @@
 //! Tells a damaged file from a volume that fails.
 //!
 //! Invariant: a file is given up only if successive attempts to open it have failed, and a [`probe`]
-//! of its volume has succeeded after each of them. For wrong content, two attempts are enough. Read
-//! errors must last for [`UNREADABLE_TIME`], and always be those of the same block: a volume that fails
-//! one read in a thousand passes most probes, while no large file on it opens.
+//! of its volume has succeeded after each of them. The failures must last for [`DAMAGE_TIME`]: an outage
+//! can also return zeros or too few bytes. Only in a small file that peers restore within seconds is
+//! wrong content believed at the second attempt. Read errors must always be those of the same block: a
+//! volume that fails one read in a thousand passes most probes, while no large file on it opens.
 
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::synced_file::drop_cached_pages;
-use crate::limits::{OPEN_RETRY_PAUSE, UNREADABLE_TIME};
+use crate::limits::{DAMAGE_TIME, OPEN_RETRY_PAUSE};
 use crate::readiness::report_activity;
 
 /// Name of the probe's file in a data directory.
@@ -110,14 +111,32 @@ pub enum Diagnosis {
 }
 
 /// Successive failures of one file on a working volume.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Failures {
+    /// The times for which wrong content and read errors must last.
+    content_time: Duration,
+    unreadable_time: Duration,
     since: Option<Instant>,
     /// The text of the last error.
     last: String,
 }
 
 impl Failures {
+    /// For a file that is damaged if it fails for `time`, in whatever way.
+    pub fn lasting(time: Duration) -> Self {
+        Self { content_time: time, unreadable_time: time, since: None, last: String::new() }
+    }
+
+    /// For a file whose content can be spared.
+    pub fn of_spare_file() -> Self {
+        Self { content_time: Duration::ZERO, ..Self::lasting(DAMAGE_TIME) }
+    }
+
+    /// Ends the series.
+    pub fn clear(&mut self) {
+        self.since = None;
+    }
+
     /// Adds a failure, with the result of the [`probe`] that followed it.
     pub fn add(
         &mut self,
@@ -136,7 +155,8 @@ impl Failures {
             self.since = None;
             return Diagnosis::VolumeFails(error);
         }
-        if self.since.is_some_and(|since| is_content || now - since >= UNREADABLE_TIME) {
+        let time = if is_content { self.content_time } else { self.unreadable_time };
+        if self.since.is_some_and(|since| now - since >= time) {
             return Diagnosis::Damaged;
         }
         self.since.get_or_insert(now);
@@ -152,7 +172,7 @@ pub enum Examined<T> {
     Damaged(String),
 }
 
-/// Repeats `open` until the file at `path` is known to be intact or damaged. Blocks.
+/// Repeats `open` until the spare file at `path` is known to be intact or damaged. Blocks.
 ///
 /// # Errors
 /// An error of `open` that has no `symptom`, or that came while the volume was failing.
@@ -162,7 +182,7 @@ pub fn examine<T, E: Display>(
     symptom: impl Fn(&E) -> Option<Symptom>,
 ) -> Result<Examined<T>, E> {
     let directory = path.parent().unwrap_or(path);
-    let mut failures = Failures::default();
+    let mut failures = Failures::of_spare_file();
     loop {
         let error = match open() {
             Ok(opened) => return Ok(Examined::Intact(opened)),
@@ -186,7 +206,6 @@ pub fn examine<T, E: Display>(
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
-    use std::time::Duration;
 
     use super::Symptom::{Unreadable, WrongContent};
     use super::*;
@@ -195,7 +214,7 @@ mod tests {
     /// with `error` while `is_down`.
     fn damaged_at(symptom: Symptom, error: ErrorKind, is_down: fn(u64) -> bool) -> Option<u64> {
         let begun = Instant::now();
-        let mut failures = Failures::default();
+        let mut failures = Failures::lasting(DAMAGE_TIME);
         (0..1_000).find(|second| {
             let probed = if is_down(*second) { Err(error.into()) } else { Ok(()) };
             let now = begun + Duration::from_secs(*second);
@@ -206,9 +225,9 @@ mod tests {
     #[test]
     fn only_failures_on_a_working_volume_count() {
         use ErrorKind::{Other, StorageFull};
-        assert_eq!(damaged_at(WrongContent, Other, |_| false), Some(1));
-        assert_eq!(damaged_at(WrongContent, Other, |second| second < 30), Some(31));
-        assert_eq!(damaged_at(WrongContent, StorageFull, |_| true), Some(1));
+        assert_eq!(damaged_at(WrongContent, Other, |_| false), Some(45));
+        assert_eq!(damaged_at(WrongContent, Other, |second| second < 30), Some(75));
+        assert_eq!(damaged_at(WrongContent, StorageFull, |_| true), Some(45));
         assert_eq!(damaged_at(Unreadable, Other, |_| false), Some(45));
         assert_eq!(damaged_at(Unreadable, Other, |second| second < 30), Some(75));
         assert_eq!(damaged_at(Unreadable, Other, |second| second % 40 == 0), None);
@@ -219,7 +238,7 @@ mod tests {
     fn read_errors_in_changing_blocks_prove_nothing() {
         for (blocks, expected) in [(1, Some(45)), (7, None)] {
             let begun = Instant::now();
-            let mut failures = Failures::default();
+            let mut failures = Failures::lasting(DAMAGE_TIME);
             let damaged_at = (0..1_000).find(|second| {
                 let bad = second % blocks * BLOCK as u64;
                 let read = |at: u64, out: &mut [u8]| {

@@ -3,7 +3,7 @@
 //!
 //! Invariant: an answer belongs to one *case*, during all of which the store does not serve.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use service_kit::disk::damage::Diagnosis;
@@ -31,8 +31,10 @@ pub(crate) struct Case {
 }
 
 /// See [the module](self).
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Custody {
+    /// The time for which failures must last.
+    pub(crate) damage_time: Duration,
     state: Mutex<State>,
 }
 
@@ -45,6 +47,10 @@ struct State {
 }
 
 impl Custody {
+    pub(crate) fn new(damage_time: Duration) -> Self {
+        Self { damage_time, state: Mutex::default() }
+    }
+
     /// Notes a failure of the store, whose first was at `since`. True if it may be set aside now, which
     /// ends the case.
     pub(crate) fn may_set_aside(&self, diagnosis: &Diagnosis, since: Instant) -> bool {
@@ -129,7 +135,7 @@ mod tests {
             (vec![Answer::Ordered], true, Damaged, false),
         ];
         for (answers, has_served, diagnosis, expected) in rows {
-            let custody = Custody::default();
+            let custody = Custody::new(Duration::ZERO);
             assert!(!custody.may_set_aside(&Damaged, Instant::now()));
             let case = custody.case().unwrap();
             if has_served {

@@ -76,7 +76,7 @@ impl Start {
         &self,
         mut open: impl FnMut() -> Result<T, OpenError>,
     ) -> Result<T, OpenError> {
-        let mut failures = Failures::default();
+        let mut failures = Failures::lasting(self.custody.damage_time);
         let mut logged = String::new();
         let ended = loop {
             let opened = open();
@@ -91,7 +91,7 @@ impl Start {
                     failures.add(*symptom, source, probe(&self.data_dir), Instant::now());
                 if self.custody.may_set_aside(&diagnosis, Instant::now()) {
                     put_aside(path, self.clock.wall(), &source.to_string())?;
-                    failures = Failures::default();
+                    failures.clear();
                     continue;
                 }
                 if matches!(diagnosis, Diagnosis::VolumeFails(_)) {

@@ -285,9 +285,16 @@ pub const REOPEN_BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// Time without failure after which the next pause starts at [`REOPEN_BACKOFF_MIN`] again.
 pub const REOPEN_CALM: Duration = Duration::from_secs(30);
 
-/// Replace the file after this many corruption errors, even if its check passes. A
-/// single one may be a passing fault of memory.
+/// Values of `store.damage_s`. A host that waits for more than a day is as good as lost.
+pub const DAMAGE_S: std::ops::RangeInclusive<u64> = 1..=86_400;
+
+/// Signs of damage after which the hint file counts as damaged although every check passes. A single
+/// one may be a passing fault of memory.
 pub const DAMAGES_MAX: u32 = 3;
+
+/// The same for the records, whose rebuild is costly. Such damage returns with each use, while passing
+/// faults of a disk come a few at a time.
+pub const RECORDS_DAMAGES_MAX: u32 = 10;
 
 /// Time without a sign of damage after which earlier ones no longer count.
 pub const DAMAGE_CALM: Duration = Duration::from_secs(3_600);

@@ -136,6 +136,7 @@ impl Cluster {
             ..local(self.data_dir(id))
         };
         config.store.cache_bytes = 4 * 1024 * 1024;
+        config.store.damage_s = 1;
         // On a busy machine it would take away the permits of read repairs.
         config.background.controller = false;
         (self.edit)(&mut config);

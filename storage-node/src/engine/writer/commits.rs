@@ -54,6 +54,7 @@ impl Loop {
             claim.settle(0, replayed);
             shared.space.check_now();
         }
+        let recovery = Recovery::new(parts.home.custody.as_deref());
         Self {
             claim,
             shared,
@@ -65,7 +66,7 @@ impl Loop {
             commit_hook: parts.commit_hook,
             replacement: parts.replacement,
             broken: None,
-            recovery: Recovery::default(),
+            recovery,
             first: Vec::new(),
             delayed: Delayed::default(),
             flush: Flush::default(),

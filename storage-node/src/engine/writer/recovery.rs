@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use dynamo_core::time::Mono;
 use service_kit::disk::damage::{Diagnosis, Failures, Symptom};
 
+use super::super::custody::Custody;
 use super::super::error::{EngineError, StoreError};
 use super::super::redb_engine::RedbEngine;
 use super::super::space::Level;
@@ -17,42 +18,65 @@ use super::admission::Flush;
 use super::commits::Loop;
 use super::renewal::{RenewStep, SuspectedDamage};
 use crate::limits::{
-    CONSENT_TICK, DAMAGE_CALM, DAMAGES_MAX, REOPEN_BACKOFF_MAX, REOPEN_BACKOFF_MIN, REOPEN_CALM,
-    SPACE_CHECK_INTERVAL,
+    CONSENT_TICK, DAMAGE_CALM, DAMAGES_MAX, RECORDS_DAMAGES_MAX, REOPEN_BACKOFF_MAX,
+    REOPEN_BACKOFF_MIN, REOPEN_CALM, SPACE_CHECK_INTERVAL,
 };
 
 /// The history of earlier failures.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Recovery {
     backoff: Option<Duration>,
     healthy_since: Mono,
-    /// Signs of damage that a check did not confirm, and the time of the last one.
-    damages: u32,
-    damaged_at: Mono,
-    /// The time at which they became too many.
-    too_many_since: Option<Instant>,
+    signs: Option<Signs>,
     /// The failed attempts to reopen the file.
     failures: Failures,
+    /// The number of signs that prove damage, and the time for which they must recur.
+    signs_max: u32,
+    damage_time: Duration,
     /// True if the file must be checked after it is reopened.
     check: bool,
     /// True if the file must be replaced, whatever its state.
     is_outdated: bool,
 }
 
+/// Signs of damage that no check has confirmed.
+#[derive(Debug, Clone, Copy)]
+struct Signs {
+    count: u32,
+    first: Instant,
+    last: Instant,
+    /// The time since which they prove damage.
+    proved: Option<Instant>,
+}
+
 impl Recovery {
-    /// Counts a sign of damage. If there were too many, it returns the time since which that is so.
-    fn damaged(&mut self, now: Mono) -> Option<Instant> {
-        if now.since(self.damaged_at) > DAMAGE_CALM {
-            self.damages = 0;
-            self.too_many_since = None;
+    pub(super) fn new(custody: Option<&Custody>) -> Self {
+        let damage_time = custody.map(|custody| custody.damage_time);
+        Self {
+            backoff: None,
+            healthy_since: Mono::default(),
+            signs: None,
+            failures: damage_time.map_or_else(Failures::of_spare_file, Failures::lasting),
+            signs_max: if custody.is_some() { RECORDS_DAMAGES_MAX } else { DAMAGES_MAX },
+            damage_time: damage_time.unwrap_or_default(),
+            check: false,
+            is_outdated: false,
         }
-        self.damaged_at = now;
-        self.damages += 1;
+    }
+
+    /// Counts a sign of damage. If they are many and have lasted, it returns the time since which that
+    /// is so.
+    pub(super) fn damaged(&mut self, now: Instant) -> Option<Instant> {
         self.check = true;
-        if self.damages >= DAMAGES_MAX {
-            self.too_many_since.get_or_insert_with(Instant::now);
+        self.signs.take_if(|signs| now - signs.last > DAMAGE_CALM);
+        let signs =
+            self.signs.get_or_insert(Signs { count: 0, first: now, last: now, proved: None });
+        signs.count += 1;
+        signs.last = now;
+        if signs.count >= self.signs_max && now - signs.first >= self.damage_time {
+            signs.proved.get_or_insert(now);
         }
-        self.too_many_since
+        signs.proved
     }
 
     /// Begins a recovery. Its pauses are short again if the store has worked for a while.
@@ -128,7 +152,7 @@ impl Loop {
             return self.quarantine("it comes from an old snapshot");
         }
         if matches!(error, EngineError::Damaged(_))
-            && let Some(since) = self.recovery.damaged(self.clock.mono())
+            && let Some(since) = self.recovery.damaged(Instant::now())
             && self.place.probe().is_ok()
             && self.await_consent(since)
         {
@@ -219,7 +243,7 @@ impl Loop {
         }
         confirmed?;
         self.dismiss_case();
-        self.recovery.failures = Failures::default();
+        self.recovery.failures.clear();
         *self.shared.reopen_failure.lock() = None;
         Ok(())
     }
@@ -240,7 +264,7 @@ impl Loop {
             }
             diagnosis
         } else {
-            self.recovery.failures = Failures::default();
+            self.recovery.failures.clear();
             self.dismiss_case();
             probed.map_or_else(Diagnosis::VolumeFails, |()| Diagnosis::Undecided)
         };
@@ -310,7 +334,7 @@ impl Loop {
                 return false;
             }
         }
-        self.recovery = Recovery::default();
+        self.recovery = Recovery::new(self.custody.as_deref());
         *self.shared.reopen_failure.lock() = None;
         self.serve_again();
         self.first = self.replacement.first_jobs();

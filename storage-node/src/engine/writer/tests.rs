@@ -7,9 +7,10 @@ use prometheus::Registry;
 use test_support::wait;
 
 use super::*;
+use crate::engine::custody::Answer;
 use crate::engine::test_disk::Boundless;
 use crate::engine::{Commit, Headroom, KeyRange, Look, Rows, TableId, Work};
-use crate::limits::DAMAGES_MAX;
+use crate::limits::{DAMAGES_MAX, RECORDS_DAMAGES_MAX};
 use crate::metrics::Metrics;
 
 /// A file that opens and passes every check. Every commit finds a damaged page until the file is
@@ -88,12 +89,16 @@ impl ReplacementPolicy for Nobody {
 }
 
 fn start(engine: Arc<DamagedPage>) -> (Writer, Metrics) {
+    start_with(engine, None)
+}
+
+fn start_with(engine: Arc<DamagedPage>, custody: Option<Arc<Custody>>) -> (Writer, Metrics) {
     let metrics = Metrics::register(&Registry::new()).unwrap();
     let space = Space::new(Box::new(Boundless), metrics.space.clone(), Mono(0));
     let writer = Writer::start(WriterParts {
         name: "test",
         engine: engine.clone(),
-        home: Location { place: engine, space: Arc::new(space), custody: None },
+        home: Location { place: engine, space: Arc::new(space), custody },
         clock: Clock::system(),
         metrics: metrics.records_file.clone(),
         on_failure: Box::new(|| {}),
@@ -119,6 +124,41 @@ fn many_jobs_are_expected_only_while_many_come() {
         assert_eq!(seen.collect::<Vec<_>>(), wanted, "{what}");
     }
     assert_eq!(commits::expected(9, 9, false), 0, "buffered writes do not wait");
+}
+
+#[test]
+fn signs_that_no_check_confirms_must_be_many_and_last() {
+    use std::time::{Duration, Instant};
+    // The seconds between the signs, and the one that proves damage.
+    for (pause, expected) in [(1, Some(46)), (5, Some(10)), (600, Some(10)), (4_000, None)] {
+        let mut recovery = recovery::Recovery::new(Some(&Custody::new(Duration::from_secs(45))));
+        let begun = Instant::now();
+        let proves =
+            |sign: &u64| recovery.damaged(begun + Duration::from_secs(sign * pause)).is_some();
+        assert_eq!((1..100).find(proves), expected, "{pause}");
+    }
+}
+
+#[test]
+#[ignore = "slow: `just test-full`"]
+fn records_whose_damage_no_check_finds_are_replaced_only_with_consent() {
+    let custody = Arc::new(Custody::new(std::time::Duration::ZERO));
+    let engine = Arc::new(DamagedPage::default());
+    let (writer, metrics) = start_with(Arc::clone(&engine), Some(Arc::clone(&custody)));
+    let next_case = |after: u64| {
+        wait::until(|| {
+            writer.check();
+            custody.case().is_some_and(|case| case.number > after)
+        });
+        custody.case().unwrap()
+    };
+    let first = next_case(0);
+    assert_eq!(metrics.records_file.failures.get(), u64::from(RECORDS_DAMAGES_MAX));
+    custody.answer(&first, Answer::Refused("the last copy".to_owned()));
+    let second = next_case(first.number);
+    assert!(!engine.replaced.load(Ordering::Acquire) && second.since == first.since);
+    custody.answer(&second, Answer::Vouched);
+    wait::until(|| engine.replaced.load(Ordering::Acquire));
 }
 
 #[test]

@@ -171,7 +171,7 @@ fn a_damaged_file_is_replaced_while_the_process_runs() {
 fn a_damaged_store_is_kept_without_consent_and_serves_when_it_reads_again() {
     use std::os::unix::fs::FileExt;
     let dir = tempfile::tempdir().unwrap();
-    let custody = Arc::new(Custody::default());
+    let custody = Arc::new(Custody::new(std::time::Duration::ZERO));
     let (store, metrics, _) = open_with(dir.path(), 1, Some(Arc::clone(&custody)));
     put(&store, "k", command(1, "v", None), Durability::Fsync).unwrap();
     let path = dir.path().join(RECORDS_FILE);
