@@ -242,9 +242,7 @@ impl World {
                 Some(done(ticket, held))
             }
             MoveEffect::Release { ticket, ring: under, buckets } => {
-                let released = under == ring
-                    && !self.puts_off_release(at)
-                    && self.release(at, ticket.partition, &buckets);
+                let released = under == ring && self.release(at, ticket.partition, &buckets);
                 Some(done(ticket, released))
             }
             MoveEffect::Drop { ticket, ring: under, buckets } => {
@@ -281,6 +279,9 @@ impl World {
     }
 
     fn release(&mut self, at: usize, partition: PartitionId, buckets: &ByBucket<bool>) -> bool {
+        if self.puts_off_release(at) {
+            return false;
+        }
         let Some(inventory) = &mut self.nodes[at].inventory else { return false };
         let released = inventory.release(partition, buckets).is_ok();
         if released {

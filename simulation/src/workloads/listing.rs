@@ -394,12 +394,12 @@ impl Page {
     }
 }
 
-/// The view in which every owner holds what it is to have.
+/// The view in which every node holds exactly what it is to have.
 fn all_held(view: &ClusterView) -> Arc<ClusterView> {
     let mut snapshot = view.to_snapshot();
     for node in &mut snapshot.nodes {
         node.buckets = None;
-        let held = node.holds.get_or_insert_with(|| PartitionSet::empty(PARTITIONS));
+        let held = node.holds.insert(PartitionSet::empty(PARTITIONS));
         for partition in PARTITIONS.iter().filter(|partition| view.wants(node.id, *partition)) {
             held.insert(partition);
         }

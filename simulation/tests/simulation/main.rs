@@ -33,7 +33,7 @@ const SEEDS_MAX: u64 = 1_000;
 /// Seeds that notice a mutant which the first seeds miss. They are tried first. If a change of the
 /// core makes other runs of them, the test takes longer. A seed above [`SEEDS_MAX`] must be replaced.
 const NOTICED_AT: &[(Mutant, u64)] = &[
-    (Mutant::DoubtfulReadIsSloppy, 53),
+    (Mutant::DoubtfulReadIsSloppy, 253),
     (Mutant::EditIgnoresBase, 951),
     (Mutant::EmptyDeleteForgotten, 160),
     (Mutant::ExpiresUndeliveredHint, 12),
@@ -45,11 +45,12 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
     (Mutant::LeavesUnreserved, 4),
     (Mutant::LossReportedOnce, 26),
     (Mutant::NewDiskOldEpoch, 638),
-    (Mutant::NewHolderSkipsWalk, 78),
+    (Mutant::NewHolderSkipsWalk, 82),
     (Mutant::NewOwnerReadsEarly, 32),
     (Mutant::NoNewEpoch, 33),
     (Mutant::OwnClockOnly, 146),
-    (Mutant::PendingOwnerLists, 16),
+    (Mutant::PollReadsOneReplica, 8),
+    (Mutant::PositionsIgnoreRuns, 16),
     (Mutant::PutSkipsRead, 59),
     (Mutant::PutsForgotten, 24),
     (Mutant::RaisedCountsAsHeld, 14),
