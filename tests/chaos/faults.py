@@ -76,7 +76,7 @@ class Hangs:
 class Faults:
     """What can go wrong with the hosts, each by name: a context in which it does."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, count=3):
         self.folder, self.hosts, self.hangs = Path(folder), None, None
         # The threads of the workloads draw from the shared generator, so the seed would not decide the faults.
         self.chance = random.Random(random.random())
@@ -84,7 +84,7 @@ class Faults:
         source = Path(__file__).with_name("faults.c")
         subprocess.run(["gcc", "-shared", "-fPIC", "-O1", "-o", shim, source, "-ldl"], check=True)
         self.environment = {}
-        for k in (1, 2, 3):
+        for k in range(1, count + 1):
             self.file("clock", k).write_bytes(struct.pack("<q", 0))
             self.file("sync", k).write_text("0")
             settings = {"LD_PRELOAD": str(shim), "FAULTS_CLOCK": str(self.file("clock", k)), "FAULTS_CONTROL": str(self.file("sync", k))}
