@@ -72,9 +72,9 @@ pub const CRDT_REMOVALS_BYTES_MAX: usize = 32 * 1024;
 /// extended behind a network partition, the removals from that content still count at the heal.
 pub const CRDT_PAST_KEPT_S: u64 = 7 * 24 * 60 * 60;
 
-/// Milliseconds for which a requested expiry of a CRDT wins over later ones that have not seen it.
-/// It covers changes that race with the request. After a longer partition, the later expiry wins.
-pub const REQUESTED_EXPIRY_LEAD_MS: u64 = 10_000;
+/// Milliseconds by which the renewal of a bucket's TTL counts as earlier than it is, so that it loses to
+/// a requested expiry that it has raced with. It covers a write and the tolerated difference of clocks.
+pub const RENEWAL_LAG_MS: u64 = 2_000;
 
 /// Expired lives that a CRDT keeps. They cover that time for a TTL of two days or more. Every write
 /// copies them, and a key with a short TTL would have thousands. More: the oldest is dropped.

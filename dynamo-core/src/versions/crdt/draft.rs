@@ -22,7 +22,7 @@ use super::{Crdt, EditRefusal, Event, Format, Mark, RESTORER};
 use crate::id::{ActorId, NodeId, PutId};
 use crate::limits::{
     CLOCK_TRUNCATE_AGE_MS, CRDT_PAST_BYTES_MAX, CRDT_PAST_KEPT_S, CRDT_PAST_LIVES_MAX,
-    CRDT_REMOVALS_BYTES_MAX, CRDT_REMOVALS_MAX, REQUESTED_EXPIRY_LEAD_MS,
+    CRDT_REMOVALS_BYTES_MAX, CRDT_REMOVALS_MAX, RENEWAL_LAG_MS,
 };
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
@@ -325,6 +325,7 @@ impl<'a> Draft<'a> {
         if command.on_restored == OnRestored::Refuse && shown.is_some() {
             self.check_restored(&has_seen)?;
         }
+        let is_renewal = command.expiry == ExpiryRule::OnlyDefault && self.state.kind().is_some();
         let life = &mut self.state.life;
         match command.operation {
             Operation::Change(edit) => {
@@ -354,11 +355,11 @@ impl<'a> Draft<'a> {
         }
         format.check_removal(!is_unsure.get())?;
         if self.sets_expiry() {
-            let is_requested = command.expiry == ExpiryRule::Requested;
-            let lead = Hlc::at(WallMs(if is_requested { REQUESTED_EXPIRY_LEAD_MS } else { 0 }));
-            let stamp = Hlc(stamp.0.saturating_add(lead.0));
+            let lag = Hlc::at(WallMs(if is_renewal { RENEWAL_LAG_MS } else { 0 }));
+            // Stamp 0 marks a request.
+            let stamp = Hlc(stamp.0.saturating_sub(lag.0).max(1));
             let mark = Mark { stamp, dot, value: self.asked_expiry() };
-            self.state.life.set_expiry(mark, is_requested);
+            self.state.life.set_expiry(mark, command.expiry == ExpiryRule::Requested);
         }
         Ok(())
     }

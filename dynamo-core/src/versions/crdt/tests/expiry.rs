@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::cluster_version::ClusterVersion;
-use crate::limits::REQUESTED_EXPIRY_LEAD_MS;
+use crate::limits::RENEWAL_LAG_MS;
 use crate::versions::record::expiry::ExpiryRule::{self, OnlyDefault, Replace, Requested};
 
 const BUCKET_MS: u64 = 100_000;
@@ -105,7 +105,7 @@ fn a_request_ends_with_its_expiry_a_delete_or_a_change_that_replaces_it() {
 
 #[test]
 fn a_request_wins_over_a_change_that_races_with_it_but_not_over_a_much_later_one() {
-    for (delay_ms, is_kept) in [(0, true), (REQUESTED_EXPIRY_LEAD_MS, false)] {
+    for (delay_ms, is_kept) in [(0, true), (RENEWAL_LAG_MS, false)] {
         let mut all = Replicas::new(Lww);
         all.incr(0);
         all.heal();
@@ -115,6 +115,20 @@ fn a_request_wins_over_a_change_that_races_with_it_but_not_over_a_much_later_one
         all.heal();
         let default = all.incr(2);
         assert_eq!(all.state(2).expires_at(), if is_kept { requested } else { default });
+    }
+}
+
+#[test]
+fn the_later_of_two_touches_wins_under_any_rules() {
+    for rules in [[Requested, Replace], [Replace, Requested], [Requested, Requested]] {
+        let mut all = Replicas::new(Lww);
+        all.incr(0);
+        all.heal();
+        all.ruled(0, rules[0], Some(500), touch());
+        all.now.0 += 30;
+        let later = all.ruled(1, rules[1], Some(BUCKET_MS / 2), touch());
+        all.heal();
+        assert_eq!(all.state(2).expires_at(), later, "{rules:?}");
     }
 }
 
