@@ -54,6 +54,8 @@ pub struct PutEntry {
     pub is_hinted: bool,
     /// True if a coordinator that had missed a change of the ring or of N has acknowledged it.
     pub has_outdated_ring: bool,
+    /// True for a delete that a coordinator has acknowledged without a version, as it found nothing.
+    pub has_found_nothing: bool,
     /// Its versions, in a last-write-wins bucket.
     pub versions: Vec<MadeVersion>,
     /// Time when a coordinator last made a version of it.
@@ -90,6 +92,7 @@ impl PutEntry {
             is_made_knowingly: false,
             is_hinted: false,
             has_outdated_ring: false,
+            has_found_nothing: false,
             versions: Vec::new(),
             last_minted: Mono(0),
             stamps: (Hlc(u64::MAX), Hlc::default()),
@@ -100,10 +103,10 @@ impl PutEntry {
         }
     }
 
-    /// True if its acknowledgement rests on a quorum of the key's present primaries.
+    /// True if its acknowledgement says that a quorum of the key's present primaries has a version of it.
     #[must_use]
     pub fn has_reached_primaries(&self) -> bool {
-        !self.is_hinted && !self.has_outdated_ring
+        !self.is_hinted && !self.has_outdated_ring && !self.has_found_nothing
     }
 
     /// True if its versions have their ranks from different proposers.

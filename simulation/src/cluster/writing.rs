@@ -23,7 +23,7 @@ use dynamo_core::versions::apply::command::{Action, Attempt};
 use dynamo_core::versions::apply::proposal::Round;
 use dynamo_core::versions::client_view::{version_set_etag, write_context};
 use dynamo_core::versions::crdt::Format;
-use dynamo_core::versions::idempotency::cache::DedupCache;
+use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
 use dynamo_core::versions::messages::coordinate::Condition;
 use dynamo_core::versions::record::{Content, Record};
 
@@ -283,8 +283,11 @@ impl World {
                     self.note_delete(at, run.terms.key, run.put, &seen, has_tombstone);
                 }
             }
-            WriteEffect::Respond(Ok(_)) if !self.is_up_to_date(at, run.terms.key, run.layout) => {
-                self.history.puts.entry(run.put).and_modify(|put| put.has_outdated_ring = true);
+            WriteEffect::Respond(Ok(written)) => {
+                let is_outdated = !self.is_up_to_date(at, run.terms.key, run.layout);
+                let Some(put) = self.history.puts.get_mut(&run.put) else { return };
+                put.has_outdated_ring |= is_outdated;
+                put.has_found_nothing |= written.minted.dot == AppliedPut::nothing_to_delete().dot;
             }
             WriteEffect::Respond(Err(WriteFailure::Condition { .. })) => {
                 self.covered("condition failed")

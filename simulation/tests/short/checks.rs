@@ -43,6 +43,7 @@ fn good() -> History {
         is_made_knowingly: false,
         is_hinted: false,
         has_outdated_ring: false,
+        has_found_nothing: false,
         versions: Vec::new(),
         last_minted: Mono(1),
         stamps: (Hlc(0), Hlc(0)),
