@@ -124,7 +124,7 @@ impl WriteOp {
                 let read = read.and_then(|read| self.learn(self.command.put_id, read, own, now));
                 match read {
                     Ok(read) => self.on_read(needs, read, own, now),
-                    Err(_) if self.is_plain_put() && self.needs_no_replica() => {
+                    Err(_) if self.is_read_optional() => {
                         self.read_fallbacks = self.read_fallbacks.max(1);
                         self.put(own)
                     }
@@ -160,9 +160,11 @@ impl WriteOp {
         self.command.action == Action::Delete
     }
 
-    /// True for a last-write-wins put that reads only to find its rank or another attempt.
-    fn is_plain_put(&self) -> bool {
+    /// True for a last-write-wins put that reads only to find its rank or another attempt, and needs no
+    /// replica.
+    fn is_read_optional(&self) -> bool {
         matches!(self.command.action, Action::Put(_))
+            && self.needs_no_replica()
             && self.plan.reconciliation == Reconciliation::Lww
             && !self.plan.delete_wins
             && !self.command.attempt.has_idempotency_key
@@ -201,7 +203,8 @@ impl WriteOp {
 
     fn needs(&self) -> ReadNeeds {
         let PutCommand { put_id: put, attempt, .. } = self.command;
-        let lookup = PutLookup { put, waits_for_all: attempt.is_retry };
+        let is_optional = self.is_read_optional();
+        let lookup = PutLookup { put, waits_for_all: attempt.is_retry, is_optional };
         let needs = self.need.read(lookup, self.condition.is_some(), &self.plan);
         // After a sloppy write, a winning delete may be at one replica outside the quorum.
         let seeks_delete = follows_deletes(&self.command) && self.command.context.is_none();
@@ -210,7 +213,8 @@ impl WriteOp {
 
     /// A read that waits for all replicas, and needs none of them.
     fn ask_all(&self, put: PutId) -> ReadNeeds {
-        Need::Reachable.read(PutLookup { put, waits_for_all: true }, false, &self.plan)
+        let lookup = PutLookup { put, waits_for_all: true, is_optional: false };
+        Need::Reachable.read(lookup, false, &self.plan)
     }
 
     fn read(&mut self, needs: ReadNeeds) -> WriteEffect {
@@ -410,7 +414,8 @@ impl WriteOp {
         if self.need >= Need::Quorum {
             return self.report(stored, own);
         }
-        let lookup = PutLookup { put: self.command.put_id, waits_for_all: false };
+        let lookup =
+            PutLookup { put: self.command.put_id, waits_for_all: false, is_optional: false };
         let needs = Need::Quorum.read(lookup, false, &self.plan);
         self.step = Step::ReadRank(stored);
         // With w = 1, any one replica is a quorum. A coordinator that is no replica must still ask one.

@@ -60,8 +60,11 @@ impl Operation for GetOp {
             },
             all: !plan.flag("few"),
             explain: plan.flag("explain"),
-            lookup: (plan.flag("write") || plan.flag("retry"))
-                .then(|| PutLookup { put: PutId(1), waits_for_all: plan.flag("retry") }),
+            lookup: (plan.flag("write") || plan.flag("retry")).then(|| PutLookup {
+                put: PutId(1),
+                waits_for_all: plan.flag("retry"),
+                is_optional: plan.flag("optional"),
+            }),
             replicas: &replicas,
             deadline: plan.deadline(),
         };

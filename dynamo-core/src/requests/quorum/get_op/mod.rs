@@ -152,6 +152,7 @@ impl GetOp {
         let soon =
             now.plus(Duration::from_millis(LOOKUP_WAIT_MS).min(plan.deadline.since(now) / 2));
         let lookup_until = plan.lookup.filter(|lookup| lookup.waits_for_all).map(|_| soon);
+        let is_optional = plan.lookup.is_some_and(|lookup| lookup.is_optional);
         let is_ranked = plan.lookup.is_some() && plan.reconciliation == Reconciliation::Lww;
         let enough = at_rest && !plan.all && !plan.explain && lookup_until.is_none();
         let needed = plan.replicas.readers_needed(plan.r);
@@ -168,7 +169,7 @@ impl GetOp {
             primaries_until: is_ranked.then_some(soon),
             applied: Vec::new(),
             reconciliation: plan.reconciliation,
-            deadline: plan.deadline,
+            deadline: if is_optional { soon } else { plan.deadline },
             replicas: plan.replicas.clone(),
             confirmed: tally.clone(),
             found: tally.clone(),

@@ -44,6 +44,9 @@ pub struct PutLookup {
     /// True if one replica outside the quorum may be the only one that knows. The get then waits
     /// for all, up to [`crate::limits::LOOKUP_WAIT_MS`], unless one remembers the put.
     pub waits_for_all: bool,
+    /// True if the write goes on without its read. The get then ends after that time at the latest, so
+    /// that it does not use up the deadline of the write.
+    pub is_optional: bool,
 }
 
 /// Decides if a get asks all replicas though its response does not need them. `is_wanted` is true
