@@ -35,9 +35,12 @@ def test_outdated_ring_forms_no_second_quorum(binary):
         hosts.atoll("commit", get_json(f"{hosts.url(1)}/v1/cluster/plan")["plan"])
         eventually("the other hosts hold everything", lambda: all(map(has_moved, (1, 2, 3))), 120)
 
+        for key in keys:
+            eventually("the new owners take the write", lambda key=key: fetch("PUT", url(1, key, "pw"), "book", {"Idempotency-Key": "book"}))
         hosts.cut([1, 2], [3, 4])
         for key in keys:
-            eventually("the majority takes the write", lambda key=key: fetch("PUT", url(1, key, "pw"), "book", {"Idempotency-Key": "book"}))
+            # Host 4 has not released its partitions, so it is a second failed replica for the other side.
+            assert request("PUT", url(1, key, "pw") + BRIEFLY, "mug").status in (503, 504)
             # The router of host 4 finds the unreachable hosts, and tries several coordinators.
             for _ in range(3):
                 assert request("GET", url(4, key, "pr") + BRIEFLY).status in (503, 504)
