@@ -11,7 +11,8 @@ from tests.support.tools import ROOT, locked, require
 PAGE = "clients/java/README.md"
 CLIENT = ROOT / "clients/java/client"
 # The report of a unit test has the class path, with the compiled client and its dependencies.
-REPORT = CLIENT / "target/surefire-reports/TEST-example.atoll.JsonTest.xml"
+PACKAGE = "example.atoll"
+REPORT = CLIENT / f"target/surefire-reports/TEST-{PACKAGE}.JsonTest.xml"
 SETTINGS = '.endpoints(System.getenv("ATOLL_ENDPOINT")).timeout(Duration.ofMinutes(1)).build()'
 
 ORDER_ID = 'UUID.nameUUIDFromBytes((user + " " + seen.etag()).getBytes(StandardCharsets.UTF_8))'
