@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use crate::checks::history::{History, PutEnd, PutEntry};
 use crate::checks::invariants::Promises;
 use crate::checks::known::{Findings, KnownIssue};
-use crate::checks::order::cause_of_second_rank;
+use crate::checks::order::{MadeVersion, cause_of_second_rank};
 use crate::cluster::store::Key;
 use dynamo_core::id::PutId;
 use dynamo_core::params::Reconciliation;
@@ -212,12 +212,26 @@ fn check_kept(
             (true, true, true) => cause_of_second_rank(made, promises.connected),
             (true, true, false) => Some(KnownIssue::RemovedChangeReturns),
             (true, false, false) if edit.is_tombstone => Some(KnownIssue::CheckoutLeavesCart),
+            (true, false, false) if is_replaced_by_tombstone(put, writes, promises) => {
+                Some(KnownIssue::SecondDeleteUndoesFirst)
+            }
             (true, false, _) => None,
         };
         let what = if role == Role::Session { "deleted session" } else { "removed member" };
         Some((issue, format!("{what} is back: {}, which put {id} took", name.0)))
     };
     writes.iter().filter_map(of_removal).chain(recount).collect()
+}
+
+/// True if a later delete of the first format has put a plain tombstone in the place of `removal`.
+fn is_replaced_by_tombstone(removal: &PutEntry, writes: &[Write<'_>], promises: Promises) -> bool {
+    let covers_removal = |made: &MadeVersion| {
+        let is_in_base = |own: &MadeVersion| made.base.clock().descends(own.delta.clock());
+        removal.versions.iter().any(is_in_base)
+    };
+    let replaces =
+        |(_, put, edit): &Write<'_>| edit.is_tombstone && put.versions.iter().any(covers_removal);
+    promises.rule == Reconciliation::Lww && writes.iter().any(replaces)
 }
 
 fn check_added_stay(

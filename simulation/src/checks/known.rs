@@ -64,6 +64,8 @@ known_issues! {
     ResetOfBusyCounter = "reset-of-busy-counter",
     /// A delete at a coordinator without the CRDT leaves all of its content.
     CheckoutLeavesCart = "checkout-leaves-cart",
+    /// In the first format, the tombstone of a second delete erases the removals of the first.
+    SecondDeleteUndoesFirst = "second-delete-undoes-first",
     /// In a last-write-wins bucket, such a delete removes changes that it has not seen.
     LwwCheckoutTakesUnseen = "lww-checkout-takes-unseen",
     /// So does a delete with the context of a plain tombstone, at any cluster version.

@@ -80,6 +80,11 @@ fn move_forgets_put() {
 }
 
 #[test]
+fn second_delete_undoes_first() {
+    check_still_occurs(KnownIssue::SecondDeleteUndoesFirst, SimConfig::starting, 714_000_160);
+}
+
+#[test]
 fn wrong_expiry_after_start() {
     check_still_occurs(
         KnownIssue::WrongExpiryAfterStart,
