@@ -2,6 +2,7 @@
 
 import collections
 import contextlib
+import os
 import random
 import socket
 import subprocess
@@ -86,14 +87,15 @@ def free_base(hosts: int, regions: int = 1) -> int:
 class Dev:
     """`atoll dev` on the directory `data`, with its log beside it. It is ready within a `with`, and stopped after it."""
 
-    def __init__(self, binary: Path | str, data: Path | str, *options: object):
+    def __init__(self, binary: Path | str, data: Path | str, *options: object, variables: dict[str, str] | None = None):
         self.binary, self.data, self.options = binary, data, [str(option) for option in options]
+        self.variables = variables or {}
         self.log = Path(f"{data}.log")
 
     def __enter__(self) -> Self:
         with open(self.log, "wb") as log:
             command = [self.binary, "dev", "--data", self.data, *self.options]
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(command, env=os.environ | self.variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         try:
             eventually("the cluster is ready", self._is_ready, START_S, 0.1)
         except BaseException:
