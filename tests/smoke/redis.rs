@@ -3,7 +3,7 @@
 
 use tests::checks;
 use tests::harness::redis::{Client, over_http};
-use tests::harness::{Cluster, eventually};
+use tests::harness::{Cluster, Process, eventually};
 
 use crate::scene;
 
@@ -12,6 +12,7 @@ fn commands_mean_what_the_page_says() {
     let cluster = &scene(3);
     let url = cluster.url(1, 2).replace("http", "redis");
     eventually("`atoll dev` prints the URL", || cluster.log().contains(&url));
+    let _router = Process::replace_router(cluster, &[]);
     checks!(
         cluster,
         both_protocols_see_the_same,

@@ -1,7 +1,7 @@
 //! Expiries in a database with a TTL of 1,000 seconds.
 
 use tests::harness::redis::Client;
-use tests::harness::{Cluster, eventually};
+use tests::harness::{Cluster, Process, eventually};
 
 use super::super::scene::ATOLL;
 
@@ -9,6 +9,7 @@ use super::super::scene::ATOLL;
 fn a_bucket_ttl_replaces_no_requested_expiry_and_a_reset_stops_no_write() {
     let cluster =
         &Cluster::start_with(ATOLL, 1, &["--relaxed-prefix", "k", "--relaxed-prefix", "j"]);
+    let _router = Process::replace_router(cluster, &[]);
     cluster.atoll_ok(&["bucket", "set", "redis-0", "--delete-wins", "--ttl-s", "1000"]);
     let redis = &mut Client::new(cluster, 1);
     eventually("the TTL applies", || {
@@ -34,9 +35,7 @@ fn expiry_after(redis: &mut Client, commands: &str) -> i64 {
     } else {
         commands.iter().map(|command| redis.sure(command)).collect()
     };
-    // A `RENAME` that is repeated after a stall may find its work done.
-    let is_done = |reply: &String| !reply.starts_with('-') || reply.ends_with("no such key");
-    assert!(replies.iter().all(is_done), "{commands:?}: {replies:?}");
+    assert!(replies.iter().all(|reply| !reply.starts_with('-')), "{commands:?}: {replies:?}");
     redis.sure("PEXPIRETIME k")[1..].parse().unwrap()
 }
 

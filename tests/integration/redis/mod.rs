@@ -18,6 +18,7 @@ use super::scene::scene;
 #[test]
 fn bad_days_get_honest_replies() {
     let cluster = &scene(3);
+    let router = Process::replace_router(cluster, &[]);
     // One database that needs no quorum keeps the connections open.
     cluster.atoll_ok(&["bucket", "set", "redis-1", "--r", "1", "--w", "1"]);
     let redis = &mut Client::new(cluster, 1);
@@ -41,12 +42,12 @@ fn bad_days_get_honest_replies() {
     if reply.starts_with("-TRYAGAIN") {
         late.check(&[("GET doubtful", "nil")]);
     }
-    a_stop_answers_what_it_has_taken(cluster, late);
+    redis.check(&[("SET back v", "+OK")]);
+    a_stop_answers_what_it_has_taken(cluster, router, late);
 }
 
 /// Every write that was applied has its reply, and the stop waits for no idle connection.
-fn a_stop_answers_what_it_has_taken(cluster: &Cluster, other: &mut Client) {
-    let router = Process::replace_router(cluster, &[]);
+fn a_stop_answers_what_it_has_taken(cluster: &Cluster, router: Process, other: &mut Client) {
     let (mut idle, mut busy) = (Client::new(cluster, 1), Client::new(cluster, 1));
     idle.check(&[("PING", "+PONG")]);
     let commands = (0..20).flat_map(|n| encoded(&[b"SET", b"stop", n.to_string().as_bytes()]));

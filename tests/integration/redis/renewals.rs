@@ -1,13 +1,14 @@
 //! The bucket property `touch_interval_s`, through Redis, HTTP and a backup.
 
-use tests::harness::eventually;
 use tests::harness::redis::{Client, over_http};
+use tests::harness::{Process, eventually};
 
 use super::super::scene::scene;
 
 #[test]
 fn small_renewals_write_nothing_and_the_interval_is_restored() {
     let cluster = &scene(3);
+    let _router = Process::replace_router(cluster, &[]);
     cluster.atoll_ok(&["bucket", "set", "redis-0", "--delete-wins", "--touch-interval-s", "10m"]);
     let redis = &mut Client::new(cluster, 1);
     let batch = r#"{"op":"touch","bucket":"redis-0","key":"s","ttl_s":10100}"#;

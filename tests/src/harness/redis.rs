@@ -1,7 +1,9 @@
 //! A client of the Redis protocol that shows replies as text.
 //!
 //! `atoll dev` gives a Redis command 2 s, and has no option for more. So [`Client::check`] and the
-//! `sure` methods repeat a command whose reply asks for that, as an application would.
+//! `sure` methods repeat a command whose reply asks for that, as an application would. A repeated
+//! `DEL` or `SADD` can find its own work done, and count nothing. A test that checks such a count
+//! gives the router more time, with [`Process::replace_router`](super::Process::replace_router).
 
 #![expect(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
 
@@ -113,20 +115,19 @@ impl Client {
         replies
     }
 
-    /// Repeats a command until the cluster has done it. Also tells if an attempt may have been applied.
-    fn repeat(&mut self, words: &[&[u8]]) -> (String, bool) {
-        let (mut reply, mut is_in_doubt) = (String::new(), false);
+    /// Repeats a command until the cluster has done it.
+    fn repeat(&mut self, words: &[&[u8]]) -> String {
+        let mut reply = String::new();
         eventually(&format!("{} is done", words[0].escape_ascii()), || {
             self.stream().write_all(&encoded(words)).unwrap();
             reply = self.reply().expect("the connection stays");
-            is_in_doubt |= is_passing(&reply) && reply.starts_with("-ERR");
             !is_passing(&reply)
         });
-        (reply, is_in_doubt)
+        reply
     }
 
     pub fn sure(&mut self, command: &str) -> String {
-        self.repeat(&words(command)).0
+        self.repeat(&words(command))
     }
 
     /// Checks the reply of each command. Of an error it checks the beginning.
@@ -137,12 +138,8 @@ impl Client {
     }
 
     pub fn check_bytes(&mut self, words: &[&[u8]], expected: &str) {
-        let (reply, is_in_doubt) = self.repeat(words);
-        let fits = match expected.starts_with('-') {
-            true => reply.starts_with(expected),
-            // The repetition of a write finds that it is there.
-            false => reply == expected || (is_in_doubt && !reply.starts_with('-')),
-        };
+        let reply = self.repeat(words);
+        let fits = reply == expected || (expected.starts_with('-') && reply.starts_with(expected));
         let command = words.join(&b' ').escape_ascii().to_string();
         assert!(fits, "{command:.80}: {reply:.400} instead of {expected}");
     }
