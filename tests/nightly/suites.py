@@ -3,10 +3,9 @@
 import re
 import secrets
 import shlex
-import subprocess
 
 from tests.nightly.runner import Suite
-from tests.support.tools import ROOT, TARGET
+from tests.support.tools import TARGET
 
 BIN = shlex.quote(str(TARGET / "release"))
 PYTEST = ".ci/venv pytest --verbose --capture=no --durations=10 --seed=1"
@@ -26,18 +25,10 @@ def self_building(marker: str, minutes: float) -> Suite:
     return Suite(marker, f"{PYTEST} -m {marker}", minutes)
 
 
-def property_tests() -> str:
-    """The names of the tests that use proptest, or whose number of cases follows CASES_FACTOR."""
-    names: set[str] = set()
-    for file in subprocess.check_output(["git", "grep", "-lE", "proptest|strategy::", "*.rs"], cwd=ROOT, text=True).split():
-        tests = re.findall(r"(?ms)^( *)#\[test\]\n *fn (\w+)\((.*?)^\1}", (ROOT / file).read_text())
-        names.update(name for _, name, rest in tests if not rest.startswith(")") or re.search(r"proptest!|TestRunner|\bcount\(\w", rest))
-    return " ".join(sorted(names))
-
-
 def properties(name: str, factor: int, minutes: float) -> Suite:
+    """Runs whole targets, so that no property test is missed. They also have tests with deadlines, which `nice` would starve."""
     settings = f"PROPTEST_RNG_SEED=1 PROPTEST_CASES={256 * factor} CASES_FACTOR={factor}"
-    return Suite(name, f"{settings} nice -n 19 {CARGO_TEST} --tests -- --include-ignored {property_tests()}", minutes)
+    return Suite(name, f"{settings} {CARGO_TEST} --lib --test it -- --include-ignored", minutes)
 
 
 def search(name: str, minutes: int) -> Suite:

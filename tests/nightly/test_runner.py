@@ -1,13 +1,14 @@
 """The runner of the long suites."""
 
 import re
+import subprocess
 import tomllib
 from pathlib import Path
 
 import pytest
 
 from tests.nightly.runner import Record, Suite, report, run, unfinished
-from tests.nightly.suites import NIGHTLY, RELEASE_CHECK, property_tests
+from tests.nightly.suites import NIGHTLY, RELEASE_CHECK, properties
 from tests.support.harness import eventually
 from tests.support.tools import ROOT
 
@@ -39,9 +40,15 @@ def test_every_marker_has_its_suite():
         assert wanted and set(wanted) <= {suite.name for lane in lanes for suite in lane}
 
 
-def test_property_tests_are_selected():
-    names = property_tests().split()
-    assert "paging_through_gives_the_union_of_all_holders" in names and "a_strict_write_needs_a_known_holder" not in names
+def test_every_property_test_is_in_a_target_that_runs_whole():
+    targets, _, names = properties("properties", 4, 1).command.partition(" -- ")
+    assert names == "--include-ignored"
+    folders = [f"/tests/{name}/" for name in re.findall(r"--test (\w+)", targets)]
+    if "--lib" in targets:
+        folders.append("/src/")
+    files = subprocess.check_output(["git", "grep", "-lE", "proptest|strategy::", "*.rs"], cwd=ROOT, text=True).split()
+    assert "storage-node/src/store/tests/model.rs" in files
+    assert [file for file in files if not any(folder in file for folder in folders)] == []
 
 
 def test_a_suite_that_runs_alone_waits_for_all_lanes(tmp_path):
