@@ -16,6 +16,19 @@ def per_second(metric: str, by: str = "", matchers: str = "@") -> str:
     return f"sum{group} (rate({metric}{{{matchers}}}[R]))"
 
 
+def errors_per_second(metric: str, by: str, matchers: str = "@") -> str:
+    """`per_second` for a counter whose series appear with their first event. `rate` misses what the first sample has counted."""
+    series = f"{metric}{{{matchers}}}"
+    was_scraped = "on (namespace, pod, container) up{@} offset $__interval == 1"
+    new = f"(last_over_time({series}[$__interval]) unless {series} offset $__interval and {was_scraped})"
+    return f"sum by ({by}) ({new} * 1000 / $__interval_ms or rate({series}[R]))"
+
+
+def peak(metric: str) -> str:
+    """The highest value of a gauge since the previous point, so that a long range hides no short failure."""
+    return f"max_over_time({metric}{{@}}[R])"
+
+
 def deviation(window_s: int) -> str:
     """How far each host's load is from its fair share by weight, as part of that share."""
     operations = f'atoll_load_operations{{@,window_s="{window_s}"}}'
@@ -30,9 +43,11 @@ def share(le: str) -> str:
 
 REQUESTS = per_second("atoll_client_requests_total")
 ROUTER_UP = 'up{container="request-router",@}'
-# Zero while no router is up. Otherwise a stat would keep showing its last value.
-NO_ROUTER = f"0 * absent({ROUTER_UP} == 1)"
-AVAILABILITY = f"{NO_ROUTER} or " + per_second("atoll_client_requests_total", matchers='result="ok",@') + f" / {REQUESTS}"
+SERVED = per_second("atoll_client_requests_total", matchers='result="ok",@') + f" / ({REQUESTS} > 0)"
+# While no router is up, nobody counts the requests that fail. That time counts as unavailable.
+AVAILABILITY = f"0 * absent({ROUTER_UP} == 1) or {SERVED}"
+TIME_UP = f"avg_over_time((max({ROUTER_UP}) or vector(0))[$__rate_interval:15s])"
+AVAILABILITY_OVER_TIME = f"{TIME_UP} * {SERVED} or {TIME_UP} < 1"
 ABOUT_AVAILABILITY = "Share of requests without a server error or a refusal for overload, and whose client waited for the response."
 OUTAGES = ("AtollClusterDown", "AtollRequestsRefused", "AtollRedisCommandsFail", "AtollRequestsAbandoned")
 
@@ -54,10 +69,11 @@ OVERVIEW = {
               ("{{protocol}} {{operation}} {{result}}", per_second("atoll_client_requests_total", "protocol, operation, result") + " > 0"), alerts=OUTAGES),
         Panel("Latency", "s", "Latency of all requests at the routers, abandoned ones included.",
               *quantiles("atoll_client_request_seconds"), alerts=("AtollRequestsSlow",)),
-        Panel("Availability over time", "percentunit", ABOUT_AVAILABILITY, ("available", AVAILABILITY), minimum=None, maximum=1, alerts=OUTAGES),
+        Panel("Availability over time", "percentunit", f"{ABOUT_AVAILABILITY} Time without a router counts as unavailable.",
+              ("available", AVAILABILITY_OVER_TIME), minimum=None, maximum=1, alerts=OUTAGES),
     ], [
         Panel("Errors by code", "reqps", "Errors by code, and whether the write may have been applied. See docs/errors.md.",
-              ("{{code}}, {{outcome}}", per_second("atoll_router_refusals_total", "code, outcome") + " > 0"), alerts=("AtollRequestsRefused",)),
+              ("{{code}}, {{outcome}}", errors_per_second("atoll_router_refusals_total", "code, outcome") + " > 0"), alerts=("AtollRequestsRefused",)),
         Panel("p99.9 by operation and host", "s", "Latency of completed requests at each coordinator. Use it to find a slow host.",
               *quantiles("atoll_coordinator_seconds", "pod, operation", 'outcome="ok",@', ("0.999",)), alerts=("AtollRequestsSlow",)),
         Panel("Coordinated requests by outcome", "reqps", "How requests ended at their coordinators.",
@@ -66,7 +82,7 @@ OVERVIEW = {
     ]],
     "Failover": [[
         Panel("Routers that cannot serve", "none", "1 while a router fails /servingz, so that load balancers and Sentinel clients avoid it.",
-              ("{{pod}}", "sum by (pod) (atoll_router_not_serving{@})"), alerts=("AtollRouterNotServing",)),
+              ("{{pod}}", f"sum by (pod) ({peak('atoll_router_not_serving')})"), alerts=("AtollRouterNotServing",)),
         Panel("Lease errors", "reqps", "Failed requests for the Kubernetes Lease that takes a partitioned pod out of the Service.",
               ("{{pod}}", per_second("atoll_router_lease_errors_total", "pod")), alerts=("AtollLeaseUnavailable",)),
     ]],
@@ -75,7 +91,7 @@ OVERVIEW = {
               ("{{command}}", per_second("atoll_redis_commands_total", "command") + " > 0")),
         Panel("Redis commands that did not succeed", "reqps",
               "refused: invalid or unsupported. denied: API key or rate limit. unavailable: not applied. unknown: may have been applied.",
-              ("{{command}} {{result}}", per_second("atoll_redis_commands_total", "command, result", 'result!="ok",@') + " > 0"),
+              ("{{command}} {{result}}", errors_per_second("atoll_redis_commands_total", "command, result", 'result!="ok",@') + " > 0"),
               ("unsupported, in total", per_second("atoll_redis_unsupported_total") + " > 0"),
               alerts=("AtollRedisCommandsFail", "AtollRedisCommandsRefused")),
         Panel("Redis latency", "s", "Latency of read and write commands at the routers.",
@@ -228,7 +244,7 @@ REPLICATION = {
               ("{{region}} outbox", "sum by (region) (atoll_region_waiting{@})"),
               ("{{region}} dead", "sum by (region) (atoll_region_dead_kept{@})"), alerts=("AtollRegionDown",)),
         Panel("Sent to regions", "cps", "Outbox records accepted or rejected, records sent by anti-entropy, and failed messages.",
-              ("{{region}} {{result}}", per_second("atoll_region_sent_total", "region, result")), alerts=("AtollRegionBehind",)),
+              ("{{region}} {{result}}", errors_per_second("atoll_region_sent_total", "region, result")), alerts=("AtollRegionBehind",)),
     ], [
         Panel("Clock skew of regions", "s", "Lower bound of the clock difference to each region.",
               ("{{region}}", "max by (region) (abs(atoll_region_clock_offset_seconds{@}))"), alerts=("AtollRegionClockSkew",)),
@@ -264,7 +280,7 @@ NODE = {
     "Now": [[
         stat("Store", "none", "State of the worst file.", "max(atoll_store_state{@})", mappings=STATES, steps=BAD_IF_ANY,
              alerts=("AtollStoreUnhealthy",)),
-        stat("Processes down", "none", "Processes that cannot be scraped.", f"count(up{{{OURS}}} == 0) or vector(0)", steps=BAD_IF_ANY,
+        stat("Processes down", "none", "Processes that cannot be scraped.", f"sum(1 - up{{{OURS}}})", steps=BAD_IF_ANY,
              alerts=("AtollProcessDown",)),
         stat("Ring", "none", "Ring version in use. It should be the same on all hosts.", "max(atoll_ring_version{@})",
              alerts=("AtollRingVersionsDiffer",)),
@@ -276,11 +292,11 @@ NODE = {
     ]],
     "Store": [[
         Panel("Problems", "none", "Hosts that cannot do all of their job, by reason, as `atoll health` reports them.",
-              ("{{problem}}", "sum by (problem) (atoll_host_problem{@})"),
+              ("{{problem}}", f"sum by (problem) ({peak('atoll_host_problem')})"),
               alerts=("AtollDiskStalled", "AtollAgentUnresponsive", "AtollHostNotMember", "AtollHostNotReplaced")),
     ], [
         Panel("State", "none", "0 healthy, 1 read-only after a failure, 2 reopening, 3 damaged, 4 disk full.",
-              ("{{pod}} {{file}}", "max by (pod, file) (atoll_store_state{@})"), mappings=STATES, maximum=4, alerts=("AtollStoreUnhealthy",)),
+              ("{{pod}} {{file}}", f"max by (pod, file) ({peak('atoll_store_state')})"), mappings=STATES, maximum=4, alerts=("AtollStoreUnhealthy",)),
         Panel("Commits, p99", "s", "Group commit latency, including fsync.",
               *quantiles("atoll_store_commit_seconds", "pod, file", of=("0.99",)), alerts=("AtollRequestsSlow",)),
         Panel("Writes per commit", "none", "Mean number of writes that shared one commit.",
@@ -340,22 +356,22 @@ NODE = {
         Panel("Peers", "none", "Peers that each host considers up or down.",
               ("{{pod}} {{state}}", "sum by (pod, state) (atoll_peers{@})"), alerts=("AtollPeerDown",)),
         Panel("Calls to peers", "cps", "Calls between processes, by result.",
-              ("{{container}} {{result}}", per_second("atoll_peer_calls_total", "container, result"))),
+              ("{{container}} {{result}}", errors_per_second("atoll_peer_calls_total", "container, result"))),
         Panel("Refused messages", "cps", "Rejected peer messages and gossip.",
               ("{{container}} {{code}}", per_second("atoll_peer_refused_total", "container, code")),
               ("gossip {{reason}}", per_second("atoll_membership_gossip_refused_total", "reason")),
               ("queue of a peer full", per_second("atoll_peer_queue_full_total")), alerts=("AtollPeerMessagesRefused",)),
     ], [
         Panel("Credentials refused", "cps", "Failed API key and peer authentication.",
-              ("clients {{reason}}", per_second("atoll_auth_refused_total", "reason")),
-              ("hosts {{container}} {{reason}}", per_second("atoll_peer_auth_refused_total", "container, reason")),
+              ("clients {{reason}}", errors_per_second("atoll_auth_refused_total", "reason")),
+              ("hosts {{container}} {{reason}}", errors_per_second("atoll_peer_auth_refused_total", "container, reason")),
               alerts=("AtollClientsLockedOut", "AtollApiKeyRefused", "AtollPeersNotBelieved")),
         Panel("Key and certificate reloads", "none", "1 if a file failed to reload, so that its last valid version is in use.",
-              ("{{pod}} {{container}} {{file}}", "max by (pod, container, file) (atoll_file_stale{@})"), maximum=1, alerts=("AtollKeysStale",)),
+              ("{{pod}} {{container}} {{file}}", f"max by (pod, container, file) ({peak('atoll_file_stale')})"), maximum=1, alerts=("AtollKeysStale",)),
     ], [
         Panel("TLS handshakes", "cps", "Successful handshakes, and failures by reason.",
               ("{{container}} ok", per_second("atoll_tls_handshakes_total", "container")),
-              ("{{container}} {{reason}}", per_second("atoll_tls_handshakes_failed_total", "container, reason")),
+              ("{{container}} {{reason}}", errors_per_second("atoll_tls_handshakes_failed_total", "container, reason")),
               alerts=("AtollPeersNotBelieved",)),
         Panel("Clocks", "s", "Each host's clock offset from the median; negative if it is behind.",
               ("{{pod}}", "max by (pod) (atoll_clock_offset_seconds{@})"), minimum=None, alerts=("AtollClockWrong",)),

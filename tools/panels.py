@@ -4,6 +4,7 @@ Queries are written short: `@` stands for the matchers of the variables, `[R]` f
 
 import json
 import pathlib
+import re
 
 import yaml
 
@@ -12,6 +13,10 @@ WIDTH = 24
 HEIGHTS = {"stat": 4, "timeseries": 8}
 # What a panel of each unit may say about good and bad: the colours of a stat, from the lowest value on.
 GREEN = (("green", None),)
+# Grafana would give a missing value the colour of the lowest one, which is usually green.
+NO_DATA = {"type": "special", "options": {"match": "null+nan", "result": {"text": "No data", "color": "orange"}}}
+# The range of a rate in a stat. It has two samples if the scrape interval is a minute or less.
+PRESENT = "2m"
 
 
 class Panel:
@@ -45,12 +50,16 @@ class Panel:
             "links": [link(f"Runbook: {a}", f"{runbooks}/{a}.md") for a in self.alerts],
         }
         if self.kind == "stat":
+            # The last point of a range query can be as old as the range.
+            panel["targets"][0] |= {"instant": True, "range": False}
+            defaults.setdefault("mappings", []).append(NO_DATA)
             panel["options"] = {
-                "reduceOptions": {"calcs": ["lastNotNull"], "fields": "", "values": False}, "colorMode": "value",
-                "graphMode": "area", "justifyMode": "auto", "orientation": "auto", "textMode": "auto", "wideLayout": True,
+                "reduceOptions": {"calcs": ["last"], "fields": "", "values": False}, "colorMode": "value",
+                "graphMode": "none", "justifyMode": "auto", "orientation": "auto", "textMode": "auto", "wideLayout": True,
             }
             return panel
-        defaults["custom"] = {"lineWidth": 1, "fillOpacity": 20 if self.stack else 5, "showPoints": "never"}
+        # In a long range, a burst is a single point. It has no line, and `auto` gives it a marker.
+        defaults["custom"] = {"lineWidth": 1, "fillOpacity": 20 if self.stack else 5, "showPoints": "auto"}
         if self.stack:
             defaults["custom"]["stacking"] = {"mode": "normal", "group": "A"}
         panel["options"] = {
@@ -72,7 +81,8 @@ def link(title: str, url: str = "", **more) -> dict:
 
 
 def stat(title: str, unit: str, about: str, query: str, **more) -> Panel:
-    """One number, with its recent past behind it."""
+    """One number of the present. Its rates do not depend on the dashboard's range, and count only processes that are still up."""
+    query = re.sub(r"rate\((\w+\{[^}]*\})\[R\]\)", rf"rate(\1[{PRESENT}]) and \1", query)
     return Panel(title, unit, about, ("", query), kind="stat", **more)
 
 

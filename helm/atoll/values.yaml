@@ -518,7 +518,7 @@ metrics:
     label: grafana_dashboard
     ## @param metrics.dashboards.labelValue Value of that label
     labelValue: "1"
-    ## @param metrics.dashboards.folder Folder in Grafana
+    ## @param metrics.dashboards.folder Folder in Grafana; the sidecar needs `folderAnnotation` for it
     folder: Atoll
     ## @param metrics.dashboards.annotations Extra annotations
     annotations: {}

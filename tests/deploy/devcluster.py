@@ -172,33 +172,22 @@ class Traffic:
         until(f"load while {what}", 180, lambda: self.done >= goal)
 
 
-class Prometheus:
-    """Debian's Prometheus on a free port, with the labels that pods have on Kubernetes."""
+class PrometheusServer:
+    """Debian's Prometheus on a free port. Its series are in `folder`/tsdb."""
 
-    def __init__(self, cluster: DevCluster, hosts: int, rules: pathlib.Path):
-        self.cluster, self.hosts, self.rules = cluster, hosts, rules
+    def __init__(self, folder: pathlib.Path):
+        self.folder = folder
         with socket.socket() as probe:
             probe.bind(("127.0.0.1", 0))
             self.port = probe.getsockname()[1]
 
     def config(self) -> dict:
-        """Scrapes every second, evaluates the rules every second."""
-        targets = [
-            {"targets": [f"127.0.0.1:{self.cluster.router(host) + offset}"],
-             "labels": {"namespace": NAMESPACE, "pod": f"host-{host}", "container": container}}
-            for host in range(1, self.hosts + 1) for container, offset in CONTAINERS.items()
-        ]
-        return {
-            "global": {"scrape_interval": "1s", "evaluation_interval": "1s"}, "rule_files": [str(self.rules)],
-            "scrape_configs": [{
-                "job_name": "atoll", "static_configs": targets,
-                "scheme": "https", "tls_config": {"ca_file": str(self.cluster.folder / "data/ca.crt")},
-            }],
-        }
+        """Scrapes nothing."""
+        return {}
 
     def __enter__(self) -> Self:
-        folder = self.cluster.folder / "prometheus"
-        folder.mkdir()
+        folder = self.folder
+        folder.mkdir(exist_ok=True)
         # JSON is YAML.
         (folder / "prometheus.yml").write_text(json.dumps(self.config()))
         self.log = open(folder / "log", "wb")
@@ -207,8 +196,7 @@ class Prometheus:
         self.process = subprocess.Popen(command, stdout=self.log, stderr=self.log, start_new_session=True)
         self.begun = time.time()
         try:
-            until("Prometheus is ready", 60, self.ready)
-            until("Prometheus scrapes the founders", 60, lambda: self.up() >= self.cluster.hosts * len(CONTAINERS) or self.up())
+            until("Prometheus is ready", 120, self.ready)
         except BaseException:
             print((folder / "log").read_text()[-2000:])
             self.__exit__()
@@ -235,6 +223,33 @@ class Prometheus:
         answer = request("GET", url, timeout=30)
         assert answer.status == 200, f"{query}: {answer.text[:500]}"
         return answer.json()["data"]
+
+
+class Prometheus(PrometheusServer):
+    """Scrapes a cluster, with the labels that pods have on Kubernetes."""
+
+    def __init__(self, cluster: DevCluster, hosts: int, rules: pathlib.Path):
+        super().__init__(cluster.folder / "prometheus")
+        self.cluster, self.hosts, self.rules = cluster, hosts, rules
+
+    def config(self) -> dict:
+        """Scrapes every second, evaluates the rules every second."""
+        targets = [
+            {"targets": [f"127.0.0.1:{self.cluster.router(host) + offset}"],
+             "labels": {"namespace": NAMESPACE, "pod": f"host-{host}", "container": container}}
+            for host in range(1, self.hosts + 1) for container, offset in CONTAINERS.items()
+        ]
+        return {
+            "global": {"scrape_interval": "1s", "evaluation_interval": "1s"}, "rule_files": [str(self.rules)],
+            "scrape_configs": [{
+                "job_name": "atoll", "static_configs": targets,
+                "scheme": "https", "tls_config": {"ca_file": str(self.cluster.folder / "data/ca.crt")},
+            }],
+        }
+
+    def ready(self) -> bool:
+        """It also scrapes the founders."""
+        return super().ready() and self.up() >= self.cluster.hosts * len(CONTAINERS)
 
     def up(self) -> int:
         """Processes that are scraped."""

@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.monitoring, pytest.mark.needs("promtool")]
 READS = 200
 TOLERANCE = 0.1
 # What Grafana would put in: all hosts, and a range of several scrapes.
-VARIABLES = {"$__rate_interval": "10s", "$namespace": ".*", "$pod": ".*"}
+VARIABLES = {"$__rate_interval": "10s", "$__interval_ms": "1000", "$__interval": "1s", "$namespace": ".*", "$pod": ".*"}
 
 
 @pytest.fixture(scope="module")
