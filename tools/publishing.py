@@ -22,12 +22,17 @@ CHART = "helm/atoll/Chart.yaml"
 VALUES = "helm/atoll/values.yaml"
 CONTROL = "packaging/debian/control"
 NPM = "clients/javascript/package.json"
+NPM_LOCK = "clients/javascript/package-lock.json"
 PYPROJECT = "clients/python/pyproject.toml"
 POM = "clients/java/pom.xml"
 # These describe the placeholders or earlier releases.
 VERBATIM = ("tools/publishing.py", "tests/deploy/test_publishing.py", "docs/release.md", "CHANGELOG.md")
 WITH_ADDRESS = (CHART, CONTROL, NPM, PYPROJECT, POM, "docker/Dockerfile")
 WITH_RUNBOOK_LINKS = ("helm/atoll/rules/", "helm/atoll/dashboards/", "helm/atoll/templates/", "tests/deploy/rules_")
+# These may name the files of any release.
+WITH_OTHER_VERSIONS = (*VERBATIM, "tests/", "docs/upgrade-earlier.md", "helm/atoll/UPGRADING.md", "bench/README.md", "docs/performance.md")
+# An image, a package or a Maven artifact of this project, with its version.
+VERSIONED_NAME = re.compile(r"(?:\batoll(?:-client)?[:_-]|<artifactId>atoll-[\w-]+</artifactId>\s*<version>)(\d+\.\d+\.\d+)")
 
 PLACEHOLDER = re.compile(r"atoll\.example/source|(https://|packages@)atoll\.example(?!/errors|\.\w)|\bexample\.atoll\b")
 # What the manual writes where the user's own names belong.
@@ -191,8 +196,17 @@ def version_problems(files: Files, tag: str) -> list[str]:
         (NPM, json.loads(files[NPM])["version"]),
         (PYPROJECT, tomllib.loads(files[PYPROJECT])["project"]["version"]),
         (POM, find(files, POM, r"<version>(.*)</version>")[1]),
+        (NPM_LOCK, json.loads(files[NPM_LOCK])["version"]),
     ]
-    problems = [f"tag {tag} does not match version {version} in {name}, whose tag is v{version}" for name, version in versions if tag != f"v{version}"]
+    for name in ("Cargo.lock", "tests/fuzz/Cargo.lock"):
+        versions.append((name, find(files, name, r'^name = "dynamo-core"\nversion = "(.*)"')[1]))
+    for crate in ("atoll-client", "dynamo-core"):
+        versions.append(("Cargo.toml", find(files, "Cargo.toml", rf'^{crate} = .*version = "(.*?)"')[1]))
+    for name, text in files.items():
+        if not name.startswith(WITH_OTHER_VERSIONS):
+            versions += [(name, version) for version in VERSIONED_NAME.findall(text)]
+    wrong = sorted({(name, version) for name, version in versions if tag != f"v{version}"})
+    problems = [f"tag {tag} does not match version {version} in {name}, whose tag is v{version}" for name, version in wrong]
     if not has_release_notes(files):
         problems.append(f"CHANGELOG.md has no section for {workspace(files, 'version')}")
     return problems

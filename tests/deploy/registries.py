@@ -12,17 +12,21 @@ PROGRAMS = {
     "cargo": 'curl --silent --fail --data "" "$CRATES_INDEX_URL/${!#}"',
     "helm": "true",
     "docker": """
-        case "$3" in
-        inspect) [[ -e arm64 ]] || fail "ERROR: $4: not found" ;;
-        create) echo "$*" >image ;;
+        case "$1 $3" in
+        *\\ inspect) [[ -e arm64 ]] || fail "ERROR: $4: not found" ;;
+        *\\ create) echo "$*" >image ;;
+        run\\ * | compose\\ *) echo "$1 ${ATOLL_IMAGE:-default}" >>started ;;
         esac""",
+    # Like the real one, it drops the caller's variables.
+    "sudo": 'cd "$OLDPWD" && exec env -i PATH="$PATH" "$@"',
     "gh": """
         case "$2" in
         view) [[ -e drafts ]] || fail "release not found" ;;
         create) echo "$3" >>drafts ;;
         upload)
             [[ -e asset ]] || { touch asset; fail "connection lost"; }
-            [[ "$*" == *--clobber* ]] || fail "asset under the same name already exists" ;;
+            [[ "$*" == *--clobber* ]] || fail "asset under the same name already exists"
+            echo "$*" >uploaded ;;
         esac""",
 }
 

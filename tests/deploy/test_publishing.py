@@ -16,6 +16,7 @@ from tests.deploy.registries import Registries, programs
 from tests.support.tools import ROOT
 
 VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+NEXT_VERSION = "99.0.0"
 ADDRESS = "https://git.test/shops/atoll"
 OPTIONS = "--maintainer 'Q & A <qa@shops.test>' --java-group test.my-shops.atoll"
 # Unlike `.ci/release prepare`, this does not format the Java sources.
@@ -160,7 +161,9 @@ def test_uploads_of_crates_npm_and_go_can_be_repeated(run, packages, tmp_path):
 
 @pytest.mark.ci
 def test_publish_can_be_repeated_and_adds_a_late_architecture(run, packages, tmp_path):
-    (packages / f"atoll-{VERSION}.tgz").touch()
+    files = [f"atoll-{VERSION}.tgz", f"atoll_{VERSION}_amd64.deb", f"atoll-{VERSION}-linux-amd64.tar.gz"]
+    for name in [*files, "atoll_0.0.1_amd64.deb"]:
+        (packages / name).touch()
     path = programs(tmp_path)
     run(".ci/release publish registry.test", "connection lost", PATH=path)
     assert (tmp_path / "image").read_text().endswith("-amd64\n")
@@ -168,6 +171,32 @@ def test_publish_can_be_repeated_and_adds_a_late_architecture(run, packages, tmp
     run(".ci/release publish registry.test", PATH=path)
     assert (tmp_path / "image").read_text().endswith("-arm64\n")
     assert (tmp_path / "drafts").read_text() == f"v{VERSION}\n"
+    assert set(re.findall(r"/packages/(\S+)", (tmp_path / "uploaded").read_text())) == set(files)
+
+
+def raise_version(clone, names):
+    for name in names:
+        (clone / name).write_text((clone / name).read_text().replace(VERSION, NEXT_VERSION))
+
+
+@pytest.mark.ci
+def test_verify_lists_every_file_that_the_next_version_must_change(run, clone, packages):
+    raise_version(clone, ["Cargo.toml", "CHANGELOG.md"])
+    verify = f".ci/release verify v{NEXT_VERSION}"
+    listed = set(re.findall(r" in (\S+), whose tag", run(f"! {verify} 2>&1")))
+    named = run(f"git grep -lF {VERSION} -- docker helm/atoll/Chart.yaml '*/pom.xml' '*/pyproject.toml' 'clients/*.json' '*Cargo.lock' docs/install.md")
+    assert {"docker/compose.yaml", "docker/make-secrets", "clients/java/README.md", *named.split()} <= listed
+    raise_version(clone, listed)
+    run(verify)
+
+
+@pytest.mark.ci
+@pytest.mark.needs("openssl")
+def test_the_image_test_starts_the_image_that_was_built(run, clone, tmp_path):
+    raise_version(clone, ["Cargo.toml"])
+    (clone / "docker/atoll.profdata").write_text("a profile")
+    run(".ci/release image registry.test", PATH=programs(tmp_path))
+    assert set((tmp_path / "started").read_text().splitlines()) == {f"run atoll:{NEXT_VERSION}", f"compose atoll:{NEXT_VERSION}"}
 
 
 @pytest.mark.crates
