@@ -22,8 +22,6 @@ type addresses struct {
 	count int
 	// silent has the latest address last. It always leaves one address to try.
 	silent []string
-	// closeIdle belongs to the transport that dials. A wrapper of that transport may hide the method.
-	closeIdle func()
 }
 
 func (s *addresses) noteLookup(count int) {
@@ -32,43 +30,38 @@ func (s *addresses) noteLookup(count int) {
 	s.count = count
 }
 
-// beginDial returns the addresses to avoid.
-func (s *addresses) beginDial(closeIdle func()) []string {
+func (s *addresses) toAvoid() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.closeIdle = closeIdle
 	return slices.Clone(s.silent)
 }
 
-// noteSilent returns the function that closes the idle connections, or nil if there is no other address.
-func (s *addresses) noteSilent(address string) func() {
+func (s *addresses) noteSilent(address string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.count < 2 {
-		return nil
+		return
 	}
 	s.silent = append(slices.DeleteFunc(s.silent, func(known string) bool { return known == address }), address)
 	s.silent = s.silent[max(len(s.silent)-s.count+1, 0):]
-	return s.closeIdle
 }
 
-// avoidAddress sends later attempts to another address than this unanswered one.
-func (a *attempt) avoidAddress() {
+// noteUnanswered makes later attempts use a new connection, and another address if there is one.
+func (a *attempt) noteUnanswered() {
 	if address, ok := a.address.Load().(string); ok {
-		if closeIdle := a.endpoint.addresses.noteSilent(address); closeIdle != nil {
-			closeIdle()
-		}
+		a.endpoint.addresses.noteSilent(address)
 	}
+	a.endpoint.idle.noteFailure(*a.startedAt.Load())
 }
 
 // dialSilentLast dials a silent address only if no other accepts the connection.
-func dialSilentLast(dialer net.Dialer, closeIdle func()) func(context.Context, string, string) (net.Conn, error) {
+func dialSilentLast(dialer net.Dialer) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, name string) (net.Conn, error) {
 		a, ok := ctx.Value(attemptKey{}).(*attempt)
 		if !ok {
 			return dialer.DialContext(ctx, network, name)
 		}
-		for silent := a.endpoint.addresses.beginDial(closeIdle); ; silent = silent[1:] {
+		for silent := a.endpoint.addresses.toAvoid(); ; silent = silent[1:] {
 			avoiding := dialer
 			avoiding.Control = func(_, address string, _ syscall.RawConn) error {
 				if slices.Contains(silent, address) {

@@ -36,6 +36,8 @@ type attempt struct {
 	startedAt   atomic.Pointer[time.Time]
 	isTraced    atomic.Bool
 	connections atomic.Int32
+	// hasClosedSuspect is true if the attempt has closed its latest connection without using it.
+	hasClosedSuspect atomic.Bool
 	// address is the IP address and port that the attempt uses or is dialing, as a string.
 	address atomic.Value
 
@@ -87,6 +89,17 @@ func (c *Client) exchange(ctx context.Context, r *request, a *attempt) (response
 	}
 	now := time.Now()
 	a.startedAt.Store(&now)
+	reply, err := c.roundTrip(ctx, r, a)
+	for err != nil && a.hasClosedSuspect.Swap(false) {
+		reply, err = c.roundTrip(ctx, r, a)
+	}
+	if err != nil && ctx.Err() == nil {
+		a.endpoint.idle.noteFailure(now)
+	}
+	return reply, err
+}
+
+func (c *Client) roundTrip(ctx context.Context, r *request, a *attempt) (response, error) {
 	message, err := c.newHTTPRequest(ctx, r, a)
 	if err != nil {
 		return response{}, withoutURL(err)
@@ -102,9 +115,17 @@ func (c *Client) exchange(ctx context.Context, r *request, a *attempt) (response
 
 func (c *Client) newHTTPRequest(ctx context.Context, r *request, a *attempt) (*http.Request, error) {
 	ctx = httptrace.WithClientTrace(context.WithValue(ctx, attemptKey{}, a), &httptrace.ClientTrace{
-		GetConn: func(string) { a.isTraced.Store(true) },
+		GetConn: func(string) {
+			a.isTraced.Store(true)
+			a.hasClosedSuspect.Store(false)
+		},
 		DNSDone: func(info httptrace.DNSDoneInfo) { a.endpoint.addresses.noteLookup(len(info.Addrs)) },
 		GotConn: func(info httptrace.GotConnInfo) {
+			if a.endpoint.idle.isSuspect(info) {
+				a.hasClosedSuspect.Store(true)
+				info.Conn.Close()
+				return
+			}
 			a.connections.Add(1)
 			if info.Conn != nil && info.Conn.RemoteAddr() != nil {
 				a.address.Store(info.Conn.RemoteAddr().String())

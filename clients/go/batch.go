@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"net/http"
 	"slices"
 	"time"
@@ -25,10 +26,11 @@ func (c *Client) Batch(ctx context.Context, ops []Op, options ...Option) ([]OpRe
 	if err = cmp.Or(r.err, err); err != nil {
 		return nil, err
 	}
+	ctx, span := c.startSpan(ctx, r.operation, commonBucket(ops), slog.Int("db.operation.batch.size", len(ops)))
 	unsent := lines
 	for len(unsent) > 0 && err == nil {
 		count := linesPerRequest(unsent)
-		err = c.completeLines(ctx, *r, unsent[:count])
+		err = c.completeLines(ctx, span, *r, unsent[:count])
 		unsent = unsent[count:]
 	}
 	for _, l := range unsent {
@@ -38,7 +40,17 @@ func (c *Client) Batch(ctx context.Context, ops []Op, options ...Option) ([]OpRe
 	for i, l := range lines {
 		results[i] = l.result
 	}
-	return results, batchError(lines, err.orNil())
+	err = batchError(lines, err.orNil())
+	span.end(err)
+	return results, err.orNil()
+}
+
+// commonBucket is empty unless all operations have the same bucket.
+func commonBucket(ops []Op) string {
+	if len(ops) == 0 || slices.ContainsFunc(ops, func(op Op) bool { return op.bucket != ops[0].bucket }) {
+		return ""
+	}
+	return ops[0].bucket
 }
 
 func linesOf(ops []Op) (lines []*line, _ *Error) {
@@ -69,13 +81,13 @@ func linesPerRequest(lines []*line) int {
 }
 
 // completeLines gives each line a result, and resends the retryable ones. It fails if a whole request does.
-func (c *Client) completeLines(ctx context.Context, r request, lines []*line) *Error {
+func (c *Client) completeLines(ctx context.Context, span *span, r request, lines []*line) *Error {
 	deadline := time.Now().Add(r.timeout)
 	if limit, ok := ctx.Deadline(); ok && limit.Before(deadline) {
 		deadline = limit
 	}
 	for round := 1; r.timeout > 0; round++ {
-		if err := c.sendLines(ctx, r, lines); err != nil {
+		if err := c.sendLines(ctx, span, r, lines); err != nil {
 			return err
 		}
 		lines = slices.DeleteFunc(slices.Clone(lines), func(l *line) bool { return l.err == nil || !l.err.Retryable })
@@ -99,14 +111,14 @@ func (c *Client) completeLines(ctx context.Context, r request, lines []*line) *E
 	return nil
 }
 
-func (c *Client) sendLines(ctx context.Context, r request, lines []*line) *Error {
+func (c *Client) sendLines(ctx context.Context, span *span, r request, lines []*line) *Error {
 	for _, l := range lines {
 		r.body = append(r.body, l.encoded...)
 		r.isWrite = r.isWrite || l.isWrite()
 		r.isRepeated = r.isRepeated || l.isRepeated || l.maybeApplied
 	}
 	results := make([]OpResult, len(lines))
-	maybeApplied, err := c.call(ctx, &r, func(reply response) (err error) {
+	maybeApplied, err := c.call(ctx, span, &r, func(reply response) (err error) {
 		texts := slices.Collect(bytes.Lines(reply.body))
 		if len(texts) != len(lines) {
 			return ErrBadAnswer
@@ -127,7 +139,7 @@ func (c *Client) sendLines(ctx context.Context, r request, lines []*line) *Error
 	return err
 }
 
-func batchError(lines []*line, cause error) error {
+func batchError(lines []*line, cause error) *Error {
 	var first *Error
 	failures, maybeWritten, areRetryable := 0, false, true
 	for _, l := range lines {

@@ -21,6 +21,7 @@ func (b *Bucket) Name() string { return b.name }
 
 func objectRequest(kind callKind, method, bucket, key string, options []Option) *request {
 	r := newRequest(kind, method, "/v1/kv/"+escape(bucket)+"/"+escape(key), options)
+	r.bucket = bucket
 	if bucket == "" || key == "" {
 		r.fail(invalid("neither the bucket's name nor the key may be empty"))
 	}

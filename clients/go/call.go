@@ -13,6 +13,7 @@ import (
 type call struct {
 	client  *Client
 	request *request
+	span    *span
 	parse   func(response) error
 
 	beganAt, deadline time.Time
@@ -53,8 +54,15 @@ type visit struct {
 
 // send makes one call. Abandoned attempts may read the request afterwards, so it must not be changed.
 func send[T any](ctx context.Context, c *Client, r *request, parse func(response) (T, error)) (T, *Error) {
+	ctx, span := c.startSpan(ctx, r.operation, r.bucket)
+	result, err := sendInSpan(ctx, c, span, r, parse)
+	span.end(err)
+	return result, err
+}
+
+func sendInSpan[T any](ctx context.Context, c *Client, span *span, r *request, parse func(response) (T, error)) (T, *Error) {
 	var result, zero T
-	_, err := c.call(ctx, r, func(reply response) (err error) {
+	_, err := c.call(ctx, span, r, func(reply response) (err error) {
 		result, err = parse(reply)
 		return err
 	})
@@ -65,14 +73,14 @@ func send[T any](ctx context.Context, c *Client, r *request, parse func(response
 }
 
 // call also reports whether an attempt other than the successful one may have been applied.
-func (c *Client) call(ctx context.Context, r *request, parse func(response) error) (bool, *Error) {
+func (c *Client) call(ctx context.Context, span *span, r *request, parse func(response) error) (bool, *Error) {
 	now, timeout := time.Now(), cmp.Or(r.timeout, c.timeout)
 	// A router answers a very short poll at once, so a watch would spin just before its deadline.
 	if deadline, ok := ctx.Deadline(); ok && !r.isWatch {
 		timeout = min(timeout, deadline.Sub(now))
 	}
 	state := &call{
-		client: c, request: r, parse: parse, finished: make(chan *attempt),
+		client: c, request: r, span: span, parse: parse, finished: make(chan *attempt),
 		beganAt: now, deadline: now.Add(timeout), grace: responseGrace,
 		hedgeDelay: min(max(timeout/hedgeDelayDivisor, minHedgeDelay), timeout/2),
 	}
@@ -214,6 +222,7 @@ func (c *call) start(ctx context.Context) {
 	if c.target.requiresServing || c.prefersServing {
 		a.header.Set(headerRequireServing, servingRegion)
 	}
+	c.span.noteStart(a)
 	c.open, c.last, c.lastAt = append(c.open, a), a, time.Now()
 	c.count, c.nextAt, c.isBackingOff = c.count+1, time.Time{}, false
 
@@ -256,7 +265,7 @@ func (c *call) noteOverdue(now time.Time) {
 		switch {
 		case !a.isOverdue && c.untilOverdue(a, now) <= 0:
 			a.isOverdue = true
-			a.avoidAddress()
+			a.noteUnanswered()
 			c.client.regions.noteOverdue(a.endpoint)
 			c.client.probeIfNeeded()
 			c.ping()
@@ -304,6 +313,7 @@ func (c *call) untilNextEvent() time.Duration {
 // finish records the result of an attempt, and reports whether it is a success.
 func (c *call) finish(a *attempt) bool {
 	c.open = slices.DeleteFunc(c.open, func(other *attempt) bool { return other == a })
+	c.span.noteResult(a)
 	f := classify(c.request, a, c.parse)
 	// A second connection means that the application's transport has resent the request.
 	if c.request.isWrite && (a.connections.Load() > 1 || f != nil && f.err.Outcome == Unknown) {

@@ -48,6 +48,8 @@ type Config struct {
 	// Logger gets a warning with the cause while a feed or watch is retrying: at once, and then
 	// every 30 seconds. The default is [slog.Default].
 	Logger *slog.Logger
+	// Tracer records each call as a span, and passes the trace on to the cluster. The default is none.
+	Tracer Tracer
 }
 
 // Format prints the settings without the API key.
@@ -68,6 +70,7 @@ type Client struct {
 	http          http.Client
 	ownsTransport bool
 	warnings      retryWarnings
+	tracer        Tracer
 	timeout       time.Duration
 	regions       *regions
 	budget        budget
@@ -90,6 +93,7 @@ func New(config Config) (*Client, error) {
 		timeout:  cmp.Or(config.Timeout, defaultTimeout),
 		header:   func() http.Header { return header },
 		warnings: retryWarnings{logger: config.Logger},
+		tracer:   config.Tracer,
 	}
 	if err := cmp.Or(checkTimeout(c.timeout), checkHeader(header), c.setRegions(config), c.setHTTP(config)); err != nil {
 		return nil, err
@@ -106,15 +110,14 @@ func NewTransport(tlsConfig *tls.Config) *http.Transport {
 }
 
 func newTransport(tlsConfig *tls.Config, dialer net.Dialer) *http.Transport {
-	transport := &http.Transport{
+	return &http.Transport{
+		DialContext:         dialSilentLast(dialer),
 		TLSClientConfig:     tlsConfig,
 		TLSHandshakeTimeout: handshakeTimeout,
 		MaxIdleConnsPerHost: maxInFlight,
 		IdleConnTimeout:     idleTimeout,
 		DisableCompression:  true,
 	}
-	transport.DialContext = dialSilentLast(dialer, transport.CloseIdleConnections)
-	return transport
 }
 
 // Close ends all calls with [ErrClosed], and stops probing. It closes the connections, unless they

@@ -60,11 +60,17 @@ func reservePorts(t *testing.T, base int, hosts []int) bool {
 	return true
 }
 
-// startCluster takes the port offsets of the hosts that the flags ask for.
-func startCluster(t *testing.T, hosts []int, flags ...string) *cluster {
-	if os.Getenv("ATOLL_BINARY") == "" {
+func atollBinary(t *testing.T) string {
+	path := os.Getenv("ATOLL_BINARY")
+	if path == "" {
 		t.Skip("ATOLL_BINARY must be the absolute path of the atoll binary")
 	}
+	return path
+}
+
+// startCluster takes the port offsets of the hosts that the flags ask for.
+func startCluster(t *testing.T, hosts []int, flags ...string) *cluster {
+	binary := atollBinary(t)
 	// Another program may take a port between the check and the start.
 	for range 30 {
 		// These ports are below those that the kernel assigns.
@@ -72,7 +78,7 @@ func startCluster(t *testing.T, hosts []int, flags ...string) *cluster {
 		if !reservePorts(t, base, hosts) {
 			continue
 		}
-		dev := command(t, c.folder, os.Getenv("ATOLL_BINARY"), append([]string{"dev", "--json", "--base-port", fmt.Sprint(base)}, flags...)...)
+		dev := command(t, c.folder, binary, append([]string{"dev", "--json", "--base-port", fmt.Sprint(base)}, flags...)...)
 		output := must(dev.StdoutPipe())(t)
 		check(t, dev.Start())
 		var report struct{ Ready bool }

@@ -16,6 +16,7 @@ import (
 
 type retryCase struct {
 	Name, Operation     string
+	Forgotten           string
 	Calls               int
 	ValueBytes          int `json:"value_bytes"`
 	TimeoutMs           int `json:"timeout_ms"`
@@ -71,11 +72,15 @@ func TestRetryContract(t *testing.T) {
 
 func (c retryCase) play(t *testing.T, s *scene) error {
 	s.t, s.ctx = t, t.Context()
+	s.forgotten = c.Forgotten
 	client := connect(t, Config{Endpoints: s.start(c.Endpoints), FallbackEndpoints: s.start(c.Fallback), Timeout: time.Duration(c.TimeoutMs) * time.Millisecond})
 	if s.inMemory != nil {
 		client.http.Transport.(*http.Transport).DialContext = s.dial
 	}
 	defer client.Close()
+	if c.Forgotten != "" {
+		s.warmUp(client)
+	}
 	for range cmp.Or(c.Calls, 1) {
 		if err := differs("result", c.operate(t.Context(), client), c.Expect.callResult); err != nil {
 			return err

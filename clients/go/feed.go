@@ -29,6 +29,7 @@ type FeedPage struct {
 func (b *Bucket) Feed(ctx context.Context, cursor string, options ...Option) iter.Seq2[FeedPage, error] {
 	return func(yield func(FeedPage, error) bool) {
 		r := newRequest(forFeed, http.MethodGet, "/v1/feeds/"+escape(b.name), options)
+		r.bucket = b.name
 		r.isBulk = true
 		if cursor != "" {
 			r.query.Set("cursor", cursor)

@@ -64,7 +64,9 @@ func (b *Bucket) ListValues(ctx context.Context, prefix string, options ...Optio
 }
 
 func (b *Bucket) listRequest(prefix string, options []Option) *request {
-	return newRequest(forList, http.MethodGet, "/v1/kv/"+escape(b.name), options).withQuery("prefix", prefix)
+	r := newRequest(forList, http.MethodGet, "/v1/kv/"+escape(b.name), options)
+	r.bucket = b.name
+	return r.withQuery("prefix", prefix)
 }
 
 func list[T any](ctx context.Context, c *Client, r *request, itemsOf func(pageJSON) ([]T, error)) iter.Seq2[T, error] {
@@ -92,9 +94,11 @@ func list[T any](ctx context.Context, c *Client, r *request, itemsOf func(pageJS
 	}
 }
 
-func sendInRounds[T any](ctx context.Context, c *Client, r *request, parse func(response) (T, error)) (T, *Error) {
+func sendInRounds[T any](ctx context.Context, c *Client, r *request, parse func(response) (T, error)) (_ T, failure *Error) {
+	ctx, span := c.startSpan(ctx, r.operation, r.bucket)
+	defer func() { span.end(failure) }()
 	for round := 1; ; round++ {
-		result, err := send(ctx, c, r, parse)
+		result, err := sendInSpan(ctx, c, span, r, parse)
 		if err == nil || !err.Retryable || round == maxRounds || err.RetryAfter >= cmp.Or(r.timeout, c.timeout) {
 			return result, err
 		}

@@ -20,7 +20,7 @@ func (c *Client) probe(e *endpoint, path, required string, timeout time.Duration
 	defer cancel()
 	a.response, a.err = c.exchange(ctx, r, a)
 	if ctx.Err() != nil {
-		a.avoidAddress()
+		a.noteUnanswered()
 	}
 	return a, classify(r, a, parse)
 }

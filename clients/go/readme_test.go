@@ -28,6 +28,10 @@ func inReadme(t *testing.T, pattern string) (found []string) {
 func buildWithReadme(t *testing.T, c *cluster, main []byte) *exec.Cmd {
 	var statements, declarations string
 	for _, block := range inReadme(t, "(?s)```go\n(.*?)```") {
+		// TestReadmeFixture and tests/applications run these.
+		if strings.Contains(block, "testing.T") || strings.Contains(block, "atollotel") {
+			continue
+		}
 		if strings.Contains(block, "\nfunc ") {
 			declarations += block
 		} else {
@@ -78,6 +82,35 @@ func testShopCountsOrdersOnce(t *testing.T, c *cluster) {
 	}
 	input.Close()
 	check(t, shop.Wait())
+}
+
+const fixtureTest = `package shop
+import ("fmt"; "net/http"; "os"; "os/exec"; "syscall"; "testing"; "time"; atoll "atoll.example/source/clients/go")
+func check(err error) { if err != nil { panic(err) } }
+func TestShop(t *testing.T) {
+	var url string
+	t.Run("put", func(t *testing.T) {
+		url = startAtoll(t)
+		client, err := atoll.New(atoll.Config{Endpoints: []string{url}, Timeout: time.Minute})
+		check(err)
+		_, err = client.Bucket("b").Put(t.Context(), "k", "v")
+		check(err)
+	})
+	if _, err := http.Get(url); err == nil { t.Error("the cluster still runs") }
+}
+`
+
+func TestReadmeFixture(t *testing.T) {
+	t.Parallel()
+	folder := filepath.Dir(atollBinary(t))
+	file := filepath.Join(t.TempDir(), "shop_test.go")
+	fixture := inReadme(t, "(?s)```go\n(// startAtoll.*?)```")[0]
+	check(t, os.WriteFile(file, []byte(fixtureTest+fixture), 0o600))
+	test := command(t, ".", "go", "test", "-race", "-vet", "off", "-count", "1", file)
+	test.Env = append(test.Env, "PATH="+folder+":"+os.Getenv("PATH"))
+	if output, err := test.Output(); err != nil {
+		t.Fatalf("%v\n%s", err, output)
+	}
 }
 
 // TestExamples runs a copy of example_test.go on a cluster. There, "Prints:" becomes "Output:", which `go test` checks.

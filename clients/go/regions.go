@@ -35,6 +35,7 @@ type endpoint struct {
 	// slots has an element for each request in flight.
 	slots      chan struct{}
 	addresses  addresses
+	idle       idleConnections
 	isPinged   atomic.Bool
 	avoidUntil time.Time
 	isRefusing bool

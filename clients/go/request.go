@@ -31,11 +31,13 @@ const (
 
 // request can be sent to any endpoint, any number of times.
 type request struct {
-	method, path   string
-	query          url.Values
-	header         http.Header
-	body           []byte
-	idempotencyKey string
+	// operation and bucket name the span.
+	operation, bucket string
+	method, path      string
+	query             url.Values
+	header            http.Header
+	body              []byte
+	idempotencyKey    string
 	// A timeout of 0 stands for the client's.
 	timeout time.Duration
 
@@ -53,8 +55,13 @@ type request struct {
 	err *Error
 }
 
+var operationNames = map[callKind]string{
+	forGet: "get", forPut: "put", forDelete: "delete", forChange: "change", forTouch: "touch",
+	forList: "list", forWatch: "watch", forFeed: "feed", forBatch: "batch",
+}
+
 func newRequest(kind callKind, method, path string, options []Option) *request {
-	r := &request{method: method, path: path, query: url.Values{}, header: http.Header{}}
+	r := &request{operation: operationNames[kind], method: method, path: path, query: url.Values{}, header: http.Header{}}
 	r.isWrite, r.mayBeAbsent = kind&(forWrites|forWriteOps) != 0, kind&(forGet|forWatch|forTouch) != 0
 	for _, option := range options {
 		if option.kinds&kind != 0 {

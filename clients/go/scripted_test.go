@@ -43,11 +43,18 @@ type scene struct {
 	isLater atomic.Bool
 	// inMemory has the servers by address, if the scene uses no sockets.
 	inMemory map[string]func(net.Conn)
+	// forgotten is the fault of the connections of the first requests, or empty.
+	forgotten string
+	warmUps   atomic.Int32
+	warmingUp sync.WaitGroup
 
 	mu       sync.Mutex
 	requests []*received
 	counts   []*int
 }
+
+// forgottenConnections is the number of gets with which a case opens the connections that are then forgotten.
+const forgottenConnections = 8
 
 // refusingEndpoint keeps a port bound without listening, so that no other program gets it.
 func refusingEndpoint(t *testing.T) string {
@@ -120,8 +127,13 @@ func (s *scene) dial(_ context.Context, network, address string) (net.Conn, erro
 }
 
 func (s *scene) serve(conn net.Conn, steps []step, count *int) {
-	message, err := http.ReadRequest(bufio.NewReader(conn))
+	reader := bufio.NewReader(conn)
+	message, err := http.ReadRequest(reader)
 	if err != nil {
+		return
+	}
+	if s.forgotten != "" && s.warmUps.Add(1) <= forgottenConnections {
+		s.respondAndForget(conn, reader)
 		return
 	}
 	current, record := steps[len(steps)-1], &received{at: time.Now(), header: message.Header}
@@ -157,6 +169,32 @@ func (s *scene) serve(conn net.Conn, steps []step, count *int) {
 	}
 }
 
+// warmUp leaves the client with idle connections, on which the next request gets the fault.
+func (s *scene) warmUp(client *Client) {
+	s.warmingUp.Add(forgottenConnections)
+	results := make(chan error, forgottenConnections)
+	for range forgottenConnections {
+		go func() { results <- errOf(client.Bucket("b").Get(s.ctx, "k")) }()
+	}
+	for range forgottenConnections {
+		check(s.t, <-results)
+	}
+}
+
+func (s *scene) respondAndForget(conn net.Conn, reader *bufio.Reader) {
+	s.warmingUp.Done()
+	s.warmingUp.Wait()
+	s.named["value"].write(conn, "keep-alive")
+	message, err := http.ReadRequest(reader)
+	if err != nil {
+		return
+	}
+	io.Copy(io.Discard, message.Body)
+	if s.forgotten == "hang" {
+		<-s.ctx.Done()
+	}
+}
+
 func (s *scene) total() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -164,7 +202,15 @@ func (s *scene) total() int {
 }
 
 func (s step) respond(conn net.Conn) {
-	head, body := fmt.Sprintf("HTTP/1.1 %d Scripted\r\nConnection: close\r\n", s.Status), s.Body
+	s.write(conn, "close")
+	if socket, ok := conn.(*net.TCPConn); ok {
+		socket.CloseWrite()
+		io.Copy(io.Discard, socket)
+	}
+}
+
+func (s step) write(conn net.Conn, connection string) {
+	head, body := fmt.Sprintf("HTTP/1.1 %d Scripted\r\nConnection: %s\r\n", s.Status, connection), s.Body
 	for name, value := range s.Headers {
 		head += name + ": " + value + "\r\n"
 	}
@@ -180,8 +226,4 @@ func (s step) respond(conn net.Conn) {
 		length += 10
 	}
 	fmt.Fprintf(conn, "%sContent-Length: %d\r\n\r\n%s", head, length, body)
-	if socket, ok := conn.(*net.TCPConn); ok {
-		socket.CloseWrite()
-		io.Copy(io.Discard, socket)
-	}
 }

@@ -33,7 +33,7 @@ def source_of(text: str) -> str:
     first, count = re.subn(r"atoll\.Config\{\n.*?^\}", "testConfig()", first, flags=re.MULTILINE | re.DOTALL)
     assert count == 1, "the quick start has no settings"
     code = f"func quickStart(ctx context.Context) string {{\n{first}return user\n}}\n"
-    code += "".join(block for block in others if "\nfunc " in block)
+    code += "".join(block for block in others if "\nfunc " in block and "testing.T" not in block)
     imports = "".join(f'import "{name}"\n' for name in PACKAGES if re.search(rf"\b{Path(name).name}\.[A-Z]", code))
     return f'package main\n{imports}import atoll "{MODULE}"\n{code}'
 
