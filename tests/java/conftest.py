@@ -1,23 +1,18 @@
 """Builds the Java modules once, in a copy of their sources."""
 
-import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.java.cluster import Cluster, start
-from tests.java.projects import block, build_shop, resolve, shell
-from tests.support.tools import ROOT
+from tests.java.projects import block, build_shop, install, resolve
 
 
 @pytest.fixture(scope="session")
 def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The sources from which the README's command has installed the jars."""
-    clone = tmp_path_factory.mktemp("clone")
-    shutil.copytree(ROOT / "clients/java", clone / "clients/java", ignore=shutil.ignore_patterns("target"))
-    shell(block("sh", "install"), clone, ATOLL=str(clone))
-    return clone / "clients/java"
+    return install(tmp_path_factory.mktemp("clone"))
 
 
 @pytest.fixture(scope="session")

@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -37,6 +38,13 @@ def imports(packages: list[str]) -> str:
 
 def shell(script: str, folder: Path, **variables: str) -> None:
     subprocess.run(["bash", "-ec", script], cwd=folder, env=os.environ | variables | {"MAVEN_OPTS": " ".join(JVM_OPTIONS)}, check=True)
+
+
+def install(clone: Path) -> Path:
+    """Installs the jars with the README's command, and returns the copy of their sources."""
+    shutil.copytree(ROOT / "clients/java", clone / "clients/java", ignore=shutil.ignore_patterns("target"))
+    shell(block("sh", "install"), clone, ATOLL=str(clone))
+    return clone / "clients/java"
 
 
 def boot_parent(version: str) -> str:

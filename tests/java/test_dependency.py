@@ -14,6 +14,7 @@ from tests.java.projects import JVM_OPTIONS, PACKAGES, README, SPRING_PACKAGES, 
 
 pytestmark = [pytest.mark.java, pytest.mark.needs("javac", "mvn")]
 STARTER = block("xml", "atoll-spring-session")
+UNSHADED = block("xml", "atoll-client").replace("-shaded", "")
 WARNING = "can send a POST twice"
 APPLICATION = """
 @SpringBootApplication class App {
@@ -96,6 +97,32 @@ def test_the_client_is_one_jar_with_only_its_own_packages(classpath: str) -> Non
     assert [name for name in files if not re.match(rf"{own}/|META-INF/(maven/|[^/]+$)", name)] == []
 
 
+def test_the_jar_has_the_licence_of_each_library(classpath: str) -> None:
+    licences = {
+        "hc": ("LICENSE", "Apache License"),
+        "jackson": ("LICENSE", "Apache License"),
+        "publicsuffix": ("PublicSuffixList-LICENSE", "Mozilla Public License"),
+        "slf4j": ("SLF4J-LICENSE", "QOS.ch"),
+    }
+    with ZipFile(classpath) as jar:
+        assert {match[1] for name in jar.namelist() if (match := re.search(r"/shaded/(\w+)/", name))} == licences.keys()
+        notice = jar.read("META-INF/NOTICE").decode()
+        for name, words in licences.values():
+            assert words in jar.read(f"META-INF/{name}").decode()
+            assert name in notice
+        assert "The Apache Software Foundation" in notice
+
+
+def test_a_module_stores_its_values(classpath: str, cluster: Cluster) -> None:
+    connect = cluster.localize(block("java", "AtollClient.builder()").split("\n\n")[0])
+    program = f"class Shop {{ public static void main(String[] args) {{ {connect} {block('java', 'record Address')} }} }}"
+    (cluster.folder / "Shop.java").write_text("package shop;" + imports(PACKAGES) + program)
+    (cluster.folder / "module-info.java").write_text(block("java", "module shop"))
+    subprocess.run(["javac", "-p", classpath, "-d", "classes", "module-info.java", "Shop.java"], cwd=cluster.folder, check=True)
+    command = ["java", *JVM_OPTIONS, "-p", f"classes:{classpath}", "-m", "shop/shop.Shop"]
+    assert subprocess.check_output(command, cwd=cluster.folder, env=os.environ | cluster.variables, text=True, timeout=300) == "Oslo\n"
+
+
 def test_every_property_has_metadata(installed: Path) -> None:
     metadata = json.loads((installed / "spring-session/target/classes/META-INF/spring-configuration-metadata.json").read_text())
     assert [entry["name"] for entry in metadata["properties"]] == re.findall(r"^\| `(.*?)` \|", README, re.MULTILINE)
@@ -124,3 +151,10 @@ def test_a_program_for_the_unshaded_artifacts_runs_with_a_warning(installed: Pat
     application = Application(cluster, boot_version, STARTER.replace("-starter", ""))
     assert application.run(RELEASED) == ["Order[totalCents=1250]"] * 2
     assert application.log.count(WARNING) == 1
+
+
+@pytest.mark.parametrize("dependencies", [STARTER + UNSHADED, UNSHADED + STARTER], ids=["shaded first", "unshaded first"])
+def test_both_client_jars_cause_a_warning(installed: Path, cluster: Cluster, dependencies: str) -> None:
+    application = Application(cluster, "4.2.0", dependencies)
+    application.run("")
+    assert application.log.count("Both atoll-client and atoll-client-shaded") == 1

@@ -203,6 +203,42 @@ def test_a_wrong_configuration_stops_the_start(shop_jar, cluster):
         assert message in log_of(cluster)
 
 
+def test_a_key_that_lacks_a_scope_stops_the_start(shop_jar, cluster):
+    for scopes in "read", "read,delete", "read,write", "write,delete":
+        key = cluster.atoll(f"keys new {scopes.replace(',', '-')} --scope {scopes}").strip()
+        with shop(shop_jar, cluster, PATIENT, key=key) as address:
+            assert address is None, scopes
+        assert "The API key needs the scopes read, write and delete for the session bucket sessions" in log_of(cluster)
+
+
+def test_the_check_of_the_key_needs_no_quorum_and_stores_nothing(shop_jar, cluster):
+    key = new_key(cluster)
+    for host in 2, 3:
+        cluster.atoll(f"dev stop {host}")
+    with shop(shop_jar, cluster, PATIENT, key=key) as address:
+        assert address
+    assert "Cannot check" not in log_of(cluster)
+    for host in 2, 3:
+        cluster.atoll(f"dev start {host}")
+    with shop(shop_jar, cluster, PATIENT, key=key) as address:
+        assert address
+    # A tombstone would have a context.
+    checked, unused = (cluster.get(f"/v1/kv/sessions/{name}?r=all") for name in ("permission-check", "unused"))
+    assert checked.status == 404
+    assert checked.headers.get("x-atoll-context") == unused.headers.get("x-atoll-context")
+
+
+def test_a_read_only_key_is_unhealthy_after_a_start_during_an_outage(shop_jar, cluster):
+    key = cluster.atoll("keys new shop --scope read").strip()
+    for host in 1, 2, 3:
+        cluster.atoll(f"dev stop {host}")
+    with shop(shop_jar, cluster, PATIENT, "--management.endpoint.health.show-details=always", key=key) as address:
+        for host in 1, 2, 3:
+            cluster.atoll(f"dev start {host}")
+        eventually("the health names the scopes", lambda: "needs the scopes" in Browser(address).get("/actuator/health").text)
+        assert Browser(address).get("/actuator/health").status == 503
+
+
 def test_the_client_works_without_the_sessions(shop_jar, cluster):
     with shop(shop_jar, cluster, PATIENT, "--atoll.session.enabled=false", "--atoll.session.bucket=other") as address:
         browser = Browser(address).log_in()

@@ -13,6 +13,7 @@
   <properties>
     <module.name>example.atoll</module.name>
     <jackson.version>2.23.0</jackson.version>
+    <opentelemetry.version>1.68.0</opentelemetry.version>
   </properties>
 
   <dependencies>
@@ -36,6 +37,18 @@
       <artifactId>jackson-databind</artifactId>
       <version>3.0.4</version>
       <scope>provided</scope>
+    </dependency>
+    <dependency>
+      <groupId>io.opentelemetry</groupId>
+      <artifactId>opentelemetry-api</artifactId>
+      <version>${opentelemetry.version}</version>
+      <scope>provided</scope>
+    </dependency>
+    <dependency>
+      <groupId>io.opentelemetry</groupId>
+      <artifactId>opentelemetry-sdk-testing</artifactId>
+      <version>${opentelemetry.version}</version>
+      <scope>test</scope>
     </dependency>
     <!-- It lets tests see what HttpClient logs. Its version is that of HttpClient's slf4j-api. -->
     <dependency>

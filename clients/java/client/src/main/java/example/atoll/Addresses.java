@@ -28,12 +28,4 @@ final class Addresses {
       silent.add(address);
     }
   }
-
-  /**
-   * An attempt reuses only connections with this label, which were opened to avoid the same
-   * address.
-   */
-  synchronized Object poolLabel() {
-    return silent.isEmpty() ? this : silent.get(silent.size() - 1);
-  }
 }

@@ -39,10 +39,9 @@ public final class AtollClient implements AutoCloseable {
 
   private AtollClient(Builder builder) {
     var regions = new Regions(builder.endpoints, builder.fallbackEndpoints, builder.firstTurn);
-    dispatcher =
-        new Dispatcher(
-            regions,
-            new Transport(regions, builder.apiKey, builder.sslContext, builder.httpCustomizer));
+    var transport =
+        new Transport(regions, builder.apiKey, builder.sslContext, builder.httpCustomizer);
+    dispatcher = new Dispatcher(regions, transport, builder.tracing);
     json = builder.json;
     timeout = builder.timeout;
   }
@@ -100,6 +99,7 @@ public final class AtollClient implements AutoCloseable {
     private long timeout = Limits.DEFAULT_TIMEOUT;
     private Json json = Json.DEFAULT;
     private Consumer<HttpClientBuilder> httpCustomizer = http -> {};
+    private Tracing tracing = Tracing.global();
     private int firstTurn = ThreadLocalRandom.current().nextInt();
 
     private Builder() {}
@@ -192,6 +192,18 @@ public final class AtollClient implements AutoCloseable {
       return this;
     }
 
+    /**
+     * Sets the instance of {@code io.opentelemetry.api.OpenTelemetry} that records calls as spans.
+     * The default is that of the Java agent, or else the global one if it is set.
+     *
+     * @param openTelemetry an {@code Object}, so that reflection on this class needs no
+     *     OpenTelemetry
+     */
+    public Builder openTelemetry(Object openTelemetry) {
+      tracing = Tracing.of(openTelemetry);
+      return this;
+    }
+
     /** Makes the order of the endpoints predictable, for tests. */
     Builder startAtFirstEndpoint() {
       firstTurn = 0;
@@ -210,7 +222,7 @@ public final class AtollClient implements AutoCloseable {
       Arguments.check(
           isEncrypted || sslContext == null,
           "with a CA file or an SSL context, all endpoints must be https://");
-      Packaging.warnIfSpringFindsHttpClient();
+      Packaging.warnOfUnshadedJar();
       return new AtollClient(this);
     }
 

@@ -24,6 +24,7 @@ final class Attempt {
 
   // These belong to the thread of the call.
   HttpUriRequestBase message;
+  CallSpan span = CallSpan.NONE;
   boolean isOverdue;
 
   // The worker sets at most one of these, and then hands the attempt back.
@@ -63,8 +64,18 @@ final class Attempt {
     address = socket.isConnected() ? socket.getInetAddress() : untried.poll();
   }
 
-  void avoidAddress() {
+  /** Makes later attempts use a new connection, and another address if there is one. */
+  void noteUnanswered() {
     endpoint.addresses.noteSilent(address);
+    endpoint.idle.noteFailure(startedAt);
+  }
+
+  /** The cancellation of an attempt says nothing about other connections. */
+  synchronized void fail(Exception cause) {
+    error = cause;
+    if (!isAbandoned) {
+      endpoint.idle.noteFailure(startedAt);
+    }
   }
 
   synchronized boolean beginSending() {

@@ -31,7 +31,11 @@ final class Batch {
     this.json = json;
     request =
         new Request(
-            "POST", "/v1/batch", Math.min(callTimeout * TIMEOUT_FACTOR, Limits.MAX_TIMEOUT));
+            "batch",
+            "",
+            "POST",
+            "/v1/batch",
+            Math.min(callTimeout * TIMEOUT_FACTOR, Limits.MAX_TIMEOUT));
     request.header(Headers.CONTENT_TYPE, "application/x-ndjson");
     request.isBulk = true;
     options.accept(new BatchOptions(request));
@@ -40,13 +44,20 @@ final class Batch {
 
   List<OperationResult> run(List<Operation> operations) {
     List<BatchLine> lines = linesOf(operations);
+    List<String> buckets = operations.stream().map(Operation::bucket).distinct().toList();
+    String bucket = buckets.size() == 1 ? buckets.get(0) : "";
+    return dispatcher.tracing().run(request.operation, bucket, span -> completeAll(span, lines));
+  }
+
+  private List<OperationResult> completeAll(CallSpan span, List<BatchLine> lines) {
+    span.noteBatchSize(lines.size());
     int sent = 0;
     AtollException cause = null;
     try {
       while (sent < lines.size()) {
         List<BatchLine> part = firstRequest(lines.subList(sent, lines.size()));
         sent += part.size();
-        complete(part);
+        complete(span, part);
       }
     } catch (AtollException e) {
       cause = e;
@@ -88,12 +99,12 @@ final class Batch {
   }
 
   /** Gives each line a result. It throws if a whole request fails. */
-  private void complete(List<BatchLine> lines) {
+  private void complete(CallSpan span, List<BatchLine> lines) {
     long deadline = Time.now() + timeout;
     List<BatchLine> pending = lines;
     request.timeout = timeout;
     for (int round = 1; request.timeout > 0; round++) {
-      send(pending);
+      send(span, pending);
       pending =
           pending.stream()
               .filter(line -> line.problem().filter(Problem::isRetryable).isPresent())
@@ -121,7 +132,7 @@ final class Batch {
     return pause;
   }
 
-  private void send(List<BatchLine> lines) {
+  private void send(CallSpan span, List<BatchLine> lines) {
     var body = new ByteArrayOutputStream();
     for (BatchLine line : lines) {
       body.writeBytes(line.encoded);
@@ -130,7 +141,7 @@ final class Batch {
     request.body = body.toByteArray();
     request.isWrite = lines.stream().anyMatch(BatchLine::isWrite);
     request.isRepeated = lines.stream().anyMatch(BatchLine::isRepeated);
-    var call = new Call<>(dispatcher, request, response -> parse(lines, response));
+    var call = new Call<>(dispatcher, span, request, response -> parse(lines, response));
     try {
       Iterator<OperationResult> results = call.execute().iterator();
       lines.forEach(line -> line.finish(results.next(), call.maybeApplied()));

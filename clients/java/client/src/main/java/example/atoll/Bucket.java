@@ -31,7 +31,7 @@ public final class Bucket {
 
   /** Reads properties of the bucket. Any API key with access to the bucket may do so. */
   public BucketProperties properties() {
-    return dispatcher.send(requests.ofBucket("/v1/buckets/"), Parser::properties);
+    return dispatcher.send(requests.ofBucket("properties", "/v1/buckets/"), Parser::properties);
   }
 
   /** Reads a key. An absent key is not an error: see {@link KeyState#exists()}. */
@@ -256,7 +256,7 @@ public final class Bucket {
   public Iterable<FeedPage> feed(String cursor, Consumer<FeedOptions> options) {
     Objects.requireNonNull(cursor, "cursor");
     return () -> {
-      Request request = requests.ofBucket("/v1/feeds/").parameter("cursor", cursor);
+      Request request = requests.ofBucket("feed", "/v1/feeds/").parameter("cursor", cursor);
       options.accept(new FeedOptions(request));
       return new Feed(dispatcher, request, parser, name());
     };
@@ -290,7 +290,7 @@ public final class Bucket {
   }
 
   private Request listRequest(String prefix, Consumer<ListOptions> options) {
-    Request request = requests.ofBucket("/v1/kv/").parameter("prefix", prefix);
+    Request request = requests.ofBucket("list", "/v1/kv/").parameter("prefix", prefix);
     options.accept(new ListOptions(request));
     return request;
   }

@@ -20,6 +20,7 @@ final class Call<T> {
   private final Dispatcher dispatcher;
   private final Regions regions;
   private final RetryBudget budget;
+  private final CallSpan span;
   private final Request request;
   private final Function<Response, T> parser;
   private final long beganAt = Time.now();
@@ -90,8 +91,9 @@ final class Call<T> {
     }
   }
 
-  Call(Dispatcher dispatcher, Request request, Function<Response, T> parser) {
+  Call(Dispatcher dispatcher, CallSpan span, Request request, Function<Response, T> parser) {
     this.dispatcher = dispatcher;
+    this.span = span;
     this.request = request;
     this.parser = parser;
     regions = dispatcher.regions();
@@ -239,6 +241,8 @@ final class Call<T> {
     if (visit.target.requiresServing() || visit.prefersServing) {
       attempt.headers.put(Headers.REQUIRE_SERVING, Prober.SERVING);
     }
+    attempt.span = span;
+    span.noteStart(attempt);
     dispatcher.transport().start(attempt, finished::add);
     open.add(attempt);
     visit.last = attempt;
@@ -271,7 +275,7 @@ final class Call<T> {
     for (Attempt attempt : open) {
       if (!attempt.isOverdue && untilOverdue(attempt, now) <= 0) {
         attempt.isOverdue = true;
-        attempt.avoidAddress();
+        attempt.noteUnanswered();
         regions.noteOverdue(attempt.endpoint);
         dispatcher.prober().probeIfNeeded();
         ping();
@@ -319,6 +323,7 @@ final class Call<T> {
 
   /** Records the result of an attempt, and returns true if it is a success. */
   private boolean finish(Attempt attempt) {
+    span.noteResult(attempt);
     Failure failure = Failure.classify(attempt, response -> result = parser.apply(response));
     regions.noteResult(attempt, failure);
     dispatcher.prober().probeIfNeeded();

@@ -4,13 +4,27 @@ import java.util.function.Function;
 
 /** What the calls of one client share. */
 record Dispatcher(
-    Regions regions, Transport transport, Prober prober, RetryBudget budget, RetryLog retryLog) {
-  Dispatcher(Regions regions, Transport transport) {
-    this(regions, transport, new Prober(regions, transport), new RetryBudget(), new RetryLog());
+    Regions regions,
+    Transport transport,
+    Tracing tracing,
+    Prober prober,
+    RetryBudget budget,
+    RetryLog retryLog) {
+  Dispatcher(Regions regions, Transport transport, Tracing tracing) {
+    this(
+        regions,
+        transport,
+        tracing,
+        new Prober(regions, transport),
+        new RetryBudget(),
+        new RetryLog());
   }
 
   <T> T send(Request request, Function<Response, T> parser) {
-    return new Call<>(this, request, parser).execute();
+    return tracing.run(
+        request.operation,
+        request.bucket,
+        span -> new Call<>(this, span, request, parser).execute());
   }
 
   /** Sleeps between calls, and throws if the client is closed or the thread is interrupted. */

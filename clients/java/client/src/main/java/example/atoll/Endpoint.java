@@ -8,6 +8,7 @@ final class Endpoint {
   final Region region;
   final Slots slots = new Slots();
   final Addresses addresses = new Addresses();
+  final IdleConnections idle = new IdleConnections();
   final AtomicBoolean isPinged = new AtomicBoolean();
   long avoidUntil = Time.LONG_AGO;
   boolean isRefusing;

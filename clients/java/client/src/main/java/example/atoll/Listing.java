@@ -40,7 +40,7 @@ final class Listing<T> extends Spliterators.AbstractSpliterator<T> {
       if (!hasMorePages) {
         return false;
       }
-      Page<T> page = fetch();
+      Page<T> page = dispatcher.tracing().run(request.operation, request.bucket, this::fetch);
       items = page.items.iterator();
       hasMorePages = !page.cursor.isEmpty();
       request.parameter("cursor", page.cursor);
@@ -49,10 +49,10 @@ final class Listing<T> extends Spliterators.AbstractSpliterator<T> {
     return true;
   }
 
-  private Page<T> fetch() {
+  private Page<T> fetch(CallSpan span) {
     for (int round = 1; ; round++) {
       try {
-        return dispatcher.send(request, this::parse);
+        return new Call<>(dispatcher, span, request, this::parse).execute();
       } catch (AtollException e) {
         long retryAfter = e.problem().retryAfter();
         if (!e.isRetryable() || round == Limits.MAX_ROUNDS || retryAfter >= request.timeout) {

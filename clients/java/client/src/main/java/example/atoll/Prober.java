@@ -134,7 +134,7 @@ final class Prober {
   }
 
   private Probe probe(Endpoint endpoint, String path, String required, long timeout) {
-    var request = new Request("GET", path, timeout);
+    var request = new Request("probe", "", "GET", path, timeout);
     request.isProbe = true;
     var attempt = new Attempt(request, endpoint, Time.now() + timeout);
     attempt.headers.put(Headers.REQUIRE_SERVING, required);
@@ -147,7 +147,7 @@ final class Prober {
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
     }
-    attempt.avoidAddress();
+    attempt.noteUnanswered();
     transport.cancel(attempt);
     return new Probe(attempt, Failure.unreachable(attempt, new IOException("no response")));
   }

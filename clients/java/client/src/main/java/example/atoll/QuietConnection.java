@@ -4,7 +4,7 @@ import java.io.IOException;
 import java.io.InterruptedIOException;
 import java.net.Socket;
 import java.util.Optional;
-import java.util.function.Consumer;
+import java.util.function.Supplier;
 import javax.net.ssl.SSLSocket;
 import org.apache.hc.client5.http.io.ManagedHttpClientConnection;
 import org.apache.hc.core5.http.ClassicHttpRequest;
@@ -19,18 +19,24 @@ import org.apache.hc.core5.io.CloseMode;
  */
 final class QuietConnection extends DefaultBHttpClientConnection
     implements ManagedHttpClientConnection {
-  private final Consumer<Socket> onUse;
+  /** Checking a connection takes a millisecond, so a busy one is not checked. */
+  private static final long VALIDATE_AFTER = Time.millis(500);
+
+  /** Returns the attempt that is using the connection, or is about to. */
+  private final Supplier<Attempt> user;
+
+  private volatile long idleSince = Time.now();
   private volatile boolean isClosed;
 
-  private QuietConnection(Consumer<Socket> onUse) {
+  private QuietConnection(Supplier<Attempt> user) {
     super(Http1Config.DEFAULT);
-    this.onUse = onUse;
+    this.user = user;
   }
 
   /** The pool passes no socket, and binds one when it connects. */
-  static ManagedHttpClientConnection create(Socket socket, Consumer<Socket> onUse)
+  static ManagedHttpClientConnection create(Socket socket, Supplier<Attempt> user)
       throws IOException {
-    var connection = new QuietConnection(onUse);
+    var connection = new QuietConnection(user);
     if (socket != null) {
       connection.bind(socket);
     }
@@ -40,7 +46,7 @@ final class QuietConnection extends DefaultBHttpClientConnection
   @Override
   public void bind(Socket socket) throws IOException {
     super.bind(socket);
-    onUse.accept(socket);
+    user.get().noteSocket(socket);
     checkNotClosed();
   }
 
@@ -60,7 +66,7 @@ final class QuietConnection extends DefaultBHttpClientConnection
 
   @Override
   protected void onRequestSubmitted(ClassicHttpRequest request) {
-    Optional.ofNullable(getSocket()).ifPresent(onUse);
+    Optional.ofNullable(getSocket()).ifPresent(user.get()::noteSocket);
   }
 
   @Override
@@ -69,9 +75,20 @@ final class QuietConnection extends DefaultBHttpClientConnection
     return holder == null ? null : holder.getSocket();
   }
 
+  /** The pool asks this before each reuse, and replaces a stale connection with a new one. */
+  @Override
+  public boolean isStale() throws IOException {
+    if (user.get().endpoint.idle.isSuspect(idleSince)) {
+      return true;
+    }
+    return Time.since(idleSince) >= VALIDATE_AFTER && super.isStale();
+  }
+
   // Each request sets its own socket timeout, so there is none to suspend and restore.
   @Override
-  public void passivate() {}
+  public void passivate() {
+    idleSince = Time.now();
+  }
 
   @Override
   public void activate() {}

@@ -11,6 +11,10 @@ import java.util.TreeMap;
  * attempt copies what it sends.
  */
 final class Request {
+  /** With the bucket, it names the span. */
+  String operation;
+
+  final String bucket;
   final String method;
   final String path;
   final Map<String, String> query = new TreeMap<>();
@@ -32,7 +36,9 @@ final class Request {
 
   private boolean hasEmptyContext;
 
-  Request(String method, String path, long timeout) {
+  Request(String operation, String bucket, String method, String path, long timeout) {
+    this.operation = operation;
+    this.bucket = bucket;
     this.method = method;
     this.path = path;
     this.timeout = timeout;

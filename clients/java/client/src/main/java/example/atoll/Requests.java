@@ -9,19 +9,19 @@ record Requests(String bucket, long timeout, Json json) {
     Arguments.check(!bucket.isEmpty(), "the bucket's name is empty");
   }
 
-  Request ofBucket(String route) {
-    return new Request("GET", route + Keys.escape(bucket), timeout);
+  Request ofBucket(String operation, String route) {
+    return new Request(operation, bucket, "GET", route + Keys.escape(bucket), timeout);
   }
 
   Request get(String key) {
-    Request request = ofKey("GET", key);
+    Request request = ofKey("get", "GET", key);
     request.mayBeAbsent = true;
     return request;
   }
 
   Request put(String key, Object value, Consumer<PutOptions> options) {
     Content content = Content.of(value, json);
-    Request request = write("PUT", key);
+    Request request = write("put", "PUT", key);
     request.body = content.bytes();
     request.header(Headers.CONTENT_TYPE, content.type());
     options.accept(new PutOptions(request));
@@ -29,14 +29,14 @@ record Requests(String bucket, long timeout, Json json) {
   }
 
   Request delete(String key, Consumer<DeleteOptions> options) {
-    Request request = write("DELETE", key);
+    Request request = write("delete", "DELETE", key);
     options.accept(new DeleteOptions(request));
     request.checkRemoval();
     return request;
   }
 
   Request change(String key, Change change, Consumer<ChangeOptions> options) {
-    Request request = write("POST", key);
+    Request request = write("change", "POST", key);
     options.accept(new ChangeOptions(request));
     // A change looks for an earlier call anyway. A counter remembers only a few retries, which
     // first attempts must not displace.
@@ -50,21 +50,22 @@ record Requests(String bucket, long timeout, Json json) {
   }
 
   Request touch(String key, Consumer<TouchOptions> options) {
-    Request request = write("PATCH", key);
+    Request request = write("touch", "PATCH", key);
     request.mayBeAbsent = true;
     options.accept(new TouchOptions(request));
     return request;
   }
 
-  private Request write(String method, String key) {
-    Request request = ofKey(method, key);
+  private Request write(String operation, String method, String key) {
+    Request request = ofKey(operation, method, key);
     request.isWrite = true;
     request.header(Headers.IDEMPOTENCY_KEY, UUID.randomUUID().toString());
     return request;
   }
 
-  private Request ofKey(String method, String key) {
+  private Request ofKey(String operation, String method, String key) {
     Arguments.check(!key.isEmpty(), "the key is empty");
-    return new Request(method, "/v1/kv/" + Keys.escape(bucket) + "/" + Keys.escape(key), timeout);
+    String path = "/v1/kv/" + Keys.escape(bucket) + "/" + Keys.escape(key);
+    return new Request(operation, bucket, method, path, timeout);
   }
 }

@@ -57,9 +57,6 @@ final class Transport implements AutoCloseable {
   /** Many load balancers close idle connections after a minute. */
   private static final TimeValue IDLE_TIMEOUT = TimeValue.ofSeconds(50);
 
-  /** Checking a connection takes a millisecond, so a busy one is not checked. */
-  private static final TimeValue VALIDATE_AFTER = TimeValue.ofMilliseconds(500);
-
   /** Calls cancel their attempts. This later timeout only ensures that every worker ends. */
   private static final long READ_GRACE = 2 * Limits.LONG_RESPONSE_GRACE;
 
@@ -119,8 +116,7 @@ final class Transport implements AutoCloseable {
 
   private static HttpClientConnectionManager newPool(SSLContext tls) {
     return PoolingHttpClientConnectionManagerBuilder.create()
-        .setConnectionFactory(
-            socket -> QuietConnection.create(socket, used -> CURRENT.get().noteSocket(used)))
+        .setConnectionFactory(socket -> QuietConnection.create(socket, CURRENT::get))
         .setDnsResolver(new Resolver())
         // The slots of the endpoints limit the connections.
         .setMaxConnTotal(Integer.MAX_VALUE)
@@ -129,7 +125,8 @@ final class Transport implements AutoCloseable {
         .setDefaultConnectionConfig(
             ConnectionConfig.custom()
                 .setConnectTimeout(CONNECT_TIMEOUT)
-                .setValidateAfterInactivity(VALIDATE_AFTER)
+                // QuietConnection decides how to check.
+                .setValidateAfterInactivity(TimeValue.ZERO_MILLISECONDS)
                 .build())
         .setDefaultTlsConfig(TlsConfig.custom().setHandshakeTimeout(HANDSHAKE_TIMEOUT).build())
         .setTlsSocketStrategy(
@@ -165,14 +162,15 @@ final class Transport implements AutoCloseable {
       attempt.markStarted();
     }
     Runnable work =
-        () -> {
-          if (needsSlot) {
-            exchangeInSlot(attempt, wasAvoided);
-          } else {
-            exchange(attempt);
-          }
-          finished.accept(attempt);
-        };
+        attempt.span.wrap(
+            () -> {
+              if (needsSlot) {
+                exchangeInSlot(attempt, wasAvoided);
+              } else {
+                exchange(attempt);
+              }
+              finished.accept(attempt);
+            });
     Slots slots = attempt.endpoint.slots;
     if (!needsSlot) {
       dispatch(work);
@@ -266,13 +264,12 @@ final class Transport implements AutoCloseable {
     }
     HttpClientContext context = HttpClientContext.create();
     context.setAuthCache(proxyLogins);
-    context.setUserToken(attempt.endpoint.addresses.poolLabel());
     CURRENT.set(attempt);
     try {
       attempt.response = http.execute(attempt.message, context, Transport::read);
     } catch (IOException | RuntimeException e) {
       // HttpClient reports a cancellation or a closed pool with unchecked exceptions.
-      attempt.error = e;
+      attempt.fail(e);
     } finally {
       CURRENT.remove();
     }

@@ -23,6 +23,7 @@ final class Watch implements Iterator<KeyState> {
     this.dispatcher = dispatcher;
     this.request = request;
     this.parser = parser;
+    request.operation = "watch";
     // The key may be a session ID, so it is not logged.
     description = "A watch in bucket " + bucket;
     hasState = request.headers.containsKey(Headers.CONTEXT);

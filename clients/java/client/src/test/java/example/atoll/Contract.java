@@ -33,6 +33,7 @@ record Contract(List<String> format, Map<String, Step> steps, List<Case> cases) 
   record Case(
       String name,
       String operation,
+      String forgotten,
       int calls,
       int valueBytes,
       int timeoutMs,

@@ -89,6 +89,9 @@ class RetryContractTest {
                 .timeout(Duration.ofMillis(timeoutMs))
                 .startAtFirstEndpoint()
                 .build()) {
+      if (scenario.forgotten() != null) {
+        scene.openAndForgetConnections(client, scenario.forgotten());
+      }
       for (int i = 0; i < Math.max(scenario.calls(), 1); i++) {
         assertEquals(
             new Result(expect.result(), expect.error(), expect.lines()), operate(scenario, client));

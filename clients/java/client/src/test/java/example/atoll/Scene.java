@@ -16,6 +16,7 @@ import java.net.ServerSocket;
 import java.net.Socket;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
@@ -23,9 +24,11 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
 import java.util.StringJoiner;
+import java.util.concurrent.Callable;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BooleanSupplier;
 import java.util.stream.Collectors;
@@ -33,6 +36,8 @@ import java.util.stream.Collectors;
 /** Local servers that follow scripts in the format of retry-cases.json. */
 final class Scene implements AutoCloseable {
   static final Duration PATIENCE = Duration.ofMinutes(1);
+
+  private static final int FORGOTTEN_CONNECTIONS = 8;
 
   record Received(
       int server,
@@ -45,6 +50,8 @@ final class Scene implements AutoCloseable {
   final ExecutorService threads = Executors.newCachedThreadPool();
   volatile boolean isLater;
   private final List<Closeable> sockets = new CopyOnWriteArrayList<>();
+  private final AtomicInteger firstRequests = new AtomicInteger();
+  private volatile String forgottenFault;
   private int servers;
 
   static void await(BooleanSupplier condition) throws InterruptedException {
@@ -64,6 +71,15 @@ final class Scene implements AutoCloseable {
       urls.add((script.equals("not_tls") ? "https" : "http") + "://127.0.0.1:" + port);
     }
     return urls;
+  }
+
+  /** Leaves the client with idle connections, on which the next request gets the fault. */
+  void openAndForgetConnections(AtollClient client, String fault) throws Exception {
+    forgottenFault = fault;
+    Callable<KeyState> read = () -> client.bucket("b").get("k", o -> o.timeout(PATIENCE));
+    for (var result : threads.invokeAll(Collections.nCopies(FORGOTTEN_CONNECTIONS, read))) {
+      assertTrue(result.get().exists());
+    }
   }
 
   int count(int server) {
@@ -112,6 +128,13 @@ final class Scene implements AutoCloseable {
   private void follow(Socket socket, int server, List<?> steps) throws Exception {
     var input = new BufferedInputStream(socket.getInputStream());
     Received request = readHead(input, server);
+    if (forgottenFault != null && firstRequests.incrementAndGet() <= FORGOTTEN_CONNECTIONS) {
+      await(() -> firstRequests.get() >= FORGOTTEN_CONNECTIONS);
+      write(socket, Contract.step("value"), "keep-alive");
+      readHead(input, server);
+      Thread.sleep("hang".equals(forgottenFault) ? Long.MAX_VALUE : 0);
+      return;
+    }
     Step step = choose(request, steps);
     if (!step.early()) {
       if (request.headers.containsKey("expect")) {
@@ -171,8 +194,14 @@ final class Scene implements AutoCloseable {
   }
 
   private static void respond(Socket socket, Step step) throws IOException {
+    write(socket, step, "close");
+    socket.shutdownOutput();
+    socket.getInputStream().transferTo(OutputStream.nullOutputStream());
+  }
+
+  private static void write(Socket socket, Step step, String connection) throws IOException {
     var head = new StringJoiner("\r\n", "", "\r\n\r\n");
-    head.add("HTTP/1.1 " + step.status() + " Scripted").add("Connection: close");
+    head.add("HTTP/1.1 " + step.status() + " Scripted").add("Connection: " + connection);
     if (step.headers() != null) {
       step.headers().forEach((name, value) -> head.add(name + ": " + value));
     }
@@ -186,8 +215,6 @@ final class Scene implements AutoCloseable {
     int missing = "truncate".equals(step.fault()) ? 10 : 0;
     head.add("Content-Length: " + (body.getBytes(UTF_8).length + missing));
     socket.getOutputStream().write((head + body).getBytes(UTF_8));
-    socket.shutdownOutput();
-    socket.getInputStream().transferTo(OutputStream.nullOutputStream());
   }
 
   @Override

@@ -7,6 +7,7 @@ import java.nio.file.Path;
 import java.time.temporal.ChronoUnit;
 import java.util.List;
 import java.util.Objects;
+import java.util.Optional;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
@@ -42,6 +43,9 @@ public final class AtollSessionAutoConfiguration {
       List.of(
           "tools.jackson.databind.json.JsonMapper", "com.fasterxml.jackson.databind.ObjectMapper");
 
+  private static final String OPEN_TELEMETRY = "io.opentelemetry.api.OpenTelemetry";
+  private static final String AGENT = "io.opentelemetry.javaagent.OpenTelemetryAgent";
+
   @Bean
   @ConditionalOnMissingBean
   AtollClient atollClient(
@@ -61,6 +65,7 @@ public final class AtollSessionAutoConfiguration {
     if (context.getEnvironment().getProperty(USE_MAPPER, Boolean.class, false)) {
       builder.objectMapper(findMapper(context));
     }
+    findOpenTelemetry(context).ifPresent(builder::openTelemetry);
     customizers.orderedStream().forEach(customizer -> customizer.customize(builder));
     AtollClient client = builder.build();
     try {
@@ -79,6 +84,16 @@ public final class AtollSessionAutoConfiguration {
     } catch (AtollException e) {
       StartupCheck.failIfMisconfigured(e);
     }
+  }
+
+  /** The client finds the agent by itself. Beside it, Spring Boot's bean may export nothing. */
+  private static Optional<Object> findOpenTelemetry(ApplicationContext context) {
+    ClassLoader loader = AtollClient.class.getClassLoader();
+    if (!ClassUtils.isPresent(OPEN_TELEMETRY, loader) || ClassUtils.isPresent(AGENT, loader)) {
+      return Optional.empty();
+    }
+    Class<?> type = ClassUtils.resolveClassName(OPEN_TELEMETRY, loader);
+    return Optional.ofNullable(context.getBeanProvider(type).getIfUnique());
   }
 
   private static Object findMapper(ApplicationContext context) {

@@ -38,6 +38,7 @@ public class AtollSessionRepository implements SessionRepository<AtollSession>, 
       new AttributeCodec(
           new DefaultSerializer(), new DefaultDeserializer(ClassUtils.getDefaultClassLoader()));
   private volatile boolean isBucketChecked;
+  private volatile boolean areScopesChecked;
 
   /** Creates a repository. The API key needs the scopes read, write and delete for the bucket. */
   public AtollSessionRepository(Bucket bucket) {
@@ -58,16 +59,17 @@ public class AtollSessionRepository implements SessionRepository<AtollSession>, 
   }
 
   /**
-   * Checks the bucket. If the cluster cannot be asked, the first use of a session checks it
-   * instead.
+   * Checks the bucket and the API key. If the cluster cannot be asked, the first use of a session
+   * checks the bucket instead.
    *
-   * @throws IllegalStateException if the bucket lacks {@code delete_wins}, the API key is refused,
-   *     or the cluster's certificate is not trusted
+   * @throws IllegalStateException if the bucket lacks {@code delete_wins}, the API key is refused
+   *     or lacks a scope, or the cluster's certificate is not trusted
    */
   @Override
   public void afterPropertiesSet() {
     try {
       checkBucket();
+      checkScopes();
     } catch (AtollException e) {
       StartupCheck.failIfMisconfigured(e);
       if (e.hasCode(ErrorCodes.FORBIDDEN)) {
@@ -115,6 +117,13 @@ public class AtollSessionRepository implements SessionRepository<AtollSession>, 
 
   Bucket bucket() {
     return bucket;
+  }
+
+  void checkScopes() {
+    if (!areScopesChecked) {
+      StartupCheck.checkScopes(bucket);
+      areScopesChecked = true;
+    }
   }
 
   private void checkBucket() {

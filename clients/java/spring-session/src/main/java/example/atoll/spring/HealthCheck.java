@@ -22,7 +22,13 @@ record HealthCheck(
             : Stream.of(repository.bucket());
     try {
       buckets.forEach(bucket -> bucket.get("health-check"));
+      if (repository != null) {
+        // The application may have started during an outage.
+        repository.checkScopes();
+      }
       return Optional.empty();
+    } catch (IllegalStateException e) {
+      return Optional.of(e.getMessage());
     } catch (AtollException e) {
       // An application without sessions needs no access to their bucket.
       boolean isExpected = repository == null && e.hasCode(ErrorCodes.FORBIDDEN);
