@@ -1,6 +1,7 @@
 // Multiple operations in one request. Only lines with retryable errors are resent, with the same idempotency keys.
 
 import type { Change } from './change.js';
+import { monotonicMs } from './clock.js';
 import { contextInBatch } from './conditions.js';
 import {
   encodeTime,
@@ -22,6 +23,7 @@ import type { ChangeOptions, Quorum, TouchOptions, ValueOptions, WriteOptions } 
 import { backoffMs, pause } from './pause.js';
 import { ReadResult, unquoted, type VersionFields, versionsOf, type WriteResult } from './results.js';
 import { checkLineSpelling, checkSpelling } from './spelling.js';
+import { type CallSpan, traced } from './tracing.js';
 import { type ApiRequest, checkedTimeout, type Transport } from './transport.js';
 
 interface WriteFields {
@@ -64,6 +66,16 @@ interface Line {
   result?: BatchResult;
 }
 
+/** What the rounds of a batch share. */
+interface Batch {
+  /** Its idempotency key. */
+  name: string;
+  /** True if the application has chosen an idempotency key, so an earlier call may have sent the same write. */
+  isNamed: boolean;
+  deadline: number;
+  span: CallSpan | undefined;
+}
+
 interface AnswerLine extends Problem, VersionFields {
   status: number;
   context?: string;
@@ -79,14 +91,24 @@ export async function runBatch(
   const name = options.idempotencyKey ?? randomName();
   const lines = operations.map((operation, index) => encodeLine(operation, `${name}-${index}`));
   const timeoutMs = options.timeoutMs ?? Math.min(transport.timeoutMs * BATCH_TIMEOUT_FACTOR, TIMEOUT_MS_MAX);
-  const deadline = performance.now() + checkedTimeout(timeoutMs);
+  const deadline = monotonicMs() + checkedTimeout(timeoutMs);
   const hasKey = (one: object) => 'idempotencyKey' in one && one.idempotencyKey !== undefined;
   const isNamed = operations.some((one) => one.op !== 'change' && (hasKey(one) || hasKey(options)));
+  if (lines.length === 0) return [];
+  const first = operations[0]?.bucket;
+  const bucket = operations.every((one) => one.bucket === first) ? first : undefined;
+  return traced({ name: 'batch', bucket, batchSize: lines.length }, (span) =>
+    runRounds(transport, lines, { name, isNamed, deadline, span }, options),
+  );
+}
+
+async function runRounds(transport: Transport, lines: Line[], batch: Batch, options: BatchOptions) {
+  const { deadline } = batch;
   let open = lines;
   for (let round = 1; open.length > 0; round++) {
-    const remaining = { ...options, timeoutMs: Math.max(1, Math.floor(deadline - performance.now())) };
+    const remaining = { ...options, timeoutMs: Math.max(1, Math.floor(deadline - monotonicMs())) };
     try {
-      await sendLines(transport, open, name, isNamed || open.some((line) => line.inDoubt), remaining);
+      await sendLines(transport, open, batch, remaining);
     } catch (error) {
       if (round === 1 || !(error instanceof AtollError)) throw error;
       // The other lines have their results, which must not be lost.
@@ -97,22 +119,16 @@ export async function runBatch(
     let pauseMs = backoffMs(round, Math.max(0, ...open.map((line) => errorOf(line)?.retryAfterMs ?? 0)));
     if (transport.regions.target.requiresServing && open.some((line) => mayBeOutage(errorOf(line)?.code))) {
       // The rounds last until the routers would have noticed an outage.
-      pauseMs = Math.max(pauseMs, Math.min(OUTAGE_NOTICE_MS / (ROUNDS - 1), (deadline - performance.now()) / 2));
+      pauseMs = Math.max(pauseMs, Math.min(OUTAGE_NOTICE_MS / (ROUNDS - 1), (deadline - monotonicMs()) / 2));
     }
-    if (open.length === 0 || round === ROUNDS || performance.now() + pauseMs >= deadline) break;
+    if (open.length === 0 || round === ROUNDS || monotonicMs() + pauseMs >= deadline) break;
     await pause(pauseMs, options.signal);
   }
   return lines.flatMap((line) => line.result ?? []);
 }
 
 /** Gives each of `lines` its result. */
-async function sendLines(
-  transport: Transport,
-  lines: Line[],
-  name: string,
-  isRepeated: boolean,
-  options: BatchOptions,
-) {
+async function sendLines(transport: Transport, lines: Line[], { name, isNamed, span }: Batch, options: BatchOptions) {
   const idempotencyKey = lines.some((line) => line.idempotencyKey !== undefined) ? name : undefined;
   const request: ApiRequest = {
     method: 'POST',
@@ -121,10 +137,10 @@ async function sendLines(
     headers: { 'content-type': 'application/x-ndjson' },
     body: utf8(lines.map((line) => `${line.text}\n`).join('')),
     idempotencyKey,
-    isRepeated,
+    isRepeated: isNamed || lines.some((line) => line.inDoubt),
     kind: 'batch',
   };
-  const answer = await transport.send(request, options);
+  const answer = await transport.send(request, options, span);
   const texts = textOf(answer.body)?.trimEnd().split('\n') ?? [];
   for (const [index, line] of lines.entries()) {
     const fields = parseObject<AnswerLine>(texts[index]);

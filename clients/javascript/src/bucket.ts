@@ -40,6 +40,7 @@ import {
   writeResult,
 } from './results.js';
 import { checkSpelling } from './spelling.js';
+import { type Operation, traced } from './tracing.js';
 import type { ApiRequest, Transport } from './transport.js';
 import { watchStates } from './watch.js';
 
@@ -89,7 +90,9 @@ export class Bucket {
   }
 
   async #get(key: Key, options: GetOptions): Promise<ReadResult> {
-    return readResult(await this.#transport.send(this.#getRequest(key, options), options));
+    const request = this.#getRequest(key, options);
+    const operation: Operation = { name: 'get', bucket: this.name };
+    return traced(operation, async (span) => readResult(await this.#transport.send(request, options, span)));
   }
 
   /** Stores a value. Without the `context` of a read, an existing value is kept as a sibling. */
@@ -192,12 +195,12 @@ export class Bucket {
 
   /** Like {@link list}, for binary keys. */
   listBytes(options: ListOptions = {}): AsyncGenerator<Uint8Array, void> {
-    return listKeys(this.#transport, this.#path, options);
+    return listKeys(this.#transport, this.name, options);
   }
 
   /** Like {@link list}, with the state of each key. Each key of a page costs a read, so set `pageSize` for a few. */
   listValues(options: ListOptions = {}): AsyncGenerator<Entry, void> {
-    return listValues(this.#transport, this.#path, options);
+    return listValues(this.#transport, this.name, options);
   }
 
   /**
@@ -238,7 +241,8 @@ export class Bucket {
       // retries, which first attempts must not displace.
       isRepeated: options.idempotencyKey !== undefined && write.method !== 'POST',
     };
-    return parse(await this.#transport.send(request, options), idempotencyKey);
+    const operation: Operation = { name: typeof effect === 'string' ? effect : 'change', bucket: this.name };
+    return traced(operation, async (span) => parse(await this.#transport.send(request, options, span), idempotencyKey));
   }
 }
 

@@ -1,9 +1,10 @@
+import { monotonicMs } from './clock.js';
 import { BUDGET, PROMPT_MEMORY_MS, PROMPT_MS } from './limits.js';
 
 /** The budget for retries and hedges, as clients/README.md defines it. */
 export class RetryBudget {
   #left = BUDGET.burst;
-  #refilledAt = performance.now();
+  #refilledAt = monotonicMs();
   /** The end of the last prompt success. */
   readonly #promptAt = { read: -Infinity, write: -Infinity };
 
@@ -12,13 +13,13 @@ export class RetryBudget {
   }
 
   noteSuccess(access: Access, sentAt: number): void {
-    const now = performance.now();
+    const now = monotonicMs();
     if (now - sentAt < PROMPT_MS) this.#promptAt[access] = now;
   }
 
   /** Takes one attempt. False if there is none. */
   spend(): boolean {
-    const now = performance.now();
+    const now = monotonicMs();
     const left = Math.min(this.#left + ((now - this.#refilledAt) / 1000) * BUDGET.perSecond, BUDGET.burst);
     this.#left = left >= 1 ? left - 1 : left;
     this.#refilledAt = now;

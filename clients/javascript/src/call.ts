@@ -3,6 +3,7 @@
 // An attempt begins when it has a connection slot. Until then nothing is sent, and the endpoint cannot fail.
 
 import type { Access, RetryBudget } from './budget.js';
+import { monotonicMs } from './clock.js';
 import { hasFreeSlot, type RequestKind, type Ticket, takeTicket } from './connections.js';
 import { AtollError, type Failure } from './error.js';
 import { type Answer, type Attempt, type FailedAttempt, isNotServing, isUnanswered, mayBeOutage } from './exchange.js';
@@ -25,7 +26,8 @@ export interface CallPlan {
   timeoutMs: number;
   /** Time after which a silent endpoint counts as failed, and the next attempt starts. */
   hedgeMs: number;
-  onSilence(endpoint: string): void;
+  /** An attempt that was sent at `sentAt` has exceeded the hedge delay or the timeout. */
+  onSilence(endpoint: string, sentAt: number): void;
   graceMs: number;
   signal: AbortSignal | undefined;
   attempt(
@@ -58,7 +60,7 @@ export class Call {
   readonly #plan: CallPlan;
   readonly #regions: Regions;
   readonly #budget: RetryBudget;
-  readonly #beganAt = performance.now();
+  readonly #beganAt = monotonicMs();
   readonly #deadline: number;
   /** The call waits for a slot until this time. */
   readonly #sendBy: number;
@@ -115,11 +117,11 @@ export class Call {
         const event = new Promise<void>((resolve) => {
           this.#resume = resolve;
         });
-        await firstWithin([event], wakeAt - performance.now(), signal);
+        await firstWithin([event], wakeAt - monotonicMs(), signal);
         const answer = this.#checkFlights();
         if (answer) return { ...answer, inDoubt: this.#inDoubt() };
         if (this.#waiting) this.#checkWait(this.#waiting);
-        if (!this.#waiting && this.#mayRepeat() && performance.now() >= this.#nextAttemptAt) this.#repeat();
+        if (!this.#waiting && this.#mayRepeat() && monotonicMs() >= this.#nextAttemptAt) this.#repeat();
       }
     } finally {
       this.#regions.onFailover.delete(onFailover);
@@ -130,7 +132,7 @@ export class Call {
 
   /** When to look at the call again if nothing happens, or `undefined` if it has failed. */
   #nextEventAt(): number | undefined {
-    const now = performance.now();
+    const now = monotonicMs();
     const end = this.#deadline + this.#plan.graceMs;
     const times = now < end ? [...this.#flights].map((flight) => Math.min(flight.silentAt, end)) : [];
     if (this.#waiting) times.push(Math.min(now + this.#plan.hedgeMs, this.#sendBy));
@@ -141,7 +143,7 @@ export class Call {
   #repeat(): void {
     const isHedge = this.#isHedgeNext && this.#target === this.#regions.target && this.#candidates().length > 0;
     if (!isHedge || this.#budget.spendUnlessServed(this.#access, this.#beganAt)) this.#prepare();
-    else this.#nextAttemptAt = performance.now() + HEDGE_RECHECK_MS;
+    else this.#nextAttemptAt = monotonicMs() + HEDGE_RECHECK_MS;
   }
 
   get #access(): Access {
@@ -162,7 +164,7 @@ export class Call {
       if (this.#lastAttemptAt > 0) this.#order = this.#regions.nextOrder();
     }
     const [endpoint] = this.#candidates();
-    if (endpoint === undefined) this.#nextAttemptAt = performance.now() + this.#plan.hedgeMs;
+    if (endpoint === undefined) this.#nextAttemptAt = monotonicMs() + this.#plan.hedgeMs;
     else this.#waitAt(hasFreeSlot(endpoint, this.#kind) ? endpoint : (this.#otherEndpoint(endpoint) ?? endpoint));
   }
 
@@ -196,7 +198,7 @@ export class Call {
 
   /** Leaves the queue if it is too late, or if the endpoint is no longer the best choice. */
   #checkWait({ endpoint, ticket }: Place): void {
-    if (performance.now() >= this.#sendBy) {
+    if (monotonicMs() >= this.#sendBy) {
       this.#stopWaiting();
       this.#nextAttemptAt = Infinity;
     } else if (this.#target !== this.#regions.target || ticket.state === 'revoked') this.#stopWaiting();
@@ -212,7 +214,7 @@ export class Call {
   }
 
   #send({ endpoint, ticket }: Place): void {
-    const sentAt = performance.now();
+    const sentAt = monotonicMs();
     const silentAt = sentAt + this.#plan.hedgeMs;
     const requiresServing = this.#prefersServing || this.#target?.requiresServing === true;
     const flight: Flight = { endpoint, ticket, requiresServing, sentAt, silentAt, controller: new AbortController() };
@@ -256,10 +258,10 @@ export class Call {
         this.#attempts--;
         this.#nextAttemptAt = 0;
         this.#isHedgeNext = false;
-      } else if (performance.now() >= flight.silentAt) {
+      } else if (monotonicMs() >= flight.silentAt) {
         // A router may notice an outage only after the first pings.
-        flight.silentAt = performance.now() + (this.#target?.requiresServing ? OUTAGE_PAUSE_MS : this.#plan.hedgeMs);
-        this.#plan.onSilence(endpoint);
+        flight.silentAt = monotonicMs() + (this.#target?.requiresServing ? OUTAGE_PAUSE_MS : this.#plan.hedgeMs);
+        this.#plan.onSilence(endpoint, flight.sentAt);
         this.#regions.noteSilence(endpoint);
       }
     }
@@ -303,7 +305,7 @@ export class Call {
     const hasUntried = this.#attempts < this.#order.length;
     const askedMs = !isQueuedAgain && !triesOther && (failure.status === 429 || !hasUntried) ? failure.retryAfterMs : 0;
     const shortMs = hasUntried ? 0 : UNANSWERED_PAUSE_MS;
-    const now = performance.now();
+    const now = monotonicMs();
     if (this.#target?.requiresServing && mayBeOutage(failure.code)) this.#noticedBy ||= now + OUTAGE_NOTICE_MS;
     if (this.#keepsTrying) this.#nextAttemptAt = now + shortMs;
     else if (this.#noticedBy && this.#hasUsedAttempts) {
@@ -328,7 +330,7 @@ export class Call {
     const hasMoved = this.#target !== this.#regions.target;
     const hasAttempts =
       hasMoved || this.#keepsTrying || !this.#hasUsedAttempts || this.#lastAttemptAt < this.#noticedBy;
-    return !this.#final && hasAttempts && Math.max(this.#nextAttemptAt, performance.now()) < this.#deadline;
+    return !this.#final && hasAttempts && Math.max(this.#nextAttemptAt, monotonicMs()) < this.#deadline;
   }
 
   #inDoubt(): boolean {
@@ -339,7 +341,9 @@ export class Call {
     const { timeoutMs, idempotencyKey } = this.#plan;
     for (const { endpoint, sentAt } of this.#flights) {
       // An attempt that was sent late had too little time to show that its endpoint is silent.
-      if (this.#deadline - sentAt >= timeoutMs / 4) this.#regions.noteSilence(endpoint);
+      if (this.#deadline - sentAt < timeoutMs / 4) continue;
+      this.#plan.onSilence(endpoint, sentAt);
+      this.#regions.noteSilence(endpoint);
     }
     const isOpen = this.#flights.size > 0;
     const detail = isOpen

@@ -6,6 +6,7 @@
 // Other processes may use the same address. The number of slots therefore starts low, grows with time, and shrinks when
 // the router refuses a connection.
 
+import { inNextTurn, monotonicMs, startBackgroundTimer, type Timer } from './clock.js';
 import {
   REFUSED_SLOT_MS,
   SLOTS,
@@ -16,9 +17,6 @@ import {
 } from './limits.js';
 
 export type RequestKind = keyof typeof SLOTS;
-
-// Node.js can reuse a connection only in the next turn of the event loop. An earlier request would open another.
-const afterReuse: (callback: () => void) => void = Object(globalThis).setImmediate ?? queueMicrotask;
 
 /** The routers that have tickets, by origin. */
 const routers = new Map<string, Router>();
@@ -82,10 +80,11 @@ export class Ticket {
       this.#router.forgetIfIdle();
     };
     if (connection === 'unused') remove();
-    else if (connection === 'used') afterReuse(remove);
+    // Node.js can reuse a connection only in the next turn of the event loop. An earlier request would open another.
+    else if (connection === 'used') inNextTurn(remove);
     else {
       this.#router.shrink();
-      Object(setTimeout(remove, REFUSED_SLOT_MS)).unref?.();
+      startBackgroundTimer(remove, REFUSED_SLOT_MS);
     }
   }
 }
@@ -109,8 +108,8 @@ class Router {
 
   /** Refusals come in bursts, so only the first in a while counts. */
   shrink(): void {
-    if (performance.now() < this.#frozenUntil) return;
-    this.#frozenUntil = performance.now() + SLOTS_FROZEN_MS;
+    if (monotonicMs() < this.#frozenUntil) return;
+    this.#frozenUntil = monotonicMs() + SLOTS_FROZEN_MS;
     for (const lane of Object.values(this.lanes)) lane.shrink(this.#frozenUntil);
     // A poll would keep its connection for many seconds. It can start again without missing a change.
     this.lanes.watch.revokeAll();
@@ -128,8 +127,8 @@ class Lane {
   readonly #queue = new Set<Ticket>();
   /** The number of slots until `#growsFrom`. */
   #base: number;
-  #growsFrom = performance.now();
-  #timer: ReturnType<typeof setTimeout> | undefined;
+  #growsFrom = monotonicMs();
+  #timer: Timer | undefined;
 
   constructor(kind: RequestKind) {
     this.#rules = SLOTS[kind];
@@ -153,7 +152,7 @@ class Lane {
   }
 
   get #slots(): number {
-    const added = Math.floor(Math.max(0, performance.now() - this.#growsFrom) / this.#rules.growthMs);
+    const added = Math.floor(Math.max(0, monotonicMs() - this.#growsFrom) / this.#rules.growthMs);
     return Math.min(this.#base + added, this.#rules.max);
   }
 
@@ -186,10 +185,9 @@ class Lane {
       if (this.#holders.size >= slots) break;
     }
     if (this.#queue.size === 0 || slots === this.#rules.max || this.#timer !== undefined) return;
-    this.#timer = setTimeout(() => {
+    this.#timer = startBackgroundTimer(() => {
       this.#timer = undefined;
       this.#grant();
     }, this.#rules.growthMs);
-    Object(this.#timer).unref?.();
   }
 }

@@ -21,6 +21,10 @@ export function kindOf(value: object): string {
   return Object.prototype.toString.call(value).slice('[object '.length, -1);
 }
 
+export function isBytes(value: unknown): value is Uint8Array {
+  return ArrayBuffer.isView(value) && kindOf(value) === 'Uint8Array';
+}
+
 /** Returns `value`, or throws if it would lose content. */
 export function checkContent<T>(name: string, value: T): T {
   const lost = lostKind(value);

@@ -1,6 +1,6 @@
 // Wire encoding of keys and values.
 
-import { checkProperty } from './content.js';
+import { checkProperty, isBytes, kindOf } from './content.js';
 import { AtollError, invalid } from './error.js';
 
 /** 1 to 1,024 bytes. A string is encoded as UTF-8. */
@@ -52,7 +52,7 @@ function bytesOfLatin1(text: string): Bytes {
 
 /** Escapes a key for a path, a query or a batch. Slashes stay. */
 export function percentEncode(key: Key): string {
-  if (typeof key !== 'string' && !(key instanceof Uint8Array)) throw invalid('a key must be a string or a Uint8Array');
+  if (typeof key !== 'string' && !isBytes(key)) throw invalid('a key must be a string or a Uint8Array');
   // All lone surrogates have the same UTF-8, so different keys would name one object.
   if (typeof key === 'string' && /\p{Surrogate}/u.test(key)) throw invalid('the key has a lone surrogate');
   const escaped = Array.from(typeof key === 'string' ? utf8(key) : key, (byte) => {
@@ -85,7 +85,7 @@ export type Query = Record<string, Key | number | boolean | undefined>;
 
 export function withQuery(path: string, query: Query): string {
   const pairs = Object.entries(query).flatMap(([name, value]) =>
-    value === undefined ? [] : `${name}=${percentEncode(value instanceof Uint8Array ? value : String(value))}`,
+    value === undefined ? [] : `${name}=${percentEncode(isBytes(value) ? value : String(value))}`,
   );
   return pairs.length === 0 ? path : `${path}?${pairs.join('&')}`;
 }
@@ -93,7 +93,7 @@ export function withQuery(path: string, query: Query): string {
 /** The bytes of a value, and its default content type. Bytes are copied: a retry must send the same. */
 export function encodeValue(value: Value): { bytes: Bytes; contentType: string } {
   if (typeof value === 'string') return { bytes: utf8(value), contentType: 'text/plain; charset=utf-8' };
-  if (value instanceof Uint8Array) return { bytes: new Uint8Array(value), contentType: 'application/octet-stream' };
+  if (isBytes(value)) return { bytes: new Uint8Array(value), contentType: 'application/octet-stream' };
   // With other properties it is the application's own object, and they would be lost.
   if (Object.keys(value ?? {}).join() !== 'json')
     throw invalid('a value must be a string, a Uint8Array or { json: … }');
@@ -114,7 +114,7 @@ export function stringify(value: unknown): string {
 
 export function encodeTime(time: Date | undefined): string | undefined {
   if (time === undefined) return undefined;
-  if (!(time instanceof Date) || Number.isNaN(time.getTime())) throw invalid('expiresAt is not a valid Date');
+  if (kindOf(time) !== 'Date' || Number.isNaN(time.getTime())) throw invalid('expiresAt is not a valid Date');
   return time.toISOString();
 }
 

@@ -1,3 +1,4 @@
+import { monotonicMs } from './clock.js';
 import { invalid } from './error.js';
 import { AVOID_MS } from './limits.js';
 import { Outage } from './outage.js';
@@ -22,7 +23,7 @@ export class Endpoints {
 
   /** All endpoints, in the order in which the next call asks them. */
   nextOrder(): string[] {
-    const now = performance.now();
+    const now = monotonicMs();
     const until = (url: string) => this.#avoidedUntil.get(url) ?? 0;
     const good = this.urls.filter((url) => until(url) <= now);
     const responds = (url: string) => Number(this.notServing.refusing.has(url));
@@ -43,11 +44,11 @@ export class Endpoints {
   }
 
   isAvoided(url: string): boolean {
-    return (this.#avoidedUntil.get(url) ?? 0) > performance.now();
+    return (this.#avoidedUntil.get(url) ?? 0) > monotonicMs();
   }
 
   markFailed(url: string): void {
-    this.#avoidedUntil.set(url, performance.now() + AVOID_MS);
+    this.#avoidedUntil.set(url, monotonicMs() + AVOID_MS);
   }
 
   markAnswered(url: string): void {
@@ -62,7 +63,7 @@ export class Endpoints {
 
   noteRefusal(url: string): void {
     this.notResponding.noteSuccess();
-    this.notServing.firstRefusalAt ||= performance.now();
+    this.notServing.firstRefusalAt ||= monotonicMs();
     this.notServing.refusing.add(url);
     this.notServing.noteFailure(url);
     // If no router serves, one that responds is the best there is.

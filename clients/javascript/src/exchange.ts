@@ -2,7 +2,9 @@
 
 import { type Bytes, parseObject, textOf } from './encoding.js';
 import { type Failure, type Problem, refusal } from './error.js';
+import type { HttpRequest, Send } from './network.js';
 import { apiKeyOf, mayReveal, withoutApiKey } from './secrets.js';
+import { untraced } from './tracing.js';
 
 export interface Answer {
   status: number;
@@ -38,10 +40,10 @@ export function mayBeOutage(code = ''): boolean {
 }
 
 /** Sends a request and reads its whole response. It never throws. */
-export async function exchange(send: typeof fetch, url: string, init: RequestInit): Promise<Attempt> {
+export async function exchange(send: Send, url: string, init: HttpRequest): Promise<Attempt> {
   let answer: Answer;
   try {
-    const response = await send(url, { ...init, cache: 'no-store', redirect: 'manual' });
+    const response = await untraced(() => send(url, init));
     answer = { status: response.status, headers: response.headers, body: new Uint8Array(await response.arrayBuffer()) };
   } catch (error) {
     return unreachable(new URL(url), apiKeyOf(init), error);
@@ -65,9 +67,10 @@ export async function exchange(send: typeof fetch, url: string, init: RequestIni
   return { failure, source: 'proxy', isConnectionLimit };
 }
 
+// Errors are recognized by their properties. In a sandbox such as Jest's, those of Node.js are no `instanceof Error`.
 function unreachable(url: URL, apiKey: string | undefined, error: unknown): FailedAttempt {
-  const reason = error instanceof Error && error.cause instanceof Error ? error.cause : error;
-  const text = withoutApiKey(String(reason instanceof AggregateError ? reason.errors[0] : reason), apiKey);
+  const reason = typeof Object(error).cause?.message === 'string' ? Object(error).cause : error;
+  const text = withoutApiKey(String(errorsOf(reason)?.[0] ?? reason), apiKey);
   const failure: Failure = {
     code: 'unreachable',
     detail: `${url.origin} did not respond: ${text.replaceAll(url.pathname + url.search, '')}`,
@@ -79,14 +82,21 @@ function unreachable(url: URL, apiKey: string | undefined, error: unknown): Fail
   return { failure, source: 'network', isConnectionLimit: isClosedInHandshake(reason) };
 }
 
+/** The errors of an `AggregateError`, which has one for each address of a name. */
+function errorsOf(reason: unknown): unknown[] | undefined {
+  const { name, errors } = Object(reason);
+  return name === 'AggregateError' && Array.isArray(errors) ? errors : undefined;
+}
+
 /** True if the request certainly did not leave. Only Node.js reports this: in a browser all failures look alike. */
 function neverConnected(reason: unknown): boolean {
-  if (reason instanceof AggregateError) return reason.errors.every(neverConnected);
+  const errors = errorsOf(reason);
+  if (errors) return errors.every(neverConnected);
   const { code, syscall } = Object(reason);
   const handshake = /CERT|UNABLE_TO_VERIFY|CONNECT_TIMEOUT|SSL.*(WRONG_VERSION|PROTOCOL|HANDSHAKE|PACKET_LENGTH)/;
   return ['connect', 'getaddrinfo'].includes(syscall) || handshake.test(code) || isClosedInHandshake(reason);
 }
 
 function isClosedInHandshake(reason: unknown): boolean {
-  return reason instanceof Error && reason.message.includes('before secure TLS connection was established');
+  return String(Object(reason).message).includes('before secure TLS connection was established');
 }

@@ -5,6 +5,7 @@ import type { FeedOptions } from './options.js';
 import { pause } from './pause.js';
 import { type Entry, entriesOf } from './results.js';
 import { checkSpelling } from './spelling.js';
+import { type CallSpan, traced } from './tracing.js';
 import type { ApiRequest, Transport } from './transport.js';
 
 export interface FeedPage {
@@ -22,11 +23,12 @@ export async function* feedPages(transport: Transport, bucket: string, options: 
   checkSpelling.feed(options);
   const path = bucketPath(bucket).replace('/kv/', '/feeds/');
   const query = { cursor: options.cursor ?? undefined, shard: options.shard, limit: options.pageSize };
+  const request: ApiRequest = { method: 'GET', path, query, kind: 'batch' };
   let hasReachedRouter = false;
   for (;;) {
     let page: FeedPage;
     try {
-      page = await poll(transport, { method: 'GET', path, query, kind: 'batch' }, options);
+      page = await traced({ name: 'feed', bucket }, (span) => poll(transport, request, options, span));
     } catch (error) {
       if (!(error instanceof AtollError && error.retryable)) throw error;
       hasReachedRouter ||= error.requestId !== undefined;
@@ -42,8 +44,13 @@ export async function* feedPages(transport: Transport, bucket: string, options: 
   }
 }
 
-async function poll(transport: Transport, request: ApiRequest, options: FeedOptions): Promise<FeedPage> {
-  const page = parseObject<FeedPage & { lag_s: number }>(textOf((await transport.send(request, options)).body));
+async function poll(
+  transport: Transport,
+  request: ApiRequest,
+  options: FeedOptions,
+  span?: CallSpan,
+): Promise<FeedPage> {
+  const page = parseObject<FeedPage & { lag_s: number }>(textOf((await transport.send(request, options, span)).body));
   if (typeof page?.cursor !== 'string') throw badAnswer('the response is not a page of a feed');
   const { changes, cursor, more = false, lag_s = 0 } = page;
   return { changes: entriesOf(changes), cursor, more, lagSeconds: lag_s };

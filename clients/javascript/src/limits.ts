@@ -51,6 +51,12 @@ export const SLOTS_AFTER_REFUSAL_MAX = 64;
 /** The slots then do not change for this time. Node.js closes idle connections after 4 s, which lets others in. */
 export const SLOTS_FROZEN_MS = 5_000;
 
+/** The client's own connections are closed after this time without a request, as those of `fetch` are. */
+export const IDLE_CONNECTION_MS = 4_000;
+
+/** They must be established within this time, as with `fetch`. A later failure would not be known as `not_applied`. */
+export const CONNECT_TIMEOUT_MS = 10_000;
+
 /** The slot of a refused connection stays unused for this time, which is the router's Retry-After. */
 export const REFUSED_SLOT_MS = 1_000;
 

@@ -1,3 +1,4 @@
+import { monotonicMs } from './clock.js';
 import { GONE_AFTER_MS } from './limits.js';
 
 /** Failures of a region in a row. An outage is confirmed when all endpoints have failed, over `GONE_AFTER_MS`. */
@@ -18,9 +19,9 @@ export class Outage {
   }
 
   /** `since` is the beginning of a silence. */
-  noteFailure(url: string, since = performance.now()): void {
+  noteFailure(url: string, since = monotonicMs()): void {
     if (!this.#failedAt.has(url)) this.#failedAt.set(url, Math.max(since, this.lastSuccessAt));
-    const spanMs = performance.now() - Math.min(...this.#failedAt.values());
+    const spanMs = monotonicMs() - Math.min(...this.#failedAt.values());
     this.isConfirmed ||= this.haveAllFailed && spanMs >= GONE_AFTER_MS;
   }
 
@@ -29,6 +30,6 @@ export class Outage {
     this.refusing.clear();
     this.isConfirmed = false;
     this.firstRefusalAt = 0;
-    this.lastSuccessAt = performance.now();
+    this.lastSuccessAt = monotonicMs();
   }
 }

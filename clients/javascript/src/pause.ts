@@ -1,3 +1,4 @@
+import { startTimer, stopTimer } from './clock.js';
 import { BACKOFF_MS_BASE, BACKOFF_MS_MAX } from './limits.js';
 import { onAbort } from './signals.js';
 
@@ -13,14 +14,14 @@ export async function firstWithin<T>(promises: Iterable<Promise<T>>, ms: number,
   const woken = new Promise<undefined>((resolve) => {
     wake = () => resolve(undefined);
   });
-  const timer = setTimeout(wake, Math.max(0, Math.ceil(ms)));
+  const timer = startTimer(wake, Math.max(0, Math.ceil(ms)));
   const stopListening = onAbort(signal, wake);
   try {
     const first = await Promise.race([...promises, woken]);
     signal?.throwIfAborted();
     return first;
   } finally {
-    clearTimeout(timer);
+    stopTimer(timer);
     stopListening();
   }
 }

@@ -2,6 +2,7 @@
 //
 // A silent request may just be slow, so only the silence of a ping counts as a failure.
 
+import { monotonicMs, startBackgroundTimer, stopTimer, type Timer } from './clock.js';
 import { parseObject, textOf } from './encoding.js';
 import { Endpoints } from './endpoints.js';
 import { invalid } from './error.js';
@@ -46,7 +47,7 @@ export class Regions {
   #nextPingAt = 0;
   /** Until then only calls send pings, as a silent one may still be connecting. */
   #quietUntil = 0;
-  #timer: ReturnType<typeof setTimeout> | undefined;
+  #timer: Timer | undefined;
 
   constructor(endpoints: readonly string[], fallbackEndpoints: readonly string[], sendPing: Ping) {
     this.#first = new Endpoints(endpoints, 'endpoints');
@@ -101,14 +102,14 @@ export class Regions {
     if (this.hasFallback) this.#regionOf(url).markFailed(url);
     else this.#first.noteFailure(url);
     const { notServing } = this.#regionOf(url);
-    if (performance.now() >= notServing.lastSuccessAt + OUTAGE_PAUSE_MS / 2) this.#pingTarget(url);
+    if (monotonicMs() >= notServing.lastSuccessAt + OUTAGE_PAUSE_MS / 2) this.#pingTarget(url);
   }
 
   /** Probes the regions that do not serve or are behind, in the background, if that is due. */
   lookForRecovery(): void {
     const isNeeded = this.#timer !== undefined || this.#isGone(this.#first);
-    if (!isNeeded || this.#isLooking || performance.now() < this.#nextPingAt) return;
-    this.#nextPingAt = performance.now() + PING_INTERVAL_MS;
+    if (!isNeeded || this.#isLooking || monotonicMs() < this.#nextPingAt) return;
+    this.#nextPingAt = monotonicMs() + PING_INTERVAL_MS;
     void this.#look();
   }
 
@@ -123,7 +124,7 @@ export class Regions {
     await Promise.all(down.map((region) => this.#ping(region.nextToProbe())));
     if (this.#isFirstBehind && !this.#first.notServing.isConfirmed && (await this.#hasCaughtUp())) {
       this.#isFirstBehind = false;
-      this.#caughtUpAt = performance.now();
+      this.#caughtUpAt = monotonicMs();
       this.#choose();
     }
     this.#isLooking = false;
@@ -141,7 +142,7 @@ export class Regions {
 
   /** The document is empty if a proxy hides the route, which must not prevent failback. */
   async #health(region: Endpoints, required: 'region' | 'caught-up'): Promise<Health | undefined> {
-    const [sentAt, timeout] = [performance.now(), AbortSignal.timeout(HEALTH_TIMEOUT_MS)];
+    const [sentAt, timeout] = [monotonicMs(), AbortSignal.timeout(HEALTH_TIMEOUT_MS)];
     const attempt = await this.#sendPing(`${region.nextOrder()[0]}/v1/cluster/health`, required, timeout);
     if (timeout.aborted) this.#quietUntil = sentAt + SILENT_PING_INTERVAL_MS;
     if ('answer' in attempt) return parseObject<Health>(textOf(attempt.answer.body));
@@ -157,7 +158,7 @@ export class Regions {
   async #ping(url: string): Promise<void> {
     if (this.#pinged.has(url)) return;
     this.#pinged.add(url);
-    const [region, sentAt, timeout] = [this.#regionOf(url), performance.now(), AbortSignal.timeout(PING_TIMEOUT_MS)];
+    const [region, sentAt, timeout] = [this.#regionOf(url), monotonicMs(), AbortSignal.timeout(PING_TIMEOUT_MS)];
     const flight = this.#sendPing(`${url}/v1/ping`, 'region', timeout);
     // The fallback may be far away.
     if ((await firstWithin([flight], PING_PATIENCE_MS * (region === this.#first ? 1 : 2))) === undefined) {
@@ -189,10 +190,10 @@ export class Regions {
     if (!this.hasFallback) return;
     const serving = this.#all.filter((region) => !region.notServing.isConfirmed);
     if (!this.#isFirstBehind && serving.length === this.#all.length) {
-      clearTimeout(this.#timer);
+      stopTimer(this.#timer);
       this.#timer = undefined;
     } else if (this.#timer === undefined) {
-      this.#nextPingAt = performance.now() + PING_INTERVAL_MS;
+      this.#nextPingAt = monotonicMs() + PING_INTERVAL_MS;
       this.#lookLater();
     }
     const region = serving.at(this.#isFirstBehind ? -1 : 0) ?? this.#all.find((one) => !one.notResponding.isConfirmed);
@@ -205,13 +206,12 @@ export class Regions {
   /** Probes for a client that makes no calls. The timer keeps neither the process alive, nor the client. */
   #lookLater(): void {
     const reference = new WeakRef(this);
-    this.#timer = setTimeout(() => {
+    this.#timer = startBackgroundTimer(() => {
       const regions = reference.deref();
       if (regions === undefined) return;
-      if (performance.now() >= regions.#quietUntil) regions.lookForRecovery();
+      if (monotonicMs() >= regions.#quietUntil) regions.lookForRecovery();
       regions.#lookLater();
     }, PING_INTERVAL_MS / 4);
-    Object(this.#timer).unref?.();
   }
 
   #regionOf(url: string): Endpoints {

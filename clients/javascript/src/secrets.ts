@@ -2,12 +2,13 @@
 // request, whose key may be a session ID. Some `fetch` functions and proxies quote both.
 
 import { kindOf } from './content.js';
+import type { HttpRequest } from './network.js';
 
 /** Other objects, such as `Headers` or a `Request`, print content that is not in their properties. */
 const SEARCHABLE = new Set(['Error', 'DOMException', 'Object', 'Array']);
 
-export function apiKeyOf(request: RequestInit): string | undefined {
-  return Object(request.headers).authorization?.slice('Bearer '.length);
+export function apiKeyOf(request: HttpRequest): string | undefined {
+  return request.headers.authorization?.slice('Bearer '.length);
 }
 
 export function withoutApiKey(text: string, apiKey: string | undefined): string {

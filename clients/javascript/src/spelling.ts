@@ -84,7 +84,15 @@ const LINE = ['context', 'idempotencyKey'] as const;
 
 /** Each call checks only its own options: `ttl` does no harm to a get. */
 export const checkSpelling = {
-  client: checkOf<ClientOptions>('endpoints', 'fallbackEndpoints', 'apiKey', 'ca', 'timeoutMs', 'onWarning'),
+  client: checkOf<ClientOptions>(
+    'endpoints',
+    'fallbackEndpoints',
+    'apiKey',
+    'ca',
+    'bypassProxy',
+    'timeoutMs',
+    'onWarning',
+  ),
   get: checkOfRead<GetOptions>(...READ),
   put: checkOf<PutOptions>(...WRITE, ...VALUE, 'expiresAt'),
   delete: checkOf<DeleteOptions>(...WRITE),

@@ -6,8 +6,10 @@ import { Call, type CallAnswer, type CallPlan } from './call.js';
 import { type Bytes, encodeHeaders, type Query, withQuery } from './encoding.js';
 import { invalid } from './error.js';
 import { GRACE_MS, HEDGE_MS_MIN, SLOW_GRACE_MS, TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX } from './limits.js';
+import { type NetworkOptions, openNetwork } from './network.js';
 import type { CallOptions } from './options.js';
 import { Regions } from './regions.js';
+import type { CallSpan } from './tracing.js';
 import { RetryWarnings, type WarningHandler } from './warnings.js';
 
 const REQUIRE_SERVING = 'x-atoll-require-serving';
@@ -20,6 +22,11 @@ export interface ClientOptions {
   apiKey?: string | undefined;
   /** The CAs of `https://` endpoints, as PEM text. No other CA is trusted then. For Node.js only. */
   ca?: string | undefined;
+  /**
+   * Connects straight to the routers, and not through the global `fetch` and its dispatcher, which may be a proxy.
+   * A client with `ca` always does. For Node.js only.
+   */
+  bypassProxy?: boolean | undefined;
   /** Timeout for a call, retries included: 1 to 60,000. The default is 5,000. */
   timeoutMs?: number | undefined;
   /**
@@ -49,17 +56,23 @@ export class Transport {
   readonly warnings: RetryWarnings;
   readonly #budget = new RetryBudget();
   readonly #authorization: Record<string, string>;
-  readonly #addresses: Addresses;
-  readonly #ca: string | undefined;
-  #fetchWithCa: Promise<typeof fetch> | undefined;
+  readonly #networkOptions: NetworkOptions;
+  #addresses: Promise<Addresses> | undefined;
 
   constructor(options: ClientOptions) {
-    const { endpoints, fallbackEndpoints = [], apiKey, ca, timeoutMs = TIMEOUT_MS_DEFAULT } = options;
+    const {
+      endpoints,
+      fallbackEndpoints = [],
+      apiKey,
+      ca,
+      bypassProxy = false,
+      timeoutMs = TIMEOUT_MS_DEFAULT,
+    } = options;
     this.warnings = new RetryWarnings(options.onWarning);
     this.timeoutMs = checkedTimeout(timeoutMs);
     this.regions = new Regions(endpoints, fallbackEndpoints, async (url, required, signal) => {
       const headers = { ...this.#authorization, [REQUIRE_SERVING]: required };
-      return this.#addresses.exchange(await this.#fetch(), url, { method: 'GET', headers, signal }, true);
+      return (await this.#open()).exchange(url, { method: 'GET', headers, signal }, true);
     });
     this.#authorization = encodeHeaders({ authorization: apiKey ? `Bearer ${String(apiKey).trim()}` : undefined });
     if (ca !== undefined) {
@@ -67,24 +80,29 @@ export class Transport {
       const urls = [...endpoints, ...fallbackEndpoints];
       if (!urls.every((url) => /^https:/i.test(url))) throw invalid('with ca, all endpoints must be https://');
     }
-    this.#ca = ca;
-    this.#addresses = new Addresses(ca, this.#authorization);
+    if (typeof bypassProxy !== 'boolean') throw invalid('bypassProxy must be true or false');
+    this.#networkOptions = { ca, bypassProxy };
   }
 
   /** Returns the response to `request`. Throws on an error response. */
-  async send(request: ApiRequest, options: CallOptions): Promise<CallAnswer> {
+  async send(request: ApiRequest, options: CallOptions, span: CallSpan | undefined): Promise<CallAnswer> {
     const { method, idempotencyKey, kind = 'call', body = null } = request;
     const timeoutMs = checkedTimeout(options.timeoutMs ?? this.timeoutMs);
     const target = withQuery(request.path, request.query);
     const common = encodeHeaders({ ...request.headers, ...this.#authorization, 'idempotency-key': idempotencyKey });
-    const send = await this.#fetch();
+    const addresses = await this.#open();
     const attempt: CallPlan['attempt'] = (endpoint, { remainingMs, isRepeated, isHedge, requiresServing }, signal) => {
-      const headers: Record<string, string> = { ...common, 'x-atoll-timeout-ms': String(remainingMs) };
+      const headers: Record<string, string> = {
+        ...common,
+        ...span?.headers,
+        'x-atoll-timeout-ms': String(remainingMs),
+      };
       if (requiresServing) headers[REQUIRE_SERVING] = 'region';
       if (isHedge) headers['x-atoll-hedge'] = 'true';
       // The coordinator then asks the other replicas if they have the write.
       if (idempotencyKey !== undefined && (isRepeated || request.isRepeated)) headers['x-atoll-repeated'] = 'true';
-      return this.#addresses.exchange(send, endpoint + target, { method, headers, body, signal }, isHedge);
+      const result = addresses.exchange(endpoint + target, { method, headers, body, signal }, isHedge);
+      return span ? span.observe(endpoint, result) : result;
     };
     const hedgeMs = {
       call: Math.min(Math.max(timeoutMs / 10, HEDGE_MS_MIN), timeoutMs / 2),
@@ -93,20 +111,16 @@ export class Transport {
     }[kind];
     const graceMs = kind === 'call' ? GRACE_MS : SLOW_GRACE_MS;
     const { signal } = options;
-    const onSilence = (endpoint: string) => this.#addresses.noteSilence(endpoint);
+    const onSilence = (endpoint: string, sentAt: number) => addresses.noteSilence(endpoint, sentAt);
     const plan: CallPlan = { kind, idempotencyKey, timeoutMs, hedgeMs, graceMs, signal, attempt, onSilence };
     return new Call(plan, this.regions, this.#budget).run();
   }
 
-  async #fetch(): Promise<typeof fetch> {
-    const ca = this.#ca;
-    if (ca === undefined) return fetch;
-    // Loaded only now, so that a page needs no bundler.
-    this.#fetchWithCa ??= import('#ca').then(
-      ({ fetchTrusting }) => fetchTrusting(ca),
-      (error) => Promise.reject(invalid(`the option ca needs Node.js and the package undici: ${error}`)),
+  #open(): Promise<Addresses> {
+    this.#addresses ??= openNetwork(this.#networkOptions).then(
+      (network) => new Addresses(network, this.#authorization),
     );
-    return this.#fetchWithCa;
+    return this.#addresses;
   }
 }
 

@@ -1,5 +1,6 @@
 // Reports the errors that feeds and watches retry indefinitely, because their iterators never throw them.
 
+import { monotonicMs } from './clock.js';
 import { type AtollError, invalid } from './error.js';
 import { WARNING_INTERVAL_MS } from './limits.js';
 
@@ -16,7 +17,7 @@ export class RetryWarnings {
   }
 
   report(operation: 'feed' | 'watch', bucket: string, error: AtollError): void {
-    const now = performance.now();
+    const now = monotonicMs();
     const cause = `${operation} ${bucket} ${error.code}`;
     if (now < (this.#quietUntil.get(cause) ?? now)) return;
     for (const [other, until] of this.#quietUntil) if (until <= now) this.#quietUntil.delete(other);

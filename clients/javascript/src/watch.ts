@@ -9,6 +9,7 @@ import { backoffMs, pause } from './pause.js';
 import { contextOf, type ReadResult, readResult } from './results.js';
 import { onAbort } from './signals.js';
 import { checkSpelling } from './spelling.js';
+import { traced } from './tracing.js';
 import type { ApiRequest, Transport } from './transport.js';
 
 export function watchStates(
@@ -30,7 +31,7 @@ export function watchStates(
       const stopListening = onAbort(options.signal, () => stop.abort(options.signal?.reason));
       try {
         state = isFirst
-          ? readResult(await transport.send(get, { ...options, signal: stop.signal }))
+          ? await firstState(transport, bucket, get, { ...options, signal: stop.signal })
           : await nextState(transport, bucket, get, context, stop.signal);
       } catch (error) {
         if (error === returned) return;
@@ -53,6 +54,10 @@ export function watchStates(
   return states;
 }
 
+function firstState(transport: Transport, bucket: string, get: ApiRequest, options: WatchOptions): Promise<ReadResult> {
+  return traced({ name: 'watch', bucket }, async (span) => readResult(await transport.send(get, options, span)));
+}
+
 async function nextState(
   transport: Transport,
   bucket: string,
@@ -69,9 +74,13 @@ async function nextState(
       const headers = { 'x-atoll-context': context };
       // Otherwise watches that have moved to a router together would stay in step.
       const timeoutMs = Math.ceil(pollMs * (1 - Math.random() / 2));
-      const answer = await transport.send({ ...poll, headers }, { timeoutMs, signal });
-      if (answer.status !== 304) return readResult(answer);
-      context = contextOf(answer) ?? context;
+      const state = await traced({ name: 'watch', bucket }, async (span) => {
+        const answer = await transport.send({ ...poll, headers }, { timeoutMs, signal }, span);
+        if (answer.status !== 304) return readResult(answer);
+        context = contextOf(answer) ?? context;
+        return undefined;
+      });
+      if (state) return state;
       failures = 0;
     } catch (error) {
       if (!(error instanceof AtollError && error.retryable)) throw error;

@@ -1,4 +1,5 @@
 // Makes the clock and the timers advance only while this process waits, so that a slow or stalled machine ends no timeout.
+// Import it before the client, which keeps the timers that it finds when it loads.
 
 const TICK_MS = 10;
 /** A longer wait between two readings is a stall. */
@@ -10,7 +11,7 @@ const real = { setTimeout, clearTimeout };
 let now = performance.now();
 let idleMs = performance.nodeTiming.idleTime;
 
-performance.now = () => {
+Performance.prototype.now = () => {
   const before = idleMs;
   idleMs = performance.nodeTiming.idleTime;
   now += Math.min(idleMs - before, GAP_MAX_MS) + STEP_MS;

@@ -1,5 +1,6 @@
 // What must not outlive a call: memory in a signal, listeners, timers, and secrets in errors.
 
+import './clock.js';
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { createServer } from 'node:net';
@@ -90,8 +91,10 @@ test('a process ends after an abort, and after the return of a watch that waits'
 
 const SECRETS = { key: 'secret-session', apiKey: 'atoll_secret' };
 
-async function assertNoSecrets(url) {
-  const bucket = new Client({ endpoints: [url], apiKey: SECRETS.apiKey, timeoutMs: PATIENT_MS }).bucket('b');
+async function assertNoSecrets(url, options) {
+  const bucket = new Client({ endpoints: [url], apiKey: SECRETS.apiKey, timeoutMs: PATIENT_MS, ...options }).bucket(
+    'b',
+  );
   const error = await bucket.get(SECRETS.key).catch((thrown) => thrown);
   assert.match(error.code, /unreachable|http_502/);
   assert.doesNotMatch(inspect(error, { depth: null }), /secret/);
@@ -108,7 +111,8 @@ test('errors show neither the key nor the API key', async (t) => {
   const echo = createServer((socket) => socket.on('error', () => {}).pipe(socket));
   await new Promise((resolve) => echo.listen(0, '127.0.0.1', resolve));
   t.after(() => echo.close());
-  await assertNoSecrets(`http://127.0.0.1:${echo.address().port}`);
+  for (const bypassProxy of [false, true])
+    await assertNoSecrets(`http://127.0.0.1:${echo.address().port}`, { bypassProxy });
 
   // Other runtimes, and wrappers of `fetch`, quote the URL.
   t.mock.method(globalThis, 'fetch', (url) => Promise.reject(new TypeError(`request to ${url} failed`)));

@@ -1,5 +1,6 @@
 // What the client makes of its options, as seen by a server.
 
+import './clock.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Client } from 'atoll-client';

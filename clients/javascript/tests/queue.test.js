@@ -1,5 +1,6 @@
 // Calls that wait for a connection.
 
+import './clock.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';

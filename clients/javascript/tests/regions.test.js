@@ -1,8 +1,8 @@
 // The fallback to a second region. The bucket `where` is region-local, so what a client reads shows where it is.
 
+import './clock.js';
 import assert from 'node:assert/strict';
 import { after, describe, test } from 'node:test';
-import './clock.js';
 import { Cluster, collect, eventually, PATIENT_MS, run } from './cluster.js';
 import { losingProxy } from './proxy.js';
 import { Servers } from './scripted.js';

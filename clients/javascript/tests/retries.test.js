@@ -1,5 +1,6 @@
 // The failure cases that all clients share.
 
+import './clock.js';
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { rootCertificates } from 'node:tls';
@@ -48,7 +49,7 @@ function keysOf(operation, requests, call) {
   return ['put', 'change'].includes(operation) ? requests.map(({ headers }) => [call, headers['idempotency-key']]) : [];
 }
 
-async function check(t, one) {
+async function check(t, one, bypassProxy) {
   const servers = new Servers(t);
   const start = (scripts = []) => Promise.all(scripts.map((script) => servers.start(script)));
   const [first, fallback] = [await start(one.endpoints), await start(one.fallback)];
@@ -56,8 +57,12 @@ async function check(t, one) {
     endpoints: first.map(({ url }) => url),
     fallbackEndpoints: fallback.map(({ url }) => url),
     ca: one.endpoints.includes('not_tls') ? rootCertificates[0] : undefined,
+    bypassProxy,
     timeoutMs: one.timeout_ms ?? PATIENT_MS,
   });
+  if (one.forgotten) {
+    await servers.forgetConnections(() => client.bucket('b').get('k', { timeoutMs: PATIENT_MS }), one.forgotten);
+  }
   const {
     requests: counts,
     requests_max,
@@ -107,7 +112,10 @@ async function check(t, one) {
 }
 
 describe('retry-cases.json', { concurrency: 16 }, () => {
-  for (const one of cases) test(one.name, (t) => check(t, one));
+  for (const one of cases) {
+    test(one.name, (t) => check(t, one, false));
+    test(`${one.name}, with the client's own connections`, (t) => check(t, one, true));
+  }
 });
 
 test('clients start at different endpoints', async (t) => {

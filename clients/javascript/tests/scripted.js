@@ -9,12 +9,18 @@ import { sleep } from './clock.js';
 
 export const { steps, cases } = JSON.parse(readFileSync(new URL('retry-cases.json', import.meta.url), 'utf8'));
 
+const FORGOTTEN = 8;
+
 /** The servers of one test. They end with the test `t`. */
 export class Servers {
   /** The requests of all servers, in the order of their arrival. */
   requests = [];
   isLater = false;
   #waiting = [];
+  /** The connections that a load balancer has forgotten, with the fault of each. */
+  #forgotten = new Map();
+  /** Takes the requests that open those connections. */
+  #hold;
   #t;
 
   constructor(t) {
@@ -29,8 +35,28 @@ export class Servers {
       return { url: `https://127.0.0.1:${await this.#listen(server)}`, requests: [] };
     }
     const requests = [];
-    const server = createServer((request) => this.#serve(request, script, requests).catch(() => {}));
+    const server = createServer({ keepAliveTimeout: 600_000 }, (request, response) => {
+      const fault = this.#forgotten.get(request.socket);
+      if (fault === 'reset') request.socket.resetAndDestroy();
+      else if (fault === 'hang') request.resume();
+      else if (this.#hold) this.#hold(response);
+      else this.#serve(request, script, requests).catch(() => {});
+    });
     return { url: `http://127.0.0.1:${await this.#listen(server)}`, requests };
+  }
+
+  /** Leaves the client of `get` with idle connections, on which a further request meets `fault`. */
+  async forgetConnections(get, fault) {
+    const held = [];
+    this.#hold = (response) => {
+      if (held.push(response) < FORGOTTEN) return;
+      this.#hold = undefined;
+      for (const one of held) {
+        this.#forgotten.set(one.socket, fault);
+        one.writeHead(steps.value.status, steps.value.headers).end(steps.value.body);
+      }
+    };
+    await Promise.all(Array.from({ length: FORGOTTEN }, get));
   }
 
   /** Resolves when the servers have received `count` requests. */
@@ -75,7 +101,7 @@ export class Servers {
     let step = steps[chosen] ?? chosen;
     if (this.isLater && step.later) step = steps[step.later];
     if (step.refuses?.includes(request.headers['x-atoll-require-serving'])) step = { ...steps.not_serving, down: true };
-    if (step.status === 421) request.misdirected = step;
+    if (step.status === 421 && 'sec-fetch-mode' in request.headers) request.misdirected = step;
     if (!isProbe) {
       requests.push(request);
       this.requests.push(request);

@@ -1,3 +1,4 @@
+import './clock.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { inspect } from 'node:util';
@@ -39,7 +40,7 @@ test('a stuck watch reports each cause once, without its key', async (t) => {
 test('a warning repeats after 30 seconds', async (t) => {
   const now = performance.now.bind(performance);
   let warnings = 0;
-  t.mock.method(performance, 'now', () => now() + warnings * 30_000);
+  t.mock.method(Performance.prototype, 'now', () => now() + warnings * 30_000);
   await outlast(t, [...RESET, ...RESET], watch, () => warnings++);
   assert.equal(warnings, 2);
 });
