@@ -15,6 +15,9 @@ pub(super) const DATA_DEFAULT: &str = ".atoll-dev";
 /// Ports that are reserved for one host.
 pub const PORTS_PER_HOST: u16 = 100;
 
+/// The `--base-port` that asks for free ports.
+pub(super) const ANY_PORT: u16 = 0;
+
 /// Starts a cluster on this machine and keeps it running until Ctrl-C. Each host has its real
 /// processes, which keep their data. Everything listens on loopback only.
 #[derive(Debug, Args)]
@@ -32,9 +35,10 @@ pub struct ClusterArgs {
     /// Number of hosts [default: 3, or the saved cluster's].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=i64::from(HOSTS_MAX)))]
     pub hosts: Option<u16>,
-    /// Port of the first host's router. Host K starts at this port + 100 × (K−1). Default: 7700, or
-    /// the saved cluster's.
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1024..=60000))]
+    /// Port of the first host's router. Host K starts at this port + 100 × (K−1). With 0, a new
+    /// cluster gets free ports, and the first line of output is the router's URL, printed when the
+    /// cluster is ready. Default: 7700, or the saved cluster's.
+    #[arg(long, value_parser = base_port)]
     pub base_port: Option<u16>,
     /// Directory of the cluster.
     #[arg(long, value_name = "DIR", default_value = DATA_DEFAULT)]
@@ -63,6 +67,13 @@ pub struct ClusterArgs {
     /// Delete the directory's cluster first.
     #[arg(long)]
     pub fresh: bool,
+}
+
+fn base_port(text: &str) -> Result<u16, String> {
+    match text.parse() {
+        Ok(port @ (ANY_PORT | 1024..=60000)) => Ok(port),
+        _ => Err("expected a port from 1024 to 60000, or 0 for free ports".to_owned()),
+    }
 }
 
 /// Acts on a cluster that `atoll dev` runs.

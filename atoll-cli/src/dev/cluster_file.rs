@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use service_kit::disk::datadir::{create_private_dir, write_atomic};
 use service_kit::http::origins::Origins;
 
-use crate::dev::args::{ClusterArgs, HOSTS_MAX, PORTS_PER_HOST};
+use crate::dev::args::{ANY_PORT, ClusterArgs, HOSTS_MAX, PORTS_PER_HOST};
+use crate::dev::ports::{self, Reservation};
 use crate::dev::regions::OtherRegion;
 use crate::dev::security;
 use crate::exit;
@@ -86,6 +87,7 @@ pub struct DataDir {
     /// True if the cluster is new.
     pub is_new: bool,
     _lock: fs::File,
+    _ports: Option<Reservation>,
 }
 
 impl DataDir {
@@ -111,15 +113,16 @@ impl DataDir {
             clear(&path).map_err(broken)?;
         }
         let existing = has_cluster(&path);
-        let stored = if existing { read(&path)? } else { create(args)? };
+        let (stored, ports) = if existing { (read(&path)?, None) } else { create(args)? };
         let cluster = ClusterFile {
             origins: args.allow_origin.clone(),
             relaxed_prefixes: args.relaxed_prefix.clone(),
             distinct_errors: args.distinct_errors,
             ..stored
         };
+        let base_port = args.base_port.filter(|port| *port != ANY_PORT);
         for (name, asked, there) in
-            [("hosts", args.hosts, cluster.hosts), ("base-port", args.base_port, cluster.base_port)]
+            [("hosts", args.hosts, cluster.hosts), ("base-port", base_port, cluster.base_port)]
         {
             if let Some(asked) = asked.filter(|asked| *asked != there) {
                 return Err(config(format!(
@@ -133,7 +136,7 @@ impl DataDir {
                 "{shown} has a cluster without --secure; use --fresh to start over"
             )));
         }
-        let dir = Self { path, cluster, is_new: !existing, _lock: lock };
+        let dir = Self { path, cluster, is_new: !existing, _lock: lock, _ports: ports };
         if dir.is_new {
             dir.save().map_err(broken)?;
             // Otherwise its keys could be committed to a repository by accident.
@@ -261,12 +264,19 @@ fn clear(path: &Path) -> io::Result<()> {
     fs::remove_file(path.join(FILE))
 }
 
-fn create(args: &ClusterArgs) -> Result<ClusterFile, Failure> {
+fn create(args: &ClusterArgs) -> Result<(ClusterFile, Option<Reservation>), Failure> {
     let mut secret = [0u8; 32];
     getrandom::fill(&mut secret)
         .map_err(|error| Failure::new(exit::FAILURE, format!("no entropy: {error}")))?;
     let hosts = args.hosts.unwrap_or(HOSTS_DEFAULT);
-    Ok(ClusterFile {
+    let mut base_port = args.base_port.unwrap_or(BASE_PORT_DEFAULT);
+    let mut reservation = None;
+    if base_port == ANY_PORT {
+        let reserved = ports::reserve(hosts, args.regions.unwrap_or(1).into())?;
+        base_port = reserved.base_port;
+        reservation = Some(reserved);
+    }
+    let cluster = ClusterFile {
         origins: Vec::new(),
         relaxed_prefixes: Vec::new(),
         distinct_errors: false,
@@ -276,11 +286,12 @@ fn create(args: &ClusterArgs) -> Result<ClusterFile, Failure> {
         secret: service_kit::text::hex(&secret),
         hosts,
         founders: hosts,
-        base_port: args.base_port.unwrap_or(BASE_PORT_DEFAULT),
+        base_port,
         partitions: PARTITIONS,
         spacing: hosts.min(SPACING_MAX),
         secure: args.secure,
-    })
+    };
+    Ok((cluster, reservation))
 }
 
 #[cfg(test)]
@@ -339,6 +350,21 @@ mod tests {
             assert_eq!(failure.exit, exit::CONFIG);
             assert!(failure.message.contains("--fresh"), "{}", failure.message);
         }
+    }
+
+    #[test]
+    fn base_port_0_reserves_ports_that_a_restart_keeps() {
+        let root = tempfile::tempdir().unwrap();
+        let open = |name: &str| {
+            let any = ClusterArgs { base_port: Some(0), ..args(&root.path().join(name)) };
+            DataDir::open(&any).unwrap()
+        };
+        let first = open("a");
+        let second = open("b");
+        let base_port = first.cluster.base_port;
+        assert!(base_port.abs_diff(second.cluster.base_port) >= 3 * PORTS_PER_HOST);
+        drop(first);
+        assert_eq!(open("a").cluster.base_port, base_port);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! | [`args`] | the options |
 //! | [`cluster_file`] | the description of the cluster in a data directory |
 //! | [`layout`] | addresses and directories of the processes |
+//! | `ports` | the choice of free ports |
 //! | [`child`] | one process |
 //! | [`supervisor`] | all processes and their states |
 //! | [`control`] | requests of other `atoll dev` commands to the supervisor |
@@ -24,6 +25,7 @@ mod control;
 mod founding;
 pub(crate) mod here;
 pub mod layout;
+mod ports;
 mod ready;
 mod regions;
 mod run;

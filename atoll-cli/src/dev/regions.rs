@@ -20,7 +20,7 @@ use crate::output::Failure;
 pub(super) const NAMES: [&str; 2] = ["region-1", "region-2"];
 
 /// Port offset between the two regions.
-const PORTS_PER_REGION: u16 = HOSTS_MAX * PORTS_PER_HOST;
+pub(super) const PORTS_PER_REGION: u16 = HOSTS_MAX * PORTS_PER_HOST;
 
 /// Offset of a region's link port from its first router's port.
 const LINK_PORT: u16 = 3;

@@ -8,7 +8,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 
 use crate::dev::action::process_table;
-use crate::dev::args::{ClusterArgs, Service};
+use crate::dev::args::{ANY_PORT, ClusterArgs, Service};
 use crate::dev::cluster_file::DataDir;
 use crate::dev::control::{self, ControlCall};
 use crate::dev::founding::{found, wait_for_link};
@@ -67,7 +67,7 @@ pub(super) async fn run(args: ClusterArgs, output: Output) -> Done {
     let mut clusters = supervisors.into_iter().map(Cluster::new).collect::<Result<Vec<_>, _>>()?;
     // Listen before the first child starts, so that no signal is missed from then on.
     let mut stop = Stop::listen()?;
-    let done = serve(&mut clusters, &mut stop, output).await;
+    let done = serve(&mut clusters, &mut stop, &args, output).await;
     let hurry = stop.requested().shared();
     join_all(clusters.into_iter().map(|cluster| cluster.supervisor.stop_all(hurry.clone()))).await;
     done
@@ -89,7 +89,12 @@ async fn take_ports(
 }
 
 /// Starts the clusters, says so when all of them are ready, and supervises them until `stop`.
-async fn serve(clusters: &mut [Cluster], stop: &mut Stop, output: Output) -> Done {
+async fn serve(
+    clusters: &mut [Cluster],
+    stop: &mut Stop,
+    args: &ClusterArgs,
+    output: Output,
+) -> Done {
     let started = Instant::now();
     clusters.iter_mut().try_for_each(|cluster| cluster.supervisor.start_all())?;
     let progress = output.progress(None, "{spinner} starting {elapsed}");
@@ -108,6 +113,9 @@ async fn serve(clusters: &mut [Cluster], stop: &mut Stop, output: Output) -> Don
     came_up.map_err(|reason| {
         Failure::new(exit::UNAVAILABLE, format!("the cluster did not come up: {reason}"))
     })?;
+    if args.base_port == Some(ANY_PORT) && !output.is_json() {
+        output.line(&clusters[0].urls()[0])?;
+    }
     announce(&clusters[0], clusters.get(1), started.elapsed(), output)?;
     let stopped = stop.requested().shared();
     let working = clusters
@@ -165,13 +173,16 @@ impl Cluster {
         self.supervisor.places().into_iter().filter(|place| place.service == Service::Router)
     }
 
+    /// The URLs of the routers, of which there is at least one.
+    fn urls(&self) -> Vec<String> {
+        let scheme = self.access.scheme();
+        self.routers().map(|place| format!("{scheme}://{}", place.listen)).collect()
+    }
+
     /// The variables that lead `atoll` here. They name all hosts, so that commands still work if one
     /// is stopped.
     fn variables(&self) -> String {
-        let scheme = self.access.scheme();
-        let urls: Vec<String> =
-            self.routers().map(|place| format!("{scheme}://{}", place.listen)).collect();
-        let mut variables = format!("ATOLL_ENDPOINT={}", urls.join(","));
+        let mut variables = format!("ATOLL_ENDPOINT={}", self.urls().join(","));
         if let Some(ca) = &self.access.ca_file {
             let key = admin_key_file(&self.supervisor.dir().path);
             variables +=

@@ -22,6 +22,7 @@ fn valid_lines_parse() {
     for line in [
         "dev",
         "dev --hosts 5 --base-port 9000 --data d --fresh",
+        "dev --hosts 1 --base-port 0",
         "dev stop 2 --data d --kill --service storage-node",
         "dev start 2",
         "dev pause 1 --service router",
