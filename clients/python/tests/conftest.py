@@ -46,7 +46,9 @@ class Awaited:
 @pytest.fixture(scope="session", autouse=True)
 def clock():
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("time.monotonic", Clock().now)
+        now = Clock().now
+        patch.setattr("time.monotonic", now)
+        patch.setattr("atoll._clock.now", now)
         yield
 
 

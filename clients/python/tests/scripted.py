@@ -4,11 +4,14 @@ import contextlib
 import json
 import socket
 import socketserver
+import struct
 import threading
 import time
 from dataclasses import dataclass
 
 from proxy import cut
+
+FORGOTTEN_CONNECTIONS = 8
 
 
 @dataclass
@@ -21,8 +24,11 @@ class Request:
 class Scene:
     """The servers of one case."""
 
-    def __init__(self, named_steps=None):
+    def __init__(self, named_steps=None, forgotten=None):
         self.named_steps = named_steps or {}
+        self.forgotten = forgotten
+        # The connections that have been opened to be forgotten.
+        self.kept = []
         self.stack = contextlib.ExitStack()
         self.changed = threading.Condition()
         self.is_over = False
@@ -93,6 +99,9 @@ class Handler(socketserver.StreamRequestHandler):
         scene, steps = self.server.scene, self.server.steps
         lines = iter(lambda: self.rfile.readline().decode().strip(), "")
         request = Request(time.monotonic(), {name.lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)})
+        if scene.forgotten and len(scene.kept) < FORGOTTEN_CONNECTIONS:
+            self.keep_and_forget()
+            return
         is_probe = target in (b"/v1/ping", b"/v1/cluster/health")
         if is_probe:
             step = steps[-1]
@@ -116,13 +125,27 @@ class Handler(socketserver.StreamRequestHandler):
         if step.get("fault") not in ("hang", "reset"):
             self.respond(step)
 
+    def keep_and_forget(self):
+        scene = self.server.scene
+        with scene.changed:
+            scene.kept.append(self.request)
+            scene.changed.notify_all()
+        scene.wait_for(lambda: len(scene.kept) == FORGOTTEN_CONNECTIONS)
+        self.write(scene.named_steps["value"], "keep-alive")
+        self.rfile.readline()
+        scene.wait_for(lambda: scene.forgotten != "hang")
+        self.request.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+
     def respond(self, step):
-        headers = {**step.get("headers", {}), "connection": "close"}
+        self.write(step, "close")
+        self.request.shutdown(socket.SHUT_WR)
+        self.rfile.read()
+
+    def write(self, step, connection):
+        headers = {**step.get("headers", {}), "connection": connection}
         body = step.get("body", "") + "".join(json.dumps(line) + "\n" for line in step.get("lines", ()))
         if "problem" in step:
             body, headers["content-type"] = json.dumps(step["problem"]), "application/problem+json"
         headers["content-length"] = len(body.encode()) + (10 if step.get("fault") == "truncate" else 0)
         head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
         self.wfile.write(f"HTTP/1.1 {step['status']} Scripted\r\n{head}\r\n{body}".encode())
-        self.request.shutdown(socket.SHUT_WR)
-        self.rfile.read()

@@ -119,6 +119,21 @@ def test_closing_a_client_ends_its_watches(connect):
         assert len(scene.requests) == 1
 
 
+def test_a_closed_client_connects_again_but_its_iterators_stay_ended(connect, settings, name):
+    client = connect(**settings)
+    bucket = client.bucket(name)
+    bucket.put("k", "v")
+    states = bucket.watch("k")
+    next(states)
+    before = open_sockets()
+    client.close()
+    assert open_sockets() < before
+    assert bucket.get("k", r="all").text == "v"
+    assert next(bucket.watch("k", r="all")).text == "v"
+    with pytest.raises(RuntimeError, match="closed"):
+        next(states)
+
+
 def test_a_call_that_gets_no_slot_is_not_applied(connect, closed_port, monkeypatch):
     monkeypatch.setattr(_limits, "CONNECTIONS_MAX", 0)
     with pytest.raises(AtollError, match="stayed busy") as raised:

@@ -7,9 +7,11 @@ import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from atoll import AsyncClient, AtollError, _limits
+from atoll._endpoints import LastFailure
 from cluster import PATIENCE, open_sockets, until
 from proxy import Proxy
 from scripted import Scene
@@ -145,3 +147,12 @@ def test_a_connection_that_is_closed_in_the_tls_handshake_counts_as_refused(shar
     cluster = shared_cluster(True)
     with Closing(cluster.ports[0]) as gate:
         asyncio.run(main(gate, cluster.data))
+
+
+def test_requests_that_fail_together_discard_idle_connections_once(monkeypatch):
+    failure = LastFailure()
+    for now, started_at, expected in [(10, 5, 10), (11, 6, 10), (13, 12, 13)]:
+        with monkeypatch.context() as patch:
+            patch.setattr("atoll._endpoints.clock", SimpleNamespace(now=lambda now=now: now))
+            failure.note(started_at)
+        assert failure.at == expected

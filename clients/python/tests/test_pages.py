@@ -1,6 +1,7 @@
 """The examples of the README and the manual, on a real cluster."""
 
 import hashlib
+import os
 import re
 import subprocess
 import sys
@@ -37,6 +38,18 @@ def test_the_examples_print_what_they_say(cluster, tmp_path, page):
     program = re.sub(r"(Client\(.*)\)", rf"\1, timeout={PATIENCE})", program)
     printed = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, timeout=3 * PATIENCE, check=True, stdout=subprocess.PIPE, text=True).stdout
     assert printed.splitlines() == re.findall(r"print\(.*\)  # (.*)", program)
+
+
+def test_the_fixture_serves_parallel_test_runs_and_cleans_up(tmp_path):
+    (block,) = (block for block in blocks("README.md") if "pytest.fixture" in block)
+    (tmp_path / "test_notes.py").write_text(block.replace("Client(atoll_url)", f"Client(atoll_url, timeout={PATIENCE})"))
+    (tmp_path / "atoll").symlink_to(os.environ["ATOLL_BINARY"])
+    temporary = tmp_path / "temporary"
+    temporary.mkdir()
+    environment = os.environ | {"PATH": f"{tmp_path}:{os.environ['PATH']}", "TMPDIR": str(temporary)}
+    runs = [subprocess.Popen([sys.executable, "-m", "pytest", "test_notes.py"], cwd=tmp_path, env=environment) for _ in range(2)]
+    assert [run.wait() for run in runs] == [0, 0]
+    assert not list(temporary.iterdir())
 
 
 def test_the_examples_pass_the_type_checker(tmp_path):

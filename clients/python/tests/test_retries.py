@@ -10,7 +10,7 @@ import pytest
 from atoll import AsyncClient, AtollError, BatchError, Client, Put, _limits, _regions
 from cluster import until
 from conftest import RANDOM_TURN, Awaited
-from scripted import Scene
+from scripted import FORGOTTEN_CONNECTIONS, Scene
 
 CONTRACT = json.loads((Path(__file__).parents[2] / "retry-cases.json").read_text())
 CASES = {case["name"]: case for case in CONTRACT["cases"]}
@@ -66,14 +66,21 @@ def check_requests(scene, case):
         assert len(names) == len({name for _, name in names}) == 2
 
 
+def open_connections(client):
+    with ThreadPoolExecutor(FORGOTTEN_CONNECTIONS) as pool:
+        list(pool.map(lambda _: client.bucket("b").get("k", timeout=60), range(FORGOTTEN_CONNECTIONS)))
+
+
 def play(make_client, case):
     expected = case["expect"]
     assert expected.keys() <= EXPECTATIONS
-    with Scene(CONTRACT["steps"]) as scene:
+    with Scene(CONTRACT["steps"], case.get("forgotten")) as scene:
         endpoints, fallback = ([scene.add(script) for script in case.get(region, ())] for region in ("endpoints", "fallback"))
         ca_file = certifi.where() if "not_tls" in case["endpoints"] else None
         client = make_client(endpoints, fallback_endpoints=fallback, ca_file=ca_file, timeout=case.get("timeout_ms", 60_000) / 1000)
         try:
+            if "forgotten" in case:
+                open_connections(client)
             for _ in range(case.get("calls", 1)):
                 assert operate(client, case) == {name: expected[name] for name in ("result", "error", "lines") if name in expected}
             assert client.is_on_fallback == expected.get("on_fallback", False)

@@ -1,8 +1,9 @@
 """The addresses of an endpoint's name. A frozen router still accepts connections, so in the resolver's order every hedge would return to it."""
 
 import math
-import time
 from typing import Any
+
+from . import _clock as clock
 
 
 class Addresses:
@@ -20,7 +21,4 @@ class Addresses:
 
     def note_silence(self, address: object) -> None:
         if len(self._silent_at) > 1 and address in self._silent_at:
-            self._silent_at[address] = time.monotonic()
-
-    def was_silent_since(self, address: object, since: float) -> bool:
-        return self._silent_at.get(address, -math.inf) >= since
+            self._silent_at[address] = clock.now()

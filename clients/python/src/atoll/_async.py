@@ -8,7 +8,7 @@ from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 from . import _asyncio, _batch, _changes, _objects, _streams
 from ._client import BaseClient
 from ._objects import BaseBucket
-from ._pool import wait_for_slot
+from ._pool import Pools, wait_for_slot
 from ._slots import Ticket
 from ._steps import Plan
 from ._streams import Stream
@@ -20,10 +20,12 @@ T = TypeVar("T")
 def _method(make_plan: Callable[Concatenate[Any, P], Plan[T]]) -> Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]:
     @functools.wraps(make_plan)
     async def method(self: "AsyncClient | AsyncBucket", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        slots, ticket = self._call_slots.get(), Ticket(asyncio.get_running_loop())
+        client = self if isinstance(self, AsyncClient) else self._client
+        pools = client._pools
+        slots, ticket = client._call_slots.get(), Ticket(asyncio.get_running_loop())
         try:
             await _asyncio.drive(wait_for_slot(slots, ticket))
-            return await self._run(make_plan(self, *args, **kwargs))
+            return await client._run(make_plan(self, *args, **kwargs), pools)
         finally:
             slots.leave(ticket)
 
@@ -33,7 +35,7 @@ def _method(make_plan: Callable[Concatenate[Any, P], Plan[T]]) -> Callable[Conca
 def _iterator(make_stream: Callable[Concatenate[Any, P], Stream[T]]) -> Callable[Concatenate[Any, P], AsyncIterator[T]]:
     @functools.wraps(make_stream)
     def method(self: "AsyncBucket", /, *args: P.args, **kwargs: P.kwargs) -> AsyncIterator[T]:
-        return _Items(self, make_stream(self, *args, **kwargs))
+        return _Items(self._client, make_stream(self, *args, **kwargs))
 
     return method
 
@@ -48,8 +50,8 @@ class AsyncClient(BaseClient):
         return AsyncBucket(self, name)
 
     async def close(self) -> None:
-        """Closes the connections of this process."""
-        self._pools.close()
+        """Closes the connections of this process, and ends its listings, feeds and watches. A later call opens new connections."""
+        self._close()
 
     async def aclose(self) -> None:
         """The same as `close`, under the name that `contextlib.aclosing` calls."""
@@ -61,8 +63,8 @@ class AsyncClient(BaseClient):
     async def __aexit__(self, *_: object) -> None:
         await self.aclose()
 
-    async def _run(self, plan: Plan[T]) -> T:
-        return await _asyncio.run(self._with_way_back(plan), self._pools)
+    async def _run(self, plan: Plan[T], pools: Pools) -> T:
+        return await _asyncio.run(self._with_way_back(plan, pools), pools)
 
 
 class AsyncBucket(BaseBucket):
@@ -70,8 +72,7 @@ class AsyncBucket(BaseBucket):
 
     def __init__(self, client: AsyncClient, name: str) -> None:
         super().__init__(client._caller, name)
-        self._run = client._run
-        self._call_slots = client._call_slots
+        self._client = client
 
     get = _method(_objects.get)
     put = _method(_objects.put)
@@ -91,12 +92,13 @@ class AsyncBucket(BaseBucket):
 class _Items(AsyncIterator[T]):
     """Unlike a generator, it does not look finished after an error or a cancellation."""
 
-    def __init__(self, bucket: AsyncBucket, stream: Stream[T]) -> None:
-        self._bucket = bucket
+    def __init__(self, client: AsyncClient, stream: Stream[T]) -> None:
+        self._client = client
+        self._pools = client._pools
         self._stream = stream
 
     async def __anext__(self) -> T:
-        item = await self._bucket._run(self._stream.advance())
+        item = await self._client._run(self._stream.advance(), self._pools)
         if item is None:
             raise StopAsyncIteration
         return item

@@ -3,7 +3,6 @@
 import base64
 import copy
 import json
-import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass
@@ -11,6 +10,7 @@ from datetime import datetime
 from functools import partial
 from typing import Any, ClassVar, Generic, TypeVar
 
+from . import _clock as clock
 from . import _limits as limits
 from ._attempt import REPEATED, Call, may_be_outage
 from ._call import Caller, backoff, sleep
@@ -21,6 +21,7 @@ from ._encoding import Durability, Duration, Key, Quorum, Value, WriteQuorum, en
 from ._errors import AtollError, BatchError, refusal
 from ._results import GetResult, WriteResult, parse_version
 from ._steps import Plan, Response
+from ._tracing import traced
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -189,16 +190,22 @@ def batch(
             raise ValueError(f"a batch may name a key only once: the operations at index {earlier} and {position} have the same bucket and key")
     if timeout is None:
         timeout = min(client._caller.timeout * limits.BATCH_TIMEOUT_FACTOR, limits.TIMEOUT_MAX)
+    buckets = {line.operation.bucket for line in lines}
+    plan = _send_all(client._caller, lines, {"r": r, "w": w, "durability": durability}, timeout)
+    yield from traced(plan, "batch", buckets.pop() if len(buckets) == 1 else None, len(lines))
+    return [line.result for line in lines]
+
+
+def _send_all(caller: Caller, lines: list[_Line], query: Mapping[str, object], timeout: float) -> Plan[None]:
     try:
         for group in _groups(lines):
-            yield from _send(client._caller, group, {"r": r, "w": w, "durability": durability}, timeout)
+            yield from _send(caller, group, query, timeout)
     except AtollError as error:
         unsent = AtollError(f"not sent, because an earlier request of the batch failed with {error.code}", "not_sent", retryable=True)
         for line in lines:
             if line.result is None:
                 line.settle(unsent, maybe_applied=False)
     _raise_failures(lines)
-    return [line.result for line in lines]
 
 
 def _groups(lines: list[_Line]) -> Iterator[list[_Line]]:
@@ -216,7 +223,7 @@ def _groups(lines: list[_Line]) -> Iterator[list[_Line]]:
 
 def _send(caller: Caller, lines: list[_Line], query: Mapping[str, object], timeout: float) -> Plan[None]:
     """Completes the lines, resending retryable ones with the same idempotency keys. Raises if a whole request fails."""
-    deadline = time.monotonic() + caller.timeout_or_default(timeout)
+    deadline = clock.now() + caller.timeout_or_default(timeout)
     for attempt in range(limits.ROUNDS):
         body = b"".join(line.encoded for line in lines)
         is_write = any(line.name is not None for line in lines)
@@ -235,11 +242,11 @@ def _send(caller: Caller, lines: list[_Line], query: Mapping[str, object], timeo
         pause = max((backoff(attempt, line.result.retry_after) for line in lines), default=0)
         if caller.regions.target.requires_serving and any(may_be_outage(line.result) for line in lines):
             # The rounds last until the routers would have noticed an outage.
-            pause = max(pause, min(limits.OUTAGE_NOTICE_TIME / (limits.ROUNDS - 1), (deadline - time.monotonic()) / 2))
-        if not lines or attempt + 1 == limits.ROUNDS or time.monotonic() + pause >= deadline:
+            pause = max(pause, min(limits.OUTAGE_NOTICE_TIME / (limits.ROUNDS - 1), (deadline - clock.now()) / 2))
+        if not lines or attempt + 1 == limits.ROUNDS or clock.now() + pause >= deadline:
             return
         yield sleep(pause)
-        timeout = deadline - time.monotonic()
+        timeout = deadline - clock.now()
         if timeout <= 0:
             return
 

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import TypeVar
 
+from . import _clock as clock
 from . import _limits as limits
 from ._pool import Pools
 from ._steps import Connect, Done, Exchange, Plan, Queue, Read, Resolve, Send, Step, Wait, Write, from_system, resume
@@ -35,6 +36,7 @@ def run(plan: Plan[T], pools: Pools) -> T:
     finally:
         for job in jobs.values():
             job.exchange.close()
+        plan.close()
 
 
 class _Job:
@@ -54,13 +56,13 @@ class _Job:
 def _work(jobs: Sequence[_Job], wait: Wait) -> None:
     while not any(send.reply for send in wait.sends):
         steps = [job.step for job in jobs]
-        ready = _wait_for_any(steps, max(min([wait.until, *(step.until for step in steps)]) - time.monotonic(), 0))
+        ready = _wait_for_any(steps, max(min([wait.until, *(step.until for step in steps)]) - clock.now(), 0))
         for job, is_ready in zip(jobs, ready, strict=True):
             if is_ready:
                 job.advance(_try(job.step, is_ready=True))
-            elif time.monotonic() >= job.step.until:
+            elif clock.now() >= job.step.until:
                 job.advance(TimeoutError())
-        if time.monotonic() >= wait.until:
+        if clock.now() >= wait.until:
             return
 
 

@@ -1,8 +1,8 @@
 """The budget for retries and hedges, as clients/README.md defines it."""
 
 import math
-import time
 
+from . import _clock as clock
 from . import _limits as limits
 
 
@@ -11,7 +11,7 @@ class RetryBudget:
 
     def __init__(self) -> None:
         self._left = float(limits.BUDGET_BURST)
-        self._refilled_at = time.monotonic()
+        self._refilled_at = clock.now()
         # The end of the last prompt success, of reads and of writes.
         self._prompt_at = {False: -math.inf, True: -math.inf}
 
@@ -19,12 +19,12 @@ class RetryBudget:
         self._left = min(self._left + 1 / limits.BUDGET_CALLS_PER_ATTEMPT, limits.BUDGET_BURST)
 
     def note_success(self, is_write: bool, sent_at: float) -> None:
-        if (now := time.monotonic()) - sent_at < limits.PROMPT_TIME:
+        if (now := clock.now()) - sent_at < limits.PROMPT_TIME:
             self._prompt_at[is_write] = now
 
     def spend(self) -> bool:
         """Takes one attempt. False if there is none."""
-        now = time.monotonic()
+        now = clock.now()
         left = min(self._left + (now - self._refilled_at) * limits.BUDGET_PER_SECOND, limits.BUDGET_BURST)
         self._left, self._refilled_at = left - (left >= 1), now
         return left >= 1

@@ -5,12 +5,12 @@ This is a plan, and does no I/O: see `_steps`.
 
 import math
 import random
-import time
 from collections import deque
 from collections.abc import Mapping
 from functools import partial
 from typing import Generic, TypeVar
 
+from . import _clock as clock
 from . import _limits as limits
 from ._attempt import HEDGE, REPEATED, REQUIRE_SERVING, Call, Failure, Source, judge, may_be_outage
 from ._budget import RetryBudget
@@ -51,7 +51,7 @@ class _Attempts(Generic[T]):
         self._regions = caller.regions
         self._headers = encode_headers({**caller.headers, **call.headers})
         self._budget = caller.budget
-        self._began_at = time.monotonic()
+        self._began_at = clock.now()
         self._deadline = self._began_at + timeout
         self._hedge_delay = timeout / 2 if call.is_batch else min(max(timeout / 10, limits.HEDGE_DELAY_MIN), timeout / 2)
         time_for_pings = call.grace if call.lane is Lane.WATCH else timeout - self._hedge_delay
@@ -95,7 +95,7 @@ class _Attempts(Generic[T]):
 
     def _is_over(self) -> bool:
         """Acts on the time that has passed, and starts the next attempt if it is due."""
-        now = time.monotonic()
+        now = clock.now()
         self._note_silence(now)
         self._pings.update(now)
         if self._final is not None and not (self._call.is_write and any(send.is_sent for send in self._open)):
@@ -147,7 +147,7 @@ class _Attempts(Generic[T]):
         self._open.append(self._last)
         self._route.rotate(-1)
         self._count += 1
-        self._last_attempt_at = time.monotonic()
+        self._last_attempt_at = clock.now()
         self._next_at = math.inf
         self._is_paused = False
 
@@ -160,7 +160,7 @@ class _Attempts(Generic[T]):
         for send in self._open:
             if send not in self._silent and send.started_at is not None and now >= self._silent_at(send, now):
                 self._silent.add(send)
-                send.endpoint.addresses.note_silence(send.address)
+                send.note_silence()
                 self._regions.note_silence(send.endpoint)
                 # A slow request does not show whether the region is there. A ping does.
                 self._pings.begin()
@@ -174,7 +174,7 @@ class _Attempts(Generic[T]):
         return self._target.region is not None and any(send in self._silent and send.endpoint in self._route for send in self._open)
 
     def _next_event(self) -> float:
-        now = time.monotonic()
+        now = clock.now()
         end = self._deadline if now < self._deadline else self._deadline + self._call.grace
         if self._is_stuck():
             end = min(end, now + limits.UNANSWERED_PAUSE)
@@ -213,7 +213,7 @@ class _Attempts(Generic[T]):
             self._count = max(self._count - 1, 0)
             self._was_crowded_out = True
         if self._target.requires_serving and may_be_outage(error):
-            self._noticed_by = self._noticed_by or time.monotonic() + limits.OUTAGE_NOTICE_TIME
+            self._noticed_by = self._noticed_by or clock.now() + limits.OUTAGE_NOTICE_TIME
         # The first router that sheds load may be the only busy one.
         tries_other = failure.is_shed and not self._was_shed and len(self._route) > 1
         self._count, self._was_shed = self._count - tries_other, self._was_shed or failure.is_shed
@@ -227,7 +227,7 @@ class _Attempts(Generic[T]):
             pause = backoff(0, max(retry_after or 0, limits.OUTAGE_PAUSE))
         else:
             pause = backoff(self._count - 1, retry_after if error.status == 429 or self._count >= len(self._route) else None)
-        self._next_at = max(time.monotonic() + pause, self._next_at if self._is_paused else 0)
+        self._next_at = max(clock.now() + pause, self._next_at if self._is_paused else 0)
         self._is_paused = True
         if self._due_at() < math.inf and not send.is_crowded_out and not self._pay_for_retry(failure):
             self._next_at = math.inf
@@ -264,7 +264,7 @@ def jittered(seconds: float) -> float:
 
 
 def sleep(seconds: float) -> Wait:
-    return Wait(time.monotonic() + seconds)
+    return Wait(clock.now() + seconds)
 
 
 def _checked(timeout: float) -> float:

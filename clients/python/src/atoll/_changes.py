@@ -140,4 +140,4 @@ def _send(
         del headers[REPEATED]
     query = {**query, "w": w, "pw": pw, "durability": durability}
     call = Call("PATCH" if is_touch else "POST", bucket._object_path(key), parse, query, headers, body, is_write=True, may_be_absent=is_touch)
-    return bucket._caller.call(call, timeout)
+    return bucket._call("touch" if is_touch else "change", call, timeout)

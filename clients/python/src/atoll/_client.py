@@ -67,22 +67,31 @@ class BaseClient:
         """True while calls go to `fallback_endpoints`."""
         return self._caller.regions.target.region not in (None, self._caller.regions.first)
 
-    def _with_way_back(self, plan: Plan[T]) -> Plan[T]:
-        """The same plan. While a region does not serve or is behind, it makes sure that a thread probes it."""
-        while True:
-            step = resume(plan)
-            if self._caller.regions.needs_probes:
-                self._start_lookout()
-            if isinstance(step, Done):
-                return step.result
-            yield step
+    def _close(self) -> None:
+        """Calls and iterators keep the pools that they began with, and end with them. Later ones get new connections."""
+        pools = self._pools
+        self._pools = pools.successor()
+        pools.close()
 
-    def _start_lookout(self) -> None:
+    def _with_way_back(self, plan: Plan[T], pools: Pools) -> Plan[T]:
+        """The same plan. While a region does not serve or is behind, it makes sure that a thread probes it."""
+        try:
+            while True:
+                step = resume(plan)
+                if self._caller.regions.needs_probes:
+                    self._start_lookout(pools)
+                if isinstance(step, Done):
+                    return step.result
+                yield step
+        finally:
+            plan.close()
+
+    def _start_lookout(self, pools: Pools) -> None:
         # The asynchronous client has a thread too, because its event loops may each live for only one call.
         running = self._lookout.get()
         if "thread" in running:
             return
-        thread = threading.Thread(target=_look_while_gone, args=(weakref.ref(self), running), name="atoll-ping", daemon=True)
+        thread = threading.Thread(target=_look_while_gone, args=(weakref.ref(self), pools, running), name="atoll-ping", daemon=True)
         try:
             if running.setdefault("thread", thread) is thread:
                 thread.start()
@@ -94,17 +103,17 @@ class BaseClient:
                 raise
 
 
-def _look_while_gone(reference: weakref.ref[BaseClient], running: dict[str, threading.Thread]) -> None:
+def _look_while_gone(reference: weakref.ref[BaseClient], pools: Pools, running: dict[str, threading.Thread]) -> None:
     """Ends when both regions have recovered, or the client is closed or dropped."""
     try:
-        # A closed client raises this.
+        # Closed pools raise this.
         with contextlib.suppress(RuntimeError):
             while True:
                 time.sleep(limits.PING_INTERVAL)
                 client = reference()
                 if client is None or not client._caller.regions.needs_probes:
                     return
-                _blocking.run(look_for_recovery(client._caller.regions, client._caller.headers), client._pools)
+                _blocking.run(look_for_recovery(client._caller.regions, client._caller.headers), pools)
                 del client
     finally:
         running.clear()

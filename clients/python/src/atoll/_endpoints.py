@@ -1,13 +1,27 @@
-"""Parsing and validation of router URLs."""
+"""The routers of a client, and the parsing of their URLs."""
 
+import math
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from urllib.parse import quote, urlsplit
 
+from . import _clock as clock
 from ._addresses import Addresses
 
 _DEFAULT_PORTS = {"http": 80, "https": 443}
+
+
+class LastFailure:
+    """When a connection to an endpoint last broke or stayed silent. Those that were idle then are not used: a load balancer may have forgotten all."""
+
+    def __init__(self) -> None:
+        self.at = -math.inf
+
+    def note(self, started_at: float | None) -> None:
+        # Requests that were in flight together count once. Otherwise each would discard the connections that the others' retries have opened.
+        if started_at is not None and started_at >= self.at:
+            self.at = clock.now()
 
 
 @dataclass(frozen=True)
@@ -18,6 +32,7 @@ class Endpoint:
     # The prefix of all paths, if the router is behind a proxy.
     path: str
     addresses: Addresses = field(default_factory=Addresses, compare=False, repr=False)
+    last_failure: LastFailure = field(default_factory=LastFailure, compare=False, repr=False)
 
     @property
     def authority(self) -> str:

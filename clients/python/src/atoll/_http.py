@@ -8,7 +8,6 @@ Nothing here logs, and no error quotes a request or a response: both contain key
 import contextlib
 import socket
 import ssl
-import time
 from collections.abc import Callable
 from functools import partial
 from ipaddress import ip_address
@@ -16,6 +15,7 @@ from typing import Any, TypeVar
 
 import h11
 
+from . import _clock as clock
 from . import _limits as limits
 from ._api_key import ApiKey
 from ._endpoints import Endpoint
@@ -61,8 +61,8 @@ class Connection:
         return False
 
     def is_avoided(self) -> bool:
-        """True if its address has left a request unanswered while this connection was idle, and the name has others."""
-        return self.idle_since is not None and self._endpoint.addresses.was_silent_since(self._address, self.idle_since)
+        """True if another connection to the endpoint has failed while this one was idle."""
+        return self.idle_since is not None and self.idle_since <= self._endpoint.last_failure.at
 
     def interrupt(self) -> None:
         """Ends the request that another thread or task is waiting for."""
@@ -91,7 +91,7 @@ class Connection:
         has_surplus = self._http.trailing_data[0] or self._incoming.pending or (self._tls is not None and self._tls.pending())
         if is_written and self._http.our_state is self._http.their_state is h11.DONE and not has_surplus:
             self._http.start_next_cycle()
-            self.idle_since = time.monotonic()
+            self.idle_since = clock.now()
         return response
 
     def _open(self, send: Send) -> Exchange[None]:
@@ -102,7 +102,7 @@ class Connection:
             send.address = address
             # An address that drops packets leaves time for the others.
             is_last = index + 1 == len(addresses)
-            until = time.monotonic() + limits.CONNECT_TIMEOUT / (1 if is_last else 2 * len(addresses))
+            until = clock.now() + limits.CONNECT_TIMEOUT / (1 if is_last else 2 * len(addresses))
             try:
                 yield from self._perform(Connect(self._new_socket(family), address, until))
                 break
@@ -137,7 +137,7 @@ class Connection:
 
     def _send(self, send: Send, deadline: float) -> Exchange[bool]:
         """False if the connection broke. The endpoint may have sent an error before, for example because the body is too large."""
-        timeout_ms = max(int((deadline - time.monotonic()) * 1000), 1)
+        timeout_ms = max(int((deadline - clock.now()) * 1000), 1)
         headers = [("host", self._endpoint.authority), *send.headers.items(), ("x-atoll-timeout-ms", str(timeout_ms))]
         if send.method in ("POST", "PUT", "PATCH"):
             headers.append(("content-length", str(len(send.body or b""))))

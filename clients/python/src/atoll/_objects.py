@@ -3,6 +3,7 @@
 import enum
 from collections.abc import Callable, Mapping
 from datetime import datetime
+from typing import TypeVar
 
 from . import _limits as limits
 from ._attempt import REPEATED, Call
@@ -12,6 +13,9 @@ from ._encoding import Durability, Duration, Key, Quorum, Value, WriteQuorum, en
 from ._errors import AtollError
 from ._results import EXPIRES_AT, META_PREFIX, GetResult, Version, WriteResult, parse_get, parse_write
 from ._steps import Plan
+from ._tracing import traced
+
+T = TypeVar("T")
 
 
 class Update(enum.Enum):
@@ -34,13 +38,16 @@ class BaseBucket:
     def _object_path(self, key: Key) -> str:
         return f"{self._path}/{encode_key(key)}"
 
+    def _call(self, operation: str, call: Call[T], timeout: float | None) -> Plan[T]:
+        return traced(self._caller.call(call, timeout), operation, self.name)
+
 
 def get(
     bucket: BaseBucket, key: Key, *, r: Quorum | None = None, pr: Quorum | None = None, notfound_ok: bool | None = None, timeout: float | None = None
 ) -> Plan[GetResult]:
     """Reads a key. A missing key is not an error."""
     query = {"r": r, "pr": pr, "notfound_ok": notfound_ok}
-    return bucket._caller.call(Call("GET", bucket._object_path(key), parse_get, query, may_be_absent=True), timeout)
+    return bucket._call("get", Call("GET", bucket._object_path(key), parse_get, query, may_be_absent=True), timeout)
 
 
 def put(
@@ -77,7 +84,7 @@ def put(
         **{META_PREFIX + name: text for name, text in (meta or {}).items()},
     }
     query = {"w": w, "pw": pw, "durability": durability, "ttl_s": encode_ttl(ttl)}
-    return bucket._caller.call(Call("PUT", bucket._object_path(key), parse_write, query, headers, body, is_write=True), timeout)
+    return bucket._call("put", Call("PUT", bucket._object_path(key), parse_write, query, headers, body, is_write=True), timeout)
 
 
 def delete(
@@ -99,7 +106,7 @@ def delete(
     require_value("delete", context, if_match)
     query = {"w": w, "pw": pw, "durability": durability}
     headers = {**condition_headers(context, if_match), **write_headers(idempotency_key)}
-    return bucket._caller.call(Call("DELETE", bucket._object_path(key), parse_write, query, headers, is_write=True), timeout)
+    return bucket._call("delete", Call("DELETE", bucket._object_path(key), parse_write, query, headers, is_write=True), timeout)
 
 
 def update(

@@ -10,9 +10,9 @@ import asyncio
 import math
 import ssl
 import sys
-import time
 from functools import partial
 
+from . import _clock as clock
 from . import _limits as limits
 from ._api_key import ApiKey
 from ._attempt import is_connection_limit
@@ -21,7 +21,7 @@ from ._http import Connection
 from ._process import PerProcess
 from ._share import Share
 from ._slots import Slots, Ticket
-from ._steps import Exchange, Lane, Queue, Send
+from ._steps import Exchange, Lane, NoResponse, Queue, Send
 
 Loop = asyncio.AbstractEventLoop | None
 
@@ -62,7 +62,7 @@ class _Pool:
 
     def note_refusal(self) -> bool:
         """Whether the refused request has other calls or connections to wait for."""
-        tickets, now = self.slots.tickets(), time.monotonic()
+        tickets, now = self.slots.tickets(), clock.now()
         if not (self._is_for_calls and (len(tickets) > 1 or self._idle or now < self._crowded_until)):
             return False
         self._crowded_until = now + limits.REFUSAL_MEMORY
@@ -100,7 +100,7 @@ class _Pool:
 
 def _idle_time(connection: Connection) -> float:
     since = connection.idle_since
-    return 0 if since is None else time.monotonic() - since
+    return 0 if since is None else clock.now() - since
 
 
 class Pools:
@@ -111,6 +111,10 @@ class Pools:
         self._tls = tls
         self._key = key
         self._pools = PerProcess(dict[tuple[Endpoint, Lane], _Pool])
+
+    def successor(self) -> "Pools":
+        """Empty pools with the same settings."""
+        return Pools(self._tls, self._key)
 
     def close(self) -> None:
         """Calls that are in flight still get their responses. Watches do not."""
@@ -123,7 +127,7 @@ class Pools:
         if send.lane is not Lane.WATCH:
             yield from self._in_lane(send.lane, send, loop, math.inf)
             return
-        yield from self._in_lane(Lane.WATCH, send, loop, time.monotonic() + limits.WATCH_CHECK_INTERVAL)
+        yield from self._in_lane(Lane.WATCH, send, loop, clock.now() + limits.WATCH_CHECK_INTERVAL)
         if send.reply is None:
             yield from self._in_lane(Lane.WATCH_CHECK, send, loop, math.inf)
 
@@ -133,7 +137,7 @@ class Pools:
         ticket = Ticket(loop)
         try:
             if (yield from wait_for_slot(pool.slots, ticket, queue_until, limits.GROWTH_POLL_INTERVAL if pool.is_reduced else None)):
-                send.started_at = time.monotonic()
+                send.started_at = clock.now()
                 ticket.has_connection = True
                 yield from self._on_connection(pool, lane, send, loop)
                 ticket.has_connection = False
@@ -145,7 +149,7 @@ class Pools:
             pool.trim()
 
     def _on_connection(self, pool: _Pool, lane: Lane, send: Send, loop: Loop) -> Exchange[None]:
-        deadline = min(send.deadline, time.monotonic() + limits.WATCH_CHECK_TIMEOUT) if lane is Lane.WATCH_CHECK else send.deadline
+        deadline = min(send.deadline, clock.now() + limits.WATCH_CHECK_TIMEOUT) if lane is Lane.WATCH_CHECK else send.deadline
         connection = pool.take(loop) or Connection(send.endpoint, self._tls, self._key, has_keepalive=lane is Lane.WATCH)
         is_kept = False
         opening = Ticket(loop)
@@ -158,6 +162,9 @@ class Pools:
                 raise RuntimeError("the client has been closed")
             send.reply = yield from connection.exchange(send, deadline, partial(pool.openings.leave, opening))
             is_kept = connection.idle_since is not None
+            # If a new connection is refused, the idle ones are all that still works.
+            if send.is_sent and isinstance(send.reply, NoResponse):
+                send.endpoint.last_failure.note(send.started_at)
             # If a signal handler raises during this call, the second call completes it.
             pool.openings.leave(opening)
         finally:
@@ -176,7 +183,7 @@ def wait_for_slot(slots: Slots, ticket: Ticket, until: float = math.inf, first_l
     """Whether the ticket was admitted in time. In either case it must leave afterwards."""
     slots.enter(ticket)
     patience = first_look or limits.SWEEP_INTERVAL
-    while not ticket.is_admitted and (now := time.monotonic()) < until:
+    while not ticket.is_admitted and (now := clock.now()) < until:
         yield Queue(ticket, min(now + patience, until))
         if not ticket.is_admitted:
             slots.sweep()

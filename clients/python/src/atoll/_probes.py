@@ -1,10 +1,10 @@
 """Requests that show whether a region serves."""
 
 import math
-import time
 from collections.abc import Mapping
 from typing import Any
 
+from . import _clock as clock
 from . import _limits as limits
 from ._attempt import REQUIRE_SERVING, Call, Failure, judge
 from ._endpoints import Endpoint
@@ -17,14 +17,14 @@ _HEALTH: Call[dict[str, Any]] = Call("GET", "/v1/cluster/health", lambda respons
 
 def _probe(path: str, endpoint: Endpoint, headers: Mapping[str, str], timeout: float, required: str = "region") -> Send:
     # It leaves no connection open, so each probe also shows whether the endpoint accepts new ones.
-    return Send(endpoint, Lane.PROBE, "GET", path, {**headers, REQUIRE_SERVING: required, "connection": "close"}, None, time.monotonic() + timeout)
+    return Send(endpoint, Lane.PROBE, "GET", path, {**headers, REQUIRE_SERVING: required, "connection": "close"}, None, clock.now() + timeout)
 
 
 def note_result(regions: Regions, send: Send, result: Done[Any] | Failure | None) -> bool:
     """Records the result of an attempt or a ping; `None` is a silent ping. Returns whether a router accepted the request."""
     region = regions.of(send.endpoint)
     if result is None:
-        send.endpoint.addresses.note_silence(send.address)
+        send.note_silence()
     if result is None or (isinstance(result, Failure) and result.is_endpoint_down):
         region.note_failure(send.endpoint, since=send.started_at if send.lane is Lane.PROBE else None)
     elif isinstance(result, Failure) and result.is_not_serving:

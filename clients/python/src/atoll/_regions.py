@@ -2,10 +2,10 @@
 
 import itertools
 import random
-import time
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from . import _clock as clock
 from . import _limits as limits
 from ._endpoints import Endpoint
 from ._process import PerProcess
@@ -22,7 +22,7 @@ class Outage:
     def __init__(self, endpoints: int) -> None:
         self._endpoints = endpoints
         self._failed_at: dict[Endpoint, float] = {}
-        self.last_success_at = time.monotonic()
+        self.last_success_at = clock.now()
         self.first_refusal_at = 0.0
         self.refusing: set[Endpoint] = set()
         self.is_confirmed = False
@@ -32,7 +32,7 @@ class Outage:
         return len(self._failed_at) == self._endpoints
 
     def note_failure(self, endpoint: Endpoint, since: float | None = None) -> None:
-        now = time.monotonic()
+        now = clock.now()
         self._failed_at.setdefault(endpoint, now if since is None else max(since, self.last_success_at))
         if self.have_all_failed and now - min(self._failed_at.copy().values()) >= limits.GONE_AFTER:
             self.is_confirmed = True
@@ -52,7 +52,7 @@ class Region:
 
     def route(self) -> list[Endpoint]:
         """All endpoints, in the order in which the next call asks them."""
-        now = time.monotonic()
+        now = clock.now()
         healthy = [endpoint for endpoint, until in self._avoid_until.items() if until <= now]
         others = (endpoint for endpoint in self._avoid_until if endpoint not in healthy)
         avoided = sorted(others, key=lambda endpoint: (endpoint not in self.not_serving.refusing, self._avoid_until[endpoint]))
@@ -69,7 +69,7 @@ class Region:
         return next(self._probed)
 
     def avoid(self, endpoint: Endpoint) -> None:
-        self._avoid_until[endpoint] = time.monotonic() + limits.AVOID_TIME
+        self._avoid_until[endpoint] = clock.now() + limits.AVOID_TIME
 
     def note_response(self, endpoint: Endpoint, sent_at: float, requires_serving: bool) -> None:
         self._avoid_until[endpoint] = 0.0
@@ -81,11 +81,11 @@ class Region:
     def note_refusal(self, endpoint: Endpoint) -> None:
         self.not_responding = Outage(len(self.endpoints))
         outage = self.not_serving
-        outage.first_refusal_at = outage.first_refusal_at or time.monotonic()
+        outage.first_refusal_at = outage.first_refusal_at or clock.now()
         outage.refusing.add(endpoint)
         outage.note_failure(endpoint)
         # If no router serves, one that responds is the best there is.
-        self._avoid_until[endpoint] = 0.0 if outage.is_confirmed else time.monotonic() + limits.AVOID_TIME
+        self._avoid_until[endpoint] = 0.0 if outage.is_confirmed else clock.now() + limits.AVOID_TIME
 
     def note_failure(self, endpoint: Endpoint, since: float | None = None) -> None:
         """`since` is when an endpoint that stays silent was asked."""
@@ -170,4 +170,4 @@ class Regions:
             self.is_first_behind = True
 
     def note_caught_up(self) -> None:
-        self._caught_up_at, self.is_first_behind = time.monotonic(), False
+        self._caught_up_at, self.is_first_behind = clock.now(), False

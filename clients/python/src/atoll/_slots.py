@@ -6,9 +6,9 @@ operation on the list, and may be repeated. So an exception from a signal handle
 
 import asyncio
 import contextlib
-import time
 from collections.abc import Callable
 
+from . import _clock as clock
 from . import _limits as limits
 
 
@@ -45,8 +45,8 @@ class Slots:
 
     def sweep(self) -> None:
         """Hands out new slots, and those of tasks whose event loop has stopped. If it runs again, they go on beyond the limit."""
-        if time.monotonic() >= self._next_sweep:
-            self._next_sweep = time.monotonic() + limits.SWEEP_INTERVAL / 2
+        if clock.now() >= self._next_sweep:
+            self._next_sweep = clock.now() + limits.SWEEP_INTERVAL / 2
             for ticket in self._tickets[:]:
                 if ticket.loop is not None and not ticket.loop.is_running():
                     self._remove(ticket)

@@ -50,7 +50,7 @@ class NoResponse:
 
 @dataclass(eq=False, repr=False)
 class Send:
-    """One request. The runner fills in the last five fields. Times are those of `time.monotonic`."""
+    """One request. The runner fills in the last five fields. Times are those of `_clock`."""
 
     endpoint: Endpoint
     lane: Lane
@@ -68,6 +68,11 @@ class Send:
     # True if the router refused the connection for its limit, and the client has other calls or connections to wait for.
     is_crowded_out: bool = False
     reply: Response | NoResponse | None = None
+
+    def note_silence(self) -> None:
+        """The response is overdue, so later requests should use other connections."""
+        self.endpoint.addresses.note_silence(self.address)
+        self.endpoint.last_failure.note(self.started_at)
 
 
 @dataclass(frozen=True)

@@ -1,11 +1,11 @@
 """Listings, feeds and watches. Each keeps its position outside its plans, so it can go on after an error or a cancellation."""
 
 import itertools
-import time
 from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any, Generic, Protocol, TypeVar
 
+from . import _clock as clock
 from . import _limits as limits
 from ._attempt import Call
 from ._call import backoff, jittered, sleep
@@ -15,6 +15,7 @@ from ._errors import AtollError
 from ._objects import BaseBucket, get
 from ._results import CONTEXT, Entry, FeedPage, GetResult, KeyDetails, parse_details, parse_entry, parse_feed_page, parse_get
 from ._steps import Lane, Plan, Response
+from ._tracing import traced
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -112,7 +113,7 @@ class _Listing(Generic[T]):
     def advance(self) -> Plan[T | None]:
         # A page may be empty and still have a cursor.
         while not self._keys and self._cursor is not None:
-            self._keys, self._cursor = yield from self._fetch_page()
+            self._keys, self._cursor = yield from traced(self._fetch_page(), "list", self._bucket.name)
         return self._keys.popleft() if self._keys else None
 
     def _fetch_page(self) -> Plan[tuple[deque[T], str | None]]:
@@ -135,29 +136,28 @@ class _Listing(Generic[T]):
 
 class _Feed:
     def __init__(self, bucket: BaseBucket, query: dict[str, object], timeout: float | None) -> None:
-        self._caller = bucket._caller
-        self._bucket_name = bucket.name
+        self._bucket = bucket
         self._path = f"/v1/feeds/{encode_key(bucket.name)}"
         self._query = query
         self._timeout = timeout
-        self._due = time.monotonic()
+        self._due = clock.now()
         self._has_reached_router = False
 
     def advance(self) -> Plan[FeedPage]:
         while True:
-            if (pause := self._due - time.monotonic()) > 0:
+            if (pause := self._due - clock.now()) > 0:
                 yield sleep(pause)
             try:
-                page = yield from self._caller.call(Call("GET", self._path, parse_feed_page, self._query, is_batch=True), self._timeout)
+                page = yield from self._bucket._call("feed", Call("GET", self._path, parse_feed_page, self._query, is_batch=True), self._timeout)
             except AtollError as error:
-                self._due = time.monotonic() + min(max(error.retry_after or 0, limits.FEED_PAUSE), limits.TIMEOUT_MAX)
+                self._due = clock.now() + min(max(error.retry_after or 0, limits.FEED_PAUSE), limits.TIMEOUT_MAX)
                 self._has_reached_router |= error.request_id is not None
                 if not (error.retryable and self._has_reached_router):
                     raise
-                self._caller.warnings.report("feed", self._bucket_name, error)
+                self._bucket._caller.warnings.report("feed", self._bucket.name, error)
                 continue
             self._query["cursor"], self._has_reached_router = page.cursor, True
-            self._due = time.monotonic() + (0 if page.more else limits.FEED_PAUSE)
+            self._due = clock.now() + (0 if page.more else limits.FEED_PAUSE)
             return page
 
 
@@ -181,7 +181,7 @@ class _Watch:
         while True:
             call = Call("GET", path, _parse_poll, query, {CONTEXT: self._context}, lane=Lane.WATCH, may_be_absent=True)
             try:
-                changed, state = yield from self._bucket._caller.call(call, jittered(poll))
+                changed, state = yield from self._bucket._call("watch", call, jittered(poll))
             except AtollError as error:
                 if not error.retryable:
                     raise

@@ -7,6 +7,7 @@ from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 from . import _batch, _blocking, _changes, _objects, _streams
 from ._client import BaseClient
 from ._objects import BaseBucket
+from ._pool import Pools
 from ._steps import Plan
 from ._streams import Stream
 
@@ -17,7 +18,8 @@ T = TypeVar("T")
 def _method(make_plan: Callable[Concatenate[Any, P], Plan[T]]) -> Callable[Concatenate[Any, P], T]:
     @functools.wraps(make_plan)
     def method(self: "Client | Bucket", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return self._run(make_plan(self, *args, **kwargs))
+        client = self if isinstance(self, Client) else self._client
+        return client._run(make_plan(self, *args, **kwargs), client._pools)
 
     return method
 
@@ -25,7 +27,7 @@ def _method(make_plan: Callable[Concatenate[Any, P], Plan[T]]) -> Callable[Conca
 def _iterator(make_stream: Callable[Concatenate[Any, P], Stream[T]]) -> Callable[Concatenate[Any, P], Iterator[T]]:
     @functools.wraps(make_stream)
     def method(self: "Bucket", /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
-        return _Items(self, make_stream(self, *args, **kwargs))
+        return _Items(self._client, make_stream(self, *args, **kwargs))
 
     return method
 
@@ -40,8 +42,8 @@ class Client(BaseClient):
         return Bucket(self, name)
 
     def close(self) -> None:
-        """Closes the connections of this process."""
-        self._pools.close()
+        """Closes the connections of this process, and ends its listings, feeds and watches. A later call opens new connections."""
+        self._close()
 
     def __enter__(self) -> Self:
         return self
@@ -49,8 +51,8 @@ class Client(BaseClient):
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _run(self, plan: Plan[T]) -> T:
-        return _blocking.run(self._with_way_back(plan), self._pools)
+    def _run(self, plan: Plan[T], pools: Pools) -> T:
+        return _blocking.run(self._with_way_back(plan, pools), pools)
 
 
 class Bucket(BaseBucket):
@@ -58,7 +60,7 @@ class Bucket(BaseBucket):
 
     def __init__(self, client: Client, name: str) -> None:
         super().__init__(client._caller, name)
-        self._run = client._run
+        self._client = client
 
     get = _method(_objects.get)
     put = _method(_objects.put)
@@ -78,12 +80,13 @@ class Bucket(BaseBucket):
 class _Items(Iterator[T]):
     """Unlike a generator, it does not look finished after an error."""
 
-    def __init__(self, bucket: Bucket, stream: Stream[T]) -> None:
-        self._bucket = bucket
+    def __init__(self, client: Client, stream: Stream[T]) -> None:
+        self._client = client
+        self._pools = client._pools
         self._stream = stream
 
     def __next__(self) -> T:
-        item = self._bucket._run(self._stream.advance())
+        item = self._client._run(self._stream.advance(), self._pools)
         if item is None:
             raise StopIteration
         return item

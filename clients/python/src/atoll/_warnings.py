@@ -1,8 +1,8 @@
 """Logs the errors that feeds and watches retry indefinitely, because the application never receives them."""
 
 import logging
-import time
 
+from . import _clock as clock
 from . import _limits as limits
 from ._errors import AtollError
 
@@ -20,7 +20,7 @@ class RetryWarnings:
         self._quiet_until: dict[tuple[str, str, str], float] = {}
 
     def report(self, operation: str, bucket: str, error: AtollError) -> None:
-        now = time.monotonic()
+        now = clock.now()
         cause = (operation, bucket, error.code)
         if now < self._quiet_until.get(cause, now):
             return
