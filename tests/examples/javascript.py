@@ -47,11 +47,17 @@ def compile_client(folder: Path) -> None:
     subprocess.run([CLIENT / "node_modules/.bin/tsc", "--noCheck"], cwd=folder, check=True)
 
 
-def build(text: str, folder: Path) -> list[str]:
+def shop_blocks(text: str) -> tuple[str, str]:
+    """The quick start, which takes its endpoint from the environment, and the sessions."""
     blocks: list[str] = re.findall(r"^```js\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
     quick_start, count = re.subn(r"endpoints: \[.*?\]", SETTINGS, blocks[0])
     assert count == 1
     (sessions,) = [block for block in blocks if "function logIn(" in block]
+    return quick_start, sessions
+
+
+def build(text: str, folder: Path) -> list[str]:
+    quick_start, sessions = shop_blocks(text)
     (customer,) = re.findall(r"^await addItem\(('.*?')", quick_start, re.MULTILINE)
     exports = f"export {{ addItem, carts, checkOut, currentUser, logIn, logOut }};\nexport const customer = {customer};\n"
     (folder / "page.mjs").write_text(definitions(quick_start) + definitions(sessions) + exports)

@@ -1,0 +1,3 @@
+export { default } from '../dynamic/page.js';
+
+export const fetchCache = 'force-cache';

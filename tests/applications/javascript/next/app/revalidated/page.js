@@ -1,0 +1,3 @@
+export { default } from '../note.js';
+
+export const revalidate = 1;
