@@ -352,6 +352,10 @@ def test_a_logout_everywhere_during_a_network_partition(binary, accounts=8):
     """Four hosts are cut into 2 | 2."""
     with Hosts(binary, 4) as hosts, program(binary, [hosts.url(k) for k in hosts.numbers()]) as manual:
         users = [f"user-{number}" for number in range(accounts)]
+        # Both sides must serve the sessions, so that the quorums of the accounts alone decide.
+        hosts.atoll("bucket", "set", "sessions", "--pr", "0", "--pw", "0")
+        urls = [f"{hosts.url(k)}/v1/buckets/sessions" for k in hosts.numbers()]
+        eventually("all routers know the quorums", lambda: not any(get_json(url)["props"]["pw"] for url in urls))
         log_out_with_default_quorums(manual, hosts, users)
         log_out_with_strict_quorums(manual, hosts, users[:2])
         hosts.assert_no_lost_writes()

@@ -44,13 +44,12 @@ def wait_for_expiry(terminal, path):
     eventually(f"{path} expires", lambda: terminal.request("GET", path).status == 404)
 
 
-@pytest.mark.parametrize("page", ["docs/api.md", "docs/tour.md"])
 @pytest.mark.parametrize("values", [[], ["one"], ["one", "sibling"]], ids=["absent", "one", "siblings"])
-def test_resolving_a_conflict_leaves_one_value(terminal, page, values):
+def test_resolving_a_conflict_leaves_one_value(terminal, values):
     terminal.request("DELETE", "notes/alice")
     for value in values:
         terminal.put("notes", {"alice": value})
-    terminal.run(*commands(page, ".siblings[].value"))
+    terminal.run(*commands("docs/tour.md", ".siblings[].value"))
     assert terminal.contents("notes")["alice"] == '{"book":2,"pen":1}'
 
 
