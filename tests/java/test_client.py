@@ -49,7 +49,9 @@ def test_junit_tests_that_need_a_cluster(installed, cluster):
 
 
 def test_the_readme_prints_what_its_comments_say(classpath, cluster):
-    statements = "".join(text for text in blocks("java") if not re.search(r"^(class Catalog |class Shop |module |@BeforeAll|builder\.openTelemetry)", text, re.MULTILINE))
+    statements = "".join(
+        text for text in blocks("java") if not re.search(r"^(class Catalog |class Shop |module |@BeforeAll|builder\.openTelemetry)", text, re.MULTILINE)
+    )
     with program(cluster, classpath, statements) as process:
         assert process.communicate(timeout=300)[0].splitlines() == re.findall(r"println\(.*; // (.*)", statements)
         assert process.returncode == 0
