@@ -73,12 +73,13 @@ test('calls use the global dispatcher, unless the client bypasses it', async (t)
   assert.throws(() => bucketAt(url, { bypassProxy: 'false' }), { code: 'invalid_argument' });
 });
 
-test('a retry avoids the idle tunnels of a proxy', async (t) => {
+test('a hedge avoids the idle tunnels of a proxy', async (t) => {
   await useProxy(t);
   const servers = new Servers(t);
   const bucket = bucketAt((await servers.start(['value'])).url);
-  await servers.forgetConnections(() => bucket.get('k'), 'reset');
-  for (let call = 0; call < 5; call++) await bucket.get('k');
+  await servers.forgetConnections(() => bucket.get('k'), 'hang');
+  await setImmediate();
+  assert.equal((await bucket.get('k', { timeoutMs: 5000 })).text(), 'v');
 });
 
 test('calls use a stub of fetch, also one that is installed later', async (t) => {
