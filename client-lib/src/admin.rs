@@ -6,8 +6,8 @@ use dynamo_core::operators::messages::api_keys::{
 use dynamo_core::operators::messages::operations::ClusterAntiEntropy;
 use dynamo_core::operators::messages::top::{TOP_PATH, TOP_ROWS_MAX, Top};
 use dynamo_core::repair::messages::worker::{PAUSE_PATH, RESUME_PATH};
+use http::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use reqwest::Method;
 use serde::Deserialize;
 
 use crate::cluster::{Cluster, json_body};

@@ -1,11 +1,12 @@
-//! The client, its builder and request routing.
+//! The client, and the routing of its calls.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::AbortHandle;
+use dynamo_core::key::Bucket as BucketName;
 
+use crate::background::Background;
+use crate::builder::ClientBuilder;
 use crate::cluster::Cluster;
 use crate::direct::Direct;
 use crate::error::{Error, Outcome};
@@ -16,15 +17,12 @@ use crate::kv::operation::{GetOperation, PutOperation};
 use crate::kv::put::PutResult;
 use crate::kv::routed;
 use crate::kv::warnings::RetryWarnings;
-use crate::limits::{ENDPOINTS_MAX, TIMEOUT_DEFAULT, TIMEOUT_MAX};
+use crate::limits::TIMEOUT_MAX;
 use crate::regions::{Regions, Target};
-use crate::transport::call::{Caller, Route};
-use crate::transport::endpoints::{Endpoints, Role};
-use crate::transport::exchange::{Answer, Http, Request};
-use crate::transport::probe::probe_suspects;
-
-/// Scheme of endpoints that use TLS.
-const HTTPS: &str = "https://";
+use crate::trace::{CallSpan, Tracer};
+use crate::transport::call::Route;
+use crate::transport::endpoints::Role;
+use crate::transport::exchange::{Answer, Request};
 
 /// Route of calls on objects (paper sections 4.5 and 6.4). Calls on the cluster and on bucket
 /// properties always go to a router.
@@ -41,158 +39,6 @@ pub enum Mode {
     ClientDriven,
 }
 
-/// Builder of a [`Client`].
-#[derive(Clone)]
-#[must_use = "a builder builds nothing until build() is called"]
-pub struct ClientBuilder {
-    endpoints: Vec<String>,
-    fallback: Vec<String>,
-    starts_at_first: bool,
-    mode: Mode,
-    timeout: Duration,
-    api_key: Option<String>,
-    ca: Option<Vec<u8>>,
-}
-
-/// Leaves out the API key.
-impl fmt::Debug for ClientBuilder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ClientBuilder")
-            .field("endpoints", &self.endpoints)
-            .field("fallback", &self.fallback)
-            .field("mode", &self.mode)
-            .field("timeout", &self.timeout)
-            .finish_non_exhaustive()
-    }
-}
-
-impl Default for ClientBuilder {
-    fn default() -> Self {
-        Self {
-            endpoints: Vec::new(),
-            fallback: Vec::new(),
-            starts_at_first: false,
-            mode: Mode::default(),
-            timeout: TIMEOUT_DEFAULT,
-            api_key: None,
-            ca: None,
-        }
-    }
-}
-
-impl ClientBuilder {
-    /// The routers: `http://host:port`, `https://host:port` or `host:port` (without TLS), in any
-    /// order. At least one is needed. Name several, so that calls survive the loss of a host. In
-    /// the modes that know the ring, the client also asks the routers of its members, and sends
-    /// them the API key.
-    pub fn endpoints<S: Into<String>>(mut self, urls: impl IntoIterator<Item = S>) -> Self {
-        self.endpoints = urls.into_iter().map(Into::into).collect();
-        self
-    }
-
-    /// The routers of a second region, written like the [`endpoints`](Self::endpoints). Calls on
-    /// objects go there when no endpoint has been able to serve for half a second. They return when
-    /// the first region has caught up. Both regions must know the API key and share the cluster
-    /// secret, and [`ca_pem`](Self::ca_pem) must have the CAs of both.
-    pub fn fallback_endpoints<S: Into<String>>(
-        mut self,
-        urls: impl IntoIterator<Item = S>,
-    ) -> Self {
-        self.fallback = urls.into_iter().map(Into::into).collect();
-        self
-    }
-
-    /// Makes the first call at the first endpoint. By default a client starts at a random one, so that
-    /// many clients spread their load.
-    pub fn start_at_first_endpoint(mut self) -> Self {
-        self.starts_at_first = true;
-        self
-    }
-
-    /// Route of the calls. The default is [`Mode::Routed`].
-    pub fn mode(mut self, mode: Mode) -> Self {
-        self.mode = mode;
-        self
-    }
-
-    /// Time for one call, retries included: 1 ms to one minute. The default is five seconds.
-    pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = timeout;
-        self
-    }
-
-    /// The API key to present (`Authorization: Bearer`). Space around it is ignored, because files
-    /// and secrets end with a newline.
-    pub fn api_key(mut self, key: impl Into<String>) -> Self {
-        self.api_key = Some(key.into().trim().to_owned());
-        self
-    }
-
-    /// The CAs, in PEM, that issue the certificates of `https://` routers. No other CA is trusted.
-    /// In the modes that ask storage nodes, these use TLS too. Their certificates are checked
-    /// against the hosts of their addresses in the ring.
-    pub fn ca_pem(mut self, pem: impl Into<Vec<u8>>) -> Self {
-        self.ca = Some(pem.into());
-        self
-    }
-
-    /// Builds the client. It sends nothing yet, so an unreachable cluster shows only with the first
-    /// call.
-    ///
-    /// Fails with [`Error::Config`] for no endpoint, one that is not an HTTP URL, `https://`
-    /// without a CA, a timeout out of range, or if there is no tokio runtime to run in.
-    pub fn build(self) -> Result<Client, Error> {
-        let runtime = tokio::runtime::Handle::try_current()
-            .map_err(|_| Error::Config("must be built within a tokio runtime".to_owned()))?;
-        check_timeout(self.timeout)?;
-        if self.endpoints.is_empty() || self.endpoints.len() + self.fallback.len() > ENDPOINTS_MAX {
-            return Err(Error::Config(format!("1 to {ENDPOINTS_MAX} endpoints are needed")));
-        }
-        let (bases, fallback) = (base_urls(&self.endpoints)?, base_urls(&self.fallback)?);
-        if let Some(both) = fallback.iter().find(|base| bases.contains(base)) {
-            return Err(Error::Config(format!("{both} is an endpoint of both regions")));
-        }
-        let secured = bases.iter().chain(&fallback).any(|base| base.starts_with(HTTPS));
-        if self.ca.is_none() && secured {
-            let reason = "https:// requires the routers' CA certificate: set ca_pem";
-            return Err(Error::Config(reason.to_owned()));
-        }
-        let http = Http::new(self.api_key.as_deref(), self.ca.as_deref(), secured)?;
-        let mut tasks = Vec::new();
-        let mut routers = |bases, role| {
-            let endpoints = Endpoints::new(bases).of_routers(role);
-            let caller = Arc::new(Caller::new(http.clone(), Arc::new(endpoints)));
-            if !self.starts_at_first {
-                caller.endpoints.skip_turns(caller.dice.below(u16::MAX.into()) as usize);
-            }
-            tasks.push(runtime.spawn(probe_suspects(Arc::clone(&caller))).abort_handle());
-            caller
-        };
-        let first = routers(bases, (!fallback.is_empty()).then_some(Role::First));
-        let fallback = (!fallback.is_empty()).then(|| routers(fallback, Some(Role::Fallback)));
-        let direct = match self.mode {
-            Mode::Routed => None,
-            Mode::PartitionAware | Mode::ClientDriven => {
-                let (direct, more) = Direct::start(Arc::clone(&first), self.mode, &runtime);
-                tasks.extend(more);
-                Some(direct)
-            }
-        };
-        let (regions, timeout) = (Arc::new(Regions::new(first, fallback)), self.timeout);
-        tasks.push(runtime.spawn(Arc::clone(&regions).keep_returning()).abort_handle());
-        let pings = Arc::clone(&regions).keep_pinging(direct.is_some());
-        tasks.push(runtime.spawn(pings).abort_handle());
-        let warnings = RetryWarnings::default();
-        Ok(Client(Arc::new(ClientState {
-            regions,
-            direct,
-            timeout,
-            warnings,
-            _tasks: Tasks(tasks),
-        })))
-    }
-}
-
 /// A client of one Atoll cluster. Cheap to clone. All clones share connections, and the knowledge
 /// about endpoints that are down.
 #[derive(Debug, Clone)]
@@ -204,22 +50,29 @@ struct ClientState {
     direct: Option<Direct>,
     timeout: Duration,
     warnings: RetryWarnings,
-    _tasks: Tasks,
-}
-
-/// The background tasks of a client. They end with it.
-#[derive(Debug)]
-struct Tasks(Vec<AbortHandle>);
-
-impl Drop for Tasks {
-    fn drop(&mut self) {
-        for task in &self.0 {
-            task.abort();
-        }
-    }
+    tracer: Tracer,
+    background: Background,
 }
 
 impl Client {
+    pub(crate) fn new(
+        regions: Regions,
+        direct: Option<Direct>,
+        timeout: Duration,
+        tracer: Tracer,
+    ) -> Self {
+        let client = Self(Arc::new(ClientState {
+            regions: Arc::new(regions),
+            direct,
+            timeout,
+            warnings: RetryWarnings::default(),
+            tracer,
+            background: Background::default(),
+        }));
+        client.ensure_background();
+        client
+    }
+
     /// Starts building a client.
     ///
     /// ```no_run
@@ -267,6 +120,24 @@ impl Client {
         Batch::new(self.clone())
     }
 
+    fn ensure_background(&self) {
+        self.0.background.ensure_running(&self.0.regions, self.0.direct.as_ref());
+    }
+
+    /// The regions, for a call.
+    fn regions(&self) -> &Regions {
+        self.ensure_background();
+        &self.0.regions
+    }
+
+    pub(crate) fn start_span(
+        &self,
+        operation: &'static str,
+        bucket: Option<&BucketName>,
+    ) -> CallSpan {
+        self.0.tracer.start(operation, bucket)
+    }
+
     pub(crate) fn warnings(&self) -> &RetryWarnings {
         &self.0.warnings
     }
@@ -286,7 +157,7 @@ impl Client {
     /// True while calls on objects go to the [fallback](ClientBuilder::fallback_endpoints).
     #[must_use]
     pub fn is_on_fallback(&self) -> bool {
-        self.0.regions.target().region() == Some(Role::Fallback)
+        self.regions().target().region() == Some(Role::Fallback)
     }
 
     /// True if calls on objects would fail over when the routers refuse to serve.
@@ -314,7 +185,7 @@ impl Client {
     pub(crate) async fn get(&self, operation: GetOperation) -> Result<GetResult, Error> {
         let (direct, operation) = (self.0.direct.as_ref(), &operation);
         let is_direct = direct.is_some() && !operation.options.as_change;
-        let call = self.0.regions.call(operation.timeout, is_direct, |round| async move {
+        let call = self.regions().call(operation.timeout, is_direct, |round| async move {
             match direct.filter(|_| round.is_direct) {
                 Some(direct) => round.direct(direct.get(operation), Outcome::NotApplied).await,
                 None => routed::get_result(&round.routed(routed::get_request(operation)?).await?),
@@ -326,7 +197,7 @@ impl Client {
     pub(crate) async fn put(&self, operation: PutOperation) -> Result<PutResult, Error> {
         let (direct, operation) = (self.0.direct.as_ref(), &operation);
         let is_direct = direct.is_some() && !operation.content.is_edit();
-        let call = self.0.regions.call(operation.timeout, is_direct, |round| async move {
+        let call = self.regions().call(operation.timeout, is_direct, |round| async move {
             match direct.filter(|_| round.is_direct) {
                 Some(direct) => round.direct(direct.put(operation), Outcome::Unknown).await,
                 None => routed::put_result(&round.routed(routed::put_request(operation)?).await?),
@@ -342,7 +213,7 @@ impl Client {
         timeout: Duration,
         parse: fn(&Answer) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let call = self.0.regions.call(timeout, false, |round| async move {
+        let call = self.regions().call(timeout, false, |round| async move {
             parse(&round.routed(request.clone()).await?)
         });
         call.await
@@ -354,8 +225,7 @@ impl Client {
         request: &Request,
         timeout: Duration,
     ) -> Result<Answer, Error> {
-        let routers = &self.0.regions.first;
-        routers.call(request, routers.any(), timeout).await
+        self.call_cluster(request, self.0.regions.first.any(), timeout).await
     }
 
     /// Sends a request to the first router that responds. Hosts learn of changes to the cluster by
@@ -365,8 +235,8 @@ impl Client {
         request: &Request,
         timeout: Duration,
     ) -> Result<Answer, Error> {
-        let routers = &self.0.regions.first;
-        routers.call(request, Route::over(routers.endpoints.fixed_order()), timeout).await
+        let order = self.0.regions.first.endpoints.fixed_order();
+        self.call_cluster(request, Route::over(order), timeout).await
     }
 
     /// The base URLs of the endpoints.
@@ -380,98 +250,31 @@ impl Client {
         base: &Arc<str>,
         request: &Request,
     ) -> Result<Answer, Error> {
-        self.0.regions.first.call(request, Route::over([Arc::clone(base)]), self.0.timeout).await
+        self.call_cluster(request, Route::over([Arc::clone(base)]), self.0.timeout).await
+    }
+
+    /// Makes a call of [`Cluster`]. In a trace, these all have one name.
+    async fn call_cluster(
+        &self,
+        request: &Request,
+        route: Route<'_>,
+        timeout: Duration,
+    ) -> Result<Answer, Error> {
+        let span = self.start_span("cluster", None);
+        let request = Request { trace: span.trace(), ..request.clone() };
+        let result = self.regions().first.call(&request, route, timeout).await;
+        if let Ok(answer) = &result
+            && !answer.status.is_success()
+        {
+            span.set_error(&Error::refused(answer, request.kind));
+        }
+        span.end(result)
     }
 }
 
-fn check_timeout(timeout: Duration) -> Result<(), Error> {
+pub(crate) fn check_timeout(timeout: Duration) -> Result<(), Error> {
     if (Duration::from_millis(1)..=TIMEOUT_MAX).contains(&timeout) {
         return Ok(());
     }
     Err(Error::Config(format!("the timeout must be 1 ms to {} s", TIMEOUT_MAX.as_secs())))
-}
-
-fn base_urls(texts: &[String]) -> Result<Vec<Arc<str>>, Error> {
-    texts.iter().map(|text| base_url(text).map(Arc::from)).collect()
-}
-
-/// The base URL `http://host:port` or `https://host:port` of an endpoint that a user wrote.
-fn base_url(text: &str) -> Result<String, Error> {
-    // Credentials stay out of the message.
-    let shown = text.rsplit('@').next().unwrap_or(text);
-    let bad = |reason: &str| Error::Config(format!("endpoint \"{shown}\" {reason}"));
-    let full = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
-    let url = reqwest::Url::parse(&full).map_err(|_| bad("is not a URL"))?;
-    if !matches!(url.scheme(), "http" | "https") {
-        return Err(bad("must start with http:// or https://"));
-    }
-    if url.host_str().is_none_or(str::is_empty) {
-        return Err(bad("has no host"));
-    }
-    if url.path() != "/" || url.query().is_some() || url.fragment().is_some() {
-        return Err(bad("must not have a path"));
-    }
-    if !url.username().is_empty() || url.password().is_some() {
-        return Err(bad("must not carry credentials; use an API key"));
-    }
-    Ok(url.as_str().trim_end_matches('/').to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn endpoints_are_written_in_several_ways() {
-        let good = [
-            ("127.0.0.1:7700", "http://127.0.0.1:7700"),
-            ("http://127.0.0.1:7700/", "http://127.0.0.1:7700"),
-            ("http://atoll", "http://atoll"),
-            ("localhost:7700", "http://localhost:7700"),
-            ("[::1]:7700", "http://[::1]:7700"),
-            ("https://atoll:7700", "https://atoll:7700"),
-        ];
-        for (text, base) in good {
-            assert_eq!(base_url(text).unwrap(), base);
-        }
-        for text in ["", "ws://a:1", "http://", "http://a/b", "http://u:p@a", "ftp://a", "a b"] {
-            assert!(matches!(base_url(text), Err(Error::Config(_))), "{text}");
-        }
-    }
-
-    #[tokio::test]
-    async fn a_builder_refuses_what_cannot_work() {
-        let none: [&str; 0] = [];
-        assert!(Client::builder().endpoints(none).build().is_err());
-        let long = Client::builder().endpoints(["a:1"]).timeout(Duration::from_secs(61));
-        assert!(long.build().is_err());
-        assert!(Client::builder().endpoints(["https://a:1"]).build().is_err(), "without a CA");
-        let with = |fallback| Client::builder().endpoints(["a:1"]).fallback_endpoints([fallback]);
-        assert!(with("http://a:1/").build().is_err() && with("https://b:1").build().is_err());
-        assert!(with("b:1").build().is_ok());
-    }
-
-    #[tokio::test]
-    async fn secrets_are_not_printed() {
-        let closed = tokio::net::TcpSocket::new_v4().unwrap();
-        closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        let endpoint = closed.local_addr().unwrap().to_string();
-        let builder = Client::builder().endpoints([endpoint]).api_key("secret");
-        let client = builder.clone().build().unwrap();
-        let failed = client.bucket("sessions").get("secret").await.unwrap_err();
-        let refused = base_url("http://user:secret@a").unwrap_err();
-        let invalid = builder.clone().api_key("secret\nsecret").build().unwrap_err();
-        let direct = builder.clone().mode(Mode::ClientDriven).build().unwrap();
-        let batch = direct.batch().add(direct.bucket("b").get("k"));
-        let printed = format!(
-            "{builder:?} {client:?} {failed} {failed:?} {refused} {invalid} {invalid:?} {batch:#?}"
-        );
-        assert!(!printed.contains("secret"), "{printed}");
-    }
-
-    #[test]
-    fn a_builder_outside_a_runtime_says_so() {
-        let built = Client::builder().endpoints(["a:1"]).build();
-        assert!(matches!(built, Err(Error::Config(text)) if text.contains("runtime")));
-    }
 }

@@ -24,8 +24,8 @@ use dynamo_core::regions::linking::{
 };
 use dynamo_core::regions::messages::{BucketRegions, REGIONS_PATH, RegionStatus};
 use dynamo_core::regions::sync::SyncProgress;
+use http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
-use reqwest::Method;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -109,7 +109,7 @@ impl Problem {
             problem.outcome = Outcome::NotApplied;
         }
         problem.retry_after = answer
-            .text(reqwest::header::RETRY_AFTER.as_str())
+            .text(http::header::RETRY_AFTER.as_str())
             .and_then(|seconds| seconds.parse().ok())
             .map(Duration::from_secs);
         problem.context = answer.text(headers::CONTEXT).map(Context::from_token);

@@ -29,6 +29,11 @@
 //!   [`Bucket::watch`] and [`Bucket::feed`] report changes to an object and a bucket. In every mode
 //!   they go to routers.
 //! - [`Mode`] selects how requests are routed. In two of the three modes the client knows the ring.
+//! - [`ClientBuilder::tracing`] makes each call a span of the application's trace.
+//!
+//! A Cargo feature selects the cryptography of TLS: `ring`, which is the default, or `aws-lc-rs`,
+//! which wins if both are enabled. With neither, the client uses the provider that the application
+//! has installed in rustls. The client never installs one.
 //!
 //! Architecture invariants: `dynamo-core`, which the servers use too, decides about placement,
 //! quorums and versions. This library does not depend on any service.
@@ -36,6 +41,8 @@
 #![warn(missing_docs)]
 
 mod admin;
+mod background;
+mod builder;
 mod client;
 mod cluster;
 mod context;
@@ -46,9 +53,11 @@ pub mod limits;
 pub mod merge;
 mod operations;
 mod regions;
+mod trace;
 mod transport;
 
-pub use client::{Client, ClientBuilder, Mode};
+pub use builder::ClientBuilder;
+pub use client::{Client, Mode};
 pub use cluster::{Cluster, Health, Preference, PreferenceEntry};
 pub use context::Context;
 pub use dynamo_core::cluster_version::ClusterVersion;

@@ -104,9 +104,22 @@ pub const ANSWER_BYTES_MAX: usize = 160 * 1024 * 1024;
 /// Idle connections that are kept open to one address. Further ones are closed after use.
 pub const IDLE_CONNECTIONS_MAX: usize = CONNECTIONS_MAX;
 
-/// Time after which an idle connection is closed. It is shorter than the server's 60 s, so that a
+/// Time after which an idle connection is no longer used. It is shorter than the server's 60 s, so that a
 /// request seldom uses a connection that the server is about to close.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(50);
+
+/// Time for a connection to become ready again after a response. It takes longer only if the server
+/// has responded without reading the whole request, and the connection is then closed.
+pub(crate) const REUSE_WAIT: Duration = Duration::from_millis(10);
+
+/// TCP keepalive idle time and interval, which keep a firewall from forgetting an idle connection.
+pub(crate) const KEEPALIVE_TIME: Duration = Duration::from_secs(15);
+
+/// Keepalive probes without a response after which a connection is closed. One may be lost by chance.
+pub(crate) const KEEPALIVE_PROBES: u32 = 3;
+
+/// Time without an acknowledgement after which a connection is closed. Linux would wait 15 minutes.
+pub(crate) const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(30);
 
 /// Time between two polls of a random node's ring (paper section 6.4).
 pub const RING_POLL: Duration = Duration::from_secs(10);

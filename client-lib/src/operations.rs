@@ -31,8 +31,8 @@ use dynamo_core::repair::messages::worker::{
     TRANSFERS_PATH,
 };
 use dynamo_core::wire::frame::FRAME_CONTENT_TYPE;
+use http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
-use reqwest::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use http::Method;
+use http::header::HeaderValue;
 use parking_lot::Mutex;
-use reqwest::Method;
-use reqwest::header::HeaderValue;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tokio::task::JoinSet;
@@ -21,7 +21,7 @@ use crate::limits::{
 use crate::transport::call::{Caller, Route};
 use crate::transport::endpoints::Role;
 use crate::transport::exchange::{Answer, Kind, Request};
-use crate::transport::probe::probe;
+use crate::transport::probe::{probe, probe_suspects};
 
 /// The routers of both regions.
 #[derive(Debug)]
@@ -182,9 +182,19 @@ impl Regions {
         }
     }
 
+    /// Starts the probes of both regions, and the failback.
+    pub(crate) fn spawn_tasks(self: &Arc<Self>, is_direct: bool, tasks: &mut JoinSet<()>) {
+        tasks.spawn(probe_suspects(Arc::clone(&self.first)));
+        if let Some(fallback) = &self.fallback {
+            tasks.spawn(probe_suspects(Arc::clone(fallback)));
+            tasks.spawn(Arc::clone(self).keep_returning());
+            tasks.spawn(Arc::clone(self).keep_pinging(is_direct));
+        }
+    }
+
     /// Fails back to the first region whenever it has caught up.
-    pub(crate) async fn keep_returning(self: Arc<Self>) {
-        while self.fallback.is_some() {
+    async fn keep_returning(self: Arc<Self>) {
+        loop {
             tokio::time::sleep(FALLBACK_RETURN_POLL).await;
             if self.is_first_behind() && self.first.endpoints.serve() && self.has_caught_up().await
             {
@@ -208,9 +218,9 @@ impl Regions {
 
     /// Pings the routers that calls do not reach: those of the first region in a direct mode, and
     /// those of the fallback while calls may hang in the first.
-    pub(crate) async fn keep_pinging(self: Arc<Self>, is_direct: bool) {
+    async fn keep_pinging(self: Arc<Self>, is_direct: bool) {
         let mut pings = JoinSet::new();
-        while self.fallback.is_some() {
+        loop {
             let routers = match self.target() {
                 Target::Serving(Role::First) if is_direct => Some(&self.first),
                 Target::All => self.fallback.as_ref(),
@@ -276,8 +286,8 @@ async fn health(routers: &Caller, level: &'static str) -> Option<Health> {
     let mut request = Request::new(Method::GET, "/v1/cluster/health", Kind::Read);
     request.require_serving(level);
     let base = routers.endpoints.next_order().into_iter().next()?;
-    let exchange = routers.http.exchange(base, &request, false, FALLBACK_HEALTH_TIMEOUT);
-    let answer = tokio::time::timeout(FALLBACK_HEALTH_TIMEOUT, exchange).await.ok()?.ok()?;
+    let answer =
+        routers.http.exchange_within(&base, &request, FALLBACK_HEALTH_TIMEOUT).await?.ok()?;
     match answer.status.as_u16() {
         200 => serde_json::from_slice(&answer.body).ok(),
         403 | 404 => Some(Health::default()),

@@ -6,6 +6,7 @@ import os
 import pathlib
 import re
 import subprocess
+import tomllib
 
 import pytest
 
@@ -56,6 +57,9 @@ def depend(lab: Lab) -> str:
     source = lab.program / "src"
     source.mkdir(parents=True)
     dependencies = toml.replace(CLONE, str(lab.clone))
+    # The block on traces is for a program that already uses these.
+    versions = tomllib.loads((lab.clone / "Cargo.toml").read_text())["workspace"]["dependencies"]
+    dependencies += "".join(f'{name} = "{versions[name]["version"]}"\n' for name in ("opentelemetry", "opentelemetry_sdk", "tracing-opentelemetry"))
     (lab.program / "Cargo.toml").write_text(f'[package]\nname = "first-program"\nedition = "2024"\n\n{dependencies}')
     (source / "main.rs").write_text(program)
     modules = [f"part{number}" for number in range(len(functions))]

@@ -136,6 +136,7 @@ impl ReadDriver {
                 view: Arc::clone(&view),
                 object: operation.object.clone(),
                 is_strict: pr > 0,
+                trace: operation.trace.clone(),
             },
             peers: Arc::clone(&self.peers),
             origin: self.started,

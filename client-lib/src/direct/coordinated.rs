@@ -17,7 +17,7 @@ use dynamo_core::versions::messages::coordinate::{
 use dynamo_core::versions::record::expiry::expiry_to_ask;
 use dynamo_core::wire::frame::{FrameError, Parts, decode_frame, encode_frame};
 use dynamo_core::wire::headers;
-use reqwest::header::HeaderValue;
+use http::header::HeaderValue;
 
 use super::Direct;
 use super::view::RingView;
@@ -62,6 +62,7 @@ pub(super) async fn get(direct: &Direct, operation: &GetOperation) -> Result<Get
     let view = direct.view.current().await?;
     let message = GetMessage::new(&operation.object, operation.options);
     let mut request = direct.sender.request(COORDINATE_GET_PATH, &view, Kind::Read)?;
+    request.trace = operation.trace.clone();
     request.body = encode_frame(&message, []).map_err(|error| unencodable(&error))?;
     let route = coordinators(direct, &view, &operation.object, Purpose::Read, None);
     let answer = direct.nodes.call(&request, route, operation.timeout).await?;
@@ -97,6 +98,7 @@ pub(super) async fn put(direct: &Direct, operation: &PutOperation) -> Result<Put
         session: SessionHints { unless_deleted: operation.unless_deleted, ..Default::default() },
     };
     let mut request = direct.sender.request(COORDINATE_PUT_PATH, &view, Kind::NamedWrite)?;
+    request.trace = operation.trace.clone();
     request.body = encode_frame(&message, &body).map_err(|error| unencodable(&error))?;
     if operation.has_idempotency_key && message.is_harmful_twice(props.reconciliation) {
         request.headers.insert(headers::REPEATED, HeaderValue::from_static("true"));

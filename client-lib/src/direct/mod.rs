@@ -18,8 +18,7 @@ mod view;
 
 use std::sync::Arc;
 
-use tokio::runtime::Handle;
-use tokio::task::AbortHandle;
+use tokio::task::JoinSet;
 
 use crate::client::Mode;
 use crate::error::Error;
@@ -45,22 +44,23 @@ pub(crate) struct Direct {
 }
 
 impl Direct {
-    /// Starts polling the ring in the background, through `routers`. The caller ends the tasks with
-    /// the client.
-    pub(crate) fn start(
-        routers: Arc<Caller>,
-        mode: Mode,
-        runtime: &Handle,
-    ) -> (Self, Vec<AbortHandle>) {
+    /// A client that gets the ring from `routers`.
+    pub(crate) fn new(routers: Arc<Caller>, mode: Mode) -> Self {
         let nodes = Arc::new(Caller::new(routers.http.clone(), Arc::default()));
-        let probes = probe_suspects(Arc::clone(&nodes));
         let view = Arc::new(RingView::new(routers, Arc::clone(&nodes.endpoints)));
-        let polling = view::poll(Arc::downgrade(&view), Arc::clone(view.wake()), RING_POLL);
-        let tasks =
-            vec![runtime.spawn(probes).abort_handle(), runtime.spawn(polling).abort_handle()];
         let sender = Sender::new();
         let reads = ReadDriver::new(sender.node());
-        (Self { mode, nodes, view, sender, reads }, tasks)
+        Self { mode, nodes, view, sender, reads }
+    }
+
+    /// Starts the probes of storage nodes, and the polls of the ring.
+    pub(crate) fn spawn_tasks(&self, tasks: &mut JoinSet<()>) {
+        tasks.spawn(probe_suspects(Arc::clone(&self.nodes)));
+        tasks.spawn(view::poll(
+            Arc::downgrade(&self.view),
+            Arc::clone(self.view.wake()),
+            RING_POLL,
+        ));
     }
 
     pub(crate) fn mode(&self) -> Mode {

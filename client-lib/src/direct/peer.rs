@@ -7,7 +7,7 @@ use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::wire::frame::FRAME_CONTENT_TYPE;
 use dynamo_core::wire::headers;
 use dynamo_core::wire::sender::{CLIENT_INCARNATION, CLIENT_ROLE, SenderLine};
-use reqwest::Method;
+use http::Method;
 
 use crate::error::Error;
 use crate::transport::exchange::{DeadlineHeader, Kind, Request};

@@ -22,6 +22,7 @@ use dynamo_core::wire::headers;
 use super::peer::Sender;
 use super::view::RingView;
 use crate::error::Problem;
+use crate::trace::Trace;
 use crate::transport::call::Caller;
 use crate::transport::exchange::{Answer, ExchangeError, Kind};
 
@@ -33,6 +34,7 @@ pub(super) struct Replicas {
     pub(super) view: Arc<ClusterView>,
     pub(super) object: ObjectKey,
     pub(super) is_strict: bool,
+    pub(super) trace: Trace,
 }
 
 /// The response of a replica to a read.
@@ -118,15 +120,15 @@ impl Replicas {
             })
             .map_err(|_| ReplicaFailure::Refused("bad_header".to_owned()))?;
         request.body = frame;
+        request.trace = self.trace.clone();
         let in_flight = self.nodes.endpoints.send(&base);
-        let exchange = self.nodes.http.exchange(Arc::clone(&base), &request, false, remaining);
-        let answer = match tokio::time::timeout(remaining, exchange).await {
-            Err(_) => return Err(ReplicaFailure::Timeout),
-            Ok(Ok(answer)) => answer,
-            Ok(Err(ExchangeError::TooLarge(_) | ExchangeError::Url(_))) => {
+        let answer = match self.nodes.http.exchange_within(&base, &request, remaining).await {
+            None => return Err(ReplicaFailure::Timeout),
+            Some(Ok(answer)) => answer,
+            Some(Err(ExchangeError::TooLarge(_) | ExchangeError::Url(_))) => {
                 return Err(ReplicaFailure::Refused("bad_answer".to_owned()));
             }
-            Ok(Err(ExchangeError::Connect(_) | ExchangeError::Broken(_))) => {
+            Some(Err(ExchangeError::Connect(_) | ExchangeError::Broken(_))) => {
                 self.nodes.endpoints.failed(&base, Instant::now());
                 return Err(ReplicaFailure::Unreachable);
             }

@@ -12,16 +12,17 @@ use std::time::{Duration, Instant};
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::messages::ring::{RING_PATH, RingSnapshot};
+use http::header::ETAG;
+use http::{Method, StatusCode};
 use parking_lot::RwLock;
-use reqwest::header::ETAG;
-use reqwest::{Method, StatusCode};
 use tokio::sync::{Mutex, Notify};
 
 use crate::error::{Error, echo};
 use crate::limits::{RING_REFRESH_PAUSE, TIMEOUT_DEFAULT};
 use crate::transport::call::Caller;
 use crate::transport::endpoints::Endpoints;
-use crate::transport::exchange::{Http, Kind, Request};
+use crate::transport::exchange::{Kind, Request};
+use crate::transport::http::Http;
 
 /// A ring that was received.
 #[derive(Debug, Clone)]

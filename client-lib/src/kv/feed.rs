@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use dynamo_core::key::{Bucket as BucketName, NameError};
-use reqwest::Method;
+use http::Method;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep_until};
 
@@ -101,10 +101,13 @@ impl Feed {
 
     /// As [`Self::next`], but it also returns transient failures. The next call tries again.
     pub async fn try_next(&mut self) -> Result<FeedPage, Error> {
-        let (request, timeout) = (self.request()?, self.client.timeout_or(self.timeout)?);
+        let mut request = self.request()?;
+        let timeout = self.client.timeout_or(self.timeout)?;
         sleep_until(self.due).await;
-        let result: Result<FeedPage, Error> =
-            self.client.call(&request, timeout, |answer| parse(answer, Kind::Read)).await;
+        let span = self.client.start_span("feed", Some(self.bucket()?));
+        request.trace = span.trace();
+        let poll = self.client.call(&request, timeout, |answer| parse(answer, Kind::Read));
+        let result: Result<FeedPage, Error> = span.end(poll.await);
         let pause = match &result {
             Ok(page) => {
                 self.cursor.clone_from(&page.cursor);

@@ -14,6 +14,7 @@ use crate::error::Error;
 use crate::kv::evidence::Evidence;
 use crate::kv::operation::GetOperation;
 use crate::kv::version::{Siblings, Version};
+use crate::trace::Trace;
 
 /// A boxed future, so that builders can be awaited directly.
 pub(crate) type Call<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
@@ -99,12 +100,16 @@ impl Get {
             object: self.object?,
             options: self.options,
             timeout: self.client.timeout_or(self.timeout)?,
+            trace: Trace::default(),
         })
     }
 
     async fn run(self) -> Result<GetResult, Error> {
         let client = self.client.clone();
-        client.get(self.operation()?).await
+        let operation = self.operation()?;
+        let span = client.start_span("get", Some(operation.object.bucket()));
+        let result = client.get(GetOperation { trace: span.trace(), ..operation }).await;
+        span.end(result)
     }
 }
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use dynamo_core::key::{Bucket as BucketName, NameError, decode_key};
 use dynamo_core::params::Quorum;
 use futures_core::Stream;
-use reqwest::Method;
+use http::Method;
 use serde::Deserialize;
 
 use crate::client::Client;
@@ -141,7 +141,7 @@ impl Keys {
             }
             let mut fetching: Call<'static, Page> = match self.fetching.take() {
                 Some(fetching) => fetching,
-                None => Box::pin(fetch(self.client.clone(), self.request(), self.options.timeout)),
+                None => self.next_page(),
             };
             let Poll::Ready(result) = fetching.as_mut().poll(wakeup) else {
                 self.fetching = Some(fetching);
@@ -154,6 +154,20 @@ impl Keys {
                 return Poll::Ready(Some(Err(error)));
             }
         }
+    }
+
+    fn next_page(&self) -> Call<'static, Page> {
+        let client = self.client.clone();
+        let bucket = self.bucket.clone();
+        let request = self.request();
+        let timeout = self.options.timeout;
+        Box::pin(async move {
+            let mut request = request?;
+            let timeout = client.timeout_or(timeout)?;
+            let span = client.start_span("list", Some(&bucket?));
+            request.trace = span.trace();
+            span.end(fetch(&client, &request, timeout).await)
+        })
     }
 
     fn take(&mut self, page: Page) -> Result<(), Error> {
@@ -210,16 +224,10 @@ struct Page {
 
 /// Gets one page. A listing has many of them and shall survive the restart of a host, so failures
 /// that may pass are tried again beyond the attempts of a single call.
-async fn fetch(
-    client: Client,
-    request: Result<Request, Error>,
-    timeout: Option<Duration>,
-) -> Result<Page, Error> {
-    let request = request?;
-    let timeout = client.timeout_or(timeout)?;
+async fn fetch(client: &Client, request: &Request, timeout: Duration) -> Result<Page, Error> {
     let mut round = 1;
     loop {
-        match client.call(&request, timeout, |answer| parse(answer, Kind::Read)).await {
+        match client.call(request, timeout, |answer| parse(answer, Kind::Read)).await {
             Err(error)
                 if error.retryable()
                     && round < PAGE_ROUNDS_MAX

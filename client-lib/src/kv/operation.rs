@@ -12,6 +12,7 @@ use dynamo_core::versions::crdt::change::Change;
 use dynamo_core::versions::messages::coordinate::{Condition, ReadOptions};
 
 use crate::context::Context;
+use crate::trace::Trace;
 
 /// A get.
 #[derive(Debug, Clone)]
@@ -19,6 +20,7 @@ pub(crate) struct GetOperation {
     pub(crate) object: ObjectKey,
     pub(crate) options: ReadOptions,
     pub(crate) timeout: Duration,
+    pub(crate) trace: Trace,
 }
 
 /// The content of a put.
@@ -44,6 +46,16 @@ pub(crate) enum PutContent {
 }
 
 impl PutContent {
+    /// The name of the operation in a span.
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::Value { .. } => "put",
+            Self::Delete => "delete",
+            Self::Change { .. } => "change",
+            Self::Touch(_) => "touch",
+        }
+    }
+
     /// True for a change or a touch. Only routers take these.
     pub(crate) fn is_edit(&self) -> bool {
         matches!(self, Self::Change { .. } | Self::Touch(_))
@@ -91,4 +103,5 @@ pub(crate) struct PutOperation {
     pub(crate) condition: Option<Condition>,
     pub(crate) unless_deleted: bool,
     pub(crate) timeout: Duration,
+    pub(crate) trace: Trace,
 }

@@ -17,6 +17,7 @@ use crate::error::Error;
 use crate::kv::evidence::Evidence;
 use crate::kv::get::{Call, GetResult};
 use crate::kv::operation::{PutContent, PutOperation};
+use crate::trace::Trace;
 
 /// The result of a put or delete.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -305,12 +306,16 @@ impl Put {
             condition: self.condition,
             unless_deleted: self.unless_deleted,
             timeout: self.client.timeout_or(self.timeout)?,
+            trace: Trace::default(),
         })
     }
 
     async fn run(self) -> Result<PutResult, Error> {
         let client = self.client.clone();
-        client.put(self.operation()?).await
+        let operation = self.operation()?;
+        let span = client.start_span(operation.content.name(), Some(operation.object.bucket()));
+        let result = client.put(PutOperation { trace: span.trace(), ..operation }).await;
+        span.end(result)
     }
 }
 

@@ -10,8 +10,8 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::messages::coordinate::Condition;
 use dynamo_core::wire::headers;
-use reqwest::header::{CONTENT_TYPE, ETAG, LAST_MODIFIED};
-use reqwest::{Method, StatusCode};
+use http::header::{CONTENT_TYPE, ETAG, LAST_MODIFIED};
+use http::{Method, StatusCode};
 use serde::Deserialize;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -37,6 +37,7 @@ pub(crate) fn get_request(operation: &GetOperation) -> Result<Request, Error> {
     query.add("as_change", operation.options.as_change.then_some(true));
     let path = query.behind(object_path(&operation.object)?);
     let mut request = Request::new(Method::GET, path, Kind::Read);
+    request.trace = operation.trace.clone();
     request.deadline = DeadlineHeader::Client;
     Ok(request)
 }
@@ -67,6 +68,7 @@ pub(crate) fn put_request(operation: &PutOperation) -> Result<Request, Error> {
     };
     let path = query.behind(object_path(&operation.object)?);
     let mut request = Request::new(method, path, Kind::NamedWrite);
+    request.trace = operation.trace.clone();
     request.deadline = DeadlineHeader::Client;
     request.header(headers::IDEMPOTENCY_KEY, &operation.put_id.to_string())?;
     if let Some(context) = &operation.context {
@@ -301,12 +303,12 @@ pub(crate) fn object_path(object: &ObjectKey) -> Result<String, Error> {
 }
 
 fn add_meta(request: &mut Request, name: &str, value: &str) -> Result<(), Error> {
-    let header: reqwest::header::HeaderName =
+    let header: http::header::HeaderName =
         format!("{}{name}", headers::META_PREFIX).parse().map_err(|_| Error::Parameter {
             name: format!("metadata name {}", echo(name.as_bytes())),
             reason: "must be a header name: letters, digits and '-'".to_owned(),
         })?;
-    let value = reqwest::header::HeaderValue::from_str(value).map_err(|_| Error::Parameter {
+    let value = http::header::HeaderValue::from_str(value).map_err(|_| Error::Parameter {
         name: format!("metadata value of {}", echo(name.as_bytes())),
         reason: "must be printable ASCII".to_owned(),
     })?;

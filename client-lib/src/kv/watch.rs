@@ -12,7 +12,7 @@ use dynamo_core::key::{NameError, ObjectKey};
 use dynamo_core::params::Quorum;
 use dynamo_core::wire::headers;
 use futures_core::Stream;
-use reqwest::{Method, StatusCode};
+use http::{Method, StatusCode};
 
 use crate::client::Client;
 use crate::context::Context;
@@ -83,12 +83,12 @@ impl Watch {
         let waiting = self.waiting.get_or_insert_with(|| {
             let request = request(&self.object, self.r, &self.known);
             let client = self.client.clone();
+            let object = self.object.clone();
             match self.known {
                 Known::State(_) => {
-                    let object = self.object.clone();
                     Box::pin(async move { change(&client, &object?, request?).await })
                 }
-                _ => Box::pin(async move { present(&client, &request?).await }),
+                _ => Box::pin(async move { present(&client, &object?, request?).await }),
             }
         });
         let Poll::Ready(result) = waiting.as_mut().poll(wakeup) else { return Poll::Pending };
@@ -121,8 +121,14 @@ fn request(
     Ok(request)
 }
 
-async fn present(client: &Client, request: &Request) -> Result<GetResult, Error> {
-    client.call(request, client.timeout_or(None)?, get_result).await
+async fn present(
+    client: &Client,
+    object: &ObjectKey,
+    mut request: Request,
+) -> Result<GetResult, Error> {
+    let span = client.start_span("watch", Some(object.bucket()));
+    request.trace = span.trace();
+    span.end(client.call(&request, client.timeout_or(None)?, get_result).await)
 }
 
 /// Polls until the state has changed. A poll that fails is repeated at another host, after a pause
@@ -136,6 +142,8 @@ async fn change(
     loop {
         // Otherwise watches that have moved to a router together would stay in step.
         let poll = client.jittered(WATCH_POLL);
+        let span = client.start_span("watch", Some(object.bucket()));
+        request.trace = span.trace();
         let polled = match client.call(&request, poll, |answer| Ok(answer.clone())).await {
             Ok(answer) if answer.status == StatusCode::NOT_MODIFIED => {
                 failures = 0;
@@ -147,7 +155,7 @@ async fn change(
             Ok(answer) => get_result(&answer),
             Err(error) => Err(error),
         };
-        match polled {
+        match span.end(polled) {
             Err(error) if error.retryable() => {
                 client.warnings().report("watch", object.bucket(), &error);
                 tokio::time::sleep(error.retry_after()).await;

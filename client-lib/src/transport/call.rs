@@ -15,7 +15,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use dynamo_core::wire::headers::{HEDGE, HOST_STATUS, IF_CURRENT};
-use reqwest::header::HeaderValue;
+use http::header::HeaderValue;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 use crate::error::{Error, Outcome};
@@ -23,7 +23,8 @@ use crate::limits::{ATTEMPTS_MAX, HEDGE_RECHECK, OUTAGE_NOTICE_TIME, OUTAGE_PAUS
 use crate::transport::backoff::Dice;
 use crate::transport::budget::RetryBudget;
 use crate::transport::endpoints::Endpoints;
-use crate::transport::exchange::{Answer, ExchangeError, Http, Kind, Pace, Request};
+use crate::transport::exchange::{Answer, ExchangeError, Kind, Pace, Request};
+use crate::transport::http::Http;
 use crate::transport::policy;
 
 /// Where the attempts of one call go.
@@ -121,16 +122,23 @@ type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 type Exchanged = Result<Answer, ExchangeError>;
 
-/// The open attempts of a call, each with its endpoint.
-struct Flights<'a>(Vec<(Arc<str>, Boxed<'a, Exchanged>)>);
+/// An open attempt.
+struct Flight<'a> {
+    base: Arc<str>,
+    sent: Instant,
+    exchange: Boxed<'a, Exchanged>,
+}
+
+/// The open attempts of a call.
+struct Flights<'a>(Vec<Flight<'a>>);
 
 impl Flights<'_> {
     /// The first attempt to finish. Pends forever if there is none.
     async fn next(&mut self) -> (Arc<str>, Exchanged) {
         poll_fn(|cx| {
-            for (index, (_, exchange)) in self.0.iter_mut().enumerate() {
-                if let Poll::Ready(result) = exchange.as_mut().poll(cx) {
-                    return Poll::Ready((self.0.remove(index).0, result));
+            for (index, flight) in self.0.iter_mut().enumerate() {
+                if let Poll::Ready(result) = flight.exchange.as_mut().poll(cx) {
+                    return Poll::Ready((self.0.remove(index).base, result));
                 }
             }
             Poll::Pending
@@ -139,7 +147,7 @@ impl Flights<'_> {
     }
 
     fn count_at(&self, base: &str) -> usize {
-        self.0.iter().filter(|(open, _)| &**open == base).count()
+        self.0.iter().filter(|flight| &*flight.base == base).count()
     }
 }
 
@@ -274,7 +282,7 @@ impl Call<'_> {
         let exchange = async move {
             let request = &*request;
             let (_slot, in_flight) = (slot, caller.endpoints.send(&to));
-            let result = caller.http.exchange(Arc::clone(&to), request, repeated, remaining).await;
+            let result = caller.http.exchange(&to, request, repeated, remaining).await;
             match &result {
                 Ok(answer) if answer.is_not_serving() => {
                     caller.endpoints.probe_all(Instant::now());
@@ -291,7 +299,7 @@ impl Call<'_> {
             }
             result
         };
-        self.flights.0.push((base, Box::pin(exchange)));
+        self.flights.0.push(Flight { base, sent: now, exchange: Box::pin(exchange) });
     }
 
     fn hedge(&mut self) {
@@ -320,8 +328,9 @@ impl Call<'_> {
     }
 
     fn note_silence(&self) {
-        for (base, _) in &self.flights.0 {
+        for Flight { base, sent, .. } in &self.flights.0 {
             self.caller.endpoints.silent(base, Instant::now());
+            self.caller.http.discard_idle(base, *sent);
             self.caller.http.avoid_address(base, self.deadline - self.timeout);
         }
         if self.route.may_fail_over && !self.flights.0.is_empty() {

@@ -3,7 +3,9 @@
 //!
 //! | module | noun |
 //! |---|---|
-//! | [`exchange`] | one HTTP exchange with one address |
+//! | [`exchange`] | the request, response and errors of one HTTP exchange with one address |
+//! | [`http`](self::http) | the exchanges of a client |
+//! | [`connect`], [`pool`] | new connections, and idle ones |
 //! | [`tls`] | trust in `https://` endpoints |
 //! | [`endpoints`] | the addresses, and the suspect ones among them |
 //! | [`addresses`] | the order of the IP addresses of one name |
@@ -17,9 +19,12 @@ mod addresses;
 pub(crate) mod backoff;
 mod budget;
 pub(crate) mod call;
+pub(crate) mod connect;
 pub(crate) mod endpoints;
 pub(crate) mod exchange;
+pub(crate) mod http;
 mod outage;
 mod policy;
+mod pool;
 pub(crate) mod probe;
-pub(crate) mod tls;
+mod tls;

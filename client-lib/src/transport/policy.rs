@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use reqwest::StatusCode;
+use http::StatusCode;
 
 use crate::error::{Error, Outcome};
 use crate::limits::{
@@ -64,7 +64,7 @@ pub(super) fn says_more(kept: &Error, later: &Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use reqwest::Method;
+    use http::Method;
 
     use super::*;
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use reqwest::Method;
+use http::Method;
 use tokio::task::JoinSet;
 
 use crate::limits::{PROBE_SILENCE, PROBE_TIMEOUT};
@@ -43,8 +43,7 @@ pub(crate) async fn probe(caller: Arc<Caller>, base: Arc<str>) {
     // The fallback may be far away.
     let factor = if role == Some(Role::Fallback) { 2 } else { 1 };
     let (silence, timeout) = (PROBE_SILENCE * factor, PROBE_TIMEOUT * factor);
-    let exchange = caller.http.exchange(Arc::clone(&base), &request, false, timeout);
-    let mut exchange = std::pin::pin!(tokio::time::timeout(timeout, exchange));
+    let mut exchange = std::pin::pin!(caller.http.exchange_within(&base, &request, timeout));
     let result = match tokio::time::timeout(silence, &mut exchange).await {
         Ok(result) => result,
         Err(_) => {
@@ -53,10 +52,10 @@ pub(crate) async fn probe(caller: Arc<Caller>, base: Arc<str>) {
         }
     };
     match result {
-        Ok(Ok(answer)) if answer.is_not_serving() => {
+        Some(Ok(answer)) if answer.is_not_serving() => {
             caller.endpoints.refused(&base, Instant::now())
         }
-        Ok(Ok(answer)) if !answer.is_from_proxy() => {
+        Some(Ok(answer)) if !answer.is_from_proxy() => {
             caller.endpoints.answered(&base, sent, checks_serving)
         }
         _ => caller.endpoints.failed(&base, Instant::now()),

@@ -1,4 +1,4 @@
-//! Many concurrent calls, and calls that are cancelled.
+//! The reuse of connections, many concurrent calls, and calls that are cancelled.
 
 use std::time::Duration;
 
@@ -18,6 +18,24 @@ fn client(servers: &[&Server]) -> Client {
 /// Starts more puts than two endpoints have connections.
 fn start_puts(client: &Client) -> JoinSet<Result<PutResult, Error>> {
     (0..3 * CONNECTIONS_MAX).map(|_| client.bucket("b").put("k", "v").into_future()).collect()
+}
+
+#[tokio::test]
+async fn calls_share_a_connection_and_a_timeout_leaves_other_calls_alone() {
+    let server = Server::start([Reaction::Silence, STORED]).await;
+    let bucket = client(&[&server]).bucket("b");
+    let slow = tokio::spawn(bucket.put("slow", "v").into_future());
+    eventually("a call is in flight", async || !server.seen().is_empty()).await;
+    bucket.put("k", "v").await.unwrap();
+    bucket.put("k", "v").await.unwrap();
+    assert_eq!(server.seen()[1].from, server.seen()[2].from);
+
+    server.play([Reaction::Silence]);
+    bucket.put("late", "v").timeout(Duration::from_millis(20)).await.unwrap_err();
+    let attempts = server.seen().into_iter().filter(|seen| seen.uri.path().ends_with("slow"));
+    let retries = attempts.filter(|seen| seen.header("x-atoll-hedge").is_none()).count() - 1;
+    assert!(retries == 0 && !slow.is_finished(), "the call in flight goes on");
+    slow.abort();
 }
 
 #[tokio::test]

@@ -31,6 +31,7 @@ use dynamo_core::wire::frame::{decode_frame, encode_frame};
 use tokio::net::TcpSocket;
 
 use crate::server::{eventually, nobody};
+use crate::traces::{Exported, traced, traceparent};
 
 /// The answers of a node, and the requests that it received.
 #[derive(Default)]
@@ -400,4 +401,26 @@ async fn a_region_that_is_behind_is_left_although_its_nodes_respond() {
         fresh.bucket("b").put("routed", "v").await.unwrap();
         assert!(fresh.is_on_fallback());
     }
+}
+
+#[tokio::test]
+async fn requests_to_storage_nodes_name_the_span_of_their_call() {
+    let (exported, _guard) = Exported::start("info");
+    let cluster = Cluster::start().await;
+    let bucket = traced(&cluster.addresses).mode(Mode::ClientDriven).build().unwrap().bucket("b");
+    bucket.put("k", "v").await.unwrap();
+    bucket.get("k").await.unwrap();
+    let [put, get] = <[_; 2]>::try_from(exported.take()).unwrap();
+    for host in &cluster.hosts {
+        for (path, headers) in &host.lock().unwrap().asked {
+            let expected = match path.as_str() {
+                "/v1/coordinate/put" => Some(traceparent(&put)),
+                "/v1/replica/batch" => Some(traceparent(&get)),
+                _ => None,
+            };
+            let found = headers.get("traceparent").map(|value| value.to_str().unwrap());
+            assert_eq!(found, expected.as_deref(), "{path}");
+        }
+    }
+    assert!(cluster.asked("/v1/coordinate/put") > 0 && cluster.asked("/v1/replica/batch") > 0);
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use atoll_client::{Client, Mode, Outcome};
+use tokio::runtime::Runtime;
 
 use crate::server::{Reaction, Server, eventually, nobody};
 
@@ -87,4 +88,25 @@ async fn an_unknown_write_is_retried_with_its_idempotency_key_and_the_client_fai
     first.refuse_probes(false);
     eventually("the client is back", async || !client.is_on_fallback()).await;
     assert!(first.seen().len() >= before + 2, "it waits for the quorums");
+}
+
+#[test]
+#[ignore = "slow: `just test-full`"]
+fn a_client_that_outlives_its_first_runtime_fails_back() {
+    let runtime = Runtime::new().unwrap();
+    let first = runtime.block_on(Server::start([VALUE, BAD_GATEWAY]));
+    let fallback = runtime.block_on(Server::start([VALUE]));
+    let client = Runtime::new().unwrap().block_on(async {
+        let client = client(&[first.url()], &fallback, Mode::Routed);
+        client.bucket("b").get("k").await.unwrap();
+        client
+    });
+    runtime.block_on(async {
+        first.refuse_probes(true);
+        client.bucket("b").get("k").await.unwrap();
+        assert!(client.is_on_fallback());
+        first.play([Reaction::Answer(200, &[], UP)]);
+        first.refuse_probes(false);
+        eventually("the client is back", async || !client.is_on_fallback()).await;
+    });
 }

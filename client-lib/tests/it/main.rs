@@ -14,4 +14,5 @@ mod released;
 mod retry_cases;
 mod retry_servers;
 mod server;
+mod traces;
 mod warnings;

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use atoll_client::limits::TIMEOUT_MAX;
 use atoll_client::{Change, Client, Context, Error, GetResult};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
-use crate::retry_servers::{Seen, Servers, Step};
+use crate::retry_servers::{FORGOTTEN_CONNECTIONS, Fault, Seen, Servers, Step};
 use crate::server::LIMIT;
 
 #[derive(Deserialize)]
@@ -27,6 +28,7 @@ struct Case {
     calls: Option<usize>,
     timeout_ms: Option<u64>,
     stall_timeout_ms: Option<u64>,
+    forgotten: Option<Fault>,
     endpoints: Vec<Value>,
     #[serde(default)]
     fallback: Vec<Value>,
@@ -81,11 +83,11 @@ async fn stall() {
     }
 }
 
-/// Returns the first difference from what the case expects.
-async fn run(case: &Case, steps: &BTreeMap<String, Step>, timeout_ms: u64) -> Result<(), String> {
+/// The servers of a case, and their client.
+async fn start(case: &Case, steps: &BTreeMap<String, Step>, timeout_ms: u64) -> (Servers, Client) {
     let mut servers = Servers::default();
     for script in case.endpoints.iter().chain(&case.fallback) {
-        servers.add(script, steps);
+        servers.add(script, steps, case.forgotten);
     }
     let (first, fallback) = servers.urls.split_at(case.endpoints.len());
     let ca = rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap().cert.pem();
@@ -95,6 +97,17 @@ async fn run(case: &Case, steps: &BTreeMap<String, Step>, timeout_ms: u64) -> Re
         .timeout(Duration::from_millis(timeout_ms))
         .build()
         .unwrap();
+    if case.forgotten.is_some() {
+        let get = |_| client.bucket("b").get("k").timeout(TIMEOUT_MAX).into_future();
+        let gets: JoinSet<_> = (0..FORGOTTEN_CONNECTIONS).map(get).collect();
+        assert!(gets.join_all().await.iter().all(Result::is_ok));
+    }
+    (servers, client)
+}
+
+/// Returns the first difference from what the case expects.
+async fn run(case: &Case, steps: &BTreeMap<String, Step>, timeout_ms: u64) -> Result<(), String> {
+    let (servers, client) = start(case, steps, timeout_ms).await;
     for _ in 0..case.calls.unwrap_or(1) {
         let (field, found) = match operate(&client, case).await {
             Ok(lines) if case.operation == "batch" => ("lines", lines),

@@ -3,14 +3,18 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{Barrier, watch};
 use tokio::task::JoinSet;
+
+/// The idle connections of a case with `forgotten`.
+pub(crate) const FORGOTTEN_CONNECTIONS: usize = 8;
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -32,7 +36,7 @@ pub(crate) struct Step {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Fault {
+pub(crate) enum Fault {
     Reset,
     Hang,
     Truncate,
@@ -75,7 +79,12 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    pub(crate) fn add(&mut self, script: &Value, named: &BTreeMap<String, Step>) {
+    pub(crate) fn add(
+        &mut self,
+        script: &Value,
+        named: &BTreeMap<String, Step>,
+        forgotten: Option<Fault>,
+    ) {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let scheme = if script == "not_tls" { "https" } else { "http" };
@@ -96,6 +105,9 @@ impl Servers {
             log: self.log.clone(),
             named: named.clone(),
             is_later: self.is_later.subscribe(),
+            forgotten,
+            connections: AtomicUsize::new(0),
+            all_forgotten: Barrier::new(FORGOTTEN_CONNECTIONS),
         };
         self.tasks.spawn(Arc::new(player).serve(socket.listen(128).unwrap()));
     }
@@ -111,6 +123,9 @@ struct Player {
     steps: Vec<Step>,
     named: BTreeMap<String, Step>,
     is_later: watch::Receiver<bool>,
+    forgotten: Option<Fault>,
+    connections: AtomicUsize,
+    all_forgotten: Barrier,
     log: watch::Sender<Vec<Seen>>,
 }
 
@@ -124,6 +139,11 @@ impl Player {
     }
 
     async fn play(self: Arc<Self>, mut stream: BufReader<TcpStream>) -> io::Result<()> {
+        if let Some(fault) = self.forgotten
+            && self.connections.fetch_add(1, Ordering::Relaxed) < FORGOTTEN_CONNECTIONS
+        {
+            return self.forget(stream, fault).await;
+        }
         let step = match self.steps.last() {
             Some(last) => self.receive(&mut stream, last).await?,
             None => Step { status: 400, ..Step::default() },
@@ -139,16 +159,22 @@ impl Player {
         tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.map(drop)
     }
 
+    /// Responds to one get and keeps the connection. The next request on it gets `fault`.
+    async fn forget(&self, mut stream: BufReader<TcpStream>, fault: Fault) -> io::Result<()> {
+        read_head(&mut stream).await?;
+        self.all_forgotten.wait().await;
+        let response = self.named["value"].response().replace("connection: close\r\n", "");
+        stream.write_all(response.as_bytes()).await?;
+        read_head(&mut stream).await?;
+        if fault == Fault::Hang {
+            std::future::pending::<()>().await;
+        }
+        stream.get_ref().set_zero_linger()
+    }
+
     /// Reads a request, and returns its step.
     async fn receive(&self, stream: &mut BufReader<TcpStream>, last: &Step) -> io::Result<Step> {
-        let mut lines = (&mut *stream).lines();
-        let first = lines.next_line().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
-        let mut headers = BTreeMap::new();
-        while let Some(line) = lines.next_line().await?
-            && let Some((name, value)) = line.split_once(": ")
-        {
-            headers.insert(name.to_lowercase(), value.to_owned());
-        }
+        let (first, headers) = read_head(stream).await?;
         let required = headers.get("x-atoll-require-serving").cloned().unwrap_or_default();
         if first.starts_with("GET /v1/ping") || first.starts_with("GET /v1/cluster/health") {
             let step = self.resolve(last, &required);
@@ -183,4 +209,19 @@ impl Player {
         }
         step.clone()
     }
+}
+
+/// The first line and the headers of a request.
+async fn read_head(
+    stream: &mut BufReader<TcpStream>,
+) -> io::Result<(String, BTreeMap<String, String>)> {
+    let mut lines = stream.lines();
+    let first = lines.next_line().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+    let mut headers = BTreeMap::new();
+    while let Some(line) = lines.next_line().await?
+        && let Some((name, value)) = line.split_once(": ")
+    {
+        headers.insert(name.to_lowercase(), value.to_owned());
+    }
+    Ok((first, headers))
 }

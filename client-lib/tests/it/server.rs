@@ -9,12 +9,14 @@ use atoll_client::Client;
 use atoll_client::limits::TIMEOUT_MAX;
 use axum::Router;
 use axum::body::{Body, Bytes};
-use axum::extract::State;
+use axum::extract::{ConnectInfo, State};
 use axum::http::{HeaderMap, Method, Response, StatusCode, Uri};
 
 /// A request that the server received.
 #[derive(Debug, Clone)]
 pub(crate) struct Seen {
+    /// The client's end of the connection.
+    pub(crate) from: SocketAddr,
     pub(crate) method: Method,
     pub(crate) uri: Uri,
     pub(crate) headers: HeaderMap,
@@ -58,6 +60,7 @@ impl Server {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let app = Router::new().fallback(play).with_state(Arc::clone(&script));
+        let app = app.into_make_service_with_connect_info::<SocketAddr>();
         tokio::spawn(async move { axum::serve(listener, app).await.unwrap() });
         Self { script, address }
     }
@@ -83,6 +86,7 @@ impl Server {
 
 async fn play(
     State(script): State<Arc<Mutex<Script>>>,
+    ConnectInfo(from): ConnectInfo<SocketAddr>,
     method: Method,
     uri: Uri,
     headers: HeaderMap,
@@ -94,7 +98,7 @@ async fn play(
     }
     let step = {
         let mut script = script.lock().unwrap();
-        script.seen.push(Seen { method, uri, headers, body });
+        script.seen.push(Seen { from, method, uri, headers, body });
         let step = script.steps.front().unwrap().clone();
         if script.steps.len() > 1 {
             script.steps.pop_front();

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::versions::messages::coordinate::ReadOptions;
 use dynamo_core::wire::headers;
-use reqwest::StatusCode;
-use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
+use http::StatusCode;
+use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 

@@ -14,6 +14,8 @@ use std::future::{Future, IntoFuture};
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
+use dynamo_core::key::Bucket;
+
 use crate::client::Client;
 use crate::error::{Error, Outcome};
 use crate::kv::get::{Get, GetResult};
@@ -132,12 +134,38 @@ impl Batch {
                 (Ok(_), Err(error)) => answers[index] = Some(Err(error.clone())),
             }
         }
-        for group in plan::groups(calls) {
-            let deadline = Instant::now() + timeout.as_ref().copied().unwrap_or_default();
-            send::send(&self.client, group, deadline, self.answer_bytes_max, &mut answers).await;
+        if !calls.is_empty() {
+            let span = self.client.start_span("batch", common_bucket(&calls));
+            span.set_batch_size(answers.len());
+            let trace = span.trace();
+            for group in plan::groups(calls) {
+                let deadline = Instant::now() + timeout.as_ref().copied().unwrap_or_default();
+                send::send(
+                    &self.client,
+                    group,
+                    deadline,
+                    self.answer_bytes_max,
+                    &trace,
+                    &mut answers,
+                )
+                .await;
+            }
+            // The batch has failed only if all its calls have.
+            if !answers.iter().flatten().any(Result::is_ok)
+                && let Some(Some(Err(error))) = answers.first()
+            {
+                span.set_error(error);
+            }
         }
         answers.into_iter().map(|answer| answer.unwrap_or_else(|| Err(unanswered()))).collect()
     }
+}
+
+/// The bucket of `calls`, unless they have several.
+fn common_bucket(calls: &[(usize, Operation)]) -> Option<&Bucket> {
+    let mut buckets = calls.iter().map(|(_, operation)| operation.object().bucket());
+    let first = buckets.next()?;
+    buckets.all(|bucket| bucket == first).then_some(first)
 }
 
 fn unanswered() -> Error {

@@ -107,6 +107,7 @@ mod tests {
 
     use super::*;
     use crate::kv::operation::{GetOperation, PutContent, PutOperation};
+    use crate::trace::Trace;
     use dynamo_core::id::PutId;
 
     fn object(key: usize) -> ObjectKey {
@@ -117,6 +118,7 @@ mod tests {
         let timeout = Duration::from_secs(1);
         Operation::Get(GetOperation {
             object: object(key),
+            trace: Trace::default(),
             options: ReadOptions { r, pr, ..ReadOptions::default() },
             timeout,
         })
@@ -126,6 +128,7 @@ mod tests {
         Operation::Put(PutOperation {
             has_idempotency_key: false,
             object: object(key),
+            trace: Trace::default(),
             put_id: PutId(7),
             content: PutContent::Value {
                 bytes: vec![b'x'; bytes].into(),

@@ -12,15 +12,17 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use dynamo_core::wire::headers;
-use reqwest::{Method, StatusCode};
+use http::{Method, StatusCode};
 use tokio::task::JoinSet;
 
 use super::plan::{Group, Parameters, Planned};
 use super::{BatchAnswer, Operation, line};
 use crate::client::Client;
 use crate::error::{Error, Outcome};
+use crate::kv::operation::{GetOperation, PutOperation};
 use crate::kv::query::Query;
 use crate::limits::{ALONE_MAX, BATCH_ROUNDS_MAX, OUTAGE_NOTICE_TIME};
+use crate::trace::Trace;
 use crate::transport::exchange::{Answer, DeadlineHeader, Kind, Pace, Request};
 
 /// Responses by the index of their call.
@@ -32,16 +34,18 @@ pub(super) async fn send(
     group: Group,
     deadline: Instant,
     answer_bytes_max: Option<usize>,
+    trace: &Trace,
     answers: &mut Answers,
 ) {
     if !group.is_together() {
-        return make_alone(client, group.calls, answers).await;
+        return make_alone(client, group.calls, trace, answers).await;
     }
     let Group { mut calls, parameters, .. } = group;
     for round in 1..=BATCH_ROUNDS_MAX {
         let timeout = deadline.saturating_duration_since(Instant::now());
         let repeated = calls.iter().any(|call| is_in_doubt(call, answers));
-        match attempt(client, &calls, parameters, repeated, timeout, answer_bytes_max).await {
+        match attempt(client, &calls, parameters, repeated, timeout, answer_bytes_max, trace).await
+        {
             Ok((lines, in_doubt)) => {
                 for (call, line) in calls.iter().zip(lines) {
                     let answer = line::read(&call.operation, line);
@@ -54,7 +58,7 @@ pub(super) async fn send(
                 }
                 if may_succeed_alone(&error, answer_bytes_max.is_some()) {
                     calls.retain(|call| !is_in_doubt(call, answers));
-                    make_alone(client, calls, answers).await;
+                    make_alone(client, calls, trace, answers).await;
                 }
                 return;
             }
@@ -89,8 +93,10 @@ async fn attempt(
     repeated: bool,
     timeout: Duration,
     answer_bytes_max: Option<usize>,
+    trace: &Trace,
 ) -> Result<(Vec<Bytes>, bool), Error> {
     let mut request = request(calls, parameters)?;
+    request.trace = trace.clone();
     request.answer_bytes_max = answer_bytes_max.unwrap_or(request.answer_bytes_max);
     if repeated && request.kind == Kind::NamedWrite {
         request.header(headers::REPEATED, "true")?;
@@ -159,7 +165,7 @@ fn may_succeed_alone(error: &Error, is_bounded: bool) -> bool {
 }
 
 /// Makes each call on its own, several at the same time.
-async fn make_alone(client: &Client, calls: Vec<Planned>, answers: &mut Answers) {
+async fn make_alone(client: &Client, calls: Vec<Planned>, trace: &Trace, answers: &mut Answers) {
     let mut running = JoinSet::new();
     let mut calls = calls.into_iter();
     loop {
@@ -167,7 +173,8 @@ async fn make_alone(client: &Client, calls: Vec<Planned>, answers: &mut Answers)
             && let Some(Planned { index, operation, .. }) = calls.next()
         {
             let client = client.clone();
-            running.spawn(async move { (index, make(&client, operation).await) });
+            let trace = trace.clone();
+            running.spawn(async move { (index, make(&client, operation, trace).await) });
         }
         match running.join_next().await {
             Some(Ok((index, answer))) => answers[index] = Some(answer),
@@ -178,9 +185,13 @@ async fn make_alone(client: &Client, calls: Vec<Planned>, answers: &mut Answers)
     }
 }
 
-async fn make(client: &Client, operation: Operation) -> Result<BatchAnswer, Error> {
+async fn make(client: &Client, operation: Operation, trace: Trace) -> Result<BatchAnswer, Error> {
     match operation {
-        Operation::Get(get) => client.get(get).await.map(BatchAnswer::Get),
-        Operation::Put(put) => client.put(put).await.map(BatchAnswer::Put),
+        Operation::Get(get) => {
+            client.get(GetOperation { trace, ..get }).await.map(BatchAnswer::Get)
+        }
+        Operation::Put(put) => {
+            client.put(PutOperation { trace, ..put }).await.map(BatchAnswer::Put)
+        }
     }
 }
