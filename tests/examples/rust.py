@@ -45,19 +45,27 @@ def library(crate: str, dependency: str | dict[str, Any]) -> Path:
     return files[0]
 
 
+def blocks(text: str) -> list[str]:
+    return re.findall(r"^```(?:toml|rust)\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
+
+
+def options(manifest: str, folder: Path) -> list[str]:
+    """The options of rustc for a program in `folder` with the dependencies of `manifest`."""
+    found = ["--edition=2024", "--cap-lints=allow", "--out-dir", str(folder)]
+    for name, dependency in tomllib.loads(manifest)["dependencies"].items():
+        crate = name.replace("-", "_")
+        path = library(crate, dependency)
+        found += [f"--extern={crate}={path}", f"-Ldependency={path.parent}"]
+    return found
+
+
 def build(text: str, folder: Path) -> list[str]:
-    manifest, cart, session, *_ = re.findall(r"^```(?:toml|rust)\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
+    manifest, cart, session, *_ = blocks(text)
     cart, count = re.subn(r"Client::builder\(\)\.endpoints\(.*?\)", "crate::test_settings()", cart)
     customer = re.search(r'let user = "(.*)";', cart)
     assert count == 1 and customer, "the quick start has no settings or no customer"
     for name, block in {"cart": cart, "session": session}.items():
         (folder / f"{name}.rs").write_text(re.sub(r"^async fn", "pub async fn", block, flags=re.MULTILINE))
     source = shutil.copy(Path(__file__).parent / "drivers/driver.rs", folder)
-
-    options = ["--edition=2024", "--cap-lints=allow", "--out-dir", str(folder)]
-    for name, dependency in tomllib.loads(manifest)["dependencies"].items():
-        crate = name.replace("-", "_")
-        path = library(crate, dependency)
-        options += [f"--extern={crate}={path}", f"-Ldependency={path.parent}"]
-    subprocess.run(["rustc", *options, source], cwd=ROOT, env=os.environ | {"CUSTOMER": customer[1]}, check=True)
+    subprocess.run(["rustc", *options(manifest, folder), source], cwd=ROOT, env=os.environ | {"CUSTOMER": customer[1]}, check=True)
     return [str(folder / "driver")]
