@@ -32,20 +32,28 @@ func TestFailureReplacesOnlyTheIdleConnectionsOfItsEndpoint(t *testing.T) {
 		}
 	})
 	shared := &http.Client{Transport: NewTransport(nil)}
-	bucket := connect(t, Config{Endpoints: failing, HTTPClient: shared}).Bucket("b")
+	client := connect(t, Config{Endpoints: failing, HTTPClient: shared})
+	put := func(key string) error {
+		r := objectRequest(forPut, http.MethodPut, "b", key, nil)
+		r.setValue("v")
+		// A stall of the machine must not cause a hedge.
+		r.isBulk = true
+		_, err := send(t.Context(), client, r, parseWrite)
+		return err.orNil()
+	}
 	healthy := serve(t, func(int32, http.ResponseWriter, *http.Request) {})
 	other := connect(t, Config{Endpoints: healthy, HTTPClient: shared}).Bucket("b")
 	check(t, errOf(other.Put(t.Context(), "k", "v")))
 
 	results := make(chan error)
-	go func() { results <- errOf(bucket.Put(t.Context(), "slow", "v")) }()
+	go func() { results <- put("slow") }()
 	for range idle {
-		go func() { results <- errOf(bucket.Put(t.Context(), "k", "v")) }()
+		go func() { results <- put("k") }()
 	}
 	for range idle {
 		check(t, <-results)
 	}
-	check(t, errOf(bucket.Put(t.Context(), "k", "v")))
+	check(t, put("k"))
 	close(release)
 	check(t, <-results)
 
