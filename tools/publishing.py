@@ -25,6 +25,8 @@ NPM = "clients/javascript/package.json"
 NPM_LOCK = "clients/javascript/package-lock.json"
 PYPROJECT = "clients/python/pyproject.toml"
 POM = "clients/java/pom.xml"
+# Their versions are tags, which `.ci/release upload go` pushes.
+GO_MODULES = ("clients/go", "clients/go/atollotel")
 # These describe the placeholders or earlier releases.
 VERBATIM = ("tools/publishing.py", "tests/deploy/test_publishing.py", "docs/release.md", "CHANGELOG.md")
 WITH_ADDRESS = (CHART, CONTROL, NPM, PYPROJECT, POM, "docker/Dockerfile")
@@ -219,8 +221,9 @@ def name_problems(files: Files) -> list[str]:
     if json.loads(files[NPM]).get("private"):
         problems.append(f"{NPM} is private")
     problems += [f"{name} does not name the repository {address}" for name in WITH_ADDRESS if address not in files[name]]
-    if find(files, "clients/go/go.mod", r"^module (.*)")[1] != f"{address.removeprefix('https://')}/clients/go":
-        problems.append(f"the module path in clients/go/go.mod does not match {address}")
+    for folder in GO_MODULES:
+        if find(files, f"{folder}/go.mod", r"^module (.*)")[1] != f"{address.removeprefix('https://')}/{folder}":
+            problems.append(f"the module path in {folder}/go.mod does not match {address}")
     # The release workflow sets this to the repository in which it runs.
     if (actual := os.environ.get("SOURCE_URL", address)).lower() != address.lower():
         problems.append(f"the manifests name {address}, but this repository is {actual}")

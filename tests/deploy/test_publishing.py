@@ -76,6 +76,7 @@ def test_prepare_sets_all_names_and_verify_refuses_what_is_left(run, clone, is_p
     for name, text in {
         "clients/python/pyproject.toml": f'"{ADDRESS}"',
         "clients/javascript/package.json": f'"git+{ADDRESS}.git"',
+        "clients/go/atollotel/go.mod": "module git.test/shops/atoll/clients/go/atollotel\n",
         "clients/java/pom.xml": "<name>Q &amp; A</name>",
         "clients/java/client/pom.xml": "<groupId>test.my-shops.atoll</groupId>",
         "clients/java/client/src/main/java/test/myshops/atoll/Bucket.java": "package test.myshops.atoll;",
@@ -89,7 +90,8 @@ def test_prepare_sets_all_names_and_verify_refuses_what_is_left(run, clone, is_p
         ("helm/atoll/Chart.yaml", ADDRESS, "https://atoll.example/source", "Chart.yaml has the placeholder"),
         ("clients/javascript/package.json", '"name"', '"private": true, "name"', "is private"),
         ("clients/java/pom.xml", ADDRESS, "https://git.test/other/atoll", "pom.xml does not name the repository"),
-        ("clients/go/go.mod", "git.test", "other.test", "the module path"),
+        ("clients/go/go.mod", "git.test", "other.test", "the module path in clients/go/go.mod"),
+        ("clients/go/atollotel/go.mod", "git.test", "other.test", "the module path in clients/go/atollotel/go.mod"),
         ("clients/python/pyproject.toml", VERSION, "0.0.1", "does not match version 0.0.1"),
         ("CHANGELOG.md", f"## {VERSION}", "## Next", "has no section"),
     ]:
@@ -156,7 +158,7 @@ def test_uploads_of_crates_npm_and_go_can_be_repeated(run, packages, tmp_path):
     run(advice)
     hook.symlink_to("/bin/false")
     run(".ci/release upload go")
-    assert run("git -C ../origin tag") == f"clients/go/v{VERSION}\n"
+    assert run("git -C ../origin tag") == f"clients/go/atollotel/v{VERSION}\nclients/go/v{VERSION}\n"
 
 
 @pytest.mark.ci
