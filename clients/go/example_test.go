@@ -61,7 +61,9 @@ func ExampleBucket_ChangeAndGet() {
 	// {"lines":{"book":2}} <nil>
 }
 
-// A session check must test Exists. First run "atoll bucket set sessions --delete-wins".
+// A session check must test Exists. First run
+// "atoll bucket set sessions --delete-wins --pr 2 --pw 2 --ttl-s 30m --touch-interval-s 3m".
+// On a single host, leave out --pr and --pw, as docs/reliability.md#settings-for-sessions explains.
 func ExampleBucket_TouchAndGet() {
 	client, err := atoll.New(atoll.Config{Endpoints: []string{"http://127.0.0.1:7700"}})
 	if err != nil {

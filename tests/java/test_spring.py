@@ -26,6 +26,8 @@ from tests.support.http import Client
 pytestmark = [pytest.mark.java, pytest.mark.needs("javac", "mvn")]
 # For the tests that allow no error, even if the machine stalls.
 PATIENT = "--atoll.timeout=30s"
+# With the README's strict quorums, a session fails while two of its replicas are down.
+SLOPPY_SESSIONS = "bucket set sessions --pr 0 --pw 0"
 SERIALIZED_TEXT = "rO0ABXQABWFsaWNl"
 
 
@@ -178,6 +180,7 @@ def test_the_incomplete_copy_of_a_fallback_node_is_no_logout(shop_jar, binary, t
         return stored.status == 200 and "created_ms" not in stored.json()
 
     with start(binary, tmp_path, hosts=6) as cluster, shop(shop_jar, cluster, PATIENT) as address:
+        cluster.atoll(SLOPPY_SESSIONS)
         browsers = [Browser(address).log_in() for _ in range(40)]
         contexts = {browser: browser.stored_session(cluster).headers["x-atoll-context"] for browser in browsers}
         for host in 3, 4, 5, 6:
@@ -304,6 +307,7 @@ def test_every_order_counts_once_with_a_killed_and_a_frozen_host(shop_jar, binar
         eventually(f"{count} more orders", lambda: len(orders) >= goal or any(customer.done() and customer.result() for customer in customers), 300)
 
     with start(binary, tmp_path, hosts=6) as cluster, shop(shop_jar, cluster) as address, ThreadPoolExecutor(8) as pool:
+        cluster.atoll(SLOPPY_SESSIONS)
         browsers = [Browser(address, f"customer-{number}").log_in() for number in range(8)]
         customers = [pool.submit(keep_ordering, browser, stop, orders, errors) for browser in browsers]
         try:
