@@ -242,8 +242,10 @@ pub async fn advertise(
             Ok(response) => {
                 healthy = true;
                 let view = serde_json::from_slice::<NodeView>(&response.body).ok();
+                let lacks_history = view.as_ref().is_some_and(|view| view.lacks_history);
                 let join_obstacle = view.and_then(|view| view.join_obstacle);
-                *node.agent.lock() = AgentContact { failing_since: None, join_obstacle };
+                *node.agent.lock() =
+                    AgentContact { failing_since: None, join_obstacle, lacks_history };
             }
             Err(problem) if problem.code() == ErrorCode::StaleIncarnation => {
                 return Err(ClusterError::Fenced(problem.detail().to_owned()));

@@ -17,6 +17,7 @@ use dynamo_core::versions::record::Record;
 use parking_lot::Mutex;
 
 use crate::engine::error::EngineError;
+use crate::engine::space::is_full;
 use crate::metrics::EpochMetrics;
 use crate::node_file::{NodeFile, NodeFileError, write_node_file};
 
@@ -24,6 +25,14 @@ use crate::node_file::{NodeFile, NodeFileError, write_node_file};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the actor epoch cannot be written")]
 pub struct EpochUnwritten;
+
+/// The reason why the node file lacks the epoch or the cluster version.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WriteFailure {
+    /// The disk has no free block or inode.
+    NoSpace,
+    Other,
+}
 
 /// The files that were written at the start of a process. A full disk can prevent it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,6 +62,8 @@ struct Inner {
     /// True if the records are sealed for an earlier process. The file must not be ahead of them:
     /// the next start would take the records for an older state.
     unsealed: bool,
+    /// The last failure to write the file. It counts while `unwritten` is true.
+    failure: Option<WriteFailure>,
 }
 
 impl EpochKeeper {
@@ -60,7 +71,8 @@ impl EpochKeeper {
     /// unclean.
     pub fn new(data_dir: &Path, actor: Actor, file: NodeFile, metrics: EpochMetrics) -> Self {
         metrics.epoch.set(i64::try_from(actor.id().epoch).unwrap_or(i64::MAX));
-        let inner = Mutex::new(Inner { actor, file, unwritten: false, unsealed: false });
+        let inner =
+            Mutex::new(Inner { actor, file, unwritten: false, unsealed: false, failure: None });
         Self { data_dir: data_dir.to_owned(), inner, metrics }
     }
 
@@ -69,6 +81,18 @@ impl EpochKeeper {
         let mut inner = self.inner.lock();
         inner.unwritten = beginning != StartupWrites::All;
         inner.unsealed = beginning == StartupWrites::None;
+        inner.failure = inner.unwritten.then_some(WriteFailure::NoSpace);
+    }
+
+    /// The reason why nothing can be minted; `None` if minting works.
+    pub(crate) fn write_failure(&self) -> Option<WriteFailure> {
+        let inner = self.inner.lock();
+        if inner.unwritten { inner.failure } else { None }
+    }
+
+    /// Writes the file if an earlier attempt has failed. [`Self::write_failure`] has the result.
+    pub(crate) fn retry_write(&self) {
+        self.write_if_needed(&mut self.inner.lock()).ok();
     }
 
     /// Seals the records and writes the file, if the disk was full at the start.
@@ -234,10 +258,17 @@ impl EpochKeeper {
             return Err(EpochUnwritten);
         }
         let file = NodeFile { epoch, ..inner.file };
-        write_node_file(&self.data_dir, &file).map_err(|error| {
-            tracing::error!(%error, "the node file could not be written");
-            EpochUnwritten
-        })?;
+        if let Err(error) = write_node_file(&self.data_dir, &file) {
+            let failure = match &error {
+                NodeFileError::Io { source, .. } if is_full(source) => WriteFailure::NoSpace,
+                _ => WriteFailure::Other,
+            };
+            if inner.failure.replace(failure) != Some(failure) {
+                tracing::error!(%error, "the node file could not be written");
+            }
+            return Err(EpochUnwritten);
+        }
+        inner.failure = None;
         inner.file = file;
         inner.unwritten = false;
         self.metrics.epoch.set(i64::try_from(epoch).unwrap_or(i64::MAX));
@@ -307,7 +338,10 @@ mod tests {
         let keeper = keeper(&gone, Actor::resumed(NodeId(1), 4));
         keeper.end(4, "test");
         assert_eq!(keeper.mint(|actor| actor.id()), Err(EpochUnwritten));
+        assert_eq!(keeper.write_failure(), Some(WriteFailure::Other));
         std::fs::create_dir(&gone).unwrap();
+        keeper.retry_write();
+        assert_eq!(keeper.write_failure(), None);
         assert_eq!(keeper.mint(|actor| actor.id().epoch), Ok(5));
         assert_eq!(read_node_file(&gone).unwrap().unwrap().epoch, 5);
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use dynamo_core::membership::host_status::{HostStatus, is_overdue};
 use dynamo_core::operators::hosts::{Problem, diagnose};
 use dynamo_core::operators::messages::hosts::HostDocument;
+use dynamo_core::regions::restore::DataStatus;
 use dynamo_core::time::Mono;
 use dynamo_core::wire::headers::{HOST_STATUS, IF_CURRENT};
 use http::{HeaderMap, HeaderValue};
@@ -13,6 +14,7 @@ use service_kit::http::error::{self, ErrorCode, Outcome};
 use service_kit::shutdown::Shutdown;
 
 use crate::engine::writer::StoreState;
+use crate::epoch::WriteFailure;
 use crate::limits::ADVERTISE_INTERVAL;
 use crate::metrics::{RequestEnd, RequestMetrics};
 use crate::node::Node;
@@ -24,6 +26,8 @@ pub struct AgentContact {
     pub failing_since: Option<Mono>,
     /// The agent's reason for not joining the ring.
     pub join_obstacle: Option<String>,
+    /// True if the agent has lost the membership history.
+    pub lacks_history: bool,
 }
 
 impl Node {
@@ -46,12 +50,38 @@ impl Node {
 
     /// The state of the store in responses.
     pub fn store_status(&self) -> &'static str {
-        match (self.store.state(), self.hints.state()) {
-            _ if self.space.is_stalled() => "stalled",
-            // Both files are on one disk, and either may notice first.
-            (StoreState::Healthy, StoreState::Full) => StoreState::Full.as_str(),
-            (state, _) => state.as_str(),
+        if self.space.is_stalled() {
+            return "stalled";
         }
+        let state = match (self.store.state(), self.epochs.write_failure()) {
+            // Every read of a replica includes its hints.
+            (state, _) if state.serves_reads() && self.hints.fails_reads() => StoreState::Reopening,
+            (StoreState::Healthy, Some(WriteFailure::NoSpace)) => StoreState::Full,
+            (StoreState::Healthy, Some(WriteFailure::Other)) => StoreState::ReadOnly,
+            // Both files are on one disk, and either may notice first.
+            (StoreState::Healthy, None) if self.hints.state() == StoreState::Full => {
+                StoreState::Full
+            }
+            (state, _) => state,
+        };
+        state.as_str()
+    }
+
+    /// The problems that neither the state of the store nor the ring shows.
+    fn conditions(&self, agent: &AgentContact) -> Vec<String> {
+        let has_ring = self.view.load().is_some();
+        let has_joined = self.epochs.file().cluster_id.is_some();
+        let is_unverified = *self.data_status.read() == DataStatus::Unverified;
+        let is_fenced = self.store.gap().is_some_and(|gap| gap.fences_most());
+        let conditions = [
+            (Problem::NoRing, has_joined && !has_ring),
+            (Problem::DataUnverified, is_unverified),
+            (Problem::AwaitsRegions, is_fenced),
+            (Problem::InodesExhausted, self.space.lacks_inodes()),
+            (Problem::MembershipLost, agent.lacks_history),
+        ];
+        let present = conditions.into_iter().filter(|(_, is_present)| *is_present);
+        present.map(|(problem, _)| problem.as_str().to_owned()).collect()
     }
 
     /// The report. It needs neither the disk nor the agent.
@@ -68,12 +98,15 @@ impl Node {
         let bytes = |gauge: &prometheus::IntGauge| u64::try_from(gauge.get()).ok();
         let disk_bytes = bytes(&space.total_bytes).filter(|bytes| *bytes > 0);
         let total = self.store.total_usage();
-        let AgentContact { failing_since, join_obstacle } = self.agent.lock().clone();
+        let agent = self.agent.lock().clone();
+        let conditions = self.conditions(&agent);
+        let AgentContact { failing_since, join_obstacle, .. } = agent;
         let silence = failing_since.map(|since| self.clock.mono().since(since)).unwrap_or_default();
         HostDocument {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             store: self.store_status().to_owned(),
             store_obstacle: self.custody.obstacle(),
+            conditions,
             store_id: Some(self.epochs.file().store_id),
             disk_bytes,
             free_bytes: disk_bytes.and(bytes(&space.free_bytes)),

@@ -26,7 +26,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::background::load::RecentLoad;
 use crate::background::{self, Permits};
-use crate::background::{measure, stall};
+use crate::background::{disk, measure};
 use crate::cluster::{ClusterError, RING_READY, advertise, follow, parse_view};
 use crate::config::{BackgroundSettings, StorageConfig};
 use crate::data_dir::{OpenError, OpenedDir};
@@ -355,8 +355,8 @@ fn spawn_tasks(
     spawn_background(&mut tasks, &config.background, node, stop);
     tasks.spawn(infallible(watch_store(Arc::clone(node), context.readiness.clone(), stop.clone())));
     tasks.spawn(infallible(publish_problems(Arc::clone(node), stop.clone())));
-    let (probing, stop) =
-        (stall::run(config.data_dir.clone(), Arc::clone(&node.space)), stop.clone());
+    let probing = disk::run(Arc::clone(node), config.data_dir.clone());
+    let stop = stop.clone();
     tasks.spawn(infallible(async move { stop.unless_requested(probing).await }));
     Ok(tasks)
 }

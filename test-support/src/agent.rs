@@ -219,6 +219,7 @@ fn assign(ring: &mut RingSnapshot, nodes: usize) {
 async fn identity(State(agents): State<Agents>, node: NodeId) -> Json<NodeView> {
     Json(NodeView {
         join_obstacle: None,
+        lacks_history: false,
         node,
         name: format!("n{}", node.0),
         incarnation: Incarnation(1),

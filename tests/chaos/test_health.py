@@ -1,17 +1,21 @@
 """A host that runs but cannot do its job is named by `health`, `status`, `safe-to-stop` and its metric. Plans that do not fit are refused."""
 
 import concurrent.futures
+import contextlib
+import itertools
 import shutil
 import signal
 import socket
 import subprocess
 import uuid
+from pathlib import Path
 
 import pytest
 
+from bench.cost.volume import Volumes
 from tests.chaos.faults import Faults, empty, fill, mount_new
 from tests.support.harness import eventually
-from tests.support.hosts import STORAGE, Hosts, named
+from tests.support.hosts import STORAGE, WORKER, Hosts, named
 from tests.support.http import fetch, get_json, request
 
 pytestmark = [pytest.mark.chaos, pytest.mark.isolated]
@@ -48,6 +52,98 @@ def test_stalled_disk(binary, tmp_path):
         faults.file("sync", 3).write_text("0")
         eventually("the disk has recovered", lambda: is_healthy(hosts))
         assert [get_json(f"{hosts.url(3)}/v1/kv/likes/{number}?r=all") for number in range(10)] == [9] * 10
+
+
+def problems_of(hosts: Hosts, name: str) -> set[str]:
+    found = get_json(f"{hosts.url(1)}/v1/cluster/health").get("host_problems", [])
+    return {problem["problem"] for problem in found if problem["name"] == name}
+
+
+def put(hosts: Hosts, query: str = "", size: int = 1) -> int:
+    return request("PUT", f"{hosts.url(1)}/v1/kv/carts/{uuid.uuid4()}?{query}", bytes(size)).status
+
+
+@pytest.mark.needs("gcc")
+@pytest.mark.parametrize("file", ["records.log", "records.redb"])
+def test_one_hung_file(binary: Path, tmp_path: Path, file: str) -> None:
+    """The probe file works. The data file is synced by a checkpoint, which the small memtable soon causes."""
+    faults = Faults(tmp_path)
+    with Hosts(binary, 3, environment=faults.environment, settings={"storage-node": {"store.memtable_bytes": 1 << 20}}) as hosts:
+        faults.file("sync", 3).write_text(f"2{file}")
+        eventually("the stall is noticed", lambda: put(hosts, size=100_000) and problems_of(hosts, "host-3"))
+        assert_reported(hosts, "disk_stalled")
+        faults.file("sync", 3).write_text("0")
+        eventually("the disk has recovered", lambda: is_healthy(hosts) and put(hosts, "w=all") == 204)
+
+
+def test_slow_volume_is_not_stalled(binary: Path, tmp_path: Path) -> None:
+    """At 500 IOPS, commits wait for checkpoints, but those advance."""
+    disks = {(k, "storage-node"): tmp_path / str(k) for k in (1, 2, 3)}
+    settings = {"storage-node": {"store.memtable_bytes": 4 << 20}}
+    with contextlib.ExitStack() as stack:
+        volumes = Volumes(stack, list(disks.values()))
+        hosts = stack.enter_context(Hosts(binary, 3, data_dirs=disks, settings=settings))
+        volumes.limit(500)
+        hosts.load("large", 30_000, 1_000)
+        hosts.atoll("compact")
+        for k in hosts.numbers():
+            assert hosts.metric(k, "storage-node", "atoll_store_checkpoint_wait_seconds_count") > 0
+            assert "the disk does not respond" not in hosts.log(k, "storage-node")
+
+
+def test_exhausted_inodes(binary: Path, tmp_path: Path) -> None:
+    mount = mount_new(tmp_path, "size=400m,nr_inodes=100")
+    with Hosts(binary, 3, data_dirs={(3, "storage-node"): mount / "data"}) as hosts:
+        (mount / "other").mkdir()
+        with pytest.raises(OSError, match="No space"):
+            for number in itertools.count():
+                (mount / "other" / str(number)).touch()
+        assert_reported(hosts, "inodes_exhausted", blocks_a_stop=False)
+        hosts.stop(3)
+        hosts.start(3)
+        eventually("it refuses writes", lambda: problems_of(hosts, "host-3") == {"inodes_exhausted", "disk_full"})
+        assert command(hosts, "safe-to-stop", "host-2").returncode == 1
+        shutil.rmtree(mount / "other")
+        eventually("it recovers without a write", lambda: is_healthy(hosts))
+
+
+def test_lost_membership(binary: Path, tmp_path: Path) -> None:
+    """All hosts lose their history, and host 3 its cached ring too. The runbook's remedy ends that."""
+    with Hosts(binary, 3) as hosts:
+        eventually("the cluster is healthy", lambda: is_healthy(hosts) and put(hosts, "w=all") == 204)
+        for k in hosts.numbers():
+            hosts.stop(k)
+            shutil.move(hosts.data_dir(k, "membership") / "membership.redb", tmp_path / f"history-{k}")
+        (hosts.data_dir(3, "storage-node") / "ring.json").unlink()
+        for k in hosts.numbers():
+            hosts.start(k)
+        eventually("host 2 is reported", lambda: problems_of(hosts, "host-2") == {"membership_lost"})
+        eventually("host 3 is reported", lambda: problems_of(hosts, "host-3") >= {"membership_lost", "no_ring"})
+        eventually("the metric", lambda: hosts.metric(3, "storage-node", "atoll_host_problem") == 2)
+        stop = command(hosts, "safe-to-stop", "host-2")
+        assert stop.returncode == 1 and "has lost its history" in stop.stderr, stop
+        hosts.atoll("backup", "--out", str(tmp_path / "backup"), "--partial", "--hints-wait-s", "0")
+        hosts.kill(1, "membership")
+        shutil.move(tmp_path / "history-1", hosts.data_dir(1, "membership") / "membership.redb")
+        hosts.start(1)
+        eventually("all hosts have recovered", lambda: is_healthy(hosts))
+
+
+@pytest.mark.parametrize(("change", "departure"), [("set host-4 --weight 0", "drained"), ("leave host-4", "leaving")])
+def test_dead_host_that_departs(binary: Path, change: str, departure: str) -> None:
+    with Hosts(binary, 4) as hosts:
+        hosts.kill(4)
+        hosts.atoll("stage", *change.split())
+        hosts.atoll("commit", "--yes")
+        series = f'atoll_peer_down{{departure="{departure}",peer_name="host-4"}} 1'
+        pages = [f"{hosts.url(k, port + 1)}/metrics" for k in (1, 2, 3) for port in (STORAGE, WORKER)]
+        eventually("the metric", lambda: any(series in fetch("GET", page).text for page in pages))
+        advice = command(hosts, "health").stderr
+        assert f"host-4 is {departure}" in advice and "failed replica" in advice, advice
+        assert command(hosts, "safe-to-stop", "host-1").returncode == 1
+        for step in advice.split("`")[1].split(" && "):
+            hosts.atoll(*step.split()[1:])
+        eventually("the cluster is healthy", lambda: is_healthy(hosts))
 
 
 def test_full_disk(binary, tmp_path):

@@ -1,6 +1,8 @@
 //! Decides whether a host can do its job. [`diagnose`] is the only source of that: cluster health,
 //! the check before a stop, the list of hosts and the metric behind the alerts all use it.
 //!
+//! Invariant: every state in which a running host refuses all reads or all writes is a [`Problem`].
+//!
 //! Not here: probes. A host with a problem may still serve reads and deletes.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,16 +18,28 @@ use crate::membership::cluster_view::{ClusterView, MemberStatus, NodeInfo};
 pub enum Problem {
     /// Its storage node does not respond.
     Down,
-    /// Its disk does not complete writes.
+    /// Its storage node rejects the messages of the host that asks.
+    RejectsPeers,
+    /// Its storage node has no ring, so it serves nothing.
+    NoRing,
+    /// Its data may be from an old snapshot, and no peer has confirmed it yet.
+    DataUnverified,
+    /// Its data may be from an old snapshot, and the other regions have not been compared with it yet.
+    AwaitsRegions,
+    /// Its disk does not complete reads or writes.
     DiskStalled,
     /// Its disk is full: it serves reads and deletes.
     DiskFull,
+    /// It cannot create files, so it will refuse writes when its epoch ends.
+    InodesExhausted,
     /// Its store is recovering from an I/O error or from damage.
     StoreFailed,
     /// It has a new store, and the ring still lists the partitions of the former one.
     StoreReplaced,
     /// Its agent does not respond, so it misses changes of the ring and of buckets.
     AgentUnresponsive,
+    /// Its agent has lost the membership history, and no peer has returned it yet.
+    MembershipLost,
     /// It runs, but has not joined the ring.
     NotMember,
     /// It has the name of a member, and has not replaced it.
@@ -42,11 +56,16 @@ pub enum Problem {
 
 impl Problem {
     /// The problems that a host can report of itself.
-    pub const OWN: [Self; 7] = [
+    pub const OWN: [Self; 12] = [
+        Self::NoRing,
+        Self::DataUnverified,
+        Self::AwaitsRegions,
         Self::DiskStalled,
         Self::DiskFull,
+        Self::InodesExhausted,
         Self::StoreFailed,
         Self::AgentUnresponsive,
+        Self::MembershipLost,
         Self::NotMember,
         Self::NotReplaced,
         Self::Removed,
@@ -56,11 +75,17 @@ impl Problem {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Down => "down",
+            Self::RejectsPeers => "rejects_peers",
+            Self::NoRing => "no_ring",
+            Self::DataUnverified => "data_unverified",
+            Self::AwaitsRegions => "awaits_regions",
             Self::DiskStalled => "disk_stalled",
             Self::DiskFull => "disk_full",
+            Self::InodesExhausted => "inodes_exhausted",
             Self::StoreFailed => "store_failed",
             Self::StoreReplaced => "store_replaced",
             Self::AgentUnresponsive => "agent_unresponsive",
+            Self::MembershipLost => "membership_lost",
             Self::NotMember => "not_member",
             Self::NotReplaced => "not_replaced",
             Self::Removed => "removed",
@@ -72,9 +97,16 @@ impl Problem {
 
     fn availability(self) -> Availability {
         match self {
-            Self::Down | Self::StoreReplaced => Availability::Down,
+            Self::Down
+            | Self::RejectsPeers
+            | Self::NoRing
+            | Self::DataUnverified
+            | Self::AwaitsRegions
+            | Self::StoreReplaced => Availability::Down,
             Self::DiskStalled | Self::DiskFull | Self::StoreFailed => Availability::ReadOnly,
-            Self::AgentUnresponsive
+            Self::InodesExhausted
+            | Self::AgentUnresponsive
+            | Self::MembershipLost
             | Self::NotMember
             | Self::NotReplaced
             | Self::Removed
@@ -100,6 +132,33 @@ impl Availability {
     }
 }
 
+/// The way in which a host gives up all its data. It cannot finish that while it is down.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Departure {
+    /// It is a member with the weight 0.
+    Drained,
+    Leaving,
+}
+
+impl Departure {
+    /// `None` for a host that keeps its data, or has none.
+    pub fn of(node: &NodeInfo) -> Option<Self> {
+        match node.status {
+            MemberStatus::Leaving => Some(Self::Leaving),
+            MemberStatus::Member if node.weight == 0 => Some(Self::Drained),
+            _ => None,
+        }
+    }
+
+    /// Its word in messages and metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Drained => "drained",
+            Self::Leaving => "leaving",
+        }
+    }
+}
+
 /// The problems of a node that runs. Without a `view`, it knows no cluster yet. `report` is `None`
 /// if it has not sent one.
 pub fn diagnose(
@@ -107,10 +166,13 @@ pub fn diagnose(
     node: NodeId,
     report: Option<&HostDocument>,
 ) -> Vec<Problem> {
+    let conditions = report.map_or(&[][..], |report| &report.conditions);
+    let is_stated = |problem: &Problem| conditions.iter().any(|name| name == problem.as_str());
     let membership = match view.and_then(|view| Some((view.node(node)?.status, view))) {
         Some((MemberStatus::Member | MemberStatus::Leaving, _)) => None,
         Some((MemberStatus::Removed, _)) => Some(Problem::Removed),
         Some((_, view)) if view.namesake(node).is_some() => Some(Problem::NotReplaced),
+        None if is_stated(&Problem::NoRing) => None,
         Some((MemberStatus::Candidate, _)) | None => Some(Problem::NotMember),
     };
     let store = report.and_then(|report| match report.store.as_str() {
@@ -126,7 +188,13 @@ pub fn diagnose(
     let listed = view.and_then(|view| view.node(node)).filter(|info| info.status.may_hold());
     let stores = listed.and_then(|info| info.store_id).zip(report.and_then(|it| it.store_id));
     let replaced = stores.filter(|(listed, own)| listed != own).map(|_| Problem::StoreReplaced);
-    [store, replaced, agent, membership].into_iter().flatten().collect()
+    let stated = Problem::OWN.into_iter().filter(is_stated);
+    [store, replaced, agent, membership].into_iter().flatten().chain(stated).collect()
+}
+
+/// True if a node has refused with a code that it gives to every message of the sender.
+fn rejects_peers(host: &NodeReport<HostDocument>) -> bool {
+    matches!(host.refused.as_deref(), Some("unauthorized" | "wrong_cluster"))
 }
 
 /// The nodes whose cluster secret fits the fewest others, unless all fit. During a rotation they do.
@@ -147,14 +215,14 @@ fn with_other_secret(reports: &BTreeMap<NodeId, Option<&HostDocument>>) -> Vec<N
 /// The problems of all hosts.
 #[derive(Debug)]
 pub struct Diagnosis<'a> {
-    view: &'a ClusterView,
-    found: Vec<Finding<'a>>,
+    pub(super) view: &'a ClusterView,
+    pub(super) found: Vec<Finding<'a>>,
 }
 
 #[derive(Debug)]
-struct Finding<'a> {
-    node: &'a NodeInfo,
-    problem: Problem,
+pub(super) struct Finding<'a> {
+    pub(super) node: &'a NodeInfo,
+    pub(super) problem: Problem,
     report: Option<&'a HostDocument>,
 }
 
@@ -164,9 +232,12 @@ impl<'a> Diagnosis<'a> {
         let responded = hosts.iter().filter(|host| host.reachable);
         let reports: BTreeMap<_, _> =
             responded.map(|host| (host.node, host.report.as_ref())).collect();
+        let rejecting: BTreeSet<_> =
+            hosts.iter().filter(|host| rejects_peers(host)).map(|host| host.node).collect();
         let mut found = Vec::new();
         for node in view.nodes() {
             let (problems, report) = match reports.get(&node.id) {
+                Some(_) if rejecting.contains(&node.id) => (vec![Problem::RejectsPeers], None),
                 Some(&report) => (diagnose(Some(view), node.id, report), report),
                 None => (Vec::from_iter(node.status.may_hold().then_some(Problem::Down)), None),
             };
@@ -184,8 +255,7 @@ impl<'a> Diagnosis<'a> {
     #[must_use]
     pub fn with_processes(mut self, failed: &[(NodeId, Problem)]) -> Self {
         for &(id, problem) in failed {
-            let is_down =
-                self.found.iter().any(|it| it.node.id == id && it.problem == Problem::Down);
+            let is_down = self.has(id, Problem::Down);
             let node = self.view.node(id).filter(|node| node.status.may_hold() && !is_down);
             self.found.extend(node.map(|node| Finding { node, problem, report: None }));
         }
@@ -196,7 +266,16 @@ impl<'a> Diagnosis<'a> {
     /// The quorums that `node` counts for.
     pub fn availability(&self, node: NodeId) -> Availability {
         let own = self.found.iter().filter(|finding| finding.node.id == node);
-        own.map(|finding| finding.problem.availability()).min().unwrap_or(Availability::Up)
+        own.map(Finding::availability).min().unwrap_or(Availability::Up)
+    }
+
+    /// True if `node` has responded, with the store that the ring lists. It may still serve nothing.
+    pub fn is_reachable(&self, node: NodeId) -> bool {
+        !self.has(node, Problem::Down) && !self.has(node, Problem::StoreReplaced)
+    }
+
+    pub(super) fn has(&self, node: NodeId, problem: Problem) -> bool {
+        self.found.iter().any(|finding| finding.node.id == node && finding.problem == problem)
     }
 
     /// True if a host with data has a problem, or one fails to join. A spare host, and one that has left,
@@ -220,7 +299,7 @@ impl<'a> Diagnosis<'a> {
             .take(REMOVED_NODES_ASKED_MAX)
     }
 
-    /// The problems by host name, each with its remedy. The harmless step comes first.
+    /// The problems by host name, each with its remedy.
     pub fn problems(&self) -> Vec<HostProblem> {
         let describe = |finding: &Finding<'_>| HostProblem {
             node: finding.node.id,
@@ -230,121 +309,24 @@ impl<'a> Diagnosis<'a> {
         };
         self.found.iter().map(describe).collect()
     }
-
-    fn detail(&self, finding: &Finding<'_>) -> String {
-        let NodeInfo { id, name, status, addresses, .. } = finding.node;
-        let obstacle = finding.join_obstacle().map(|why| format!(" ({why})")).unwrap_or_default();
-        match finding.problem {
-            Problem::Down if *status == MemberStatus::Leaving => format!(
-                "{name} is leaving but does not respond, so its data cannot be handed over and no \
-                 tombstone is removed: start it. Only if it is lost for good, run `{}`",
-                force_remove(*id)
-            ),
-            Problem::Down if self.has_successor(*id) => {
-                format!("the former node of {name} does not respond")
-            }
-            Problem::Down => format!(
-                "{name} does not respond: start it, and it catches up by itself. If it runs, check \
-                 its load, address, firewall and certificate. Only if it is lost for good, see \
-                 \"Recover from a lost host\" in the manual"
-            ),
-            Problem::RouterUnavailable => format!(
-                "the router of {name} does not serve at {}: see its log, and start it; if it runs, \
-                 its /servingz says why, or else the other hosts cannot reach it",
-                addresses.router.as_deref().unwrap_or_default()
-            ),
-            Problem::WorkerUnresponsive => format!(
-                "the anti-entropy worker of {name} does not respond at {}, so repair and \
-                 rebalancing wait: see its log, and start it; if it runs, check its firewall",
-                addresses.worker.as_deref().unwrap_or_default()
-            ),
-            Problem::DiskStalled => {
-                format!("the disk of {name} is stalled, so it stores no writes: check its volume")
-            }
-            Problem::DiskFull => format!(
-                "the disk of {name} is full, so it stores no new values: {}",
-                finding.store_obstacle().unwrap_or("enlarge it, add a host or delete data")
-            ),
-            Problem::StoreFailed => format!(
-                "the store of {name} has failed, so it stores no writes: {}",
-                finding.store_obstacle().unwrap_or("see its log, and check its disk")
-            ),
-            Problem::StoreReplaced => format!(
-                "{name} has a new store, and has not announced it yet: it then copies its data \
-                 from the other hosts"
-            ),
-            Problem::AgentUnresponsive => format!(
-                "the membership agent of {name} does not respond, so the host misses changes of \
-                 the ring and of buckets: see its log, and restart it"
-            ),
-            Problem::NotMember => match finding.join_obstacle() {
-                Some(why) => format!("{name} is not a member, and keeps trying to join: {why}"),
-                None => format!("{name} is not a member: add it with `atoll join {name}`"),
-            },
-            Problem::SecretDiffers => format!(
-                "{name} has a different cluster secret than other hosts, so writes with a context \
-                 can fail: copy the secret from another host, and restart its storage node"
-            ),
-            Problem::NotReplaced => self.not_replaced(finding.node, &obstacle),
-            Problem::Removed => format!(
-                "{name} runs with the data of the removed node {id}: shut it down, or to use it \
-                 again, delete its pod, or stop it and run `atoll set-aside DIR`"
-            ),
-        }
-    }
-
-    fn not_replaced(&self, node: &NodeInfo, obstacle: &str) -> String {
-        let name = &node.name;
-        let Some(old) = self.view.namesake(node.id) else { return String::new() };
-        if self.availability(old.id) != Availability::Down {
-            return format!(
-                "a new host has the name of {name}, which is running: rename it, or run `atoll \
-                 replace {name} --with {name}`"
-            );
-        }
-        let command = if old.status == MemberStatus::Leaving {
-            force_remove(old.id)
-        } else {
-            format!("atoll replace {} --lost", self.lost_members().join(" "))
-        };
-        format!(
-            "{name} has started with an empty volume{obstacle}: bring back its old volume, or if \
-             that is lost, run `{command}`"
-        )
-    }
-
-    /// The nodes whose name a new host has started with.
-    fn former_nodes(&self) -> impl Iterator<Item = &NodeInfo> {
-        let waiting = self.found.iter().filter(|finding| finding.problem == Problem::NotReplaced);
-        waiting.filter_map(|finding| self.view.namesake(finding.node.id))
-    }
-
-    fn has_successor(&self, node: NodeId) -> bool {
-        self.former_nodes().any(|old| old.id == node)
-    }
-
-    /// The names of the members that are down, and for which a new host is waiting.
-    fn lost_members(&self) -> Vec<&str> {
-        let is_lost = |old: &&NodeInfo| {
-            old.status == MemberStatus::Member && self.availability(old.id) == Availability::Down
-        };
-        self.former_nodes().filter(is_lost).map(|old| old.name.as_str()).collect()
-    }
 }
 
 impl Finding<'_> {
-    fn store_obstacle(&self) -> Option<&str> {
+    fn availability(&self) -> Availability {
+        match (self.problem, self.report.map(|report| report.store.as_str())) {
+            (Problem::StoreFailed, Some("reopening" | "quarantined")) => Availability::Down,
+            (problem, _) => problem.availability(),
+        }
+    }
+
+    pub(super) fn store_obstacle(&self) -> Option<&str> {
         self.report?.store_obstacle.as_deref()
     }
 
-    fn join_obstacle(&self) -> Option<&str> {
+    pub(super) fn join_obstacle(&self) -> Option<&str> {
         self.report?
             .join_obstacle
             .as_deref()
             .filter(|_| self.node.status == MemberStatus::Candidate)
     }
-}
-
-fn force_remove(node: NodeId) -> String {
-    format!("atoll stage force-remove {node} && atoll commit")
 }

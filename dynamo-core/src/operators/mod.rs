@@ -2,7 +2,7 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | [`hosts`] | the problems that keep a host from doing its job |
+//! | [`hosts`], `remedies` | the problems that keep a host from doing its job; what to do about each |
 //! | [`health`] | the partitions that have all their copies, and those that do not |
 //! | [`stopping`] | the nodes that may stop now |
 //! | [`replacement`] | whether a host with an empty volume may replace its former self |
@@ -23,6 +23,7 @@ pub mod health;
 pub mod hosts;
 pub mod last_copy;
 pub mod messages;
+mod remedies;
 pub mod replacement;
 pub mod size;
 pub mod stopping;

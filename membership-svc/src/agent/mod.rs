@@ -181,6 +181,7 @@ impl Agent {
             status,
             fenced: self.is_fenced(),
             version: view.version(),
+            lacks_history: view.lacks_events(),
             join_obstacle: self
                 .join_obstacle
                 .lock()

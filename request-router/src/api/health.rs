@@ -7,7 +7,7 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::operators::health::{HealthStatus, PartitionHealth};
-use dynamo_core::operators::hosts::{Availability, Diagnosis};
+use dynamo_core::operators::hosts::Diagnosis;
 use dynamo_core::operators::messages::hosts::{HostDocument, HostProblem};
 use dynamo_core::operators::messages::operations::{NodeReport, SafeToStop, StopReasonView};
 use dynamo_core::operators::stopping::{StopRisk, stopping};
@@ -93,8 +93,7 @@ async fn check(call: &Call<'_>) -> Result<Health, Problem> {
     let clocks = || answers.iter().filter_map(|answer| answer.number("clock_ms"));
     let is_degraded = diagnosis.is_degraded() || links.iter().any(RegionStatus::is_degraded);
     let at_best = if is_degraded { HealthStatus::Degraded } else { HealthStatus::Healthy };
-    let reachable =
-        view.members().filter(|info| diagnosis.availability(info.id) > Availability::Down);
+    let reachable = view.members().filter(|info| diagnosis.is_reachable(info.id));
     Ok(Health {
         status: health.status().max(at_best).as_str(),
         nodes: view.members().count(),
@@ -176,7 +175,7 @@ async fn judge(call: &Call<'_>) -> Result<SafeToStop, Problem> {
     let diagnosis = Diagnosis::new(view, &hosts).with_processes(&failed);
     let verdict = stopping(view, node, |node| diagnosis.availability(node));
     let nodes = view.nodes().map(|info| info.id);
-    let silent = nodes.filter(|node| diagnosis.availability(*node) == Availability::Down);
+    let silent = nodes.filter(|node| !diagnosis.is_reachable(*node));
     let own = answers.iter().find(|answer| answer.node == node);
     let warn = |n: &u8| {
         format!("objects of buckets with n={n} lose their quorum whenever one of their nodes stops")

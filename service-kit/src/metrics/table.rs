@@ -104,7 +104,8 @@ metrics! {
 
     pub(crate) struct DownPeerMetrics {
         pub(crate) down: IntGaugeVec = "atoll_peer_down",
-            "1 for each storage node that this process cannot reach.", by(&["peer_name"]);
+            "1 for each storage node that this process cannot reach. `departure` is `drained`, \
+             `leaving` or empty.", by(&["departure", "peer_name"]);
     }
 
     pub(crate) struct PeerGateMetrics {

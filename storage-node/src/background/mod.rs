@@ -5,6 +5,7 @@
 //! | module | what |
 //! |---|---|
 //! | [`control`] | feeds the controller once a second |
+//! | `disk` | notices a stalled disk, and one without free inodes |
 //! | [`feed`] | builds and clears the indexes of change feeds |
 //! | [`load`] | number of recent operations |
 //! | [`scrub`] | compares tree and records, at a steady pace |
@@ -17,12 +18,12 @@
 pub mod age;
 pub mod control;
 mod counting;
+pub(crate) mod disk;
 pub mod feed;
 pub mod load;
 pub(crate) mod measure;
 pub mod scrub;
 pub mod shed;
-pub(crate) mod stall;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

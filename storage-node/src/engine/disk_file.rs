@@ -14,6 +14,7 @@ use service_kit::disk::synced_file::{IfMissing, Unsynced};
 use super::aside::{directory_of, sync_dir};
 use super::redb_engine::file::{Blocks, DataFile, OpenFile};
 use super::space::{DirVolume, ReservedFile, Volume};
+use super::timed::{PendingCalls, TimedFile};
 use crate::limits::{CHECK_READ_PAGES, QUICK_REPAIR_FILE_BYTES, STORE_PAGE_BYTES};
 
 /// Suffix of the copy that a compaction makes.
@@ -28,13 +29,21 @@ pub(super) struct DiskFile {
     /// The writes that a failed sync may have lost: of the file, and of its copy.
     unsynced: Mutex<(Unsynced, Unsynced)>,
     is_paced: bool,
+    /// Those of the file, its copy and its commit log.
+    pub(super) calls: PendingCalls,
 }
 
 impl DiskFile {
     pub(super) fn new(path: PathBuf) -> Self {
         let mut copy = path.clone().into_os_string();
         copy.push(COPY);
-        Self { path, copy: copy.into(), unsynced: Mutex::default(), is_paced: false }
+        Self {
+            path,
+            copy: copy.into(),
+            unsynced: Mutex::default(),
+            is_paced: false,
+            calls: PendingCalls::default(),
+        }
     }
 
     /// A file behind a commit log. No request waits for its syncs.
@@ -54,7 +63,8 @@ impl DiskFile {
     ) -> Result<OpenFile, DatabaseError> {
         let file = unsynced.open_paged(path, if_missing)?;
         let volume = DirVolume::of_file(path);
-        let backend = Box::new(ReservedFile { file, volume });
+        let file = ReservedFile { file, volume };
+        let backend = Box::new(TimedFile { file, calls: self.calls.clone() });
         // A handle of its own, for which the system reads ahead.
         let blocks = Box::new(OpenOptions::new().read(true).write(true).open(path)?);
         let file = OpenFile { backend, blocks };
@@ -109,6 +119,10 @@ impl DataFile for DiskFile {
 
     fn settle(&self) -> io::Result<()> {
         sync_dir(directory_of(&self.path))
+    }
+
+    fn tick_calls(&self) -> u32 {
+        self.calls.tick()
     }
 }
 

@@ -17,6 +17,7 @@ use super::logged::{Budget, LoggedEngine, OpenSegment, SEGMENTS};
 use super::memory::MemoryEngine;
 use super::redb_engine::RedbEngine;
 use super::space::{DirVolume, ReservedFile};
+use super::timed::TimedFile;
 use crate::config::StoreSettings;
 use crate::engine::{Acceptance, Check, Engine, TableId};
 
@@ -112,7 +113,9 @@ fn open_logged(
     checked: Option<&Gauge>,
     check: &Check<'_>,
 ) -> Result<LoggedEngine, EngineError> {
-    let base = open_redb(DiskFile::paced(path), settings.cache_bytes, LOGGED_TABLES, checked)?;
+    let main_file = DiskFile::paced(path);
+    let calls = main_file.calls.clone();
+    let base = open_redb(main_file, settings.cache_bytes, LOGGED_TABLES, checked)?;
     let (directory, unsynced) = (data_dir.to_owned(), <[Unsynced; SEGMENTS]>::default());
     let open: OpenSegment = Box::new(move |segment, if_missing: IfMissing| {
         let path = log_path(&directory, segment);
@@ -122,7 +125,8 @@ fn open_logged(
         if is_new {
             sync_dir(&directory)?;
         }
-        Ok(Box::new(ReservedFile { file, volume: DirVolume::of_file(&path) }))
+        let file = ReservedFile { file, volume: DirVolume::of_file(&path) };
+        Ok(Box::new(TimedFile { file, calls: calls.clone() }))
     });
     let disk = statvfs(data_dir).map_or(u64::MAX, |disk| disk.f_blocks * disk.f_frsize);
     let budget = Budget::new(settings.cache_bytes as u64, settings.memtable_bytes, disk);

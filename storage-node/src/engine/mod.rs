@@ -8,6 +8,7 @@
 //! | `redb_engine`, `memory` | redb alone; tables in memory |
 //! | `files`, `disk_file` | opening the files of a data directory; a redb file on a real disk |
 //! | `paced` | syncing the main file in slices, between which the log gets the disk |
+//! | `timed` | reads, writes and syncs that have not returned |
 //! | [`writer`], `queue` | one writer for each file, group commit, behaviour after failures |
 //! | `readers` | threads that wait for the disk in place of requests and the writer |
 //! | [`state`], [`space`] | the state of a file; free space on the disk |
@@ -45,6 +46,7 @@ mod redb_engine;
 pub(crate) mod slow_reads;
 #[cfg(test)]
 pub(crate) mod test_disk;
+mod timed;
 
 use std::fmt::Debug;
 use std::ops::Bound;

@@ -341,9 +341,9 @@ pub const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause between two probes of the disk. Each costs one sync.
 pub const DISK_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The unit in which the time of a probe is counted.
+/// The unit in which the time of a probe, or of a call on a file, is counted.
 pub const DISK_PROBE_TICK: Duration = Duration::from_millis(500);
 
-/// Ticks after which a probe shows that the disk is stalled.
+/// Ticks after which either shows that the disk is stalled.
 pub const DISK_STALL_TICKS: u32 =
     (dynamo_core::limits::DISK_STALL_TIME.as_millis() / DISK_PROBE_TICK.as_millis()) as u32;

@@ -392,6 +392,12 @@ impl Store {
         self.writer.state()
     }
 
+    /// Advances the time of the pending reads, writes and syncs of its files by one tick, and returns
+    /// the age of the oldest.
+    pub(crate) fn tick_calls(&self) -> u32 {
+        self.engine.file().map_or(0, |file| file.tick_calls())
+    }
+
     /// The reason why the files could not be reopened, until they are open again.
     pub fn reopen_failure(&self) -> Option<String> {
         self.writer.reopen_failure()

@@ -117,6 +117,9 @@ pub struct NodeView {
     /// The reason why it has not joined the ring, if it is configured to join by itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub join_obstacle: Option<String>,
+    /// True if it has lost events of the membership history, and no peer has returned them yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_history: bool,
 }
 
 /// Asks a member to call the storage node and the agent of `node`, at the addresses that it gossips.

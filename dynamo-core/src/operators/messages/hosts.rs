@@ -22,7 +22,11 @@ pub struct HostDocument {
     /// The reason why it keeps damaged files that it would be better off without, and the remedy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store_obstacle: Option<String>,
-    /// The id of that store.
+    /// Names of the problems that no other field shows: see [`crate::operators::hosts::Problem`].
+    /// Unknown ones are ignored.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<String>,
+    /// The id of its store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store_id: Option<StoreId>,
     /// Size of the file system of its data; absent if unknown.

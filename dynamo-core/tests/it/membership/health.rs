@@ -3,12 +3,14 @@
 use dynamo_core::id::StoreId;
 use dynamo_core::membership::auto_join;
 use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::membership::registers::StagedChange;
 use dynamo_core::membership::view::Delta;
 use dynamo_core::operators::health::HealthStatus::{self, Degraded, Healthy, Unavailable};
 use dynamo_core::operators::health::PartitionHealth;
 use dynamo_core::operators::hosts::{Availability, Diagnosis, Problem};
 use dynamo_core::operators::messages::hosts::HostDocument;
 use dynamo_core::operators::messages::operations::NodeReport;
+use dynamo_core::operators::stopping::stopping;
 use serde_json::{Value, json};
 
 use crate::membership::cluster::{NOW, at_rest, commit, leave, on_host};
@@ -44,6 +46,11 @@ fn a_member_that_cannot_do_its_job_degrades_the_cluster() {
         (json!({ "store": "full" }), "disk_full", Unavailable),
         (json!({ "store": "read_only" }), "store_failed", Unavailable),
         (json!({ "agent_silent_ms": 10_000 }), "agent_unresponsive", Degraded),
+        (json!({ "conditions": ["no_ring"] }), "no_ring", Unavailable),
+        (json!({ "conditions": ["data_unverified"] }), "data_unverified", Unavailable),
+        (json!({ "conditions": ["awaits_regions"] }), "awaits_regions", Unavailable),
+        (json!({ "conditions": ["inodes_exhausted"] }), "inodes_exhausted", Degraded),
+        (json!({ "conditions": ["membership_lost", "unknown"] }), "membership_lost", Degraded),
     ];
     for (fields, problem, beside_a_dead_host) in rows {
         let mut hosts = vec![running(2, &fields)];
@@ -51,6 +58,10 @@ fn a_member_that_cannot_do_its_job_degrades_the_cluster() {
         assert_eq!(judge(&view, &hosts).0, beside_a_dead_host, "{fields}");
         hosts.extend(healthy(&[1]));
         assert_eq!(judge(&view, &hosts), (Degraded, vec![format!("n2 {problem}")]));
+        let diagnosis = Diagnosis::new(&view, &hosts);
+        let verdict = stopping(&view, node(1), |node| diagnosis.availability(node));
+        assert_eq!(verdict.risks.is_empty(), beside_a_dead_host == Degraded, "{fields}");
+        assert!(diagnosis.is_reachable(node(2)), "{fields}");
     }
     let mut hosts = healthy(&[0, 1]);
     hosts.push(running(2, &json!({ "agent_silent_ms": 3_000 })));
@@ -80,13 +91,52 @@ fn hosts_that_wait_for_their_replacement_name_one_command() {
 }
 
 #[test]
-fn a_dead_host_that_is_leaving_names_its_forced_removal() {
-    let mut view = at_rest(on_host(0, 0), 4, &[]);
-    commit(&mut view, &[leave(3)]);
-    let (view, hosts) = (view.cluster_view().unwrap(), healthy(&[0, 1, 2]));
-    let problems = Diagnosis::new(&view, &hosts).problems();
-    assert!(problems[0].detail.contains(&format!("force-remove {}", node(3))), "{problems:?}");
-    assert!(Diagnosis::new(&view, &hosts).is_degraded(), "it stops tombstone removal");
+fn a_dead_host_that_is_drained_or_leaving_names_its_forced_removal() {
+    let drain = StagedChange::SetWeight { node: node(3), weight: 0 };
+    for (change, state) in [(leave(3), "n3 is leaving"), (drain, "n3 is drained")] {
+        let mut view = at_rest(on_host(0, 0), 4, &[]);
+        commit(&mut view, &[change]);
+        let view = view.cluster_view().unwrap();
+        let hosts = healthy(&[0, 1, 2]);
+        let diagnosis = Diagnosis::new(&view, &hosts);
+        let detail = &diagnosis.problems()[0].detail;
+        let command = format!("force-remove {}", node(3));
+        for part in [state, "counts as a failed replica", &command, "loses any write"] {
+            assert!(detail.contains(part), "{detail}");
+        }
+        assert!(diagnosis.is_degraded(), "it stops tombstone removal");
+        assert!(Diagnosis::new(&view, &healthy(&[0, 1, 2, 3])).problems().is_empty());
+    }
+}
+
+#[test]
+fn a_host_that_rejects_its_peers_counts_for_nothing() {
+    let view = at_rest(on_host(0, 0), 3, &[]).cluster_view().unwrap();
+    let beside = |others: &[usize], code: &str| {
+        let mut hosts = healthy(others);
+        let refused = Some(code.to_owned());
+        hosts.push(NodeReport { refused, report: None, ..running(2, &json!({})) });
+        judge(&view, &hosts)
+    };
+    for code in ["unauthorized", "wrong_cluster"] {
+        assert_eq!(beside(&[0, 1], code), (Degraded, vec!["n2 rejects_peers".to_owned()]));
+        assert_eq!(beside(&[0], code).0, Unavailable);
+    }
+    assert_eq!(beside(&[0, 1], "overloaded"), (Healthy, vec![]));
+}
+
+#[test]
+fn a_store_that_is_closed_does_not_count_for_reads() {
+    let view = at_rest(on_host(0, 0), 3, &[]).cluster_view().unwrap();
+    let rows = [
+        ("read_only", Availability::ReadOnly),
+        ("reopening", Availability::Down),
+        ("quarantined", Availability::Down),
+    ];
+    for (store, expected) in rows {
+        let hosts = [running(2, &json!({ "store": store }))];
+        assert_eq!(Diagnosis::new(&view, &hosts).availability(node(2)), expected, "{store}");
+    }
 }
 
 #[test]

@@ -30,6 +30,12 @@ pub(crate) trait DataFile: Send + Sync {
 
     /// Makes the name of the file durable.
     fn settle(&self) -> io::Result<()>;
+
+    /// Advances the time of the pending reads, writes and syncs by one tick, and returns the age of
+    /// the oldest.
+    fn tick_calls(&self) -> u32 {
+        0
+    }
 }
 
 /// Two handles on one file.

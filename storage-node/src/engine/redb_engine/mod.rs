@@ -176,6 +176,11 @@ impl RedbEngine {
         self.file.room()
     }
 
+    /// See [`DataFile::tick_calls`].
+    pub(crate) fn tick_calls(&self) -> u32 {
+        self.file.tick_calls()
+    }
+
     /// Bytes that were written so far. Those of a buffered commit may still be in the cache.
     pub(crate) fn written(&self) -> u64 {
         self.written.load(Ordering::Relaxed)

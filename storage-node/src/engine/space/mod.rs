@@ -145,6 +145,7 @@ pub struct Space {
     /// See [`Self::spare`].
     spare: AtomicU64,
     is_stalled: AtomicBool,
+    lacks_inodes: AtomicBool,
     inner: Mutex<Inner>,
 }
 
@@ -169,7 +170,7 @@ impl Space {
         Self::new(Box::new(DirVolume { dir }), metrics, now)
     }
 
-    /// True while the disk does not complete writes.
+    /// True while the disk does not complete reads or writes.
     pub fn is_stalled(&self) -> bool {
         self.is_stalled.load(Ordering::Relaxed)
     }
@@ -177,6 +178,15 @@ impl Space {
     /// Sets [`Self::is_stalled`], and returns its previous value.
     pub(crate) fn set_stalled(&self, is_stalled: bool) -> bool {
         self.is_stalled.swap(is_stalled, Ordering::Relaxed)
+    }
+
+    /// True while no file can be created, because the file system has no free inode.
+    pub(crate) fn lacks_inodes(&self) -> bool {
+        self.lacks_inodes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_lacks_inodes(&self, lacks_inodes: bool) {
+        self.lacks_inodes.store(lacks_inodes, Ordering::Relaxed);
     }
 
     pub(crate) fn new(volume: Box<dyn Volume>, metrics: SpaceMetrics, now: Mono) -> Self {
@@ -189,6 +199,7 @@ impl Space {
             written: AtomicU64::new(0),
             spare: AtomicU64::new(u64::MAX),
             is_stalled: AtomicBool::new(false),
+            lacks_inodes: AtomicBool::new(false),
             inner: Mutex::new(Inner { checked: now, granted: now, blind: false }),
         };
         // The reserve does not shrink yet: it has the room for the log of the last process.

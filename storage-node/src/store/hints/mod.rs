@@ -279,6 +279,12 @@ impl HintStore {
         Ok(records)
     }
 
+    /// True if [`Self::for_object`] fails for every object, and with it every read of a replica.
+    pub(crate) fn fails_reads(&self) -> bool {
+        self.accounts.total().hints > 0
+            && (!self.state().serves_reads() || self.readers().is_hung())
+    }
+
     /// True if any hint is kept for `object`.
     pub fn owes(&self, object: &ObjectKey) -> Result<bool, StoreError> {
         if self.accounts.total().hints == 0 {
