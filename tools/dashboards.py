@@ -293,7 +293,7 @@ NODE = {
     "Store": [[
         Panel("Problems", "none", "Hosts that cannot do all of their job, by reason, as `atoll health` reports them.",
               ("{{problem}}", f"sum by (problem) ({peak('atoll_host_problem')})"),
-              alerts=("AtollDiskStalled", "AtollAgentUnresponsive", "AtollHostNotMember", "AtollHostNotReplaced")),
+              alerts=("AtollHostUnhealthy", "AtollDiskStalled", "AtollAgentUnresponsive", "AtollHostNotMember", "AtollHostNotReplaced")),
     ], [
         Panel("State", "none", "0 healthy, 1 read-only after a failure, 2 reopening, 3 damaged, 4 disk full.",
               ("{{pod}} {{file}}", f"max by (pod, file) ({peak('atoll_store_state')})"), mappings=STATES, maximum=4, alerts=("AtollStoreUnhealthy",)),

@@ -252,6 +252,26 @@ tests:
               summary: "A peer is unreachable"
               description: "atoll-2 has been unreachable for 5 minutes, from 2 of the hosts. Its writes are stored as hints."
               runbook_url: docs/runbooks/AtollPeerDown.md
+  - name: AtollPeerDown names the forced removal of a host that is drained or leaving
+    interval: 1m
+    input_series:
+      - {series: 'atoll_peer_down{namespace="shop",pod="atoll-0",peer_name="atoll-3"}', values: '1x3 stale'}
+      - {series: 'atoll_peer_down{namespace="shop",pod="atoll-0",peer_name="atoll-3",departure="drained"}', values: '_x4 1x60'}
+      - {series: 'atoll_peer_down{namespace="shop",pod="atoll-0",peer_name="atoll-4",departure="leaving"}', values: '1x60'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollPeerDown
+        exp_alerts:
+          - exp_labels: {namespace: shop, peer_name: atoll-3, departure: drained, severity: warning}
+            exp_annotations:
+              summary: "A peer is unreachable"
+              description: "atoll-3 has been unreachable for 5 minutes, from 1 of the hosts. It is drained, but counts as a failed replica until it has handed over its data. Start it. Only if it is lost for good, run the `force-remove` command that `atoll health` prints: that is final, and loses any write that only this host has."
+              runbook_url: docs/runbooks/AtollPeerDown.md
+          - exp_labels: {namespace: shop, peer_name: atoll-4, departure: leaving, severity: warning}
+            exp_annotations:
+              summary: "A peer is unreachable"
+              description: "atoll-4 has been unreachable for 5 minutes, from 1 of the hosts. It is leaving, but counts as a failed replica until it has handed over its data. Start it. Only if it is lost for good, run the `force-remove` command that `atoll health` prints: that is final, and loses any write that only this host has."
+              runbook_url: docs/runbooks/AtollPeerDown.md
   - name: AtollPeerDown rests
     interval: 1m
     input_series:
@@ -1271,7 +1291,7 @@ tests:
           - exp_labels: {namespace: shop, pod: atoll-0, severity: critical}
             exp_annotations:
               summary: "A disk is stalled"
-              description: "The disk of atoll-0 does not complete writes. Requests use the other replicas. Check its volume."
+              description: "The disk of atoll-0 does not respond. Requests use the other replicas. Check its volume."
               runbook_url: docs/runbooks/AtollDiskStalled.md
   - name: AtollDiskStalled rests after a short stall
     interval: 1m
@@ -1282,6 +1302,108 @@ tests:
       - eval_time: 20m
         alertname: AtollDiskStalled
         exp_alerts: []
+  - name: AtollHostUnhealthy fires for each problem without an alert of its own
+    interval: 1m
+    input_series:
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="no_ring"}', values: '1x30'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-1",problem="data_unverified"}', values: '1x30'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-2",problem="awaits_regions"}', values: '1x30'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-3",problem="inodes_exhausted"}', values: '1x30'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-4",problem="membership_lost"}', values: '1x30'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-5",problem="store_failed"}', values: '1x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollHostUnhealthy
+        exp_alerts:
+          - exp_labels: {namespace: shop, pod: atoll-0, problem: no_ring, severity: critical}
+            exp_annotations:
+              summary: "A host cannot do all of its work"
+              description: "atoll-0 has had the problem `no_ring` for 5 minutes. `atoll health` has the consequence and the remedy. Do not stop another host meanwhile."
+              runbook_url: docs/runbooks/AtollHostUnhealthy.md
+          - exp_labels: {namespace: shop, pod: atoll-1, problem: data_unverified, severity: critical}
+            exp_annotations:
+              summary: "A host cannot do all of its work"
+              description: "atoll-1 has had the problem `data_unverified` for 5 minutes. `atoll health` has the consequence and the remedy. Do not stop another host meanwhile."
+              runbook_url: docs/runbooks/AtollHostUnhealthy.md
+          - exp_labels: {namespace: shop, pod: atoll-2, problem: awaits_regions, severity: critical}
+            exp_annotations:
+              summary: "A host cannot do all of its work"
+              description: "atoll-2 has had the problem `awaits_regions` for 5 minutes. `atoll health` has the consequence and the remedy. Do not stop another host meanwhile."
+              runbook_url: docs/runbooks/AtollHostUnhealthy.md
+          - exp_labels: {namespace: shop, pod: atoll-3, problem: inodes_exhausted, severity: critical}
+            exp_annotations:
+              summary: "A host cannot do all of its work"
+              description: "atoll-3 has had the problem `inodes_exhausted` for 5 minutes. `atoll health` has the consequence and the remedy. Do not stop another host meanwhile."
+              runbook_url: docs/runbooks/AtollHostUnhealthy.md
+          - exp_labels: {namespace: shop, pod: atoll-4, problem: membership_lost, severity: critical}
+            exp_annotations:
+              summary: "A host cannot do all of its work"
+              description: "atoll-4 has had the problem `membership_lost` for 5 minutes. `atoll health` has the consequence and the remedy. Do not stop another host meanwhile."
+              runbook_url: docs/runbooks/AtollHostUnhealthy.md
+          - exp_labels: {namespace: shop, pod: atoll-5, problem: store_failed, severity: critical}
+            exp_annotations:
+              summary: "A host cannot do all of its work"
+              description: "atoll-5 has had the problem `store_failed` for 5 minutes. `atoll health` has the consequence and the remedy. Do not stop another host meanwhile."
+              runbook_url: docs/runbooks/AtollHostUnhealthy.md
+  - name: AtollHostUnhealthy rests if another alert has the problem
+    interval: 1m
+    input_series:
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="disk_stalled"}', values: '1x30'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="disk_full"}', values: '1x30'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="agent_unresponsive"}', values: '1x30'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="not_member"}', values: '1x30'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="not_replaced"}', values: '1x30'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="removed"}', values: '1x30'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-1",problem="store_failed"}', values: '1x30'}
+      - {series: 'atoll_store_state{namespace="shop",pod="atoll-1",file="records"}', values: '2x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollHostUnhealthy
+        exp_alerts: []
+  - name: No host is reported during a rolling restart
+    interval: 1m
+    input_series:
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="no_ring"}', values: '0x2 stale _ 1 1 0x30'}
+      - {series: 'atoll_peer_down{namespace="shop",pod="atoll-1",peer_name="atoll-0"}', values: '_x3 1 1 1 stale'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-1",problem="no_ring"}', values: '0x6 stale _ 1 1 0x30'}
+      - {series: 'atoll_peer_down{namespace="shop",pod="atoll-2",peer_name="atoll-1"}', values: '_x7 1 1 1 stale'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-2",problem="no_ring"}', values: '0x10 stale _ 1 1 0x30'}
+      - {series: 'atoll_peer_down{namespace="shop",pod="atoll-0",peer_name="atoll-2"}', values: '_x11 1 1 1 stale'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollHostUnhealthy
+        exp_alerts: []
+    promql_expr_test:
+      - expr: max_over_time(ALERTS{alertname=~"AtollHostUnhealthy|AtollPeerDown",alertstate="firing"}[1h])
+        eval_time: 40m
+        exp_samples: []
+  - name: No host is reported during a join
+    interval: 1m
+    input_series:
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-3",problem="not_member"}', values: '1x8 0x30'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-3",problem="no_ring"}', values: '0x7 1 0x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollHostUnhealthy
+        exp_alerts: []
+    promql_expr_test:
+      - expr: max_over_time(ALERTS{alertname=~"AtollHostUnhealthy|AtollPeerDown",alertstate="firing"}[1h])
+        eval_time: 40m
+        exp_samples: []
+  - name: No host is reported during a leave, in which the host restarts once
+    interval: 1m
+    input_series:
+      - {series: 'atoll_peer_down{namespace="shop",pod="atoll-0",peer_name="atoll-3",departure="leaving"}', values: '_x5 1 1 1 stale'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-3",problem="no_ring"}', values: '0x4 stale _ 1 1 0x10 stale'}
+      - {series: 'atoll_host_problem{namespace="shop",pod="atoll-3",problem="removed"}', values: '0x15 1x3 stale'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: AtollHostUnhealthy
+        exp_alerts: []
+    promql_expr_test:
+      - expr: max_over_time(ALERTS{alertname=~"AtollHostUnhealthy|AtollPeerDown",alertstate="firing"}[1h])
+        eval_time: 40m
+        exp_samples: []
   - name: AtollDiskFull fires
     interval: 1m
     input_series:

@@ -117,15 +117,15 @@ groups:
       - alert: AtollPeerDown
         # A host that is cut off from a working cluster would name all the others.
         expr: |
-          count by (namespace, peer_name) (
-            group by (namespace, pod, peer_name) (atoll_peer_down)
+          count by (namespace, peer_name, departure) (
+            group by (namespace, pod, peer_name, departure) (atoll_peer_down)
               unless on (namespace, pod) (atoll_router_not_serving == 1 and on (namespace) max by (namespace, pod) (atoll_router_not_serving) == 0)
           )
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: A peer is unreachable
-          description: "{{ $labels.peer_name }} has been unreachable for 5 minutes, from {{ $value }} of the hosts. Its writes are stored as hints."
+          description: "{{ $labels.peer_name }} has been unreachable for 5 minutes, from {{ $value }} of the hosts. {{ with $labels.departure }}It is {{ . }}, but counts as a failed replica until it has handed over its data. Start it. Only if it is lost for good, run the `force-remove` command that `atoll health` prints: that is final, and loses any write that only this host has.{{ else }}Its writes are stored as hints.{{ end }}"
           runbook_url: docs/runbooks/AtollPeerDown.md
       - alert: AtollClusterBusy
         # Operations queue first, and Redis commands only queue. Far above capacity, most are refused without waiting.
@@ -412,7 +412,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A disk is stalled
-          description: "The disk of {{ $labels.pod }} does not complete writes. Requests use the other replicas. Check its volume."
+          description: "The disk of {{ $labels.pod }} does not respond. Requests use the other replicas. Check its volume."
           runbook_url: docs/runbooks/AtollDiskStalled.md
       - alert: AtollDiskFull
         expr: max by (namespace, pod) (atoll_host_problem{problem="disk_full"}) > 0
@@ -422,6 +422,17 @@ groups:
           summary: A disk is full
           description: "The disk of {{ $labels.pod }} is full. Reads and deletes still work, and writes go to the other replicas."
           runbook_url: docs/runbooks/AtollDiskFull.md
+      - alert: AtollHostUnhealthy
+        # Every problem that has no alert of its own.
+        expr: |
+          max by (namespace, pod, problem) (atoll_host_problem{problem!~"disk_stalled|disk_full|agent_unresponsive|not_member|not_replaced|removed"}) > 0
+          unless on (namespace, pod) ALERTS{alertname="AtollStoreUnhealthy"}
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A host cannot do all of its work
+          description: "{{ $labels.pod }} has had the problem `{{ $labels.problem }}` for 5 minutes. `atoll health` has the consequence and the remedy. Do not stop another host meanwhile."
+          runbook_url: docs/runbooks/AtollHostUnhealthy.md
       - alert: AtollDiskAlmostFull
         # For a sudden change, which the long trend of AtollDiskFillsUp would show too late.
         # Both trends leave out the commit log and the reserve, whose sizes are bounded. Hosts of 0.7.0 do not report the log.
