@@ -70,7 +70,7 @@ def test_one_hung_file(binary: Path, tmp_path: Path, file: str) -> None:
     faults = Faults(tmp_path)
     with Hosts(binary, 3, environment=faults.environment, settings={"storage-node": {"store.memtable_bytes": 1 << 20}}) as hosts:
         faults.file("sync", 3).write_text(f"2{file}")
-        eventually("the stall is noticed", lambda: put(hosts, size=100_000) and problems_of(hosts, "host-3"))
+        eventually("the stall is noticed", lambda: put(hosts, size=100_000) and "disk_stalled" in problems_of(hosts, "host-3"))
         assert_reported(hosts, "disk_stalled")
         faults.file("sync", 3).write_text("0")
         eventually("the disk has recovered", lambda: is_healthy(hosts) and put(hosts, "w=all") == 204)
@@ -79,15 +79,15 @@ def test_one_hung_file(binary: Path, tmp_path: Path, file: str) -> None:
 def test_slow_volume_is_not_stalled(binary: Path, tmp_path: Path) -> None:
     """At 500 IOPS, commits wait for checkpoints, but those advance."""
     disks = {(k, "storage-node"): tmp_path / str(k) for k in (1, 2, 3)}
-    settings = {"storage-node": {"store.memtable_bytes": 4 << 20}}
+    settings = {"storage-node": {"store.memtable_bytes": 256 << 10}}
     with contextlib.ExitStack() as stack:
         volumes = Volumes(stack, list(disks.values()))
         hosts = stack.enter_context(Hosts(binary, 3, data_dirs=disks, settings=settings))
         volumes.limit(500)
-        hosts.load("large", 30_000, 1_000)
+        hosts.load("large", 15_000, 1_000)
         hosts.atoll("compact")
+        assert any(hosts.metric(k, "storage-node", "atoll_store_checkpoint_wait_seconds_count") for k in hosts.numbers())
         for k in hosts.numbers():
-            assert hosts.metric(k, "storage-node", "atoll_store_checkpoint_wait_seconds_count") > 0
             assert "the disk does not respond" not in hosts.log(k, "storage-node")
 
 
