@@ -16,8 +16,8 @@ use crate::shutdown::Shutdown;
 /// True while a thread of the runtime reads without having handed its tasks over.
 static IS_READING: AtomicBool = AtomicBool::new(false);
 
-/// Runs one read of a file.
-pub(super) fn read<T>(read: impl FnOnce() -> T) -> T {
+/// Runs one read of a file, or another short call that may wait for the disk.
+pub fn read<T>(read: impl FnOnce() -> T) -> T {
     let flavor = Handle::try_current().map(|runtime| runtime.runtime_flavor());
     if !matches!(flavor, Ok(RuntimeFlavor::MultiThread)) {
         return read();

@@ -115,8 +115,13 @@ struct Writing {
 
 impl Open {
     fn table(&self, name: &str) -> Result<ReadTable, EngineError> {
-        let transaction = self.database.begin_read().map_err(|error| transaction_error(&error))?;
-        transaction.open_table(definition(name)).map_err(table_error)
+        self.begin_read()?.open_table(definition(name)).map_err(table_error)
+    }
+
+    /// It may wait for the disk, because redb holds a lock while it grows and syncs the file.
+    fn begin_read(&self) -> Result<redb::ReadTransaction, EngineError> {
+        let begun = service_kit::disk::blocking::read(|| self.database.begin_read());
+        begun.map_err(|error| transaction_error(&error))
     }
 }
 
@@ -322,7 +327,7 @@ impl RedbEngine {
     /// The value under `key` in a table that the file may not have.
     pub(crate) fn get_by_name(&self, name: &str, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         self.with(|open| {
-            let begun = open.database.begin_read().map_err(|error| transaction_error(&error))?;
+            let begun = open.begin_read()?;
             match begun.open_table(definition(name)) {
                 Err(redb::TableError::TableDoesNotExist(_)) => Ok(None),
                 table => value_of(&table.map_err(table_error)?, key),
@@ -382,7 +387,7 @@ impl Engine for RedbEngine {
 
     fn snapshot(&self, look: &mut Look<'_>) -> Result<(), EngineError> {
         self.with(|open| {
-            let begun = open.database.begin_read().map_err(|error| transaction_error(&error))?;
+            let begun = open.begin_read()?;
             let mut tables = Vec::with_capacity(self.tables.len());
             for name in self.tables {
                 tables.push(begun.open_table(definition(name)).map_err(table_error)?);
