@@ -69,6 +69,7 @@ pub struct RequestRouter;
 impl Service for RequestRouter {
     type Config = RouterConfig;
     const NAME: &'static str = "request-router";
+    const THREADS_MAX: usize = service_kit::limits::REQUEST_THREADS_MAX;
 
     async fn run(context: ServiceContext<RouterConfig>) -> Result<(), RunError> {
         context.readiness.require(RING);

@@ -4,6 +4,14 @@
 
 use std::time::Duration;
 
+/// Default bound of the worker threads of a router or storage node. Each thread has a stack and a cache
+/// of the allocator, and the chart's memory limits do not grow with the machine. This many threads take
+/// more puts than the single writer of a store can commit.
+pub const REQUEST_THREADS_MAX: usize = 16;
+
+/// The same for a membership agent or worker, whose work is paced.
+pub const BACKGROUND_THREADS_MAX: usize = 4;
+
 /// Connections of one listener. Beyond it a connection gets 503 `overloaded` and is closed: each one
 /// costs a socket and two buffers.
 pub const CONNECTIONS_MAX: usize = 4096;

@@ -75,6 +75,7 @@ pub struct StorageService;
 impl Service for StorageService {
     type Config = StorageConfig;
     const NAME: &'static str = "storage-node";
+    const THREADS_MAX: usize = service_kit::limits::REQUEST_THREADS_MAX;
 
     fn run(context: Context) -> impl Future<Output = Result<(), RunError>> + Send {
         run(context, |_| {})

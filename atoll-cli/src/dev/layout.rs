@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use request_router::config::RedisConfig;
 use serde::Serialize;
 use service_kit::launch::RuntimeConfig;
+use service_kit::limits::REQUEST_THREADS_MAX;
 
 use crate::dev::args::{PORTS_PER_HOST, Service};
 use crate::dev::cluster_file::ClusterFile;
@@ -158,7 +159,7 @@ impl Place {
 /// Number of worker threads of a process. All hosts share the cores of this machine, and threads
 /// that share a core only wake each other.
 fn worker_threads(hosts: u16) -> usize {
-    RuntimeConfig::default().workers().div_ceil(usize::from(hosts).max(1))
+    RuntimeConfig::default().workers(REQUEST_THREADS_MAX).div_ceil(usize::from(hosts).max(1))
 }
 
 /// Directory of a host.
@@ -279,7 +280,7 @@ mod tests {
 
     #[test]
     fn the_hosts_share_the_threads_of_one() {
-        let alone = RuntimeConfig::default().workers();
+        let alone = RuntimeConfig::default().workers(REQUEST_THREADS_MAX);
         let of_each: Vec<usize> = [1, 2, u16::MAX].into_iter().map(worker_threads).collect();
         assert_eq!(of_each, [alone, alone.div_ceil(2), 1]);
     }

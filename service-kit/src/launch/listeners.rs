@@ -46,7 +46,7 @@ const KEEP_ALIVE_S_MAX: u64 = 24 * 60 * 60;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RuntimeConfig {
-    /// Threads that run tasks; 0 for one per core, at least two.
+    /// Threads that run tasks. 0 means one per core: at least 2, and at most 16, or 4 in the membership agent and the worker.
     pub worker_threads: usize,
     /// Graceful shutdown timeout in milliseconds.
     pub drain_timeout_ms: u64,
@@ -68,13 +68,14 @@ impl Default for RuntimeConfig {
 }
 
 impl RuntimeConfig {
-    /// The number of worker threads.
-    pub fn workers(&self) -> usize {
+    /// The number of worker threads of a process that uses at most `default_max` unless told otherwise.
+    pub fn workers(&self, default_max: usize) -> usize {
+        self.workers_on(std::thread::available_parallelism().map_or(2, NonZero::get), default_max)
+    }
+
+    fn workers_on(&self, cores: usize, default_max: usize) -> usize {
         match self.worker_threads {
-            0 => {
-                let cores = std::thread::available_parallelism().map_or(2, NonZero::get);
-                cores.clamp(2, WORKER_THREADS_MAX)
-            }
+            0 => cores.clamp(2, default_max),
             given => given,
         }
     }
@@ -403,8 +404,10 @@ mod tests {
     fn runtime_settings_have_bounds() {
         let defaults = RuntimeConfig::default();
         assert_eq!(defaults.validate(), Ok(()));
-        let stated = RuntimeConfig { worker_threads: defaults.workers(), ..defaults.clone() };
+        assert_eq!([1, 8, 192].map(|cores| defaults.workers_on(cores, 16)), [2, 8, 16]);
+        let stated = RuntimeConfig { worker_threads: 96, ..defaults.clone() };
         assert_eq!(stated.validate(), Ok(()));
+        assert_eq!(stated.workers_on(192, 16), 96);
         let wrong = RuntimeConfig { worker_threads: WORKER_THREADS_MAX + 1, ..defaults.clone() };
         assert_eq!(wrong.validate().unwrap_err().key, "runtime.worker_threads");
         let wrong =

@@ -24,6 +24,7 @@ use serde::de::DeserializeOwned;
 
 use crate::config::{self, ConfigError, EXIT_CONFIG, Override, Validate};
 use crate::disk::reloaded::ReloadMetrics;
+use crate::limits::BACKGROUND_THREADS_MAX;
 use crate::metrics::{self, MetricsError};
 use crate::peer::auth::PeerAuth;
 use crate::peer::gate::PeerGate;
@@ -84,6 +85,8 @@ pub trait Service {
     type Config: ServiceConfig;
     /// Its name in logs, metrics and traces.
     const NAME: &'static str;
+    /// The most worker threads that it starts unless the settings name a number.
+    const THREADS_MAX: usize = BACKGROUND_THREADS_MAX;
     /// Runs until `context.shutdown` is requested, and cleans up.
     fn run(
         context: ServiceContext<Self::Config>,
@@ -197,7 +200,7 @@ pub fn run<S: Service>(flags: &CommonFlags, extra: Vec<Override>) -> ExitCode {
             "the limit of open files could not be raised, which also limits connections"
         );
     }
-    let runtime = match runtime(S::NAME, config.base().runtime.workers()) {
+    let runtime = match runtime(S::NAME, config.base().runtime.workers(S::THREADS_MAX)) {
         Ok(runtime) => runtime,
         Err(error) => return refuse(S::NAME, &error, 1),
     };
