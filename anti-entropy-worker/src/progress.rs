@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use service_kit::disk::state_file::{
     self, IDENTITY_KEY, META, StateFile, StateFileError, seal, seal_json, unseal,
 };
+use service_kit::disk::suspect::{ASIDE, IfDamaged};
 
 use crate::limits::PROGRESS_CACHE_BYTES;
 
@@ -52,8 +53,9 @@ impl ProgressFile {
     /// is set aside and is not an error.
     pub fn open(directory: &Path) -> Result<Self, StateFileError> {
         let read = |file: &StateFile| read(file, directory);
+        let if_damaged = IfDamaged::SetAside(ASIDE);
         let (file, (), damage) =
-            state_file::open(directory, PROGRESS_FILE, PROGRESS_CACHE_BYTES, read)?;
+            state_file::open(directory, PROGRESS_FILE, PROGRESS_CACHE_BYTES, if_damaged, read)?;
         if let Some(why) = damage {
             tracing::warn!(
                 why,

@@ -177,6 +177,11 @@ fn spawn_tasks(
         stop.unless_requested(crate::seeds::report(&agent, &client, &config)).await;
     };
     tasks.push(("seeds", tokio::spawn(reporting)));
+    let (agent, _, _, stop) = parts();
+    let recalling = async move {
+        stop.unless_requested(agent.recall()).await;
+    };
+    tasks.push(("recall", tokio::spawn(recalling)));
     let (agent, client, config, stop) = parts();
     let seeds = Seeds::new(config.seeds.clone(), &config.seed_dns);
     let interval = Duration::from_millis(config.gossip_interval_ms);

@@ -86,19 +86,49 @@ def test_blocks_fail_on_all_hosts_while_running_and_during_a_start(binary, tmp_p
 
 
 @pytest.mark.parametrize("fault", ["error", "short", "zeros"])
-def test_blocks_fail_on_two_hosts_whose_writes_the_third_has_missed(binary, tmp_path, fault):
+def test_membership_files_fail_too_during_a_start_of_all_hosts(binary, tmp_path, fault):
     volumes = Volumes(tmp_path)
     with volumes.hosts(binary, 3) as hosts:
         keys = fill(hosts)
+        hosts.atoll("bucket", "set", "sessions", "--reconciliation", "lww")
+        buckets = hosts.atoll("bucket", "list", "--json")
+        for k in hosts.numbers():
+            hosts.kill(k)
+        volumes.fail_records(fault, hosts.numbers(), with_membership=True)
+        # A supervisor restarts the processes that end.
+        for _ in range(OUTAGE_S // 5):
+            for k in hosts.numbers():
+                hosts.start(k)
+            time.sleep(5)
+        volumes.fail_records()
+        for k in hosts.numbers():
+            eventually(f"host {k} is ready", lambda k=k: hosts.start(k) or hosts.is_ready(k))
+        eventually("the buckets are back", lambda: hosts.atoll("bucket", "list", "--json", check=False) == buckets)
+        check(hosts, keys)
+        assert set(volumes.set_aside()) == {"membership.redb"}
+
+
+@pytest.mark.parametrize("moment", ["start", "running"])
+@pytest.mark.parametrize("fault", ["error", "short", "zeros"])
+def test_blocks_fail_on_two_hosts_whose_writes_the_third_has_missed(binary, tmp_path, fault, moment):
+    volumes = Volumes(tmp_path)
+    with volumes.hosts(binary, 3, SMALL_CACHE) as hosts:
+        keys = fill_files(hosts)
         hosts.stop(3)
         # These keys go through host 1.
         for key in range(300, 390, 3):
             eventually("a write succeeds", lambda key=key: put(hosts, key))
             keys.append(key)
-        restart(hosts, [1, 2], lambda: volumes.fail_records(fault, [1, 2]))
+        if moment == "start":
+            restart(hosts, [1, 2], lambda: volumes.fail_records(fault, [1, 2]))
+        else:
+            volumes.fail_records(fault, [1, 2])
+            for k in (1, 2):
+                await_failure(hosts, k)
         hosts.start(3)
         time.sleep(OUTAGE_S)
-        eventually("host 1 says why it waits", lambda: "first waits 5 minutes" in readiness(hosts, 1).text)
+        if moment == "start":
+            eventually("host 1 says why it waits", lambda: "first waits 5 minutes" in readiness(hosts, 1).text)
         volumes.fail_records()
         check(hosts, keys)
         assert volumes.set_aside() == []

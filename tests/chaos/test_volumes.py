@@ -42,11 +42,11 @@ class Volumes:
         with self.control.open("r+b") as file:
             file.write(struct.pack("QQ", is_down, unreadable.stat().st_ino if unreadable else 0))
 
-    def fail_records(self, fault=None, numbers=()):
+    def fail_records(self, fault=None, numbers=(), with_membership=False):
         """`fault` is one of FAULTS, for the hosts with these numbers."""
         with self.control.open("r+b") as file:
             file.seek(16)
-            file.write(struct.pack("QQ", FAULTS.index(fault), sum(1 << k for k in numbers)))
+            file.write(struct.pack("QQ", FAULTS.index(fault), sum(1 << k for k in numbers) | with_membership))
 
     def set_aside(self):
         return sorted(path.name.split(".damaged")[0] for path in self.root.rglob("*.damaged*"))

@@ -4,6 +4,7 @@
 //! only if it brings news.
 
 mod published;
+mod recall;
 mod status;
 
 use std::net::IpAddr;

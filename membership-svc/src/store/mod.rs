@@ -1,11 +1,12 @@
 //! The agent's file: a redb database with identity, history, registers and last known states.
 //!
 //! Every value is JSON behind a CRC32C. The file carries a format number and its node. A file of a
-//! newer version, or of another node, is refused and left unchanged. A damaged file is set aside:
+//! newer version, or of another node, is refused and left unchanged. A damaged file is set [`aside`]:
 //! the node keeps the identity that [`node_file`] repeats, and gossip brings back the rest.
 //!
 //! Invariant: when [`Store::persist`] returns, its delta survives a crash.
 
+mod aside;
 mod node_file;
 
 use std::path::{Path, PathBuf};
@@ -90,7 +91,7 @@ impl Store {
     /// is larger. The clock matters after a start on a full disk: its incarnation was not saved,
     /// and this one must still be newer.
     ///
-    /// Fails with [`StateFileError`]. A foreign or newer directory is left unchanged. A damaged or
+    /// Fails with [`StateFileError`]. A foreign or newer directory is left unchanged. One damaged or
     /// missing file is not an error.
     pub fn open(
         directory: &Path,
@@ -98,8 +99,10 @@ impl Store {
         mint: impl FnOnce() -> NodeId,
     ) -> Result<(Self, Identity, Delta), StateFileError> {
         let named = NodeFile::read(directory)?;
+        let if_damaged = aside::if_damaged(directory, named.is_some())?;
+        let read = |file: &StateFile| read(file, directory);
         let (file, mut found, damage) =
-            state_file::open(directory, DATABASE_FILE, CACHE_BYTES, |file| read(file, directory))?;
+            state_file::open(directory, DATABASE_FILE, CACHE_BYTES, if_damaged, read)?;
         let (node_id, lived) = match (found.identity, &named) {
             (Some(known), Some(named)) if known.node_id != named.node_id => {
                 let reason = format!(

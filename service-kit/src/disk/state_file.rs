@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::Invalid;
 use crate::disk::damage::{Symptom, is_full};
 use crate::disk::datadir::create_private_dir;
-use crate::disk::suspect;
+use crate::disk::suspect::{self, IfDamaged, Mark};
 use crate::disk::synced_file::{IfMissing, Unsynced, drop_cached_pages};
 use crate::run_error::RunError;
 
@@ -151,21 +151,31 @@ pub struct StateFile {
 #[derive(Debug)]
 struct Opened {
     database: Database,
-    /// The disk was full: this is a copy of the file in memory.
+    /// This is a copy of the file in memory, usually because the disk was full.
     is_copy: bool,
 }
 
+impl Opened {
+    fn checked(mut self) -> Result<Self, StateFileError> {
+        self.database.check_integrity()?;
+        Ok(self)
+    }
+}
+
 impl StateFile {
-    fn open(directory: &Path, name: &str, cache_bytes: usize) -> Result<Self, StateFileError> {
-        let (path, unsynced) = (directory.join(name), Unsynced::default());
+    fn closed(path: PathBuf, cache_bytes: usize) -> Self {
         drop_cached_pages(&path);
-        let file = Self { path, cache_bytes, unsynced, opened: Mutex::default() };
-        let checked = |mut opened: Opened| {
-            opened.database.check_integrity()?;
-            Ok(opened)
-        };
-        let opened = match file.open_database(IfMissing::Create).and_then(checked) {
-            Err(error) if error.is_full() => checked(file.open_copy()?)?,
+        Self { path, cache_bytes, unsynced: Unsynced::default(), opened: Mutex::default() }
+    }
+
+    fn open(directory: &Path, name: &str, cache_bytes: usize) -> Result<Self, StateFileError> {
+        let file = Self::closed(directory.join(name), cache_bytes);
+        let opened = match file.open_database(IfMissing::Create).and_then(Opened::checked) {
+            Err(error) if error.is_full() => {
+                let copy = file.open_copy()?;
+                tracing::warn!(path = %file.path.display(), "the disk is full: changes are refused until there is room");
+                copy.checked()?
+            }
             opened => opened?,
         };
         *file.opened.lock() = Some(opened);
@@ -244,13 +254,12 @@ impl StateFile {
         let bytes = std::fs::read(&self.path).map_err(io)?;
         let copy = InMemoryBackend::new();
         copy.set_len(bytes.len() as u64).and_then(|()| copy.write(0, &bytes)).map_err(io)?;
-        tracing::warn!(path = %self.path.display(), "the disk is full: changes are refused until there is room");
         Ok(Opened { database: self.builder().create_with_backend(copy)?, is_copy: true })
     }
 }
 
-/// Opens the file `name` in `directory`; `read` reads all of it. If the file is damaged, it is set
-/// aside, and `read` gets a new one. Then the last part of the result has the reason.
+/// Opens the file `name` in `directory`; `read` reads all of it. If the file is set aside, `read`
+/// gets a new one. Then the last part of the result has the reason.
 ///
 /// # Errors
 /// [`StateFileError`]; the directory is then unchanged.
@@ -258,6 +267,7 @@ pub fn open<T>(
     directory: &Path,
     name: &str,
     cache_bytes: usize,
+    if_damaged: IfDamaged,
     read: impl Fn(&StateFile) -> Result<T, StateFileError>,
 ) -> Result<(StateFile, T, Option<String>), StateFileError> {
     let io = |error| StateFileError::Io { path: directory.to_owned(), error };
@@ -268,9 +278,27 @@ pub fn open<T>(
         Ok((file, content))
     };
     let path = directory.join(name);
-    let opened = suspect::open_or_renew(&path, whole, StateFileError::symptom, io)?;
+    let opened = suspect::open_or_renew(&path, if_damaged, whole, StateFileError::symptom, io)?;
     let ((file, content), why) = opened;
     Ok((file, content, why))
+}
+
+/// Reads a file that was set aside, and leaves it unchanged.
+///
+/// Fails if it is missing, or still seems damaged.
+pub fn read_aside<T>(
+    path: &Path,
+    cache_bytes: usize,
+    read: impl FnOnce(&StateFile) -> Result<T, StateFileError>,
+) -> Result<T, StateFileError> {
+    let whole = || {
+        let file = StateFile::closed(path.to_owned(), cache_bytes);
+        let copy = file.open_copy()?.checked()?;
+        *file.opened.lock() = Some(copy);
+        read(&file)
+    };
+    let io = |error| StateFileError::Io { path: path.to_owned(), error };
+    Mark::of(path).attempt(whole).map_err(io)?
 }
 
 /// The identity of the file's owner; `None` for a new file. Must be read first: other data in a
@@ -352,6 +380,8 @@ pub fn unseal_json<T: DeserializeOwned>(
 mod tests {
     use super::*;
 
+    const RENEW: IfDamaged = IfDamaged::SetAside(suspect::ASIDE);
+
     #[test]
     fn sealed_values_are_read_back_and_every_damage_is_detected() {
         let sealed = seal_json(&["a", "b"]);
@@ -374,7 +404,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("state.redb");
         let open_up_to = |newest| {
-            open(dir.path(), "state.redb", 1024 * 1024, |file| {
+            open(dir.path(), "state.redb", 1024 * 1024, RENEW, |file| {
                 identity::<serde_json::Value>(file, newest, dir.path())
             })
             .map(|(_, found, why)| (found, why))
@@ -402,7 +432,7 @@ mod tests {
     #[test]
     fn a_file_that_is_gone_after_a_failure_is_not_created_again() {
         let dir = tempfile::tempdir().unwrap();
-        let (file, (), _) = open(dir.path(), "state.redb", 1024 * 1024, |_| Ok(())).unwrap();
+        let (file, (), _) = open(dir.path(), "state.redb", 1024 * 1024, RENEW, |_| Ok(())).unwrap();
         file.write::<()>(|_| Err(redb::StorageError::PreviousIo.into())).unwrap_err();
         std::fs::remove_file(&file.path).unwrap();
         assert!(file.write(|_| Ok(())).is_err());

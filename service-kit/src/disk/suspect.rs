@@ -22,21 +22,31 @@ use super::damage::{Examined, Symptom, examine};
 /// Suffix of the mark of a file.
 const MARK: &str = ".suspect";
 
-/// Suffix of a damaged file that is set aside. The next damaged one replaces it.
-const ASIDE: &str = ".damaged";
+/// The usual suffix of a damaged file that is set aside. The next damaged one replaces it.
+pub const ASIDE: &str = ".damaged";
 
 thread_local! {
     /// The mark of the file that this thread is using.
     static IN_USE: RefCell<Option<Arc<Path>>> = const { RefCell::new(None) };
 }
 
-/// Opens the database at `path`; `open` reads all of it. If the file is damaged, it is set aside,
-/// and `open` creates a new one. Then the second part of the result has the reason.
+/// What becomes of a damaged file.
+#[derive(Debug, Clone, Copy)]
+pub enum IfDamaged {
+    /// It is renamed with this suffix, and a new one is begun.
+    SetAside(&'static str),
+    /// It stays, and the opening fails with this advice.
+    Fail(&'static str),
+}
+
+/// Opens the database at `path`; `open` reads all of it. If the file is set aside, `open` creates a
+/// new one. Then the second part of the result has the reason.
 ///
 /// # Errors
-/// An error of `open` that is no damage, or a failure to set the file aside.
+/// An error of `open` that is no damage, or a damaged file that was not set aside.
 pub fn open_or_renew<T, E: Display>(
     path: &Path,
+    if_damaged: IfDamaged,
     open: impl Fn() -> Result<T, E>,
     symptom: impl Fn(&E) -> Option<Symptom>,
     io_error: impl Fn(io::Error) -> E,
@@ -45,15 +55,9 @@ pub fn open_or_renew<T, E: Display>(
     let has_panicked = Cell::new(false);
     let attempt = || {
         has_panicked.set(true);
-        if !mark.is_made() {
-            if let Ok(opened) = mark.watch(|| catch_unwind(AssertUnwindSafe(&open))) {
-                has_panicked.set(false);
-                return opened;
-            }
-            // The process has survived, so it can try again.
-            mark.remove().map_err(&io_error)?;
-        }
-        Err(io_error(io::Error::other("the storage engine panicked while opening it")))
+        let opened = mark.attempt(&open).map_err(&io_error)?;
+        has_panicked.set(false);
+        opened
     };
     let symptom =
         |error: &E| if has_panicked.get() { Some(Symptom::WrongContent) } else { symptom(error) };
@@ -61,12 +65,17 @@ pub fn open_or_renew<T, E: Display>(
         Examined::Intact(opened) => return Ok((opened, None)),
         Examined::Damaged(why) => why,
     };
-    set_aside(path).and_then(|()| mark.remove()).map_err(io_error)?;
-    open().map(|opened| (opened, Some(why)))
+    match if_damaged {
+        IfDamaged::Fail(advice) => Err(io_error(io::Error::other(format!("{why}; {advice}")))),
+        IfDamaged::SetAside(suffix) => {
+            set_aside(path, suffix).and_then(|()| mark.remove()).map_err(io_error)?;
+            open().map(|opened| (opened, Some(why)))
+        }
+    }
 }
 
-fn set_aside(path: &Path) -> io::Result<()> {
-    match std::fs::rename(path, with_suffix(path, ASIDE)) {
+fn set_aside(path: &Path, suffix: &str) -> io::Result<()> {
+    match std::fs::rename(path, with_suffix(path, suffix)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         renamed => renamed,
     }
@@ -108,6 +117,20 @@ impl Mark {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed,
         }
+    }
+
+    /// Runs `open`, unless the file has the mark.
+    ///
+    /// Fails if it has, or `open` panics.
+    pub(super) fn attempt<T>(&self, open: impl FnOnce() -> T) -> io::Result<T> {
+        if !self.is_made() {
+            if let Ok(opened) = self.watch(|| catch_unwind(AssertUnwindSafe(open))) {
+                return Ok(opened);
+            }
+            // The process has survived, so it can try again.
+            self.remove()?;
+        }
+        Err(io::Error::other("the storage engine panicked while opening it"))
     }
 
     /// Runs `work` with the file; a panic in it creates the mark.
@@ -186,7 +209,8 @@ mod tests {
                 File::create(with_suffix(&path, MARK)).unwrap();
             }
             let symptom = |error: &String| (error == "rot").then_some(Symptom::WrongContent);
-            let opened = open_or_renew(&path, open, symptom, |e| e.to_string());
+            let opened =
+                open_or_renew(&path, IfDamaged::SetAside(ASIDE), open, symptom, |e| e.to_string());
             let found = match &opened {
                 Ok((text, why)) => Ok((text.as_str(), why.as_deref())),
                 Err(error) => Err(error.as_str()),

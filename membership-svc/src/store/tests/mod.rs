@@ -297,11 +297,34 @@ fn a_damaged_node_file_is_written_anew() {
 }
 
 #[test]
-fn without_either_file_it_is_a_new_node() {
+fn two_damaged_files_are_kept() {
     let dir = tempfile::tempdir().unwrap();
     for name in [DATABASE_FILE, NODE_FILE] {
         std::fs::write(dir.path().join(name), b"rot").unwrap();
     }
-    let (_, identity, _) = open(dir.path(), mint).unwrap();
-    assert_eq!((identity.node_id, identity.incarnation), (NodeId(7), Incarnation(1)));
+    let error = open(dir.path(), never).unwrap_err();
+    assert!(error.to_string().contains("replace it as a lost host"), "{error}");
+    for name in [DATABASE_FILE, NODE_FILE] {
+        assert_eq!(std::fs::read(dir.path().join(name)).unwrap(), b"rot");
+    }
+}
+
+#[test]
+fn a_file_that_was_set_aside_stays_until_it_is_released() {
+    let (database, node_file) = written();
+    let dir = tempfile::tempdir().unwrap();
+    let needed = dir.path().join("membership.redb.damaged-needed");
+    std::fs::write(dir.path().join(NODE_FILE), node_file).unwrap();
+    let start_with = |content: &[u8]| {
+        std::fs::write(dir.path().join(DATABASE_FILE), content).unwrap();
+        open(dir.path(), never).unwrap().0
+    };
+    assert_eq!(start_with(b"first").read_aside(), None);
+    let store = start_with(b"second");
+    assert_eq!(std::fs::read(&needed).unwrap(), b"first");
+    std::fs::write(&needed, &database).unwrap();
+    assert_eq!(store.read_aside().unwrap().events, delta().events);
+    store.release_aside().unwrap();
+    assert_eq!(store.read_aside(), None);
+    assert_eq!(std::fs::read(dir.path().join("membership.redb.damaged")).unwrap(), database);
 }
