@@ -3,6 +3,7 @@
 
 use std::iter::repeat;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use arc_swap::ArcSwapOption;
 use dynamo_core::id::NodeId;
@@ -63,6 +64,8 @@ pub struct Node {
     pub possession: Possession,
     /// What is known about the age of the store.
     pub data_status: parking_lot::RwLock<DataStatus>,
+    /// True if the age check lets the store vouch for a damaged peer.
+    pub can_vouch: AtomicBool,
     /// The deletes of clients that bypass the routers.
     pub deletes: BulkDeletes,
     /// Whether the node is ready to stand for its partitions.

@@ -157,6 +157,7 @@ impl Parts {
             view,
             possession: Possession::new(inventory, store.lives()),
             data_status: DataStatus::Checking.into(),
+            can_vouch: false.into(),
             deletes: BulkDeletes::new(AuditLog::off()),
             standing: Standing::open(&config.data_dir, context.readiness.clone()),
             agent: parking_lot::Mutex::default(),

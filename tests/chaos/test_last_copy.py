@@ -134,6 +134,19 @@ def test_blocks_fail_on_two_hosts_whose_writes_the_third_has_missed(binary, tmp_
         assert volumes.set_aside() == []
 
 
+def test_the_first_host_to_return_from_a_long_outage_makes_no_other_give_up(binary, tmp_path):
+    volumes = Volumes(tmp_path)
+    with volumes.hosts(binary, 3) as hosts:
+        keys = fill(hosts)
+        restart(hosts, hosts.numbers(), lambda: volumes.fail_records("error", hosts.numbers()))
+        time.sleep(330)
+        volumes.fail_records("error", [1, 2])
+        eventually("host 1 says why it waits", lambda: "first waits 5 minutes" in readiness(hosts, 1).text)
+        volumes.fail_records()
+        check(hosts, keys)
+        assert volumes.set_aside() == []
+
+
 def test_brief_faults_of_one_host_cost_no_store(binary, tmp_path):
     volumes = Volumes(tmp_path)
     with volumes.hosts(binary, 3, SMALL_CACHE) as hosts:

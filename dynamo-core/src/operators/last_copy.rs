@@ -4,12 +4,14 @@
 //!
 //! Invariants:
 //! - Files are given up only if other hosts vouch for every partition that this host owns or holds.
-//! - Only a holder that serves, and has finished its rebuild and its age check, vouches. A host asks
-//!   only while it does not serve the files in question. So two hosts never rely on each other, and
-//!   the last holder never gives up.
+//! - Only a holder with a working store vouches: for the partitions that it has finished copying, and
+//!   after its age check. A host asks only while it does not serve the files in question. So two hosts
+//!   never rely on each other, and the last holder never gives up.
 //! - An owner that does not vouch may share the only copies of a write with this host, which then
 //!   waits [`LAST_COPY_WAIT_MS`] first. So it does after another owner was seen to rebuild: that one
 //!   may have finished without the writes of this host.
+//! - Only time in which all partitions are vouched for counts as waiting. Otherwise the first host to
+//!   return from a long outage would make all others give up.
 //! - A bucket with one copy does not keep a store from being set aside if the default is higher, because
 //!   its owner has accepted that risk. But it keeps the files from being deleted.
 //!
@@ -30,15 +32,15 @@ use crate::repair::messages::partition::PartitionsDocument;
 pub struct Witness {
     /// [`super::messages::hosts::HostDocument::store`].
     pub store: String,
-    /// [`crate::repair::messages::reap::HorizonResponse::is_complete`].
-    pub is_complete: bool,
+    /// [`crate::repair::messages::reap::HorizonResponse::can_vouch`].
+    pub is_checked: bool,
     pub partitions: PartitionsDocument,
 }
 
 impl Witness {
     fn can_vouch(&self, view: &ClusterView) -> bool {
         matches!(self.store.as_str(), "healthy" | "full")
-            && self.is_complete
+            && self.is_checked
             && self.partitions.ring == view.version()
             && self.partitions.check().is_ok()
     }
@@ -63,6 +65,11 @@ pub enum Obstacle {
     NoRing,
     #[error("no other host serves with all its data")]
     NoWitness,
+    #[error(
+        "the other hosts cannot check the age of their data while {0} does not serve. Start it, or \
+         force-remove it if it is lost"
+    )]
+    AgeUnchecked(String),
     #[error("no other host vouches for {0} of its partitions")]
     Unvouched(usize),
     #[error("they may have the only copy of a bucket with n=1")]
@@ -81,6 +88,9 @@ pub struct Inquiry {
     step: Step,
     /// Another owner that has lacked a partition since the inquiry began.
     rebuilt: Option<NodeId>,
+    /// The age of the inquiry at its last round, and the part of it in which all was vouched for.
+    age: Duration,
+    waited: Duration,
 }
 
 /// The result of one round of responses.
@@ -93,20 +103,28 @@ struct Tally {
 
 impl Inquiry {
     pub fn new(me: NodeId, step: Step) -> Self {
-        Self { me, step, rebuilt: None }
+        Self { me, step, rebuilt: None, age: Duration::ZERO, waited: Duration::ZERO }
     }
 
-    /// Judges a round of responses, which were all requested after the inquiry began, `waited` ago.
-    pub fn judge(
-        &mut self,
-        view: &ClusterView,
-        witnesses: &Witnesses,
-        waited: Duration,
-    ) -> Result<(), Obstacle> {
+    /// Fails if no response of another host can permit the step.
+    pub fn is_possible(&self, view: &ClusterView) -> Result<(), Obstacle> {
         view.node(self.me).ok_or(Obstacle::NoRing)?;
         if self.step == Step::Delete && view.copies().contains(&1) {
             return Err(Obstacle::OnlyCopy);
         }
+        Ok(())
+    }
+
+    /// Judges a round of responses, which were all requested after the inquiry began, `age` ago.
+    pub fn judge(
+        &mut self,
+        view: &ClusterView,
+        witnesses: &Witnesses,
+        age: Duration,
+    ) -> Result<(), Obstacle> {
+        let since_last_round = age.saturating_sub(self.age);
+        self.age = age;
+        self.is_possible(view)?;
         let can_vouch = witnesses.iter().filter(|(id, it)| **id != self.me && it.can_vouch(view));
         let vouching: BTreeSet<NodeId> = can_vouch.map(|(id, _)| *id).collect();
         // A store may know a bucket whose properties have not arrived here.
@@ -119,16 +137,27 @@ impl Inquiry {
         }
         // Also for a host without partitions: only a witness shows that its ring is current.
         if vouching.is_empty() {
-            return Err(Obstacle::NoWitness);
+            return Err(self.without_witness(view, witnesses));
         }
         if !tally.unvouched.is_empty() {
             return Err(Obstacle::Unvouched(tally.unvouched.len()));
         }
+        self.waited += since_last_round;
         match tally.missing.or(self.rebuilt).and_then(|owner| view.node(owner)) {
-            Some(owner) if waited < Duration::from_millis(LAST_COPY_WAIT_MS) => {
+            Some(owner) if self.waited < Duration::from_millis(LAST_COPY_WAIT_MS) => {
                 Err(Obstacle::OtherOwner(owner.name.clone()))
             }
             _ => Ok(()),
+        }
+    }
+
+    /// After a cold start, one absent host keeps the age checks of all others from ending.
+    fn without_witness(&self, view: &ClusterView, witnesses: &Witnesses) -> Obstacle {
+        let is_checking = witnesses.values().any(|it| it.store == "healthy" && !it.is_checked);
+        let mut others = view.nodes().filter(|node| node.id != self.me && node.status.may_hold());
+        match others.find(|node| !witnesses.contains_key(&node.id)) {
+            Some(absent) if is_checking => Obstacle::AgeUnchecked(absent.name.clone()),
+            _ => Obstacle::NoWitness,
         }
     }
 

@@ -94,10 +94,18 @@ impl RestoreCheck {
     ) -> bool {
         let responses = &mut self.responses;
         let is_outdated = |age: &mut AgeCheck| {
-            responses.push(response);
+            if !response.is_damaged {
+                responses.push(response);
+            }
             age.on_horizon(peer, response, now) || age.should_rebuild(view, responses, now)
         };
         self.age.take_if(is_outdated).is_some()
+    }
+
+    /// See [`HorizonResponse::is_checked`]. Call it after [`Self::conclude`].
+    pub fn can_vouch(&self, view: &ClusterView, mono: Mono) -> bool {
+        mono >= self.restored_until
+            && self.age.as_ref().is_none_or(|age| age.awaits_only_damaged(view))
     }
 
     /// Ends a round of requests.

@@ -3,6 +3,7 @@
 //! retries unresponsive peers in the background.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use dynamo_core::id::NodeId;
 use dynamo_core::key::Bucket;
@@ -57,6 +58,8 @@ impl Node {
             is_complete: *self.data_status.read() == DataStatus::Verified
                 && self.possession.inventory().is_some_and(|all| all.is_complete()),
             is_empty: self.possession.inventory().is_none_or(|all| all.is_empty()),
+            is_damaged: false,
+            is_checked: self.can_vouch.load(Ordering::Relaxed),
         })
     }
 
@@ -142,6 +145,7 @@ impl AgeKeeper {
             }
         }
         let status = self.check.conclude(view, node.clock.mono(), node.clock.wall());
+        node.can_vouch.store(self.check.can_vouch(view, node.clock.mono()), Ordering::Relaxed);
         let before = std::mem::replace(&mut *node.data_status.write(), status);
         if status == DataStatus::Unverified && before != status {
             tracing::warn!("{UNVERIFIED}");

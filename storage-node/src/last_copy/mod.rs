@@ -18,7 +18,7 @@ use std::time::Instant;
 
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::{ClusterView, NodeInfo};
-use dynamo_core::operators::last_copy::{Inquiry, Obstacle, Step, Witness, Witnesses};
+use dynamo_core::operators::last_copy::{Inquiry, Obstacle, Step, Witness};
 use dynamo_core::operators::messages::hosts::{HOST_PATH, HostDocument};
 use dynamo_core::repair::messages::partition::PARTITIONS_PATH;
 use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
@@ -33,10 +33,11 @@ use crate::engine::custody::{Answer, Custody};
 use crate::limits::{INQUIRY_INTERVAL, INQUIRY_TIMEOUT};
 use crate::store::RECORDS_FILE;
 
-/// A waiting host's response to the age check of a peer: that of an empty store. Without one, the last
-/// holder could not finish its check after a cold start, and would never vouch.
+/// A waiting host's response to the age check of a peer: that of an empty store, for now. Without
+/// one, the last holder would never vouch after a cold start.
 pub(crate) fn empty_horizon(clock: &Clock) -> HorizonResponse {
-    HorizonResponse { clock: Some(clock.own_wall()), is_empty: true, ..HorizonResponse::default() }
+    let clock = Some(clock.own_wall());
+    HorizonResponse { clock, is_empty: true, is_damaged: true, ..HorizonResponse::default() }
 }
 
 /// Decides on the damaged records of one data directory.
@@ -119,26 +120,24 @@ impl Custodian {
 
     async fn ask(&self, inquiry: &mut Inquiry, since: Instant) -> Result<(), Obstacle> {
         let view = self.rings.borrow().clone().ok_or(Obstacle::NoRing)?;
-        let waited = since.elapsed();
+        let age = since.elapsed();
         // Spares the other hosts a question that they cannot change.
-        if let Err(Obstacle::OnlyCopy) = inquiry.judge(&view, &Witnesses::new(), waited) {
-            return Err(Obstacle::OnlyCopy);
-        }
+        inquiry.is_possible(&view)?;
         let mut asking = JoinSet::new();
         for peer in view.nodes().filter(|peer| peer.id != self.me && peer.status.may_hold()) {
             asking.spawn(witness(self.client.clone(), peer.clone()));
         }
         let witnesses = asking.join_all().await.into_iter().flatten().collect();
-        inquiry.judge(&view, &witnesses, waited)
+        inquiry.judge(&view, &witnesses, age)
     }
 }
 
 /// `None` if `peer` does not respond, or has no open store.
 async fn witness(client: PeerClient, peer: NodeInfo) -> Option<(NodeId, Witness)> {
     let HostDocument { store, .. } = get(&client, &peer, HOST_PATH).await?;
-    let HorizonResponse { is_complete, .. } = get(&client, &peer, REAP_HORIZON_PATH).await?;
+    let horizon: HorizonResponse = get(&client, &peer, REAP_HORIZON_PATH).await?;
     let partitions = get(&client, &peer, PARTITIONS_PATH).await?;
-    Some((peer.id, Witness { store, is_complete, partitions }))
+    Some((peer.id, Witness { store, is_checked: horizon.can_vouch(), partitions }))
 }
 
 async fn get<T: DeserializeOwned>(client: &PeerClient, peer: &NodeInfo, path: &str) -> Option<T> {

@@ -72,6 +72,20 @@ pub struct HorizonResponse {
     /// True if the store has no partition yet, and so cannot know of any removal.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_empty: bool,
+    /// True if the store only counts as empty because it cannot be read. That may pass.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_damaged: bool,
+    /// True if its age check awaits no host but damaged ones, and has not found it restored. Absent
+    /// before 0.9.0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_checked: bool,
+}
+
+impl HorizonResponse {
+    /// True if a damaged host may rely on the partitions that this one holds.
+    pub fn can_vouch(&self) -> bool {
+        self.is_complete || self.is_checked
+    }
 }
 
 /// A message that breaks a limit or does not fit its request.

@@ -14,6 +14,9 @@
 //!
 //! A snapshot from after the horizon can still lack a tombstone, if its node was lagging then. So a
 //! store that has missed any round is rebuilt too, provided that the peers have all its data.
+//!
+//! A peer with a damaged store is asked until that opens or is set aside, because it may know of a
+//! removal. But it does not keep this store from vouching, or the two would wait for each other.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -35,6 +38,8 @@ pub struct AgeCheck {
     unused_ms: u64,
     /// Includes the node itself.
     answered: BTreeSet<NodeId>,
+    /// The peers that have reported a damaged store.
+    damaged: BTreeSet<NodeId>,
     /// True if a peer has responded that would know of a removal.
     has_witness: bool,
 }
@@ -50,6 +55,7 @@ impl AgeCheck {
             started: now,
             unused_ms,
             answered: BTreeSet::from([me]),
+            damaged: BTreeSet::new(),
             has_witness: false,
         })
     }
@@ -68,6 +74,11 @@ impl AgeCheck {
         nodes.filter(|node| !self.answered.contains(node)).collect()
     }
 
+    /// True if only peers with a damaged store must still tell their horizon.
+    pub fn awaits_only_damaged(&self, view: &ClusterView) -> bool {
+        self.open(view).iter().all(|node| self.damaged.contains(node))
+    }
+
     /// True if the store must not serve its data yet: it was unused for a whole grace period, and
     /// no peer with data has responded. Waiting for all peers would let one dead host stop a cold start.
     pub fn must_wait(&self, view: &ClusterView, grace_ms: Option<u64>) -> bool {
@@ -80,6 +91,10 @@ impl AgeCheck {
     /// future comes from a wrong clock, and proves nothing.
     #[must_use]
     pub fn on_horizon(&mut self, node: NodeId, response: HorizonResponse, now: WallMs) -> bool {
+        if response.is_damaged {
+            self.damaged.insert(node);
+            return false;
+        }
         self.answered.insert(node);
         self.has_witness |= !response.is_empty;
         response.horizon.is_some_and(|horizon| self.in_use < horizon && horizon <= now)

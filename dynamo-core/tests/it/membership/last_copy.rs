@@ -5,7 +5,7 @@ use std::time::Duration;
 use dynamo_core::limits::LAST_COPY_WAIT_MS;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::operators::last_copy::Obstacle::{
-    NoRing, NoWitness, OnlyCopy, OtherOwner, Unvouched,
+    AgeUnchecked, NoRing, NoWitness, OnlyCopy, OtherOwner, Unvouched,
 };
 use dynamo_core::operators::last_copy::Step::{Delete, SetAside};
 use dynamo_core::operators::last_copy::{Inquiry, Obstacle, Witness, Witnesses};
@@ -50,8 +50,8 @@ fn witnesses(view: &ClusterView, peers: &[Peer]) -> Witnesses {
             Failing => "read_only",
             _ => "healthy",
         };
-        let is_complete = !matches!(peer, Checking | Emptied);
-        (node(index), Witness { store: store.to_owned(), is_complete, partitions })
+        let is_checked = *peer != Checking;
+        (node(index), Witness { store: store.to_owned(), is_checked, partitions })
     };
     (1..).zip(peers).filter(|(_, peer)| **peer != Silent).map(witness).collect()
 }
@@ -71,8 +71,12 @@ fn files_are_given_up_only_while_others_vouch() {
     ];
     for peer in [Silent, Failing, Checking, Emptied, OtherRing] {
         rows.push((vec![Serving, peer], after("n2"), Ok(())));
-        rows.push((vec![peer, peer], Err(NoWitness), Err(NoWitness)));
+        let all = cluster(2, 3).partitions().iter().count();
+        let refusal = Err(if peer == Emptied { Unvouched(all) } else { NoWitness });
+        rows.push((vec![peer, peer], refusal.clone(), refusal));
     }
+    let absent = Err(AgeUnchecked("n2".to_owned()));
+    rows.push((vec![Checking, Silent], absent.clone(), absent));
     for (peers, early, late) in rows {
         let view = cluster(peers.len(), 3);
         for step in [SetAside, Delete] {
@@ -121,6 +125,16 @@ fn an_owner_that_has_rebuilt_meanwhile_does_not_end_the_wait() {
         assert_eq!(inquiry.judge(&view, &all, EARLY), expected, "{before:?}");
         assert_eq!(inquiry.judge(&view, &all, WAIT), Ok(()));
     }
+}
+
+#[test]
+fn time_without_a_witness_does_not_count_as_waiting() {
+    let view = cluster(2, 3);
+    let mut inquiry = Inquiry::new(node(0), SetAside);
+    let mut judge = |peers: &[Peer], age| inquiry.judge(&view, &witnesses(&view, peers), age);
+    assert_eq!(judge(&[Failing, Failing], 2 * WAIT), Err(NoWitness));
+    assert_eq!(judge(&[Serving, Failing], 2 * WAIT + EARLY), after("n2"));
+    assert_eq!(judge(&[Serving, Failing], 3 * WAIT), Ok(()));
 }
 
 #[test]

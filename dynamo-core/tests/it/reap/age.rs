@@ -27,3 +27,20 @@ fn a_store_is_rebuilt_only_if_that_loses_nothing() {
     single.buckets.insert("one".to_owned(), BucketProps { n: 1, ..single.defaults });
     assert!(!rebuilds(&ClusterView::from_snapshot(single).unwrap(), reaped(now())));
 }
+
+#[test]
+fn a_damaged_peer_is_asked_again_and_does_not_keep_the_store_from_vouching() {
+    let view = view(&[1, 2, 3]);
+    let mut check = AgeCheck::start(node(1), THEN, now()).unwrap();
+    let peers = check.open(&view);
+    let damaged = HorizonResponse { is_empty: true, is_damaged: true, ..Default::default() };
+    for peer in &peers {
+        assert!(!check.awaits_only_damaged(&view));
+        assert!(!check.on_horizon(*peer, damaged, now()));
+    }
+    assert!(check.awaits_only_damaged(&view));
+    assert_eq!(check.open(&view), peers);
+    assert!(check.must_wait(&view, Some(0)), "it may be an old snapshot");
+    let reaped = HorizonResponse { horizon: Some(now()), ..Default::default() };
+    assert!(check.on_horizon(peers[0], reaped, now()));
+}
