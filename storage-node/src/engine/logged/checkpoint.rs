@@ -43,7 +43,7 @@ const POSITION_FORMAT: u8 = 1;
 
 pub(super) const POSITION_KEY: &[u8] = b"position";
 
-/// A copy of the position, if the files of the log had frames at that time and were not erased since.
+/// A copy of the position, if each file of the log had a frame at that time.
 /// Earlier releases do not update it, so it counts only while it equals the position.
 const FRAMES_KEY: &[u8] = b"has_frames";
 
@@ -95,24 +95,15 @@ impl Position {
 
     /// Stores the position in the engine's own `table`.
     pub(super) fn write(self, tables: &mut dyn Tables, table: TableId) -> Result<(), EngineError> {
-        let before = Self::of_row(tables.get(table, POSITION_KEY)?)?;
         if self.is_closed {
-            Self::forget_frames(tables, table)?;
-        } else if before.is_some_and(|before| before.next < self.next) {
+            tables.remove(table, FRAMES_KEY)?;
+        } else {
             tables.put(table, FRAMES_KEY, &self.encode())?;
         }
         tables.put(table, POSITION_KEY, &self.encode())
     }
 
-    /// Notes that the files of the log may be without any frame from now on.
-    pub(super) fn forget_frames(
-        tables: &mut dyn Tables,
-        table: TableId,
-    ) -> Result<(), EngineError> {
-        tables.remove(table, FRAMES_KEY)
-    }
-
-    /// True if a log without any frame cannot be the one that was written.
+    /// True if a blank file cannot be one of the log that was written.
     pub(super) fn has_frames(self, base: &RedbEngine, table: TableId) -> Result<bool, EngineError> {
         Ok(base.get(table, FRAMES_KEY)? == Some(self.encode()))
     }

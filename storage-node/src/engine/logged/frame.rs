@@ -31,6 +31,10 @@ pub(super) const LOG_FORMAT: u8 = 1;
 /// Alignment of frames, in bytes: the unit in which disks and file systems write.
 pub(super) const BLOCK: usize = 4096;
 
+/// The number of a frame that only shows that its file belongs to the log. Every release skips it,
+/// because commits count from 1.
+pub(super) const PLACEHOLDER: u64 = 0;
+
 /// Maximum capacity in bytes that a buffer keeps for the next frame.
 const KEPT_BYTES: usize = 1024 * 1024;
 

@@ -14,7 +14,7 @@ use service_kit::disk::synced_file::IfMissing;
 use super::super::error::EngineError;
 use super::super::redb_engine::RedbEngine;
 use super::checkpoint::{Next, POSITION_KEY, Position};
-use super::log::{Content, Log, Tip};
+use super::log::{Log, Tip};
 use super::memtable::{Generation, Memtable};
 use super::replay::Replayed;
 use super::{Journal, LoggedEngine};
@@ -38,7 +38,8 @@ impl LoggedEngine {
         let (mut log, position) = self.open_log(journal.tip)?;
         log.settle()?;
         let replayed = self.replay(&mut log, position, journal.tip, acceptance)?;
-        if log.content == Content::Unreadable {
+        log.fill_blank_files()?;
+        if replayed.is_unreadable {
             tracing::warn!("the commit log is unreadable, but not needed; check the disk");
             // A write makes the disk replace a bad sector, which could cost the store after a crash.
             if let Err(error) = log.erase_released() {
@@ -46,7 +47,7 @@ impl LoggedEngine {
             }
         }
         let memtable = match replayed {
-            Replayed { too_large: Some(spans), memtable } => {
+            Replayed { too_large: Some(spans), memtable, .. } => {
                 drop(memtable);
                 self.drain(&mut log, |log| self.write_in_parts(log, &spans))?
             }
@@ -116,7 +117,7 @@ impl LoggedEngine {
         journal.log = Err(EngineError::Full(why));
         let (mut log, position) = self.open_log(journal.tip)?;
         let replayed = self.replay(&mut log, position, journal.tip, acceptance)?;
-        let Replayed { memtable, too_large: None } = replayed else {
+        let Replayed { memtable, too_large: None, .. } = replayed else {
             let why =
                 "the commit log fits neither into the data file nor into `store.memtable_bytes`";
             return Err(EngineError::Full(why.to_owned()));

@@ -7,6 +7,9 @@
 //! last one can be torn, and it was not acknowledged. Any other missing frame means damage.
 //!
 //! A block that the disk cannot read matters only if a frame that the main file lacks may be in it.
+//!
+//! While the log is open, each file has a frame, if only a *placeholder* without changes. A file that
+//! reads as blank after a crash is therefore damaged, and not merely unused.
 
 use std::io;
 use std::ops::Range;
@@ -18,7 +21,7 @@ use service_kit::readiness::report_activity;
 
 use super::super::error::EngineError;
 use super::super::redb_engine::errors::{read_error, write_error};
-use super::frame::{Frame, FrameBuffer};
+use super::frame::{Frame, FrameBuffer, PLACEHOLDER};
 use super::scan::Scan;
 
 /// Number of files.
@@ -38,6 +41,8 @@ struct Segment {
     /// The end of the last frame that the main file may lack. Nothing before it is overwritten or
     /// cut off.
     end: u64,
+    /// True if [`Log::read`] has seen no trace of any frame in it.
+    is_blank: bool,
 }
 
 /// Consecutive frames of one file that the main file lacks.
@@ -52,6 +57,10 @@ impl Segment {
     fn regular_length(&self) -> u64 {
         self.length.max(1).next_multiple_of(GROWTH)
     }
+}
+
+fn placeholder(log: u64) -> Result<Vec<u8>, EngineError> {
+    FrameBuffer::new().seal(log, PLACEHOLDER).map(<[u8]>::to_vec)
 }
 
 /// The text names the blocks, because only a repetition of the same error proves damage.
@@ -87,18 +96,6 @@ pub(super) struct Log {
     mark: u64,
     pub(super) marked_frame: u64,
     begun: Instant,
-    /// What [`Self::read`] has seen in the files.
-    pub(super) content: Content,
-}
-
-/// The content of the files of a log, apart from the needed frames.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Content {
-    /// No trace of any frame.
-    Blank,
-    Written,
-    /// Blocks that may have frames cannot be read.
-    Unreadable,
 }
 
 impl Log {
@@ -112,7 +109,7 @@ impl Log {
         let segment = |number| {
             let file = open(number, if_missing).map_err(read_error)?;
             let length = file.len().map_err(read_error)?;
-            Ok(Segment { file, length, end: 0 })
+            Ok(Segment { file, length, end: 0, is_blank: false })
         };
         let segments = [segment(0)?, segment(1)?];
         Ok(Self {
@@ -123,13 +120,26 @@ impl Log {
             mark: 0,
             marked_frame: next,
             begun: Instant::now(),
-            content: Content::Blank,
         })
     }
 
     /// True if a file of the log is missing or was cut short by another program.
     pub(super) fn is_incomplete(&self) -> bool {
         self.segments.iter().any(|segment| segment.length != segment.regular_length())
+    }
+
+    pub(super) fn has_blank_file(&self) -> bool {
+        self.segments.iter().any(|segment| segment.is_blank)
+    }
+
+    /// Durably writes a placeholder into each blank file.
+    pub(super) fn fill_blank_files(&mut self) -> Result<(), EngineError> {
+        for segment in self.segments.iter_mut().filter(|segment| segment.is_blank) {
+            segment.file.write(0, &placeholder(self.id)?).map_err(write_error)?;
+            segment.file.sync_data().map_err(write_error)?;
+            segment.is_blank = false;
+        }
+        Ok(())
     }
 
     /// Gives the files a regular length, so that a later start notices if one is incomplete. Syncs
@@ -191,8 +201,8 @@ impl Log {
             )?);
             done += segment.length;
         }
-        if scans.iter().any(|scan| scan.has_header || !scan.bad_blocks.is_empty()) {
-            self.content = Content::Written;
+        for (segment, scan) in self.segments.iter_mut().zip(&scans) {
+            segment.is_blank = !scan.has_header && scan.bad_blocks.is_empty();
         }
         spans.sort_by_key(|span| span.numbers.start);
         self.check(&spans, &scans, tip)?;
@@ -362,8 +372,10 @@ impl Log {
     /// Removes all that follows the needed frames from the files, durably.
     pub(super) fn erase_released(&mut self) -> Result<(), EngineError> {
         self.shorten(GROWTH)?;
-        for Segment { file, length, end } in &self.segments {
-            file.write(*end, &vec![0; (length - end) as usize]).map_err(write_error)?;
+        for Segment { file, length, end, .. } in &self.segments {
+            let mut bytes = if *end == 0 { placeholder(self.id)? } else { Vec::new() };
+            bytes.resize((length - end) as usize, 0);
+            file.write(*end, &bytes).map_err(write_error)?;
             file.sync_data().map_err(write_error)?;
         }
         Ok(())

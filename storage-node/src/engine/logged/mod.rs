@@ -62,7 +62,6 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
 
 pub(crate) use self::budget::Budget;
-use self::checkpoint::Position;
 use self::journal::Journal;
 pub(crate) use self::log::{OpenSegment, SEGMENTS};
 use self::memtable::{Memtable, Over, Row, RowKey, change, page};
@@ -376,10 +375,6 @@ impl Engine for LoggedEngine {
         if self.withdrawals.load(Ordering::SeqCst) != withdrawals {
             return Err(EngineError::Closed);
         }
-        journal.log.as_ref().map_err(Clone::clone)?;
-        let table = TableId(self.tables);
-        self.base
-            .transact(Commit::Durable, &mut |tables| Position::forget_frames(tables, table))?;
         journal.change_log(|log, _| log.erase_released())
     }
 

@@ -17,7 +17,7 @@ use super::super::error::EngineError;
 use super::super::readers::read_ahead;
 use super::checkpoint::{Next, Position};
 use super::frame::Change;
-use super::log::{Content, Log, SEGMENTS, Span, Tip};
+use super::log::{Log, SEGMENTS, Span, Tip};
 use super::memtable::{Changes, Generation, Memtable, RowKey};
 use super::{LoggedEngine, counts};
 use crate::engine::{Acceptance, Engine, TableId};
@@ -28,6 +28,8 @@ pub(super) struct Replayed {
     pub(super) memtable: Memtable,
     /// Their frames, if they do not fit into memory. The memtable then lacks some.
     pub(super) too_large: Option<Vec<Span>>,
+    /// True if the log has unreadable blocks that may have frames, but is not needed.
+    pub(super) is_unreadable: bool,
 }
 
 fn add(generation: &mut Generation, changes: Vec<Change>) {
@@ -64,15 +66,10 @@ impl LoggedEngine {
             }
             Ok(())
         });
-        let spans = match read {
-            Err(EngineError::Unreadable(_)) if !is_needed => {
-                log.content = Content::Unreadable;
-                Vec::new()
-            }
-            read => read?,
-        };
-        if log.content == Content::Blank && position.has_frames(&self.base, TableId(self.tables))? {
-            return Err(EngineError::Damaged("its commit log reads as blank".to_owned()));
+        let is_unreadable = !is_needed && matches!(read, Err(EngineError::Unreadable(_)));
+        let spans = if is_unreadable { Vec::new() } else { read? };
+        if log.has_blank_file() && position.has_frames(&self.base, TableId(self.tables))? {
+            return Err(EngineError::Damaged("a file of its commit log reads as blank".to_owned()));
         }
         let current = log.current();
         files.swap(0, current);
@@ -92,7 +89,7 @@ impl LoggedEngine {
             checked?;
         }
         let too_large = if fits { None } else { Some(spans) };
-        Ok(Replayed { memtable, too_large })
+        Ok(Replayed { memtable, too_large, is_unreadable })
     }
 
     /// Writes the frames of `spans` into the main file, one memtable at a time. Each part advances

@@ -8,7 +8,7 @@ use redb::StorageBackend;
 
 use super::super::error::EngineError;
 use super::super::redb_engine::errors::read_error;
-use super::frame::{BLOCK, Frame, Header, read_frame};
+use super::frame::{BLOCK, Frame, Header, PLACEHOLDER, read_frame};
 use crate::limits::{LOG_BAD_BLOCKS_MAX, LOG_READ_BYTES};
 
 /// What a scan has found besides the intact frames.
@@ -44,6 +44,7 @@ impl Scan {
             scan.has_header |= header.is_some();
             let frame = read_frame(&buffer, 0, log)?;
             let end = at + wanted as u64;
+            let header = header.filter(|header| header.number != PLACEHOLDER);
             if frame.is_some() || scan.bad_blocks.range(at..end).next().is_some() {
                 scan.newest = scan.newest.max(header.map(|header| (header.number, end)));
             }

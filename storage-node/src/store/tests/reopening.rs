@@ -71,6 +71,23 @@ fn a_log_that_reads_as_zeros_for_a_while_costs_no_write() {
 }
 
 #[test]
+fn one_blank_file_of_the_log_fails_a_start_after_a_crash_and_costs_no_write() {
+    for segment in 0..SEGMENTS {
+        let disk = FaultyDisk::default();
+        let engine = disk.open().unwrap();
+        put(engine.as_ref(), b"earlier");
+        engine.empty_log().unwrap();
+        put(engine.as_ref(), b"last");
+        disk.lose_power(&mut dynamo_core::entropy::SplitMix::new(1));
+        let mut kept = Vec::new();
+        disk.change_log(segment, |log| kept = std::mem::replace(log, vec![0; log.len()]));
+        assert!(matches!(disk.open(), Err(EngineError::Damaged(_))), "file {segment}");
+        disk.change_log(segment, |log| *log = kept);
+        assert!(disk.open().unwrap().get(RECORDS, b"last").unwrap().is_some());
+    }
+}
+
+#[test]
 fn a_log_that_was_emptied_on_purpose_is_no_damage() {
     let disk = FaultyDisk::default();
     let engine = disk.open().unwrap();
