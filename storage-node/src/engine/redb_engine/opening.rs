@@ -12,7 +12,7 @@ use service_kit::disk::synced_file::IfMissing;
 use service_kit::rng::OsEntropy;
 
 use super::super::error::EngineError;
-use super::errors::{open_error, read_error, table_error};
+use super::errors::{open_error, read_error, table_error, write_error};
 use super::file::OpenFile;
 use super::holes::{Punchable, WatchedFile};
 use super::tables::{definition, value_of};
@@ -110,6 +110,14 @@ impl RedbEngine {
         })
     }
 
+    /// Empties a file whose creation has failed. The next attempt would take it for a damaged one.
+    fn undo_creation(&self) {
+        let file = self.file.open(IfMissing::Fail).map_err(open_error);
+        if let Err(error) = file.and_then(|file| file.backend.set_len(0).map_err(write_error)) {
+            tracing::warn!(%error, "an unfinished data file could not be emptied");
+        }
+    }
+
     /// Closes the file and opens it again. The new handle is used only if `check` passes.
     pub(super) fn replace(
         &self,
@@ -121,12 +129,17 @@ impl RedbEngine {
         self.shut(&mut slot)?;
         let open = self.guarded(|| {
             let file = self.file.open(if_missing).map_err(open_error)?;
+            let is_empty = file.blocks.length().map_err(read_error)? == 0;
             // redb would make a new database of it.
-            if if_missing == IfMissing::Fail && file.blocks.length().map_err(read_error)? == 0 {
+            if is_empty && if_missing == IfMissing::Fail {
                 return Err(EngineError::Damaged("it is empty".to_owned()));
             }
             self.suspicion.repeat_failed_read(file.blocks.as_ref())?;
-            let open = self.open_database(file)?;
+            let opened = self.open_database(file);
+            if is_empty && matches!(opened, Err(EngineError::Full(_))) {
+                self.undo_creation();
+            }
+            let open = opened?;
             // Only the process that has the lock may remove it. It may fill the disk.
             if let Err(error) = self.file.remove_copy() {
                 tracing::warn!(%error, "the copy of an unfinished compaction could not be removed");
