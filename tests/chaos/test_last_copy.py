@@ -261,7 +261,10 @@ def test_files_are_deleted_for_space_unless_they_may_be_the_only_copy(binary, tm
         aside = tmp_path / "records.redb.damaged-1"
         aside.write_bytes(bytes(shutil.disk_usage(tmp_path).free - (2 << 20)))
         if copies == 1:
-            run_advised(hosts, 3, "delete")
+            with pytest.raises(AssertionError, match="Confirm with --yes"):
+                run_advised(hosts, 3, "delete")
+            assert aside.exists()
+            run_advised(hosts, 3, "delete", "--yes")
         eventually("the file is deleted", lambda: not aside.exists())
         check(hosts, keys)
 

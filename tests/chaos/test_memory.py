@@ -43,7 +43,7 @@ def limit_mib(name):
 def settings_of(chart):
     """The settings that the chart derives from its limits."""
     files = chart.settings()
-    variables = {variable["name"]: variable.get("value") for variable in chart.containers()["storage"]["env"]}
+    variables = {variable["name"]: variable.get("value") for variable in chart.containers()["storage-node"]["env"]}
     storage = {
         "store.cache_bytes": files["storage.toml"]["store"]["cache_bytes"],
         "store.memtable_bytes": int(variables["ATOLL_STORE__MEMTABLE_BYTES"]),

@@ -98,11 +98,11 @@ def flip_first_byte(path):
     path.write_bytes(bytes([content[0] ^ 1]) + content[1:])
 
 
-def run_advised(hosts, k, command):
+def run_advised(hosts, k, command, *options):
     """Runs the `atoll damaged` command that health names for host `k`."""
     advice = re.compile(rf'of host-{k} [^`"]*`atoll (damaged {command} [^`]+)`')
     named = eventually(f"health has advice for host {k}", lambda: advice.search(hosts.atoll("health", "--json", check=False)))
-    hosts.atoll(*named[1].split())
+    hosts.atoll(*named[1].split(), *options)
 
 
 def await_reason(hosts, k, port):

@@ -11,6 +11,12 @@ use storage_node::last_copy::commands::{delete_set_aside, order_set_aside};
 use crate::exit;
 use crate::output::{Done, Failure, Output};
 
+const UNCONFIRMED: &str = "nothing was deleted: these files may be the only copy of some data, for \
+    example if `atoll transfers` shows no_holder, or a bucket has n=1. Confirm with --yes";
+
+const ORDERED: &str = "the storage node sets its store aside within seconds, unless it can open it \
+    after all. Repeat this on each waiting host, and then check `atoll transfers`";
+
 /// Run these on the host, while its storage node runs.
 #[derive(Debug, Subcommand)]
 pub enum Damaged {
@@ -19,10 +25,13 @@ pub enum Damaged {
         /// The data directory of the storage node
         dir: PathBuf,
     },
-    /// Delete the stores that were set aside, even if they are the only copy
+    /// Delete the files that were set aside, even if they are the only copy
     Delete {
         /// The data directory of the storage node
         dir: PathBuf,
+        /// Confirm that no data in them is needed
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -30,7 +39,8 @@ impl Damaged {
     pub(crate) fn run(self, output: Output) -> Done {
         match self {
             Self::SetAside { dir } => set_aside(&dir, output),
-            Self::Delete { dir } => delete(&dir, output),
+            Self::Delete { dir, yes: true } => delete(&dir, output),
+            Self::Delete { yes: false, .. } => Err(Failure::new(exit::USAGE, UNCONFIRMED)),
         }
     }
 }
@@ -48,7 +58,7 @@ fn set_aside(dir: &Path, output: Output) -> Done {
     if output.is_json() {
         output.document(&json!({ "ordered": true }))?;
     } else {
-        output.line("the storage node sets its store aside, unless its next attempt opens it")?;
+        output.line(ORDERED)?;
     }
     Ok(exit::OK)
 }
@@ -56,7 +66,7 @@ fn set_aside(dir: &Path, output: Output) -> Done {
 fn delete(dir: &Path, output: Output) -> Done {
     let files = delete_set_aside(dir).map_err(|error| failure(dir, &error))?;
     if files.is_empty() {
-        let reason = format!("{} has no store that was set aside", dir.display());
+        let reason = format!("{} has no file that was set aside", dir.display());
         return Err(Failure::new(exit::FAILURE, reason));
     }
     let names: Vec<_> = files.iter().map(|file| file.display().to_string()).collect();

@@ -10,6 +10,9 @@ use crate::exit;
 use crate::global::Global;
 use crate::output::{Done, Output, table};
 
+const MOVES_PENDING: &str = "`atoll transfers` shows the pending moves. If it shows no_holder, they \
+    do not end by themselves: see \"Recover lost partitions\" in the manual";
+
 /// Checks that every partition can be read and written. Exit code 0 while healthy or degraded, 75
 /// while some partition has no quorum. Lists the hosts that cannot do their job. With --process or --local, checks that single processes are
 /// ready.
@@ -72,6 +75,9 @@ impl Health {
             }
             output.table(&rows)?;
             host_problems(&health).into_iter().for_each(|problem| output.note(problem.detail));
+            if health.pending_moves > 0 {
+                output.note(MOVES_PENDING);
+            }
             note_warnings(&health, output);
             if health.more.get("upgrade_unfinalized").is_some_and(|flag| *flag == true) {
                 output.note(super::upgrade::UNFINALIZED);

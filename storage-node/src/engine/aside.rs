@@ -167,6 +167,11 @@ fn all_aside(directory: &Path) -> io::Result<BTreeMap<(String, u64), Vec<PathBuf
     Ok(all)
 }
 
+/// All files that were set aside in a directory.
+pub(crate) fn every_file_aside(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    Ok(all_aside(directory)?.into_values().flatten().collect())
+}
+
 /// Number of files set aside in a directory. A main file and its log count as one.
 pub(crate) fn count_aside(directory: &Path) -> io::Result<usize> {
     Ok(all_aside(directory)?.len())

@@ -10,7 +10,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::engine::aside::{files_aside, remove};
+use crate::engine::aside::{every_file_aside, remove};
 use crate::limits::{CONSENT_TICK, ORDER_WAIT};
 use crate::store::RECORDS_FILE;
 
@@ -53,11 +53,11 @@ pub(super) fn take_order(data_dir: &Path) -> bool {
     File::open(&path).is_ok_and(is_held) && std::fs::remove_file(&path).is_ok()
 }
 
-/// Deletes the stores that were set aside in `data_dir`, and returns their files.
+/// Deletes the files that were set aside in `data_dir`, and returns them.
 ///
 /// Fails if the directory cannot be read, or a file cannot be removed.
 pub fn delete_set_aside(data_dir: &Path) -> io::Result<Vec<PathBuf>> {
-    let files = files_aside(&data_dir.join(RECORDS_FILE))?;
+    let files = every_file_aside(data_dir)?;
     remove(&files).map(|()| files)
 }
 
