@@ -278,6 +278,8 @@ def test_hung_reads_leave_the_health_checks_working(binary, tmp_path):
             read_some(hosts)
             assert request("GET", f"{hosts.url(3, STORAGE + 1)}/livez").status == 200
             assert request("GET", f"{hosts.url(3, STORAGE)}/v1/host").status == 200
+        eventually("the hung read is reported", lambda: "disk_stalled" in request("GET", f"{hosts.url(3, STORAGE)}/v1/host").text)
+        assert request("GET", f"{hosts.url(3, STORAGE)}/v1/host").json()["store"] == "healthy", "it still takes writes"
         volumes.fail_records()
         check(hosts, keys)
 

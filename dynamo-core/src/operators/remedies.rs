@@ -4,11 +4,17 @@ use super::hosts::{Departure, Diagnosis, Finding, Problem};
 use crate::id::NodeId;
 use crate::membership::cluster_view::{MemberStatus, NodeInfo};
 
+const STORE_RETRIES: &str = "see its log, and check its disk. It retries, and rebuilds a store that \
+                             stays damaged if other hosts have its data";
+
 impl Diagnosis<'_> {
     pub(super) fn detail(&self, finding: &Finding<'_>) -> String {
         let NodeInfo { id, name, .. } = finding.node;
         match finding.problem {
             Problem::Down => self.down(finding.node),
+            Problem::RouterUnavailable if self.has(*id, Problem::StoreFailed) => {
+                format!("the router of {name} does not serve: check it again when the store works")
+            }
             Problem::RouterUnavailable => router_unavailable(finding.node),
             Problem::WorkerUnresponsive => worker_unresponsive(finding.node),
             Problem::AgentUnresponsive => format!(
@@ -50,7 +56,9 @@ impl Diagnosis<'_> {
                  replicated bucket until it is synced with the other regions: see `atoll region list`"
             ),
             Problem::DiskStalled => {
-                format!("the disk of {name} is stalled, so it stores no writes: check its volume")
+                format!(
+                    "the disk of {name} is stalled, so writes there fail or wait: check its volume"
+                )
             }
             Problem::DiskFull if self.has(*id, Problem::InodesExhausted) => {
                 format!("{name} cannot create files, so it refuses writes until inodes are free")
@@ -65,7 +73,7 @@ impl Diagnosis<'_> {
             ),
             Problem::StoreFailed => format!(
                 "the store of {name} has failed, so it stores no writes: {}",
-                finding.store_obstacle().unwrap_or("see its log, and check its disk")
+                finding.store_obstacle().unwrap_or(STORE_RETRIES)
             ),
             Problem::StoreReplaced => format!(
                 "{name} has a new store, and has not announced it yet: it then copies its data \

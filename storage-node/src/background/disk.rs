@@ -1,8 +1,10 @@
-//! Watches the disk. It is stalled while a read, write or sync of the records or their log has not
+//! Watches the disk. It is stalled while a write or sync of the records or their log has not
 //! returned in time. To notice a stall without traffic, a small file is synced now and then.
 //!
 //! While the disk is stalled, its writers refuse new jobs at once. Coordinators and routers then use
 //! other nodes instead of waiting. Reads from memory go on: all disks of a cluster may stall together.
+//!
+//! A late read is only reported. Writes that do not need it go on.
 //!
 //! Time is counted in ticks of this process, so a pause of the whole machine counts as one.
 
@@ -30,8 +32,9 @@ pub(crate) async fn run(node: Arc<Node>, data_dir: PathBuf) {
 async fn watch(node: &Node, is_probe_late: &AtomicBool) {
     loop {
         sleep(DISK_PROBE_TICK).await;
-        let is_store_late = node.store.tick_calls() >= DISK_STALL_TICKS;
-        let is_stalled = is_store_late || is_probe_late.load(Ordering::Relaxed);
+        let ages = node.store.tick_calls();
+        node.space.set_has_late_read(ages.read >= DISK_STALL_TICKS);
+        let is_stalled = ages.write >= DISK_STALL_TICKS || is_probe_late.load(Ordering::Relaxed);
         let was_stalled = node.space.set_stalled(is_stalled);
         if is_stalled && !was_stalled {
             tracing::error!("the disk does not respond: other hosts get the writes");

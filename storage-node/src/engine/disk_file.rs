@@ -14,7 +14,7 @@ use service_kit::disk::synced_file::{IfMissing, Unsynced};
 use super::aside::{directory_of, sync_dir};
 use super::redb_engine::file::{Blocks, DataFile, OpenFile};
 use super::space::{DirVolume, ReservedFile, Volume};
-use super::timed::{PendingCalls, TimedFile};
+use super::timed::{Ages, PendingCalls, TimedFile};
 use crate::limits::{CHECK_READ_PAGES, QUICK_REPAIR_FILE_BYTES, STORE_PAGE_BYTES};
 
 /// Suffix of the copy that a compaction makes.
@@ -121,7 +121,7 @@ impl DataFile for DiskFile {
         sync_dir(directory_of(&self.path))
     }
 
-    fn tick_calls(&self) -> u32 {
+    fn tick_calls(&self) -> Ages {
         self.calls.tick()
     }
 }

@@ -46,7 +46,7 @@ mod redb_engine;
 pub(crate) mod slow_reads;
 #[cfg(test)]
 pub(crate) mod test_disk;
-mod timed;
+pub(crate) mod timed;
 
 use std::fmt::Debug;
 use std::ops::Bound;

@@ -12,7 +12,29 @@ use redb::StorageBackend;
 
 /// The pending calls of some files. Clones share them.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct PendingCalls(Arc<Mutex<Calls>>);
+pub(crate) struct PendingCalls {
+    reads: Pending,
+    /// With the syncs.
+    writes: Pending,
+}
+
+/// The whole ticks that the oldest pending calls have lasted.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Ages {
+    pub(crate) read: u32,
+    pub(crate) write: u32,
+}
+
+impl PendingCalls {
+    /// Advances the time by one tick.
+    pub(crate) fn tick(&self) -> Ages {
+        Ages { read: self.reads.tick(), write: self.writes.tick() }
+    }
+}
+
+/// The pending calls of one kind.
+#[derive(Debug, Clone, Default)]
+struct Pending(Arc<Mutex<Calls>>);
 
 #[derive(Debug, Default)]
 struct Calls {
@@ -23,13 +45,13 @@ struct Calls {
 
 /// One pending call, until it is dropped.
 struct Call<'a> {
-    calls: &'a PendingCalls,
+    calls: &'a Pending,
     tick: u32,
 }
 
-impl PendingCalls {
-    /// Advances the time by one tick. Returns the whole ticks that the oldest pending call has lasted.
-    pub(crate) fn tick(&self) -> u32 {
+impl Pending {
+    /// Returns the age of the oldest call.
+    fn tick(&self) -> u32 {
         let mut calls = self.0.lock();
         let age = calls.begun.keys().next().map_or(0, |begun| calls.tick - begun);
         calls.tick += 1;
@@ -65,27 +87,27 @@ pub(super) struct TimedFile<F> {
 
 impl<F: StorageBackend> StorageBackend for TimedFile<F> {
     fn len(&self) -> io::Result<u64> {
-        let _call = self.calls.begin();
+        let _call = self.calls.reads.begin();
         self.file.len()
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let _call = self.calls.begin();
+        let _call = self.calls.reads.begin();
         self.file.read(offset, out)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        let _call = self.calls.begin();
+        let _call = self.calls.writes.begin();
         self.file.set_len(len)
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let _call = self.calls.begin();
+        let _call = self.calls.writes.begin();
         self.file.sync_data()
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let _call = self.calls.begin();
+        let _call = self.calls.writes.begin();
         self.file.write(offset, data)
     }
 
@@ -98,7 +120,7 @@ mod tests {
 
     #[test]
     fn a_hung_call_ages_while_others_return() {
-        let calls = PendingCalls::default();
+        let calls = Pending::default();
         let hung = calls.begin();
         for age in 0..5 {
             drop(calls.begin());
@@ -110,7 +132,7 @@ mod tests {
 
     #[test]
     fn a_file_that_is_always_busy_does_not_age() {
-        let calls = PendingCalls::default();
+        let calls = Pending::default();
         let mut running = calls.begin();
         for _ in 0..20 {
             assert_eq!(calls.tick(), 0);

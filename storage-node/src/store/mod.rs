@@ -90,6 +90,7 @@ use self::tree::jobs::TreeChange;
 use self::tree::{Opened, TreeKeeper, TreeStats};
 use self::watchers::Watchers;
 use crate::engine::Engine;
+use crate::engine::timed::Ages;
 use crate::engine::writer::{JobOptions, Location, Queued, StoreState, Writer, WriterParts};
 use crate::epoch::EpochKeeper;
 use crate::limits::{BACKGROUND_CHECKPOINT_TICK, BACKGROUND_CHECKPOINT_WAIT};
@@ -394,8 +395,8 @@ impl Store {
 
     /// Advances the time of the pending reads, writes and syncs of its files by one tick, and returns
     /// the age of the oldest.
-    pub(crate) fn tick_calls(&self) -> u32 {
-        self.engine.file().map_or(0, |file| file.tick_calls())
+    pub(crate) fn tick_calls(&self) -> Ages {
+        self.engine.file().map(|file| file.tick_calls()).unwrap_or_default()
     }
 
     /// The reason why the files could not be reopened, until they are open again.

@@ -7,6 +7,7 @@ use redb::{DatabaseError, StorageBackend};
 use service_kit::disk::synced_file::IfMissing;
 
 use crate::engine::paced::PacedFile;
+use crate::engine::timed::Ages;
 
 /// A redb file, and the copy that a compaction makes of it.
 pub(crate) trait DataFile: Send + Sync {
@@ -33,8 +34,8 @@ pub(crate) trait DataFile: Send + Sync {
 
     /// Advances the time of the pending reads, writes and syncs by one tick, and returns the age of
     /// the oldest.
-    fn tick_calls(&self) -> u32 {
-        0
+    fn tick_calls(&self) -> Ages {
+        Ages::default()
     }
 }
 

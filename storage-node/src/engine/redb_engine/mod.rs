@@ -55,6 +55,7 @@ use self::rewrite::FileCopy;
 use self::suspicion::Suspicion;
 use self::tables::{OpenTables, ReadTable, definition, no_table, page_of, rows_of, value_of};
 use super::error::EngineError;
+use crate::engine::timed::Ages;
 use crate::engine::{Commit, Engine, KeyRange, Look, Rows, TableId, Work};
 use crate::limits::{QUICK_REPAIR_FILE_BYTES, UNSYNCED_EXCESS, UNSYNCED_PART_OF_FILE};
 
@@ -182,7 +183,7 @@ impl RedbEngine {
     }
 
     /// See [`DataFile::tick_calls`].
-    pub(crate) fn tick_calls(&self) -> u32 {
+    pub(crate) fn tick_calls(&self) -> Ages {
         self.file.tick_calls()
     }
 

@@ -145,6 +145,7 @@ pub struct Space {
     /// See [`Self::spare`].
     spare: AtomicU64,
     is_stalled: AtomicBool,
+    has_late_read: AtomicBool,
     lacks_inodes: AtomicBool,
     inner: Mutex<Inner>,
 }
@@ -170,7 +171,7 @@ impl Space {
         Self::new(Box::new(DirVolume { dir }), metrics, now)
     }
 
-    /// True while the disk does not complete reads or writes.
+    /// True while the disk does not complete writes.
     pub fn is_stalled(&self) -> bool {
         self.is_stalled.load(Ordering::Relaxed)
     }
@@ -178,6 +179,15 @@ impl Space {
     /// Sets [`Self::is_stalled`], and returns its previous value.
     pub(crate) fn set_stalled(&self, is_stalled: bool) -> bool {
         self.is_stalled.swap(is_stalled, Ordering::Relaxed)
+    }
+
+    /// True while a read of the records hangs.
+    pub(crate) fn has_late_read(&self) -> bool {
+        self.has_late_read.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_has_late_read(&self, has_late_read: bool) {
+        self.has_late_read.store(has_late_read, Ordering::Relaxed);
     }
 
     /// True while no file can be created, because the file system has no free inode.
@@ -199,6 +209,7 @@ impl Space {
             written: AtomicU64::new(0),
             spare: AtomicU64::new(u64::MAX),
             is_stalled: AtomicBool::new(false),
+            has_late_read: AtomicBool::new(false),
             lacks_inodes: AtomicBool::new(false),
             inner: Mutex::new(Inner { checked: now, granted: now, blind: false }),
         };
