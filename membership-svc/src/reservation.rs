@@ -1,4 +1,5 @@
-//! Asks the members for the [reservation](dynamo_core::membership::reservation) of a removal.
+//! Asks the members for the [reservation](dynamo_core::membership::reservation) of a removal or a
+//! replacement.
 
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::messages::membership::{

@@ -36,7 +36,7 @@ pub enum Mutant {
     DeadIsRemoved,
     /// A host with an empty volume replaces its former self although other replicas do not confirm.
     ReplacesUnconfirmed,
-    /// A removal is committed without a reservation.
+    /// A removal or a replacement is committed without a reservation.
     LeavesUnreserved,
     /// A node that left the ring forgets its data at once.
     LeaverDropsAll,

@@ -7,6 +7,7 @@
 //! Invariants: a commit is one event with all staged changes; a plan that would leave a partition
 //! without any holder of its data is refused unless the loss is explicitly accepted.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
@@ -17,7 +18,7 @@ use super::fold::Fold;
 use super::history::{Change, Event, EventId, Joiner};
 use super::host_checks::check_hosts;
 use super::registers::{StagedChange, StagedEntry};
-use super::stage::check;
+use super::stage::{check, is_force_removed};
 use super::view::{Delta, Membership};
 use crate::cluster_version::ClusterVersion;
 use crate::id::{ClusterId, NodeId, PartitionId};
@@ -128,8 +129,9 @@ pub enum CommitError {
     Refused(String),
     /// Too few members have granted the [reservation](super::reservation).
     #[error(
-        "a removal needs the consent of a majority of the {members} members, and has that of \
-         {granted}: another change is in progress, or hosts are down; try again, or use --force"
+        "a removal or replacement needs the consent of a majority of the {members} members, and has \
+         that of {granted}: another change is in progress, or hosts are down; try again, or use \
+         --force, or `atoll replace --lost` for hosts that will not come back"
     )]
     NoMajority { granted: usize, members: usize },
     /// This node is no longer a member.
@@ -159,6 +161,7 @@ pub fn plan(
         return Err(CommitError::Nothing);
     };
     refusals.extend(skipped(&after, id));
+    refusals.extend(reused_spare(&event));
     refusals.extend(structural(view, &event, &after));
     let diff = RingDiff::between(&old, &after.ring, after.spacing, &after.claim_members())
         .expect("a cluster keeps its number of partitions for life");
@@ -280,10 +283,7 @@ fn change(view: &Membership, staged: &StagedChange) -> Option<Change> {
 /// The node that replaces `old`. If that is its former self and is lost, it keeps the weight and
 /// zone that an operator may have set.
 fn successor(view: &Membership, old: NodeId, new: Joiner) -> Joiner {
-    let is_lost = view
-        .staged()
-        .iter()
-        .any(|change| matches!(change, StagedChange::ForceRemove { node, .. } if *node == old));
+    let is_lost = is_force_removed(view, old);
     match view.fold().and_then(|fold| fold.members.get(&old)) {
         Some(member) if is_lost && member.name == new.name => {
             Joiner { weight: member.weight, zone: new.zone.or_else(|| member.zone.clone()), ..new }
@@ -322,6 +322,20 @@ fn skipped(after: &Fold, id: EventId) -> Vec<Note> {
             Note::new("impossible", format!("change {}: {}", skipped.index + 1, skipped.reason))
         })
         .collect()
+}
+
+/// The refusal of a replacement whose spare has already joined in the same event. The fold would let
+/// its member leave without a successor.
+fn reused_spare(event: &Event) -> Option<Note> {
+    let mut joined = BTreeSet::new();
+    for change in &event.changes {
+        let (Change::Join { joiner } | Change::Replace { joiner, .. }) = change else { continue };
+        if !joined.insert(joiner.node) {
+            let detail = format!("{} can take only one place in the ring", joiner.name);
+            return Some(Note::new("impossible", detail));
+        }
+    }
+    None
 }
 
 /// Problems that make an event impossible as a whole.

@@ -1,5 +1,6 @@
 //! Orders removals that are committed at different agents at the same time. Each would pass the
-//! checks of its plan alone, and a committed removal is never undone.
+//! checks of its plan alone, and a committed removal is never undone. A replacement is a removal too:
+//! if another one has taken its spare, its member leaves without a successor.
 //!
 //! Before an agent commits a plan that takes a running node out of the ring, it reserves the next
 //! removal at a majority of the members. An agent grants that only on its own version of the
@@ -15,6 +16,7 @@ use std::time::Duration;
 use super::messages::membership::ReservationRequest;
 use super::plan::CommitError;
 use super::registers::StagedChange;
+use super::stage::is_force_removed;
 use super::view::Membership;
 use crate::id::NodeId;
 use crate::limits::RESERVATION_MS;
@@ -23,10 +25,13 @@ use crate::time::Mono;
 
 const RESERVATION: Duration = Duration::from_millis(RESERVATION_MS);
 
-/// True if the commit of the staged changes needs a reservation. A forced removal does not: it must
-/// work when most members are dead.
+/// True if the commit of the staged changes needs a reservation. A forced removal does not, with or
+/// without a replacement: it must work when most members are dead.
 pub fn is_needed(view: &Membership) -> bool {
-    view.staged().iter().any(StagedChange::removes_replicas)
+    view.staged().iter().any(|change| match change {
+        StagedChange::Replace { node, .. } => !is_force_removed(view, *node),
+        other => other.removes_replicas(),
+    })
 }
 
 /// The reservation that one agent has granted.

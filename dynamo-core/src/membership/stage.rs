@@ -102,6 +102,12 @@ pub fn drop_staged(view: &Membership, wall: WallMs) -> Option<Delta> {
     Some(Delta { staged, ..Delta::default() })
 }
 
+/// True if the forced removal of `node` is staged.
+pub(super) fn is_force_removed(view: &Membership, node: NodeId) -> bool {
+    let is_forced = |change: &StagedChange| matches!(change, StagedChange::ForceRemove { .. });
+    view.staged().iter().any(|change| is_forced(change) && change.node() == node)
+}
+
 /// Checks the nodes of a change against their status.
 pub(super) fn check(view: &Membership, change: &StagedChange) -> Result<(), StageError> {
     let status = |node: NodeId| view.status(node).ok_or(StageError::Unknown);

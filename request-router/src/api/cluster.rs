@@ -64,7 +64,7 @@ pub async fn plan(State(app): State<App>, request: Request) -> Response {
     params(("If-Match" = String, Header, description = "the hash of the plan to commit: its field `plan`"),
            ("force" = Option<bool>, Query, description = "commit also if the plan leaves too few hosts or too little space, or if most members do not respond")),
     responses((status = 200, description = "Committed", body = Object),
-              (status = 409, description = "The plan is refused, or another removal is in progress"),
+              (status = 409, description = "The plan is refused, or another removal or replacement is in progress"),
               (status = 412, description = "The membership changed since the plan was made")))]
 pub async fn commit(State(app): State<App>, request: Request) -> Response {
     pass(&app, request, Takes::Plan).await

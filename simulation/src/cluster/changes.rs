@@ -146,7 +146,7 @@ impl World {
         }
     }
 
-    /// Asks the members for the reservation of a removal.
+    /// Asks the members for the reservation of a removal or a replacement.
     fn reserve(&mut self, at: usize) -> Ballot {
         self.announce(at);
         self.ask_members(at, Ballot::new(&self.nodes[at].agent.membership, self.now), false)

@@ -5,7 +5,7 @@ use dynamo_core::membership::messages::membership::ReservationRequest;
 use dynamo_core::membership::plan::{CommitError, Note};
 use dynamo_core::membership::registers::StagedChange;
 use dynamo_core::membership::reservation::{Ballot, Reservation, is_needed};
-use dynamo_core::membership::view::Delta;
+use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::time::Mono;
 
 use crate::membership::cluster::{NOW, at_rest, commit, leave, plan_of, with_n};
@@ -88,6 +88,43 @@ fn a_host_can_join_a_full_cluster_if_its_own_disk_is_large_enough() {
         all.insert(node(3), Disk { total, free: total, data: 0 });
         let plan = plan_of(&mut at_rest(state(3), 3, &[]), std::slice::from_ref(&join), &all);
         assert_eq!(has(&plan.refusals, "no_space"), is_refused, "{:?}", plan.refusals);
+    }
+}
+
+fn replace(index: usize, with: usize) -> StagedChange {
+    StagedChange::Replace { node: node(index), with: node(with) }
+}
+
+/// Three members, and the candidates 3 and 4.
+fn with_spares() -> Membership {
+    let mut view = at_rest(state(3), 3, &[]);
+    view.apply(Delta::of_state(state(4)), NOW).unwrap();
+    view
+}
+
+#[test]
+fn a_replacement_needs_a_reservation_unless_its_member_is_lost() {
+    let rows = [
+        (vec![replace(0, 3)], true),
+        (vec![replace(0, 3), force_remove(0)], false),
+        (vec![replace(0, 3), replace(1, 4), force_remove(0), force_remove(1)], false),
+        (vec![replace(0, 3), replace(1, 4), force_remove(0)], true),
+    ];
+    for (changes, expected) in rows {
+        let mut view = with_spares();
+        assert_eq!(plan_of(&mut view, &changes, &Disks::new()).refusals, []);
+        assert_eq!(is_needed(&view), expected, "{changes:?}");
+    }
+}
+
+#[test]
+fn a_plan_gives_a_spare_only_one_place() {
+    let join = StagedChange::Join { node: node(3), zone: None, weight: None };
+    let rows =
+        [[replace(0, 3), replace(1, 3)], [join.clone(), replace(1, 3)], [replace(1, 3), join]];
+    for changes in rows {
+        let plan = plan_of(&mut with_spares(), &changes, &Disks::new());
+        assert!(has(&plan.forced().refusals, "impossible"), "{changes:?}");
     }
 }
 
