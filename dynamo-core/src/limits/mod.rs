@@ -456,7 +456,7 @@ pub const HINT_BACKOFF_MS_MAX: u64 = 30_000;
 pub const HINT_AGE_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 
 /// Coordinators that one client request is sent to at most. More would turn one slow request into
-/// a storm; nodes that could not be reached at all do not count.
+/// a storm. Nodes that could not be reached do not count, nor those that are no replicas while rings differ.
 pub const ATTEMPTS_MAX: usize = 3;
 
 /// Requests of one router in flight at a coordinator from which on it can count as overloaded.

@@ -5,7 +5,9 @@
 //! Invariants:
 //! - a write is refused as not applied only if no attempt of it may have been applied;
 //! - a node that declines because its host is not current is asked again only as the last resort,
-//!   and the last attempt is kept for it.
+//!   and the last attempt is kept for it;
+//! - while rings differ, a node that is no replica of the key uses up no attempt. All new owners
+//!   may lack the ring, and the former ones come last in the order.
 //!
 //! Not here: the order of the coordinators ([`super::coordinator_order`]), and what their responses
 //! say about their health.
@@ -192,9 +194,12 @@ pub struct Race<R> {
     running: Vec<Attempt>,
     /// Attempts that may have reached a node.
     sent: usize,
+    /// Those of them that found no replica while rings differed.
+    misdirected: usize,
     /// True if an attempt ended without telling whether it was applied.
     is_unknown: bool,
-    has_refreshed: bool,
+    /// True once a node has reported another ring than the router's.
+    rings_differ: bool,
     /// True once the budget has refused a hedge. It is not asked again.
     is_denied: bool,
     /// The refusal to pass on if no attempt succeeds. It is a final one, or else the first that
@@ -222,8 +227,9 @@ impl<R> Race<R> {
             next_declined: 0,
             running: Vec::with_capacity(1),
             sent: 0,
+            misdirected: 0,
             is_unknown: false,
-            has_refreshed: false,
+            rings_differ: false,
             is_denied: false,
             refusal: None,
             is_final: false,
@@ -326,7 +332,8 @@ impl<R> Race<R> {
                 return Some(self.fail(RaceFailure::Unusable));
             }
             AttemptEnd::NotOwner { has_other_ring } => {
-                if has_other_ring && !std::mem::replace(&mut self.has_refreshed, true) {
+                self.misdirected += usize::from(has_other_ring || self.rings_differ);
+                if has_other_ring && !std::mem::replace(&mut self.rings_differ, true) {
                     return Some(RaceEffect::RefreshRing);
                 }
             }
@@ -386,6 +393,7 @@ impl<R> Race<R> {
         self.running.clear();
         self.declined.clear();
         (self.next, self.next_declined, self.sent) = (0, 0, 0);
+        self.misdirected = 0;
         self.refusal = None;
         vec![RaceEffect::SecondRound, self.ask_or_fail(AttemptCause::SecondRound, nodes, now)]
     }
@@ -393,6 +401,11 @@ impl<R> Race<R> {
     /// After a failed attempt. While others run, the next one starts only when they are late.
     fn go_on(&mut self, nodes: &impl Coordinators, now: Mono) -> Option<RaceEffect<R>> {
         self.running.is_empty().then(|| self.ask_or_fail(AttemptCause::Retry, nodes, now))
+    }
+
+    /// The attempts that count toward [`ATTEMPTS_MAX`].
+    fn spent(&self) -> usize {
+        self.sent - self.misdirected
     }
 
     fn has_untried(&self) -> bool {
@@ -405,7 +418,7 @@ impl<R> Race<R> {
         let next = self.order.get(self.next).copied();
         let Some(&declined) = self.declined.get(self.next_declined) else { return next };
         let is_down = |node| nodes.state(node) == PeerState::Down;
-        let has_room = self.sent + 1 < ATTEMPTS_MAX && self.declined.len() < ATTEMPTS_MAX;
+        let has_room = self.spent() + 1 < ATTEMPTS_MAX && self.declined.len() < ATTEMPTS_MAX;
         let is_lost = |attempt: &Attempt| is_down(attempt.node) || nodes.is_silent(attempt.node);
         next.filter(|next| has_room && !is_down(*next))
             .or_else(|| self.running.iter().all(is_lost).then_some(declined))
@@ -418,7 +431,7 @@ impl<R> Race<R> {
         let is_replaceable = |attempt: &&Attempt| {
             attempt.is_late && nodes.is_silent(attempt.node) && !nodes.is_silent(next)
         };
-        (self.sent - self.running.iter().filter(is_replaceable).count() < ATTEMPTS_MAX)
+        (self.spent() - self.running.iter().filter(is_replaceable).count() < ATTEMPTS_MAX)
             .then_some(next)
     }
 

@@ -1,4 +1,5 @@
 mod declined;
+mod rings;
 mod rounds;
 
 use std::cell::Cell;
@@ -425,6 +426,8 @@ fn check_seed(seed: u64) {
     let (mut known, mut race, mut effects) = start(setting);
     let (mut asked, mut running, mut now) = (BTreeSet::new(), Vec::new(), at(0));
     let (mut sent, mut is_open, mut is_answered, mut refreshes) = (0, false, false, 0);
+    let mut misdirected = 0;
+    let mut rings_differ = false;
     // Far more events than attempts and timers can make.
     for _ in 0..100 {
         for (index, effect) in effects.iter().enumerate() {
@@ -433,7 +436,10 @@ fn check_seed(seed: u64) {
                 RaceEffect::Ask { node, is_retry, .. } => {
                     assert!(asked.insert(*node), "seed {seed}: {node} is asked twice");
                     let silent = running.iter().filter(|node| known.is_silent(**node)).count();
-                    assert!(sent - silent < ATTEMPTS_MAX && now < at(DEADLINE), "seed {seed}");
+                    assert!(
+                        sent - silent - misdirected < ATTEMPTS_MAX && now < at(DEADLINE),
+                        "seed {seed}"
+                    );
                     assert_eq!(*is_retry, sent > 0, "seed {seed}");
                     running.push(*node);
                     sent += 1;
@@ -463,6 +469,8 @@ fn check_seed(seed: u64) {
             running.retain(|other| *other != node);
             now = Mono(now.0 + rng.below((timer.0 - now.0).max(1)));
             sent -= usize::from(end == NotSent);
+            rings_differ |= end == OTHER_RING;
+            misdirected += usize::from(rings_differ && matches!(end, AttemptEnd::NotOwner { .. }));
             (is_open, is_answered) = (is_open || may_be_applied, end == Answered);
             RaceEvent::Ended { node, end, is_resent: false }
         };
