@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use dynamo_core::id::PutId;
+use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::limits::{CLOCK_ACTORS_THRESHOLD, CLOCK_TRUNCATE_AGE_MS, TIMEOUT_MS_DEFAULT};
 use dynamo_core::membership::registers::StagedChange;
 use dynamo_core::params::Durability;
@@ -19,6 +19,7 @@ use crate::cluster::world::{World, id_of, index_of};
 use crate::config::SimConfig;
 use crate::mutant::Mutant;
 use crate::values::{context_of, put, text_of};
+use crate::workloads::client::Task;
 
 const KEY: Key = 0;
 
@@ -40,6 +41,15 @@ impl World {
 
     fn run_until_covered(&mut self, what: &str) {
         self.run_until(what, |world| world.coverage.contains_key(what));
+    }
+
+    fn run_until_candidates_are_known(&mut self) {
+        self.run_until("all agents know the ring and each other", |world| {
+            world.nodes.iter().all(|node| {
+                node.agent.view.is_some()
+                    && node.agent.membership.states().len() == world.nodes.len()
+            })
+        });
     }
 
     fn has_key(&self, at: usize) -> bool {
@@ -282,4 +292,51 @@ pub fn read_after_a_put_under_an_old_ring(
         !world.sets(staying, KEY).holders.contains(&id_of(informed))
     });
     world.read_with_quorum(staying)
+}
+
+/// Two administrators replace different members with the same candidate, at agents that cannot reach
+/// each other. Returns the number of commits, and of the members that remain of three.
+#[must_use]
+pub fn two_replacements_with_one_spare(mutant: Option<Mutant>) -> (usize, usize) {
+    let config = SimConfig { mutant, nodes: 3, candidates: 1, ..SimConfig::calm(0) };
+    let spare = id_of(config.nodes);
+    let mut world = World::started(config);
+    world.run_until_candidates_are_known();
+    world.separate(&[0], &[1]);
+    for at in [0, 1] {
+        world.commit(at, StagedChange::Replace { node: id_of(at), with: spare });
+    }
+    world.network.join();
+    world.run_until("all agents have one ring", |world| {
+        world.nodes.iter().all(|node| node.agent.version() == world.nodes[2].agent.version())
+    });
+    let members = world.nodes[2].agent.membership.fold().map_or(0, |fold| fold.members.len());
+    (world.commits, members)
+}
+
+/// Three hosts join a cluster of three, and do not learn of that. A router that knows it sends a put
+/// whose owners are all new. Returns true if the put is acknowledged.
+#[must_use]
+pub fn put_to_owners_without_the_ring() -> bool {
+    let config = SimConfig { nodes: 3, candidates: 3, keys: 12, ..SimConfig::calm(0) };
+    let mut world = World::started(config);
+    world.run_until_candidates_are_known();
+    for at in 3..6 {
+        world.nodes[at].stalled_until = Mono(u64::MAX);
+        // The weight gives one of the few simulated keys only new owners.
+        world.commit(0, StagedChange::Join { node: id_of(at), zone: None, weight: Some(400) });
+    }
+    world.run_until("the old hosts have the ring", |world| {
+        (1..3).all(|at| world.nodes[at].agent.version() == world.nodes[0].agent.version())
+    });
+    let is_new = |node: &NodeId| index_of(*node) >= 3;
+    let key = (0..world.config.keys).find(|key| world.sets(0, *key).owners.iter().all(is_new));
+    let key = key.expect("some key has only new owners");
+    let command = put(1, None);
+    let body = command.action.content().as_ref().and_then(text_of);
+    world.history.puts.insert(PutId(1), PutEntry { body, ..PutEntry::begun(0, key, world.now) });
+    world.forward(0, key, Task::Put(command, None));
+    world.run_until("the put ends", |world| world.clients[0].router.is_idle());
+    assert_ne!(world.nodes[3].agent.version(), world.nodes[0].agent.version());
+    world.coverage.contains_key("write acknowledged")
 }

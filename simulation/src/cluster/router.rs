@@ -51,6 +51,10 @@ impl Router {
         Self { host, ring: None, forward: None }
     }
 
+    pub(crate) fn is_idle(&self) -> bool {
+        self.forward.is_none()
+    }
+
     fn version(&self) -> RingVersion {
         self.ring.as_ref().map(|ring| ring.version()).unwrap_or_default()
     }

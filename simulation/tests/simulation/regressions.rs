@@ -147,3 +147,14 @@ fn a_strict_put_counts_no_replica_that_knows_other_owners() {
 fn the_checks_accept_a_truncated_clock() {
     scripted::truncation_after_clock_jump();
 }
+
+#[test]
+fn one_of_two_replacements_with_the_same_spare_is_refused() {
+    assert_eq!(scripted::two_replacements_with_one_spare(None), (1, 3));
+    assert_eq!(scripted::two_replacements_with_one_spare(Some(Mutant::LeavesUnreserved)), (2, 2));
+}
+
+#[test]
+fn a_put_succeeds_while_its_new_owners_lack_the_ring() {
+    assert!(scripted::put_to_owners_without_the_ring());
+}
