@@ -4,6 +4,7 @@
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
+use dynamo_core::wire::headers::WARNING;
 use http::header::{CONTENT_TYPE, ETAG, HeaderName, IF_MATCH, LOCATION};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
@@ -15,7 +16,7 @@ use crate::refused::Refused;
 use crate::state::Router;
 
 /// Headers of the agent's responses that are for clients.
-const KEPT: [HeaderName; 3] = [CONTENT_TYPE, ETAG, LOCATION];
+const KEPT: [HeaderName; 4] = [CONTENT_TYPE, ETAG, LOCATION, HeaderName::from_static(WARNING)];
 
 /// One request to the agent.
 #[derive(Debug)]
@@ -41,8 +42,8 @@ impl Router {
         let mut answer = Response::new(Body::from(response.body));
         *answer.status_mut() = response.status;
         for name in KEPT {
-            if let Some(value) = response.headers.get(&name) {
-                answer.headers_mut().insert(name, value.clone());
+            for value in response.headers.get_all(&name) {
+                answer.headers_mut().append(&name, value.clone());
             }
         }
         Ok(answer)

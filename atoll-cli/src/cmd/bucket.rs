@@ -1,11 +1,11 @@
 //! `atoll bucket`.
 
 use atoll_client::{
-    BucketDocument, BucketPatch, Client, Durability, Error, Quorum, Reconciliation, Regions,
-    WriteQuorum,
+    BucketDocument, BucketPatch, BucketProps, Client, Durability, Error, Quorum, Reconciliation,
+    Regions, WriteQuorum,
 };
 use clap::{Args, Subcommand};
-use dynamo_core::membership::buckets::feed_warning;
+use dynamo_core::membership::buckets::{feed_warning, strict_warning};
 use dynamo_core::membership::links::Link;
 use dynamo_core::operators::duration::parse_seconds;
 use serde_json::json;
@@ -207,7 +207,8 @@ impl BucketCommand {
             }
             Self::Set(set) => {
                 let before = cluster.bucket_props(&set.bucket).await?.props;
-                let bucket = patch_bucket(client, &set.bucket, &set.patch()).await?;
+                let mut bucket = patch_bucket(client, &set.bucket, &set.patch()).await?;
+                add_strict_warning(&mut bucket, &before);
                 let is_changed = bucket.props != before
                     || set.delete_wins.is_some()
                     || set.touch_interval_s.is_some();
@@ -226,10 +227,21 @@ impl BucketCommand {
                 cluster.reset_bucket_props(&bucket).await?;
                 let mut bucket = cluster.bucket_props(&bucket).await?;
                 bucket.warnings.extend(feed_warning(before.feed_s, bucket.feed_s));
+                add_strict_warning(&mut bucket, &before.props);
                 return wait.after(client, &bucket, before.props.n, output).await;
             }
         }
         Ok(exit::OK)
+    }
+}
+
+/// The document lacks this warning if it comes from an earlier release, or from a request after the one
+/// that made the change.
+fn add_strict_warning(bucket: &mut BucketDocument, before: &BucketProps) {
+    if let Some(warning) = strict_warning(&bucket.bucket, before, &bucket.props)
+        && !bucket.warnings.contains(&warning)
+    {
+        bucket.warnings.push(warning);
     }
 }
 

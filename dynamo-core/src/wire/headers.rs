@@ -21,6 +21,8 @@ pub const HINTED: &str = "x-atoll-hinted";
 pub const COORDINATOR: &str = "x-atoll-coordinator";
 /// Durability of the acknowledgements.
 pub const DURABILITY: &str = "x-atoll-durability";
+/// The warning about a reset of a bucket's properties, whose response has no body.
+pub const WARNING: &str = "x-atoll-warning";
 /// Prefix of user metadata.
 pub const META_PREFIX: &str = "x-atoll-meta-";
 /// Deadline of a client request in milliseconds.

@@ -13,9 +13,10 @@ use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::params::BucketProps;
 use dynamo_core::regions::messages::BucketRegions;
 use dynamo_core::time::WallMs;
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::json::StrictJson;
+use service_kit::http::warning_headers;
 
 use super::{ApiState, no_query, problem};
 use crate::gossip::announce;
@@ -47,7 +48,7 @@ pub async fn get(
     RawQuery(query): RawQuery,
 ) -> Result<Json<BucketDocument>, Problem> {
     no_query(query.as_deref())?;
-    document(&state, &parse(&name)?).map(Json)
+    document(&state, &parse(&name)?, None).map(Json)
 }
 
 /// `PUT /v1/buckets/{bucket}`: replaces all properties. Absent ones get their documented default.
@@ -99,19 +100,20 @@ pub async fn patch(
     change(&state, &bucket, Timeouts::PATCH, without_majority, decide).await.map(Json)
 }
 
-/// `DELETE /v1/buckets/{bucket}`: returns the bucket to the defaults.
+/// `DELETE /v1/buckets/{bucket}`: returns the bucket to the defaults. The response has no body, so its
+/// warnings are headers.
 ///
 /// Fails with 400 for an invalid name, 503 `not_ready` before the founding.
 pub async fn delete(
     State(state): State<ApiState>,
     Path(name): Path<String>,
     RawQuery(query): RawQuery,
-) -> Result<StatusCode, Problem> {
+) -> Result<(StatusCode, HeaderMap), Problem> {
     no_query(query.as_deref())?;
     let bucket = parse(&name)?;
     let decide = |view: &Membership, wall| buckets::set(view, &bucket, None, wall);
-    change(&state, &bucket, Timeouts::SHORT, WithoutMajority::Warn, decide).await?;
-    Ok(StatusCode::NO_CONTENT)
+    let reset = change(&state, &bucket, Timeouts::SHORT, WithoutMajority::Warn, decide).await?;
+    Ok((StatusCode::NO_CONTENT, warning_headers(&reset.warnings)))
 }
 
 /// `PUT /v1/buckets/{bucket}/regions`.
@@ -150,12 +152,14 @@ async fn change(
         read.map_err(no_majority)?;
     }
     let mut feed_before = None;
+    let mut props_before = None;
     let changing = agent.change(|view| {
         feed_before = view.registers().buckets.get(bucket.as_str()).and_then(|entry| entry.feed);
+        props_before = view.bucket(bucket);
         decide(view, agent.clock.wall())
     });
     let is_changed = changing.await.map_err(|error| problem(error, |error| refused(&error)))?;
-    let mut document = document(state, bucket)?;
+    let mut document = document(state, bucket, props_before)?;
     let BucketDocument { own, regions, feed_s, .. } = document;
     document.warnings.extend(buckets::feed_warning(feed_before.map(|feed| feed.seconds), feed_s));
     let announcing = async {
@@ -193,12 +197,18 @@ fn no_majority(lack: NoMajority) -> Problem {
         .outcome(Outcome::NotApplied)
 }
 
-fn document(state: &ApiState, bucket: &Bucket) -> Result<BucketDocument, Problem> {
+/// `before` are the properties that a change has just replaced.
+fn document(
+    state: &ApiState,
+    bucket: &Bucket,
+    before: Option<BucketProps>,
+) -> Result<BucketDocument, Problem> {
     let view = &*state.agent.view();
     let props = view.bucket(bucket).ok_or_else(not_founded)?;
     let entry = view.registers().buckets.get(bucket.as_str());
     let delete_wins = entry.is_some_and(|entry| entry.delete_wins);
     let mut warnings = buckets::warnings(view, &props, delete_wins);
+    warnings.extend(buckets::strict_warning(bucket.as_str(), &before.unwrap_or(props), &props));
     warnings.extend(buckets::replacement_warning(view, &props).filter(|_| state.replaces_itself));
     Ok(BucketDocument {
         bucket: bucket.to_string(),

@@ -61,3 +61,26 @@ async fn a_patch_keeps_the_changes_that_its_agent_has_missed() {
     assert!(forced.warnings[0].contains("not a majority"), "{forced:?}");
     restarted.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_method_warns_if_it_ends_strict_quorums() {
+    let dir = tempfile::tempdir().unwrap();
+    let client = Client::new();
+    let agents = three(dir.path(), &client).await;
+    let advice = "atoll bucket set b --pr 2 --pw 2";
+    let changes = [(Method::PATCH, r#"{"pr":0}"#), (Method::PUT, "{}"), (Method::DELETE, "")];
+    for (method, body) in changes {
+        patched(&agents[0], r#"{"pr":2,"pw":2}"#).await;
+        let path =
+            if method == Method::PATCH { "/v1/buckets/b?force=true" } else { "/v1/buckets/b" };
+        let response = client.call(&agents[0], method.clone(), path, HeaderMap::new(), body).await;
+        let said = match method {
+            Method::DELETE => response.headers["x-atoll-warning"].as_bytes(),
+            _ => &response.body[..],
+        };
+        assert!(String::from_utf8_lossy(said).contains(advice), "{method}: {response:?}");
+    }
+    for agent in agents {
+        agent.stop().await;
+    }
+}

@@ -15,6 +15,7 @@ use serde_json::{Map, Value, json};
 use service_kit::auth::scope::Scope;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::parse_strict;
+use service_kit::http::warning_headers;
 
 use super::call::Call;
 use super::fresh_json;
@@ -111,8 +112,13 @@ async fn ask(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
             touch_interval_s: Some(0),
             feed_s: Some(0),
         };
-        send(call, Method::PUT, &bucket, (to_json(&props)?.into(), options)).await?;
-        return Ok(StatusCode::NO_CONTENT.into_response());
+        call.app.check_properties_current().await?;
+        let path = agent_path(&bucket, options);
+        let body = to_json(&props)?.into();
+        let ask =
+            AgentRequest { method: Method::PUT, path: &path, body, if_match: None, id: call.id() };
+        let reset = change(call.app, ask).await?;
+        return Ok((StatusCode::NO_CONTENT, warning_headers(&reset.warnings)).into_response());
     }
     let given =
         if method == Method::PUT { properties(call, body).await? } else { Default::default() };
@@ -128,6 +134,15 @@ async fn send(
     if !method.is_safe() {
         call.app.check_properties_current().await?;
     }
+    let path = agent_path(bucket, options);
+    let ask = AgentRequest { method, path: &path, body, if_match: None, id: call.id() };
+    if ask.method == Method::PUT {
+        return send_change(call.app, bucket, ask, options).await;
+    }
+    call.app.ask_agent(ask).await
+}
+
+fn agent_path(bucket: &Bucket, options: BucketOptions) -> String {
     let parameters = [
         options.delete_wins.map(|wins| format!("delete_wins={wins}")),
         options.touch_interval_s.map(|seconds| format!("touch_interval_s={seconds}")),
@@ -135,12 +150,15 @@ async fn send(
     ];
     let query = parameters.into_iter().flatten().collect::<Vec<_>>().join("&");
     let query = if query.is_empty() { query } else { format!("?{query}") };
-    let path = format!("{}{bucket}{query}", path::BUCKETS_PREFIX);
-    let ask = AgentRequest { method, path: &path, body, if_match: None, id: call.id() };
-    if ask.method == Method::PUT {
-        return send_change(call.app, bucket, ask, options).await;
-    }
-    call.app.ask_agent(ask).await
+    format!("{}{bucket}{query}", path::BUCKETS_PREFIX)
+}
+
+/// Has the agent make a change, and returns the bucket as it is then.
+async fn change(app: &App, ask: AgentRequest<'_>) -> Result<BucketDocument, Refused> {
+    let response = app.call_agent(ask).await?;
+    serde_json::from_slice(&response.body).map_err(|_| {
+        Problem::new(ErrorCode::Internal, "the membership agent sent an unreadable response").into()
+    })
 }
 
 /// Passes on a change, and adds the warning for a Redis database, which the agent does not know.
@@ -153,10 +171,7 @@ async fn send_change(
     if !app.config.redis.databases.iter().any(|name| name == bucket.as_str()) {
         return app.ask_agent(ask).await;
     }
-    let response = app.call_agent(ask).await?;
-    let mut changed: BucketDocument = serde_json::from_slice(&response.body).map_err(|_| {
-        Problem::new(ErrorCode::Internal, "the membership agent sent an unreadable response")
-    })?;
+    let mut changed = change(app, ask).await?;
     changed.warnings.extend(DatabaseSetup::warning(&changed, options.delete_wins.is_some()));
     Ok(fresh_json(changed))
 }

@@ -2,7 +2,7 @@
 
 use dynamo_core::wire::headers::{
     ACKS, CONTEXT, COORDINATOR, DELETED, DURABILITY, EXPIRES_AT, HINTED, META_PREFIX, PRIMARIES,
-    REQUEST_ID, SIBLINGS, TYPE,
+    REQUEST_ID, SIBLINGS, TYPE, WARNING,
 };
 use utoipa::IntoParams;
 use utoipa::openapi::header::HeaderBuilder;
@@ -106,13 +106,15 @@ const VALUE: Headers = &[
 ];
 
 const CREATED: Headers = &[("location", "The path of what the request has created.")];
+const RESET: Headers =
+    &[(WARNING, "One header for each warning, such as the end of strict quorums.")];
 const RETRY: Headers = &[("retry-after", "Seconds to wait before a retry.")];
 const LOGIN: Headers = &[("www-authenticate", "`Bearer`: send an API key.")];
 const METHODS: Headers = &[("allow", "With 405: the methods of this path.")];
 
 /// Adds the descriptions to which [`add_to`] refers.
 pub(super) fn add_components(components: &mut Components) {
-    let all = [EVERY, EVIDENCE, STORED, VALUE, CREATED, RETRY, LOGIN, METHODS];
+    let all = [EVERY, EVIDENCE, STORED, VALUE, CREATED, RESET, RETRY, LOGIN, METHODS];
     for (name, about) in all.concat() {
         let header = HeaderBuilder::new().schema(Some(Object::with_type(Type::String)));
         components.headers.insert(name.into(), RefOr::T(header.description(Some(about)).build()));
@@ -138,6 +140,7 @@ pub(super) fn add_to(response: &mut Response, status: &str, operation: &str) {
     let own = match (operation, status) {
         ("ring", "200" | "304") => Some("etag"),
         ("records", "200") => Some(ACKS),
+        ("delete_bucket", "204") => Some(WARNING),
         _ => None,
     };
     let names = of_any.iter().chain(of_object).copied().flatten().map(|(name, _)| *name);

@@ -31,3 +31,10 @@ macro_rules! header_name {
         const { ::http::HeaderName::from_static($name) }
     };
 }
+
+/// The headers that carry `warnings` in a response without a body.
+pub fn warning_headers(warnings: &[String]) -> http::HeaderMap {
+    let name = http::HeaderName::from_static(dynamo_core::wire::headers::WARNING);
+    let values = warnings.iter().filter_map(|warning| http::HeaderValue::from_str(warning).ok());
+    values.map(|value| (name.clone(), value)).collect()
+}

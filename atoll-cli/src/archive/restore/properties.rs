@@ -3,6 +3,7 @@
 use atoll_client::{BucketOptions, Regions};
 use dynamo_core::cluster_version::Format;
 use dynamo_core::key::Bucket;
+use dynamo_core::membership::buckets::strict_warning;
 use dynamo_core::params::BucketProps;
 use dynamo_core::repair::survey::restore::fitted;
 use serde_json::json;
@@ -135,6 +136,9 @@ impl Job<'_> {
             if props.n < original.n {
                 let (n, was) = (props.n, original.n);
                 output.note(format!("bucket {bucket} gets n={n} instead of {was}: {why}"));
+            }
+            if let Some(warning) = strict_warning(bucket, original, &props) {
+                complain(format!("warning: {warning}"));
             }
             let interval = saved.touch_interval_s.get(from).copied();
             let touch_interval_s = interval.filter(|_| version.allows(Format::TouchInterval));

@@ -319,6 +319,33 @@ pub fn feed_warning(before: Option<u32>, after: Option<u32>) -> Option<String> {
     (before.is_some() && before != after).then(|| warning.to_owned())
 }
 
+/// The warning about strict quorums that do not overlap, with the command that repairs them. A bucket
+/// that sets only one of them, or none, gets it only for the change that ends an overlap. Other buckets
+/// get it every time, so a repeated change warns too.
+pub fn strict_warning(bucket: &str, before: &BucketProps, after: &BucketProps) -> Option<String> {
+    let reads_overlap = |props: &BucketProps| props.pr.saturating_add(props.pw) > props.n;
+    let writes_overlap = |props: &BucketProps| props.pw > props.n / 2;
+    let BucketProps { n, pr, pw, .. } = *after;
+    let majority = n / 2 + 1;
+    let is_meant_strict = reads_overlap(before) || (pr > 0 && pw > 0);
+    if is_meant_strict && !reads_overlap(after) {
+        return Some(format!(
+            "pr={pr} and pw={pw} do not overlap with n={n}, so a read can miss an acknowledged write \
+             or delete; for strict quorums, wait until any new replicas have their data, and run: \
+             atoll bucket set {bucket} --pr {} --pw {}",
+            pr.max(majority),
+            pw.max(majority),
+        ));
+    }
+    if pw > 0 && writes_overlap(before) && !writes_overlap(after) {
+        return Some(format!(
+            "pw={pw} is no majority of n={n}, so two strict writes can miss each other; for a \
+             majority, run: atoll bucket set {bucket} --pw {majority}"
+        ));
+    }
+    None
+}
+
 /// Warnings about properties that are legal but may surprise.
 pub fn warnings(view: &Membership, props: &BucketProps, delete_wins: bool) -> Vec<String> {
     let mut warnings = Vec::new();

@@ -20,6 +20,7 @@ mod plan;
 mod removed;
 mod replacement;
 mod shared;
+mod strict_quorums;
 mod support;
 mod upgrade;
 mod view;
