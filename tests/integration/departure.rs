@@ -15,6 +15,9 @@ fn a_host_leaves_and_its_replicas_are_elsewhere() {
     let said = String::from_utf8_lossy(&done.stderr);
     assert!(done.status.success() && said.contains("warning: skipping host3"), "{said}");
     assert!(said.ends_with("may be switched off: host-4\n"), "{said}");
+    for endpoint in [cluster.router(1), cluster.router(4)] {
+        cluster.atoll_ok(&["--endpoint", &endpoint, "leave", "host-4", "--wait"]);
+    }
     let refused = cluster.atoll(&["--endpoint", &cluster.router(4), "leave", "host-1"]);
     let said = String::from_utf8_lossy(&refused.stderr);
     assert!(said.contains("host-4 was removed from the cluster and cannot change it"), "{said}");

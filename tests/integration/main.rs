@@ -28,6 +28,7 @@ mod operators;
 mod proxy;
 mod redis;
 mod regions;
+mod replacements;
 
 mod retries;
 mod rolling;

@@ -1,6 +1,9 @@
 //! Converts between admin API messages and the view: resolves requests and builds responses.
 
+use std::collections::BTreeMap;
+
 use crate::id::NodeId;
+use crate::membership::history::Change;
 use crate::membership::member::MemberStatus;
 use crate::membership::messages::membership::{
     ClusterDocument, MemberView, MoveView, NoteView, PLAN_MOVES_SHOWN_MAX, PlanDocument, PlanNode,
@@ -68,6 +71,7 @@ impl ClusterDocument {
             None => view.states().iter().map(super::messages::ring::NodeInfo::candidate).collect(),
         };
         let moves = view.moves();
+        let predecessors = predecessors(view);
         let mut members: Vec<MemberView> = nodes
             .into_iter()
             .filter(|node| node.status != MemberStatus::Removed || node.id == view.me())
@@ -79,6 +83,7 @@ impl ClusterDocument {
                     replicas: share.replicas_after,
                     holds: node.holds.map_or(0, |held| count(held.len())),
                     pending: count(moves.pending_at(node.id)),
+                    replaces: predecessors.get(&node.id).copied(),
                     name: node.name,
                     status: node.status,
                     zone: node.zone,
@@ -101,6 +106,23 @@ impl ClusterDocument {
             upgrade_unfinalized: view.is_unfinalized(),
         }
     }
+}
+
+/// For each member that joined as a replacement, the node whose place it took.
+fn predecessors(view: &Membership) -> BTreeMap<NodeId, NodeId> {
+    let mut found = BTreeMap::new();
+    let Some(fold) = view.fold() else { return found };
+    for event in view.history().events() {
+        for change in &event.changes {
+            // The fold may have skipped the change, because a concurrent event came first.
+            if let Change::Replace { node, joiner } = change
+                && fold.members.get(&joiner.node).is_some_and(|new| new.joined == event.id)
+            {
+                found.insert(joiner.node, *node);
+            }
+        }
+    }
+    found
 }
 
 impl From<&Note> for NoteView {

@@ -6,13 +6,14 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use atoll_client::{Client, Cluster, PlanDocument, Stage};
-use dynamo_core::id::{NodeId, PartitionId};
+use atoll_client::{Client, Cluster, PlanDocument};
+use dynamo_core::id::PartitionId;
 use dynamo_core::membership::capacity::FORCE_HINT;
 use dynamo_core::membership::history::Change;
 use dynamo_core::ring::RingVersion;
 use service_kit::rng::{OsEntropy, jittered};
 
+use super::wish::{Wish, unmet};
 use super::{Apply, check_asked};
 use crate::cmd::confirm::{COMMIT, is_agreed};
 use crate::cmd::obstacles::Obstacles;
@@ -23,45 +24,7 @@ use crate::output::{Failure, Output};
 /// Pause before a stale plan is made again.
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// One change, in the form of a request and of a plan. Changes are staged in this order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Wish {
-    Join { node: NodeId },
-    Leave { node: NodeId },
-    Replace { node: NodeId, with: NodeId },
-    ForceRemove { node: NodeId, accept_data_loss: bool },
-}
-
-impl Wish {
-    fn request(self) -> Stage {
-        match self {
-            Self::Join { node } => Stage::Join { node: node.to_string(), zone: None, weight: None },
-            Self::Leave { node } => Stage::Leave { node: node.to_string() },
-            Self::Replace { node, with } => {
-                Stage::Replace { node: node.to_string(), with: with.to_string() }
-            }
-            Self::ForceRemove { node, accept_data_loss } => {
-                Stage::ForceRemove { node: node.to_string(), accept_data_loss }
-            }
-        }
-    }
-
-    fn is(self, change: &Change) -> bool {
-        match (self, change) {
-            (Self::Join { node }, Change::Join { joiner }) => node == joiner.node,
-            (Self::Leave { node }, Change::Leave { node: left, forced: false })
-            | (Self::ForceRemove { node, .. }, Change::Leave { node: left, forced: true }) => {
-                node == *left
-            }
-            (Self::Replace { node, with }, Change::Replace { node: old, joiner }) => {
-                (node, with) == (*old, joiner.node)
-            }
-            _ => false,
-        }
-    }
-}
-
-/// A plan that was committed.
+/// The ring that has the requested changes.
 #[derive(Debug)]
 pub(crate) struct Committed {
     pub(crate) version: RingVersion,
@@ -127,9 +90,10 @@ impl From<NotCommitted> for Failure {
     }
 }
 
-/// Commits exactly `wishes`. Starts again while others change the cluster in between.
+/// Commits exactly those `wishes` that are not committed yet. Starts again while others change the
+/// cluster in between.
 ///
-/// Exit 4 if the plan is refused, would leave too few nodes or is declined, or if somebody else's
+/// Exit 4 if a wish is impossible, if the plan is refused, would leave too few nodes or is declined, or if somebody else's
 /// changes are staged. Exit 75 if the commit does not succeed in time.
 pub(crate) async fn commit_alone(
     client: &Client,
@@ -142,7 +106,8 @@ pub(crate) async fn commit_alone(
     let deadline = Instant::now() + apply.timeout();
     let mut said = None;
     loop {
-        match attempt(&cluster, wishes, apply, output).await {
+        let is_retry = said.is_some();
+        match attempt(&cluster, wishes, is_retry, apply, output).await {
             Err(NotCommitted::Stale(why)) if Instant::now() < deadline => {
                 // The wait may take an hour, and may need the operator.
                 if said.as_ref() != Some(&why.message) {
@@ -154,14 +119,7 @@ pub(crate) async fn commit_alone(
                 tokio::time::sleep(jittered(AGAIN, 50, &mut OsEntropy)).await;
             }
             Err(NotCommitted::Stale(why)) => {
-                // Changes that stay staged would block the next command.
-                if cluster
-                    .plan()
-                    .await
-                    .is_ok_and(|plan| judge(wishes, &plan.changes) == Staged::Ours)
-                {
-                    cluster.unstage().await.ok();
-                }
+                unstage_own(&cluster, wishes).await;
                 return Err(NotCommitted::Stale(why));
             }
             ended => return ended,
@@ -169,15 +127,36 @@ pub(crate) async fn commit_alone(
     }
 }
 
+/// Drops what an attempt has left staged, because it would block the next command. A plan omits the
+/// changes that have become impossible.
+async fn unstage_own(cluster: &Cluster, wishes: &BTreeSet<Wish>) {
+    let is_own = |change: &Change| wishes.iter().any(|wish| wish.is(change));
+    let Ok(plan) = cluster.plan().await else { return };
+    if plan.changes.iter().all(is_own) {
+        cluster.unstage().await.ok();
+    }
+}
+
 async fn attempt(
     cluster: &Cluster,
-    wishes: &BTreeSet<Wish>,
+    requested: &BTreeSet<Wish>,
+    is_retry: bool,
     apply: &Apply,
     output: Output,
 ) -> Result<Committed, NotCommitted> {
     let seen = cluster.status().await.map_err(not_now)?;
+    let open = unmet(requested, &seen);
+    let mut staged = seen.staged;
+    if is_retry && staged > 0 && !open.as_ref().is_ok_and(|open| open == requested) {
+        unstage_own(cluster, requested).await;
+        staged = cluster.status().await.map_err(not_now)?.staged;
+    }
+    if open.as_ref().is_ok_and(BTreeSet::is_empty) {
+        output.note(format!("already committed: ring {}", seen.version));
+        return Ok(Committed { version: seen.version, lost: BTreeSet::new() });
+    }
     check_asked(&seen).map_err(NotCommitted::Failed)?;
-    let staged = seen.staged;
+    let wishes = &open.map_err(NotCommitted::Failed)?;
     let mut plan = if staged > 0 { Some(cluster.plan().await.map_err(not_now)?) } else { None };
     if plan.as_ref().is_some_and(|plan| judge(wishes, &plan.changes) == Staged::Foreign) {
         return Err(NotCommitted::Foreign);
@@ -243,6 +222,8 @@ fn check(planned: &PlanDocument, apply: &Apply, output: Output) -> Result<(), Fa
 
 #[cfg(test)]
 mod tests {
+    use dynamo_core::id::NodeId;
+
     use super::*;
 
     #[test]

@@ -10,8 +10,9 @@ use dynamo_core::id::NodeId;
 use dynamo_core::membership::member::MemberStatus;
 use serde_json::json;
 
-use super::commit_alone::{Wish, commit_alone};
+use super::commit_alone::commit_alone;
 use super::settle::{Goal, wait_for};
+use super::wish::Wish;
 use super::{Apply, find};
 use crate::exit;
 use crate::output::{Done, Output, complain};

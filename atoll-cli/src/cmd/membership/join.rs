@@ -9,8 +9,9 @@ use dynamo_core::id::NodeId;
 use dynamo_core::membership::member::MemberStatus;
 use serde_json::json;
 
-use super::commit_alone::{NotCommitted, Wish, commit_alone};
+use super::commit_alone::{NotCommitted, commit_alone};
 use super::settle::{Goal, wait_for};
+use super::wish::Wish;
 use super::{Apply, check_asked, find};
 use crate::exit;
 use crate::output::{Done, Failure, Output};

@@ -1,6 +1,7 @@
 //! Membership changes in one command: `join`, `leave`, `replace`, `decommission`. Each stages,
 //! plans and commits in one go, and shows the plan. None commits changes that others have staged.
-//! Each retries if another client committed in between.
+//! Each retries if another client committed in between. Each may be repeated: it skips the changes
+//! that are already committed, and still waits for their data.
 
 pub(crate) mod commit_alone;
 pub(crate) mod decommission;
@@ -8,11 +9,14 @@ pub(crate) mod join;
 pub(crate) mod leave;
 pub(crate) mod replace;
 pub(crate) mod settle;
+pub(crate) mod wish;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use atoll_client::{ClusterDocument, MemberView};
+use atoll_client::{Client, ClusterDocument, MemberView};
 use clap::Args;
+use dynamo_core::id::NodeId;
 use dynamo_core::membership::member::MemberStatus;
 
 use crate::exit;
@@ -55,6 +59,20 @@ fn check_asked(cluster: &ClusterDocument) -> Result<(), Failure> {
         );
         Err(Failure::new(exit::CONFLICT, message))
     })
+}
+
+/// The nodes that have or had this id or name. Unlike the cluster's status, the ring keeps those that
+/// were removed.
+async fn ever_named(client: &Client, name: &str) -> Result<BTreeSet<NodeId>, Failure> {
+    let nodes = client.cluster().ring().await?.nodes.into_iter();
+    let named = nodes.filter(|node| node.name == name || node.id.to_string() == name);
+    Ok(named.map(|node| node.id).collect())
+}
+
+/// The node with this ID, unless it is removed or unknown.
+fn listed(cluster: &ClusterDocument, node: NodeId) -> Option<&MemberView> {
+    // A removed node is listed only by itself.
+    cluster.members.iter().find(|m| m.node == node && m.status != MemberStatus::Removed)
 }
 
 /// The node with this id or name. If several nodes have the name, the one nearest to the ring is

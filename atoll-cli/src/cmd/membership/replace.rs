@@ -12,10 +12,11 @@ use dynamo_core::operators::hosts::Problem;
 use serde::Serialize;
 use serde_json::json;
 
-use super::Apply;
-use super::commit_alone::{Wish, commit_alone};
+use super::commit_alone::commit_alone;
 use super::leave::unknown;
 use super::settle::{Goal, wait_for};
+use super::wish::Wish;
+use super::{Apply, ever_named, listed};
 use crate::cmd::accept_loss;
 use crate::exit;
 use crate::output::{Done, Failure, Output};
@@ -28,7 +29,7 @@ const POLL: Duration = Duration::from_millis(500);
 
 /// Puts new nodes in the places of members, which leave. Every partition of a member moves to its
 /// replacement, and nothing else moves. Both may have one name, for example if a host comes back
-/// with an empty disk.
+/// with an empty disk. May be repeated.
 #[derive(Debug, Args)]
 pub struct Replace {
     /// The members, by name or id.
@@ -133,10 +134,18 @@ impl Replace {
         }
         let mut pairs: Vec<Pair> = Vec::new();
         for (index, name) in self.nodes.iter().enumerate() {
-            let node = named(&cluster, name, MemberStatus::Member)?;
+            let committed = self.committed_pair(client, &cluster, index, &running).await;
+            let node = match committed {
+                Some(pair) => pair.node,
+                None => named(&cluster, name, MemberStatus::Member)?,
+            };
             if running.contains(&node) {
                 let message = format!("{name} responds, so it is not lost; see `atoll status`");
                 return Err(Failure::new(exit::CONFLICT, message));
+            }
+            if let Some(pair) = committed {
+                pairs.push(pair);
+                continue;
             }
             let own = cluster.members.iter().find(|member| member.node == node).map(|m| &m.name);
             let new = self.with.get(index).or(own).unwrap_or(name);
@@ -145,6 +154,39 @@ impl Replace {
             pairs.push(Pair { node, with });
         }
         Ok(pairs)
+    }
+
+    /// The pair at `index`, if an earlier run of this command has committed it.
+    async fn committed_pair(
+        &self,
+        client: &Client,
+        cluster: &ClusterDocument,
+        index: usize,
+        running: &BTreeSet<NodeId>,
+    ) -> Option<Pair> {
+        if cluster.members.iter().all(|member| member.replaces.is_none()) {
+            return None;
+        }
+        let old = &self.nodes[index];
+        // A recovery must not depend on the router having a ring.
+        let olds = ever_named(client, old).await.ok()?;
+        let is_meant = |new: &&MemberView| match self.with.get(index) {
+            Some(name) => new.name == *name || new.node.to_string() == *name,
+            None => olds.contains(&new.node) || old.parse::<NodeId>().is_ok(),
+        };
+        let mut successors = cluster.members.iter().filter(is_meant);
+        let new = successors.find(|new| new.replaces.is_some_and(|old| olds.contains(&old)))?;
+        let pair = Pair { node: new.replaces?, with: new.node };
+        let has = |status| cluster.members.iter().any(|m| m.name == *old && m.status == status);
+        let is_repeated = if new.name != *old {
+            !has(MemberStatus::Member)
+        } else if self.lost {
+            // With one name for both, the command may also mean the next replacement of that host.
+            !has(MemberStatus::Candidate) && running.contains(&new.node)
+        } else {
+            !has(MemberStatus::Candidate) && listed(cluster, pair.node).is_some()
+        };
+        is_repeated.then_some(pair)
     }
 }
 
@@ -169,7 +211,9 @@ fn check_pair(
     new: &str,
 ) -> Result<(), Failure> {
     let has = |node, status| cluster.members.iter().any(|m| m.node == node && m.status == status);
-    let (exit, message) = if !has(pair.with, MemberStatus::Candidate) {
+    let (exit, message) = if pair.with != pair.node && has(pair.with, MemberStatus::Member) {
+        (exit::CONFLICT, format!("{new} is a member already, so it cannot replace another"))
+    } else if !has(pair.with, MemberStatus::Candidate) {
         (exit::NOT_FOUND, format!("no new node has the name {new:?}; start it first"))
     } else if !has(pair.node, MemberStatus::Member) {
         (exit::CONFLICT, format!("node {} is not a member; see `atoll status`", pair.node))

@@ -7,7 +7,7 @@ use atoll_client::{Client, ClusterDocument, Error};
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::member::MemberStatus;
 
-use super::check_asked;
+use super::{check_asked, listed};
 use crate::cmd::obstacles::Obstacles;
 use crate::human;
 use crate::output::{Failure, Output};
@@ -27,11 +27,7 @@ pub(crate) struct Goal {
 impl Goal {
     /// Partitions that are still to move: 0 when the goal is reached.
     fn left(&self, cluster: &ClusterDocument) -> u64 {
-        // A removed node is listed only by itself.
-        let listed = |node: &NodeId| {
-            let mut members = cluster.members.iter();
-            members.find(|m| m.node == *node && m.status != MemberStatus::Removed)
-        };
+        let listed = |node: &NodeId| listed(cluster, *node);
         let gone = self.gone.iter().filter_map(listed);
         // A node that holds nothing but is still listed counts as one partition left.
         let to_give_up: u64 = gone.map(|member| u64::from(member.holds.max(1))).sum();

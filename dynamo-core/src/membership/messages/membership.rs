@@ -221,6 +221,9 @@ pub struct MemberView {
     pub holds: u32,
     /// Partitions of which it is one of the first N nodes and that it does not hold yet.
     pub pending: u32,
+    /// The node whose place it took when it joined. Agents before 0.9.0 do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<NodeId>,
 }
 
 /// The cluster, as shown to people.
