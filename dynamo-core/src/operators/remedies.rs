@@ -12,10 +12,7 @@ impl Diagnosis<'_> {
         let NodeInfo { id, name, .. } = finding.node;
         match finding.problem {
             Problem::Down => self.down(finding.node),
-            Problem::RouterUnavailable if self.has(*id, Problem::StoreFailed) => {
-                format!("the router of {name} does not serve: check it again when the store works")
-            }
-            Problem::RouterUnavailable => router_unavailable(finding.node),
+            Problem::RouterUnavailable => self.router_unavailable(finding.node),
             Problem::WorkerUnresponsive => worker_unresponsive(finding.node),
             Problem::AgentUnresponsive => format!(
                 "the membership agent of {name} does not respond, so the host misses changes of \
@@ -80,6 +77,21 @@ impl Diagnosis<'_> {
                  from the other hosts"
             ),
         }
+    }
+
+    fn router_unavailable(&self, node: &NodeInfo) -> String {
+        if self.has(node.id, Problem::StoreFailed) {
+            return format!(
+                "the router of {} does not serve: check it again when the store works",
+                node.name
+            );
+        }
+        format!(
+            "the router of {} does not serve at {}: see its log, and start it; if it runs, its \
+         /servingz says why, or else the other hosts cannot reach it",
+            node.name,
+            node.addresses.router.as_deref().unwrap_or_default()
+        )
     }
 
     fn down(&self, node: &NodeInfo) -> String {
@@ -151,15 +163,6 @@ impl Diagnosis<'_> {
             |old: &&NodeInfo| old.status == MemberStatus::Member && !self.is_reachable(old.id);
         self.former_nodes().filter(is_lost).map(|old| old.name.as_str()).collect()
     }
-}
-
-fn router_unavailable(node: &NodeInfo) -> String {
-    format!(
-        "the router of {} does not serve at {}: see its log, and start it; if it runs, its \
-         /servingz says why, or else the other hosts cannot reach it",
-        node.name,
-        node.addresses.router.as_deref().unwrap_or_default()
-    )
 }
 
 fn worker_unresponsive(node: &NodeInfo) -> String {
