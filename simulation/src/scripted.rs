@@ -319,7 +319,7 @@ pub fn two_replacements_with_one_spare(mutant: Option<Mutant>) -> (usize, usize)
 #[must_use]
 pub fn put_to_owners_without_the_ring() -> bool {
     let config = SimConfig { nodes: 3, candidates: 3, keys: 12, ..SimConfig::calm(0) };
-    let mut world = World::started(config);
+    let mut world = World::started(SimConfig { delay_us: 5_000, ..config });
     world.run_until_candidates_are_known();
     for at in 3..6 {
         world.nodes[at].stalled_until = Mono(u64::MAX);

@@ -408,8 +408,8 @@ impl World {
         self.coordinators(client, key)
     }
 
-    /// The primaries in random order, then the fallbacks. Sometimes a fallback comes first, as for
-    /// a router that cannot reach the primaries.
+    /// The primaries in random order, then the fallbacks, then the former owners that hold the key.
+    /// Sometimes a fallback comes first, as for a router that cannot reach the primaries.
     fn coordinators(&mut self, client: usize, key: Key) -> Vec<NodeId> {
         let Some(ring) = &self.clients[client].router.ring else { return Vec::new() };
         let sets = ring.replica_sets(object(key));
@@ -419,7 +419,10 @@ impl World {
             primaries.swap(index, other);
         }
         let (primaries, fallbacks) = (primaries.as_slice(), sets.fallbacks.as_slice());
-        if self.rng.chance(1, 12) { [fallbacks, primaries] } else { [primaries, fallbacks] }
-            .concat()
+        let mut order =
+            if self.rng.chance(1, 12) { [fallbacks, primaries] } else { [primaries, fallbacks] }
+                .concat();
+        order.extend(sets.holders.iter().filter(|node| !sets.owners.contains(node)));
+        order
     }
 }
