@@ -288,7 +288,8 @@ fn the_ring_is_refreshed_once() {
             (1, ended(1, OTHER_RING), &[RefreshRing]),
             (2, RaceEvent::Order(ids(&[1, 7, 8, 2])), &[again(7, Retry)]),
             (3, ended(7, OTHER_RING), &[again(8, Retry)]),
-            (4, ended(8, OTHER_RING), &[fail(RaceFailure::Unreachable, NotApplied)]),
+            (4, ended(8, OTHER_RING), &[again(2, Retry)]),
+            (5, ended(2, OTHER_RING), &[fail(RaceFailure::Unreachable, NotApplied)]),
         ],
     );
 }
