@@ -18,7 +18,9 @@ use crate::workloads::client::Task;
 use crate::workloads::client::is_harmful_twice;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::NodeId;
-use dynamo_core::limits::{HEDGE_DELAY_MS_MAX, HEDGE_DELAY_MS_MIN, TIMEOUT_MS_DEFAULT};
+use dynamo_core::limits::{
+    ATTEMPTS_MAX, HEDGE_DELAY_MS_MAX, HEDGE_DELAY_MS_MIN, TIMEOUT_MS_DEFAULT,
+};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::quorum::Outcome;
@@ -408,8 +410,9 @@ impl World {
         self.coordinators(client, key)
     }
 
-    /// The primaries in random order, then the fallbacks, then the former owners that hold the key.
-    /// Sometimes a fallback comes first, as for a router that cannot reach the primaries.
+    /// The primaries in random order, then the fallbacks, and then the holders if all owners are new and
+    /// could use up the attempts. Sometimes a fallback comes first, as for a router that cannot reach
+    /// the primaries.
     fn coordinators(&mut self, client: usize, key: Key) -> Vec<NodeId> {
         let Some(ring) = &self.clients[client].router.ring else { return Vec::new() };
         let sets = ring.replica_sets(object(key));
@@ -422,7 +425,9 @@ impl World {
         let mut order =
             if self.rng.chance(1, 12) { [fallbacks, primaries] } else { [primaries, fallbacks] }
                 .concat();
-        order.extend(sets.holders.iter().filter(|node| !sets.owners.contains(node)));
+        if sets.pending.len() >= ATTEMPTS_MAX.max(sets.owners.len()) {
+            order.extend(&sets.holders);
+        }
         order
     }
 }

@@ -6,9 +6,7 @@
 use std::time::Duration;
 
 use dynamo_core::entropy::Entropy;
-use dynamo_core::limits::{
-    AGENT_START_MS, CLOCK_READING_MS_MAX, CLOCK_TOLERANCE_MS, CLOCKS_COMPARED_MIN,
-};
+use dynamo_core::limits::{AGENT_START_MS, CLOCK_READING_MS_MAX, CLOCK_TOLERANCE_MS};
 use dynamo_core::membership::gossip::GossipEvent;
 use dynamo_core::membership::host_status::{AgentStatus, HostStatus, ProcessStatus, SettingsHash};
 use dynamo_core::requests::quorum::Outcome;
@@ -26,9 +24,6 @@ const GREETING_MAX: Duration = Duration::from_millis(500);
 
 /// The TTL in these runs. It outlasts a run, but most clock errors are larger.
 const TTL: Duration = Duration::from_secs(3_600);
-
-/// Two concurrent replacements by one host can leave a ring of two, which cannot outvote a clock.
-const TOO_FEW_CLOCKS: &str = "ring too small to outvote a clock";
 
 /// Behaviours that the runs of [`SimConfig::starting`] must reach.
 pub(crate) const STARTING_MUST_COVER: &[&str] = &[
@@ -130,19 +125,7 @@ impl World {
             process.on_ring(view.members().count(), SettingsHash(0));
         }
         process.on_agent(stated);
-        let has_cluster_time = process.has_cluster_time();
-        let members = node.agent.view.as_ref().map(|view| view.members().count());
-        if self.config.has_one_wrong_clock()
-            && members.is_some_and(|count| count < CLOCKS_COMPARED_MIN)
-        {
-            self.covered(TOO_FEW_CLOCKS);
-        }
-        if !has_cluster_time || !self.uses_the_wrong_clock(at) {
-            return stated;
-        }
-        if self.coverage.contains_key(TOO_FEW_CLOCKS) {
-            self.history.served_with_wrong_clock.extend(0..self.config.keys);
-        } else {
+        if process.has_cluster_time() && self.uses_the_wrong_clock(at) {
             self.violate(format!("wrong time: one wrong clock has set the time of node {at}"));
         }
         stated

@@ -76,7 +76,8 @@ fn crash_forgets_put() {
 
 #[test]
 fn move_forgets_put() {
-    check_still_occurs(KnownIssue::MoveForgetsPut, SimConfig::copies, 711_600_049);
+    assert_eq!(simulation::scripted::second_attempt_after_a_move(false), (1, false));
+    assert_eq!(simulation::scripted::second_attempt_after_a_move(true), (2, true));
 }
 
 #[test]

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use simulation::kinds::{
-    BUFFERED, COPIES, EDITING, Kind, RANDOM, REAPING, REBUILDING, RETRYING, STARTING, STRICT,
+    BUFFERED, COPIES, EDITING, Kind, RANDOM, REAPING, REBUILDING, RETRYING, STRICT,
 };
 use simulation::{Mutant, SimConfig, SimReport, scripted};
 
@@ -53,7 +53,7 @@ const REGRESSIONS: &[Regression] = &[
     (RANDOM, 106_688, &["write with w=any at a node that substitutes for no replica"]),
     (STRICT, 89, &["supposed holder returned a record of an incomplete partition"]),
     (STRICT, 2, &["strict read learns of a holder from a replica"]),
-    (REBUILDING, 18, &["receiver of a running hint passed its record on"]),
+    (REBUILDING, 29, &["receiver of a running hint passed its record on"]),
     (REBUILDING, 368_902_582, &["strict write reaches only half of the old and new replicas"]),
     (REAPING, 15, &["stray copy handed over", REAPED]),
     (REAPING, 10_169, &["older by its stamp than it is"]),
@@ -66,9 +66,8 @@ const REGRESSIONS: &[Regression] = &[
     (EDITING, 98, &["logout saw one of two attempts of a plain login"]),
     (RETRIES_AFTER_POWER_LOSS, 185, &["retry missed the node that had learned its put again"]),
     (RETRIES_AFTER_RESTART, 30, &["retry while all nodes that remember it are down"]),
-    (STARTING, 772_000_029, &["ring too small to outvote a clock"]),
     (COPIES, 23, &["hinted copy left during a comparison"]),
-    (COPIES, 81, &["strict write without a known holder"]),
+    (COPIES, 151, &["strict write without a known holder"]),
     (COPIES, 2, &["strict write misses a quorum of former holders"]),
 ];
 
