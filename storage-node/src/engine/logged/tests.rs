@@ -222,7 +222,8 @@ fn a_start_overwrites_an_unreadable_log_that_it_does_not_need() {
     engine.close_by(None).unwrap();
     disk.break_log_sector(0, 0);
     open(&disk, AMPLE).unwrap();
-    disk.change_log(0, |log| assert!(log.iter().all(|byte| *byte == 0)));
+    disk.change_log(0, |log| assert_eq!(log[16..24], [0; 8], "the number of a placeholder"));
+    disk.change_log(0, |log| assert!(log[BLOCK..].iter().all(|byte| *byte == 0)));
 }
 
 #[test]
