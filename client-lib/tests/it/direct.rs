@@ -145,8 +145,13 @@ struct Cluster {
 
 impl Cluster {
     async fn start() -> Self {
+        Self::of(3).await
+    }
+
+    /// Further hosts hold everything too, but own nothing.
+    async fn of(hosts: u128) -> Self {
         let mut cluster = Self { hosts: Vec::new(), addresses: Vec::new() };
-        for id in 1..=3 {
+        for id in 1..=hosts {
             let state = SharedNode::default();
             cluster.addresses.push(host(NodeId(id), Arc::clone(&state)).await);
             cluster.hosts.push(state);
@@ -249,6 +254,21 @@ async fn refusal_by_a_former_owner_refreshes_the_ring_at_once() {
     assert!(cluster.hosts[2].lock().unwrap().put.is_some());
     eventually("the ring is fetched again", async || cluster.asked("/v1/ring") > 1).await;
     assert!(began.elapsed() < RING_POLL, "that was the regular poll");
+}
+
+#[tokio::test]
+async fn former_owners_take_the_writes_that_all_new_owners_refuse() {
+    let cluster = Cluster::of(6).await;
+    for (index, host) in cluster.hosts.iter().enumerate() {
+        let mut host = host.lock().unwrap();
+        host.refuses = index < 3;
+        let nodes = &mut host.ring.as_mut().unwrap().nodes;
+        for new in &mut nodes[..3] {
+            new.holds = Some(PartitionSet::empty(Partitions::new(8).unwrap()));
+        }
+    }
+    let client = cluster.client(Mode::PartitionAware);
+    client.bucket("b").put("k", "v").await.unwrap();
 }
 
 /// The client was given one endpoint, and the host of this endpoint is gone for good.
