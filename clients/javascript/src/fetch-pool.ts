@@ -80,7 +80,8 @@ class Pool {
   }
 
   count(socket: Socket, change: number): void {
-    if (socket.destroyed) return;
+    // Undici does not publish every request of HTTP/2, and throws an uncaught error if such a socket is destroyed.
+    if (socket.destroyed || Object(socket).alpnProtocol === 'h2') return;
     const before = this.#requests.get(socket);
     this.#requests.set(socket, (before ?? 0) + change);
     if (before === undefined) socket.once('close', () => this.#requests.delete(socket));
