@@ -57,6 +57,9 @@ export const IDLE_CONNECTION_MS = 4_000;
 /** They must be established within this time, as with `fetch`. A later failure would not be known as `not_applied`. */
 export const CONNECT_TIMEOUT_MS = 10_000;
 
+/** A body up to this size arrives with the headers, so a router reads it even if it refuses the request. */
+export const ALWAYS_READ_BYTES = 4_096;
+
 /** The slot of a refused connection stays unused for this time, which is the router's Retry-After. */
 export const REFUSED_SLOT_MS = 1_000;
 

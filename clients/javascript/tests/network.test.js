@@ -154,5 +154,23 @@ test('a call that times out without a hedge closes the idle connections', async 
   await next;
 });
 
+test('a connection is not reused after a refusal that may have left a large body unread', async (t) => {
+  const server = await manualServer(t);
+  const bucket = bucketAt(server.url, { bypassProxy: true });
+  for (const [status, bytes, isReused] of [
+    [400, 10, true],
+    [412, 10_000, true],
+    [400, 10_000, false],
+  ]) {
+    const refused = bucket.put('k', new Uint8Array(bytes));
+    const [response] = await server.take(1);
+    const { socket } = response;
+    response.writeHead(status).end();
+    await assert.rejects(refused, { status });
+    const [next] = await server.warm(bucket, 1);
+    assert.equal(next === socket, isReused);
+  }
+});
+
 test('no subscription outlives the connections', () =>
   eventually(() => assert.ok(!hasSubscribers('undici:client:sendHeaders'))));
