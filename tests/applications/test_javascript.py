@@ -8,6 +8,7 @@ import subprocess
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
+from contextlib import contextmanager
 from http.cookiejar import CookieJar
 from pathlib import Path
 from typing import Any
@@ -94,21 +95,31 @@ def next_folder(package: Path, tmp_path_factory: pytest.TempPathFactory) -> Path
     return folder
 
 
-@pytest.fixture(scope="module")
-def next_url(next_folder: Path, traced: Traced) -> Iterator[str]:
-    """The application, built while the note was `rain`."""
-    for key in ("next", "control"):
+@contextmanager
+def next_server(folder: Path, traced: Traced) -> Iterator[str]:
+    """The application, built while the notes were `rain`."""
+    for key in ("next", "control", "today", "title"):
         set_note(traced, key, "rain")
     variables = {"NEXT_TELEMETRY_DISABLED": "1", "ATOLL_ENDPOINT": traced.url}
-    run(*NEXT, "build", cwd=next_folder, **variables)
+    run(*NEXT, "build", cwd=folder, **variables)
     port = free_base(1)
     url = f"http://127.0.0.1:{port}"
-    with subprocess.Popen([*NEXT, "start", "-H", "127.0.0.1", "-p", str(port)], cwd=next_folder, env=os.environ | variables) as server:
+    with subprocess.Popen([*NEXT, "start", "-H", "127.0.0.1", "-p", str(port)], cwd=folder, env=os.environ | variables) as server:
         try:
             eventually("Next.js serves", lambda: Visitor(url).paragraph("/control"))
             yield url
         finally:
             server.terminate()
+
+
+@pytest.fixture(scope="module")
+def next_url(next_folder: Path, traced: Traced) -> Iterator[str]:
+    with next_server(next_folder, traced) as url:
+        yield url
+
+
+def cached_urls(folder: Path) -> list[str]:
+    return [json.loads(entry.read_text())["data"]["url"] for entry in folder.glob(".next/cache/fetch-cache/*")]
 
 
 def test_next_caches_pages_but_no_response(next_url: str, next_folder: Path, traced: Traced) -> None:
@@ -120,25 +131,57 @@ def test_next_caches_pages_but_no_response(next_url: str, next_folder: Path, tra
     eventually("the page is revalidated", lambda: "fog" in visitor.paragraph("/revalidated"))
     assert "rain" in visitor.paragraph("/static")
     assert "rain" in visitor.paragraph("/wrapped")
-    cached = [json.loads(entry.read_text())["data"]["url"] for entry in next_folder.glob(".next/cache/fetch-cache/*")]
-    assert cached == [f"{traced.url}/v1/kv/notes/control"]
+    assert cached_urls(next_folder) == [f"{traced.url}/v1/kv/notes/control"]
 
 
-def test_next_passes_a_session_and_a_checkout(next_url: str, traced: Traced) -> None:
-    visitor = Visitor(next_url)
+def check_session_and_checkout(url: str, traced: Traced, user: str) -> None:
+    visitor = Visitor(url)
     assert visitor.paragraph("/account") == "logged out"
-    visitor.post("login", user="nadia")
+    visitor.post("login", user=user)
     for click in ("first", "first", "second"):
         visitor.post("add", quantity=2, click=click)
-    assert visitor.paragraph("/account") == "nadia has 4 books"
-    assert Visitor(next_url).paragraph("/account") == "logged out"
+    assert visitor.paragraph("/account") == f"{user} has 4 books"
+    assert Visitor(url).paragraph("/account") == "logged out"
     order = visitor.post("checkout")["order"]
-    assert json.loads(Visitor(traced.url).send("GET", "/v1/kv/carts/nadia"))["orders"] == [f"{order} 4 book"]
-    assert visitor.paragraph("/account") == "nadia has 0 books"
+    assert json.loads(Visitor(traced.url).send("GET", f"/v1/kv/carts/{user}"))["orders"] == [f"{order} 4 book"]
+    assert visitor.paragraph("/account") == f"{user} has 0 books"
     visitor.post("logout")
     assert visitor.paragraph("/account") == "logged out"
     with pytest.raises(urllib.error.HTTPError, match="401"):
         visitor.post("checkout")
+
+
+def test_next_passes_a_session_and_a_checkout(next_url: str, traced: Traced) -> None:
+    check_session_and_checkout(next_url, traced, "nadia")
+
+
+@pytest.fixture
+def default_next_folder(package: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = install("next-default", package, tmp_path_factory)
+    app = folder / "app"
+    shared = Path(__file__).parent / "javascript" / "next" / "app"
+    for name in ("api", "control"):
+        shutil.copytree(shared / name, app / name)
+    for name in ("layout.js", "note.js"):
+        shutil.copy(shared / name, app)
+    shutil.copy(shared / "account" / "page.js", app / "account" / "account.js")
+    (app / "page.js").write_text(readme_file("cacheLife"))
+    (folder / "shop.js").write_text(f"{shop_source()}export {SHOP_NAMES};\n")
+    return folder
+
+
+def test_next_works_with_cache_components(default_next_folder: Path, traced: Traced) -> None:
+    with next_server(default_next_folder, traced) as url:
+        visitor = Visitor(url)
+        for text in ("sun", "fog"):
+            for key in ("next", "today", "title"):
+                set_note(traced, key, text)
+            assert text in visitor.paragraph("/")
+        assert "rain" in re.findall(r"<h1>(.*?)</h1>", visitor.send("GET", "/"))[0]
+        eventually("the page is revalidated", lambda: "fog" in visitor.paragraph("/revalidated"))
+        assert "rain" in visitor.paragraph("/static")
+        check_session_and_checkout(url, traced, "omar")
+    assert cached_urls(default_next_folder) == [f"{traced.url}/v1/kv/notes/control"]
 
 
 @pytest.fixture(scope="module")
