@@ -226,7 +226,6 @@ fn storage_pulse(response: PeerResponse) -> Pulse {
         }
         // Moving clients to another router would not relieve the node.
         Err(problem) if problem.code() == ErrorCode::Overloaded => Pulse::Alive,
-        Err(problem) if problem.code() == ErrorCode::NotReady => Pulse::Missed,
         Err(problem) => Pulse::Rejected(problem.detail().to_owned()),
     }
 }
