@@ -238,7 +238,10 @@ fn not_founded() -> Problem {
 
 fn refused(error: &BucketError) -> Problem {
     let code = match error {
-        BucketError::NotFounded => ErrorCode::NotReady,
+        BucketError::NotFounded => {
+            let detail = format!("{error}, or this host has lost its history: see `atoll health`");
+            return Problem::new(ErrorCode::NotReady, detail);
+        }
         BucketError::NotFinalized(_) => ErrorCode::NotImplemented,
         BucketError::DeleteWinsSiblings
         | BucketError::FeedRange

@@ -74,7 +74,8 @@ fn answer(present: Option<Published>, known: Option<&str>) -> Result<Response, P
     let Some(present) = present else {
         return Err(Problem::new(
             ErrorCode::NotReady,
-            "the cluster has not been founded: stage and commit its first members",
+            "the cluster has not been founded: stage and commit its first members, unless `atoll \
+             health` says that this host has lost its history",
         ));
     };
     if is_named(&present, known) {

@@ -87,8 +87,8 @@ impl Replace {
             // The id is printed because both nodes may have one name.
             for Pair { node, .. } in pairs.iter().filter(|_| !self.lost) {
                 output.note(format!(
-                    "if the old node will not come back: atoll stage force-remove {node} && atoll \
-                     commit"
+                    "keep the old node running until `atoll leave {node} --wait` returns; if it \
+                     will not come back: atoll stage force-remove {node} && atoll commit"
                 ));
             }
         }
@@ -218,7 +218,7 @@ fn check_pair(
     } else if !has(pair.node, MemberStatus::Member) {
         (exit::CONFLICT, format!("node {} is not a member; see `atoll status`", pair.node))
     } else if earlier.iter().any(|other| other.node == pair.node || other.with == pair.with) {
-        (exit::USAGE, "a node is named twice".to_owned())
+        (exit::USAGE, "a node is named twice: each new node can replace only one member".to_owned())
     } else {
         return Ok(());
     };
