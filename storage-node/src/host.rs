@@ -77,7 +77,7 @@ impl Node {
             (Problem::NoRing, has_joined && !has_ring),
             (Problem::DataUnverified, is_unverified),
             (Problem::AwaitsRegions, is_fenced),
-            (Problem::DiskStalled, self.space.has_late_read() && !self.space.is_stalled()),
+            (Problem::DiskStalled, self.space.has_late_call() && !self.space.is_stalled()),
             (Problem::InodesExhausted, self.space.lacks_inodes()),
             (Problem::MembershipLost, agent.lacks_history),
         ];

@@ -4,7 +4,7 @@
 //! While the disk is stalled, its writers refuse new jobs at once. Coordinators and routers then use
 //! other nodes instead of waiting. Reads from memory go on: all disks of a cluster may stall together.
 //!
-//! A late read is only reported. Writes that do not need it go on.
+//! A late read, or a late call for the hints, is only reported. Writes that do not need it go on.
 //!
 //! Time is counted in ticks of this process, so a pause of the whole machine counts as one.
 
@@ -33,7 +33,9 @@ async fn watch(node: &Node, is_probe_late: &AtomicBool) {
     loop {
         sleep(DISK_PROBE_TICK).await;
         let ages = node.store.tick_calls();
-        node.space.set_has_late_read(ages.read >= DISK_STALL_TICKS);
+        let of_hints = node.hints.tick_calls();
+        let oldest = ages.read.max(of_hints.read).max(of_hints.write);
+        node.space.set_has_late_call(oldest >= DISK_STALL_TICKS);
         let is_stalled = ages.write >= DISK_STALL_TICKS || is_probe_late.load(Ordering::Relaxed);
         let was_stalled = node.space.set_stalled(is_stalled);
         if is_stalled && !was_stalled {

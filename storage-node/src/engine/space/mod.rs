@@ -145,7 +145,7 @@ pub struct Space {
     /// See [`Self::spare`].
     spare: AtomicU64,
     is_stalled: AtomicBool,
-    has_late_read: AtomicBool,
+    has_late_call: AtomicBool,
     lacks_inodes: AtomicBool,
     inner: Mutex<Inner>,
 }
@@ -181,13 +181,13 @@ impl Space {
         self.is_stalled.swap(is_stalled, Ordering::Relaxed)
     }
 
-    /// True while a read of the records hangs.
-    pub(crate) fn has_late_read(&self) -> bool {
-        self.has_late_read.load(Ordering::Relaxed)
+    /// True while a read of the records hangs, or any call for the hints.
+    pub(crate) fn has_late_call(&self) -> bool {
+        self.has_late_call.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn set_has_late_read(&self, has_late_read: bool) {
-        self.has_late_read.store(has_late_read, Ordering::Relaxed);
+    pub(crate) fn set_has_late_call(&self, has_late_call: bool) {
+        self.has_late_call.store(has_late_call, Ordering::Relaxed);
     }
 
     /// True while no file can be created, because the file system has no free inode.
@@ -209,7 +209,7 @@ impl Space {
             written: AtomicU64::new(0),
             spare: AtomicU64::new(u64::MAX),
             is_stalled: AtomicBool::new(false),
-            has_late_read: AtomicBool::new(false),
+            has_late_call: AtomicBool::new(false),
             lacks_inodes: AtomicBool::new(false),
             inner: Mutex::new(Inner { checked: now, granted: now, blind: false }),
         };

@@ -35,6 +35,7 @@ use super::{EngineKind, open_engine};
 use crate::engine::KeyRange;
 use crate::engine::error::{EngineError, StoreError};
 use crate::engine::readers::{Readers, Urgency};
+use crate::engine::timed::Ages;
 use crate::engine::writer::{
     JobOptions, Location, NoHook, Queued, StoreState, Writer, WriterParts,
 };
@@ -277,6 +278,11 @@ impl HintStore {
             records.extend(hint.record);
         }
         Ok(records)
+    }
+
+    /// Advances the time of the pending reads, writes and syncs of its file by one tick.
+    pub(crate) fn tick_calls(&self) -> Ages {
+        self.engine.file().map(|file| file.tick_calls()).unwrap_or_default()
     }
 
     /// True if [`Self::for_object`] fails for every object, and with it every read of a replica.
