@@ -76,6 +76,33 @@ def test_one_hung_file(binary: Path, tmp_path: Path, file: str) -> None:
         eventually("the disk has recovered", lambda: is_healthy(hosts) and put(hosts, "w=all") == 204)
 
 
+@pytest.mark.needs("gcc")
+def test_hung_hints(binary, tmp_path):
+    faults = Faults(tmp_path)
+    with Hosts(binary, 4, environment=faults.environment) as hosts:
+        hosts.kill(4)
+        faults.file("sync", 3).write_text("2hints.redb")
+        eventually("the stall is noticed", lambda: put(hosts, "timeout_ms=300") and "disk_stalled" in problems_of(hosts, "host-3"))
+        faults.file("sync", 3).write_text("0")
+        eventually("the disk has recovered", lambda: not problems_of(hosts, "host-3"))
+
+
+def test_two_lost_hosts_take_one_spare(binary):
+    """A cut hides the two commands from each other. One of them must not report a replacement."""
+    with Hosts(binary, 6, founders=5) as hosts, concurrent.futures.ThreadPoolExecutor() as pool:
+        for k in (4, 5):
+            hosts.kill(k)
+        hosts.cut([1], [2, 3, 6])
+        replace = [hosts.binary, "replace", "--with", "host-6", "--lost", "--wait", "--yes", "--force", "--endpoint"]
+        runs = [pool.submit(subprocess.run, [*replace, hosts.url(k), old], capture_output=True, text=True, check=False) for k, old in [(1, "host-4"), (2, "host-5")]]
+        for k in (1, 2):
+            eventually(f"host {k} has committed", lambda k=k: "member" in named(hosts, "host-6", at=k))
+        hosts.heal()
+        ended = [run.result() for run in runs]
+        assert sorted(run.returncode for run in ended) == [0, 4], ended
+        assert any("left without one" in run.stderr for run in ended), ended
+
+
 def test_slow_volume_is_not_stalled(binary: Path, tmp_path: Path) -> None:
     """At 500 IOPS, commits wait for checkpoints, but those advance."""
     disks = {(k, "storage-node"): tmp_path / str(k) for k in (1, 2, 3)}

@@ -83,6 +83,7 @@ impl Replace {
             // everything.
             let goal = Goal { complete: pairs.iter().map(|p| p.with).collect(), ..Goal::default() };
             wait_for(client, &goal, self.apply.timeout(), output).await?;
+            check_successors(client, &pairs).await?;
             output.note(format!("{} replaced: all partitions are copied", self.nodes.join(", ")));
             // The id is printed because both nodes may have one name.
             for Pair { node, .. } in pairs.iter().filter(|_| !self.lost) {
@@ -188,6 +189,25 @@ impl Replace {
         };
         is_repeated.then_some(pair)
     }
+}
+
+/// Fails if a simultaneous command has taken a replacement. With `--lost`, nothing reserves it.
+async fn check_successors(client: &Client, pairs: &[Pair]) -> Result<(), Failure> {
+    let views = client.cluster().views().await;
+    for cluster in views.iter().flatten() {
+        for pair in pairs {
+            let Some(new) = listed(cluster, pair.with) else { continue };
+            if new.replaces.is_some_and(|old| old != pair.node) {
+                let message = format!(
+                    "another command has made {} the replacement of another member, so node {} has \
+                     left without one: start a new host, and add it with `atoll join`",
+                    new.name, pair.node
+                );
+                return Err(Failure::new(exit::CONFLICT, message));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Names the empty hosts that the command leaves out. Until they are replaced too, the rebuild may
