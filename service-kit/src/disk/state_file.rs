@@ -202,7 +202,9 @@ impl StateFile {
         work: impl FnOnce(&WriteTransaction) -> Result<T, StateFileError>,
     ) -> Result<T, StateFileError> {
         self.with(true, |database| {
-            let transaction = database.begin_write()?;
+            let mut transaction = database.begin_write()?;
+            // Otherwise redb takes a commit that it cannot read for an unfinished one, and drops it.
+            transaction.set_two_phase_commit(true);
             let done = work(&transaction)?;
             transaction.commit()?;
             Ok(done)
@@ -427,6 +429,22 @@ mod tests {
         let (found, why) = open_up_to(2).unwrap();
         assert!(found.is_none() && why.is_some());
         assert_eq!(std::fs::read(dir.path().join("state.redb.damaged")).unwrap(), b"rot");
+    }
+
+    #[test]
+    fn an_unreadable_last_commit_is_damage_and_not_undone() {
+        let dir = tempfile::tempdir().unwrap();
+        let open_as = |name| open(dir.path(), name, 1024 * 1024, RENEW, |_| Ok(())).unwrap();
+        let (running, (), _) = open_as("running.redb");
+        for value in [&b"the earlier value"[..], b"the last value"] {
+            running.write(|it| Ok(it.open_table(META)?.insert("key", value).map(drop)?)).unwrap();
+        }
+        let mut killed = std::fs::read(&running.path).unwrap();
+        let at = killed.windows(14).position(|bytes| bytes == b"the last value").unwrap();
+        killed[at] = 0;
+        std::fs::write(dir.path().join("killed.redb"), killed).unwrap();
+        let (_, (), why) = open_as("killed.redb");
+        assert!(why.is_some());
     }
 
     #[test]
