@@ -13,7 +13,7 @@ NAMED = re.compile(r"\b(?:atoll|process)_[a-z0-9_]+\b")
 BOARDS = r"\b(Overview|Replication|Hosts)"
 PANEL = re.compile(rf"\*{BOARDS} / ([^*]+)\*")
 # What look like metrics in texts, and are none.
-NO_METRICS = {"atoll_dev"}
+NO_METRICS = {"atoll_client", "atoll_dev"}
 
 
 def base(name: str) -> str:
@@ -31,7 +31,7 @@ def named(text: str) -> set[str]:
 def check(root: pathlib.Path, alerts: dict[str, dict], tested: set[str]) -> str:
     """Raises AssertionError where something is out of step."""
     known = reference.listed(root) | FOREIGN_METRICS
-    registered = Sources(root).literal_metrics()
+    registered = Sources(root).literal_metrics() - NO_METRICS
     missing = registered - known
     assert not missing, f"docs/metrics.md lacks {missing}: just generate metrics"
     pages = {path.stem: path.read_text() for path in (root / "docs/runbooks").glob("Atoll*.md")}
