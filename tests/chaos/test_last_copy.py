@@ -108,6 +108,24 @@ def test_membership_files_fail_too_during_a_start_of_all_hosts(binary, tmp_path,
         assert set(volumes.set_aside()) == {"membership.redb"}
 
 
+def test_membership_files_are_restored_although_an_outdated_peer_has_the_history(binary, tmp_path):
+    volumes = Volumes(tmp_path)
+    with volumes.hosts(binary, 3) as hosts:
+        hosts.kill(3)
+        hosts.atoll("bucket", "set", "latest", "--r", "1")
+        for k in (1, 2):
+            hosts.kill(k)
+        volumes.fail_records("zeros", [1, 2], with_membership=True)
+        for _ in range(10):
+            for k in hosts.numbers():
+                hosts.start(k)
+            time.sleep(2)
+        volumes.fail_records()
+        for k in hosts.numbers():
+            eventually(f"host {k} is ready", lambda k=k: hosts.start(k) or hosts.is_ready(k))
+        eventually("the change is back", lambda: "latest" in hosts.atoll("bucket", "list", check=False))
+
+
 @pytest.mark.parametrize("moment", ["start", "running"])
 @pytest.mark.parametrize("fault", ["error", "short", "zeros"])
 def test_blocks_fail_on_two_hosts_whose_writes_the_third_has_missed(binary, tmp_path, fault, moment):

@@ -1,7 +1,8 @@
 //! A membership file that was set aside. An outage can look like damage, and can hit all hosts at
 //! once, so this file may be the last copy of the cluster's history, buckets and API keys.
 //!
-//! Invariant: until the history is complete again, the file is neither changed nor replaced.
+//! Invariant: the file is neither changed nor replaced until it is restored, or peers have returned the
+//! history and it has stayed unreadable for long.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -13,7 +14,7 @@ use service_kit::disk::suspect::{ASIDE, IfDamaged};
 use super::node_file::NODE_FILE;
 use super::{CACHE_BYTES, DATABASE_FILE, Store, read};
 
-/// Suffix of the file while its history is missing.
+/// Suffix of the file until then.
 const NEEDED: &str = ".damaged-needed";
 
 const BOTH_DAMAGED: &str = "node.json is damaged too. If that lasts, empty all data directories of \
@@ -36,6 +37,11 @@ pub(super) fn if_damaged(directory: &Path, is_named: bool) -> Result<IfDamaged, 
 }
 
 impl Store {
+    /// False if no file waits to be restored. Blocks.
+    pub fn may_have_aside(&self) -> bool {
+        path(&self.directory, NEEDED).try_exists().unwrap_or(true)
+    }
+
     /// The content of the file that was set aside, if it is readable again. Blocks.
     pub fn read_aside(&self) -> Option<Delta> {
         let path = path(&self.directory, NEEDED);
@@ -44,7 +50,7 @@ impl Store {
         (found.identity?.node_id == self.named().node_id).then_some(found.everything)
     }
 
-    /// Lets a later damaged file replace the one that was set aside. Call it when the history is complete.
+    /// Lets a later damaged file replace the one that was set aside.
     ///
     /// Fails if the file cannot be renamed.
     pub fn release_aside(&self) -> Result<(), StateFileError> {
