@@ -18,6 +18,8 @@ from tests.support.tools import faketime_library
 pytestmark = [pytest.mark.chaos, pytest.mark.isolated, pytest.mark.needs("gcc")]
 
 OUTAGE_S = 120
+# Longer than the five minutes for which a host waits while another owner fails.
+LONG_OUTAGE_S = 330
 # The time in which a host gives up although another owner fails, with room for a busy machine.
 GIVE_UP_S = 480
 OBJECTS = 3_000
@@ -157,7 +159,7 @@ def test_the_first_host_to_return_from_a_long_outage_makes_no_other_give_up(bina
     with volumes.hosts(binary, 3) as hosts:
         keys = fill(hosts)
         restart(hosts, hosts.numbers(), lambda: volumes.fail_records("error", hosts.numbers()))
-        time.sleep(330)
+        time.sleep(LONG_OUTAGE_S)
         volumes.fail_records("error", [1, 2])
         eventually("host 1 says why it waits", lambda: "first waits 5 minutes" in readiness(hosts, 1).text)
         volumes.fail_records()
