@@ -3,7 +3,6 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::requests::failure_detector::PeerState;
@@ -51,16 +50,10 @@ fn coordinators<'a>(
     };
     let preferred = context.and_then(|context| peek_fastest(context.as_str()));
     let order = nodes.dice.with(|dice| coordinator_order(&sets, purpose, preferred, load, dice));
-    // If all owners are new, they may all lack the ring. The former ones then come last.
-    let are_all_new = sets.pending.len() == sets.owners.len();
-    let is_tried = |(index, node): &(usize, NodeId)| {
-        *index < ATTEMPTS_MAX || (are_all_new && sets.holders.contains(node))
-    };
-    let tried = order.nodes.into_iter().enumerate().filter(is_tried);
     Route {
         prefers_current: true,
         on_retry: Some(direct.view.wake()),
-        ..Route::over(tried.filter_map(|(_, node)| base(node)))
+        ..Route::over(order.limited_to(ATTEMPTS_MAX, &sets).filter_map(base))
     }
 }
 

@@ -130,6 +130,17 @@ pub struct CoordinatorOrder {
     pub reason: ChoiceReason,
 }
 
+impl CoordinatorOrder {
+    /// The first `attempts` nodes, for a caller that runs no [`Race`]. If all owners are new, they may
+    /// all lack the ring, so the former owners follow.
+    pub fn limited_to(self, attempts: usize, sets: &ReplicaSets) -> impl Iterator<Item = NodeId> {
+        let are_all_new = sets.pending.len() == sets.owners.len();
+        self.nodes.into_iter().enumerate().filter_map(move |(index, node)| {
+            (index < attempts || (are_all_new && sets.holders.contains(&node))).then_some(node)
+        })
+    }
+}
+
 /// Orders the nodes that may coordinate a request.
 ///
 /// 1. Nodes that are up and have the key's data. For a write they must also own the key.

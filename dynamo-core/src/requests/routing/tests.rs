@@ -243,6 +243,17 @@ fn a_fallback_never_watches() {
 }
 
 #[test]
+fn former_owners_exceed_the_limit_only_if_all_owners_are_new() {
+    let order = CoordinatorOrder { nodes: nodes(&[1, 2, 3, 4, 5]), reason: ChoiceReason::Fallback };
+    let tried = |pending: &[u128]| {
+        let sets = ReplicaSets { pending: nodes(pending), holders: nodes(&[5]), ..settled(3, 5) };
+        order.clone().limited_to(3, &sets).collect::<Vec<_>>()
+    };
+    assert_eq!(tried(&[1, 2]), nodes(&[1, 2, 3]));
+    assert_eq!(tried(&[1, 2, 3]), nodes(&[1, 2, 3, 5]));
+}
+
+#[test]
 fn an_empty_ring_has_no_coordinator() {
     let order = coordinator_order(
         &ReplicaSets::default(),
