@@ -135,7 +135,9 @@ pub fn check_edits(history: &History, promises: Promises) -> Result<Findings, St
                 let kept = names_in(value.as_deref());
                 let gone =
                     kept.iter().flat_map(|name| check_kept(&writes, &kept, *name, role, promises));
-                let lost = check_added_stay(&writes, &kept, role, promises).into_iter();
+                let was_misread = history.read_with_wrong_clock.contains(key);
+                let lost =
+                    check_added_stay(&writes, &kept, role, promises, was_misread).into_iter();
                 gone.chain(lost.map(|(issue, what)| (issue.or(by_clock), what))).collect()
             }
         };
@@ -239,6 +241,7 @@ fn check_added_stay(
     kept: &[PutId],
     role: Role,
     promises: Promises,
+    was_misread: bool,
 ) -> Vec<Violation> {
     // A remove from a set names its member. A drop takes all increments that it finds in its field.
     let takes_all_found = |edit: &Edit| match edit.effect {
@@ -272,12 +275,19 @@ fn check_added_stay(
             |(_, put, edit): &Write<'_>| edit.is_tombstone && put.stamps.1 >= add.stamps.0;
         let deletes_absent_key =
             |(_, put, edit): &Write<'_>| edit.predates_crdt && put.stamps.1 >= add.stamps.0;
+        // The context of a read that found only expired content covers that content.
+        let follows_empty_read = |(_, put, edit): &Write<'_>| {
+            matches!(&edit.effect, Effect::Delete { shown, has_context: true } if shown.is_empty())
+                && put.began > add.began
+        };
         let issue = if let Some(issue) = writes.iter().find_map(cause_of_late) {
             Some(issue)
         } else if promises.rule == Reconciliation::Lww && writes.iter().any(is_later_tombstone) {
             Some(KnownIssue::LwwCheckoutTakesUnseen)
         } else if promises.rule == Reconciliation::Lww && writes.iter().any(deletes_absent_key) {
             Some(KnownIssue::DeleteOfAbsentKeyWins)
+        } else if was_misread && writes.iter().any(follows_empty_read) {
+            Some(KnownIssue::WrongExpiryAfterStart)
         } else {
             None
         };

@@ -150,6 +150,8 @@ pub struct History {
     /// The keys for which a host has coordinated a write as the last resort, with a wrong clock that
     /// it had been unable to compare.
     pub served_with_wrong_clock: BTreeSet<Key>,
+    /// The keys that such a host has read. It may have taken live content for expired.
+    pub read_with_wrong_clock: BTreeSet<Key>,
     /// True if deleted and expired records are removed after a while.
     pub reaps: bool,
     /// Reads that went backwards for one client, and the number of reads that were compared.

@@ -177,13 +177,19 @@ impl World {
             }
             _ => {
                 self.covered("unchecked host was the last resort");
-                if let ClientOp::Put { key, .. } = ask
-                    && self.uses_the_wrong_clock(at)
-                {
-                    self.history.served_with_wrong_clock.insert(*key);
+                if self.uses_the_wrong_clock(at) {
+                    self.note_use_of_wrong_clock(ask);
                 }
                 None
             }
+        }
+    }
+
+    fn note_use_of_wrong_clock(&mut self, ask: &ClientOp) {
+        if let ClientOp::Put { key, .. } = ask {
+            self.history.served_with_wrong_clock.insert(*key);
+        } else if let ClientOp::Get { key } = ask {
+            self.history.read_with_wrong_clock.insert(*key);
         }
     }
 

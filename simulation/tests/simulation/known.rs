@@ -95,6 +95,11 @@ fn wrong_expiry_after_start() {
 }
 
 #[test]
+fn delete_after_a_read_with_a_fast_clock() {
+    check_still_occurs(KnownIssue::WrongExpiryAfterStart, SimConfig::starting, 671);
+}
+
+#[test]
 fn small_quorum_misses_move() {
     check_still_occurs(
         KnownIssue::SmallQuorumMissesMove,
