@@ -159,6 +159,8 @@ def with_fallbacks(hosts: Hosts, apps: list[App], asks: list[Ask]) -> None:
 def without_fallbacks(hosts: Hosts, apps: list[App], asks: list[Ask]) -> None:
     """With the command of docs/redis.md, a session lives only on the side that has two of its replicas."""
     command = re.search(r"`atoll (bucket set redis-0 [^`]+)`", (DOCS / "redis.md").read_text())[1]
+    # With the page's touch interval, a renewal would show only after minutes.
+    command = re.sub(r"(--touch-interval-s) \w+", r"\1 1", command)
     for app in apps:
         hosts.atoll(*command.replace("redis-0", f"redis-{app.database}").split(), "--timeout-ms", "60000")
     found = each(apps, lambda app: divided(hosts, app, asks[0], 2))
