@@ -61,7 +61,7 @@ def let_minutes_pass(regions):
 
 
 def delete_without_host_5(regions):
-    """Cuts eu-5 off, deletes KEYS, force-removes the host, and waits until the tombstones are gone."""
+    """Cuts eu-5 off, deletes KEYS, force-removes the host, and waits until the tombstones are gone. The host stays cut off."""
     eu = regions.clusters["eu"]
     for key in KEYS:
         fetch("PUT", f"{eu.url(1)}/v1/kv/{key}?w=3&pw=3", "value")
@@ -81,7 +81,6 @@ def delete_without_host_5(regions):
         return not any(regions.record(key)[0] for key in KEYS)
 
     regions.calendar.until("the tombstones are removed", are_removed)
-    regions.heal()
 
 
 def resurrected(cluster):
@@ -100,7 +99,7 @@ def test_a_force_removed_host_undoes_no_delete(binary, tmp_path):
     with Regions.started(binary, tmp_path) as regions:
         delete_without_host_5(regions)
         eu = regions.clusters["eu"]
-        eu.cut([5], [6, 7, 8])
+        eu.cut([5], [6, 7, 8], replaces=True)
         regions.calendar.until("the host knows of its removal", lambda: eu.metric(5, "membership", "atoll_membership_removed") == 1)
         let_minutes_pass(regions)
         eu.heal()
@@ -112,7 +111,7 @@ def test_a_force_removed_host_undoes_no_delete(binary, tmp_path):
 def test_another_region_refuses_a_force_removed_host(binary, tmp_path):
     with Regions.started(binary, tmp_path) as regions:
         delete_without_host_5(regions)
-        regions.clusters["eu"].cut([5], [1, 2, 3, 4])
+        regions.clusters["eu"].cut([5], [1, 2, 3, 4], replaces=True)
         let_minutes_pass(regions)
         eu = regions.clusters["eu"]
         assert eu.metric(5, "membership", "atoll_membership_removed") == 0

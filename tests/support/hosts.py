@@ -252,11 +252,12 @@ class Hosts:
                 found[k] = str(error)
         return found
 
-    def cut(self, one_side, other_side):
-        """Drops everything between the two groups of hosts, both ways."""
+    def cut(self, one_side, other_side, replaces=False):
+        """Drops everything between the two groups of hosts, both ways. With `replaces`, earlier cuts end at the same instant."""
         a, b = (", ".join(self.ip(k) for k in side) for side in (one_side, other_side))
+        removal = "delete table bridge split\n" if replaces else ""
         self._nft(
-            "table bridge split {\nchain between {\ntype filter hook forward priority 0; policy accept;\n"
+            removal + "table bridge split {\nchain between {\ntype filter hook forward priority 0; policy accept;\n"
             f"ip saddr {{ {a} }} ip daddr {{ {b} }} drop;\n"
             f"ip saddr {{ {b} }} ip daddr {{ {a} }} drop;\n}}\n}}\n"
         )
