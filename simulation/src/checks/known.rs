@@ -90,6 +90,8 @@ known_issues! {
     ChangeMissesExpiry = "change-misses-expiry",
     /// A CRDT drops an expired life with its removals, although another host has kept renewing it.
     RenewalUndoesRemoval = "renewal-undoes-removal",
+    /// A put replaces the later touches that have not seen it, and with them their expiry.
+    SaveUndoesRenewal = "save-undoes-renewal",
     /// A proxy's retry is rejected as `not_applied`, although its first attempt was applied.
     ProxyHidesEarlierAttempt = "proxy-hides-earlier-attempt",
     /// A write through a fallback replaces a record that no replica can read, so nothing reports it.
