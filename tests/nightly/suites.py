@@ -65,7 +65,8 @@ NIGHTLY = [
         Suite("cluster", f"unshare --net sh -c 'ip link set lo up && {CLUSTERS}'", 60, runs_alone=True),
     ],
     [system("sessions", 75), system("proxies", 30), system("console", 25), system("package", 15), system("reliability", 30)],
-    [system("aged", 45), system("regions", 50), system("chaos", 30), system("applications", 40)],
+    # The fault tests mostly wait for timeouts, and would take more than an hour in turn.
+    [system("aged", 45), system("regions", 50), system("chaos", 60, "--numprocesses=3"), system("applications", 40)],
     [
         Suite("sim", f"ATOLL_SIM_SEEDS=1000 {SIMULATION} invariants regions", 60),
         Suite("aged-sim", f"ATOLL_SIM_SEED=0 {THREE_YEARS} aged_runs_show", 60),
