@@ -150,7 +150,7 @@ class Shop:
         self.add(user, saved, "saved")
         self.add(guest, picked, "picked", self.manual.GUEST_TTL)
         guest_form = self.form(guest, picked)
-        self.double_click(self.manual.log_in, guest, user, self.charge)
+        self.double_click(self.manual.adopt_guest_cart, guest, user, self.charge)
         assert self.retry(self.manual.check_out, user, guest_form) == "changed"
         fate = FATES[number % len(FATES)]
         self.buy(user, saved + picked, fate)
