@@ -23,6 +23,12 @@ function request()
     n = (n + 1) %% %(keys)d
     return wrk.format("PUT", "/v1/kv/cost/key" .. n .. "%(query)s", nil, value)
 end""",
+    "save": """
+local n = 0
+function request()
+    n = (n + 1) %% %(keys)d
+    return wrk.format("PUT", "/v1/kv/sessions/key" .. n, nil, value)
+end""",
     "new": """
 local n, first = 0, math.random(2 ^ 39)
 function request()

@@ -4,7 +4,7 @@ import json
 import pathlib
 import subprocess
 
-from bench.cost.system import PEERS, VALUE_BYTES, Row, Seen, System
+from bench.cost.system import PEERS, SESSION_TTL_S, VALUE_BYTES, Row, Seen, System
 from tests.support.harness import eventually, free_ports
 from tests.support.tools import cached, require
 
@@ -40,8 +40,8 @@ class Cassandra(System):
         for node in NODES:
             self.spawn(*self.command(node, storage))
             eventually(f"{node} takes clients", lambda: self.log.read_text().count("Starting listening for CQL clients") == len(self.processes), 120)
-        for operation in ("put", "get"):
-            self.load(Row(operation, 64), WARM_UP_S / 2)
+        for operation in ("save", "put", "get"):
+            self.load(Row(operation, 64), WARM_UP_S / 3)
 
     def command(self, node: str, storage: int) -> list[object]:
         """The command of a node."""
@@ -86,6 +86,7 @@ class Cassandra(System):
             "duration": f"{seconds}s",
             "keys": row.keys,
             "bytes": VALUE_BYTES,
+            "ttl": SESSION_TTL_S,
         }
         command = [self.client, *(f"-{name}={value}" for name, value in options.items())]
         done = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True)

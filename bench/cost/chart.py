@@ -2,9 +2,9 @@
 
 from xml.sax.saxutils import escape
 
-ROWS = ("get", "put, overwrite", "put, new key")
+ROWS = ("get", "put, overwrite", "put, new key", "save of a session")
 COLOURS = ("#0e7c86", "#8c959f", "#c4cbd2", "#57606a", "#d9a441")
-WIDTH, LEFT, BAR_MAX, LINE, MARGIN = 720, 140, 390, 22, 16
+WIDTH, LEFT, BAR_MAX, LINE, MARGIN = 720, 150, 390, 22, 16
 TITLE = "CPU time of all servers for one request; shorter is better"
 
 

@@ -16,6 +16,7 @@ from bench.cost import chart, cold, hosts, rebuild, spike
 from bench.cost.atoll import Atoll, executable
 from bench.cost.cassandra import Cassandra
 from bench.cost.etcd import Etcd
+from bench.cost.installed import InstalledAtoll
 from bench.cost.system import KEYS, PEERS, Row, Seen, System
 from bench.cost.valkey import Valkey
 from tests.support.tools import cached, valkey_programs
@@ -34,6 +35,7 @@ ROWS = {
     "put, overwrite": Row("put", 64),
     "put buffered": Row("put", 64, "?durability=buffered"),
     "put, new key": Row("new", 64),
+    "save of a session": Row("save", 64),
     # The figures are those of one item.
     "get, batch of 100": Row("get", 8, batch=100),
     "put, batch of 100": Row("put", 8, batch=100),
@@ -57,9 +59,9 @@ def settle(systems: Sequence[System]) -> None:
             return
 
 
-def fill(system: System) -> None:
-    """Writes the keys before the first get."""
-    loads = (system.load(Row("put", 64), seconds) for seconds in FILL_S)
+def fill(system: System, operation: str) -> None:
+    """Writes the keys before the first get or save."""
+    loads = (system.load(Row(operation, 64), seconds) for seconds in FILL_S)
     if not any(seen.requests - seen.errors >= FILL_PUTS for seen in loads):
         raise SystemExit(f"{system.name} is too slow to take {FILL_PUTS} puts in {FILL_S[-1]} s")
 
@@ -87,12 +89,18 @@ def compare(systems: Sequence[System], rows: dict[str, Row], rounds: int) -> dic
     """The tables of all systems, by their names."""
     memory = {system.name: [system.memory_mb()] for system in systems}
     for system in systems:
-        fill(system)
+        fill(system, "put")
+        if isinstance(system, Atoll):
+            # Its sessions are in a bucket of their own.
+            fill(system, "save")
     turns: dict[str, dict[str, list[Measured]]] = {system.name: {} for system in systems}
     for _ in range(rounds):
         for name, row in rows.items():
             for system in systems:
                 if isinstance(system, Atoll) or not (row.query or row.batch or row.operation == "bare"):
+                    if row.operation == "save":
+                        # Atoll's sessions displace the keys of the other rows from its memtables. That checkpoint is no cost of a save.
+                        system.load(row, SECONDS)
                     settle(systems)
                     turns[system.name].setdefault(name, []).append(measure(system, row))
     first = turns[systems[0].name]
@@ -134,7 +142,7 @@ def main() -> None:
             "cassandra": lambda: Cassandra(folder / "cassandra"),
             "valkey": lambda: Valkey(valkey_programs(), folder / "valkey"),
         }
-        first, *others = (Atoll(binary.resolve(), folder / str(place)) for place, binary in enumerate([args.atoll, *args.beside]))
+        first, *others = (InstalledAtoll(binary.resolve(), folder / str(place)) for place, binary in enumerate([args.atoll, *args.beside]))
         systems: list[System] = [first, *others]
         systems += [known[peer]() for peer in args.peers.split(",") if peer]
         for system in systems:

@@ -1,9 +1,10 @@
 """Three members of etcd, loaded with wrk over its gateway for JSON."""
 
 import base64
+import json
 import pathlib
 
-from bench.cost.system import KEYS, VALUE_BYTES, Row, Seen, System, wrk
+from bench.cost.system import KEYS, SESSION_TTL_S, VALUE_BYTES, Row, Seen, System, wrk
 from tests.support.harness import eventually, free_ports
 from tests.support.http import fetch
 
@@ -49,10 +50,16 @@ class Etcd(System):
             self.spawn(self.binary, *(f"--{name}={value}" for name, value in settings.items()))
         eventually("etcd is healthy", lambda: all(map(is_healthy, self.urls)))
 
+    def grant_lease(self) -> str:
+        """The ID of a new lease. All sessions of one load share it, which spares etcd a request for each."""
+        return fetch("POST", f"{self.urls[0]}/v3/lease/grant", json.dumps({"TTL": SESSION_TTL_S}).encode(), timeout=30).json()["ID"]
+
     def load(self, row: Row, seconds: float) -> Seen:
         """One load."""
         keys = "{{{}}}".format(",".join(f'"{text(b"key%d" % number)}"' for number in range(KEYS)))
         body = "" if row.operation == "get" else f',"value":"{text(b"x" * VALUE_BYTES)}"'
+        if row.operation == "save":
+            body += f',"lease":"{self.grant_lease()}"'
         script = SCRIPT % (keys, body, NEW_KEY if row.operation == "new" else "", "range" if row.operation == "get" else "put")
         return wrk(self.folder, script, self.urls, row, seconds)
 

@@ -19,6 +19,7 @@ SECTOR_BYTES = 512
 # The Go and Maven projects that fetch etcd and Cassandra.
 PEERS = pathlib.Path(__file__).with_name("peers")
 KEYS, VALUE_BYTES = 10_000, 1024
+SESSION_TTL_S = 1800
 
 REPORT = """
 function done(summary, latency)
@@ -32,7 +33,7 @@ end
 
 @dataclasses.dataclass(frozen=True)
 class Row:
-    """A load: `bare`, `get`, `put` over a key, or `new` for a put, new key."""
+    """A load: `bare`, `get`, `put` over a key, `new` for a put of a new key, or `save` for a put that also restarts the key's TTL."""
 
     operation: str
     clients: int

@@ -6,11 +6,12 @@ import pathlib
 import re
 import subprocess
 
-from bench.cost.system import VALUE_BYTES, Row, Seen, System
+from bench.cost.system import SESSION_TTL_S, VALUE_BYTES, Row, Seen, System
 from tests.support.harness import eventually, free_ports
 
 REPLICAS = (1, 2)
-PUT = ["SET", "key__rand_int__", "__data__", ";", "WAITAOF", "1", "1", "0"]
+SET, WAIT = ["SET", "key__rand_int__", "__data__"], [";", "WAITAOF", "1", "1", "0"]
+COMMANDS = {"get": ["GET", "key__rand_int__"], "put": [*SET, *WAIT], "new": [*SET, *WAIT], "save": [*SET, "EX", str(SESSION_TTL_S), *WAIT]}
 NEW_KEYS = 2**30
 
 
@@ -48,7 +49,7 @@ class Valkey(System):
 
     def load(self, row: Row, seconds: float) -> Seen:
         """One load."""
-        words = ["GET", "key__rand_int__"] if row.operation == "get" else PUT
+        words = COMMANDS[row.operation]
         pace = ["--rps", row.clients * 1000 // row.pause_ms * (1 + words.count(";"))] if row.pause_ms else []
         keys = NEW_KEYS if row.operation == "new" else row.keys
         options = ["-p", self.port, "-c", row.clients, "-d", VALUE_BYTES, "-r", keys, "--duration", max(1, round(seconds)), *pace]

@@ -47,5 +47,5 @@ def test_commands_of_the_page(monkeypatch, beside_build=BUILT):
             load.result()
         other = shutil.copy(beside_build, folder / "other")
         systems = [rf"^{system}: \d+ MB" for system in ("atoll", "other", "etcd", "cassandra", "valkey")]
-        run("just cost target", [*systems, r"^slow disk / in memory", r"^ +12 +\d+", r"^ +2\.00 ", r"^join .* objects/s"], OTHER_ATOLL=other)
+        run("just cost target", [*systems, r"^  save of a session .* 0$", r"^slow disk / in memory", r"^ +12 +\d+", r"^ +2\.00 ", r"^join .* objects/s"], OTHER_ATOLL=other)
     run("just cost tail", [r"loading 1,000,000 objects.*; 0 errors", r"a host dies, update.*; 0 errors", r"16 at once.*; 0 errors", r"^1024 GiB / 1 GiB"])

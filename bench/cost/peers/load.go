@@ -20,6 +20,7 @@ const (
 	create = "CREATE KEYSPACE IF NOT EXISTS cost WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}"
 	table  = "CREATE TABLE IF NOT EXISTS cost.kv (key text PRIMARY KEY, value blob)"
 	put    = "INSERT INTO cost.kv (key, value) VALUES (?, ?)"
+	save   = put + " USING TTL ?"
 	get    = "SELECT value FROM cost.kv WHERE key = ?"
 )
 
@@ -31,12 +32,13 @@ type client struct {
 
 func main() {
 	hosts := flag.String("hosts", "", "addresses of the nodes, separated by commas")
-	operation := flag.String("operation", "put", "put, new or get")
+	operation := flag.String("operation", "put", "put, new, save or get")
 	clients := flag.Int("clients", 64, "requests at once")
 	pause := flag.Duration("pause", 0, "pause of a client before each request")
 	duration := flag.Duration("duration", 3*time.Second, "time to load")
 	keys := flag.Int("keys", 10_000, "number of keys")
 	bytes := flag.Int("bytes", 1024, "length of a value")
+	ttl := flag.Int("ttl", 1800, "seconds for which a save keeps its value")
 	flag.Parse()
 
 	cluster := gocql.NewCluster(strings.Split(*hosts, ",")...)
@@ -64,6 +66,8 @@ func main() {
 			var found []byte
 			key = fmt.Sprintf("key%d", rand.IntN(*keys))
 			return session.Query(get, key).Scan(&found)
+		case "save":
+			return session.Query(save, key, value, *ttl).Exec()
 		case "new":
 			key = fmt.Sprintf("new%d-%d", started.UnixNano(), number)
 		}
