@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
 /// The oldest release that can share a cluster with this build, at any cluster version.
-pub const OLDEST_PEER_RELEASE: &str = "0.8.0";
+pub const OLDEST_PEER_RELEASE: &str = "0.9.0";
 
 /// The version of a cluster. A message or file that states none has [`Self::FIRST`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -111,11 +111,13 @@ impl ClusterVersion {
     pub const V0_8: Self = Self(6);
     /// Release 0.9.0.
     pub const V0_9: Self = Self(7);
+    /// Release 0.10.0.
+    pub const V0_10: Self = Self(8);
     /// The highest version that this build supports.
-    pub const LATEST: Self = Self::V0_9;
+    pub const LATEST: Self = Self::V0_10;
     /// The highest version that [`OLDEST_PEER_RELEASE`] supports. Messages between hosts state at least
     /// this one, so older processes refuse them, as [`Self::admit`] refuses theirs.
-    pub const OLDEST_PEER: Self = Self::V0_8;
+    pub const OLDEST_PEER: Self = Self::V0_9;
 
     /// The lowest version that reads all records of a cluster at this one.
     #[must_use]

@@ -76,7 +76,7 @@ def finalize(cluster: Cluster, identity_format: int) -> None:
 def stays_finalized(cluster: Cluster) -> None:
     """A restart keeps the version, and finalizing again changes nothing."""
     assert not json.loads(cluster.atoll("status", "--json"))["upgrade_unfinalized"]
-    assert json.loads(cluster.atoll("upgrade", "finalize", "--json")) == {"cluster_version": 7, "changed": False}
+    assert json.loads(cluster.atoll("upgrade", "finalize", "--json")) == {"cluster_version": 8, "changed": False}
     assert formats(cluster) == [3] * 2 * len(HOSTS)
 
 
@@ -96,7 +96,7 @@ def archives(*in_ci):
     return [pytest.param(path, id=path.name, marks=[pytest.mark.ci] if path.name.startswith(in_ci) else []) for path in ARCHIVES]
 
 
-@pytest.mark.parametrize("archive", archives("f967a1be"))
+@pytest.mark.parametrize("archive", archives("01b1f37d"))
 def test_data_after_the_grace_period(binary, tmp_path, archive):
     """By the real clock, the hosts were offline for days. They may remove a tombstone at any moment."""
     want = unpack(archive, tmp_path)
@@ -104,7 +104,7 @@ def test_data_after_the_grace_period(binary, tmp_path, archive):
         check(cluster, want, may_reap=True)
 
 
-@pytest.mark.parametrize("archive", archives("e23218d", "f967a1be"))
+@pytest.mark.parametrize("archive", archives("e23218d", "01b1f37d"))
 def test_data_of_a_release(binary, tmp_path, archive, monkeypatch):
     """The clocks are set to an hour after the data was written, so every tombstone must still exist."""
     want = unpack(archive, tmp_path)

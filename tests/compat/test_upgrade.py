@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.upgrade, pytest.mark.isolated]
 LOAD = (workloads.Sets, workloads.Registers, workloads.Deletes, workloads.Expiry)
 PAUSE_S = 2
 EXIT_CONFLICT, EXIT_UNAVAILABLE, EXIT_CONFIG = 4, 75, 78
-REFUSAL = "the cluster was finalized at cluster version 7"
+REFUSAL = "the cluster was finalized at cluster version 8"
 
 
 class Served(Hosts):
@@ -87,7 +87,7 @@ def early_host_is_no_peer(hosts: Served, early: str, new: str) -> None:
     hosts.stop(3)
     hosts.binary = early
     hosts.start(3)
-    eventually("its agent is told why", lambda: "upgrade all hosts to 0.8.0 first" in hosts.log(3, "membership"))
+    eventually("its agent is told why", lambda: "upgrade all hosts to 0.9.0 first" in hosts.log(3, "membership"))
     hosts.ready(3)
     for k, quorum in ((1, 3), (3, 2)):
         assert request("PUT", f"{hosts.url(k)}/v1/kv/carts/{k}?pw={quorum}", "book").status >= 500
@@ -219,7 +219,7 @@ def test_finalization(early_binary, old_binary, binary):
         hosts.change(3, new)
         with under_load(hosts, 3, "finalized"):
             done = eventually("finalized", lambda: command(hosts, new, "upgrade", "finalize", "--yes", "--json").stdout)
-            assert json.loads(done) == {"cluster_version": 7, "changed": True}
+            assert json.loads(done) == {"cluster_version": 8, "changed": True}
         hosts.atoll("bucket", "set", "web", "--touch-interval-s", "10m", "--feed-s", "1d")
         for release in (early, old):
             older_client_works(hosts, release)

@@ -4,7 +4,6 @@ use simulation::checks::known::KnownIssue;
 use simulation::{SimConfig, run};
 
 const PAGE: &str = include_str!("../../../docs/known-issues.md");
-const UPGRADE: &str = include_str!("../../../docs/upgrade.md");
 const EARLIER: &str = include_str!("../../../docs/upgrade-earlier.md");
 const LIMITS: &str = include_str!("../../../docs/reliability.md");
 
@@ -12,7 +11,6 @@ const LIMITS: &str = include_str!("../../../docs/reliability.md");
 fn the_page_has_one_section_with_a_test_for_each_known_issue() {
     let mut headings = Vec::new();
     let (_, earlier) = EARLIER.split_once("\n## Known issues").unwrap();
-    let (_, present) = UPGRADE.split_once("\n## From ").unwrap();
     for section in PAGE.split("\n## ").skip(1) {
         let (heading, text) = section.split_once('\n').unwrap();
         let line = text.lines().find(|line| line.starts_with("Test: ")).unwrap_or_default();
@@ -23,8 +21,7 @@ fn the_page_has_one_section_with_a_test_for_each_known_issue() {
         assert!(source.is_ok_and(|it| it.contains(&format!(" {test}("))), "{file} lacks {test}");
         headings.push(heading);
     }
-    let upgrades = earlier.lines().chain(present.lines());
-    headings.extend(upgrades.filter_map(|line| line.strip_prefix("### ")));
+    headings.extend(earlier.lines().filter_map(|line| line.strip_prefix("### ")));
     headings.extend(LIMITS.split("<a id=\"").skip(1).filter_map(|rest| rest.split('"').next()));
     let mut names: Vec<&str> = KnownIssue::ALL.iter().map(|issue| issue.name()).collect();
     headings.sort_unstable();
