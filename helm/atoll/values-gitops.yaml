@@ -1,5 +1,5 @@
-# For Argo CD, Flux and other tools that render the chart without access to the cluster. Put your own values after this
-# file: a render fails until they name the number of hosts and the Secrets. README.md, "GitOps", shows how to create those.
+# Renders the chart as for Argo CD, even if Helm has access to the cluster. Put your own values after this file: a render
+# fails until they name the number of hosts and the Secrets. README.md, "GitOps", shows how to create those.
 gitops:
   enabled: true
 # replicaCount: 3

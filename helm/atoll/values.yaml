@@ -47,8 +47,10 @@ terminationGracePeriodSeconds: 60
 revisionHistoryLimit: 5
 
 gitops:
-  ## @param gitops.enabled Render without access to the cluster: require replicaCount and existing Secrets, and check for a scale-down at every sync; set by values-gitops.yaml
+  ## @param gitops.enabled Require replicaCount and existing Secrets, and check for a scale-down at every sync, even with access to the cluster. Without access, the chart does so by itself
   enabled: false
+  ## @param gitops.inspect Without access to the cluster, render a first install, with new Secrets. For reading and linting the manifests; never apply them
+  inspect: false
 
 ## @section Ring
 
@@ -74,7 +76,7 @@ membership:
   decommissionOnScaleDown:
     ## @param membership.decommissionOnScaleDown.enabled Decommission hosts with a hook Job before `helm upgrade` deletes their pods
     enabled: true
-    ## @param membership.decommissionOnScaleDown.detect `lookup` renders the Job only if the live StatefulSet is larger; `always` renders it on every upgrade, as does gitops.enabled
+    ## @param membership.decommissionOnScaleDown.detect `lookup` renders the Job only if the live StatefulSet is larger; `always` renders it on every upgrade, as GitOps does
     detect: lookup
     ## @param membership.decommissionOnScaleDown.activeDeadlineSeconds Time limit for decommissioning; after it, the upgrade fails and nothing is deleted. Set `helm upgrade --timeout` (default: five minutes) to match
     activeDeadlineSeconds: 3600
@@ -124,8 +126,8 @@ redis:
   databases: null
   ## @param redis.relaxedPrefixes [array,nullable] Key prefixes that allow non-atomic SET NX, RENAME and INCR; defaults to the session prefixes of Django, Spring and Authelia. `[]` matches no keys, `["*"]` all
   relaxedPrefixes: null
-  ## @param redis.distinctErrors Give refused commands error prefixes for which PHP throws; set it for PHP and Laravel
-  distinctErrors: false
+  ## @param redis.distinctErrors Give refused commands error prefixes for which PHP throws; if `false`, these errors begin with `ERR`
+  distinctErrors: true
 
 ## @section Regions
 
@@ -135,8 +137,10 @@ regions: {}
 regionLink:
   ## @param regionLink.enabled Whether the Service `<fullname>-regions` exposes the routers to other regions, without the Redis port, and the network policy admits links
   enabled: false
-  ## @param regionLink.type Type of that Service
+  ## @param regionLink.type Type of that Service; `LoadBalancer` and `NodePort` require TLS and API keys
   type: LoadBalancer
+  ## @param regionLink.allowInsecure Allow those types without TLS or API keys, if only a private network reaches the Service
+  allowInsecure: false
   ## @param regionLink.port Port of that Service
   port: 7700
   ## @param regionLink.annotations Annotations of that Service
@@ -390,7 +394,7 @@ service:
   port: 80
   ## @param service.annotations Annotations
   annotations: {}
-  ## @param service.trafficDistribution Traffic distribution, such as `PreferClose`
+  ## @param service.trafficDistribution Traffic distribution, such as `PreferSameZone` (`PreferClose` before Kubernetes 1.34)
   trafficDistribution: ""
   ## @param service.externalTrafficPolicy External traffic policy, for NodePort and LoadBalancer
   externalTrafficPolicy: ""

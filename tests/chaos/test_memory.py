@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from tests.deploy import chart_tools
-from tests.deploy.rendered import Rendered
+from tests.deploy.rendered import INSPECT, Rendered
 from tests.support.harness import eventually
 from tests.support.hosts import SERVICES, Hosts, run, sh
 from tests.support.tools import ROOT
@@ -32,7 +32,7 @@ end
 
 @pytest.fixture
 def chart():
-    return Rendered(run([chart_tools.installed() / "bin/helm4", "template", "atoll", CHART]))
+    return Rendered(run([chart_tools.installed() / "bin/helm4", "template", "atoll", CHART, INSPECT]))
 
 
 def limit_mib(name):

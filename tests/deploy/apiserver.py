@@ -2,7 +2,9 @@
 
 import http.server
 import json
+import tempfile
 import threading
+from pathlib import Path
 from typing import Self
 
 GROUPS = {
@@ -57,6 +59,19 @@ class ApiServer:
 
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self.server.server_port}"
+        self.folder = tempfile.TemporaryDirectory()
+
+    def helm_options(self) -> list[str]:
+        """The options with which `helm template` looks objects up here."""
+        config = {
+            "clusters": [{"name": "test", "cluster": {"server": self.url}}],
+            "users": [{"name": "test", "user": {}}],
+            "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
+            "current-context": "test",
+        }
+        path = Path(self.folder.name, "config")
+        path.write_text(json.dumps(config))
+        return ["--dry-run=server", "--disable-openapi-validation", "--kubeconfig", str(path)]
 
     def __enter__(self) -> Self:
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
@@ -65,3 +80,4 @@ class ApiServer:
     def __exit__(self, *_: object) -> None:
         self.server.shutdown()
         self.server.server_close()
+        self.folder.cleanup()

@@ -8,13 +8,12 @@ import os
 import pathlib
 import re
 import shutil
-import tempfile
 import time
 
 from tests.deploy.apiserver import ApiServer
 from tests.deploy.cluster import READ_S
 from tests.deploy.lab import run
-from tests.deploy.rendered import Rendered
+from tests.deploy.rendered import INSPECT, Rendered
 from tests.support.harness import until
 from tests.support.http import Response, request
 
@@ -36,7 +35,7 @@ class Pods:
     def render(self, *args: object) -> Rendered:
         """The release; its secrets stay what they were at first, as Helm finds them in a cluster."""
         chart = self.lab.root / "helm/atoll"
-        r = Rendered(run(self.lab.cache / "bin/helm4", "template", RELEASE, chart, "-n", NAMESPACE, *args))
+        r = Rendered(run(self.lab.cache / "bin/helm4", "template", RELEASE, chart, "-n", NAMESPACE, INSPECT, *args))
         for secret in r.of("Secret"):
             secret["data"] = self.secrets.setdefault(secret["metadata"]["name"], secret["data"])
         return r
@@ -305,12 +304,8 @@ def upgrade_job(pods: Pods) -> dict:
     owned = {"labels": {"app.kubernetes.io/managed-by": "Helm"},
              "annotations": {"meta.helm.sh/release-name": RELEASE, "meta.helm.sh/release-namespace": NAMESPACE}}
     live = {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": RELEASE, "namespace": NAMESPACE, **owned}, "spec": {"replicas": 5}}
-    with ApiServer({f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/{RELEASE}": live}) as api, tempfile.NamedTemporaryFile("w") as file:
-        json.dump({"apiVersion": "v1", "kind": "Config", "clusters": [{"name": "c", "cluster": {"server": api.url}}],
-                   "contexts": [{"name": "x", "context": {"cluster": "c", "user": "u"}}], "users": [{"name": "u", "user": {}}],
-                   "current-context": "x"}, file)
-        file.flush()
-        r = pods.render("--set", "replicaCount=3", "--dry-run=server", "--disable-openapi-validation", "--kubeconfig", file.name)
+    with ApiServer({f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/{RELEASE}": live}) as api:
+        r = pods.render("--set", "replicaCount=3", *api.helm_options())
     (job,) = [j for j in r.of("Job") if j["metadata"]["annotations"]["helm.sh/hook"] == "pre-upgrade"]
     assert job["spec"]["template"]["spec"]["containers"][0]["args"][-2:] == names(3, 4)
     return job

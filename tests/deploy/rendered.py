@@ -6,6 +6,8 @@ import tomllib
 import yaml
 
 GENERATED = ("cluster-secret", "peer-keys", "admin-key", "keys.json", "ca.crt", "ca.key", "tls.crt", "tls.key", "  atoll/renew-after")
+# Lets Helm render a first install without a cluster.
+INSPECT = "--set=gitops.inspect=true"
 
 
 class Rendered:

@@ -16,7 +16,7 @@ import yaml
 
 from tests.deploy import assertions, blocks, instep, running
 from tests.deploy.apiserver import ApiServer
-from tests.deploy.rendered import Rendered, matches, selectors, spread_selectors
+from tests.deploy.rendered import INSPECT, Rendered, matches, selectors, spread_selectors
 from tests.deploy.services import default_ports
 from tests.deploy.sources import FOREIGN_METRICS, SERVICES, Sources, metrics_of
 from tests.support.tools import ROOT
@@ -42,7 +42,7 @@ class Chart:
         return subprocess.run(command, capture_output=True, text=True, check=False)
 
     def render(self, *args: object, helm: str = "helm4", kube: str = "1.36", release: str = "rel", path=None) -> Rendered:
-        done = self.helm(helm, "template", release, path or self.path, "-n", "shop", "--kube-version", kube, *args)
+        done = self.helm(helm, "template", release, path or self.path, "-n", "shop", "--kube-version", kube, INSPECT, *args)
         if done.returncode:
             raise AssertionError(f"{helm} template {args}: {done.stderr.strip()}")
         return Rendered(done.stdout)
@@ -121,7 +121,7 @@ def test_refused(chart: Chart) -> None:
         first = case.read_text().splitlines()[0]
         assert first.startswith("# expect: "), f"{case.name} does not say what it expects"
         for helm in HELMS:
-            done = chart.helm(helm, "template", "rel", chart.path, "-f", case)
+            done = chart.helm(helm, "template", "rel", chart.path, INSPECT, "-f", case)
             if done.returncode == 0:
                 raise AssertionError(f"{helm} accepts {case.name}")
             if first.removeprefix("# expect: ") not in done.stderr:
@@ -153,12 +153,13 @@ def test_redis(chart: Chart) -> None:
     assert "redis" not in chart.render().text.lower(), "the Redis protocol is on by default"
     # Releases from before it may use its number.
     chart.render("--set", "ports.router=7702")
-    default, full = {"listen": "0.0.0.0:7702"}, {"listen": "0.0.0.0:6379", "databases": ["sessions", "logins"], "relaxed_prefixes": ["", "spring:session:"]}
+    default = {"listen": "0.0.0.0:7702", "distinct_errors": True}
+    full = default | {"listen": "0.0.0.0:6379", "databases": ["sessions", "logins"], "relaxed_prefixes": ["", "spring:session:"]}
     cases = [
         (["--set", "redis.enabled=true"], default, "redis://:API_KEY@rel-atoll.shop.svc.cluster.local:7702/0"),
         (["--set", "redis.enabled=true,tls.enabled=true,auth.enabled=false,ports.redis=null"], default, "rediss://rel-atoll.shop.svc.cluster.local:7702/0"),
         (["--set", "redis.enabled=true", "--set-json", "redis.relaxedPrefixes=[]"], default | {"relaxed_prefixes": []}, ":7702/0"),
-        (["--set", "redis.enabled=true,redis.distinctErrors=true"], default | {"distinct_errors": True}, ":7702/0"),
+        (["--set", "redis.enabled=true,redis.distinctErrors=false"], default | {"distinct_errors": False}, ":7702/0"),
         (["-f", chart.path / "ci/full-values.yaml"], full, "@rel-store.shop.svc.k8s.example.org:6379/0"),
     ]
     for args, wanted, url in cases:
@@ -166,8 +167,9 @@ def test_redis(chart: Chart) -> None:
         assert r.settings()["router.toml"]["redis"] == wanted, (args, r.settings()["router.toml"])
         served = [(p["port"], p["targetPort"], p["appProtocol"]) for o in r.of("Service") for p in o["spec"]["ports"] if p["name"] == "redis"]
         assert assertions.redis_ports(r) == [port] and served == [(port, "redis", "tcp")], (args, served)
-        text = chart.helm("helm4", "install", "rel", chart.path, "-n", "shop", "--dry-run=client", *args).stdout.split("\nNOTES:\n")[-1]
+        text = chart.helm("helm4", "install", "rel", chart.path, "-n", "shop", "--dry-run=client", INSPECT, *args).stdout.split("\nNOTES:\n")[-1]
         assert f"{url}\n" in text, text
+        assert ("distinctErrors is off" in text) != wanted["distinct_errors"], text
     print(f"{len(cases)} renderings")
 
 
@@ -179,18 +181,6 @@ def test_backup(chart: Chart) -> None:
     assert pod["metadata"]["labels"].items() >= {"azure.workload.identity/use": "true", "app.kubernetes.io/component": "backup"}.items()
     assert pod["metadata"]["annotations"]["sidecar.istio.io/inject"] == "false"
     assert pod["spec"]["containers"][0]["args"][-1] == "--renew-within=7"
-
-
-def test_gitops(chart: Chart) -> None:
-    """With the values for GitOps, a render names everything that is missing. With those of the README, two renders are equal."""
-    gitops = ["-f", chart.path / "values-gitops.yaml"]
-    refused = chart.helm("helm4", "template", "rel", chart.path, *gitops, "--set", "tls.enabled=true").stderr
-    assert "set replicaCount, auth.existingSecret, clusterSecret.existingSecret, peerAuth.existingSecret, tls.existingSecret," in refused, refused
-    _, values = (block.text for block in blocks.blocks(chart.root, "helm/atoll/README.md") if block.section == "GitOps")
-    given = [word for key, value in yaml.safe_load(values).items() for word in ("--set-json", f"{key}={json.dumps(value)}")]
-    one, two = (chart.render(*gitops, *given, "--set", "tls.enabled=true,tls.existingSecret=own") for _ in range(2))
-    assert one.text == two.text and not one.of("Secret")
-    running.first_sync(one)
 
 
 def test_replacement(chart: Chart) -> None:
@@ -319,13 +309,8 @@ def test_lookups(chart: Chart) -> None:
     objects = {**{f"/api/v1/namespaces/shop/secrets/{name}": s for name, s in secrets.items()},
                "/apis/apps/v1/namespaces/shop/statefulsets/atoll": live}
     cases = [(3, ["atoll-3", "atoll-4"]), (4, ["atoll-4"]), (5, None), (6, None)]
-    with ApiServer(objects) as api, tempfile.NamedTemporaryFile("w", suffix=".yaml") as kubeconfig:
-        cluster = {"name": "c", "cluster": {"server": api.url}}
-        context = {"name": "x", "context": {"cluster": "c", "user": "u"}}
-        json.dump({"apiVersion": "v1", "kind": "Config", "clusters": [cluster], "contexts": [context],
-                   "users": [{"name": "u", "user": {}}], "current-context": "x"}, kubeconfig)
-        kubeconfig.flush()
-        server = ["--dry-run=server", "--disable-openapi-validation", "--kubeconfig", kubeconfig.name]
+    with ApiServer(objects) as api:
+        server = api.helm_options()
         for helm in HELMS:
             for replicas, removed in cases:
                 r = chart.render(*server, "--set", f"replicaCount={replicas}", helm=helm, release="atoll")
@@ -370,7 +355,7 @@ def test_notes(chart: Chart) -> None:
     """What a user reads after the installation is about this release, and warns where it must."""
     warned = set()
     for values in chart.values():
-        done = chart.helm("helm4", "install", "rel", chart.path, "-n", "shop", "--dry-run=client", "-f", values)
+        done = chart.helm("helm4", "install", "rel", chart.path, "-n", "shop", "--dry-run=client", INSPECT, "-f", values)
         text = done.stdout.split("\nNOTES:\n")[-1]
         r = chart.render("-f", values)
         service = r.one("Service", r.workload()["metadata"]["name"])

@@ -58,7 +58,7 @@ def test_single_alerts_can_be_disabled(chart):
 
 
 def test_gitops_renders_monitoring_without_a_cluster(chart):
-    r = chart.render(MONITORED, "-f", chart.path / "ci/gitops-values.yaml", "--set=gitops.enabled=true,replicaCount=3")
+    r = chart.render(MONITORED, "-f", chart.path / "ci/gitops-values.yaml", "--set=gitops.inspect=false,replicaCount=3")
     assert r.of("PodMonitor") and r.of("PrometheusRule")
     assert list(r.one("ConfigMap", "-dashboard-overview")["data"]) == ["atoll-overview.json"]
 
@@ -68,7 +68,7 @@ def test_subchart_follows_its_condition(chart, tmp_path, helm):
     shutil.copytree(chart.path, tmp_path / "charts/atoll")
     dependency = {"name": "atoll", "version": "*", "condition": "atoll.enabled"}
     (tmp_path / "Chart.yaml").write_text(json.dumps({"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [dependency]}))
-    assert chart.render("--set=atoll.enabled=true", path=tmp_path, helm=helm).of("StatefulSet")
+    assert chart.render("--set=atoll.enabled=true,atoll.gitops.inspect=true", path=tmp_path, helm=helm).of("StatefulSet")
     assert not chart.render("--set=atoll.enabled=false", path=tmp_path, helm=helm).objects
 
 

@@ -20,7 +20,7 @@ from tests.deploy import image as packing
 from tests.deploy import pods
 from tests.deploy.cluster import OPEN, Door, Load, ask, lost, share_session
 from tests.deploy.lab import Engine, compose_command, docker_client, run, walk
-from tests.deploy.rendered import Rendered
+from tests.deploy.rendered import INSPECT, Rendered
 from tests.deploy.sources import SERVICES
 from tests.support.harness import until
 from tests.support.http import get_json
@@ -99,7 +99,7 @@ def settings(lab: Lab) -> str:
     checked = 0
     values = [p for p in sorted((chart / "ci").glob("*-values.yaml")) if "gitops" not in p.name]
     for path in values:
-        r = Rendered(run(lab.cache / "bin/helm4", "template", "atoll", chart, "-n", "shop", "-f", path))
+        r = Rendered(run(lab.cache / "bin/helm4", "template", "atoll", chart, "-n", "shop", INSPECT, "-f", path))
         files = r.one("ConfigMap", "-config")["data"]
         for name, (_, file) in SERVICES.items():
             env = container_env(r.containers()[name])

@@ -28,7 +28,7 @@ membershipSvc: {config: {weight: 200, gossip_interval_ms: 500}}
 antiEntropy: {livenessProbe: {timeoutSeconds: 10}}
 extraVolumes: [{name: scratch, emptyDir: {}}]
 persistence: {storageClass: fast, size: 100Gi, annotations: {backup: "yes"}, retentionPolicy: {whenDeleted: Delete}}
-service: {type: LoadBalancer, port: 8080, annotations: {lb: internal}, externalTrafficPolicy: Local, trafficDistribution: PreferClose, loadBalancerSourceRanges: [10.0.0.0/8]}
+service: {type: LoadBalancer, port: 8080, annotations: {lb: internal}, externalTrafficPolicy: Local, trafficDistribution: PreferSameZone, loadBalancerSourceRanges: [10.0.0.0/8]}
 nodeSelector: {disk: ssd}
 tolerations: [{key: dedicated, operator: Equal, value: storage, effect: NoSchedule}]
 priorityClassName: high

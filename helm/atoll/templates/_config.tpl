@@ -138,9 +138,7 @@ router.toml:
     listen: {{ printf "%s:%s" $v.listenAddress . | quote }}
     databases: {{ toJson $v.redis.databases }}
     relaxed_prefixes: {{ toJson $v.redis.relaxedPrefixes }}
-    {{- if $v.redis.distinctErrors }}
-    distinct_errors: true
-    {{- end }}
+    distinct_errors: {{ toJson $v.redis.distinctErrors }}
   {{- end }}
 anti-entropy.toml:
   {{- include "atoll.commonSettings" (dict "root" . "values" $v.antiEntropy "port" $v.ports.antiEntropy "metricsPort" $v.ports.antiEntropyMetrics "data" "worker") | nindent 2 }}

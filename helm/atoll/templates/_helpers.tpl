@@ -62,6 +62,16 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{- end -}}
 {{- end -}}
 
+{{/* Annotations of a generated Secret, and those in `extra`. It belongs to the data, so neither Helm nor Argo CD deletes
+it when the chart stops rendering it. Call with (dict "root" $ "extra" (dict …)). */}}
+{{- define "atoll.secretAnnotations" -}}
+{{- $kept := dict
+      "helm.sh/resource-policy" "keep"
+      "argocd.argoproj.io/sync-options" "Prune=false,Delete=false"
+      "argocd.argoproj.io/compare-options" "IgnoreExtraneous" -}}
+{{- include "atoll.annotations" (dict "root" .root "indent" 2 "extra" (merge $kept (.extra | default dict))) -}}
+{{- end -}}
+
 {{/* A digest takes precedence over the tag. */}}
 {{- define "atoll.image" -}}
 {{- $image := .Values.image -}}
@@ -303,23 +313,88 @@ silently disable TLS. */}}
 {{- end -}}
 {{- end -}}
 
+{{/* Rejects an upgrade that would replace one of the user's Secrets with a generated one, because its name was omitted. */}}
+{{- define "atoll.validateLiveSecrets" -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "atoll.fullname" .) -}}
+{{- $sections := dict "cluster-secret" "clusterSecret" "auth" "auth" "peer-auth" "peerAuth" "tls" "tls" -}}
+{{- $generated := include "atoll.generatedSecrets" . | fromJsonArray -}}
+{{- if dig "spec" "replicas" 0 $set -}}
+  {{- range $volume := dig "spec" "template" "spec" "volumes" list $set -}}
+    {{- $section := get $sections $volume.name -}}
+    {{- if has $section $generated -}}
+      {{- $mounted := ($volume.secret).secretName -}}
+      {{- with $volume.projected }}{{ $mounted = (first .sources).secret.name }}{{ end -}}
+      {{- if and (ne $mounted (include (printf "atoll.%sName" $section) $)) (lookup "v1" "Secret" $.Release.Namespace $mounted) -}}
+        {{- fail (printf "%s.existingSecret is not set, but the running cluster uses the Secret %s; to keep your values, upgrade with --reset-then-reuse-values; to use a generated Secret instead, stop all pods first" $section $mounted) -}}
+      {{- end -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The sections of the values whose Secrets the chart generates, as a JSON array. */}}
+{{- define "atoll.generatedSecrets" -}}
+{{- $v := .Values -}}
+{{- $sections := list -}}
+{{- range $section, $isUsed := dict "clusterSecret" true "auth" $v.auth.enabled "peerAuth" $v.peerAuth.enabled "tls" $v.tls.enabled -}}
+{{- if and $isUsed (not (get $v $section).existingSecret) -}}
+{{- $sections = append $sections $section -}}
+{{- end -}}
+{{- end -}}
+{{- toJson $sections -}}
+{{- end -}}
+
+{{/* Non-empty if the manifests must be right whatever runs in the cluster: with gitops.enabled, and whenever Helm has no
+cluster to ask. In that case every lookup is empty, whereas a cluster returns a list object even if it has no pods. */}}
+{{- define "atoll.gitops" -}}
+{{- $gitops := .Values.gitops | default dict -}}
+{{- if $gitops.enabled -}}
+  true
+{{- else if not $gitops.inspect -}}
+  {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "atoll.fullname" .) -}}
+  {{- if not (or $set (lookup "v1" "Pod" .Release.Namespace "")) -}}true{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{/* Without access to the cluster, every render would have the default number of hosts and new secrets. */}}
 {{- define "atoll.validateGitops" -}}
-{{- $v := .Values -}}
-{{- $missing := kindIs "invalid" $v.replicaCount | ternary (list "replicaCount") list -}}
-{{- range $name, $isUsed := dict "clusterSecret" true "auth" $v.auth.enabled "peerAuth" $v.peerAuth.enabled "tls" $v.tls.enabled -}}
-{{- if and $isUsed (not (get $v $name).existingSecret) -}}
-{{- $missing = append $missing (printf "%s.existingSecret" $name) -}}
-{{- end -}}
+{{- $missing := kindIs "invalid" .Values.replicaCount | ternary (list "replicaCount") list -}}
+{{- range include "atoll.generatedSecrets" . | fromJsonArray -}}
+{{- $missing = append $missing (printf "%s.existingSecret" .) -}}
 {{- end -}}
 {{- with $missing -}}
-{{- fail (printf "gitops.enabled: set %s, or a sync could shrink the cluster or replace its secrets; see GitOps in the chart's README.md" (join ", " .)) -}}
+{{- $advice := printf "set %s, or a sync could shrink the cluster or replace its secrets. If the release is running, first keep its Secrets as described under GitOps in the chart's README.md" (join ", " .) -}}
+{{- if ($.Values.gitops).enabled -}}
+{{- fail (printf "gitops.enabled: %s" $advice) -}}
+{{- else -}}
+{{- fail (printf "the chart is rendered without access to the cluster: %s. To preview an install or upgrade, use --dry-run=server. To read the manifests without applying them, set gitops.inspect=true" $advice) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The Service for other regions serves the whole API, and usually has a public address. */}}
+{{- define "atoll.validateRegionLink" -}}
+{{- $link := .Values.regionLink | default dict -}}
+{{- if and $link.enabled (ne (toString $link.type) "ClusterIP") (not $link.allowInsecure) -}}
+  {{- $generated := get (include "atoll.settings" . | fromYaml) "router.toml" -}}
+  {{- $router := mergeOverwrite $generated (deepCopy .Values.router.config) -}}
+  {{- $missing := list -}}
+  {{- if or (not ($router.tls).cert_file) ($router.tls).optional -}}
+    {{- $missing = append $missing "TLS (tls.enabled without tls.optional)" -}}
+  {{- end -}}
+  {{- if ne (toString ($router.auth).mode) "keys" -}}
+    {{- $missing = append $missing "API keys (auth.enabled)" -}}
+  {{- end -}}
+  {{- with $missing -}}
+    {{- fail (printf "regionLink.enabled opens the API to clients outside Kubernetes, so the routers must require %s. If only a private network reaches that Service, set regionLink.allowInsecure=true" (join " and " .)) -}}
+  {{- end -}}
 {{- end -}}
 {{- end -}}
 
 {{/* Checks that the schema cannot express. */}}
 {{- define "atoll.validate" -}}
-{{- if (.Values.gitops).enabled }}{{ include "atoll.validateGitops" . }}{{ end -}}
+{{- if include "atoll.gitops" . }}{{ include "atoll.validateGitops" . }}{{ end -}}
+{{- include "atoll.validateRegionLink" . -}}
 {{- range $name := list "service" "regionLink" -}}
 {{- if and (hasSuffix "DualStack" ((index $.Values $name).ipFamilyPolicy | default "")) (eq $.Values.listenAddress "0.0.0.0") -}}
 {{- fail (printf "%s.ipFamilyPolicy: set listenAddress to \"[::]\", or the routers refuse IPv6 connections" $name) -}}
@@ -331,6 +406,7 @@ silently disable TLS. */}}
 {{- fail (printf "replicaCount (%d) must be at least ring.replicationFactor (%d): replicas sit on distinct hosts" $replicas $n) -}}
 {{- end -}}
 {{- include "atoll.validateLive" . -}}
+{{- include "atoll.validateLiveSecrets" . -}}
 {{- $ports := dict -}}
 {{- $used := omit .Values.ports "redis" -}}
 {{- with include "atoll.redisPort" . }}{{ $_ := set $used "redis" . }}{{ end -}}

@@ -1,6 +1,6 @@
 {{/* Non-empty if the objects of the Prometheus operator are rendered. Without a cluster, Helm knows no custom APIs. */}}
 {{- define "atoll.hasMonitoring" -}}
-{{- if or (.Values.gitops).enabled (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1") }}true{{ end -}}
+{{- if or (include "atoll.gitops" .) (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1") }}true{{ end -}}
 {{- end -}}
 
 {{/* The enabled rules of the rules file. They select only this release's pods, and their alerts have its name. */}}

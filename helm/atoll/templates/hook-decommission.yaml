@@ -9,7 +9,7 @@ deleted. */ -}}
 {{- /* A rollback replays the target revision's hooks without rendering them, so the hosts to remove are determined at
 run time. */ -}}
 {{- $_ := set $jobs "pre-rollback" $find }}
-{{- $always := or (eq $settings.detect "always") (.Values.gitops).enabled }}
+{{- $always := or (eq $settings.detect "always") (include "atoll.gitops" .) }}
 {{- if $always }}
 {{- $_ := set $jobs "pre-upgrade" $find }}
 {{- else }}

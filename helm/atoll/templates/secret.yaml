@@ -10,8 +10,7 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "atoll.labels" . | nindent 4 }}
-  # Deleting the release keeps it, as it keeps the data that it belongs to.
-  {{- include "atoll.annotations" (dict "root" . "indent" 2 "extra" (dict "helm.sh/resource-policy" "keep")) }}
+  {{- include "atoll.secretAnnotations" (dict "root" .) }}
 type: Opaque
 data:
   {{ $key }}: {{ get $live $key | default (randAlphaNum 40 | b64enc) | quote }}
@@ -28,7 +27,7 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "atoll.labels" . | nindent 4 }}
-  {{- include "atoll.annotations" (dict "root" . "indent" 2 "extra" (dict "helm.sh/resource-policy" "keep")) }}
+  {{- include "atoll.secretAnnotations" (dict "root" .) }}
 type: Opaque
 data:
   {{ $key }}: {{ get $live $key | default (randAlphaNum 43 | b64enc) | quote }}
@@ -49,7 +48,7 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "atoll.labels" . | nindent 4 }}
-  {{- include "atoll.annotations" (dict "root" . "indent" 2 "extra" (dict "helm.sh/resource-policy" "keep")) }}
+  {{- include "atoll.secretAnnotations" (dict "root" .) }}
 type: Opaque
 data:
   {{ .Values.auth.adminKey }}: {{ $text | b64enc | quote }}
@@ -97,7 +96,7 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "atoll.labels" . | nindent 4 }}
-  {{- include "atoll.annotations" (dict "root" . "indent" 2 "extra" (dict "helm.sh/resource-policy" "keep" "atoll/renew-after" (toString $renew) "atoll/extra-names" (join "," $extra))) }}
+  {{- include "atoll.secretAnnotations" (dict "root" . "extra" (dict "atoll/renew-after" (toString $renew) "atoll/extra-names" (join "," $extra))) }}
 type: Opaque
 data:
   {{- range $key, $value := $data }}
