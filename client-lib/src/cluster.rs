@@ -34,7 +34,7 @@ use tokio::task::JoinSet;
 use crate::client::Client;
 use crate::error::{Error, Outcome};
 use crate::kv::routed::object_path;
-use crate::limits::{BUCKET_PATCH_TIMEOUT, REGION_SYNC_TIMEOUT};
+use crate::limits::{BUCKET_CHANGE_TIMEOUT, REGION_SYNC_TIMEOUT};
 use crate::transport::exchange::{Answer, DeadlineHeader, Kind, Pace, Request};
 
 /// Health of the cluster.
@@ -258,16 +258,22 @@ impl Cluster {
     ) -> Result<BucketDocument, Error> {
         let path = format!("{}?force={force}", bucket_path(bucket)?);
         let mut request = Request::new(Method::PATCH, path, Kind::NamedWrite);
-        request.pace = Pace::Batch;
         json_body(&mut request, patch)?;
-        let timeout = self.client.timeout_or(None)?.max(BUCKET_PATCH_TIMEOUT);
+        self.change_bucket(request).await
+    }
+
+    /// Sends a change for which the host waits for a majority.
+    async fn change_bucket<T: DeserializeOwned>(&self, mut request: Request) -> Result<T, Error> {
+        request.pace = Pace::Batch;
+        let timeout = self.client.timeout_or(None)?.max(BUCKET_CHANGE_TIMEOUT);
         parse(&self.client.routed_to_first(&request, timeout).await?, request.kind)
     }
 
-    /// Replaces the properties of a bucket. To change only some, use [`Self::patch_bucket`].
+    /// Replaces the properties of a bucket. To change only some, use [`Self::patch_bucket`]. A session
+    /// bucket keeps its `reconciliation`, `pr` and `pw` where `props` has the default.
     ///
     /// Fails with [`Error::Name`] for an invalid name; 4xx if the properties contradict each other
-    /// or do not fit the cluster.
+    /// or do not fit the cluster; `quorum_unavailable` without a majority of the hosts.
     pub async fn set_bucket_props(
         &self,
         bucket: &str,
@@ -280,7 +286,7 @@ impl Cluster {
     /// not seen it, as sessions need. `None` keeps the present choice.
     ///
     /// # Errors
-    /// For `Some(true)` also 422 unless the bucket is `lww`, and 501 until the upgrade is finalized.
+    /// For `Some(true)` also 501 until the upgrade is finalized.
     pub async fn set_bucket(
         &self,
         bucket: &str,
@@ -301,21 +307,35 @@ impl Cluster {
         props: &BucketProps,
         options: BucketOptions,
     ) -> Result<BucketDocument, Error> {
-        let mut body = serde_json::json!(props);
-        for (name, value) in serde_json::json!(options).as_object().into_iter().flatten() {
-            body[name] = value.clone();
-        }
+        let defaults = BucketProps::default();
+        let named = BucketPatch {
+            pr: Some(props.pr).filter(|pr| *pr != defaults.pr),
+            pw: Some(props.pw).filter(|pw| *pw != defaults.pw),
+            reconciliation: Some(props.reconciliation).filter(|it| *it != defaults.reconciliation),
+            delete_wins: options.delete_wins,
+            touch_interval_s: options.touch_interval_s,
+            feed_s: options.feed_s,
+            ..BucketPatch::from(*props)
+        };
         let mut request = Request::new(Method::PUT, bucket_path(bucket)?, Kind::NamedWrite);
-        json_body(&mut request, &body)?;
-        self.send(request).await
+        json_body(&mut request, &named)?;
+        self.change_bucket(request).await
     }
 
     /// Gives a bucket the default properties again. Its objects stay.
     ///
-    /// Fails with [`Error::Name`] for an invalid name.
+    /// Fails with [`Error::Name`] for an invalid name; `quorum_unavailable` without a majority.
     pub async fn reset_bucket_props(&self, bucket: &str) -> Result<(), Error> {
         let request = Request::new(Method::DELETE, bucket_path(bucket)?, Kind::NamedWrite);
-        self.send::<Value>(request).await.map(drop)
+        self.change_bucket::<Value>(request).await.map(drop)
+    }
+
+    /// As [`Self::reset_bucket_props`], but also without a majority of the hosts. That can undo a change
+    /// of the bucket's regions.
+    pub async fn force_bucket_reset(&self, bucket: &str) -> Result<(), Error> {
+        let path = bucket_path(bucket)? + "?force=true";
+        let request = Request::new(Method::DELETE, path, Kind::NamedWrite);
+        self.change_bucket::<Value>(request).await.map(drop)
     }
 
     /// Chooses if the objects of a bucket go to other regions.
@@ -329,7 +349,7 @@ impl Cluster {
         let path = bucket_path(bucket)? + "/regions";
         let mut request = Request::new(Method::PUT, path, Kind::NamedWrite);
         json_body(&mut request, &BucketRegions { regions })?;
-        self.send(request).await
+        self.change_bucket(request).await
     }
 
     /// Chooses if the objects of buckets without properties go to other regions.

@@ -28,13 +28,13 @@ pub(crate) struct Timeouts {
 }
 
 impl Timeouts {
-    /// For a `PATCH`. A router waits 5 s for its agent.
-    pub(crate) const PATCH: Self =
+    /// For an administrator's change. A router waits 5 s for its agent.
+    pub(crate) const CHANGE: Self =
         Self { read: Duration::from_secs(1), write: Duration::from_secs(2) };
 
-    /// For other changes, which must succeed in an outage. Their clients wait 2 s, of which the router
-    /// may need one.
-    pub(crate) const SHORT: Self =
+    /// For the first write to a Redis database, which must succeed in an outage. Its client waits 2 s,
+    /// of which the router may need one.
+    pub(crate) const PROPOSAL: Self =
         Self { read: Duration::from_millis(250), write: Duration::from_millis(500) };
 }
 

@@ -109,7 +109,7 @@ fn a_key_sees_only_its_own_buckets() {
 }
 
 #[test]
-fn bucket_set_warns_of_expired_cursors_and_of_a_missing_majority() {
+fn bucket_set_warns_of_expired_cursors_and_needs_a_majority_or_force() {
     let cluster = scene(3);
     let set = |options: &[&str]| {
         let (code, warnings) =
@@ -122,9 +122,17 @@ fn bucket_set_warns_of_expired_cursors_and_of_a_missing_majority() {
     eventually("host 1 has the change", || get(&cluster, "/v1/buckets/b")["feed_s"] == 7200);
     cluster.kill(2, Service::Membership);
     cluster.kill(3, Service::Membership);
-    let warnings = set(&["--ttl-s", "1m"]);
+    for change in [&["bucket", "set", "b", "--ttl-s", "1m"][..], &["bucket", "reset", "b"]] {
+        let (code, said) = complaint(&cluster, change, "");
+        assert!(code == 75 && said.contains("--force"), "{said}");
+    }
+    let url = format!("{}/v1/buckets/b", cluster.router(1));
+    assert_eq!(cluster.http.put(&url, "", br#"{"ttl_s":60}"#).status, 503);
+    let warnings = set(&["--ttl-s", "1m", "--force"]);
     assert!(warnings.contains("not a majority") && !warnings.contains("cursors"), "{warnings}");
     let bucket = get(&cluster, "/v1/buckets/b");
     let found = json!([bucket["props"]["ttl_s"], bucket["delete_wins"], bucket["feed_s"]]);
     assert_eq!(found, json!([60, true, 7200]));
+    cluster.atoll_ok(&["bucket", "reset", "b", "--force"]);
+    assert_eq!(get(&cluster, "/v1/buckets/b")["own"], false);
 }

@@ -5,7 +5,8 @@ use atoll_client::{
     Regions, WriteQuorum,
 };
 use clap::{Args, Subcommand};
-use dynamo_core::membership::buckets::{feed_warning, strict_warning};
+use dynamo_core::membership::buckets::feed_warning;
+use dynamo_core::membership::buckets::quorums::{Steps, strict_warning};
 use dynamo_core::membership::links::Link;
 use dynamo_core::operators::duration::parse_seconds;
 use serde_json::json;
@@ -43,11 +44,15 @@ pub enum BucketCommand {
     Reset {
         /// Bucket
         bucket: String,
+        /// Proceed without a majority of the hosts. That can undo other changes of the bucket.
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         wait: Wait,
     },
     /// Delete a bucket: all its objects, then its properties
     ///
+    /// A session bucket keeps its properties, so that no running request can save its session again.
     /// Hosts that are down apply the deletes when they recover. If interrupted, run it again.
     /// Objects written concurrently may remain. So may writes that are still hints: the command
     /// warns if there are any hints, or if a host does not respond.
@@ -71,7 +76,7 @@ pub struct Wait {
     #[arg(long)]
     pub wait: bool,
     /// Maximum time to wait, in seconds.
-    #[arg(long, value_name = "SECONDS", default_value_t = 3600, requires = "wait")]
+    #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
     pub timeout_s: u64,
 }
 
@@ -100,7 +105,8 @@ impl Wait {
 pub struct Set {
     /// Bucket
     pub bucket: String,
-    /// Replication factor. Existing objects are adjusted in the background.
+    /// Replication factor. Existing objects are adjusted in the background. If --pr and --pw are
+    /// majorities, they stay majorities; if they then exceed the old n, the command waits for the move.
     #[arg(long)]
     pub n: Option<u8>,
     /// Read quorum: replica responses required for a get.
@@ -118,7 +124,8 @@ pub struct Set {
     /// Conflict resolution: siblings (the application merges) or lww (last write wins).
     #[arg(long, value_parser = reconciliation)]
     pub reconciliation: Option<Reconciliation>,
-    /// For sessions: a delete wins over every write that has not seen it. Implies lww.
+    /// For sessions: a delete wins over every write that has not seen it. Implies lww, and
+    /// majorities for --pr and --pw.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub delete_wins: Option<bool>,
     /// Durability required before a write is acknowledged: fsync or buffered.
@@ -141,6 +148,9 @@ pub struct Set {
     /// Cross-region replication: all, or none (region-local).
     #[arg(long, value_parser = regions)]
     pub regions: Option<Regions>,
+    /// Proceed without a majority of the hosts. That can undo other changes of the bucket.
+    #[arg(long)]
+    pub force: bool,
     #[command(flatten)]
     pub wait: Wait,
 }
@@ -180,20 +190,70 @@ impl Set {
             regions: self.regions,
         }
     }
+
+    async fn run(&self, client: &Client, output: Output) -> Done {
+        let known = client.cluster().bucket_props(&self.bucket).await?;
+        let before = known.props;
+        let steps = Steps::of(&self.patch(), &before, known.delete_wins);
+        let mut bucket = self.send(client, &steps.first).await?;
+        if steps.waits_for_move {
+            self.await_move(client, &bucket, &steps.quorums, output).await?;
+        }
+        // A host of the last release does not derive the quorums.
+        if steps.quorums.apply(bucket.props) != bucket.props {
+            bucket = self.send(client, &steps.quorums).await?;
+        }
+        add_strict_warning(&mut bucket, &before);
+        let is_changed =
+            bucket.props != before || self.delete_wins.is_some() || self.touch_interval_s.is_some();
+        if is_changed || self.regions.is_some() {
+            note_warnings(client, output).await;
+        }
+        let moving_from = if steps.waits_for_move { bucket.props.n } else { before.n };
+        self.wait.after(client, &bucket, moving_from, output).await
+    }
+
+    async fn send(&self, client: &Client, patch: &BucketPatch) -> Result<BucketDocument, Failure> {
+        let cluster = client.cluster();
+        // The first call tries all endpoints, one of which may reach a majority.
+        match cluster.patch_bucket(&self.bucket, patch, false).await {
+            Err(error) if self.force && error.retryable() => {
+                Ok(cluster.patch_bucket(&self.bucket, patch, true).await?)
+            }
+            other => other.map_err(unforced),
+        }
+    }
+
+    /// Waits until the new replicas can meet the `quorums`.
+    async fn await_move(
+        &self,
+        client: &Client,
+        bucket: &BucketDocument,
+        quorums: &BucketPatch,
+        output: Output,
+    ) -> Result<(), Failure> {
+        let BucketProps { pr, pw, .. } = quorums.apply(bucket.props);
+        let rest = format!("atoll bucket set {} --pr {pr} --pw {pw}", self.bucket);
+        output.note(format!(
+            "the strict quorums are raised once the data has moved; if you interrupt this command, \
+             wait for that with `atoll transfers --watch`, and run: {rest}"
+        ));
+        let waited = bucket_wait::wait(client, bucket, false, self.wait.timeout_s, output).await;
+        waited.map(drop).map_err(|failure| {
+            let message = format!("{}; once the data has moved, run: {rest}", failure.message);
+            Failure { message, ..failure }
+        })
+    }
 }
 
-/// Changes some properties, also in an outage. The result then has a warning.
-pub(crate) async fn patch_bucket(
-    client: &Client,
-    bucket: &str,
-    patch: &BucketPatch,
-) -> Result<BucketDocument, Error> {
-    let cluster = client.cluster();
-    // The first call tries all endpoints, one of which may reach a majority.
-    match cluster.patch_bucket(bucket, patch, false).await {
-        Err(error) if error.retryable() => cluster.patch_bucket(bucket, patch, true).await,
-        other => other,
+/// Names `--force` also if the last endpoint has failed before it could count the hosts.
+fn unforced(error: Error) -> Failure {
+    let lacks_advice = error.retryable() && error.code() != Some("quorum_unavailable");
+    let mut failure = Failure::from(error);
+    if lacks_advice {
+        failure.message.push_str("; if most hosts are down, use a host that is up, and --force");
     }
+    failure
 }
 
 impl BucketCommand {
@@ -205,26 +265,21 @@ impl BucketCommand {
             Self::Get { bucket } => {
                 print(&cluster.bucket_props(&bucket).await?, output)?;
             }
-            Self::Set(set) => {
-                let before = cluster.bucket_props(&set.bucket).await?.props;
-                let mut bucket = patch_bucket(client, &set.bucket, &set.patch()).await?;
-                add_strict_warning(&mut bucket, &before);
-                let is_changed = bucket.props != before
-                    || set.delete_wins.is_some()
-                    || set.touch_interval_s.is_some();
-                if is_changed || set.regions.is_some() {
-                    note_warnings(client, output).await;
-                }
-                return set.wait.after(client, &bucket, before.n, output).await;
-            }
+            Self::Set(set) => return set.run(client, output).await,
             Self::Delete { bucket, yes, dry_run } => {
                 let (prefix, write) = (None, WriteArgs::default());
                 let many = DeleteMany { bucket, prefix, write, yes, dry_run, with_props: true };
                 return many.run(client, output).await;
             }
-            Self::Reset { bucket, wait } => {
+            Self::Reset { bucket, force, wait } => {
                 let before = cluster.bucket_props(&bucket).await?;
-                cluster.reset_bucket_props(&bucket).await?;
+                match cluster.reset_bucket_props(&bucket).await {
+                    Err(error) if force && error.retryable() => {
+                        cluster.force_bucket_reset(&bucket).await?;
+                        output.note("warning: without a majority, this can undo other changes of the bucket");
+                    }
+                    other => other.map_err(unforced)?,
+                }
                 let mut bucket = cluster.bucket_props(&bucket).await?;
                 bucket.warnings.extend(feed_warning(before.feed_s, bucket.feed_s));
                 add_strict_warning(&mut bucket, &before.props);

@@ -26,7 +26,7 @@ pub(crate) struct DeleteMany {
     pub(crate) write: WriteArgs,
     pub(crate) yes: bool,
     pub(crate) dry_run: bool,
-    /// True if the bucket's properties go too, once all objects are gone.
+    /// True if the bucket's properties go too, once all objects are gone. A session bucket keeps them.
     pub(crate) with_props: bool,
 }
 
@@ -45,13 +45,24 @@ impl DeleteMany {
             output.note(format!("warning: {warning}"));
         }
         let is_empty = self.prefix.is_none() && first.is_empty();
-        let has_props = (self.with_props || is_empty)
-            && client.cluster().ring().await?.buckets.contains_key(self.bucket.as_str());
+        let ring = match self.with_props || is_empty {
+            true => Some(client.cluster().ring().await?),
+            false => None,
+        };
+        let has_props = ring.as_ref().is_some_and(|ring| ring.buckets.contains_key(&self.bucket));
         if is_empty && !has_props {
             let details = warning.map(|warning| json!({ "warnings": [warning] }));
             return Err(Failure { details, ..no_bucket(&self.bucket) });
         }
-        let has_props = has_props && self.with_props;
+        let has_sessions = ring.is_some_and(|ring| ring.delete_wins.contains(&self.bucket));
+        if has_sessions && self.with_props {
+            output.note(format!(
+                "{0} keeps its properties, so that no running request saves its session again; \
+                 `atoll bucket reset {0}` removes them",
+                self.bucket
+            ));
+        }
+        let has_props = has_props && self.with_props && !has_sessions;
         self.check_permissions(client, !first.is_empty(), has_props).await?;
         if self.dry_run {
             return self.rehearse(first, keys, has_props, warning, output).await;

@@ -4,6 +4,8 @@ use std::time::{Duration, Instant};
 
 use atoll_client::{Client, Error, ProcessState, UpgradeStatus};
 use clap::Subcommand;
+use dynamo_core::membership::buckets::quorums::session_warnings;
+use serde_json::json;
 
 use super::confirm::{can_ask, is_agreed};
 use crate::exit;
@@ -23,6 +25,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Debug, Subcommand)]
 pub enum UpgradeCommand {
     /// Show the cluster version, the release of each process, and the next step
+    ///
+    /// It also lists the session buckets that have no strict quorums.
     Status,
     /// Enable the new release's formats; you cannot downgrade afterwards
     ///
@@ -39,7 +43,10 @@ impl UpgradeCommand {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
         let status = client.cluster().upgrade_status().await.map_err(explained)?;
         match self {
-            Self::Status => show(&status, output),
+            Self::Status => {
+                let warnings = session_warnings(&client.cluster().ring().await?);
+                show(&status, &warnings, output)
+            }
             Self::Finalize { yes } => finalize(client, &status, yes, output).await,
         }
     }
@@ -53,9 +60,11 @@ fn explained(error: Error) -> Failure {
     error.into()
 }
 
-fn show(status: &UpgradeStatus, output: Output) -> Done {
+fn show(status: &UpgradeStatus, warnings: &[String], output: Output) -> Done {
     if output.is_json() {
-        output.document(status)?;
+        let mut document = json!(status);
+        document["warnings"] = json!(warnings);
+        output.document(&document)?;
         return Ok(exit::OK);
     }
     let UpgradeStatus { cluster_version, latest, finalized, obstacles, processes } = status;
@@ -72,6 +81,9 @@ fn show(status: &UpgradeStatus, output: Output) -> Done {
         rows.add_row(vec![&one.name, one.process.as_str(), release, one.state.as_str()]);
     }
     output.table(&rows)?;
+    for warning in warnings {
+        output.note(format!("warning: {warning}"));
+    }
     for obstacle in obstacles {
         output.note(obstacle);
     }

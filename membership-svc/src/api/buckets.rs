@@ -1,5 +1,5 @@
 //! Properties of buckets. Every change keeps some properties, so it first reads them from a majority.
-//! Only a `PATCH` is refused without one.
+//! Without one it is refused, unless it has `?force=true` or is a proposal, which undoes nothing.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,8 @@ use axum::Json;
 use axum::extract::{Path, RawQuery, State};
 use dynamo_core::key::{Bucket, NameError};
 use dynamo_core::membership::buckets::majority::NoMajority;
-use dynamo_core::membership::buckets::{self, BucketError, BucketOptions, BucketPatch};
+use dynamo_core::membership::buckets::quorums::strict_warning;
+use dynamo_core::membership::buckets::{self, BucketError, BucketPatch};
 use dynamo_core::membership::messages::membership::{BucketDocument, BucketsDocument};
 use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::params::BucketProps;
@@ -51,53 +52,52 @@ pub async fn get(
     document(&state, &parse(&name)?, None).map(Json)
 }
 
-/// `PUT /v1/buckets/{bucket}`: replaces all properties. Absent ones get their documented default.
-/// With `?unless_set` they are only [proposed](buckets::propose). The query also has the options.
+/// `PUT /v1/buckets/{bucket}`: [replaces](buckets::put) the properties. With `?unless_set` they are only
+/// [proposed](buckets::propose). The query also has the options.
 ///
-/// Fails with 400 for an invalid name, 422 for properties that do not fit together or the cluster.
+/// Fails with 400 for an invalid name, 422 for properties that do not fit together or the cluster, and
+/// 503 `quorum_unavailable` without a majority.
 pub async fn put(
     State(state): State<ApiState>,
     Path(name): Path<String>,
     RawQuery(query): RawQuery,
-    StrictJson(props): StrictJson<BucketProps>,
+    StrictJson(mut named): StrictJson<BucketPatch>,
 ) -> Result<Json<BucketDocument>, Problem> {
-    let (mut is_proposal, mut options) = (false, BucketOptions::default());
+    let mut kind = Kind::Checked;
     for parameter in query.iter().flat_map(|query| query.split('&')) {
         let seconds = |name: &str| parameter.strip_prefix(name).and_then(|it| it.parse().ok());
         let (interval, feed) = (seconds("touch_interval_s="), seconds("feed_s="));
         match parameter {
-            "unless_set" => is_proposal = true,
-            "delete_wins=true" => options.delete_wins = Some(true),
-            "delete_wins=false" => options.delete_wins = Some(false),
-            _ if interval.is_some() => options.touch_interval_s = interval,
-            _ if feed.is_some() => options.feed_s = feed,
-            other => no_query(Some(other))?,
+            "unless_set" => kind = Kind::Proposal,
+            "delete_wins=true" => named.delete_wins = Some(true),
+            "delete_wins=false" => named.delete_wins = Some(false),
+            _ if interval.is_some() => named.touch_interval_s = interval,
+            _ if feed.is_some() => named.feed_s = feed,
+            other => kind = Kind::of(Some(other))?,
         }
     }
     let bucket = parse(&name)?;
-    let decide = |view: &Membership, wall| match is_proposal {
-        true => buckets::propose(view, &bucket, props, options),
-        false => buckets::set_with(view, &bucket, Some(props), options, wall),
+    let props = named.apply(BucketProps::default());
+    let decide = |view: &Membership, wall| match kind {
+        Kind::Proposal => buckets::propose(view, &bucket, props, named.options()),
+        Kind::Checked | Kind::Forced => buckets::put(view, &bucket, &named, wall),
     };
-    change(&state, &bucket, Timeouts::SHORT, WithoutMajority::Warn, decide).await.map(Json)
+    change(&state, &bucket, kind, decide).await.map(Json)
 }
 
 /// `PATCH /v1/buckets/{bucket}`: changes the named properties.
 ///
-/// Fails as [`put`] does, and with 503 `quorum_unavailable` without a majority, unless `?force=true`.
+/// Fails as [`put`] does.
 pub async fn patch(
     State(state): State<ApiState>,
     Path(name): Path<String>,
     RawQuery(query): RawQuery,
     StrictJson(patch): StrictJson<BucketPatch>,
 ) -> Result<Json<BucketDocument>, Problem> {
-    let without_majority = match query.as_deref() {
-        Some("force=true") => WithoutMajority::Warn,
-        other => no_query(other).map(|()| WithoutMajority::Refuse)?,
-    };
+    let kind = Kind::of(query.as_deref())?;
     let bucket = parse(&name)?;
     let decide = |view: &Membership, wall| buckets::patch(view, &bucket, &patch, wall);
-    change(&state, &bucket, Timeouts::PATCH, without_majority, decide).await.map(Json)
+    change(&state, &bucket, kind, decide).await.map(Json)
 }
 
 /// `DELETE /v1/buckets/{bucket}`: returns the bucket to the defaults. The response has no body, so its
@@ -109,10 +109,10 @@ pub async fn delete(
     Path(name): Path<String>,
     RawQuery(query): RawQuery,
 ) -> Result<(StatusCode, HeaderMap), Problem> {
-    no_query(query.as_deref())?;
+    let kind = Kind::of(query.as_deref())?;
     let bucket = parse(&name)?;
     let decide = |view: &Membership, wall| buckets::set(view, &bucket, None, wall);
-    let reset = change(&state, &bucket, Timeouts::SHORT, WithoutMajority::Warn, decide).await?;
+    let reset = change(&state, &bucket, kind, decide).await?;
     Ok((StatusCode::NO_CONTENT, warning_headers(&reset.warnings)))
 }
 
@@ -122,33 +122,49 @@ pub async fn delete(
 pub async fn put_regions(
     State(state): State<ApiState>,
     Path(name): Path<String>,
+    RawQuery(query): RawQuery,
     StrictJson(BucketRegions { regions }): StrictJson<BucketRegions>,
 ) -> Result<Json<BucketDocument>, Problem> {
+    let kind = Kind::of(query.as_deref())?;
     let bucket = parse(&name)?;
     let decide = |view: &Membership, wall| buckets::set_regions(view, &bucket, regions, wall);
-    change(&state, &bucket, Timeouts::SHORT, WithoutMajority::Warn, decide).await.map(Json)
+    change(&state, &bucket, kind, decide).await.map(Json)
 }
 
+/// What a change does without a majority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum WithoutMajority {
-    Refuse,
-    Warn,
+enum Kind {
+    /// It is refused.
+    Checked,
+    /// It is made, with a warning.
+    Forced,
+    /// It is made after a shorter wait, and loses to every other change.
+    Proposal,
+}
+
+impl Kind {
+    fn of(query: Option<&str>) -> Result<Self, Problem> {
+        match query {
+            Some("force=true") => Ok(Self::Forced),
+            other => no_query(other).map(|()| Self::Checked),
+        }
+    }
 }
 
 /// Reads the bucket from a majority, applies `decide` under the agent's lock, and sends the result.
 async fn change(
     state: &ApiState,
     bucket: &Bucket,
-    timeouts: Timeouts,
-    without_majority: WithoutMajority,
+    kind: Kind,
     decide: impl FnOnce(&Membership, WallMs) -> Result<Option<Delta>, BucketError> + Send,
 ) -> Result<BucketDocument, Problem> {
     let ApiState { agent, client, .. } = state;
     agent.view().fold().ok_or_else(not_founded)?;
     let names = [bucket.to_string()];
+    let timeouts = if kind == Kind::Proposal { Timeouts::PROPOSAL } else { Timeouts::CHANGE };
     let read = majority::read(agent, client, &names, timeouts).await;
     let read = read.map_err(|error| problem(error, |never| match never {}))?;
-    if without_majority == WithoutMajority::Refuse {
+    if kind == Kind::Checked {
         read.map_err(no_majority)?;
     }
     let mut feed_before = None;
@@ -190,7 +206,7 @@ async fn change(
 fn no_majority(lack: NoMajority) -> Problem {
     let count = |hosts: usize| u32::try_from(hosts).unwrap_or(u32::MAX);
     let detail = format!(
-        "{lack}, so the change could undo other changes of this bucket; use another host, or force=true"
+        "{lack}, so the change could undo other changes of this bucket; use another host, or force=true (--force in the CLI)"
     );
     Problem::new(ErrorCode::QuorumUnavailable, detail)
         .counts(count(lack.members / 2 + 1), count(lack.reached))
@@ -208,7 +224,7 @@ fn document(
     let entry = view.registers().buckets.get(bucket.as_str());
     let delete_wins = entry.is_some_and(|entry| entry.delete_wins);
     let mut warnings = buckets::warnings(view, &props, delete_wins);
-    warnings.extend(buckets::strict_warning(bucket.as_str(), &before.unwrap_or(props), &props));
+    warnings.extend(strict_warning(bucket.as_str(), &before.unwrap_or(props), &props));
     warnings.extend(buckets::replacement_warning(view, &props).filter(|_| state.replaces_itself));
     Ok(BucketDocument {
         bucket: bucket.to_string(),
@@ -247,6 +263,7 @@ fn refused(error: &BucketError) -> Problem {
         | BucketError::FeedRange
         | BucketError::FeedHosts
         | BucketError::Props(..)
+        | BucketError::QuorumBeforeMove { .. }
         | BucketError::Members { .. } => ErrorCode::Unprocessable,
         BucketError::TooMany => ErrorCode::Conflict,
     };

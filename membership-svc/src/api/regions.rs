@@ -104,7 +104,7 @@ pub async fn adopt(
     let names: Vec<String> = draft.buckets.into_keys().collect();
     if !names.is_empty() {
         // An adoption keeps the feed, and must see a conflict. In an outage it proceeds as a PUT does.
-        let read = majority::read(&state.agent, &state.client, &names, Timeouts::PATCH).await;
+        let read = majority::read(&state.agent, &state.client, &names, Timeouts::CHANGE).await;
         if let Err(lack) = read.map_err(|error| problem(error, |never| match never {}))? {
             tracing::warn!(%lack, "bucket properties are replicated without a majority");
         }

@@ -71,8 +71,7 @@ async fn every_method_warns_if_it_ends_strict_quorums() {
     let changes = [(Method::PATCH, r#"{"pr":0}"#), (Method::PUT, "{}"), (Method::DELETE, "")];
     for (method, body) in changes {
         patched(&agents[0], r#"{"pr":2,"pw":2}"#).await;
-        let path =
-            if method == Method::PATCH { "/v1/buckets/b?force=true" } else { "/v1/buckets/b" };
+        let path = "/v1/buckets/b?force=true";
         let response = client.call(&agents[0], method.clone(), path, HeaderMap::new(), body).await;
         let said = match method {
             Method::DELETE => response.headers["x-atoll-warning"].as_bytes(),

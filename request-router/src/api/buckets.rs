@@ -16,6 +16,7 @@ use service_kit::auth::scope::Scope;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::parse_strict;
 use service_kit::http::warning_headers;
+use utoipa::IntoParams;
 
 use super::call::Call;
 use super::fresh_json;
@@ -26,6 +27,32 @@ use crate::refused::Refused;
 use crate::request::query::Query;
 use crate::request::{bad_parameter, path, ttl};
 use crate::state::App;
+
+/// The query of a change of properties.
+#[derive(Debug, Clone, Copy, Default, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct Force {
+    /// proceed without a majority, which can undo other changes of the bucket
+    force: Option<bool>,
+}
+
+impl Force {
+    pub(super) fn of(call: &Call<'_>) -> Result<Self, Problem> {
+        Ok(Self { force: Query::parse(call.query(), &["force"])?.switch("force")? })
+    }
+
+    /// `path` at the agent, with this query and the `options`.
+    pub(super) fn agent_path(self, path: &str, options: BucketOptions) -> String {
+        let parameters = [
+            options.delete_wins.map(|wins| format!("delete_wins={wins}")),
+            options.touch_interval_s.map(|seconds| format!("touch_interval_s={seconds}")),
+            options.feed_s.map(|seconds| format!("feed_s={seconds}")),
+            (self.force == Some(true)).then(|| "force=true".to_owned()),
+        ];
+        let query = parameters.into_iter().flatten().collect::<Vec<_>>().join("&");
+        if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") }
+    }
+}
 
 /// Properties of a bucket
 #[utoipa::path(get, operation_id = "get_bucket", path = "/v1/buckets/{bucket}", tag = "buckets",
@@ -39,12 +66,14 @@ pub async fn get(State(app): State<App>, request: Request) -> Response {
 
 /// Replace the properties of a bucket
 ///
-/// Omitted members of `props` return to their defaults. To change single properties, use PATCH.
+/// Omitted members of `props` return to their defaults, but a session bucket keeps `reconciliation`, `pr`
+/// and `pw`. To change single properties, use PATCH.
 #[utoipa::path(put, operation_id = "put_bucket", path = "/v1/buckets/{bucket}", tag = "buckets",
-    params(("bucket" = String, Path, description = "1 to 64 of a-z 0-9 . _ -")),
+    params(("bucket" = String, Path, description = "1 to 64 of a-z 0-9 . _ -"), Force),
     request_body(content = Object, description = "{\"n\":3,\"r\":\"quorum\",\"w\":\"quorum\"}"),
     responses((status = 200, description = "The properties", body = Object),
-              (status = 422, description = "The properties contradict each other")))]
+              (status = 422, description = "The properties contradict each other"),
+              (status = 503, description = "No majority of the hosts responds")))]
 pub async fn put(State(app): State<App>, request: Request) -> Response {
     let (call, body) = Call::begin(&app, request);
     let result = ask(&call, body).await;
@@ -55,8 +84,7 @@ pub async fn put(State(app): State<App>, request: Request) -> Response {
 ///
 /// The others keep their values, which the host first reads from a majority of the hosts.
 #[utoipa::path(patch, operation_id = "patch_bucket", path = "/v1/buckets/{bucket}", tag = "buckets",
-    params(("bucket" = String, Path, description = "1 to 64 of a-z 0-9 . _ -"),
-           ("force" = Option<bool>, Query, description = "proceed without a majority, which can undo other changes of the bucket")),
+    params(("bucket" = String, Path, description = "1 to 64 of a-z 0-9 . _ -"), Force),
     request_body(content = Object, description = "{\"ttl_s\":\"30m\"}"),
     responses((status = 200, description = "The properties, and any `warnings`", body = Object),
               (status = 422, description = "A property is invalid, or contradicts another"),
@@ -69,8 +97,9 @@ pub async fn patch(State(app): State<App>, request: Request) -> Response {
 
 /// Give a bucket the default properties again
 #[utoipa::path(delete, operation_id = "delete_bucket", path = "/v1/buckets/{bucket}", tag = "buckets",
-    params(("bucket" = String, Path, description = "1 to 64 of a-z 0-9 . _ -")),
-    responses((status = 204, description = "The bucket has the default properties again")))]
+    params(("bucket" = String, Path, description = "1 to 64 of a-z 0-9 . _ -"), Force),
+    responses((status = 204, description = "The bucket has the default properties again"),
+              (status = 503, description = "No majority of the hosts responds")))]
 pub async fn delete(State(app): State<App>, request: Request) -> Response {
     let (call, body) = Call::begin(&app, request);
     let result = ask(&call, body).await;
@@ -97,7 +126,10 @@ fn scopes(call: &Call<'_>) -> Result<Vec<Scope>, Problem> {
 }
 
 async fn ask(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
-    call.no_parameters()?;
+    if call.method().is_safe() {
+        call.no_parameters()?;
+    }
+    let force = Force::of(call)?;
     let bucket = path::bucket(call.path(), path::BUCKETS_PREFIX)?;
     if !call.sees(bucket.as_str()) {
         call.permit_admin()?;
@@ -113,7 +145,7 @@ async fn ask(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
             feed_s: Some(0),
         };
         call.app.check_properties_current().await?;
-        let path = agent_path(&bucket, options);
+        let path = force.agent_path(&path_of(&bucket), options);
         let body = to_json(&props)?.into();
         let ask =
             AgentRequest { method: Method::PUT, path: &path, body, if_match: None, id: call.id() };
@@ -122,19 +154,20 @@ async fn ask(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
     }
     let given =
         if method == Method::PUT { properties(call, body).await? } else { Default::default() };
-    send(call, method, &bucket, given).await
+    send(call, force, &bucket, given).await
 }
 
 async fn send(
     call: &Call<'_>,
-    method: Method,
+    force: Force,
     bucket: &Bucket,
     (body, options): (Bytes, BucketOptions),
 ) -> Result<Response, Refused> {
+    let method = call.method().clone();
     if !method.is_safe() {
         call.app.check_properties_current().await?;
     }
-    let path = agent_path(bucket, options);
+    let path = force.agent_path(&path_of(bucket), options);
     let ask = AgentRequest { method, path: &path, body, if_match: None, id: call.id() };
     if ask.method == Method::PUT {
         return send_change(call.app, bucket, ask, options).await;
@@ -142,15 +175,8 @@ async fn send(
     call.app.ask_agent(ask).await
 }
 
-fn agent_path(bucket: &Bucket, options: BucketOptions) -> String {
-    let parameters = [
-        options.delete_wins.map(|wins| format!("delete_wins={wins}")),
-        options.touch_interval_s.map(|seconds| format!("touch_interval_s={seconds}")),
-        options.feed_s.map(|seconds| format!("feed_s={seconds}")),
-    ];
-    let query = parameters.into_iter().flatten().collect::<Vec<_>>().join("&");
-    let query = if query.is_empty() { query } else { format!("?{query}") };
-    format!("{}{bucket}{query}", path::BUCKETS_PREFIX)
+fn path_of(bucket: &Bucket) -> String {
+    format!("{}{bucket}", path::BUCKETS_PREFIX)
 }
 
 /// Has the agent make a change, and returns the bucket as it is then.
@@ -177,7 +203,7 @@ async fn send_change(
 }
 
 async fn send_patch(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
-    let is_forced = Query::parse(call.query(), &["force"])?.switch("force")? == Some(true);
+    let force = Force::of(call)?;
     let bucket = path::bucket(call.path(), path::BUCKETS_PREFIX)?;
     let (given, _) = call.json(body).await?;
     let patch = parse_patch(given)?;
@@ -185,8 +211,7 @@ async fn send_patch(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
         call.app.check_replication(regions).await?;
     }
     call.app.check_properties_current().await?;
-    let query = if is_forced { "?force=true" } else { "" };
-    let path = format!("{}{bucket}{query}", path::BUCKETS_PREFIX);
+    let path = force.agent_path(&path_of(&bucket), BucketOptions::default());
     let body = to_json(&patch)?.into();
     let ask =
         AgentRequest { method: Method::PATCH, path: &path, body, if_match: None, id: call.id() };

@@ -1,10 +1,11 @@
 //! The bucket behind the number of a database. Redis has one value for a key, so the bucket must be
-//! `lww`. The first write makes it so, if nobody has used or set up the bucket before.
+//! `lww`. The first write makes it a session bucket, if nobody has used or set it up before.
 
 use std::time::Duration;
 
 use dynamo_core::cluster_version::{ClusterVersion, Format};
 use dynamo_core::key::Bucket;
+use dynamo_core::membership::buckets::BucketPatch;
 use dynamo_core::membership::messages::membership::BucketDocument;
 use dynamo_core::params::{BucketProps, Reconciliation};
 use dynamo_core::time::Mono;
@@ -33,7 +34,9 @@ pub struct DatabaseSetup {
 impl DatabaseSetup {
     pub fn new(defaults: BucketProps, version: ClusterVersion) -> Self {
         let props = BucketProps { reconciliation: Reconciliation::Lww, ..defaults };
-        Self { props, delete_wins: version.allows(Format::Generations) }
+        let delete_wins = version.allows(Format::Generations);
+        let patch = BucketPatch { delete_wins: Some(delete_wins), ..BucketPatch::default() };
+        Self { props: patch.with_quorums(&props, false).apply(props), delete_wins }
     }
 
     fn of(ring: &RingView) -> Self {

@@ -1,9 +1,9 @@
 //! Restores the properties of buckets.
 
-use atoll_client::{BucketOptions, Regions};
+use atoll_client::{BucketPatch, Regions};
 use dynamo_core::cluster_version::Format;
 use dynamo_core::key::Bucket;
-use dynamo_core::membership::buckets::strict_warning;
+use dynamo_core::membership::buckets::quorums::{follow, strict_warning};
 use dynamo_core::params::BucketProps;
 use dynamo_core::repair::survey::restore::fitted;
 use serde_json::json;
@@ -125,10 +125,11 @@ impl Job<'_> {
                 continue;
             }
             let (mut props, wins) = (fitted(*original, hosts), saved.delete_wins.contains(from));
-            let BucketProps { n, r, w, pr, pw, .. } = self.target.props(bucket);
+            let BucketProps { n, r, w, .. } = self.target.props(bucket);
             let mut why = "too few hosts";
             // New replicas cannot be filled while a host is down, and until then some reads fail.
             if props.n > n && self.is_a_host_down().await? {
+                let [pr, pw] = [props.pr, props.pw].map(|count| follow(count, props.n, n));
                 props = BucketProps { n, r, w, pr, pw, ..props };
                 why = "a host is down";
             }
@@ -144,9 +145,9 @@ impl Job<'_> {
             let touch_interval_s = interval.filter(|_| version.allows(Format::TouchInterval));
             let feed_s = saved.feed_s.get(from).copied().filter(|_| version.allows(Format::Feed));
             if !options.dry_run {
-                let more =
-                    BucketOptions { delete_wins: wins.then_some(true), touch_interval_s, feed_s };
-                cluster.set_bucket_with(bucket, &props, more).await?;
+                let delete_wins = wins.then_some(true);
+                let all = BucketPatch { delete_wins, touch_interval_s, feed_s, ..props.into() };
+                cluster.patch_bucket(bucket, &all, false).await?;
             }
             self.target.touch_interval_s.extend(touch_interval_s.map(|it| (bucket.to_owned(), it)));
             self.target.feed_s.extend(feed_s.map(|it| (bucket.to_owned(), it)));

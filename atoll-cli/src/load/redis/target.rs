@@ -18,7 +18,6 @@ use serde_json::Value;
 
 use super::report::{Fate, Report};
 use super::source::{BATCH_KEYS_MAX, Entry, Source};
-use crate::cmd::bucket::patch_bucket;
 use crate::cmd::confirm::Interrupt;
 use crate::exit;
 use crate::load::args::Options;
@@ -136,7 +135,7 @@ impl<'a> Target<'a> {
             delete_wins: setup.delete_wins.then_some(true),
             ..BucketPatch::default()
         };
-        let document = patch_bucket(self.client, name, &patch).await.map_err(|error| {
+        let document = cluster.patch_bucket(name, &patch, false).await.map_err(|error| {
             Failure::new(exit::of(&error), format!("cannot set up the bucket '{name}': {error}"))
         })?;
         for warning in document.warnings {

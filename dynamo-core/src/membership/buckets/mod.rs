@@ -2,6 +2,7 @@
 //! stamped, and then gossiped with the membership.
 
 pub mod majority;
+pub mod quorums;
 
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +37,8 @@ pub struct BucketOptions {
 }
 
 /// A change of some properties of a bucket; those that are `None` keep their values. [`BucketProps`] and
-/// [`BucketOptions`] describe them. `delete_wins` implies `lww`, and `siblings` turns it off.
+/// [`BucketOptions`] describe them. `delete_wins` implies `lww`, and `siblings` turns it off. A change of
+/// `delete_wins` or `n` also implies [strict quorums](quorums).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BucketPatch {
@@ -66,6 +68,24 @@ pub struct BucketPatch {
     pub feed_s: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub regions: Option<Regions>,
+}
+
+impl From<BucketProps> for BucketPatch {
+    /// The change that names every one of `props`.
+    fn from(props: BucketProps) -> Self {
+        Self {
+            n: Some(props.n),
+            r: Some(props.r),
+            w: Some(props.w),
+            pr: Some(props.pr),
+            pw: Some(props.pw),
+            reconciliation: Some(props.reconciliation),
+            durability: Some(props.durability),
+            ttl_s: Some(props.ttl_s),
+            notfound_ok: Some(props.notfound_ok),
+            ..Self::default()
+        }
+    }
 }
 
 impl BucketPatch {
@@ -109,6 +129,12 @@ pub enum BucketError {
         /// Members of the ring.
         members: usize,
     },
+    /// An implied quorum that the present replicas cannot meet.
+    #[error(
+        "n={n} needs strict quorums of {quorum}, which fail until the data has moved; make this change \
+         with `atoll bucket set`, which raises them afterwards, or name pr and pw"
+    )]
+    QuorumBeforeMove { n: u8, quorum: u8 },
     /// There is no room for another bucket.
     #[error("at most {BUCKETS_MAX} buckets can have custom properties")]
     TooMany,
@@ -148,16 +174,45 @@ pub fn set_with(
     replace(view, bucket, props, options, None, wall)
 }
 
-/// Changes the properties that `patch` names. The bucket has its own properties from then on. The
-/// others come from `view`, which should be [current](majority).
+/// Changes the properties that `patch` names or implies. The bucket has its own properties from then
+/// on. The others come from `view`, which should be [current](majority).
 pub fn patch(
     view: &Membership,
     bucket: &Bucket,
     patch: &BucketPatch,
     wall: WallMs,
 ) -> Result<Option<Delta>, BucketError> {
-    let props = patch.apply(view.bucket(bucket).ok_or(BucketError::NotFounded)?);
-    replace(view, bucket, Some(props), patch.options(), patch.regions, wall)
+    let before = view.bucket(bucket).ok_or(BucketError::NotFounded)?;
+    let props = patch.with_quorums(&before, has_delete_wins(view, bucket)).apply(before);
+    let delta = replace(view, bucket, Some(props), patch.options(), patch.regions, wall)?;
+    let implied = [(patch.pr, props.pr), (patch.pw, props.pw)];
+    match implied.into_iter().find(|(named, count)| named.is_none() && *count > before.n) {
+        Some((_, quorum)) => Err(BucketError::QuorumBeforeMove { n: props.n, quorum }),
+        None => Ok(delta),
+    }
+}
+
+/// As [`patch`], but the [`BucketProps`] that are not `named` return to their defaults. A session
+/// bucket keeps those on which its logouts depend: `reconciliation`, `pr` and `pw`.
+pub fn put(
+    view: &Membership,
+    bucket: &Bucket,
+    named: &BucketPatch,
+    wall: WallMs,
+) -> Result<Option<Delta>, BucketError> {
+    let stays =
+        has_delete_wins(view, bucket) && named.reconciliation != Some(Reconciliation::Siblings);
+    let BucketPatch { pr, pw, reconciliation, delete_wins, touch_interval_s, feed_s, .. } = *named;
+    let all = BucketPatch::from(named.apply(BucketProps::default()));
+    let mut change = BucketPatch { delete_wins, touch_interval_s, feed_s, ..all };
+    if delete_wins.unwrap_or(stays) {
+        change = BucketPatch { pr, pw, reconciliation, ..change };
+    }
+    patch(view, bucket, &change, wall)
+}
+
+fn has_delete_wins(view: &Membership, bucket: &Bucket) -> bool {
+    view.registers().buckets.get(bucket.as_str()).is_some_and(|entry| entry.delete_wins)
 }
 
 fn replace(
@@ -317,33 +372,6 @@ pub fn feed_warning(before: Option<u32>, after: Option<u32>) -> Option<String> {
     let warning = "feed_s has changed, so all cursors of the change feed have expired; \
                    its consumers must start again without one";
     (before.is_some() && before != after).then(|| warning.to_owned())
-}
-
-/// The warning about strict quorums that do not overlap, with the command that repairs them. A bucket
-/// that sets only one of them, or none, gets it only for the change that ends an overlap. Other buckets
-/// get it every time, so a repeated change warns too.
-pub fn strict_warning(bucket: &str, before: &BucketProps, after: &BucketProps) -> Option<String> {
-    let reads_overlap = |props: &BucketProps| props.pr.saturating_add(props.pw) > props.n;
-    let writes_overlap = |props: &BucketProps| props.pw > props.n / 2;
-    let BucketProps { n, pr, pw, .. } = *after;
-    let majority = n / 2 + 1;
-    let is_meant_strict = reads_overlap(before) || (pr > 0 && pw > 0);
-    if is_meant_strict && !reads_overlap(after) {
-        return Some(format!(
-            "pr={pr} and pw={pw} do not overlap with n={n}, so a read can miss an acknowledged write \
-             or delete; for strict quorums, wait until any new replicas have their data, and run: \
-             atoll bucket set {bucket} --pr {} --pw {}",
-            pr.max(majority),
-            pw.max(majority),
-        ));
-    }
-    if pw > 0 && writes_overlap(before) && !writes_overlap(after) {
-        return Some(format!(
-            "pw={pw} is no majority of n={n}, so two strict writes can miss each other; for a \
-             majority, run: atoll bucket set {bucket} --pw {majority}"
-        ));
-    }
-    None
 }
 
 /// Warnings about properties that are legal but may surprise.

@@ -109,7 +109,7 @@ fn a_newer_version_is_refused_by_processes_but_not_by_clients() {
 
 #[test]
 fn a_linked_region_is_told_the_version() {
-    for (sim, stated) in [(cluster(3, 3, 7), Some(7)), (unfinalized_cluster(3, 3, 7), None)] {
+    for (sim, stated) in [(cluster(3, 3, 7), Some(8)), (unfinalized_cluster(3, 3, 7), None)] {
         let view = sim.agents[0].view.cluster_view().unwrap();
         let json = serde_json::to_value(hello(&view, ClusterId(1))).unwrap();
         assert_eq!(json["cluster_version"].as_u64(), stated);

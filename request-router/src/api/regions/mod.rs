@@ -11,12 +11,14 @@ use axum::body::Body;
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use bytes::Bytes;
+use dynamo_core::membership::buckets::BucketOptions;
 use dynamo_core::membership::links::check_name;
 use dynamo_core::regions::far::OTHER_BUCKETS;
 use dynamo_core::regions::messages::{BucketRegions, REGIONS_PATH, RegionStatus};
 use http::Method;
 use service_kit::http::error::{ErrorCode, Problem};
 
+use super::buckets::Force;
 use super::call::Call;
 use super::fresh_json;
 use crate::agent::AgentRequest;
@@ -82,7 +84,7 @@ pub async fn forget(
 ///
 /// With `none` its objects stay in this region, and those of other regions are refused.
 #[utoipa::path(put, operation_id = "put_bucket_regions", path = "/v1/buckets/{bucket}/regions",
-    tag = "regions", params(("bucket" = String, Path, description = "1 to 64 of a-z 0-9 . _ -")),
+    tag = "regions", params(("bucket" = String, Path, description = "1 to 64 of a-z 0-9 . _ -"), Force),
     request_body(content = Object, description = "{\"regions\":\"none\"} or {\"regions\":\"all\"}"),
     responses((status = 200, description = "The properties of the bucket", body = Object),
               (status = 501, description = "An upgrade is not finalized")))]
@@ -93,10 +95,11 @@ pub async fn of_bucket(State(app): State<App>, request: Request) -> Response {
 }
 
 async fn set_regions(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
-    call.no_parameters()?;
+    let force = Force::of(call)?;
     let bucket = call.path().strip_suffix("/regions").unwrap_or_default();
     let bucket = path::bucket(bucket, path::BUCKETS_PREFIX)?;
     let path = format!("{}{bucket}/regions", path::BUCKETS_PREFIX);
+    let path = force.agent_path(&path, BucketOptions::default());
     let (wanted, body) = call.json::<BucketRegions>(body).await?;
     call.app.check_replication(wanted.regions).await?;
     let ask =

@@ -16,6 +16,7 @@ pub mod rollback;
 
 use crate::cluster_version::{ClusterVersion, Format};
 use crate::id::{ActorId, PutId};
+use crate::membership::buckets::quorums::follow;
 use crate::params::{BucketProps, Quorum, WriteQuorum};
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
@@ -80,7 +81,8 @@ pub fn fitted(props: BucketProps, hosts: usize) -> BucketProps {
         WriteQuorum::Of(quorum) => WriteQuorum::Of(fit(quorum)),
         WriteQuorum::Any => WriteQuorum::Any,
     };
-    BucketProps { n, r: fit(props.r), w, pr: props.pr.min(n), pw: props.pw.min(n), ..props }
+    let [pr, pw] = [props.pr, props.pw].map(|count| follow(count, props.n, n));
+    BucketProps { n, r: fit(props.r), w, pr, pw, ..props }
 }
 
 #[cfg(test)]
