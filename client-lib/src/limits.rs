@@ -190,8 +190,8 @@ pub const BUDGET_PERCENT: u64 = 20;
 #[deprecated = "retries have no budget"]
 pub const BUDGET_FLOOR_PER_S: u64 = 10;
 
-/// Least timeout of a patch of bucket properties. In an outage, each attempt waits seconds for other hosts.
-pub(crate) const BUCKET_PATCH_TIMEOUT: Duration = Duration::from_secs(10);
+/// Least timeout of a change of bucket properties. In an outage, each attempt waits seconds for other hosts.
+pub(crate) const BUCKET_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Least timeout of a call that asks all hosts of two regions. A router tries three workers for 6 s each.
 pub(crate) const REGION_SYNC_TIMEOUT: Duration = Duration::from_secs(20);

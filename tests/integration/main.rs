@@ -17,6 +17,7 @@ mod departure;
 mod dev;
 mod direct_deletes;
 mod durability;
+mod expiries;
 mod feed;
 mod growth;
 mod large;
@@ -34,6 +35,7 @@ mod retries;
 mod rolling;
 mod scene;
 mod security;
+mod session_buckets;
 mod third_regions;
 mod tls;
 

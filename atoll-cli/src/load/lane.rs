@@ -72,8 +72,8 @@ impl Job {
 
     fn put(&self, object: &Object, context: Option<Context>) -> Put {
         let mut put = object.put(&self.bucket).context(context);
-        // Precedence: the put's TTL, then the bucket's TTL, then an absolute expiry.
-        if (object.is_change || self.props.is_none_or(|props| props.ttl_s > 0))
+        // A change takes no absolute expiry.
+        if object.is_change
             && let Some(left) = object.time_left(SystemTime::now())
         {
             put = put.ttl(left);

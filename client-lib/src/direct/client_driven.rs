@@ -18,7 +18,7 @@ use dynamo_core::requests::quorum::{
     ReplicaReply, asks_all,
 };
 use dynamo_core::time::Mono;
-use dynamo_core::versions::client_view::read_view;
+use dynamo_core::versions::client_view::{read_view, show_custom_expiry};
 use dynamo_core::versions::record::digest::RecordDigest;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -64,7 +64,10 @@ impl ReadDriver {
         let deadline = Instant::now() + operation.timeout;
         for attempt in 0.. {
             let failure = match self.attempt(direct, operation, deadline).await? {
-                Ok((outcome, tokens)) => return result(&outcome, &tokens),
+                Ok((outcome, tokens)) => {
+                    let props = direct.view.current().await?.bucket(operation.object.bucket());
+                    return result(&outcome, &tokens, props.ttl_s);
+                }
                 Err(failure) => failure,
             };
             direct.view.mark_stale();
@@ -285,18 +288,19 @@ impl Drive {
 }
 
 /// The outcome in the form of the client's API.
-fn result(outcome: &GetOutcome, tokens: &[String]) -> Result<GetResult, Error> {
+fn result(outcome: &GetOutcome, tokens: &[String], ttl_s: u64) -> Result<GetResult, Error> {
     let bad =
         |reason: &str| Error::BadAnswer { reason: reason.to_owned(), outcome: Outcome::NotApplied };
     if tokens.len() > CONTEXT_TOKENS_MAX {
         return Err(bad("more distinct replicas than a context can hold"));
     }
     let token = |_: &_| Ok::<_, Infallible>(tokens.join("."));
-    let (view, values) = match read_view(&outcome.record, wall_now(), true, outcome.fastest, token)
-    {
+    let now = wall_now();
+    let (mut view, values) = match read_view(&outcome.record, now, true, outcome.fastest, token) {
         Ok(shown) => shown,
         Err(never) => match never {},
     };
+    show_custom_expiry(&outcome.record, now, ttl_s, &mut view);
     let context = view.context.as_deref().filter(|token| !token.is_empty());
     let context = context.map(Context::from_token);
     if view.context.is_some() && context.is_none() {

@@ -14,7 +14,7 @@ use dynamo_core::versions::messages::coordinate::{
     COORDINATE_GET_PATH, COORDINATE_PUT_PATH, ContentDto, GetMessage, GetResponse, PutMessage,
     PutResponse, SiblingView, VersionsView,
 };
-use dynamo_core::versions::record::expiry::expiry_to_ask;
+use dynamo_core::versions::record::expiry::{ExactExpiry, ExpiryRule, expiry_to_ask};
 use dynamo_core::wire::frame::{FrameError, Parts, decode_frame, encode_frame};
 use dynamo_core::wire::headers;
 use http::header::HeaderValue;
@@ -84,10 +84,14 @@ pub(super) async fn put(direct: &Direct, operation: &PutOperation) -> Result<Put
     let view = direct.view.current().await?;
     let props = view.bucket(operation.object.bucket());
     let (content, body) = content(&operation.content, props.ttl_s);
+    let expiry = match operation.content {
+        PutContent::Value { exact_expiry, .. } => ExpiryRule::of_put(exact_expiry),
+        _ => ExpiryRule::Replace,
+    };
     let message = PutMessage {
         bucket: operation.object.bucket().as_str().to_owned(),
         key: operation.object.key().clone(),
-        put_id: operation.put_id,
+        put_id: expiry.put_id(operation.put_id),
         context: operation.context.as_ref().map(ToString::to_string),
         content,
         w: operation.w,
@@ -95,7 +99,11 @@ pub(super) async fn put(direct: &Direct, operation: &PutOperation) -> Result<Put
         durability: operation.durability,
         return_body: false,
         condition: operation.condition.clone(),
-        session: SessionHints { unless_deleted: operation.unless_deleted, ..Default::default() },
+        session: SessionHints {
+            unless_deleted: operation.unless_deleted,
+            expiry,
+            ..Default::default()
+        },
     };
     let mut request = direct.sender.request(COORDINATE_PUT_PATH, &view, Kind::NamedWrite)?;
     request.trace = operation.trace.clone();
@@ -120,11 +128,12 @@ pub(super) async fn put(direct: &Direct, operation: &PutOperation) -> Result<Put
 /// The content of a put to a bucket with the time to live `ttl_s`.
 fn content(content: &PutContent, ttl_s: u64) -> (ContentDto, Option<Bytes>) {
     match content {
-        PutContent::Value { bytes, content_type, meta, ttl, kept_expiry } => {
+        PutContent::Value { bytes, content_type, meta, ttl, kept_expiry, exact_expiry } => {
             let expires_at = ttl.map(|ttl| {
                 wall_now()
                     .plus(Duration::from_secs(ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0)))
             });
+            let expires_at = exact_expiry.map_or(expires_at, ExactExpiry::time);
             let meta = meta.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
             let dto = ContentDto::Value {
                 len: bytes.len(),
@@ -163,7 +172,9 @@ pub(super) fn versions_of(view: VersionsView, values: Vec<Bytes>) -> Siblings {
         };
         (version, About { expires_at: sibling.expires_at, kind: sibling.kind })
     };
-    Siblings::read(view.siblings.into_iter().zip(values).map(version))
+    let mut versions = Siblings::read(view.siblings.into_iter().zip(values).map(version));
+    versions.custom_expiry = view.custom_expiry;
+    versions
 }
 
 fn system_time(at: WallMs) -> SystemTime {

@@ -101,8 +101,8 @@ impl Bucket {
     /// context. Concurrent updates leave siblings, which the next update merges: no write is lost
     /// and none is refused. `merge` may run more than once.
     ///
-    /// If all versions that were read expire, the result expires with the last of them. A bucket
-    /// with a time to live renews it instead.
+    /// If all versions that were read expire, the result expires with the last of them. An expiry
+    /// that came from the bucket's time to live is renewed instead.
     ///
     /// ```no_run
     /// # async fn example(client: atoll_client::Client) -> Result<(), atoll_client::Error> {

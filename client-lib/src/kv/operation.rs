@@ -10,6 +10,7 @@ use dynamo_core::params::{Durability, Quorum, WriteQuorum};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::crdt::change::Change;
 use dynamo_core::versions::messages::coordinate::{Condition, ReadOptions};
+use dynamo_core::versions::record::expiry::ExactExpiry;
 
 use crate::context::Context;
 use crate::trace::Trace;
@@ -34,6 +35,8 @@ pub(crate) enum PutContent {
         /// Expiry of the versions that the value replaces. It applies unless `ttl` or the bucket
         /// sets one.
         kept_expiry: Option<WallMs>,
+        /// Never set together with `ttl` or `kept_expiry`.
+        exact_expiry: Option<ExactExpiry>,
     },
     Delete,
     Change {

@@ -10,6 +10,7 @@ use dynamo_core::key::{NameError, ObjectKey};
 use dynamo_core::params::{Durability, Quorum, WriteQuorum};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::messages::coordinate::Condition;
+use dynamo_core::versions::record::expiry::ExactExpiry;
 
 use crate::client::Client;
 use crate::context::Context;
@@ -17,6 +18,7 @@ use crate::error::Error;
 use crate::kv::evidence::Evidence;
 use crate::kv::get::{Call, GetResult};
 use crate::kv::operation::{PutContent, PutOperation};
+use crate::kv::version::Siblings;
 use crate::trace::Trace;
 
 /// The result of a put or delete.
@@ -70,6 +72,7 @@ impl Put {
             meta: BTreeMap::new(),
             ttl: None,
             kept_expiry: None,
+            exact_expiry: None,
         };
         Self::new(client, object, content)
     }
@@ -166,6 +169,9 @@ impl Put {
         {
             *ttl = Some(after);
         }
+        if let PutContent::Value { exact_expiry, .. } = &mut self.content {
+            *exact_expiry = None;
+        }
         self
     }
 
@@ -178,19 +184,35 @@ impl Put {
         self
     }
 
-    /// Time at which the value expires, for example from an earlier read
-    /// ([`Siblings::expiry`](crate::Siblings::expiry)). A time to live, of the put or of the
-    /// bucket, takes precedence. No effect on deletes.
+    /// Time at which the value expires, whatever the bucket's time to live. [`Self::ttl`] takes
+    /// precedence. No effect on deletes.
     pub fn expires_at(self, at: SystemTime) -> Self {
         let since = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        self.keep_expiry(Some(WallMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))))
+        let at = WallMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
+        self.exact_expiry(ExactExpiry::At(at))
     }
 
-    /// Keeps the expiry `at` of the versions that the value replaces. A time to live, of the put or
-    /// of the bucket, comes before it.
-    pub(crate) fn keep_expiry(mut self, at: Option<WallMs>) -> Self {
+    /// Stores the value without an expiry, whatever the bucket's time to live. [`Self::ttl`] takes
+    /// precedence. No effect on deletes.
+    pub fn never_expires(self) -> Self {
+        self.exact_expiry(ExactExpiry::Never)
+    }
+
+    fn exact_expiry(mut self, expiry: ExactExpiry) -> Self {
+        if let PutContent::Value { ttl: None, exact_expiry, .. } = &mut self.content {
+            *exact_expiry = Some(expiry);
+        }
+        self
+    }
+
+    /// Keeps the expiry of the `versions` that the value replaces. If that is from the bucket's time to
+    /// live, it is renewed.
+    pub(crate) fn keep_expiry(mut self, versions: &Siblings) -> Self {
+        if let Some(expiry) = versions.custom_expiry {
+            return self.exact_expiry(expiry);
+        }
         if let PutContent::Value { kept_expiry, .. } = &mut self.content {
-            *kept_expiry = at;
+            *kept_expiry = versions.expires_at();
         }
         self
     }

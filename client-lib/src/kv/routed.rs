@@ -9,6 +9,7 @@ use bytes::Bytes;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::messages::coordinate::Condition;
+use dynamo_core::versions::record::expiry::ExactExpiry;
 use dynamo_core::wire::headers;
 use http::header::{CONTENT_TYPE, ETAG, LAST_MODIFIED};
 use http::{Method, StatusCode};
@@ -51,8 +52,9 @@ pub(crate) fn put_request(operation: &PutOperation) -> Result<Request, Error> {
     query.add("pw", operation.pw);
     query.add("durability", operation.durability);
     let method = match &operation.content {
-        PutContent::Value { ttl, .. } => {
+        PutContent::Value { ttl, exact_expiry, .. } => {
             query.add("ttl_s", ttl.map(whole_seconds));
+            query.add("expiry", exact_expiry.map(expiry_text));
             Method::PUT
         }
         PutContent::Delete => Method::DELETE,
@@ -117,11 +119,13 @@ pub(crate) fn get_result(answer: &Answer) -> Result<GetResult, Error> {
         StatusCode::OK => {
             let expires_at = answer.text(headers::EXPIRES_AT).and_then(wall_ms);
             let about = About { expires_at, kind: answer.text(headers::TYPE).and_then(kind) };
-            let versions = Siblings::read([(single_version(answer), about)]);
+            let mut versions = Siblings::read([(single_version(answer), about)]);
+            versions.custom_expiry = custom_expiry(answer);
             Ok(GetResult { versions, context, deleted: false, etag, evidence })
         }
         StatusCode::MULTIPLE_CHOICES => {
-            let (body_context, versions) = siblings(&answer.body)?;
+            let (body_context, mut versions) = siblings(&answer.body)?;
+            versions.custom_expiry = custom_expiry(answer);
             let context =
                 context.or(body_context).ok_or_else(|| no_context(Outcome::NotApplied))?;
             let context = Some(context);
@@ -283,6 +287,18 @@ fn wall_ms(text: &str) -> Option<WallMs> {
 pub(crate) fn rfc3339(at: WallMs) -> Option<String> {
     let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(at.0) * 1_000_000).ok()?;
     time.format(&Rfc3339).ok()
+}
+
+/// The parameter `expiry`. A time after the year 9999 has no text.
+pub(crate) fn expiry_text(expiry: ExactExpiry) -> String {
+    expiry.time().and_then(rfc3339).unwrap_or_else(|| ExactExpiry::NEVER.to_owned())
+}
+
+fn custom_expiry(answer: &Answer) -> Option<ExactExpiry> {
+    match answer.text(headers::CUSTOM_EXPIRY)? {
+        ExactExpiry::NEVER => Some(ExactExpiry::Never),
+        time => wall_ms(time).map(ExactExpiry::At),
+    }
 }
 
 /// Path of an object. URLs cannot have a segment "." or "..". If a key has one among others, its

@@ -80,7 +80,7 @@ where
             Update::Keep => return Ok(unchanged(read)),
             Update::Delete if read.versions.is_empty() => return Ok(unchanged(read)),
             Update::Put { value, content_type } => {
-                let put = bucket.put(key, value).keep_expiry(read.versions.expires_at());
+                let put = bucket.put(key, value).keep_expiry(&read.versions);
                 let put = if let Some(ttl) = options.ttl { put.ttl(ttl) } else { put };
                 if let Some(name) = content_type { put.content_type(name) } else { put }
             }

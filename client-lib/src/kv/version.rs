@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::record::expiry::latest_expiry;
+use dynamo_core::versions::record::expiry::{ExactExpiry, latest_expiry};
 use serde::de::DeserializeOwned;
 
 use crate::Kind;
@@ -46,6 +46,8 @@ pub struct Siblings {
     /// More about each version, if they were read. It is not in [`Version`], because programs
     /// build and match that with all its fields.
     about: Vec<About>,
+    /// Their expiry, if the bucket has a time to live and the expiry is not from it.
+    pub(crate) custom_expiry: Option<ExactExpiry>,
 }
 
 /// The expiry and the type of a version.
@@ -59,13 +61,13 @@ impl Siblings {
     /// A set of these versions.
     #[must_use]
     pub fn new(versions: Vec<Version>) -> Self {
-        Self { versions, about: Vec::new() }
+        Self { versions, ..Self::default() }
     }
 
     /// A set of versions that were read, each with its expiry.
     pub(crate) fn read(versions: impl IntoIterator<Item = (Version, About)>) -> Self {
         let (versions, about) = versions.into_iter().unzip();
-        Self { versions, about }
+        Self { versions, about, custom_expiry: None }
     }
 
     /// Time at which the last of the versions expires: the expiry that an update keeps. `None` if

@@ -491,3 +491,10 @@ pub const NAMES_LIVING_MAX: usize = 1_000;
 /// Names that a node looks at for one page of a listing. So a run of deleted keys gives short pages,
 /// each in the same time.
 pub const NAMES_EXAMINED_MAX: usize = 4_096;
+
+/// An expiry counts as the bucket's if it is within a tenth of the TTL of the last write plus that TTL.
+/// The two times come from different clocks, so at least this much is allowed.
+pub const EXPIRY_TOLERANCE_MS_MIN: u64 = 500;
+
+/// The most that is allowed for the same. It covers a write that has waited in a queue.
+pub const EXPIRY_TOLERANCE_MS_MAX: u64 = 10_000;

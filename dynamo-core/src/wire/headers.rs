@@ -9,8 +9,10 @@ pub const SIBLINGS: &str = "x-atoll-siblings";
 /// The type of a value that merges by itself.
 pub const TYPE: &str = "x-atoll-type";
 /// Time at which the value expires, in RFC 3339; absent if it does not. A put that sends it back
-/// keeps the expiry.
+/// keeps the expiry, unless the request or the bucket has a TTL.
 pub const EXPIRES_AT: &str = "x-atoll-expires-at";
+/// The `expiry` parameter with which a put keeps an expiry that is not from the bucket's TTL.
+pub const CUSTOM_EXPIRY: &str = "x-atoll-custom-expiry";
 /// Acknowledgements or replies: `got/asked`.
 pub const ACKS: &str = "x-atoll-acks";
 /// Primaries among them: `k/n`.

@@ -6,9 +6,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::messages::coordinate::{Evidence, SiblingView, VersionsView};
+use dynamo_core::versions::record::expiry::ExactExpiry;
 use dynamo_core::wire::headers::{
-    ACKS, CONTEXT, COORDINATOR, DELETED, DURABILITY, EXPIRES_AT, HINTED, META_PREFIX, PRIMARIES,
-    SIBLINGS, TYPE,
+    ACKS, CONTEXT, COORDINATOR, CUSTOM_EXPIRY, DELETED, DURABILITY, EXPIRES_AT, HINTED,
+    META_PREFIX, PRIMARIES, SIBLINGS, TYPE,
 };
 use http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, ETAG, HeaderName, LAST_MODIFIED, VARY,
@@ -26,6 +27,7 @@ const X_ATOLL_CONTEXT: HeaderName = HeaderName::from_static(CONTEXT);
 const X_ATOLL_SIBLINGS: HeaderName = HeaderName::from_static(SIBLINGS);
 const X_ATOLL_TYPE: HeaderName = HeaderName::from_static(TYPE);
 const X_ATOLL_EXPIRES_AT: HeaderName = HeaderName::from_static(EXPIRES_AT);
+const X_ATOLL_CUSTOM_EXPIRY: HeaderName = HeaderName::from_static(CUSTOM_EXPIRY);
 const X_ATOLL_ACKS: HeaderName = HeaderName::from_static(ACKS);
 const X_ATOLL_PRIMARIES: HeaderName = HeaderName::from_static(PRIMARIES);
 const X_ATOLL_HINTED: HeaderName = HeaderName::from_static(HINTED);
@@ -94,6 +96,10 @@ fn versions(headers: &mut HeaderMap, versions: &VersionsView) {
     let newest = versions.siblings.iter().map(|sibling| sibling.last_modified).max();
     if let Some(date) = newest.and_then(http_date).and_then(|d| HeaderValue::try_from(d).ok()) {
         headers.insert(LAST_MODIFIED, date);
+    }
+    if let Some(expiry) = versions.custom_expiry {
+        let text = expiry.time().map_or_else(|| ExactExpiry::NEVER.to_owned(), rfc3339);
+        headers.extend(HeaderValue::try_from(text).map(|text| (X_ATOLL_CUSTOM_EXPIRY, text)));
     }
     if versions.deleted {
         headers.insert(X_ATOLL_DELETED, HeaderValue::from_static("true"));

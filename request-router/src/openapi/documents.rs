@@ -35,8 +35,10 @@ pub(crate) struct BatchLine {
     meta: Option<BTreeMap<String, String>>,
     /// For a put, change or touch: seconds until the value expires, or a text such as `30m`.
     ttl_s: Option<u64>,
-    /// For a put: the expiry to keep, in RFC 3339.
+    /// For a put: the expiry to keep unless the line or the bucket has a `ttl_s`, in RFC 3339.
     expires_at: Option<String>,
+    /// For a put: the exact expiry in RFC 3339, or `never`, in the place of `ttl_s`.
+    expiry: Option<String>,
     /// For a change: the body of its POST.
     #[schema(nullable = false)]
     change: Option<Change>,

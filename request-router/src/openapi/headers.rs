@@ -1,8 +1,8 @@
 //! The request headers that several operations read, and all response headers.
 
 use dynamo_core::wire::headers::{
-    ACKS, CONTEXT, COORDINATOR, DELETED, DURABILITY, EXPIRES_AT, HINTED, META_PREFIX, PRIMARIES,
-    REQUEST_ID, SIBLINGS, TYPE, WARNING,
+    ACKS, CONTEXT, COORDINATOR, CUSTOM_EXPIRY, DELETED, DURABILITY, EXPIRES_AT, HINTED,
+    META_PREFIX, PRIMARIES, REQUEST_ID, SIBLINGS, TYPE, WARNING,
 };
 use utoipa::IntoParams;
 use utoipa::openapi::header::HeaderBuilder;
@@ -81,6 +81,10 @@ const EVIDENCE: Headers = &[
     ("last-modified", "Time at which the latest version was accepted."),
     (SIBLINGS, "Number of versions."),
     (DELETED, "`true` if the key had a value that was deleted or has expired."),
+    (
+        CUSTOM_EXPIRY,
+        "In a read: the expiry, or `never`, if the bucket has a TTL and the expiry is not from it. To keep it, put with this as `expiry`.",
+    ),
     (ACKS, "Replies or acknowledgements received, out of those requested: `2/2`."),
     (PRIMARIES, "Primaries among them, of the N of the bucket: `2/3`."),
     (HINTED, "Replicas that fallbacks keep for nodes that were not reached."),

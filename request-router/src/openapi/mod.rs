@@ -94,6 +94,7 @@ mod tests {
     use crate::request::list::LIST_PARAMETERS;
     use crate::request::params::{
         CHANGE_PARAMETERS, DELETE_PARAMETERS, GET_PARAMETERS, POST_PARAMETERS, PUT_PARAMETERS,
+        TOUCH_PARAMETERS,
     };
     use crate::routes::Need;
 
@@ -136,7 +137,7 @@ mod tests {
             (object, "head", &GET_PARAMETERS),
             (object, "put", &PUT_PARAMETERS),
             (object, "post", &CHANGE_PARAMETERS),
-            (object, "patch", &PUT_PARAMETERS),
+            (object, "patch", &TOUCH_PARAMETERS),
             (object, "delete", &DELETE_PARAMETERS),
             (bucket, "post", &POST_PARAMETERS),
             (bucket, "get", &LIST_PARAMETERS),

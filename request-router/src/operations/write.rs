@@ -93,11 +93,11 @@ impl Write {
     }
 
     fn message(&self, content: ContentDto) -> PutMessage {
-        let random = || self.session.expiry.put_id(PutId::random(&mut OsEntropy));
+        let id = self.name.unwrap_or_else(|| PutId::random(&mut OsEntropy));
         PutMessage {
             bucket: self.object.bucket().as_str().to_owned(),
             key: self.object.key().clone(),
-            put_id: self.name.unwrap_or_else(random),
+            put_id: self.session.expiry.put_id(id),
             context: self.context.clone(),
             content,
             w: self.w,
@@ -167,6 +167,7 @@ impl Router {
         let (message, bytes) = match action {
             Action::Put(Value { bytes, content_type, meta, expires_at, kept_expires_at }) => {
                 self.metrics.value_bytes_in.observe(bytes.len() as f64);
+                let kept_expires_at = kept_expires_at.filter(|_| write.session.expiry.is_replace());
                 let (len, expires_at) =
                     (bytes.len(), expiry_to_ask(expires_at, props.ttl_s, kept_expires_at));
                 let value =

@@ -11,10 +11,12 @@ use dynamo_core::params::{BucketProps, Durability, Quorum, WriteQuorum};
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::clock::context::peek_fastest;
 use dynamo_core::versions::messages::coordinate::ReadOptions;
+use dynamo_core::versions::record::expiry::ExactExpiry;
 use http::HeaderMap;
 use http::Method;
 use service_kit::http::error::Problem;
 
+use super::headers::parse_expires_at;
 use super::query::Query;
 use super::{bad_parameter, headers};
 use crate::limits::ETAG_BYTES_MAX;
@@ -34,14 +36,18 @@ pub const GET_PARAMETERS: [&str; 10] = [
     "as_change",
 ];
 
-pub const PUT_PARAMETERS: [&str; 7] =
+pub const PUT_PARAMETERS: [&str; 8] =
+    ["w", "pw", "dw", "durability", "timeout_ms", "return_body", "ttl_s", "expiry"];
+
+pub const TOUCH_PARAMETERS: [&str; 7] =
     ["w", "pw", "dw", "durability", "timeout_ms", "return_body", "ttl_s"];
 
 pub const CHANGE_PARAMETERS: [&str; 8] =
     ["w", "pw", "dw", "durability", "timeout_ms", "return_body", "ttl_s", "convert"];
 
 /// Parameters of a put with a server-chosen key.
-pub const POST_PARAMETERS: [&str; 6] = ["w", "pw", "dw", "durability", "timeout_ms", "ttl_s"];
+pub const POST_PARAMETERS: [&str; 7] =
+    ["w", "pw", "dw", "durability", "timeout_ms", "ttl_s", "expiry"];
 
 pub const DELETE_PARAMETERS: [&str; 5] = ["w", "pw", "dw", "durability", "timeout_ms"];
 
@@ -124,6 +130,8 @@ pub struct PutParams {
     pub return_body: bool,
     /// Time to live in seconds; 0 for no expiry. Default: the value of the bucket.
     pub ttl_s: u64,
+    /// The expiry of a put, in the place of any time to live.
+    pub expiry: Option<ExactExpiry>,
     /// True if a change takes over a plain value.
     pub convert: bool,
 }
@@ -153,7 +161,7 @@ impl PutParams {
         headers: &HeaderMap,
         props: &BucketProps,
     ) -> Result<Self, Problem> {
-        let query = Query::parse(raw, &PUT_PARAMETERS)?;
+        let query = Query::parse(raw, &TOUCH_PARAMETERS)?;
         let ttl_s = touch_ttl_s(ttl_s(&query, 0)?, props)?;
         Self::of(&query, headers, props, ttl_s)
     }
@@ -171,6 +179,7 @@ impl PutParams {
             timeout: timeout(query, headers)?,
             return_body: query.switch("return_body")?.unwrap_or(false),
             ttl_s,
+            expiry: exact_expiry(query.text("expiry")?, query.bytes("ttl_s").is_some())?,
             convert: query.switch("convert")?.unwrap_or(false),
         })
     }
@@ -181,10 +190,33 @@ impl PutParams {
         Write { w, pw, durability, return_body, ..Write::new(object, started.plus(self.timeout)) }
     }
 
-    /// The expiry that the time to live gives.
+    /// The exact expiry, or else the one that the time to live gives.
     pub fn expires_at(&self, now: WallMs) -> Option<WallMs> {
-        expiry(self.ttl_s, now)
+        self.expiry.map_or_else(|| expiry(self.ttl_s, now), ExactExpiry::time)
     }
+}
+
+/// The parameter `expiry` of a put, which may also have a `ttl_s`.
+///
+/// Fails with 400 if it has both.
+pub(crate) fn exact_expiry(
+    text: Option<&str>,
+    has_ttl: bool,
+) -> Result<Option<ExactExpiry>, Problem> {
+    let Some(text) = text else { return Ok(None) };
+    if has_ttl {
+        return Err(bad_parameter("expiry", "cannot be combined with ttl_s"));
+    }
+    if text == ExactExpiry::NEVER {
+        return Ok(Some(ExactExpiry::Never));
+    }
+    let time = parse_expires_at(text).map_err(|_| {
+        bad_parameter(
+            "expiry",
+            "expected never, or a time such as 2030-08-01T12:00:00Z; in a query, write + as %2B",
+        )
+    })?;
+    Ok(Some(ExactExpiry::At(time)))
 }
 
 /// The expiry for a time to live; `None` for 0.

@@ -14,7 +14,7 @@ use dynamo_core::requests::quorum::{
 use dynamo_core::requests::write::ReadNeeds;
 use dynamo_core::ring::Role;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::client_view::{read_view, show_as_change};
+use dynamo_core::versions::client_view::{read_view, show_as_change, show_custom_expiry};
 use dynamo_core::versions::messages::coordinate::{Evidence, GetMessage, GetResponse, ReplicaView};
 use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult};
 use dynamo_core::versions::record::Record;
@@ -87,9 +87,10 @@ pub(super) fn shown(
         metrics.fallbacks_used.inc();
     }
     let token = |context: &_| node.token(&request.object, context);
-    let (versions, values) =
-        read_view(&outcome.record, node.clock.wall(), values, outcome.fastest, token)
-            .map_err(|error| context_too_long(&error))?;
+    let now = node.clock.wall();
+    let (mut versions, values) = read_view(&outcome.record, now, values, outcome.fastest, token)
+        .map_err(|error| context_too_long(&error))?;
+    show_custom_expiry(&outcome.record, now, request.props.ttl_s, &mut versions);
     metrics.versions_per_read.observe(versions.sibling_count as f64);
     let replicas = outcome.replicas.iter().map(ReplicaView::from).collect();
     Ok((GetResponse { versions, evidence: evidence(node, request, outcome), replicas }, values))

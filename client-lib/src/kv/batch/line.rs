@@ -19,7 +19,7 @@ use crate::kv::evidence::Evidence;
 use crate::kv::get::GetResult;
 use crate::kv::operation::PutContent;
 use crate::kv::routed::{
-    get_result, one_version, put_result, rfc3339, touch_seconds, whole_seconds,
+    expiry_text, get_result, one_version, put_result, touch_seconds, whole_seconds,
 };
 use crate::kv::version::Siblings;
 use crate::transport::exchange::Answer;
@@ -40,7 +40,7 @@ struct Line<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     ttl_s: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    expires_at: Option<String>,
+    expiry: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -70,7 +70,7 @@ pub(super) fn write(operation: &Operation) -> Option<Vec<u8>> {
         content_type: None,
         meta: None,
         ttl_s: None,
-        expires_at: None,
+        expiry: None,
         value: None,
         value_base64: None,
         change: None,
@@ -89,13 +89,14 @@ pub(super) fn write(operation: &Operation) -> Option<Vec<u8>> {
             line.op = "delete";
             line.idempotency_key = Some(put.put_id.to_string());
             line.context = put.context.as_ref().map(|context| context.as_str());
-            if let PutContent::Value { bytes, content_type, meta, ttl, kept_expiry } = &put.content
+            if let PutContent::Value { bytes, content_type, meta, ttl, exact_expiry, .. } =
+                &put.content
             {
                 line.op = "put";
                 line.content_type = content_type.as_deref();
                 line.meta = (!meta.is_empty()).then_some(meta);
                 line.ttl_s = ttl.map(whole_seconds);
-                line.expires_at = kept_expiry.and_then(rfc3339);
+                line.expiry = exact_expiry.map(expiry_text);
                 match std::str::from_utf8(bytes) {
                     Ok(text) => line.value = Some(text),
                     Err(_) => line.value_base64 = Some(STANDARD.encode(bytes)),
@@ -228,7 +229,7 @@ mod tests {
             r#"{"op":"get","bucket":"b","key":"a%20b/%C3%A9%25"}"#,
             r#"{"op":"put","bucket":"b","key":"k","idempotency_key":"ID","content_type":"text/plain","meta":{"a":"b"},"value":"\"é\n"}"#,
             r#"{"op":"put","bucket":"b","key":"%00%FF","idempotency_key":"ID","ttl_s":2,"value_base64":"/w=="}"#,
-            r#"{"op":"put","bucket":"b","key":"k","context":"CTX","idempotency_key":"ID","expires_at":"1970-01-01T00:00:00Z","value":""}"#,
+            r#"{"op":"put","bucket":"b","key":"k","context":"CTX","idempotency_key":"ID","expiry":"1970-01-01T00:00:00Z","value":""}"#,
             r#"{"op":"delete","bucket":"b","key":"k","context":"CTX","idempotency_key":"ID"}"#,
         ];
         for (line, text) in written.iter().zip(expected) {

@@ -136,6 +136,7 @@ mod tests {
                 meta: Default::default(),
                 ttl: None,
                 kept_expiry: None,
+                exact_expiry: None,
             },
             context: None,
             w,

@@ -58,7 +58,7 @@ pub struct SessionHints {
     /// True for a touch whose client has given a time to live, not a deadline.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_renewal: bool,
-    /// Applies in every bucket. Only the Redis protocol sets it.
+    /// Applies in every bucket.
     #[serde(skip_serializing_if = "ExpiryRule::is_replace")]
     pub expiry: ExpiryRule,
 }

@@ -24,6 +24,7 @@ use crate::versions::crdt::visible::distinct;
 use crate::versions::idempotency::cache::{AppliedPut, PutsOf};
 use crate::versions::messages::coordinate::{SiblingView, VersionsView};
 use crate::versions::record::digest::Etag;
+use crate::versions::record::expiry::custom_expiry;
 use crate::versions::record::{Content, Record, Sibling};
 
 /// The entity tag of the versions that a reader at `now` is shown; `None` if there are none.
@@ -147,6 +148,13 @@ pub fn read_view<E>(
     Ok(view(record, now, Shown { context, siblings: true, values }))
 }
 
+/// Adds the [`custom_expiry`] to the view of a read at `now`, in a bucket with `ttl_s`.
+pub fn show_custom_expiry(record: &Record, now: WallMs, ttl_s: u64, view: &mut VersionsView) {
+    if ttl_s > 0 && view.siblings.iter().all(|sibling| sibling.kind.is_none()) {
+        view.custom_expiry = custom_expiry(record.visible(now), ttl_s);
+    }
+}
+
 /// Makes a view of `record` show what a copy needs: a CRDT as the change that makes it, and whether
 /// the expiry was requested.
 pub fn show_as_change(record: &Record, view: &mut VersionsView, values: &mut [Bytes]) {
@@ -259,6 +267,7 @@ fn view(record: &Record, now: WallMs, shown: Shown) -> (VersionsView, Vec<Bytes>
         values: shown.values,
         siblings,
         sibling_count: distinct.len(),
+        custom_expiry: None,
     };
     (versions, values)
 }

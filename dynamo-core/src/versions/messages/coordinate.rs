@@ -10,6 +10,7 @@ use crate::params::{Durability, Quorum, Reconciliation, WriteQuorum};
 use crate::time::WallMs;
 use crate::versions::apply::delete_wins::SessionHints;
 use crate::versions::crdt::change::Kind;
+use crate::versions::record::expiry::ExactExpiry;
 use crate::wire::key_text;
 
 /// `POST` of a [`GetMessage`] frame (no body bytes); returns a [`GetResponse`] frame.
@@ -226,6 +227,9 @@ pub struct VersionsView {
     pub siblings: Vec<SiblingView>,
     /// Number of live siblings, even if they are not listed.
     pub sibling_count: usize,
+    /// Their expiry, if the bucket has a TTL and the expiry is not from it. Only a read tells.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub custom_expiry: Option<ExactExpiry>,
 }
 
 /// Facts about the handling of a request, for the response's headers.

@@ -1,14 +1,18 @@
 //! The expiry that a write sets, and whether a client has requested it.
 //!
 //! A plain value records a request in its put id, and a CRDT in its expiry marks. Earlier releases
-//! read both.
+//! read both. Most puts with a time to live have no such mark, so a read infers from the times whether
+//! an expiry is the bucket's ([`custom_expiry`]).
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_128;
 
+use super::{Content, Sibling};
 use crate::cluster_version::{ClusterVersion, Format};
 use crate::id::PutId;
+use crate::limits::{EXPIRY_TOLERANCE_MS_MAX, EXPIRY_TOLERANCE_MS_MIN};
 use crate::time::WallMs;
 
 /// The first bits of the id of a put with a requested expiry.
@@ -16,6 +20,26 @@ const REQUESTED: u128 = u32::from_be_bytes(*b"\0exp") as u128;
 
 /// The bits of such an id that stay random.
 const RANDOM_BITS: u32 = 96;
+
+/// An expiry that a put asks for, whatever the TTL of its bucket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ExactExpiry {
+    At(WallMs),
+    Never,
+}
+
+impl ExactExpiry {
+    /// The word for [`Self::Never`] in a request or response.
+    pub const NEVER: &str = "never";
+
+    pub fn time(self) -> Option<WallMs> {
+        match self {
+            Self::At(time) => Some(time),
+            Self::Never => None,
+        }
+    }
+}
 
 /// How the expiry of a write relates to the stored one, and to the TTL of the bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -42,12 +66,19 @@ impl ExpiryRule {
         if self == Self::Requested { 0 } else { ttl_s }
     }
 
-    /// The id for a write under this rule, made from a `random` one.
-    pub fn put_id(self, random: PutId) -> PutId {
+    /// The rule of a put that asks for the `exact` expiry, if any.
+    pub fn of_put(exact: Option<ExactExpiry>) -> Self {
+        Self::of_copy(exact.is_some())
+    }
+
+    /// The id for a write under this rule. All attempts of the write get the same one from `given`.
+    pub fn put_id(self, given: PutId) -> PutId {
         if self != Self::Requested {
-            return random;
+            return given;
         }
-        PutId((REQUESTED << RANDOM_BITS) | (random.0 % (1 << RANDOM_BITS)))
+        // A client's ids can differ in their first bits alone.
+        let hash = xxh3_128(&given.0.to_be_bytes());
+        PutId((REQUESTED << RANDOM_BITS) | (hash % (1 << RANDOM_BITS)))
     }
 
     /// The rule of a write that copies a value with its expiry.
@@ -64,6 +95,28 @@ impl ExpiryRule {
 /// True for the id of a put with [`ExpiryRule::Requested`].
 pub(super) fn is_requested_by(put: PutId) -> bool {
     put.0 >> RANDOM_BITS == REQUESTED
+}
+
+/// The expiry that a client must ask for when it replaces the plain `versions`, in a bucket with `ttl_s`.
+/// `None` if the bucket's TTL may renew them. The version that lives longest decides.
+///
+/// Invariant: a value whose last put or touch got the bucket's TTL keeps sliding, and a value whose put
+/// had an [`ExactExpiry`] never begins to, even at the moment when the time left equals that TTL.
+pub fn custom_expiry<'a>(
+    versions: impl IntoIterator<Item = &'a Sibling>,
+    ttl_s: u64,
+) -> Option<ExactExpiry> {
+    let with_expiry = versions.into_iter().filter_map(|version| match &version.content {
+        Content::Value(value) => Some((version, value.expires_at)),
+        Content::Tombstone => None,
+    });
+    let (longest, expires_at) = with_expiry.max_by_key(|(_, at)| (at.is_none(), *at))?;
+    let Some(expires_at) = expires_at else { return Some(ExactExpiry::Never) };
+    let written = longest.stamp.max(longest.touched_at()).wall();
+    let ttl_ms = ttl_s.saturating_mul(1000);
+    let tolerance_ms = (ttl_ms / 10).clamp(EXPIRY_TOLERANCE_MS_MIN, EXPIRY_TOLERANCE_MS_MAX);
+    let is_default = expires_at.0.abs_diff(written.0.saturating_add(ttl_ms)) <= tolerance_ms;
+    (!is_default || is_requested_by(longest.put_id)).then_some(ExactExpiry::At(expires_at))
 }
 
 /// The expiry of a value that is written at `now`; `None` if it never expires. It is the first of
@@ -113,6 +166,13 @@ mod tests {
             let sent = expiry_to_ask(asked, ttl_s, kept);
             assert_eq!(expiry_of_put(sent, ttl_s, None, now), expected, "if `kept` is skipped");
         }
+    }
+
+    #[test]
+    fn ids_that_differ_only_in_their_first_bits_stay_different() {
+        let ids = [1, 2].map(|first: u128| ExpiryRule::Requested.put_id(PutId(first << 120)));
+        assert_ne!(ids[0], ids[1]);
+        assert!(ids.into_iter().all(is_requested_by));
     }
 
     #[test]

@@ -385,6 +385,7 @@ fn coordinate_messages_v1() {
         etag: Some("0123456789abcdef".into()),
         deleted: false,
         expired: false,
+        custom_expiry: None,
         values: true,
         siblings: vec![SiblingView {
             etag: "fedcba9876543210".into(),

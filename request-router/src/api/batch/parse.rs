@@ -16,6 +16,7 @@ use dynamo_core::params::BucketProps;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::clock::context::peek_fastest;
 use dynamo_core::versions::messages::coordinate::ReadOptions;
+use dynamo_core::versions::record::expiry::{ExactExpiry, ExpiryRule};
 use dynamo_core::wire::headers::META_PREFIX;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use serde::de::{Deserializer, MapAccess, Visitor};
@@ -29,7 +30,7 @@ use sha2::{Digest, Sha256};
 use crate::limits::{BATCH_ITEMS_MAX, BATCH_PARSED_AT_ONCE};
 use crate::operations::{Action, Get, Operation, Value, Write};
 use crate::request::headers::{self, parse_content_type, parse_expires_at, parse_put_id};
-use crate::request::params::{expiry, quorum, touch_ttl_s, write_quorum};
+use crate::request::params::{exact_expiry, expiry, quorum, touch_ttl_s, write_quorum};
 use crate::request::query::Query;
 use crate::request::{bad_header, path, ttl};
 use crate::ring_view::RingView;
@@ -52,6 +53,7 @@ pub(crate) struct Line {
     meta: Option<Meta>,
     ttl_s: Option<Box<RawValue>>,
     expires_at: Option<String>,
+    expiry: Option<String>,
     idempotency_key: Option<String>,
     change: Option<Box<RawValue>>,
 }
@@ -150,19 +152,21 @@ impl Parser<'_> {
             (write_quorum(self.query, props.n)?, self.query.parsed("durability")?);
         let name = line.idempotency_key.as_ref().map(parse_put_id).transpose()?;
         let name = name.or_else(|| self.id_of(number));
-        let write = Write { w, durability, name, context, ..Write::new(object, self.deadline) };
+        let mut write = Write { w, durability, name, context, ..Write::new(object, self.deadline) };
         if line.op == Op::Delete {
             refuse_fields_of_puts(&line)?;
             return Ok(Operation::Write(write, Action::Delete));
         }
         let expires_at = expiry(ttl_s(&line, &props)?, self.app.clock.wall());
         if line.op == Op::Put {
+            let exact = exact_expiry(line.expiry.as_deref(), line.ttl_s.is_some())?;
+            write.session.expiry = ExpiryRule::of_put(exact);
             let value = Value {
                 content_type: line.content_type.as_ref().map(parse_content_type).transpose()?,
                 meta: headers::meta(&meta)?,
                 kept_expires_at: line.expires_at.as_ref().map(parse_expires_at).transpose()?,
                 bytes: self.within_limit(value(line)?)?,
-                expires_at,
+                expires_at: exact.map_or(expires_at, ExactExpiry::time),
             };
             return Ok(Operation::Write(write, Action::Put(value)));
         }
@@ -298,6 +302,7 @@ fn refuse_fields_of_puts(line: &Line) -> Result<(), Problem> {
         ("meta", line.meta.is_some()),
         ("ttl_s", line.ttl_s.is_some()),
         ("expires_at", line.expires_at.is_some()),
+        ("expiry", line.expiry.is_some()),
     ];
     match given.into_iter().find(|(_, is_given)| *is_given) {
         Some((name, _)) => Err(bad_request(&format!("'{name}' is only allowed in a put"))),

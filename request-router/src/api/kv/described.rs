@@ -93,6 +93,15 @@ pub(super) struct ValueQuery {
     ttl_s: Option<u64>,
 }
 
+/// Query parameters of writes with a plain value.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ExpiryQuery {
+    /// The exact time at which the value expires, in RFC 3339, or `never`. It overrides the TTL of the
+    /// bucket, and cannot be combined with `ttl_s`.
+    expiry: Option<String>,
+}
+
 /// Query parameters of a change.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]

@@ -13,8 +13,8 @@ use axum::response::Response;
 use service_kit::http::error::{ErrorCode, Problem};
 
 use described::{
-    BucketPath, ChangeQuery, KeyHeaders, ObjectPath, ReadHeaders, ReadQuery, TouchQuery,
-    ValueHeaders, ValueQuery, WriteHeaders, WriteQuery,
+    BucketPath, ChangeQuery, ExpiryQuery, KeyHeaders, ObjectPath, ReadHeaders, ReadQuery,
+    TouchQuery, ValueHeaders, ValueQuery, WriteHeaders, WriteQuery,
 };
 
 use super::call::Call;
@@ -75,7 +75,7 @@ pub async fn head(state: State<App>, request: Request) -> Response {
 /// Without a context it is a blind write, concurrent with the stored versions. The body is stored
 /// as it is.
 #[utoipa::path(put, operation_id = "put_object", path = "/v1/kv/{bucket}/{key}", tag = "objects",
-    params(ObjectPath, WriteQuery, ValueQuery,
+    params(ObjectPath, WriteQuery, ValueQuery, ExpiryQuery,
         ("return_body" = Option<bool>, Query, description = "Return the resulting versions."),
         KeyHeaders, WriteHeaders, TimeoutHeader, ValueHeaders, DigestHeaders, RepeatedHeader),
     request_body(content = Vec<u8>, content_type = "application/octet-stream",
@@ -177,7 +177,7 @@ pub async fn delete(State(app): State<App>, request: Request) -> Response {
 /// The key is a UUID version 7. With an Idempotency-Key it is derived from that header, so that a
 /// retry does not create a second object.
 #[utoipa::path(post, operation_id = "create_object", path = "/v1/kv/{bucket}", tag = "objects",
-    params(BucketPath, WriteQuery, ValueQuery, WriteHeaders, TimeoutHeader, ValueHeaders,
+    params(BucketPath, WriteQuery, ValueQuery, ExpiryQuery, WriteHeaders, TimeoutHeader, ValueHeaders,
         DigestHeaders, RepeatedHeader),
     request_body(content = Vec<u8>, content_type = "application/octet-stream",
         description = "At most 1 MiB; the Content-Type is stored with it"),

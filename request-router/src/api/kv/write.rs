@@ -10,6 +10,7 @@ use dynamo_core::entropy::Entropy;
 use dynamo_core::id::PutId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::versions::apply::delete_wins::SessionHints;
+use dynamo_core::versions::record::expiry::ExpiryRule;
 use http::{HeaderMap, HeaderValue};
 use service_kit::auth::scope::Scope;
 use service_kit::http::body::{BodyLimits, BodyReader, ByteReservation};
@@ -94,8 +95,11 @@ pub(super) fn with_params(
         call.permit(Scope::Read, object.bucket())?;
     }
     let context = headers::context(call.headers())?;
-    let session =
-        SessionHints { unless_deleted: is_unless_deleted(call.headers()), ..Default::default() };
+    let session = SessionHints {
+        unless_deleted: is_unless_deleted(call.headers()),
+        expiry: ExpiryRule::of_put(params.expiry),
+        ..Default::default()
+    };
     Ok(Write { name, context, condition, session, ..params.write(object, call.started()) })
 }
 
