@@ -84,7 +84,8 @@ const (
 )
 
 // Update reads a key, and replaces its siblings with the result of merge, which runs again after a conflict.
-// An error of merge is returned unchanged. The expiry is kept unless there is a TTL, but the metadata is not.
+// An error of merge is returned unchanged. Without [WithTTL] the expiry is kept, and one that came from
+// the bucket's TTL is renewed. The metadata is not kept.
 //
 // Update is not atomic: concurrent updates become siblings, and equal ones collapse, so count with
 // [Increment] instead. It refuses a CRDT with [ErrWrongType]. After [ErrOutcomeUnknown] it is not retryable,
@@ -94,7 +95,7 @@ func (b *Bucket) Update(ctx context.Context, key string, merge MergeFunc, option
 		return WriteResult{}, err
 	}
 	for round := 1; ; round++ {
-		read, err := b.Get(ctx, key, optionsFor(forGet, options)...)
+		read, err := b.readForUpdate(ctx, key, optionsFor(forGet, options))
 		if err != nil {
 			return WriteResult{}, err
 		}
@@ -120,8 +121,13 @@ func (b *Bucket) Update(ctx context.Context, key string, merge MergeFunc, option
 	}
 }
 
-func (b *Bucket) replace(ctx context.Context, key string, read Object, value any, options []Option) (WriteResult, error) {
-	options = slices.Concat(options, []Option{WithCausalContext(read.Context), WithExpiresAt(read.ExpiresAt())})
+func (b *Bucket) readForUpdate(ctx context.Context, key string, options []Option) (updateRead, error) {
+	read, err := send(ctx, b.client, objectRequest(forGet, http.MethodGet, b.name, key, options), parseUpdateRead)
+	return read, err.orNil()
+}
+
+func (b *Bucket) replace(ctx context.Context, key string, read updateRead, value any, options []Option) (WriteResult, error) {
+	options = slices.Concat(options, []Option{WithCausalContext(read.Context), keepExpiry(read)})
 	switch {
 	// A delete without a context would remove a value that was written after the read.
 	case value == KeepValue, value == DeleteValue && !read.Exists():

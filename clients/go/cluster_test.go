@@ -132,6 +132,7 @@ func TestSecuredCluster(t *testing.T) {
 		"values": testValues, "keys": testKeys, "siblings": testSiblings, "conditions": testConditions,
 		"changes": testChanges, "touches": testTouches, "credentials": testCredentials, "losses": testLosses,
 		"batches": testBatches, "listings": testListings, "watches": testWatches, "feeds": testFeeds,
+		"expiries": testExpiries,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, c, connect(t, c.config).Bucket(name)) })
 	}

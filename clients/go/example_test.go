@@ -62,8 +62,7 @@ func ExampleBucket_ChangeAndGet() {
 }
 
 // A session check must test Exists. First run
-// "atoll bucket set sessions --delete-wins --pr 2 --pw 2 --ttl-s 30m --touch-interval-s 3m".
-// On a single host, leave out --pr and --pw, as docs/reliability.md#settings-for-sessions explains.
+// "atoll bucket set sessions --delete-wins --ttl-s 30m --touch-interval-s 3m".
 func ExampleBucket_TouchAndGet() {
 	client, err := atoll.New(atoll.Config{Endpoints: []string{"http://127.0.0.1:7700"}})
 	if err != nil {

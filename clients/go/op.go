@@ -58,7 +58,7 @@ type opJSON struct {
 	IdempotencyKey string            `json:"idempotency_key,omitzero"`
 	Context        string            `json:"context,omitzero"`
 	TTL            json.Number       `json:"ttl_s,omitzero"`
-	ExpiresAt      string            `json:"expires_at,omitzero"`
+	Expiry         string            `json:"expiry,omitzero"`
 	Meta           map[string]string `json:"meta,omitzero"`
 	ContentType    string            `json:"content_type,omitzero"`
 	Value          []byte            `json:"value_base64,omitzero"`
@@ -79,7 +79,7 @@ func (op Op) line() (*line, *Error) {
 	r := objectRequest(op.kind, "", op.bucket, op.key, op.options)
 	document := opJSON{
 		Op: op.name, Bucket: op.bucket, Key: escape(op.key), IdempotencyKey: r.idempotencyKey, Context: r.header.Get(headerContext),
-		TTL: json.Number(r.query.Get("ttl_s")), ExpiresAt: r.header.Get(headerExpiresAt), Meta: metaOf(r.header),
+		TTL: json.Number(r.query.Get("ttl_s")), Expiry: r.query.Get("expiry"), Meta: metaOf(r.header),
 	}
 	switch op.kind {
 	case forOpPut:

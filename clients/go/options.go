@@ -108,16 +108,39 @@ func WithTTL(ttl time.Duration) Option {
 	return Option{"WithTTL", forValues | forChange | forOpChange | forTouch | forOpTouch, func(r *request) { r.setTTL(ttl) }}
 }
 
-// WithoutExpiry makes a touch remove the expiry.
-func WithoutExpiry() Option { return queryOption("WithoutExpiry", forTouch|forOpTouch, "ttl_s", "0") }
+// WithoutExpiry makes a put or touch leave the value without an expiry, whatever the bucket's TTL.
+// In a put, [WithTTL] overrides it.
+func WithoutExpiry() Option {
+	return Option{"WithoutExpiry", forPut | forOpPut | forTouch | forOpTouch, func(r *request) {
+		if r.kind&(forTouch|forOpTouch) != 0 {
+			r.query.Set("ttl_s", "0")
+		} else {
+			r.query.Set("expiry", "never")
+		}
+	}}
+}
 
-// WithExpiresAt sets the expiry in a put, unless the call or the bucket has a TTL. The zero time sets none.
+// WithExpiresAt sets the expiry in a put, whatever the bucket's TTL. [WithTTL] overrides it.
+// With the zero time, the option does nothing.
 func WithExpiresAt(at time.Time) Option {
-	text := ""
-	if !at.IsZero() {
-		text = at.UTC().Format("2006-01-02T15:04:05.000Z")
+	return queryOption("WithExpiresAt", forPut|forOpPut, "expiry", formatTime(at))
+}
+
+// keepExpiry makes a put keep the expiry of a read. Unlike the parameter, the header yields to the bucket's TTL,
+// so a session keeps sliding.
+func keepExpiry(read updateRead) Option {
+	if read.customExpiry != "" {
+		return queryOption("keepExpiry", forPut, "expiry", read.customExpiry)
 	}
-	return headerOption("WithExpiresAt", forPut|forOpPut, headerExpiresAt, text)
+	return headerOption("keepExpiry", forPut, headerExpiresAt, formatTime(read.ExpiresAt()))
+}
+
+// formatTime returns an empty string for the zero time.
+func formatTime(at time.Time) string {
+	if at.IsZero() {
+		return ""
+	}
+	return at.UTC().Format("2006-01-02T15:04:05.000Z")
 }
 
 // WithContentType sets the content type in a put or update.

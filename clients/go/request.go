@@ -18,6 +18,7 @@ import (
 
 const (
 	headerContext        = "X-Atoll-Context"
+	headerCustomExpiry   = "X-Atoll-Custom-Expiry"
 	headerExpiresAt      = "X-Atoll-Expires-At"
 	headerHedge          = "X-Atoll-Hedge"
 	headerMetaPrefix     = "X-Atoll-Meta-"
@@ -31,6 +32,7 @@ const (
 
 // request can be sent to any endpoint, any number of times.
 type request struct {
+	kind callKind
 	// operation and bucket name the span.
 	operation, bucket string
 	method, path      string
@@ -61,7 +63,7 @@ var operationNames = map[callKind]string{
 }
 
 func newRequest(kind callKind, method, path string, options []Option) *request {
-	r := &request{operation: operationNames[kind], method: method, path: path, query: url.Values{}, header: http.Header{}}
+	r := &request{kind: kind, operation: operationNames[kind], method: method, path: path, query: url.Values{}, header: http.Header{}}
 	r.isWrite, r.mayBeAbsent = kind&(forWrites|forWriteOps) != 0, kind&(forGet|forWatch|forTouch) != 0
 	for _, option := range options {
 		if option.kinds&kind != 0 {
@@ -69,6 +71,10 @@ func newRequest(kind callKind, method, path string, options []Option) *request {
 		} else if option.apply != nil {
 			r.fail(invalid("%s does not apply to this call", option.name))
 		}
+	}
+	// A router refuses to get both, so the TTL wins here.
+	if r.query.Has("ttl_s") {
+		r.query.Del("expiry")
 	}
 	r.fail(checkHeader(r.header))
 	r.checkRemoval(kind&(forDelete|forOpDelete) != 0)

@@ -4,8 +4,9 @@ import type { Change } from './change.js';
 import { monotonicMs } from './clock.js';
 import { contextInBatch } from './conditions.js';
 import {
-  encodeTime,
+  encodeExpiry,
   encodeValue,
+  expiryFields,
   type Key,
   parseObject,
   percentEncode,
@@ -183,8 +184,7 @@ function valueFields(value: Value, options: ValueOptions): object {
     ...(text === undefined ? { value_base64: toBase64(bytes) } : { value: text }),
     content_type: options.contentType ?? contentType,
     meta: options.meta,
-    ttl_s: options.ttlSeconds,
-    expires_at: encodeTime(options.expiresAt),
+    ...expiryFields(options.ttlSeconds, encodeExpiry(options.expiresAt)),
   };
 }
 

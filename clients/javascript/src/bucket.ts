@@ -2,8 +2,9 @@ import type { Change } from './change.js';
 import { conditionHeaders, type Effect } from './conditions.js';
 import {
   bucketPath,
-  encodeTime,
+  encodeExpiry,
   encodeValue,
+  expiryFields,
   type Key,
   keyPath,
   randomName,
@@ -71,6 +72,14 @@ export type Merge = (siblings: readonly Version[]) => Merged | Promise<Merged>;
 
 type Write = Omit<ApiRequest, 'path'> & { effect: Effect };
 
+/** What a put says about its expiry, apart from a TTL. */
+interface Expiry {
+  /** A time or `never`. It overrides the bucket's TTL. */
+  exact: string | undefined;
+  /** The time from a read. It yields to the bucket's TTL, so a session keeps sliding. */
+  kept?: string | undefined;
+}
+
 /** The objects of one bucket. A bucket need not be created. */
 export class Bucket {
   readonly name: string;
@@ -86,34 +95,30 @@ export class Bucket {
   /** Reads an object. A missing one is not an error: it has no siblings. */
   async get(key: Key, options: GetOptions = {}): Promise<ReadResult> {
     checkSpelling.get(options);
-    return this.#get(key, options);
+    return this.#get(key, options, readResult);
   }
 
-  async #get(key: Key, options: GetOptions): Promise<ReadResult> {
+  async #get<Result>(key: Key, options: GetOptions, parse: (answer: Answer) => Result): Promise<Result> {
     const request = this.#getRequest(key, options);
     const operation: Operation = { name: 'get', bucket: this.name };
-    return traced(operation, async (span) => readResult(await this.#transport.send(request, options, span)));
+    return traced(operation, async (span) => parse(await this.#transport.send(request, options, span)));
   }
 
   /** Stores a value. Without the `context` of a read, an existing value is kept as a sibling. */
   async put(key: Key, value: Value, options: PutOptions = {}): Promise<WriteResult> {
     checkSpelling.put(options);
-    return this.#put(key, value, options);
+    return this.#put(key, value, options, { exact: encodeExpiry(options.expiresAt) });
   }
 
-  #put(key: Key, value: Value, options: PutOptions): Promise<WriteResult> {
+  #put(key: Key, value: Value, options: Omit<PutOptions, 'expiresAt'>, expiry: Expiry): Promise<WriteResult> {
     const { bytes, contentType } = encodeValue(value);
     const headers = {
       'content-type': options.contentType ?? contentType,
-      'x-atoll-expires-at': encodeTime(options.expiresAt),
+      'x-atoll-expires-at': expiry.kept,
       ...metaHeaders(options.meta),
     };
-    return this.#write(
-      key,
-      { effect: 'put', method: 'PUT', query: { ttl_s: options.ttlSeconds }, headers, body: bytes },
-      options,
-      writeResult,
-    );
+    const query = expiryFields(options.ttlSeconds, expiry.exact);
+    return this.#write(key, { effect: 'put', method: 'PUT', query, headers, body: bytes }, options, writeResult);
   }
 
   /** Deletes the versions of `context`, or without one all that a read finds. */
@@ -154,16 +159,17 @@ export class Bucket {
   }
 
   /**
-   * Reads an object, and replaces its siblings with the result of `merge`. The result keeps their expiry. This is not a
-   * lock: a concurrent write becomes a sibling, which the next update merges. Throws `wrong_type` for a counter, set,
-   * register or map.
+   * Reads an object, and replaces its siblings with the result of `merge`. The result keeps their expiry, and one that
+   * came from the bucket's TTL is renewed. This is not a lock: a concurrent write becomes a sibling, which the next
+   * update merges. Throws `wrong_type` for a counter, set, register or map.
    */
   async update(key: Key, merge: Merge, options: UpdateOptions = {}): Promise<WriteResult> {
     checkSpelling.update(options);
     // Unlike the spread below, this also finds a condition that is inherited or a getter of a class.
     const { ifMatch, ifNoneMatch }: DeleteOptions = options;
     for (let round = 1; ; round++) {
-      const { siblings, context, expiresAt } = await this.#get(key, options);
+      const { read, expiry } = await this.#get(key, options, readForUpdate);
+      const { siblings, context } = read;
       const type = siblings.find((version) => version.type)?.type;
       if (type)
         throw invalid(`the key has a ${type}, and update would turn it into a plain value; use change`, 'wrong_type');
@@ -173,9 +179,9 @@ export class Bucket {
       if (action === 'keep' || (action === 'delete' && siblings.length === 0)) {
         return { context, etag: siblings.length === 1 ? siblings[0]?.etag : undefined };
       }
-      const write = { ...options, ifMatch, ifNoneMatch, context, expiresAt, idempotencyKey: undefined };
+      const write = { ...options, ifMatch, ifNoneMatch, context, idempotencyKey: undefined };
       try {
-        return await (action === 'delete' ? this.#delete(key, write) : this.#put(key, merged as Value, write));
+        return await (action === 'delete' ? this.#delete(key, write) : this.#put(key, merged as Value, write, expiry));
       } catch (error) {
         const isConflict = error instanceof AtollError && error.status === 409 && error.outcome === 'not_applied';
         if (!isConflict || round === ROUNDS) throw error;
@@ -244,6 +250,13 @@ export class Bucket {
     const operation: Operation = { name: typeof effect === 'string' ? effect : 'change', bucket: this.name };
     return traced(operation, async (span) => parse(await this.#transport.send(request, options, span), idempotencyKey));
   }
+}
+
+/** A read, and what a put must send to keep its expiry. */
+function readForUpdate(answer: Answer): { read: ReadResult; expiry: Expiry } {
+  const read = readResult(answer);
+  const exact = answer.headers.get('x-atoll-custom-expiry') ?? undefined;
+  return { read, expiry: { exact, kept: encodeExpiry(read.expiresAt) } };
 }
 
 function changeRequest(change: Change, options: ChangeOptions, returnBody?: true): Write {

@@ -112,10 +112,16 @@ export function stringify(value: unknown): string {
   return text;
 }
 
-export function encodeTime(time: Date | undefined): string | undefined {
-  if (time === undefined) return undefined;
-  if (kindOf(time) !== 'Date' || Number.isNaN(time.getTime())) throw invalid('expiresAt is not a valid Date');
+export function encodeExpiry(time: Date | 'never' | undefined): string | undefined {
+  if (time === undefined || time === 'never') return time;
+  if (kindOf(time) !== 'Date' || Number.isNaN(time.getTime()))
+    throw invalid("expiresAt must be a valid Date or 'never'");
   return time.toISOString();
+}
+
+/** The parameters of a put, or the fields of its line in a batch. A router refuses to get both, so the TTL wins here. */
+export function expiryFields(ttlSeconds: number | undefined, expiry: string | undefined): Query {
+  return { ttl_s: ttlSeconds, expiry: ttlSeconds == null ? expiry : undefined };
 }
 
 /** The headers that have a value. Errors do not show the value, which may be a secret. */

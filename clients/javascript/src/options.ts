@@ -54,8 +54,8 @@ export interface ValueOptions {
   meta?: Record<string, string> | undefined;
   /** Time to live, in whole seconds. */
   ttlSeconds?: number | undefined;
-  /** Keeps the `expiresAt` of a read, unless `ttlSeconds` or the bucket sets another expiry. */
-  expiresAt?: Date | undefined;
+  /** The exact expiry. It overrides the bucket's TTL, and `ttlSeconds` overrides it. */
+  expiresAt?: Date | 'never' | undefined;
 }
 
 export interface PutOptions extends DeleteOptions, ValueOptions {}

@@ -123,6 +123,10 @@ export class Cluster {
     return this.#set(bucket, ['--delete-wins', '--touch-interval-s', '10m'], /"delete_wins":true/);
   }
 
+  setTtl(bucket, seconds, ...flags) {
+    return this.#set(bucket, ['--ttl-s', String(seconds), ...flags], new RegExp(`"ttl_s":${seconds}`));
+  }
+
   enableFeed(bucket, seconds = 600) {
     return this.#set(bucket, ['--feed-s', String(seconds)], new RegExp(`"feed_s":${seconds}`));
   }

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { AtollError, Client, DELETE, KEEP } from 'atoll-client';
 import { Cluster, collect, texts } from './cluster.js';
 import { runExamples } from './readme.js';
@@ -79,6 +80,44 @@ test('an update keeps the latest expiry, unless it sets one', async () => {
   await bucket.put('ttl', 'for ever');
   assert.equal(await update(), undefined);
 });
+
+const DAY_S = 86_400;
+const inDays = (days) => new Date(Date.now() + days * DAY_S * 1000);
+const daysLeft = (time) => time && Math.round((time - Date.now()) / 1000 / DAY_S);
+
+async function checkUpdates(codes, key, days, slides) {
+  const expiry = async () => (await codes.get(key)).expiresAt;
+  const first = await expiry();
+  assert.equal(daysLeft(first), days, key);
+  for (const value of ['2', '3']) {
+    await sleep(5);
+    await codes.update(key, () => value);
+  }
+  if (slides) assert.ok((await expiry()) > first, key);
+  else assert.deepEqual(await expiry(), first, key);
+  await codes.update(key, () => '4', { ttlSeconds: 2 * DAY_S });
+  assert.equal(daysLeft(await expiry()), 2, key);
+}
+
+for (const [name, ...flags] of [['codes'], ['sliding-sessions', '--delete-wins']]) {
+  test(`the TTL of the bucket ${name} is only a default`, async () => {
+    await cluster.setTtl(name, 30 * DAY_S, ...flags);
+    const codes = client.bucket(name);
+    for (const [key, options, days] of [
+      ['default', { expiresAt: undefined }, 30],
+      ['short', { ttlSeconds: DAY_S }, 1],
+      ['long', { expiresAt: inDays(90) }, 90],
+      ['equal', { expiresAt: inDays(30) }, 30],
+      ['never', { expiresAt: 'never' }, undefined],
+      ['both', { ttlSeconds: DAY_S, expiresAt: 'never' }, 1],
+    ]) {
+      await codes.put(key, '1', options);
+      const [line] = await client.batch([{ op: 'put', bucket: name, key: `batch-${key}`, value: '1', ...options }]);
+      assert.ifError(line.error);
+      for (const each of [key, `batch-${key}`]) await checkUpdates(codes, each, days, key === 'default');
+    }
+  });
+}
 
 test('an update keeps, deletes, and spares what it has not seen', async () => {
   await bucket.update('spared', async () => {

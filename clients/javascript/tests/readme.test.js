@@ -43,14 +43,15 @@ test('the merge keeps the cities of all siblings, also when it runs again', asyn
   assert.deepEqual((await visits.get('alice')).json().sort(), ['Kyiv', 'Lima', 'Oslo', 'Rome']);
 });
 
-test('the write with a context replaces siblings, and keeps their expiry', async (t) => {
+test('the write with a context replaces siblings, and has its own TTL', async (t) => {
   const notes = client.bucket('notes');
   await notes.put('today', 'fog', { ttlSeconds: 7200 });
   const { expiresAt } = await notes.get('today');
   const stored = [];
   t.mock.method(notes, 'delete', async (key) => stored.push(await notes.get(key)));
   await runBlock("notes.put('today'", { client: { bucket: () => notes }, console: quiet });
-  assert.deepEqual([stored[0].text(), stored[0].expiresAt], ['sun', expiresAt]);
+  assert.equal(stored[0].text(), 'sun');
+  assert.ok(stored[0].expiresAt < expiresAt);
 });
 
 /** Each serves `route` until the test ends, with the README's error handler if there is a `log`, and returns its URL. */

@@ -14,6 +14,9 @@ export async function use(client: Client): Promise<ReadResult | undefined> {
   await client.batch([{ op: 'delete', bucket: 'b', key: 'k', context: read }]);
   await bucket.update('k', (siblings) => (siblings.length > 1 ? DELETE : KEEP));
   await bucket.update('k', async () => DELETE);
+  await bucket.put('k', '', { expiresAt: 'never' });
+  // @ts-expect-error: no other text is an expiry.
+  await bucket.put('k', '', { expiresAt: 'soon' });
   // @ts-expect-error: a read is no value.
   await bucket.put('k', read.siblings);
   // @ts-expect-error: a merge must say what to write.

@@ -31,6 +31,8 @@ def synchronous(client: Client) -> None:
     bucket.change("k", {"add": "x"})  # type: ignore[typeddict-item]
     bucket.touch("k", tll=5)  # type: ignore[call-arg]
     bucket.get("k", r="most")  # type: ignore[arg-type]
+    bucket.put("k", "v", expires_at="never")
+    bucket.put("k", "v", expires_at="soon")  # type: ignore[arg-type]
     bucket.put("k", None)  # type: ignore[arg-type]
 
 

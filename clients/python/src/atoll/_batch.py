@@ -6,7 +6,6 @@ import json
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass
-from datetime import datetime
 from functools import partial
 from typing import Any, ClassVar, Generic, TypeVar
 
@@ -17,7 +16,22 @@ from ._call import Caller, backoff, sleep
 from ._changes import AnyChange, encode_touch_ttl
 from ._client import BaseClient
 from ._conditions import Seen, context_for_change, context_of, needs_absent_key, require_value
-from ._encoding import Durability, Duration, Key, Quorum, Value, WriteQuorum, encode_json, encode_key, encode_time, encode_ttl, encode_value, name_write
+from ._encoding import (
+    Durability,
+    Duration,
+    Expiry,
+    Key,
+    Quorum,
+    Value,
+    WriteQuorum,
+    encode_expiry,
+    encode_json,
+    encode_key,
+    encode_ttl,
+    encode_value,
+    expiry_fields,
+    name_write,
+)
 from ._errors import AtollError, BatchError, refusal
 from ._results import GetResult, WriteResult, parse_version
 from ._steps import Plan, Response
@@ -85,7 +99,7 @@ class Put(_Write):
     content_type: str | None = None
     meta: Mapping[str, str] | None = None
     ttl: Duration | None = None
-    expires_at: datetime | None = None
+    expires_at: Expiry | None = None
 
     def _fields(self) -> dict[str, Any]:
         body, content_type = encode_value(self.value, self.content_type)
@@ -95,8 +109,7 @@ class Put(_Write):
             "context": context_of(self.context),
             "content_type": content_type,
             "meta": dict(self.meta) if self.meta else None,
-            "ttl_s": encode_ttl(self.ttl),
-            "expires_at": encode_time(self.expires_at),
+            **expiry_fields(self.ttl, encode_expiry(self.expires_at)),
         }
 
 

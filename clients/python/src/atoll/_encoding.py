@@ -15,6 +15,7 @@ T = TypeVar("T")
 Key = str | bytes
 Value = bytes | str | float | Mapping[str, Any] | list[Any] | tuple[Any, ...]
 Duration = float | timedelta
+Expiry = datetime | Literal["never"]
 Quorum = int | Literal["one", "quorum", "all"]
 WriteQuorum = Quorum | Literal["any"]
 Durability = Literal["fsync", "buffered"]
@@ -97,6 +98,19 @@ def encode_time(time: datetime | None) -> str | None:
     if time.utcoffset() is None:
         raise ValueError("expires_at needs a time zone")
     return time.astimezone(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
+def encode_expiry(expires_at: Expiry | None) -> str | None:
+    if expires_at is None or isinstance(expires_at, datetime):
+        return encode_time(expires_at)
+    if expires_at != "never":
+        raise ValueError('expires_at must be a datetime or "never"')
+    return expires_at
+
+
+def expiry_fields(ttl: Duration | None, expiry: str | None) -> dict[str, int | str | None]:
+    """The parameters of a put, or the fields of its line in a batch. A router refuses to get both, so the TTL wins here."""
+    return {"expiry": expiry} if ttl is None else {"ttl_s": encode_ttl(ttl)}
 
 
 def name_write(idempotency_key: str | None) -> str:

@@ -2,16 +2,29 @@
 
 import enum
 from collections.abc import Callable, Mapping
-from datetime import datetime
 from typing import TypeVar
 
 from . import _limits as limits
 from ._attempt import REPEATED, Call
 from ._call import Caller, backoff, sleep
 from ._conditions import Seen, condition_headers, require_value
-from ._encoding import Durability, Duration, Key, Quorum, Value, WriteQuorum, encode_key, encode_time, encode_ttl, encode_value, name_write
+from ._encoding import (
+    Durability,
+    Duration,
+    Expiry,
+    Key,
+    Quorum,
+    Value,
+    WriteQuorum,
+    encode_expiry,
+    encode_key,
+    encode_time,
+    encode_value,
+    expiry_fields,
+    name_write,
+)
 from ._errors import AtollError
-from ._results import EXPIRES_AT, META_PREFIX, GetResult, Version, WriteResult, parse_get, parse_write
+from ._results import CONTEXT, EXPIRES_AT, META_PREFIX, GetResult, Version, WriteResult, parse_get, parse_get_for_update, parse_write
 from ._steps import Plan
 from ._tracing import traced
 
@@ -59,7 +72,7 @@ def put(
     content_type: str | None = None,
     meta: Mapping[str, str] | None = None,
     ttl: Duration | None = None,
-    expires_at: datetime | None = None,
+    expires_at: Expiry | None = None,
     if_match: Seen | None = None,
     if_absent: bool = False,
     w: WriteQuorum | None = None,
@@ -74,16 +87,12 @@ def put(
     `if_absent` are not locks: two writers can both pass them.
 
     Pass the result of a read as `context` and `if_match`. If that read found nothing, `if_match` means that the key must still be absent.
+
+    The first of `ttl`, `expires_at` and the bucket's TTL decides the expiry. With `expires_at="never"`, the value has none.
     """
-    body, content_type = encode_value(value, content_type)
-    headers = {
-        **condition_headers(context, if_match, if_absent),
-        **write_headers(idempotency_key),
-        "content-type": content_type,
-        EXPIRES_AT: encode_time(expires_at),
-        **{META_PREFIX + name: text for name, text in (meta or {}).items()},
-    }
-    query = {"w": w, "pw": pw, "durability": durability, "ttl_s": encode_ttl(ttl)}
+    body, described = _encode_content(value, content_type, meta)
+    headers = {**condition_headers(context, if_match, if_absent), **write_headers(idempotency_key), **described}
+    query = {"w": w, "pw": pw, "durability": durability, **expiry_fields(ttl, encode_expiry(expires_at))}
     return bucket._call("put", Call("PUT", bucket._object_path(key), parse_write, query, headers, body, is_write=True), timeout)
 
 
@@ -124,12 +133,13 @@ def update(
     """Reads a key, passes its siblings to `merge`, and writes the result in their place.
 
     `merge` receives zero or more versions, and may be called again after a conflict. It returns a value, `Update.DELETE` or `Update.KEEP`.
-    The value keeps the expiry of what was read, unless `ttl` is given. It has only the `meta` that is given. `timeout` is for each read and
-    each write. A counter, set, register or map is refused with `wrong_type`.
+    Unless `ttl` is given, the value keeps the expiry of what was read, and one that came from the bucket's TTL is renewed. It has only the
+    `meta` that is given. `timeout` is for each read and each write. A counter, set, register or map is refused with `wrong_type`.
     """
+    path = bucket._object_path(key)
     conflicts = 0
     while True:
-        read = yield from get(bucket, key, r=r, timeout=timeout)
+        read, custom_expiry = yield from bucket._call("get", Call("GET", path, parse_get_for_update, {"r": r}, may_be_absent=True), timeout)
         if kind := next((version.type for version in read.siblings if version.type), None):
             raise AtollError(f"the key has a {kind}, and `update` would turn it into a plain value: use `change`", "wrong_type")
         value = merge(read.siblings)
@@ -141,9 +151,11 @@ def update(
         if isinstance(value, Update):
             write = delete(bucket, key, context=read.context, w=w, timeout=timeout)
         else:
-            write = put(
-                bucket, key, value, context=read.context, content_type=content_type, meta=meta, ttl=ttl, expires_at=read.expires_at, w=w, timeout=timeout
-            )
+            body, described = _encode_content(value, content_type, meta)
+            # Unlike the parameter `expiry`, the header yields to the bucket's TTL, so a session keeps sliding.
+            headers = {CONTEXT: read.context, EXPIRES_AT: encode_time(read.expires_at), **write_headers(None), **described}
+            query = {"w": w, **expiry_fields(ttl, custom_expiry)}
+            write = bucket._call("put", Call("PUT", path, parse_write, query, headers, body, is_write=True), timeout)
         try:
             return (yield from write)
         except AtollError as error:
@@ -152,6 +164,12 @@ def update(
             if error.code not in ("too_many_siblings", "conflict") or error.outcome == "unknown" or conflicts == limits.UPDATE_ROUNDS:
                 raise
             yield sleep(backoff(conflicts, error.retry_after))
+
+
+def _encode_content(value: Value, content_type: str | None, meta: Mapping[str, str] | None) -> tuple[bytes, dict[str, str]]:
+    """The body of a put, and the headers that describe it."""
+    body, content_type = encode_value(value, content_type)
+    return body, {"content-type": content_type, **{META_PREFIX + name: text for name, text in (meta or {}).items()}}
 
 
 def write_headers(idempotency_key: str | None) -> dict[str, str | None]:

@@ -114,6 +114,11 @@ def parse_get(response: Response) -> GetResult:
     return parse_state(response)
 
 
+def parse_get_for_update(response: Response) -> tuple[GetResult, str | None]:
+    """Also returns the expiry that a put must ask for, or else the bucket's TTL would replace it."""
+    return parse_get(response), response.headers.get("x-atoll-custom-expiry")
+
+
 def parse_state(response: Response) -> GetResult:
     """The state of a key after a read, or after a write that returns it."""
     _check_context(response)

@@ -22,7 +22,7 @@ final class BatchLine {
     request = operation.request.apply(new Requests(operation.bucket(), 0, json));
     Arguments.check(
         request.timeout == 0
-            && Set.of("ttl_s").containsAll(request.query.keySet())
+            && Set.of("ttl_s", "expiry").containsAll(request.query.keySet())
             && !request.headers.containsKey(Headers.IF_MATCH)
             && !request.headers.containsKey(Headers.IF_NONE_MATCH),
         "an operation of a batch takes no condition, conversion, quorum, durability or timeout");
@@ -42,7 +42,7 @@ final class BatchLine {
     if (kind == Kind.PUT) {
       document.put("value_base64", request.body);
       document.put("content_type", request.headers.get(Headers.CONTENT_TYPE));
-      document.put("expires_at", request.headers.get(Headers.EXPIRES_AT));
+      document.put("expiry", request.query.get("expiry"));
       document.put("meta", Headers.metadata(request.headers));
     } else if (kind == Kind.CHANGE) {
       document.put("change", Json.embed(request.body));

@@ -127,8 +127,9 @@ public final class Bucket {
   }
 
   /**
-   * Reads a key, and replaces its siblings with the result of a function. The expiry is kept unless
-   * there is a TTL, but the metadata is not.
+   * Reads a key, and replaces its siblings with the result of a function. Unless the call has a
+   * TTL, the expiry is kept, and one that came from the bucket's TTL is renewed. The metadata is
+   * not kept.
    *
    * <p>An update is not atomic: concurrent updates become siblings, and equal ones collapse, so
    * count with {@link Change#increment} instead. It refuses a CRDT with {@link
@@ -148,14 +149,15 @@ public final class Bucket {
     var chosen = new UpdateOptions();
     options.accept(chosen);
     for (int round = 1; ; round++) {
-      KeyState read = get(key, chosen.get);
-      if (read.siblings().stream().anyMatch(version -> version.type().isPresent())) {
+      UpdateRead read = readForUpdate(key, chosen.get);
+      List<Version> siblings = read.state().siblings();
+      if (siblings.stream().anyMatch(version -> version.type().isPresent())) {
         throw new AtollException(
             Problem.local(
                 ErrorCodes.WRONG_TYPE,
                 "update() would replace a CRDT with a plain value: use change()"));
       }
-      Object value = merge.apply(read.siblings());
+      Object value = merge.apply(siblings);
       try {
         return replace(key, read, value, chosen);
       } catch (AtollException e) {
@@ -271,7 +273,14 @@ public final class Bucket {
     return dispatcher.send(request.parameter("return_body", true), parser::state);
   }
 
-  private WriteResult replace(String key, KeyState read, Object value, UpdateOptions chosen) {
+  private UpdateRead readForUpdate(String key, Consumer<GetOptions> options) {
+    Request request = requests.get(key);
+    options.accept(new GetOptions(request));
+    return dispatcher.send(request, parser::readForUpdate);
+  }
+
+  private WriteResult replace(String key, UpdateRead found, Object value, UpdateOptions chosen) {
+    KeyState read = found.state();
     // A delete without a context would remove a value that was written after the read.
     if (value == UpdateAction.KEEP || (value == UpdateAction.DELETE && !read.exists())) {
       return new WriteResult(read.context(), read.etag(), read.siblings().size());
@@ -284,7 +293,7 @@ public final class Bucket {
         value,
         options -> {
           options.context(read.context());
-          read.expiresAt().ifPresent(options::expiresAt);
+          options.keepExpiry(found);
           chosen.put.andThen(chosen.write).accept(options);
         });
   }

@@ -8,6 +8,7 @@ import java.util.regex.Pattern;
 final class Headers {
   static final String CONTENT_TYPE = "content-type";
   static final String CONTEXT = "x-atoll-context";
+  static final String CUSTOM_EXPIRY = "x-atoll-custom-expiry";
   static final String EXPIRES_AT = "x-atoll-expires-at";
   static final String HEDGE = "x-atoll-hedge";
   static final String IDEMPOTENCY_KEY = "idempotency-key";

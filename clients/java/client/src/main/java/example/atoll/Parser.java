@@ -52,6 +52,10 @@ record Parser(Json json) {
     return state(response);
   }
 
+  UpdateRead readForUpdate(Response response) {
+    return new UpdateRead(read(response), response.header(Headers.CUSTOM_EXPIRY));
+  }
+
   KeyState state(Response response) {
     WriteResult head = write(response);
     List<Version> siblings = List.of();

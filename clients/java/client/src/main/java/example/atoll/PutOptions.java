@@ -23,10 +23,22 @@ public final class PutOptions extends WriteOptions<PutOptions> {
     return this;
   }
 
-  /** Sets the expiry, unless the call or the bucket has a TTL. */
+  /** Sets the expiry, whatever the bucket's TTL. {@link #ttl} overrides it. */
   public PutOptions expiresAt(Instant time) {
-    request.header(Headers.EXPIRES_AT, time.truncatedTo(ChronoUnit.MILLIS).toString());
+    request.parameter("expiry", time.truncatedTo(ChronoUnit.MILLIS));
     return this;
+  }
+
+  /** Stores the value without an expiry, whatever the bucket's TTL. {@link #ttl} overrides it. */
+  public PutOptions withoutExpiry() {
+    request.parameter("expiry", "never");
+    return this;
+  }
+
+  /** Keeps the expiry of a read. Unlike the parameter, the header yields to the bucket's TTL. */
+  void keepExpiry(UpdateRead read) {
+    request.parameter("expiry", read.customExpiry());
+    read.state().expiresAt().ifPresent(time -> request.header(Headers.EXPIRES_AT, time.toString()));
   }
 
   /** Overrides the content type, which otherwise follows from the class of the value. */

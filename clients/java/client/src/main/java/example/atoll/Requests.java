@@ -25,6 +25,10 @@ record Requests(String bucket, long timeout, Json json) {
     request.body = content.bytes();
     request.header(Headers.CONTENT_TYPE, content.type());
     options.accept(new PutOptions(request));
+    // A router refuses to get both, so the TTL wins here.
+    if (request.query.containsKey("ttl_s")) {
+      request.query.remove("expiry");
+    }
     return request;
   }
 

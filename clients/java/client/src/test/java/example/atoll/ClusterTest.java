@@ -22,6 +22,7 @@ import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AutoClose;
@@ -34,6 +35,9 @@ class ClusterTest {
   private static final Duration HOUR = Duration.ofHours(1);
 
   record Order(String item, Instant time) {}
+
+  /** The time left after the put is null if the value never expires. */
+  record ExpiryCase(String name, Consumer<PutOptions> options, Duration left, boolean slides) {}
 
   @AutoClose
   private final AtollClient client = trusting().apiKey(System.getenv("ATOLL_API_KEY")).build();
@@ -179,6 +183,56 @@ class ClusterTest {
     assertEquals(both.expiresAt().orElseThrow(), bucket.get("k").expiresAt().orElseThrow());
     bucket.update("k", siblings -> UpdateAction.DELETE);
     assertFalse(bucket.get("k").exists());
+  }
+
+  @Test
+  void ttlOfBucketIsOnlyTheDefault() throws InterruptedException {
+    // The README creates these buckets.
+    for (String name : List.of("sessions", "recent-sales")) {
+      Bucket expiring = client.bucket(name);
+      Duration ttl = expiring.properties().ttl();
+      Duration half = ttl.dividedBy(2);
+      Duration twice = ttl.multipliedBy(2);
+      Instant now = Instant.now();
+      for (ExpiryCase row :
+          List.of(
+              new ExpiryCase("default", o -> {}, ttl, true),
+              new ExpiryCase("short", o -> o.ttl(half), half, false),
+              new ExpiryCase("long", o -> o.expiresAt(now.plus(twice)), twice, false),
+              new ExpiryCase("equal", o -> o.expiresAt(Instant.now().plus(ttl)), ttl, false),
+              new ExpiryCase("never", PutOptions::withoutExpiry, null, false),
+              new ExpiryCase("both", o -> o.ttl(half).withoutExpiry(), half, false))) {
+        String key = row.name() + "-" + UUID.randomUUID();
+        expiring.put(key, "1", row.options());
+        client.batch(List.of(Operation.put(name, "batch-" + key, "1", row.options())));
+        checkUpdates(expiring, key, row);
+        checkUpdates(expiring, "batch-" + key, row);
+      }
+    }
+  }
+
+  private static void checkUpdates(Bucket expiring, String key, ExpiryCase row)
+      throws InterruptedException {
+    Optional<Instant> first = expiring.get(key).expiresAt();
+    assertEquals(Optional.ofNullable(row.left()), first.map(ClusterTest::timeLeft), key);
+    for (String value : List.of("2", "3")) {
+      Thread.sleep(5);
+      expiring.update(key, siblings -> value);
+    }
+    Optional<Instant> last = expiring.get(key).expiresAt();
+    if (row.slides()) {
+      assertTrue(last.orElseThrow().isAfter(first.orElseThrow()), key);
+    } else {
+      assertEquals(first, last, key);
+    }
+    expiring.update(key, siblings -> "4", o -> o.ttl(HOUR.multipliedBy(5)));
+    assertEquals(HOUR.multipliedBy(5), timeLeft(expiring.get(key).expiresAt().orElseThrow()), key);
+  }
+
+  /** Rounds to a quarter of an hour. */
+  private static Duration timeLeft(Instant expiry) {
+    long minutes = Duration.between(Instant.now(), expiry).toMinutes();
+    return Duration.ofMinutes(15 * Math.round(minutes / 15.0));
   }
 
   @Test
