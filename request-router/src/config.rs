@@ -108,7 +108,7 @@ pub struct RedisConfig {
     /// `RENAME`, `INCR` and similar. `*` matches all keys.
     pub relaxed_prefixes: Vec<String>,
     /// Begin errors that Redis would not return with `UNSUPPORTED`, `UNKNOWN` or `UNAVAILABLE`
-    /// instead of `ERR`. Set it for PHP, whose client throws no exception for `ERR`.
+    /// instead of `ERR`. Without it, PHP does not notice a failed save: its client throws no exception for `ERR`.
     pub distinct_errors: bool,
     /// Timeout in milliseconds for each read or write of a command.
     pub timeout_ms: u64,
@@ -124,7 +124,7 @@ impl Default for RedisConfig {
             // As many as Redis has, so that every URL keeps its number.
             databases: (0..16).map(|number| format!("redis-{number}")).collect(),
             relaxed_prefixes: sessions.map(str::to_owned).into(),
-            distinct_errors: false,
+            distinct_errors: true,
             timeout_ms: TIMEOUT_MS_DEFAULT,
         }
     }

@@ -113,8 +113,7 @@ def test_a_conversion_keeps_the_amount(terminal):
 @pytest.mark.parametrize("order", ["log_in read log_out save", "log_in log_out read save", "read log_in log_out save"])
 def test_a_late_save_does_not_undo_a_logout(terminal, order):
     create, *steps = commands("docs/buckets.md", "logins/s1")
-    # As the manual says for a single host.
-    configure(terminal, create.replace(" --pr 2 --pw 2", ""))
+    configure(terminal, create)
     key = order.replace(" ", "-")
     named = dict(zip(["log_in", "read", "log_out", "save"], steps, strict=True))
     terminal.attempt(*(named[name].replace("logins/s1", f"logins/{key}") for name in order.split()))

@@ -74,7 +74,7 @@ def test_php_fpm_trusts_the_ca_or_logs_why_not(binary: Path, tmp_path: Path) -> 
     app = install("php") / "php"
     base = free_base(1)
     data = tmp_path / "data"
-    with Dev(binary, data, "--base-port", base, "--hosts", 1, "--secure", "--distinct-errors"):
+    with Dev(binary, data, "--base-port", base, "--hosts", 1, "--secure"):
         key = (data / "admin-key").read_text().strip()
         settings = (app / "php.ini").read_text().replace("${SAVE_PATH}", f"tls://localhost:{base + 2}?database=0&auth={key}")
         with fpm(tmp_path, settings) as load:
@@ -95,5 +95,5 @@ def test_laravel_finds_its_url_under_php_fpm(binary: Path, tmp_path: Path) -> No
     variables = (app / ".env").read_text()
     assert "localhost:7702" in variables
     (app / ".env").write_text(variables.replace("localhost:7702", f"{LOOPBACK}:{base + 2}"))
-    with Dev(binary, tmp_path / "data", "--base-port", base, "--hosts", 1, "--distinct-errors"), fpm(tmp_path, "") as load:
+    with Dev(binary, tmp_path / "data", "--base-port", base, "--hosts", 1), fpm(tmp_path, "") as load:
         eventually("a session is saved", lambda: "laravel_session=" in load(app / "laravel.php", "/form"))

@@ -29,6 +29,10 @@ QUEUED = Reply("+", b"QUEUED")
 Server = Callable[[], Connection]
 
 
+def is_refusal(reply: Reply) -> bool:
+    return reply.is_error(b"UNSUPPORTED ") or reply.is_error(b"ERR ")
+
+
 class Difference(NamedTuple):
     """The first reply of a run that is wrong."""
 
@@ -124,11 +128,11 @@ class Checker:
             if reply.is_error(b"EXECABORT "):
                 return self.tolerates(known.ABORTS, queued, reply.body)
             if step.commands[-1] == (b"DISCARD",) and reply == OK:
-                cases = [Case(*pair) for pair in zip(queued, replies[1:-1], strict=True) if pair[1].is_error(b"ERR ")]
+                cases = [Case(*pair) for pair in zip(queued, replies[1:-1], strict=True) if is_refusal(pair[1])]
                 return any(self.tolerates(known.REFUSALS, case) for case in cases) or self.tolerates(known.EARLY_ABORTS, queued, replies[1:-1])
             if len(queued) == 1 and reply.kind == "*" and len(reply.body or ()) == 1:
                 (command,), (reply,) = queued, reply.body
-        return reply.is_error(b"ERR ") and self.tolerates(known.REFUSALS, Case(command, reply))
+        return is_refusal(reply) and self.tolerates(known.REFUSALS, Case(command, reply))
 
     def shrink(self, steps: list[Step], found: Difference) -> tuple[list[Step], Difference]:
         """Leaves out ever smaller parts while the same sort of difference stays, and then the pipelining."""

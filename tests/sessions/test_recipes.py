@@ -181,7 +181,7 @@ def test_refusal_throws_in_php(binary, cache, names, paths, tmp_path):
     """A session is too large, or the cache and the queue were pointed at Atoll by mistake."""
     base = free_base(3)
     with (
-        Dev(binary, tmp_path / "data", "--base-port", base, "--distinct-errors"),
+        Dev(binary, tmp_path / "data", "--base-port", base),
         running(names, [f"redis://{LOOPBACK}:{base + 2}"], cache, tmp_path) as (app,),
     ):
         (user,) = log_in(app, 1)

@@ -94,12 +94,17 @@ fn only_an_unused_bucket_becomes_a_database(cluster: &Cluster) {
         eventually("the router knows the bucket", || ring().contains(word));
     };
     knows("redis-2");
-    let refusal = |n| format!("-ERR this database is the bucket 'redis-{n}', which keeps siblings");
+    let refusal =
+        |n| format!("-UNSUPPORTED this database is the bucket 'redis-{n}', which keeps siblings");
     redis.check(&[("SELECT 2", "+OK"), ("SET k b", &refusal(2)), ("SELECT 1", "+OK")]);
     redis.check(&[("FLUSHDB", &refusal(1)), ("GET k", "a")]);
     cluster.atoll_ok(&["bucket", "set", "redis-1", "--reconciliation", "lww"]);
     knows("redis-1");
-    redis.check(&[("SET k b", "+OK"), ("GET k", "b"), ("SET k c XX", "-ERR SET XX could undo")]);
+    redis.check(&[
+        ("SET k b", "+OK"),
+        ("GET k", "b"),
+        ("SET k c XX", "-UNSUPPORTED SET XX could undo"),
+    ]);
     redis.check(&[("SELECT 0", "+OK"), ("GET k", "nil")]);
 }
 
@@ -127,23 +132,23 @@ fn refusals_keep_the_connection_and_change_nothing(cluster: &Cluster) {
         assert_eq!(reply.contains("relaxed_prefixes"), is_suggested, "{reply}");
     }
     redis.check(&[
-        ("EVAL return 0", "-ERR EVAL is not supported"),
+        ("EVAL return 0", "-UNSUPPORTED EVAL is not supported"),
         ("SUBSCRIBE news", "-ERR SUBSCRIBE is not supported"),
-        ("SET lock 1 NX", "-ERR this command is not atomic"),
-        ("INCR lock", "-ERR this command is not atomic"),
+        ("SET lock 1 NX", "-UNSUPPORTED this command is not atomic"),
+        ("INCR lock", "-UNSUPPORTED this command is not atomic"),
         ("SET spring:session:a 1 NX", "+OK"),
-        ("RENAME spring:session:a lock", "-ERR this command is not atomic"),
+        ("RENAME spring:session:a lock", "-UNSUPPORTED this command is not atomic"),
         ("MULTI", "+OK"),
         ("SET lock 1", "+QUEUED"),
-        ("SET other 1", "-ERR Atoll runs a transaction only"),
+        ("SET other 1", "-UNSUPPORTED Atoll runs a transaction only"),
         ("EXEC", "-EXECABORT"),
         ("MULTI", "+OK"),
-        ("LPUSH lock 1", "-ERR LPUSH is not supported"),
+        ("LPUSH lock 1", "-UNSUPPORTED LPUSH is not supported"),
         ("SET lock 1", "+QUEUED"),
         ("EXEC", "-EXECABORT"),
-        ("WATCH lock", "-ERR WATCH is not supported"),
+        ("WATCH lock", "-UNSUPPORTED WATCH is not supported"),
         ("MULTI", "+OK"),
-        ("SET lock 1", "-ERR WATCH is not supported"),
+        ("SET lock 1", "-UNSUPPORTED WATCH is not supported"),
         ("SET lock 1", "+QUEUED"),
         ("EXEC", "-EXECABORT"),
         ("EXISTS lock other", ":0"),

@@ -61,9 +61,10 @@ pub struct ClusterArgs {
     /// this run. May be repeated.
     #[arg(long, value_name = "PREFIX")]
     pub relaxed_prefix: Vec<String>,
-    /// Give refused Redis commands error prefixes for which PHP throws, for this run.
-    #[arg(long)]
-    pub distinct_errors: bool,
+    /// Give refused Redis commands error prefixes for which PHP throws. With false, they begin with
+    /// ERR, for this run.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    pub distinct_errors: Option<bool>,
     /// Delete the directory's cluster first.
     #[arg(long)]
     pub fresh: bool,

@@ -69,9 +69,9 @@ pub struct ClusterFile {
     /// Further relaxed prefixes of the Redis listeners. They are not stored.
     #[serde(skip)]
     pub relaxed_prefixes: Vec<String>,
-    /// The setting `redis.distinct_errors`. It is not stored.
+    /// The setting `redis.distinct_errors`, if it was given. It is not stored.
     #[serde(skip)]
-    pub distinct_errors: bool,
+    pub distinct_errors: Option<bool>,
     /// The region that it is linked with. It is not stored.
     #[serde(skip)]
     pub other_region: Option<OtherRegion>,
@@ -279,7 +279,7 @@ fn create(args: &ClusterArgs) -> Result<(ClusterFile, Option<Reservation>), Fail
     let cluster = ClusterFile {
         origins: Vec::new(),
         relaxed_prefixes: Vec::new(),
-        distinct_errors: false,
+        distinct_errors: None,
         other_region: None,
         kind: MARKER.to_owned(),
         format: FORMAT,
@@ -304,7 +304,7 @@ mod tests {
         ClusterArgs {
             allow_origin: Vec::new(),
             relaxed_prefix: Vec::new(),
-            distinct_errors: false,
+            distinct_errors: None,
             regions: None,
             round_trip_ms: 0,
             hosts: None,

@@ -150,8 +150,8 @@ impl Place {
         line("\n[redis]\nlisten", quoted(self.redis.as_deref().unwrap_or_default()));
         let of_sessions = RedisConfig::default().relaxed_prefixes;
         line("relaxed_prefixes", list(of_sessions.iter().chain(&cluster.relaxed_prefixes)));
-        if cluster.distinct_errors {
-            line("distinct_errors", "true".to_owned());
+        if let Some(is_on) = cluster.distinct_errors {
+            line("distinct_errors", is_on.to_string());
         }
     }
 }
@@ -223,7 +223,7 @@ mod tests {
             origins: vec!["http://localhost:3000".to_owned()],
             other_region: None,
             relaxed_prefixes: vec!["rate:".to_owned()],
-            distinct_errors: true,
+            distinct_errors: Some(false),
             kind: String::new(),
             format: 1,
             secret: "ab".repeat(32),

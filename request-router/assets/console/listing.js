@@ -56,7 +56,7 @@ async function load(starts = view.starts) {
 }
 
 function askForKeys({ bucket, prefix, incompleteOk }, parameters) {
-  const query = Object.entries({ prefix, ...parameters, ...(incompleteOk && { notfound_ok: true }) }).map(([name, value]) => `${name}=${encode(String(value))}`);
+  const query = Object.entries({ prefix, notfound_ok: Boolean(incompleteOk), ...parameters }).map(([name, value]) => `${name}=${encode(String(value))}`);
   return askJson(`v1/kv/${encodeURIComponent(bucket)}?${query.join('&')}&${PATIENCE}`, { quiet: true });
 }
 
@@ -87,7 +87,7 @@ async function read(listed, start, wanted) {
     for (let request = 0; request < REQUESTS_MAX && page.next && page.names.length < NAMES_MAX; request += 1) {
       await seen();
       if (!wanted()) break;
-      add(page, await askForKeys(listed, { limit: NAMES_MAX - page.names.length, ...page.next }), listed.prefix);
+      add(page, await askForKeys(listed, { limit: NAMES_MAX - page.names.length, ...page.next }), listed);
     }
   } catch (error) {
     if (!(error instanceof Failure)) console.error(error);
@@ -96,7 +96,7 @@ async function read(listed, start, wanted) {
   return page;
 }
 
-function add(page, { keys, cursor, complete }, prefix) {
+function add(page, { keys, cursor, complete }, { prefix, incompleteOk }) {
   let run = null;
   for (const key of keys) {
     const name = decode(key);
@@ -113,7 +113,7 @@ function add(page, { keys, cursor, complete }, prefix) {
   const last = page.names.at(-1);
   const inFolder = keys.length > 0 && last.folder;
   page.next = !cursor ? null : inFolder ? { start: last.name.slice(0, -1) + AFTER_SLASH } : { cursor };
-  page.complete &&= complete;
+  page.complete &&= complete || !incompleteOk;
 }
 
 function draw(turning = false) {

@@ -2,13 +2,16 @@
 
 use service_kit::text::escape_echo;
 
-use super::command::Command;
+use super::command::{Addition, Command, Verb};
 use super::failure::Failure;
 use super::table::is;
 use crate::config::RedisConfig;
 
 const COMPARES: &str =
     "hosts accept writes without consensus, so there is no lock and no compare-and-set";
+
+/// The keys of Magento's sessions, which are hashes.
+const MAGENTO_PREFIX: &[u8] = b"sess_";
 
 /// Reasons, and the data commands that they are for.
 const REFUSED: &[(&str, &str)] = &[
@@ -113,6 +116,21 @@ pub(super) fn option_of_expire(word: &[u8]) -> Failure {
 
 /// Refuses a command that is not atomic here, unless its keys have a relaxed prefix.
 pub(super) fn check_atomic(command: &Command, settings: &RedisConfig) -> Result<(), Failure> {
+    if let Command::Key(key, Verb::Add(Addition::FieldIncrement(field, _), _)) = command
+        && key.starts_with(MAGENTO_PREFIX)
+    {
+        match &field[..] {
+            // It counts the saves, from which Magento derives the session's lifetime.
+            b"writes" => return Ok(()),
+            b"lock" => {
+                return Err(Failure::unsupported(format_args!(
+                    "this is Magento's session lock, which two requests could both get in Atoll; \
+                     set disable_locking to 1"
+                )));
+            }
+            _ => {}
+        }
+    }
     if let Some(race) = command.race()
         && let Some(key) = command.keys().find(|key| !settings.is_relaxed(key))
     {

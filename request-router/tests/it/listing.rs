@@ -45,7 +45,7 @@ fn pages_are_as_documented() {
     let cluster = Cluster::start(3);
     put(&cluster, &["photos/2026/11/cat.jpg", "photos/2026/11/dog.jpg", "other/2026/fox"]);
     let reply = cluster.get("/v1/kv/photos?prefix=2026/&limit=1");
-    let page = r#"{"bucket":"photos","keys":["2026/11/cat.jpg"],"cursor":"ATIwMjYvMTEvY2F0LmpwZw","complete":true}"#;
+    let page = r#"{"bucket":"photos","keys":["2026/11/cat.jpg"],"cursor":"ATIwMjYvMTEvY2F0LmpwZw","complete":false}"#;
     assert_eq!((reply.status, reply.text().trim_end()), (200, page));
     assert_eq!(reply.header("content-type"), Some("application/json"));
     assert_eq!(reply.header("cache-control"), Some("no-store"));

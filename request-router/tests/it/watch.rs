@@ -115,13 +115,12 @@ async fn coordinate_watch(State(node): State<Arc<Node>>, body: Bytes) -> Respons
                 stored_len: None,
             };
             versions = VersionsView {
-                expired: false,
                 context: Some("Ag".into()),
                 etag: Some("ab".into()),
                 values: true,
                 siblings: vec![sibling],
                 sibling_count: 1,
-                deleted: false,
+                ..VersionsView::default()
             };
             values.push(Bytes::from_static(b"new"));
         }

@@ -7,7 +7,7 @@ use crate::scene::ATOLL;
 
 #[test]
 fn distinct_errors_mark_what_redis_would_run() {
-    let cluster = Cluster::start_with(ATOLL, 1, &["--distinct-errors"]);
+    let cluster = Cluster::start(ATOLL, 1);
     let redis = &mut Client::new(&cluster, 1);
     let long_key = "k".repeat(2000);
     redis.check(&[
@@ -41,4 +41,19 @@ fn distinct_errors_mark_what_redis_would_run() {
     eventually("the refusals are logged", || log().contains("not atomic"));
     assert_eq!(log().matches("EVAL is not supported").count(), 1);
     assert!(!log().contains("secret-id"));
+}
+
+#[test]
+fn magento_counts_its_saves_but_never_gets_its_lock() {
+    let options = &["--relaxed-prefix", "sess_relaxed", "--distinct-errors", "false"];
+    let cluster = Cluster::start_with(ATOLL, 1, options);
+    Client::new(&cluster, 1).check(&[
+        ("HMSET sess_a data cart lock 0", "+OK"),
+        ("HINCRBY sess_a writes 1", ":1"),
+        ("HINCRBY sess_a writes 1", ":2"),
+        ("HGET sess_a writes", "2"),
+        ("HINCRBY sess_a lock 1", "-ERR this is Magento's session lock"),
+        ("HINCRBY sess_relaxed lock 1", "-ERR this is Magento's session lock"),
+        ("HINCRBY other writes 1", "-ERR this command is not atomic"),
+    ]);
 }

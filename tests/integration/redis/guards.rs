@@ -55,7 +55,7 @@ fn the_port_is_guarded_as_http_is() {
     });
 
     let reply = login(cluster, &slow).call("MGET a b");
-    assert!(reply.starts_with("-ERR at its rate"), "{reply}");
+    assert!(reply.starts_with("-UNSUPPORTED at its rate"), "{reply}");
     let replies = login(cluster, &slow).pipeline(&gets);
     let is_limited = |reply: &String| reply.starts_with("-TRYAGAIN too many requests per second");
     assert!(replies.iter().any(is_limited), "{replies:?}");

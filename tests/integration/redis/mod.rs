@@ -34,7 +34,7 @@ fn bad_days_get_honest_replies() {
         assert!(reply.starts_with("-TRYAGAIN"), "{command}: {reply}");
     }
     let reply = redis.call("SET doubtful v");
-    assert!(reply.starts_with("-TRYAGAIN") || reply.starts_with("-ERR the write may"), "{reply}");
+    assert!(reply.starts_with("-TRYAGAIN") || reply.starts_with("-UNKNOWN"), "{reply}");
 
     cluster.revive(3, Service::Storage);
     let late = &mut Client::new(cluster, 3);

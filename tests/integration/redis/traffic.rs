@@ -28,7 +28,9 @@ fn long_pipelines_get_all_replies(cluster: &Cluster) {
         let run = replies.iter().take_while(|reply| **reply == text).count();
         assert_eq!(run == count, fits, "{run} of {count}");
         assert!(
-            replies[run..].iter().all(|reply| reply.starts_with("-ERR the pipeline is too long"))
+            replies[run..]
+                .iter()
+                .all(|reply| reply.starts_with("-UNSUPPORTED the pipeline is too long"))
         );
     }
     assert_eq!(redis.reply(), None);
@@ -52,7 +54,7 @@ fn a_scan_continues_at_another_router(cluster: &Cluster) {
     assert_eq!(found, keys.iter().step_by(5).cloned().collect::<Vec<_>>());
     redis.check(&[
         ("KEYS scan:100[34]", "[scan:1003 scan:1004]"),
-        ("SCAN 7", "-ERR invalid cursor"),
+        ("SCAN 7", "-UNSUPPORTED invalid cursor"),
     ]);
 }
 
@@ -62,10 +64,13 @@ fn too_much_is_refused_at_once(cluster: &Cluster) {
     redis.check_bytes(&[b"SET", b"large", &value], "+OK");
     let command = encoded(&[b"SET", b"large", &[&value[..], b"v"].concat()]);
     redis.stream().write_all(&command[..100]).unwrap();
-    assert!(redis.reply().unwrap().starts_with("-ERR the command is too large"));
+    assert!(redis.reply().unwrap().starts_with("-UNSUPPORTED the command is too large"));
     redis.stream().write_all(&command[100..]).unwrap();
     assert_eq!(redis.sure("GET large").len(), value.len());
-    redis.check(&[(&format!("MGET{}", " large".repeat(17)), "-ERR the reply would have more")]);
+    redis.check(&[(
+        &format!("MGET{}", " large".repeat(17)),
+        "-UNSUPPORTED the reply would have more",
+    )]);
 
     let mut browser = Client::new(cluster, 1);
     browser.stream().write_all(b"POST / HTTP/1.1\r\n\r\nDEL large\r\n").unwrap();

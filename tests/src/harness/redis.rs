@@ -38,7 +38,7 @@ fn words(command: &str) -> Vec<&[u8]> {
 
 /// True for the replies that a stall of the machine causes.
 pub fn is_passing(reply: &str) -> bool {
-    let kinds = ["-TRYAGAIN", "-ERR the write may", "-ERR the command may", "-UNKNOWN"];
+    let kinds = ["-TRYAGAIN", "-UNKNOWN"];
     kinds.iter().any(|kind| reply.starts_with(kind))
 }
 

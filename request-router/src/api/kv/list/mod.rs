@@ -85,19 +85,19 @@ pub struct KeysPage {
     /// Goes on behind this page. Only the last page has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     cursor: Option<String>,
-    /// False if keys or their details may be missing, which needs `notfound_ok`.
+    /// True only for the last page. With `notfound_ok`, it is false only if keys or details may be missing.
     complete: bool,
 }
 
 impl KeysPage {
-    fn new(bucket: &Bucket, Page { draft, details, .. }: Page, reverse: bool) -> Self {
+    fn new(bucket: &Bucket, Page { draft, details, .. }: Page, params: &ListParams) -> Self {
         Self {
             bucket: bucket.to_string(),
             keys: draft.candidates.iter().map(|key| key.object.key_text()).collect(),
             details,
             values: None,
-            cursor: draft.end.as_deref().map(|end| cursor::encode(end, reverse)),
-            complete: draft.complete,
+            cursor: draft.end.as_deref().map(|end| cursor::encode(end, params.range.reverse)),
+            complete: draft.complete && (params.notfound_ok || draft.end.is_none()),
         }
     }
 }
@@ -141,7 +141,8 @@ async fn answer(call: &Call<'_>, for_lines: Option<Parts>) -> Result<Response, R
     if let Some(parts) = for_lines {
         return Ok(lines::respond(call.app, parts, bucket, params, first));
     }
-    let (values, page) = (first.values.take(), KeysPage::new(&bucket, first, params.range.reverse));
+    let values = first.values.take();
+    let page = KeysPage::new(&bucket, first, &params);
     Ok(match values {
         Some(values) => values.respond("values", &page)?,
         None => fresh_json(page),
