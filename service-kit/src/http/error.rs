@@ -149,8 +149,8 @@ error_table! {
         "The credentials do not permit this operation.",
         "Use credentials that permit this, or ask for the permission.";
     ForeignOrigin "foreign_origin" 403 false "Origin not allowed",
-        "A browser sent the request for a web page of another origin.",
-        "List the page's origin in the setting allowed_origins of the routers.";
+        "A browser sent the request for a web page of another origin, or a local port without authentication was reached under a foreign host name.",
+        "List the page's origin, or one with that host name, in the setting allowed_origins of the routers.";
     NotFound "not_found" 404 false "Not found",
         "The object or resource does not exist.",
         "Check the name, or create the object.";

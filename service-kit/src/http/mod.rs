@@ -11,6 +11,7 @@ pub mod entrance;
 pub mod error;
 pub mod fallback;
 mod framing;
+pub mod hosts;
 pub mod json;
 pub mod log_level;
 pub mod origins;

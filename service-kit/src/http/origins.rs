@@ -2,7 +2,8 @@
 //! names the page in `Origin`. So every listener refuses foreign origins. Those that a setting lists
 //! are served, with the headers of CORS.
 //!
-//! Not here: authentication. Programs send no `Origin`, or any that they like.
+//! Not here: pages that pass for the listener's own ([`super::hosts`]), and authentication. Programs
+//! send no `Origin`, or any that they like.
 
 use std::sync::Arc;
 
@@ -48,6 +49,12 @@ impl Origins {
             escape_echo(wrong.as_bytes())
         );
         Err(Invalid::new(key, reason))
+    }
+
+    /// The hosts of the origins, with their ports; `None` if every origin is allowed.
+    pub(super) fn hosts(&self) -> Option<impl Iterator<Item = &str>> {
+        let hosts = self.0.iter().filter_map(|entry| Some(entry.split_once("://")?.1));
+        self.0.iter().all(|entry| entry != ANY).then_some(hosts)
     }
 
     /// The origin of a request, if it is listed.

@@ -22,6 +22,7 @@ use super::accept::Acceptor;
 pub use super::accept::{BoundListener, DrainReport};
 use super::activity::{Activity, DueAction, PhaseLimits};
 use super::connection::ConnectionIo;
+use super::hosts::ServedHosts;
 use super::origins::Origins;
 use super::over_limit::Refusal;
 use super::routes::Routes;
@@ -62,6 +63,8 @@ pub struct ServerLimits {
     pub pipes: bool,
     /// Foreign origins whose web pages are served.
     pub origins: Origins,
+    /// The values of `Host` that are served.
+    pub hosts: ServedHosts,
 }
 
 impl ServerLimits {
@@ -77,6 +80,7 @@ impl ServerLimits {
             connection_lifetime: Some(CLIENT_CONNECTION_LIFETIME),
             pipes: false,
             origins: Origins::default(),
+            hosts: ServedHosts::All,
         }
     }
 
@@ -187,6 +191,7 @@ impl HttpServer {
             requests: AtomicU64::new(0),
             requests_max: self.limits.requests_per_connection_max,
             origins: self.limits.origins.clone(),
+            hosts: self.limits.hosts.clone(),
             pipe: self.limits.pipes.then(Mutex::default),
         });
         let served = Arc::clone(&context);

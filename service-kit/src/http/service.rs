@@ -1,5 +1,5 @@
 //! The steps around every request of a connection, before and after the router: strict checks,
-//! origins, request id, unused bodies, panics, and final headers of the response.
+//! hosts and origins, request id, unused bodies, panics, and final headers of the response.
 //!
 //! It is one function instead of a stack of layers: each layer would box a future per request.
 
@@ -29,6 +29,7 @@ use super::body::discard;
 use super::connection::ResponseBody;
 use super::error::{ErrorCode, Problem, is_behind_retrying_proxy};
 use super::framing::Fault;
+use super::hosts::ServedHosts;
 use super::origins::Origins;
 use super::problem::ResponseProblem;
 use super::request_id::{RequestId, X_REQUEST_ID};
@@ -54,6 +55,7 @@ pub(super) struct ConnectionContext {
     pub(super) requests: AtomicU64,
     pub(super) requests_max: u64,
     pub(super) origins: Origins,
+    pub(super) hosts: ServedHosts,
     /// The pipe that the connection becomes; `None` if this listener has none.
     pub(super) pipe: Option<Mutex<Option<OnUpgrade>>>,
 }
@@ -110,6 +112,7 @@ impl ConnectionContext {
             return Err(fault.problem());
         }
         strict::check(parts)?;
+        self.hosts.admit(&parts.headers)?;
         if incoming.is_end_stream() {
             return Ok(Body::empty());
         }

@@ -18,6 +18,8 @@ use crate::config::{Invalid, Protection, Validate};
 use crate::disk::datadir::write_atomic;
 use crate::http::accept::{Acceptor, DrainReport, Protocol};
 use crate::http::admin;
+use crate::http::hosts::ServedHosts;
+use crate::http::origins::Origins;
 use crate::http::routes::Routes;
 use crate::http::server::{BoundListener, HttpServer, ServerLimits, ServerMetrics};
 use crate::limits::{DRAIN_TIMEOUT_MS, KEEP_ALIVE_IDLE};
@@ -52,6 +54,9 @@ pub struct RuntimeConfig {
     pub drain_timeout_ms: u64,
     /// Seconds that an idle connection is kept. Must exceed the idle timeout of the load balancer.
     pub keep_alive_s: u64,
+    /// Whether a process without authentication refuses requests for foreign host names. If unset,
+    /// only its loopback listeners do.
+    pub check_host: Option<bool>,
     /// File that receives the bound addresses as JSON.
     pub ports_file: Option<PathBuf>,
 }
@@ -62,6 +67,7 @@ impl Default for RuntimeConfig {
             worker_threads: 0,
             drain_timeout_ms: DRAIN_TIMEOUT_MS,
             keep_alive_s: KEEP_ALIVE_IDLE.as_secs(),
+            check_host: None,
             ports_file: None,
         }
     }
@@ -140,6 +146,16 @@ impl BaseSettings<'_> {
             return Err(Invalid::new(key, reason));
         }
         Ok(address)
+    }
+
+    /// The values of `Host` that the listener on `address` serves. A web page has no credentials, so
+    /// a process that asks for them needs no check.
+    pub(super) fn hosts(&self, address: SocketAddr, origins: &Origins) -> ServedHosts {
+        let is_checked = self.runtime.check_host.unwrap_or_else(|| is_local(address));
+        if is_checked && self.protection.on != Some(true) {
+            return ServedHosts::local_and(origins);
+        }
+        ServedHosts::All
     }
 
     /// True if other hosts may connect to the API.
@@ -252,9 +268,12 @@ impl<C: ServiceConfig> ServiceContext<C> {
         let (api_addr, admin_addr) = (listeners.api_addr(), listeners.admin_addr());
         let keep_alive_idle = Duration::from_secs(self.config.base().runtime.keep_alive_s);
         let connections_max = limits.connections_max.min(connections_within(file_limit()));
-        let limits = ServerLimits { keep_alive_idle, connections_max, ..limits };
+        let hosts = |address| self.config.base().hosts(address, &limits.origins);
+        let admin_limits = ServerLimits { hosts: hosts(admin_addr), ..ServerLimits::admin() };
+        let limits =
+            ServerLimits { keep_alive_idle, connections_max, hosts: hosts(api_addr), ..limits };
         let api_server = self.server(Listener::Api, limits, &self.registry)?;
-        let admin_server = self.server(Listener::Admin, ServerLimits::admin(), &self.registry)?;
+        let admin_server = self.server(Listener::Admin, admin_limits, &self.registry)?;
         let admin_routes =
             admin::router(self.registry.clone(), self.readiness.clone()).merge(listeners.checks);
         let admin_stop = Shutdown::new();
@@ -397,6 +416,34 @@ mod tests {
             };
             let key = base.validate().map_err(|invalid| invalid.key);
             assert_eq!(key.err().as_deref(), refused, "{base:?}");
+        }
+    }
+
+    #[test]
+    fn host_names_are_checked_on_local_ports_without_authentication() {
+        let cases = [
+            ("127.0.0.1:7700", None, None, true),
+            ("[::1]:7700", Some(false), None, true),
+            ("127.0.0.1:7700", Some(true), None, false),
+            ("127.0.0.1:7700", None, Some(false), false),
+            ("0.0.0.0:7700", Some(false), None, false),
+            ("0.0.0.0:7700", Some(false), Some(true), true),
+            ("0.0.0.0:7700", Some(true), Some(true), false),
+        ];
+        for (listen, on, check_host, expected) in cases {
+            let base = BaseSettings {
+                listen,
+                metrics_listen: listen,
+                protection: Protection { setting: "auth.mode", on },
+                callers: Callers::Clients,
+                data_dir: None,
+                peer_auth: &PeerAuthConfig::default(),
+                tls: &TlsConfig::default(),
+                runtime: &RuntimeConfig { check_host, ..RuntimeConfig::default() },
+                telemetry: &TelemetryConfig::default(),
+            };
+            let hosts = base.hosts(listen.parse().unwrap(), &Origins::default());
+            assert_eq!(matches!(hosts, ServedHosts::LocalAnd(_)), expected, "{base:?}");
         }
     }
 

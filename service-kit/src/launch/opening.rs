@@ -107,6 +107,8 @@ impl<C: ServiceConfig> ServiceContext<C> {
             Listener::Admin => (admin, ServerLimits::admin()),
             Listener::Api | Listener::Other(_) => (api, ServerLimits::peer()),
         };
+        let hosts = self.config.base().hosts(address, &limits.origins);
+        let limits = ServerLimits { hosts, ..limits };
         let bound = bind(address)?;
         // The server that follows registers the same metrics.
         let server = self.server(listener, limits, &Registry::new())?;

@@ -158,6 +158,15 @@ async fn a_service_reports_ports_and_health_and_stops() {
     assert!(ask(ports.metrics_listen, "/readyz").await.starts_with("HTTP/1.1 200"));
     let metrics = ask(ports.metrics_listen, "/metrics").await;
     assert!(metrics.contains("atoll_insecure 1"), "{metrics}");
+    for (address, path) in [(ports.listen, "/"), (ports.metrics_listen, "/metrics")] {
+        let headers = "Host: other.example\r\nX-Forwarded-Host: localhost\r\nConnection: close";
+        let sent = format!("GET {path} HTTP/1.1\r\n{headers}\r\n\r\n");
+        let refusal = exchange(address, sent.as_bytes(), false).await;
+        assert!(
+            refusal.starts_with("HTTP/1.1 403") && refusal.contains("foreign_origin"),
+            "{path}"
+        );
+    }
     shutdown.request();
     tokio::time::timeout(LIMIT, task).await.unwrap().unwrap().unwrap();
 }
