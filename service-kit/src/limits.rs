@@ -52,10 +52,12 @@ pub const SILENCE_BEFORE_PROBES: Duration = Duration::from_secs(300);
 pub const LAST_REQUEST_GRACE: Duration = Duration::from_millis(500);
 
 /// Time for which a refused client may go on sending. Many libraries send a whole body before they
-/// read the response, and would otherwise see a reset connection instead of it.
-pub const LINGER: Duration = Duration::from_secs(30);
+/// read the response, and would otherwise see a reset connection instead of it. It is as long as
+/// the body of an accepted request may take.
+pub const LINGER: Duration = BODY_TIMEOUT;
 
-/// Time of silence after which the server stops waiting for a refused client.
+/// Time of silence after which the server stops waiting for a refused client. One that is in the
+/// middle of a body has [`BODY_RATE_GRACE`].
 pub const LINGER_SILENCE: Duration = Duration::from_secs(1);
 
 /// Bytes of a request head; larger: 431 (414 if the request line alone is larger) and close.
@@ -111,8 +113,13 @@ pub const BODY_BUDGET_BYTES: usize = 256 * 1024 * 1024;
 pub const CHUNK_BYTES_MAX: u64 = dynamo_core::limits::PEER_MESSAGE_BYTES_MAX as u64;
 
 /// Bytes of a body on a method that does not use one (GET, HEAD, DELETE). Up to this size it is
-/// read and dropped, so that the connection stays usable; more: 413 and close.
+/// read and dropped, so that the connection stays usable; more: 413 and close. The same holds
+/// for a body that its handler leaves unread, but there the handler's response closes the connection.
 pub const IGNORED_BODY_BYTES_MAX: usize = 64 * 1024;
+
+/// Time for which a response waits for such an unread body. It covers a round trip between
+/// continents. After it, the response is sent, and closes the connection.
+pub const UNREAD_BODY_WAIT: Duration = Duration::from_millis(250);
 
 /// Time after which a body must arrive at [`BODY_MIN_BYTES_PER_S`]; slower: 408 and close.
 pub const BODY_RATE_GRACE: Duration = Duration::from_secs(5);

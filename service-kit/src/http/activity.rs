@@ -10,7 +10,7 @@ use dynamo_core::time::Mono;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::framing::{Fault, Framing};
-use crate::limits::{ANSWER_READ_TIMEOUT, LINGER, LINGER_SILENCE};
+use crate::limits::{ANSWER_READ_TIMEOUT, BODY_RATE_GRACE, LINGER, LINGER_SILENCE};
 use crate::time::Clock;
 
 /// The phase of a connection.
@@ -132,7 +132,7 @@ impl Activity {
 
     /// True if further input is to be read and dropped before closing.
     pub(super) fn lingers(&self) -> bool {
-        self.linger.load(Ordering::Relaxed)
+        self.linger.load(Ordering::Relaxed) || self.framing().is_in_body()
     }
 
     /// Notes that the last response is written.
@@ -164,6 +164,7 @@ impl Activity {
         let (limit, late) = match self.phase() {
             Phase::Busy => return DueAction::Wait(limits.head),
             Phase::Head => (limits.head, DueAction::Drop),
+            Phase::Closing if self.framing().is_in_body() => (BODY_RATE_GRACE, DueAction::Drop),
             Phase::Closing => (LINGER_SILENCE, DueAction::Drop),
             Phase::Answered if self.write_blocked.load(Ordering::Relaxed) => {
                 (limits.idle.min(ANSWER_READ_TIMEOUT), DueAction::Drop)
@@ -265,7 +266,7 @@ mod tests {
         activity.request_begins();
         activity.request_answered(true);
         activity.closes();
-        for second in 0..29 {
+        for second in 0..LINGER.as_secs() - 1 {
             hand.advance(Duration::from_millis(999));
             assert_ne!(activity.verdict(limits), DueAction::Drop, "it sends, second {second}");
             activity.dropped();
@@ -276,5 +277,21 @@ mod tests {
         hand.advance(LINGER_SILENCE);
         activity.dropped();
         assert_eq!(activity.verdict(limits), DueAction::Drop, "it has had its time");
+    }
+
+    #[test]
+    fn the_upload_of_an_unread_body_may_pause() {
+        let (clock, hand) = Clock::manual(WallMs(0));
+        let limits = PhaseLimits { head: Duration::from_secs(5), idle: Duration::from_secs(60) };
+        let activity = Activity::new(clock);
+        activity.received(b"PUT / HTTP/1.1\r\nContent-Length: 9\r\n\r\n");
+        activity.request_begins();
+        activity.request_answered(false);
+        assert!(activity.lingers());
+        activity.closes();
+        hand.advance(LINGER_SILENCE);
+        assert_ne!(activity.verdict(limits), DueAction::Drop);
+        hand.advance(BODY_RATE_GRACE);
+        assert_eq!(activity.verdict(limits), DueAction::Drop);
     }
 }

@@ -24,6 +24,7 @@ pub mod server;
 mod service;
 mod slots;
 pub mod strict;
+mod unread;
 
 /// A header name that is parsed at compile time. A lookup by `&str` parses it for every request.
 #[macro_export]

@@ -35,7 +35,7 @@ use super::problem::ResponseProblem;
 use super::request_id::{RequestId, X_REQUEST_ID};
 use super::routes::Routes;
 use super::server::ServerMetrics;
-use super::strict;
+use super::{strict, unread};
 use crate::pipe::{self, PIPE_PATH};
 use crate::telemetry::trace;
 use crate::tls::PeerCertificate;
@@ -72,10 +72,11 @@ impl ConnectionContext {
             *pipe.lock() = Some(upgrade);
         });
         let (mut parts, incoming) = request.into_parts();
+        let (body, unread) = unread::lend(&parts.headers, incoming);
         let id = RequestId::accept_or_mint(&parts.headers);
         let listed = self.origins.listed(&parts.headers);
         let is_in_doubt = !parts.method.is_safe() && is_behind_retrying_proxy(&parts.headers);
-        let mut response = match self.prepare(&mut parts, incoming, fault).await {
+        let mut response = match self.prepare(&mut parts, body, fault).await {
             Ok(_) if opened.is_some() => {
                 let mut agreed = StatusCode::SWITCHING_PROTOCOLS.into_response();
                 pipe::announce(agreed.headers_mut());
@@ -85,8 +86,7 @@ impl ConnectionContext {
             Ok(body) => match self.origins.admit(&parts) {
                 Ok(None) => self.way.route(parts, body, &id).await,
                 Ok(Some(preflight)) => preflight,
-                // The body is not read.
-                Err(problem) => self.way.refusal(problem.close()),
+                Err(problem) => self.way.refusal(problem),
             },
             Err(problem) => self.way.refusal(problem),
         };
@@ -95,6 +95,9 @@ impl ConnectionContext {
         let requests = self.requests.fetch_add(1, Ordering::Relaxed) + 1;
         if requests >= self.requests_max || self.activity.is_ending() {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        if let Some(unread) = unread {
+            unread.finish(response.headers_mut()).await;
         }
         let refused_and_closed = response.headers().contains_key(CONNECTION)
             && (response.status().is_client_error() || response.status().is_server_error());
@@ -105,7 +108,7 @@ impl ConnectionContext {
     async fn prepare(
         &self,
         parts: &mut Parts,
-        incoming: Incoming,
+        body: Body,
         fault: Option<Fault>,
     ) -> Result<Body, Problem> {
         if let Some(fault) = fault {
@@ -113,11 +116,7 @@ impl ConnectionContext {
         }
         strict::check(parts)?;
         self.hosts.admit(&parts.headers)?;
-        if incoming.is_end_stream() {
-            return Ok(Body::empty());
-        }
-        let body = Body::new(incoming);
-        if !takes_body(&parts.method) {
+        if !body.is_end_stream() && !takes_body(&parts.method) {
             // Boxed because it is rare: inline it would enlarge every request's future.
             Box::pin(discard(&parts.headers, body)).await?;
             parts.headers.remove(CONTENT_LENGTH);

@@ -15,3 +15,4 @@ mod raw_requests;
 mod ring_watch;
 mod server_life;
 mod tls;
+mod unread_bodies;

@@ -179,6 +179,11 @@ impl Framing {
         self.heads > self.requests || self.at != At::RequestLine
     }
 
+    /// True if the client has yet to send a part of a body.
+    pub(super) fn is_in_body(&self) -> bool {
+        matches!(self.at, At::Body(_) | At::ChunkSize | At::Chunk(_) | At::Trailers)
+    }
+
     /// True if a chunk has announced more than any body may have: nothing more need be read.
     pub(super) fn has_absurd_chunk(&self) -> bool {
         self.absurd_chunk
