@@ -12,13 +12,17 @@ pub const REQUEST_THREADS_MAX: usize = 16;
 /// The same for a membership agent or worker, whose work is paced.
 pub const BACKGROUND_THREADS_MAX: usize = 4;
 
-/// Connections of one listener. Beyond it a connection gets 503 `overloaded` and is closed: each one
-/// costs a socket and two buffers.
+/// Connections of one listener: each one costs a socket and two buffers. Beyond it an idle HTTP
+/// connection is closed. If there is none, the new connection gets 503 `overloaded` and is closed.
 pub const CONNECTIONS_MAX: usize = 4096;
 
 /// Connections of one client address on a listener, so that one client cannot take all of them.
 /// Loopback is exempt: there one address stands for every process of the host.
 pub const CONNECTIONS_PER_IP_MAX: usize = 256;
+
+/// Time for which a connection must have been idle before it is closed to make room for another. A
+/// client that used it more recently may be sending its next request, whose outcome would be unknown.
+pub const IDLE_BEFORE_EVICTION: Duration = Duration::from_secs(1);
 
 /// Connections of one listener that exceed a limit, and stay open until their client has the refusal.
 /// It covers a burst as large as [`LISTEN_BACKLOG`]. Further ones are closed at once, and their

@@ -20,8 +20,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::over_limit::Refusal;
-use super::slots::Exceeded;
 pub(crate) use super::slots::Slots;
+use super::slots::{Exceeded, Slot};
 use crate::limits::{ACCEPT_RETRY, LISTEN_BACKLOG, SILENCE_BEFORE_PROBES};
 use crate::metrics::ServerMetrics;
 use crate::shutdown::Shutdown;
@@ -139,13 +139,15 @@ impl Acceptor {
     ) -> DrainReport {
         let refusal = Refusal::Fixed(protocol.full());
         let panics = self.metrics.panics.clone();
-        let speak = move |opened, client| {
+        let speak = move |opened, client, slot: Slot| {
             let dialed = Endpoint::of(&opened);
             let mut speech = match opened {
                 Opened::Tls(stream, _) => protocol.speak(stream, client, dialed),
                 Opened::Clear(stream) => protocol.speak(Box::new(stream), client, dialed),
             };
             poll_fn(move |cx| {
+                // It is never offered: such clients expect an idle connection to stay open.
+                let _held = &slot;
                 catch_unwind(AssertUnwindSafe(|| speech.as_mut().poll(cx))).unwrap_or_else(|_| {
                     panics.inc();
                     tracing::error!(%client, "a connection panicked");
@@ -162,7 +164,7 @@ impl Acceptor {
         self,
         listener: BoundListener,
         refusal: Refusal,
-        speak: impl FnOnce(Opened, SocketAddr) -> F + Clone + Send + 'static,
+        speak: impl FnOnce(Opened, SocketAddr, Slot) -> F + Clone + Send + 'static,
         shutdown: Shutdown,
         drain: Duration,
     ) -> DrainReport {
@@ -175,7 +177,7 @@ impl Acceptor {
                 Ok((stream, client)) => {
                     // A listener on `[::]` sees IPv4 clients at mapped addresses.
                     let client = SocketAddr::new(client.ip().to_canonical(), client.port());
-                    let slot = match self.slots.take(client.ip()) {
+                    let slot = match self.slots.take(client.ip()).await {
                         Ok(slot) => slot,
                         Err(exceeded) => {
                             if let Some(task) = refusing.refuse(stream, client, refusal, exceeded) {
@@ -186,8 +188,13 @@ impl Acceptor {
                         }
                     };
                     self.metrics.accepted.inc();
-                    let connection =
-                        self.clone().connection(stream, client, speak.clone(), shutdown.clone());
+                    let connection = self.clone().connection(
+                        stream,
+                        client,
+                        slot,
+                        speak.clone(),
+                        shutdown.clone(),
+                    );
                     let abort = abort.clone();
                     tasks.spawn(async move {
                         tokio::select! {
@@ -195,7 +202,6 @@ impl Acceptor {
                             () = connection => {}
                             () = abort.cancelled() => {}
                         }
-                        drop(slot);
                     });
                 }
                 Err(error) => {
@@ -224,7 +230,8 @@ impl Acceptor {
         self,
         stream: TcpStream,
         client: SocketAddr,
-        speak: impl FnOnce(Opened, SocketAddr) -> F,
+        slot: Slot,
+        speak: impl FnOnce(Opened, SocketAddr, Slot) -> F,
         shutdown: Shutdown,
     ) {
         let _open = OpenConnection::enter(&self.metrics.open);
@@ -239,7 +246,7 @@ impl Acceptor {
             None => Some(Opened::Clear(stream)),
         };
         if let Some(opened) = opened {
-            speak(opened, client).await;
+            speak(opened, client, slot).await;
         }
     }
 

@@ -10,7 +10,9 @@ use dynamo_core::time::Mono;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::framing::{Fault, Framing};
-use crate::limits::{ANSWER_READ_TIMEOUT, BODY_RATE_GRACE, LINGER, LINGER_SILENCE};
+use crate::limits::{
+    ANSWER_READ_TIMEOUT, BODY_RATE_GRACE, IDLE_BEFORE_EVICTION, LINGER, LINGER_SILENCE,
+};
 use crate::time::Clock;
 
 /// The phase of a connection.
@@ -46,7 +48,7 @@ pub(super) struct PhaseLimits {
 }
 
 /// Shared between the stream, the service and the task of one connection. All of them run on that
-/// one task, hence relaxed atomics.
+/// one task, hence relaxed atomics. An accept loop reads it only to choose a connection to ask.
 #[derive(Debug)]
 pub(super) struct Activity {
     clock: Clock,
@@ -123,6 +125,16 @@ impl Activity {
             Phase::Busy => Duration::ZERO,
             _ => self.clock.mono().since(Mono(self.since_us.load(Ordering::Relaxed))),
         }
+    }
+
+    /// The time for which the connection has been idle, if it may be closed to make room: its last
+    /// response is written, and no further request has begun.
+    pub(super) fn evictable_for(&self) -> Option<Duration> {
+        if self.phase() != Phase::Answered || !self.is_answered() {
+            return None;
+        }
+        let idle = self.quiet();
+        (idle >= IDLE_BEFORE_EVICTION && self.framing().is_between_requests()).then_some(idle)
     }
 
     /// Notes that the client was refused and may still be sending.

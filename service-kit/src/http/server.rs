@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::upgrade::Upgraded;
@@ -27,7 +28,7 @@ use super::origins::Origins;
 use super::over_limit::Refusal;
 use super::routes::Routes;
 use super::service::{ConnectionContext, Way};
-use super::slots::Slots;
+use super::slots::{Claim, Slot, Slots};
 use crate::limits::{
     CLIENT_CONNECTION_LIFETIME, CLIENT_REQUESTS_PER_CONNECTION_MAX, CONNECTIONS_MAX,
     CONNECTIONS_PER_IP_MAX, HEAD_BYTES_MAX, HEADER_READ_TIMEOUT, KEEP_ALIVE_IDLE,
@@ -153,7 +154,7 @@ impl HttpServer {
         // Done once here instead of once per request.
         let routes = Arc::new(Routes { router: routes.router.with_state(()), ..routes });
         let (acceptor, stop) = (self.acceptor.clone(), shutdown.clone());
-        let speak = move |opened, client| async move {
+        let speak = move |opened, client, slot| async move {
             match opened {
                 Opened::Tls(stream, peer) => {
                     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
@@ -161,13 +162,13 @@ impl HttpServer {
                     let is_peer = peer.is_some();
                     tokio::select! {
                         biased;
-                        () = self.speak(stream,client, peer, routes, stop) => {}
+                        () = self.speak(stream, client, slot, peer, routes, stop) => {}
                         () = tls.unwrap_or_default().until_distrusted(chain), if is_peer => {
                             tracing::warn!(%client, "closed a connection whose certificate is no longer trusted");
                         }
                     }
                 }
-                Opened::Clear(stream) => self.speak(stream, client, None, routes, stop).await,
+                Opened::Clear(stream) => self.speak(stream, client, slot, None, routes, stop).await,
             }
         };
         Box::pin(acceptor.run(listener, Refusal::Http, speak, shutdown, drain))
@@ -178,6 +179,7 @@ impl HttpServer {
         &self,
         stream: S,
         client: SocketAddr,
+        mut slot: Slot,
         peer: Option<PeerCertificate>,
         routes: Arc<Routes>,
         shutdown: Shutdown,
@@ -206,10 +208,10 @@ impl HttpServer {
         builder.header_read_timeout(None).max_buf_size(self.limits.head_bytes_max);
         if !self.limits.pipes {
             let connection = pin!(builder.serve_connection(io, service));
-            return self.watch(connection, &activity, &shutdown).await;
+            return self.watch(connection, &mut slot, &activity, &shutdown).await;
         }
         let connection = pin!(builder.serve_connection(io, service).with_upgrades());
-        self.watch(connection, &activity, &shutdown).await;
+        self.watch(connection, &mut slot, &activity, &shutdown).await;
         let pipe = context.pipe.as_ref().and_then(|pipe| pipe.lock().take());
         let Some(pipe) = pipe else { return };
         // Ready now; an error if the connection ended before its response was written.
@@ -225,7 +227,8 @@ impl HttpServer {
     async fn watch<C: Drain>(
         &self,
         mut connection: std::pin::Pin<&mut C>,
-        activity: &Activity,
+        slot: &mut Slot,
+        activity: &Arc<Activity>,
         shutdown: &Shutdown,
     ) {
         let limits = PhaseLimits {
@@ -238,6 +241,7 @@ impl HttpServer {
         let mut draining = false;
         let mut timer = pin!(tokio::time::sleep(limits.head));
         let mut stop = pin!(shutdown.requested());
+        let mut claimed = slot.offer(activity);
         loop {
             tokio::select! {
                 biased;
@@ -246,6 +250,12 @@ impl HttpServer {
                         tracing::debug!(%error, "connection ended");
                     }
                     return;
+                }
+                claim = &mut claimed => {
+                    if let (Ok(claim), Some(_)) = (claim, activity.evictable_for()) {
+                        return connection.evict(slot, claim);
+                    }
+                    claimed = slot.offer(activity);
                 }
                 () = &mut stop, if !draining => {
                     draining = true;
@@ -284,6 +294,15 @@ impl HttpServer {
 /// A connection that can be asked to end after the request in flight.
 trait Drain: Future<Output = hyper::Result<()>> {
     fn drain(self: std::pin::Pin<&mut Self>);
+
+    /// Ends an idle connection for the sake of `claim`. It does not wait for the client to take the
+    /// closing message of TLS.
+    fn evict(mut self: std::pin::Pin<&mut Self>, slot: &mut Slot, claim: Claim) {
+        tracing::debug!("an idle connection makes room for a new one");
+        self.as_mut().drain();
+        drop(self.now_or_never());
+        slot.grant(claim);
+    }
 }
 
 impl<I, B, S> Drain for http1::Connection<I, S>

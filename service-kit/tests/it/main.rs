@@ -7,6 +7,7 @@ mod error_docs;
 #[cfg(target_os = "linux")]
 mod floods;
 mod harness;
+mod idle_connections;
 mod launch;
 mod middleboxes;
 mod peer;

@@ -24,7 +24,7 @@ const HELLO: &[u8] = b"GET /hello HTTP/1.1\r\nHost: a\r\n\r\n";
 async fn connections_beyond_the_cap_are_refused_and_freed() {
     let mut limits = ServerLimits::client();
     limits.connections_max = 1;
-    let server = serve(routes(), limits);
+    let (server, _hand) = serve_by_hand(routes(), limits);
     let mut first = TcpStream::connect(server.address).await.unwrap();
     first.write_all(HELLO).await.unwrap();
     read_one(&mut first).await;

@@ -184,6 +184,11 @@ impl Framing {
         matches!(self.at, At::Body(_) | At::ChunkSize | At::Chunk(_) | At::Trailers)
     }
 
+    /// True if no part of a further request has arrived.
+    pub(super) fn is_between_requests(&self) -> bool {
+        self.at == At::RequestLine && self.line.bytes == 0 && self.heads == self.requests
+    }
+
     /// True if a chunk has announced more than any body may have: nothing more need be read.
     pub(super) fn has_absurd_chunk(&self) -> bool {
         self.absurd_chunk
