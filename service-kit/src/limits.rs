@@ -255,6 +255,14 @@ pub const SECRET_FILE_BYTES_MAX: u64 = 64 * 1024;
 /// Time for one batch of spans to reach the collector; after it the batch is dropped.
 pub const TELEMETRY_SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Spans that wait for the collector, as in OpenTelemetry's specification. Further ones are dropped,
+/// and counted.
+pub const SPAN_QUEUE: usize = 2048;
+
+/// Largest queue that `OTEL_BSP_MAX_QUEUE_SIZE` can ask for. Its memory is reserved at the start, so
+/// an absurd value would end the process.
+pub const SPAN_QUEUE_MAX: usize = 65_536;
+
 /// Default of `telemetry.slow_operation_ms`: just below the latency that raises an alert.
 pub const SLOW_OPERATION_MS: u64 = 250;
 

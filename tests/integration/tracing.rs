@@ -132,6 +132,18 @@ fn redis_commands_start_traces_and_internal_traffic_does_not() {
 }
 
 #[test]
+fn unusable_variables_stop_no_process() {
+    let endpoint = "OTEL_EXPORTER_OTLP_ENDPOINT";
+    let (_runtime, _shared, mut huge_queue) = collector();
+    huge_queue.push(("OTEL_BSP_MAX_QUEUE_SIZE", u64::MAX.to_string()));
+    for env in [vec![(endpoint, "localhost:4317".to_owned())], huge_queue] {
+        let cluster = &scene_in(1, env);
+        let answer = cluster.http.call("PUT", &cluster.object(1, "b/k"), &[], b"v");
+        assert_eq!(answer.status, 204, "{}", answer.text());
+    }
+}
+
+#[test]
 fn a_slow_write_is_logged_with_the_slow_host_and_without_its_key() {
     let cluster = &scene(3);
     // The write waits for its whole timeout, of which a stall of the machine must leave some.
@@ -173,7 +185,8 @@ fn one_request_is_one_trace_over_all_processes_without_its_key() {
     let [router] = &of(&PARENT)[..] else { panic!("{:?}", of(&PARENT)) };
     let route = "PUT /v1/kv/{bucket}/{*key}";
     assert_eq!(shape(router), ("request-router", route, SpanKind::Server));
-    assert_eq!(text(&router.1.attributes, "http.response.status_code"), "204");
+    let status = router.1.attributes.iter().find(|it| it.key == "http.response.status_code");
+    assert_eq!(status.and_then(|it| it.value.clone()?.value), Some(Value::IntValue(204)));
     assert_eq!(text(&router.1.attributes, "request_id"), "the-request");
     assert_eq!(text(&router.1.attributes, "atoll.bucket"), "secrets");
     assert_eq!(text(&router.1.attributes, "atoll.bytes"), "23");

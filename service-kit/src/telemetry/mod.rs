@@ -7,6 +7,7 @@
 //! | [`level`] | the log level, which may be changed while the process runs |
 //! | [`slow`] | the rate limit of the slow-operation log |
 //! | [`trace`] | the spans of a request |
+//! | `variables` | OpenTelemetry's environment variables |
 //!
 //! The level applies only to logs: a process that logs little is traced like any other. Without an
 //! endpoint there is no trace layer, because it costs 1.6 µs per request even if nothing is
@@ -18,6 +19,7 @@ pub mod hosts;
 pub mod level;
 pub mod slow;
 pub mod trace;
+mod variables;
 
 use std::sync::atomic::Ordering;
 
@@ -36,10 +38,11 @@ use tracing_subscriber::{EnvFilter, Layer};
 use crate::config::{Invalid, Validate};
 use crate::limits::{SLOW_OPERATION_MS, TELEMETRY_FLUSH_TIMEOUT, TELEMETRY_SEND_TIMEOUT};
 use crate::tls::plain_client;
-use delivery::CountingExporter;
+use delivery::CountingProcessor;
 pub(crate) use delivery::undelivered;
 use level::LogLevel;
 use trace::EXPORTING;
+use variables::Export;
 
 /// The variable that overrides the configured log level.
 pub const LOG_VARIABLE: &str = "ATOLL_LOG";
@@ -94,23 +97,21 @@ impl Validate for TelemetryConfig {
         if !(0.0..=1.0).contains(&self.sample_ratio) {
             return Err(Invalid::new("telemetry.sample_ratio", "must be between 0 and 1"));
         }
-        if !self.otlp_endpoint.is_empty() && !self.otlp_endpoint.starts_with("http://") {
-            let reason = "must begin with http:// (a local collector adds TLS)";
+        if !self.otlp_endpoint.is_empty()
+            && let Err(reason) = variables::traces_url(&self.otlp_endpoint)
+        {
             return Err(Invalid::new("telemetry.otlp_endpoint", reason));
         }
         Ok(())
     }
 }
 
-/// Logs or traces could not be set up.
+/// Logs could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum TelemetryError {
     /// The filter of the level or of `ATOLL_LOG` is invalid.
     #[error("log filter: {0}")]
     Filter(String),
-    /// The exporter cannot be built for the endpoint.
-    #[error("trace exporter: {0}")]
-    Exporter(String),
 }
 
 /// Sends the remaining spans when the process ends. Drop it outside the runtime.
@@ -131,7 +132,7 @@ impl Drop for TelemetryGuard {
 /// Sets up the logs and traces of the process. Only the first call has an effect, later ones
 /// (tests, several services in one process) change nothing. Must be called outside the runtime.
 ///
-/// Fails if the filter or the endpoint is invalid.
+/// Fails if the filter is invalid. If traces cannot be exported, it warns, and sets up only logs.
 pub fn init(
     config: &TelemetryConfig,
     service: &'static str,
@@ -149,13 +150,14 @@ pub fn init(
         LogFormat::Text => format.with_ansi(false).boxed(),
         LogFormat::Json => format.json().flatten_event(true).boxed(),
     };
-    let provider = match endpoint(config) {
-        Some(endpoint) => {
-            EXPORTING.store(true, Ordering::Relaxed);
-            Some(tracer_provider(&endpoint, config.sample_ratio, service)?)
-        }
-        None => None,
-    };
+    let export = variables::export(&config.otlp_endpoint, |name| std::env::var(name).ok());
+    let built = export.and_then(|export| {
+        export.map(|export| tracer_provider(&export, config.sample_ratio, service)).transpose()
+    });
+    let provider = built.clone().unwrap_or_default();
+    if provider.is_some() {
+        EXPORTING.store(true, Ordering::Relaxed);
+    }
     let spans = provider.as_ref().map(|provider| {
         let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("atoll"));
         layer.with_filter(filter_fn(|metadata| metadata.is_span()))
@@ -165,20 +167,16 @@ pub fn init(
     if ready.is_err() {
         tracing::debug!("logs are set up already");
     }
+    if let Err(reason) = built {
+        tracing::warn!(%reason, "no traces are exported");
+    }
     Ok(TelemetryGuard { provider })
-}
-
-fn endpoint(config: &TelemetryConfig) -> Option<String> {
-    let standard = || std::env::var("OTEL_EXPORTER_OTLP_ENDPOINT").ok();
-    let base = Some(config.otlp_endpoint.clone()).filter(|e| !e.is_empty()).or_else(standard)?;
-    let base = base.trim_end_matches('/');
-    (!base.is_empty()).then(|| format!("{base}/v1/traces"))
 }
 
 /// Builds the HTTP client of the exporter. It gets its own TLS configuration, so that the library
 /// does not search for a cryptography provider and the CAs of the machine: the collector is reached
 /// without TLS. It is built on a thread of its own, because it blocks.
-fn exporter_client() -> Result<reqwest::blocking::Client, TelemetryError> {
+fn exporter_client() -> Result<reqwest::blocking::Client, String> {
     let build = || {
         let tls = plain_client(None)?;
         let builder = reqwest::blocking::Client::builder().tls_backend_preconfigured(tls);
@@ -186,8 +184,7 @@ fn exporter_client() -> Result<reqwest::blocking::Client, TelemetryError> {
         built.map_err(|error| error.to_string())
     };
     let built = std::thread::spawn(build).join();
-    let built = built.unwrap_or_else(|_| Err("the client was not built".to_owned()));
-    built.map_err(TelemetryError::Exporter)
+    built.unwrap_or_else(|_| Err("the client was not built".to_owned()))
 }
 
 /// The attributes of all spans of this process. OpenTelemetry's variables override them.
@@ -205,20 +202,20 @@ fn resource(service: &'static str) -> Resource {
 }
 
 fn tracer_provider(
-    endpoint: &str,
+    export: &Export,
     ratio: f64,
     service: &'static str,
-) -> Result<SdkTracerProvider, TelemetryError> {
+) -> Result<SdkTracerProvider, String> {
     let exporter = SpanExporter::builder()
         .with_http()
         .with_http_client(exporter_client()?)
         .with_protocol(Protocol::HttpBinary)
-        .with_endpoint(endpoint)
+        .with_endpoint(&export.url)
         .build()
-        .map_err(|error| TelemetryError::Exporter(error.to_string()))?;
+        .map_err(|error| error.to_string())?;
     let sampler = Sampler::ParentBased(Box::new(Sampler::TraceIdRatioBased(ratio)));
     Ok(SdkTracerProvider::builder()
-        .with_batch_exporter(CountingExporter::new(exporter))
+        .with_span_processor(CountingProcessor::new(exporter, export.queue_size, undelivered()))
         .with_sampler(sampler)
         .with_resource(resource(service))
         .build())
@@ -251,7 +248,8 @@ mod tests {
 
     #[test]
     fn spans_without_a_collector_are_counted() {
-        let provider = tracer_provider("http://127.0.0.1:1/v1/traces", 1.0, "test").unwrap();
+        let export = Export { url: "http://127.0.0.1:1/v1/traces".to_owned(), queue_size: 8 };
+        let provider = tracer_provider(&export, 1.0, "test").unwrap();
         let before = undelivered().get();
         provider.tracer("test").start("a request").end();
         drop(TelemetryGuard { provider: Some(provider) });

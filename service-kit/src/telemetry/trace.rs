@@ -139,7 +139,8 @@ pub(crate) fn name_request(method: &str, route: &str) {
 
 /// Records the result of a request or an operation.
 pub fn end_request(span: &Span, status: StatusCode, request_id: &str) {
-    span.record("http.response.status_code", status.as_u16());
+    // An unsigned number would be exported as a string.
+    span.record("http.response.status_code", i64::from(status.as_u16()));
     span.record("request_id", request_id);
     if status.is_server_error() {
         span.record("otel.status_code", "ERROR");
