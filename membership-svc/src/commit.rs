@@ -53,6 +53,8 @@ pub(crate) async fn commit_staged(
     .await;
     match committed {
         Ok(()) if reserves => announce(agent, client).await,
+        // The removal may still take effect, so its reservation is left to expire.
+        Err(ChangeError::Store(ref error)) if error.is_in_doubt() => {}
         Err(_) if reserves => reservation::release(agent, client, &ballot).await,
         _ => {}
     }

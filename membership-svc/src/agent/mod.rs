@@ -5,6 +5,7 @@
 
 mod published;
 mod recall;
+mod saving;
 mod status;
 
 use std::net::IpAddr;
@@ -32,10 +33,11 @@ use service_kit::peer::PeerIdentity;
 use service_kit::readiness::Readiness;
 use service_kit::rng::OsEntropy;
 use service_kit::time::Clock;
-use tokio::sync::{OwnedMutexGuard, watch};
+use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 
 pub use self::published::Published;
+use self::saving::Turn;
 use crate::host_time::HostTime;
 use crate::metrics::Metrics;
 use crate::store::Store;
@@ -47,7 +49,7 @@ pub const IDENTITY: &str = "identity";
 /// stalled disk. They come again with a later round.
 const NEWS_WAIT_MAX: Duration = Duration::from_millis(OUTDATED_AFTER_MS);
 
-/// Reasons why a change did not happen.
+/// Reasons why a change failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ChangeError<E> {
     /// The change was refused.
@@ -56,7 +58,8 @@ pub enum ChangeError<E> {
     /// A newer process speaks for this node.
     #[error("a newer process of this node is running")]
     Fenced,
-    /// The change could not be made durable. Nothing changed.
+    /// The change could not be made durable. It may still take effect if the error
+    /// [is in doubt](StateFileError::is_in_doubt).
     #[error(transparent)]
     Store(#[from] StateFileError),
 }
@@ -97,6 +100,8 @@ pub struct Agent {
     /// Held from the decision until the delta is applied.
     turn: Arc<tokio::sync::Mutex<()>>,
     store: Store,
+    /// True if a commit has failed, so that the file may have more than the view.
+    is_in_doubt: AtomicBool,
     /// Work on the file. It continues if its caller is gone.
     disk_work: TaskTracker,
     founding: FoundingParams,
@@ -131,6 +136,7 @@ impl Agent {
             gossip: Mutex::new(Gossip::new()),
             turn: Arc::default(),
             store: parts.store,
+            is_in_doubt: AtomicBool::new(false),
             disk_work: TaskTracker::new(),
             founding: parts.founding,
             identity: parts.identity,
@@ -205,15 +211,36 @@ impl Agent {
     /// Applies the delta that `decide` derives from the present view. Returns true if anything
     /// changed.
     ///
-    /// Fails with [`ChangeError`]; then nothing changed.
+    /// Fails with [`ChangeError`].
     pub async fn change<E>(
         self: &Arc<Self>,
         decide: impl FnOnce(&Membership) -> Result<Option<Delta>, E>,
     ) -> Result<bool, ChangeError<E>> {
+        let turn = self.resolve_doubt(self.next_turn().await?).await?;
+        self.change_in(turn, decide).await
+    }
+
+    /// As [`Self::change`], for a delta that has only the state of this node. No failed commit can
+    /// contradict it.
+    pub async fn change_own_state<E>(
+        self: &Arc<Self>,
+        decide: impl FnOnce(&Membership) -> Result<Option<Delta>, E>,
+    ) -> Result<bool, ChangeError<E>> {
+        self.change_in(self.next_turn().await?, decide).await
+    }
+
+    async fn next_turn<E>(&self) -> Result<Turn, ChangeError<E>> {
         if self.is_fenced() {
             return Err(ChangeError::Fenced);
         }
-        let turn = Arc::clone(&self.turn).lock_owned().await;
+        Ok(Arc::clone(&self.turn).lock_owned().await)
+    }
+
+    async fn change_in<E>(
+        self: &Arc<Self>,
+        turn: Turn,
+        decide: impl FnOnce(&Membership) -> Result<Option<Delta>, E>,
+    ) -> Result<bool, ChangeError<E>> {
         let decided = decide(&self.view()).map_err(ChangeError::Refused)?;
         let Some(delta) = decided else { return Ok(false) };
         self.take(turn, delta).await?;
@@ -275,11 +302,11 @@ impl Agent {
         Ok(left)
     }
 
-    /// Periodic upkeep: repeats the state of this node, forgets silent nodes and updates the rate
-    /// alarm.
+    /// Periodic upkeep: repeats the state of this node, forgets silent nodes, updates the rate
+    /// alarm, and finds out what became of a failed commit.
     pub async fn maintain(self: &Arc<Self>) -> Result<(), StateFileError> {
         let now = self.clock.mono();
-        let refreshed = self.change(|view| Ok::<_, NodeId>(view.refresh(now))).await;
+        let refreshed = self.change_own_state(|view| Ok::<_, NodeId>(view.refresh(now))).await;
         if let Err(ChangeError::Store(error)) = refreshed {
             return Err(error);
         }
@@ -299,7 +326,7 @@ impl Agent {
             .await?;
         }
         self.observe(now);
-        Ok(())
+        self.resolve_doubt(Arc::clone(&self.turn).lock_owned().await).await.map(drop)
     }
 
     /// Stops speaking for the node, because a newer process does.
@@ -344,44 +371,19 @@ impl Agent {
         }
         self.evidence.lock().on_news(&judged.accept, self.clock.mono());
         let turn = tokio::time::timeout(NEWS_WAIT_MAX, Arc::clone(&self.turn).lock_owned()).await;
-        let turn = turn.map_err(|_| StateFileError::Stalled)?;
+        let mut turn = turn.map_err(|_| StateFileError::Stalled)?;
+        if judged.accept.must_be_durable() {
+            turn = self.resolve_doubt(turn).await?;
+        }
         let news = self.view().judge_again(judged.accept, cluster);
         if news.is_empty() { Ok(()) } else { self.take(turn, news).await }
     }
 
-    /// Makes a delta durable, applies and publishes it. Runs to its end even if the caller is gone,
-    /// so that disk and memory never differ.
-    async fn take(
-        self: &Arc<Self>,
-        turn: OwnedMutexGuard<()>,
-        delta: Delta,
-    ) -> Result<(), StateFileError> {
-        let agent = Arc::clone(self);
-        self.blocking(move || {
-            if let Err(error) = agent.store.persist(&delta) {
-                // Nodes repeat their own states, so a state is applied even if the disk is too full
-                // to keep it.
-                if delta.must_be_durable() || !error.is_full() {
-                    return Err(error);
-                }
-            }
-            let must_publish = agent.view().may_change_snapshot(&delta);
-            agent.apply(delta);
-            if must_publish {
-                agent.publish();
-                agent.review(|_| ());
-            }
-            drop(turn);
-            Ok(())
-        })
-        .await
-    }
-
     /// Runs disk work to its end, on a thread that may block.
-    async fn blocking(
+    async fn blocking<T: Send + 'static>(
         &self,
-        work: impl FnOnce() -> Result<(), StateFileError> + Send + 'static,
-    ) -> Result<(), StateFileError> {
+        work: impl FnOnce() -> Result<T, StateFileError> + Send + 'static,
+    ) -> Result<T, StateFileError> {
         match self.disk_work.spawn_blocking(work).await {
             Ok(done) => done,
             Err(_) => Err(StateFileError::Abandoned),

@@ -53,7 +53,7 @@ impl Agent {
 }
 
 /// The file counts as one more peer, whose knowledge may be old.
-fn news(view: &Membership, delta: Delta) -> Option<Delta> {
+pub(super) fn news(view: &Membership, delta: Delta) -> Option<Delta> {
     let news = view.judge_again(delta, view.cluster());
     if news.is_empty() { None } else { Some(news) }
 }

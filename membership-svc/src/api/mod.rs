@@ -36,7 +36,7 @@ use parking_lot::Mutex;
 use service_kit::http::admission::AdmissionPool;
 use service_kit::http::body::{BodyLimits, BodyReader, ByteBudget};
 use service_kit::http::entrance::Entrance;
-use service_kit::http::error::{ErrorCode, Problem};
+use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::routes::{fallback_routes, of_pool};
 use service_kit::launch::{RunError, ServiceContext};
 use service_kit::metrics::HttpMetrics;
@@ -133,6 +133,11 @@ fn problem<E>(error: ChangeError<E>, refused: impl FnOnce(E) -> Problem) -> Prob
         ),
         ChangeError::Store(error) => {
             tracing::error!(%error, "a change could not be saved");
+            if error.is_in_doubt() {
+                let detail =
+                    "the disk failed while the change was saved, so it may still take effect";
+                return Problem::new(ErrorCode::StoreUnavailable, detail).outcome(Outcome::Unknown);
+            }
             Problem::new(ErrorCode::StoreUnavailable, "the change could not be saved")
         }
     }

@@ -53,7 +53,7 @@ pub async fn storage(
         return Err(Problem::new(ErrorCode::Forbidden, "only a process of this host may report"));
     }
     let agent = &state.agent;
-    let reporting = agent.change(|view| view.report(report));
+    let reporting = agent.change_own_state(|view| view.report(report));
     reporting.await.map_err(|error| problem(error, |error| error_of(&error)))?;
     agent.heard_storage();
     Ok(Json(agent.node()))

@@ -171,7 +171,8 @@ impl Store {
     /// Makes a delta durable, fsync included.
     ///
     /// # Errors
-    /// The database cannot write the delta. Then nothing of it is stored.
+    /// The database cannot write the delta. Then nothing of it is stored, or all of it may be if
+    /// the error [is in doubt](StateFileError::is_in_doubt).
     pub fn persist(&self, delta: &Delta) -> Result<(), StateFileError> {
         self.save_identity()?;
         let identity = {
@@ -217,6 +218,13 @@ impl Store {
             }
         }
         Ok(())
+    }
+
+    /// Reads back all that the file has, except for the states of nodes.
+    ///
+    /// Fails if the file cannot be opened again after a failure, or cannot be read.
+    pub fn decisions(&self) -> Result<Delta, StateFileError> {
+        Ok(Delta { states: Vec::new(), ..self.file.read(read_everything)? })
     }
 
     /// Deletes the states of forgotten nodes.

@@ -103,7 +103,7 @@ impl NodeFile {
 
     /// Writes and syncs the file of `directory`.
     ///
-    /// Fails with [`StateFileError::Io`]. The old content is then still there.
+    /// Fails with [`StateFileError::Io`]. The file then has the old content or the new.
     pub(super) fn write(&self, directory: &Path) -> Result<(), StateFileError> {
         let path = directory.join(NODE_FILE);
         let text = checked_json::encode(self).expect("ids and numbers are always JSON");

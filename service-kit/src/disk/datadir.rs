@@ -30,7 +30,7 @@ pub fn read_bounded(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> 
 /// renames it over `path`, and syncs the directory.
 ///
 /// # Errors
-/// Any failure of these steps; `path` then still has its old content.
+/// Any failure of these steps; `path` then has its old content, or the new if the last step failed.
 pub fn write_atomic(path: &Path, content: &[u8]) -> io::Result<()> {
     replace(path, content, None)
 }

@@ -9,6 +9,9 @@
 //! the disk has room. If a process starts on a full disk, it works with a copy in memory, and
 //! refuses changes until there is room.
 //!
+//! A commit that fails may be in the file all the same. Its error says so, and a caller that keeps
+//! the state in memory must read the file again.
+//!
 //! Not here: the content of the file, and the consequences for a process that has lost it.
 
 use std::io;
@@ -53,6 +56,9 @@ pub enum StateFileError {
     Locked(PathBuf),
     #[error("state file: {0}")]
     Database(Box<redb::Error>),
+    /// A commit failed. The file has either all of it or nothing.
+    #[error("state file: a commit failed, but may have been stored: {0}")]
+    Commit(Box<redb::Error>),
     /// An error of the operating system.
     #[error("data_dir {}: {error}", path.display())]
     Io {
@@ -81,7 +87,7 @@ impl StateFileError {
     fn symptom(&self) -> Option<Symptom> {
         match self {
             Self::Damaged(_) => Some(Symptom::WrongContent),
-            Self::Database(error) => match &**error {
+            Self::Database(error) | Self::Commit(error) => match &**error {
                 redb::Error::Corrupted(_)
                 | redb::Error::UpgradeRequired(_)
                 | redb::Error::RepairAborted
@@ -100,11 +106,16 @@ impl StateFileError {
         }
     }
 
+    /// True if the write that failed with this error may have changed the file.
+    pub fn is_in_doubt(&self) -> bool {
+        matches!(self, Self::Commit(_) | Self::Abandoned)
+    }
+
     /// True if the disk is full.
     pub fn is_full(&self) -> bool {
         let error = match self {
             Self::Io { error, .. } => error,
-            Self::Database(error) => match &**error {
+            Self::Database(error) | Self::Commit(error) => match &**error {
                 redb::Error::Io(error) => error,
                 _ => return false,
             },
@@ -170,16 +181,22 @@ impl StateFile {
 
     fn open(directory: &Path, name: &str, cache_bytes: usize) -> Result<Self, StateFileError> {
         let file = Self::closed(directory.join(name), cache_bytes);
-        let opened = match file.open_database(IfMissing::Create).and_then(Opened::checked) {
-            Err(error) if error.is_full() => {
-                let copy = file.open_copy()?;
-                tracing::warn!(path = %file.path.display(), "the disk is full: changes are refused until there is room");
-                copy.checked()?
-            }
-            opened => opened?,
-        };
+        let opened =
+            file.or_copy(file.open_database(IfMissing::Create).and_then(Opened::checked))?;
         *file.opened.lock() = Some(opened);
         Ok(file)
+    }
+
+    /// Falls back to a copy in memory if the disk is too full to open the file.
+    fn or_copy(&self, opened: Result<Opened, StateFileError>) -> Result<Opened, StateFileError> {
+        match opened {
+            Err(error) if error.is_full() => {
+                let copy = self.open_copy()?;
+                tracing::warn!(path = %self.path.display(), "the disk is full: changes are refused until there is room");
+                copy.checked()
+            }
+            opened => opened,
+        }
     }
 
     /// Reads the last written state.
@@ -196,7 +213,8 @@ impl StateFile {
     /// Writes durably: everything survives a crash once this returns.
     ///
     /// # Errors
-    /// Those of `work`, and if the file cannot be written. Then nothing is changed.
+    /// Those of `work`, and if the file cannot be written. Then nothing is changed, unless the
+    /// error [is in doubt](StateFileError::is_in_doubt).
     pub fn write<T>(
         &self,
         work: impl FnOnce(&WriteTransaction) -> Result<T, StateFileError>,
@@ -206,7 +224,7 @@ impl StateFile {
             // Otherwise redb takes a commit that it cannot read for an unfinished one, and drops it.
             transaction.set_two_phase_commit(true);
             let done = work(&transaction)?;
-            transaction.commit()?;
+            transaction.commit().map_err(|error| StateFileError::Commit(Box::new(error.into())))?;
             Ok(done)
         })
     }
@@ -226,11 +244,12 @@ impl StateFile {
                     return Err(error);
                 }
             },
-            None => self.open_database(IfMissing::Fail)?,
+            None if writes => self.open_database(IfMissing::Fail)?,
+            None => self.or_copy(self.open_database(IfMissing::Fail))?,
         };
         let done = work(&opened.database);
         // After a disk failure redb refuses every operation, so the file must be opened again.
-        if !matches!(done, Err(StateFileError::Database(_))) {
+        if !matches!(done, Err(StateFileError::Database(_) | StateFileError::Commit(_))) {
             *slot = Some(opened);
         }
         done
