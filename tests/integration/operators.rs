@@ -52,6 +52,7 @@ pub(crate) fn await_audit(cluster: &Cluster, key: &str, bucket: &str, outcome: &
 fn a_secured_cluster_can_be_operated() {
     let cluster = &secure_scene(3);
     top_sums_all_routers(cluster);
+    a_key_gets_no_more_than_was_asked_for(cluster);
     cluster_wide_keys_are_not_shown_as_limited(cluster);
     large_objects_are_reported(cluster);
     sighup_begins_a_new_audit_log(cluster);
@@ -95,11 +96,29 @@ fn top_sums_all_routers(cluster: &Cluster) {
     }
 }
 
+fn a_key_gets_no_more_than_was_asked_for(cluster: &Cluster) {
+    admin(cluster, "keys new brief --scope read --expires 7d");
+    for (line, reason) in [
+        ("keys new brief", "--expires never"),
+        ("keys new team --scope read,admin --bucket carts", "reach all buckets"),
+    ] {
+        let (code, said) = run(cluster, &cluster.admin_key(), line);
+        assert!(code == 2 && said.contains(reason), "{said}");
+    }
+    assert_eq!(send(cluster, 2, "POST", "/v1/api-keys/brief", r#"{"expires_at_ms":null}"#), 422);
+    admin(cluster, "keys new brief --expires never");
+}
+
+/// Earlier releases made such keys.
 fn cluster_wide_keys_are_not_shown_as_limited(cluster: &Cluster) {
-    let file = format!("--file {}", cluster.data().join("other.json").display());
+    let path = cluster.data().join("other.json");
+    let file = format!("--file {}", path.display());
     let cases = [("a", "admin", "*"), ("b", "replicate,read", "*(read:x)"), ("c", "read", "x")];
     for (id, scopes, shown) in cases {
-        let said = admin(cluster, &format!("keys new {id} --scope {scopes} --bucket x {file}"));
+        admin(cluster, &format!("keys new {id} --scope {scopes} {file}"));
+        let limited = std::fs::read_to_string(&path).unwrap().replace(r#""*""#, r#""x""#);
+        std::fs::write(&path, limited).unwrap();
+        let said = admin(cluster, &format!("keys new {id} {file}"));
         assert_eq!(said.contains("--bucket does not limit"), shown != "x", "{said}");
         let list = admin(cluster, &format!("keys list {file}"));
         assert_eq!(list.lines().last().unwrap().split_whitespace().nth(4), Some(shown));

@@ -9,6 +9,11 @@ use crate::time::WallMs;
 
 const ADMIN: &str = "admin";
 
+/// The scopes that bucket patterns do not limit.
+const CLUSTER_WIDE: [&str; 2] = [ADMIN, "replicate"];
+
+const ALL_BUCKETS: &str = "*";
+
 /// Why a command is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum KeyCommandError {
@@ -20,6 +25,18 @@ pub enum KeyCommandError {
     NothingToKeep,
     #[error("the expiry is in the past")]
     Expired,
+    #[error(
+        "the latest version has an expiry, so give this one its own: --expires 90d or --expires \
+         never (in a request, expires_at_ms or never_expires)"
+    )]
+    NoExpiry,
+    #[error("expires_at_ms contradicts never_expires")]
+    TwoExpiries,
+    #[error(
+        "the scopes admin and replicate reach all buckets, so such a key cannot be limited to some: \
+         make two keys, or pass --bucket '*'"
+    )]
+    NotLimited,
     #[error("there is no such key or version; see `atoll keys list`")]
     Unknown,
     #[error(
@@ -57,7 +74,8 @@ pub fn list(
     keys
 }
 
-/// The number and the grant of the next version of the key `id`.
+/// The number and the grant of the next version of the key `id`. It never gets more time or more
+/// buckets than `new`, or else the latest version, states.
 pub fn create(
     keys: &[ApiKey],
     id: &str,
@@ -71,12 +89,14 @@ pub fn create(
     if latest.is_some() && before.is_none() && (new.scopes.is_empty() || new.buckets.is_empty()) {
         return Err(KeyCommandError::NothingToKeep);
     }
+    // An earlier release may have made a key that only looks limited. It can still be rotated.
+    let is_rotation = new.scopes.is_empty() && new.buckets.is_empty();
     let given = |list: Vec<String>| Some(list).filter(|list| !list.is_empty());
     let scopes = given(new.scopes).or_else(|| Some(before?.scopes.clone()));
     let buckets = given(new.buckets).or_else(|| given(before?.buckets.clone()));
     let grant = Grant {
         scopes: scopes.ok_or(KeyCommandError::NoScopes)?,
-        buckets: buckets.unwrap_or_else(|| vec!["*".to_owned()]),
+        buckets: buckets.unwrap_or_else(|| vec![ALL_BUCKETS.to_owned()]),
         requests_per_s: new.requests_per_s.or_else(|| before?.requests_per_s),
         requests_at_once: new.requests_at_once.or_else(|| before?.requests_at_once),
         created_at_ms: now,
@@ -84,6 +104,16 @@ pub fn create(
     };
     if grant.has_expired(now) {
         return Err(KeyCommandError::Expired);
+    }
+    let had_expiry = before.is_some_and(|before| before.expires_at_ms.is_some());
+    match (new.expires_at_ms, new.never_expires) {
+        (Some(_), true) => return Err(KeyCommandError::TwoExpiries),
+        (None, false) if had_expiry => return Err(KeyCommandError::NoExpiry),
+        _ => {}
+    }
+    let is_cluster_wide = grant.scopes.iter().any(|scope| CLUSTER_WIDE.contains(&scope.as_str()));
+    if is_cluster_wide && !is_rotation && !grant.buckets.iter().any(|it| it == ALL_BUCKETS) {
+        return Err(KeyCommandError::NotLimited);
     }
     Ok((latest.map_or(1, |key| key.version.saturating_add(1)), grant))
 }
@@ -126,8 +156,8 @@ mod tests {
     }
 
     fn of_file(id: &str, scope: &str, status: ApiKeyStatus) -> ApiKey {
-        let new = NewApiKey { buckets: vec!["carts".into()], ..scopes(scope) };
-        let (version, grant) = create(&[], id, new, NOW).unwrap();
+        let (version, grant) = create(&[], id, scopes(scope), NOW).unwrap();
+        let grant = Grant { buckets: vec!["carts".into()], ..grant };
         let (source, grant) = (ApiKeySource::File, Some(grant));
         ApiKey { id: id.into(), version, sha256: id.into(), status, source, grant }
     }
@@ -144,6 +174,46 @@ mod tests {
         assert_eq!(create(&keys, "new", NewApiKey::default(), NOW), Err(KeyCommandError::NoScopes));
         let past = NewApiKey { expires_at_ms: Some(NOW), ..NewApiKey::default() };
         assert_eq!(create(&keys, "app", past, NOW), Err(KeyCommandError::Expired));
+    }
+
+    #[test]
+    fn a_rotation_does_not_drop_the_expiry_unasked() {
+        let mut key = of_file("app", "read", ApiKeyStatus::Valid);
+        key.grant.as_mut().unwrap().expires_at_ms = Some(WallMs(200));
+        let end = Some(WallMs(300));
+        for (expires_at_ms, never_expires, expected) in [
+            (None, false, Err(KeyCommandError::NoExpiry)),
+            (end, false, Ok(end)),
+            (None, true, Ok(None)),
+            (end, true, Err(KeyCommandError::TwoExpiries)),
+        ] {
+            let new = NewApiKey { expires_at_ms, never_expires, ..NewApiKey::default() };
+            let made = create(std::slice::from_ref(&key), "app", new, NOW);
+            assert_eq!(made.map(|(_, grant)| grant.expires_at_ms), expected);
+        }
+    }
+
+    #[test]
+    fn a_key_with_a_cluster_wide_scope_cannot_be_limited_to_buckets() {
+        let keys = [
+            of_file("app", "read", ApiKeyStatus::Valid),
+            of_file("old", ADMIN, ApiKeyStatus::Valid),
+        ];
+        let list = |text: &str| text.split_whitespace().map(str::to_owned).collect();
+        for (id, scopes, buckets, is_refused) in [
+            ("new", "read admin", "carts", true),
+            ("new", "replicate", "carts", true),
+            ("new", "read admin", "", false),
+            ("app", "read admin", "", true),
+            ("app", "read admin", "*", false),
+            ("old", "", "", false),
+            ("old", "", "orders", true),
+        ] {
+            let new =
+                NewApiKey { scopes: list(scopes), buckets: list(buckets), ..NewApiKey::default() };
+            let expected = is_refused.then_some(KeyCommandError::NotLimited);
+            assert_eq!(create(&keys, id, new, NOW).err(), expected, "{id}: {scopes} in {buckets}");
+        }
     }
 
     #[test]

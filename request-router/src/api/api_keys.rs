@@ -54,11 +54,14 @@ pub async fn list(State(app): State<App>, request: Request) -> Response {
 
 /// Create an API key, or a new version of one
 ///
-/// Earlier versions stay valid. Omitted permissions are those of the latest version.
+/// Earlier versions stay valid. Omitted permissions are those of the latest version. If that has an
+/// expiry, give `expires_at_ms`, or `never_expires: true`. The scopes `admin` and `replicate` cannot be
+/// limited to `buckets`.
 #[utoipa::path(post, operation_id = "create_api_key", path = "/v1/api-keys/{id}", tag = "admin",
     params(("id" = String, Path, description = "1 to 32 of a-z 0-9 -")),
-    request_body(content = Object, description = "{\"scopes\":[\"read\"],\"buckets\":[\"carts\"]}; also `requests_per_s`, `requests_at_once` and `expires_at_ms`"),
+    request_body(content = Object, description = "{\"scopes\":[\"read\"],\"buckets\":[\"carts\"]}; also `requests_per_s`, `requests_at_once`, and `expires_at_ms` or `never_expires`"),
     responses((status = 200, description = "The `key`, which is shown only this once", body = Object),
+              (status = 422, description = "The permissions or the expiry are missing or invalid"),
               (status = 501, description = "The upgrade is not finalized")))]
 pub async fn create(State(app): State<App>, request: Request) -> Response {
     let (call, body) = Call::begin(&app, request);
@@ -225,9 +228,12 @@ fn json(facts: &KeyFacts) -> Bytes {
 
 fn refused(error: KeyCommandError) -> Problem {
     let code = match error {
-        KeyCommandError::NoScopes | KeyCommandError::NothingToKeep | KeyCommandError::Expired => {
-            ErrorCode::Unprocessable
-        }
+        KeyCommandError::NoScopes
+        | KeyCommandError::NothingToKeep
+        | KeyCommandError::Expired
+        | KeyCommandError::NoExpiry
+        | KeyCommandError::TwoExpiries
+        | KeyCommandError::NotLimited => ErrorCode::Unprocessable,
         KeyCommandError::Unknown => ErrorCode::NotFound,
         KeyCommandError::LastAdmin => ErrorCode::Conflict,
     };

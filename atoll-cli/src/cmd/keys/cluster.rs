@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use atoll_client::{Client, Error, NewApiKey};
+use atoll_client::{Client, Error};
 use service_kit::time::Clock;
 
 use super::{Keys, New, Revoke, print_list, print_new, print_revoked};
@@ -39,13 +39,7 @@ impl Keys {
 }
 
 async fn create(args: New, client: &Client, output: Output) -> Done {
-    let new = NewApiKey {
-        scopes: args.scopes.iter().map(ToString::to_string).collect(),
-        buckets: args.buckets.iter().map(ToString::to_string).collect(),
-        requests_per_s: args.requests_per_s,
-        requests_at_once: args.requests_at_once,
-        expires_at_ms: args.expires.map(|end| end.from(Clock::system().wall()).0),
-    };
+    let new = args.request(Clock::system().wall());
     let (cluster, deadline) = (client.cluster(), Instant::now() + FORMATION_TIME_MAX);
     let mut has_waited = false;
     let created = loop {

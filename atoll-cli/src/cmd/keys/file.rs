@@ -4,6 +4,8 @@ use std::fs::OpenOptions;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 
+use atoll_client::Grant;
+use dynamo_core::operators::api_keys::create;
 use dynamo_core::time::WallMs;
 use serde_json::json;
 use service_kit::auth::api_key::{KeyDigest, mint};
@@ -30,65 +32,53 @@ impl Keys {
 
 impl New {
     fn run(self, path: &Path, now: WallMs, output: Output) -> Done {
-        let (id, text) = (self.id.clone(), mint(&self.id, &mut OsEntropy));
+        let text = mint(&self.id, &mut OsEntropy);
         let is_new_file = !path.exists();
-        let (version, grant) = change(path, |file| {
-            let version = KeyVersion {
-                version: 1,
-                sha256: KeyDigest::of(&text),
-                created_at: Timestamp(now),
-                expires_at: self.expires.map(|end| end.from(now)),
-                revoked_at: None,
-            };
-            let number = self.add_to(file, version, now)?;
-            let entry = file.keys.iter().find(|entry| entry.id == id);
-            Ok((number, entry.and_then(|entry| entry.listed(now).last()?.grant)))
-        })?;
+        let (version, grant) = change(path, |file| self.add_to(file, KeyDigest::of(&text), now))?;
         if is_new_file && !output.is_json() {
             let path = path.display();
             output.note(format!("created {path}; only routers that read this file know the key"));
         }
-        print_new(&id, version, &grant.expect("the version was just added"), &text, output)
+        print_new(&self.id, version, &grant, &text, output)
     }
 
-    /// Adds `version` to its key, and returns its number.
+    /// Adds a version to its key, and returns its number and its permissions.
     fn add_to(
-        self,
+        &self,
         file: &mut KeyFile,
-        mut version: KeyVersion,
+        sha256: KeyDigest,
         now: WallMs,
-    ) -> Result<u32, Failure> {
-        if let Some(entry) = file.keys.iter_mut().find(|entry| entry.id == self.id) {
-            let changed = !self.scopes.is_empty()
-                || !self.buckets.is_empty()
-                || self.requests_per_s.is_some()
-                || self.requests_at_once.is_some();
-            if changed {
-                return Err(usage(format!(
-                    "key '{}' exists: a new version in a file has the same permissions, so omit these \
-                     options",
-                    self.id
-                )));
-            }
-            let last = entry.versions.iter().map(|version| version.version).max();
-            version.version = last.unwrap_or(0) + 1;
+    ) -> Result<(u32, Grant), Failure> {
+        let entry = file.keys.iter_mut().find(|entry| entry.id == self.id);
+        let changed = !self.scopes.is_empty()
+            || !self.buckets.is_empty()
+            || self.requests_per_s.is_some()
+            || self.requests_at_once.is_some();
+        if entry.is_some() && changed {
+            return Err(usage(format!(
+                "key '{}' exists: a new version in a file has the same permissions, so omit these \
+                 options",
+                self.id
+            )));
+        }
+        let known: Vec<_> = entry.iter().flat_map(|entry| entry.listed(now)).collect();
+        let (number, grant) = create(&known, self.id.as_str(), self.request(now), now)
+            .map_err(|refusal| usage(refusal.to_string()))?;
+        let version = KeyVersion {
+            version: number,
+            sha256,
+            created_at: Timestamp(now),
+            expires_at: grant.expires_at_ms.map(Timestamp),
+            revoked_at: None,
+        };
+        if let Some(entry) = entry {
             make_room(entry, now)?;
             entry.versions.push(version);
-            return Ok(last.unwrap_or(0) + 1);
+        } else {
+            let entry = KeyEntry::of_grant(self.id.clone(), &grant).map_err(usage)?;
+            file.keys.push(KeyEntry { versions: vec![version], ..entry });
         }
-        if self.scopes.is_empty() {
-            return Err(usage("a new key needs --scope".to_owned()));
-        }
-        let all = || vec!["*".parse().expect("a star is a pattern")];
-        file.keys.push(KeyEntry {
-            id: self.id,
-            scopes: self.scopes,
-            buckets: if self.buckets.is_empty() { all() } else { self.buckets },
-            requests_per_s: self.requests_per_s,
-            requests_at_once: self.requests_at_once,
-            versions: vec![version],
-        });
-        Ok(1)
+        Ok((number, grant))
     }
 }
 
@@ -209,7 +199,7 @@ mod tests {
 
     use service_kit::auth::scope::Scope;
 
-    use super::super::File;
+    use super::super::{End, File};
     use super::*;
 
     const NOW: WallMs = WallMs(1_800_000_000_000);
@@ -261,6 +251,23 @@ mod tests {
         }
         revoke(&path, "app", None).run(&path, NOW, output).unwrap();
         assert_eq!(states(&path), [(1, false), (2, false)]);
+    }
+
+    #[test]
+    fn a_key_gets_no_more_time_or_buckets_than_was_asked_for() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("keys.json");
+        let exit_of =
+            |new: New| new.run(&path, NOW, Output::new(true)).unwrap_or_else(|it| it.exit);
+        let buckets = vec!["carts".parse().unwrap()];
+        assert_eq!(exit_of(New { buckets, ..new(&path, "app", &[Scope::Admin]) }), exit::USAGE);
+        let expires = Some(End::After(std::time::Duration::from_secs(60)));
+        assert_eq!(exit_of(New { expires, ..new(&path, "app", &[Scope::Read]) }), exit::OK);
+        assert_eq!(exit_of(new(&path, "app", &[])), exit::USAGE);
+        assert_eq!(exit_of(New { expires: Some(End::Never), ..new(&path, "app", &[]) }), exit::OK);
+        let file = KeyFile::read(&path).unwrap();
+        let ends: Vec<_> = file.keys[0].versions.iter().map(|it| it.expires_at.is_some()).collect();
+        assert_eq!(ends, [true, false]);
     }
 
     #[test]

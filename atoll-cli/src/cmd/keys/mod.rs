@@ -6,7 +6,7 @@ mod file;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use atoll_client::{ApiKey, ApiKeySource, ApiKeyStatus, Grant};
+use atoll_client::{ApiKey, ApiKeySource, ApiKeyStatus, Grant, NewApiKey};
 use clap::{Args, Subcommand};
 use dynamo_core::operators::duration::parse_seconds;
 use dynamo_core::time::WallMs;
@@ -52,8 +52,8 @@ pub struct New {
     /// Permissions of the key: read, write, delete, list, admin, replicate.
     #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',')]
     pub scopes: Vec<Scope>,
-    /// Buckets that the key may use: patterns with * and ?. They do not limit the
-    /// scopes admin and replicate [default: *].
+    /// Buckets that the key may use: patterns with * and ?. A key with the scope admin or replicate
+    /// cannot be limited [default: *].
     #[arg(long = "bucket", value_name = "PATTERN", value_delimiter = ',')]
     pub buckets: Vec<BucketPattern>,
     /// Rate limit in requests per second.
@@ -62,7 +62,8 @@ pub struct New {
     /// Maximum concurrent requests.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub requests_at_once: Option<u32>,
-    /// Expiry of this version: 30d, 12h, or a time such as 2027-01-31T12:00:00Z.
+    /// Expiry of this version: 30d, 12h, a time such as 2027-01-31T12:00:00Z, or never. Required if
+    /// the latest version has an expiry.
     #[arg(long, value_name = "WHEN", value_parser = parse_end)]
     pub expires: Option<End>,
 }
@@ -89,24 +90,37 @@ pub enum End {
     After(Duration),
     /// At this time.
     At(Timestamp),
+    Never,
 }
 
 fn parse_end(text: &str) -> Result<End, String> {
+    if text == "never" {
+        return Ok(End::Never);
+    }
     // A bare number could be taken for days.
     if let Some(seconds) = parse_seconds(text).ok().filter(|_| text.ends_with(char::is_alphabetic))
     {
         return Ok(End::After(Duration::from_secs(seconds)));
     }
     text.parse().map(End::At).map_err(|_| {
-        "expected a duration such as 30d or 12h, or a time such as 2027-01-31T12:00:00Z".to_owned()
+        "expected a duration such as 30d or 12h, a time such as 2027-01-31T12:00:00Z, or never"
+            .to_owned()
     })
 }
 
-impl End {
-    fn from(self, now: WallMs) -> Timestamp {
-        match self {
-            Self::After(time) => Timestamp(now.plus(time)),
-            Self::At(moment) => moment,
+impl New {
+    fn request(&self, now: WallMs) -> NewApiKey {
+        NewApiKey {
+            scopes: self.scopes.iter().map(ToString::to_string).collect(),
+            buckets: self.buckets.iter().map(ToString::to_string).collect(),
+            requests_per_s: self.requests_per_s,
+            requests_at_once: self.requests_at_once,
+            expires_at_ms: match self.expires {
+                Some(End::After(time)) => Some(now.plus(time)),
+                Some(End::At(moment)) => Some(moment.0),
+                Some(End::Never) | None => None,
+            },
+            never_expires: self.expires == Some(End::Never),
         }
     }
 }
@@ -204,6 +218,7 @@ mod tests {
             ("30d", Some(End::After(Duration::from_secs(30 * 86_400)))),
             ("12h", Some(End::After(Duration::from_secs(12 * 3600)))),
             (moment, Some(End::At(moment.parse().unwrap()))),
+            ("never", Some(End::Never)),
             ("30", None),
             ("-1d", None),
             ("soon", None),

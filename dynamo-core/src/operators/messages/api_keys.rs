@@ -45,7 +45,8 @@ pub struct ApiKeyList {
     pub keys: Vec<ApiKey>,
 }
 
-/// A new key, or a new version. What is absent is as in the latest version, except for the expiry.
+/// A new key, or a new version. Absent permissions are those of the latest version. If that expires,
+/// this one needs `expires_at_ms` or `never_expires`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NewApiKey {
@@ -55,6 +56,9 @@ pub struct NewApiKey {
     pub requests_per_s: Option<u32>,
     pub requests_at_once: Option<u32>,
     pub expires_at_ms: Option<WallMs>,
+    /// Routers before 0.10.0 refuse this field.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub never_expires: bool,
 }
 
 /// The only message that has the text of a key.
