@@ -181,6 +181,7 @@ fn commands_work_on_one_host() {
         a_put_replaces_all_versions_if_told_to,
         delete::a_dry_run_and_a_missing_confirmation_delete_nothing,
         export::an_export_replaces_the_content_of_its_file_and_nothing_else,
+        export::new_files_are_private,
         export::an_export_goes_where_its_name_says,
         export::an_export_of_a_mistyped_bucket_keeps_the_former_file,
         text::a_listing_names_each_key_exactly,

@@ -1,5 +1,8 @@
 //! Shared by the commands on objects: reading and keeping contexts, and printing objects.
 
+use std::fs::File;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -35,7 +38,7 @@ impl ContextArgs {
             return Ok(Some(Context::from_token(token.trim())));
         }
         let Some(path) = &self.context_file else { return Ok(None) };
-        match std::fs::File::open(path).and_then(read_text) {
+        match File::open(path).and_then(read_text) {
             Ok(token) if token.trim().is_empty() => Ok(None),
             Ok(token) => Ok(Some(Context::from_token(token.trim()))),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
@@ -65,11 +68,13 @@ impl ContextArgs {
     }
 }
 
-/// Writes `context` to `path`, if that is given. Without a context, the file becomes empty.
+/// Writes `context` to `path`, if that is given. Without a context, the file becomes empty. A new file
+/// is private to its owner.
 pub(crate) fn keep_context(path: Option<&Path>, context: Option<&Context>) -> Result<(), Failure> {
     let Some(path) = path else { return Ok(()) };
     let text = context.map(|context| format!("{context}\n")).unwrap_or_default();
-    std::fs::write(path, text).map_err(|error| {
+    let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
+    file.and_then(|mut file| file.write_all(text.as_bytes())).map_err(|error| {
         Failure::new(exit::FAILURE, format!("cannot write {}: {error}", path.display()))
     })
 }

@@ -3,6 +3,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io;
+use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
@@ -75,7 +76,7 @@ pub(crate) fn start(
     create_private_dir(&place.data_dir)?;
     // The settings contain the cluster's secret, so only the owner may read the file.
     write_atomic(&place.config, place.settings(cluster).as_bytes())?;
-    let log = OpenOptions::new().create(true).append(true).open(&place.log)?;
+    let log = OpenOptions::new().create(true).append(true).mode(0o600).open(&place.log)?;
     let mut command = Command::new(own_binary()?);
     command
         .arg0("atoll")

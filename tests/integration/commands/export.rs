@@ -42,16 +42,28 @@ pub(super) fn an_export_replaces_the_content_of_its_file_and_nothing_else(cluste
     let folder = tempfile::tempdir().expect("a folder");
     let [file, neighbour, link] = ["out", "out.tmp", "link"].map(|name| folder.path().join(name));
     fs::write(&file, "old").expect("a file");
-    fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).expect("our file");
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).expect("our file");
     fs::write(&neighbour, "mine").expect("a file");
     symlink(&file, &link).expect("a link");
     for path in [&link, &file] {
         run(cluster, &["export", "replaced", "-o", &path.display().to_string()], "");
         assert_eq!(fs::read_to_string(&file).expect("the export"), line);
     }
-    assert_eq!(fs::metadata(&file).expect("the export").permissions().mode() & 0o777, 0o600);
+    assert_eq!(fs::metadata(&file).expect("the export").permissions().mode() & 0o777, 0o640);
     assert_eq!(fs::read_to_string(&neighbour).expect("it is there"), "mine");
     assert_eq!(fs::read_dir(folder.path()).expect("the folder").count(), 3);
+}
+
+pub(super) fn new_files_are_private(cluster: &Cluster) {
+    run(cluster, &["put", "private", "k", "v"], "");
+    let folder = tempfile::tempdir().expect("a folder");
+    let commands = [&["export", "private", "-o"][..], &["get", "private", "k", "--context-file"]];
+    for command in commands {
+        let file = folder.path().join(command[0]).display().to_string();
+        run(cluster, &[command, &[&file]].concat(), "");
+        let mode = fs::metadata(&file).expect("the file").permissions().mode();
+        assert_eq!(mode & 0o777, 0o600, "{command:?}");
+    }
 }
 
 pub(super) fn an_export_goes_where_its_name_says(cluster: &Cluster) {

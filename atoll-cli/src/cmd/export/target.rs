@@ -1,11 +1,12 @@
 //! The destination of an export.
 //!
-//! Invariant: a regular file changes only if the export is complete, and no other file changes.
+//! Invariant: a regular file changes only if the export is complete, and no other file changes. A new
+//! file is private to its owner, and a replaced one is open to nobody who could not read it before.
 
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, Write};
 use std::os::fd::AsFd;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use flate2::Compression;
@@ -51,14 +52,14 @@ impl Target {
         let path = behind_links(path);
         let number = getrandom::u32().map_err(io::Error::other)?;
         let unfinished = path.with_file_name(format!(".atoll-export-{number:08x}.tmp"));
-        let mode = if former.is_some() { 0o600 } else { 0o666 };
-        let file = File::options().write(true).create_new(true).mode(mode).open(&unfinished)?;
+        let file = File::options().write(true).create_new(true).mode(0o600).open(&unfinished)?;
         let target = Self { file, packer, names: Some((unfinished, path)) };
         if let Some(former) = former {
             // Only root can change a file's owner. Other users can only assign their own groups.
-            drop(fchown(&target.file, None, Some(former.gid())));
+            let keeps_group = fchown(&target.file, None, Some(former.gid())).is_ok();
             drop(fchown(&target.file, Some(former.uid()), None));
-            target.file.set_permissions(former.permissions())?;
+            let mode = if keeps_group { former.mode() } else { former.mode() & !0o070 };
+            target.file.set_permissions(Permissions::from_mode(mode))?;
         }
         Ok(target)
     }
