@@ -4,13 +4,14 @@ use atoll_client::Client;
 use clap::Args;
 use serde_json::json;
 
+use super::confirm::can_ask;
 use super::delete_many::DeleteMany;
 use crate::archive::unreadable;
 use crate::cmd::object::ContextArgs;
 use crate::cmd::put::{WriteArgs, print};
 use crate::exit;
 use crate::human::counted;
-use crate::output::{Done, Output};
+use crate::output::{Done, Failure, Output};
 use crate::text::Key;
 
 /// Options of `atoll delete`.
@@ -21,7 +22,8 @@ pub struct Delete {
     /// Key
     #[arg(required_unless_present_any = ["prefix", "all"])]
     pub key: Option<Key>,
-    /// Delete all objects with this key prefix.
+    /// Delete all objects with this key prefix. Pass it as two words, --prefix TEXT. Only a prefix
+    /// that begins with - is passed as --prefix=-TEXT, and then always needs a confirmation.
     #[arg(
         long,
         value_name = "TEXT",
@@ -54,6 +56,7 @@ pub struct Delete {
 
 impl Delete {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
+        self.refuse_key_as_prefix()?;
         let Some(key) = self.key else {
             let Self { bucket, prefix, yes, dry_run, write, .. } = self;
             let many = DeleteMany { bucket, prefix, write, yes, dry_run, with_props: false };
@@ -69,6 +72,24 @@ impl Delete {
         let done = self.context.apply(self.write.apply(delete))?.await?;
         self.context.write(done.context.as_ref())?;
         print(&self.bucket, &key, "deleted", &done, output)
+    }
+
+    /// In `atoll delete BUCKET "$key"`, a key can stand for one word. `--prefix TEXT` is two, and
+    /// `--all` needs a confirmation. That leaves `--prefix=TEXT`.
+    fn refuse_key_as_prefix(&self) -> Result<(), Failure> {
+        let is_one_word =
+            std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--prefix="));
+        let Some(prefix) = self.prefix.as_ref().filter(|_| is_one_word) else { return Ok(()) };
+        let remedy = match prefix.starts_with('-') {
+            true if self.yes || self.dry_run || can_ask() => return Ok(()),
+            true => "confirm with --yes",
+            false => "pass --prefix and its text as two words",
+        };
+        let message = format!(
+            "nothing was deleted, because --prefix=TEXT could be a key: to delete that key, put -- \
+             before it; to delete by prefix, {remedy}"
+        );
+        Err(Failure::new(exit::USAGE, message))
     }
 }
 

@@ -19,6 +19,7 @@ pub(super) fn a_dry_run_and_a_missing_confirmation_delete_nothing(cluster: &Clus
         assert!(code == 2 && said.contains("--yes"), "{said}");
     }
     a_get_that_finds_nothing_allows_no_delete(cluster);
+    a_key_is_not_taken_for_a_prefix(cluster);
     assert_eq!(run(cluster, &["list", "b"], ""), all);
     assert_eq!(complaint(cluster, &["bucket", "delete", "typo", "--yes"], "").0, 3);
     let (code, said) = complaint(cluster, &["delete", "typo", "--all"], "");
@@ -27,6 +28,17 @@ pub(super) fn a_dry_run_and_a_missing_confirmation_delete_nothing(cluster: &Clus
         let (_, said) = complaint(cluster, command, "");
         assert!(said.contains("put --replace"), "{said}");
     }
+}
+
+fn a_key_is_not_taken_for_a_prefix(cluster: &Cluster) {
+    run(cluster, &["load", "dashes", "--key", "id"], "id\n--prefix=a\n-x\nann\n");
+    for words in [&["--prefix=a"][..], &["--prefix=a", "--yes"], &["--prefix=-"], &["--prefix"]] {
+        assert_eq!(complaint(cluster, &[&["delete", "dashes"], words].concat(), "").0, 2);
+    }
+    run(cluster, &["delete", "dashes", "--", "--prefix=a"], "");
+    assert_eq!(run(cluster, &["list", "dashes"], ""), "-x\nann\n");
+    run(cluster, &["delete", "dashes", "--prefix=-", "--yes"], "");
+    assert_eq!(run(cluster, &["list", "dashes"], ""), "ann\n");
 }
 
 fn a_get_that_finds_nothing_allows_no_delete(cluster: &Cluster) {
