@@ -6,8 +6,10 @@ use std::collections::BTreeMap;
 
 use super::hosts::Availability;
 use crate::id::{NodeId, PartitionId};
+use crate::key::Bucket;
 use crate::limits::QUORUM_SURVIVES_FROM;
 use crate::membership::cluster_view::ClusterView;
+use crate::params::{BucketProps, Quorum, WriteQuorum};
 use crate::ring::ReplicaSets;
 
 /// A reason against stopping a node.
@@ -60,6 +62,17 @@ pub struct StopVerdict {
     /// Values of N, in use by some bucket, at which the stop of any replica costs the majority.
     /// They are not judged.
     pub always_short: Vec<u8>,
+    /// Quorums of buckets that need every replica. They are not judged either.
+    pub full_quorums: Vec<FullQuorum>,
+}
+
+/// The quorums of a bucket that the stop of any replica puts out of reach.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FullQuorum {
+    /// `None` for the buckets without properties.
+    pub bucket: Option<Bucket>,
+    /// The names and values of these properties.
+    pub quorums: Vec<(&'static str, u8)>,
 }
 
 /// Judges the stop of `node`. Only partitions that it owns or holds count, as a stop changes
@@ -76,6 +89,7 @@ pub fn stopping(
     // Objects with fewer copies are no reason against stopping, or no node could ever be restarted.
     let judged = |n: u8| n >= QUORUM_SURVIVES_FROM || n == view.defaults().n;
     verdict.always_short = view.copies().iter().copied().filter(|n| !judged(*n)).collect();
+    verdict.full_quorums = full_quorums(view);
     let others =
         |other: NodeId| if other == node { Availability::Down } else { availability(other) };
     let mut risks: BTreeMap<(StopReason, u8), StopRisk> = BTreeMap::new();
@@ -113,6 +127,39 @@ pub fn stopping(
     verdict
 }
 
+fn full_quorums(view: &ClusterView) -> Vec<FullQuorum> {
+    let hosts = u8::try_from(view.ring().nodes().len()).unwrap_or(u8::MAX);
+    let own = view.buckets().map(|(bucket, props)| (Some(bucket), props));
+    let full = own.chain([(None, view.defaults())]).map(|(bucket, props)| FullQuorum {
+        bucket: bucket.cloned(),
+        quorums: needing_every_replica(props, hosts),
+    });
+    full.filter(|it| !it.quorums.is_empty()).collect()
+}
+
+fn needing_every_replica(props: BucketProps, hosts: u8) -> Vec<(&'static str, u8)> {
+    let replicas = props.n.min(hosts);
+    // Even a majority needs every replica then, which the verdict says already.
+    if replicas < QUORUM_SURVIVES_FROM {
+        return Vec::new();
+    }
+    let count = |quorum: Quorum| quorum.resolve(props.n).unwrap_or(props.n);
+    let w = match props.w {
+        WriteQuorum::Any => 1,
+        WriteQuorum::Of(quorum) => count(quorum),
+    };
+    // A fallback can store a write for a replica, but cannot confirm that a key is absent.
+    let r_limit = if props.notfound_ok { hosts } else { replicas };
+    let all = [
+        ("r", count(props.r), r_limit),
+        ("w", w, hosts),
+        ("pr", props.pr, replicas),
+        ("pw", props.pw, replicas),
+    ];
+    let full = all.into_iter().filter(|(_, needed, available)| needed >= available);
+    full.map(|(name, needed, _)| (name, needed)).collect()
+}
+
 /// The worst reason for a partition with these nodes; `None` if it has its quorum.
 fn reason(
     sets: &ReplicaSets,
@@ -140,7 +187,6 @@ mod tests {
     use crate::id::{ClusterId, Incarnation};
     use crate::membership::cluster_view::{Addresses, MemberStatus, NodeInfo, RingSnapshot};
 
-    use crate::params::BucketProps;
     use crate::ring::{PartitionSet, Partitions, RingVersion};
 
     const PARTITIONS: u32 = 8;
@@ -234,6 +280,29 @@ mod tests {
         // With the newcomer down, some partitions have two owners left; one more is too many.
         let both = of(1, &[4]);
         assert!(both.risks.iter().any(|risk| risk.reason == StopReason::Writes), "{both:?}");
+    }
+
+    #[test]
+    fn buckets_that_need_every_replica_are_reported_but_allow_a_restart() {
+        let usual = BucketProps::default();
+        let all_writes = BucketProps { w: Quorum::All.into(), ..usual };
+        let cases = [
+            (3, BucketProps { pr: 2, pw: 2, ..usual }, vec![]),
+            (3, all_writes, vec![("w", 3)]),
+            (4, all_writes, vec![]),
+            (4, BucketProps { r: Quorum::Count(3), ..usual }, vec![("r", 3)]),
+            (4, BucketProps { pr: 3, pw: 3, ..usual }, vec![("pr", 3), ("pw", 3)]),
+            (3, BucketProps { n: 2, pw: 2, ..usual }, vec![]),
+        ];
+        for (hosts, props, expected) in cases {
+            let mut ring = view(hosts, 3, &[], |_, _| true).to_snapshot();
+            ring.buckets.insert("orders".to_owned(), props);
+            let view = ClusterView::from_snapshot(ring).unwrap();
+            let verdict = stopping(&view, NodeId(1), |_| Availability::Up);
+            let found: Vec<_> =
+                verdict.full_quorums.into_iter().flat_map(|it| it.quorums).collect();
+            assert_eq!((found, verdict.partitions_at_risk), (expected, 0), "{hosts}: {props:?}");
+        }
     }
 
     #[test]

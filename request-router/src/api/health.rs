@@ -10,7 +10,7 @@ use dynamo_core::operators::health::{HealthStatus, PartitionHealth};
 use dynamo_core::operators::hosts::Diagnosis;
 use dynamo_core::operators::messages::hosts::{HostDocument, HostProblem};
 use dynamo_core::operators::messages::operations::{NodeReport, SafeToStop, StopReasonView};
-use dynamo_core::operators::stopping::{StopRisk, stopping};
+use dynamo_core::operators::stopping::{FullQuorum, StopRisk, stopping};
 use dynamo_core::regions::messages::RegionStatus;
 use serde::Serialize;
 use service_kit::auth::api_keys::ApiKeys;
@@ -193,10 +193,29 @@ async fn judge(call: &Call<'_>) -> Result<SafeToStop, Problem> {
             .always_short
             .iter()
             .map(warn)
+            .chain(full_quorum_warnings(call, &verdict.full_quorums))
             .chain(diagnosis.problems().into_iter().map(|problem| problem.detail))
             .chain(links.iter().flat_map(RegionStatus::warnings))
             .collect(),
     })
+}
+
+/// Names only the buckets that the caller may see.
+fn full_quorum_warnings(call: &Call<'_>, all: &[FullQuorum]) -> BTreeSet<String> {
+    let warn = |FullQuorum { bucket, quorums }: &FullQuorum| {
+        let subject = match bucket {
+            Some(bucket) if call.sees(bucket.as_str()) => format!("the bucket {bucket} needs"),
+            Some(_) => "another bucket needs".to_owned(),
+            None => "buckets with the default properties need".to_owned(),
+        };
+        let quorums: Vec<_> =
+            quorums.iter().map(|(name, count)| format!("{name}={count}")).collect();
+        format!(
+            "{subject} every replica ({}), so requests can fail while a replica is stopped",
+            quorums.join(", ")
+        )
+    };
+    all.iter().map(warn).collect()
 }
 
 fn reason(risk: &StopRisk) -> StopReasonView {

@@ -2,6 +2,7 @@
 //! losses. Also the check if a host may stop.
 
 use dynamo_core::id::PartitionId;
+use dynamo_core::params::BucketProps;
 use dynamo_core::repair::messages::worker::{RepairState, TransferState};
 use test_support::wait;
 
@@ -145,6 +146,18 @@ fn safe_to_stop_gives_reasons_and_warnings() {
     assert_eq!(risky["unreachable"].as_array().unwrap().len(), 1);
     assert_eq!(cluster.survey("/v1/cluster/safe-to-stop?node=nobody").status, 404);
     assert_eq!(cluster.survey("/v1/cluster/safe-to-stop").status, 400);
+}
+
+#[test]
+fn safe_to_stop_names_a_bucket_that_needs_every_replica() {
+    let cluster = Cluster::start(3);
+    let members: Vec<_> = cluster.nodes.iter().map(|n| (n.id, n.address)).collect();
+    let mut ring = snapshot(2, &members);
+    ring.buckets.insert("orders".into(), BucketProps { w: 3.into(), ..ring.defaults });
+    cluster.agent.publish(&ring);
+    let stop = || cluster.survey("/v1/cluster/safe-to-stop?node=host-1").json();
+    wait::until(|| stop()["warnings"].to_string().contains("orders needs every replica (w=3)"));
+    assert_eq!(stop()["safe"], true);
 }
 
 #[test]
