@@ -23,6 +23,7 @@ mod growth;
 mod large;
 mod listing;
 mod load;
+mod local_buckets;
 mod modes;
 mod operations;
 mod operators;

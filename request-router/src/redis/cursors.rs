@@ -1,20 +1,30 @@
 //! The cursors of `SCAN`. Clients parse a cursor as a number, and a key does not fit into one. So a
 //! cursor names a short-lived object with the last key of its page, which every router can read.
+//!
+//! Invariant: a key of a region-local database is stored only while these objects are region-local too.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::key::{Bucket, ObjectKey};
-use dynamo_core::params::Quorum;
+use dynamo_core::params::{Quorum, Regions};
 use dynamo_core::versions::messages::coordinate::ReadOptions;
+use http::Method;
 use parking_lot::Mutex;
+use serde_json::json;
+use service_kit::audit::Event;
+use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::rng::OsEntropy;
+use tokio::time::timeout;
 
 use super::failure::Failure;
 use super::run::Run;
+use crate::agent::AgentRequest;
 use crate::limits::{REDIS_CURSOR_TTL, REDIS_CURSORS_MAX};
 use crate::operations::{Action, Get, Value, Write};
+use crate::request::path::BUCKETS_PREFIX;
+use crate::ring_view::RingView;
 
 /// Not the bucket of the database: its listings would show the cursors.
 const BUCKET: &str = "atoll.scan-cursors";
@@ -52,18 +62,51 @@ impl Run<'_> {
     pub(super) async fn save_cursor(&self, last: Bytes) -> Result<u64, Failure> {
         let (app, origin) = (self.app(), self.origin());
         let cursor = self.redis.cursors.keep(&self.job.database.bucket, &last);
+        let object = self.cursor_object(cursor)?;
         let write = Write {
             w: Some(Quorum::Quorum.into()),
-            ..Write::new(self.cursor_object(cursor)?, origin.started.plus(self.timeout()))
+            ..Write::new(object.clone(), origin.started.plus(self.timeout()))
         };
         let expires_at = Some(app.clock.wall().plus(REDIS_CURSOR_TTL));
         let put = Action::Put(Value { bytes: last, expires_at, ..Value::default() });
+        let stored = async {
+            self.keep_in_region(object.bucket()).await?;
+            app.write(&write, put, origin).await.map_err(|refused| self.problem(refused))
+        };
         // The scan can still continue at this router: with full disks it finds what to delete.
-        if let Err(refused) = app.write(&write, put, origin).await {
-            let problem = self.problem(refused);
+        if let Err(problem) = stored.await {
             tracing::warn!(error = problem.detail(), "other routers may not find a SCAN cursor");
         }
         Ok(cursor)
+    }
+
+    /// Makes the bucket of the `cursors` region-local, if the database is.
+    async fn keep_in_region(&self, cursors: &Bucket) -> Result<(), Problem> {
+        let app = self.app();
+        let is_safe = |ring: &RingView| {
+            ring.view.class(cursors).is_local()
+                || !ring.view.class(&self.job.database.bucket).is_local()
+        };
+        if is_safe(&*app.ring()?) {
+            return Ok(());
+        }
+        let path = format!("{BUCKETS_PREFIX}{cursors}/regions");
+        let body = json!({ "regions": Regions::None }).to_string().into();
+        let ask = AgentRequest { method: Method::PUT, path: &path, body, if_match: None, id: None };
+        app.call_agent(ask).await.map_err(|refused| self.problem(refused))?;
+        app.audit.note(Event {
+            principal: self.origin().api_key.map(ToString::to_string).unwrap_or_default(),
+            source: self.job.source.to_string(),
+            action: format!("PUT {path}"),
+            outcome: "asked for by a SCAN of a region-local database".to_owned(),
+            ..Event::default()
+        });
+        let mut rings = app.watch.subscribe();
+        let in_force = rings.wait_for(|ring| ring.as_deref().is_some_and(is_safe));
+        if matches!(timeout(self.timeout(), in_force).await, Ok(Ok(_))) {
+            return Ok(());
+        }
+        Err(Problem::new(ErrorCode::NotReady, format!("{cursors} is not region-local yet")))
     }
 
     /// The last key of the page that returned `cursor`.

@@ -4,8 +4,10 @@
 //! |---|---|
 //! | `source` | reads the server, and never writes to it |
 //! | `target` | sets up the bucket, and stores each key at most once |
+//! | `locality` | keeps the receipts of a region-local bucket in its region |
 //! | `report` | counts what became of each key |
 
+mod locality;
 mod report;
 mod source;
 mod target;
@@ -48,6 +50,7 @@ pub(super) async fn import(url: &str, args: &Import, client: &Client, output: Ou
     if is_sharded {
         report.warnings.push("this server is one shard of a cluster: import each primary".into());
     }
+    locality::follow(client, &args.bucket, target.receipts()).await?;
     target.set_up().await?;
     let pattern = args.redis.pattern.as_deref().unwrap_or("*");
     if args.redis.sync_deletes && !args.redis.yes {

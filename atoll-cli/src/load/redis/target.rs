@@ -99,6 +99,11 @@ impl<'a> Target<'a> {
         Ok(Self { client, bucket, receipts, source, options, reader, other_source })
     }
 
+    /// The name of the bucket of receipts.
+    pub(super) fn receipts(&self) -> &str {
+        self.receipts.name()
+    }
+
     pub(super) fn other_source(&self) -> Option<&String> {
         self.other_source.get()
     }
