@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use dynamo_core::id::PartitionId;
 use dynamo_core::operators::messages::backup::{
-    BACKUP_KEYS_PATH, BACKUP_RECORDS_PATH, BACKUP_REPORT_PATH, BACKUP_ROLLBACK_PREFIX,
-    BACKUP_SUMS_PATH, BackupReport, FetchRequest, LeafKeys, LeafKeysRequest, LeafSums, SumsRequest,
+    BACKUP_HORIZON_PATH, BACKUP_KEYS_PATH, BACKUP_RECORDS_PATH, BACKUP_REPORT_PATH,
+    BACKUP_ROLLBACK_PREFIX, BACKUP_SUMS_PATH, BackupReport, FetchRequest, LeafKeys,
+    LeafKeysRequest, LeafSums, SumsRequest,
 };
 use dynamo_core::operators::messages::compaction::{
     COMPACTION_PATH, ClusterCompaction, CompactionRequest,
@@ -25,6 +26,7 @@ use dynamo_core::operators::messages::operations::{
 };
 use dynamo_core::operators::messages::peers::ClusterPeers;
 use dynamo_core::repair::messages::partition::{Page, decode_page, encode_page};
+use dynamo_core::repair::messages::reap::Horizon;
 use dynamo_core::repair::messages::tree::KeysResponse;
 use dynamo_core::repair::messages::worker::{
     ACCEPT_LOSS_PATH, ANTI_ENTROPY_PATH, AcceptLossRequest, REPAIR_PATH, RepairRequest,
@@ -154,6 +156,11 @@ impl Cluster {
     /// The records of some objects. If the page has `next`, the objects after it were not read.
     pub async fn fetch_records(&self, request: &FetchRequest) -> Result<Page, Error> {
         self.bulk_page(BACKUP_RECORDS_PATH.to_owned(), request).await
+    }
+
+    /// How far the storage nodes have removed tombstones.
+    pub async fn horizon(&self) -> Result<Horizon, Error> {
+        self.read(BACKUP_HORIZON_PATH).await
     }
 
     /// Records in the audit log that `bucket` is about to be overwritten from a backup.

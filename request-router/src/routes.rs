@@ -5,7 +5,8 @@
 use dynamo_core::membership::messages::membership::FINALIZE_PATH;
 use dynamo_core::operators::messages::api_keys::API_KEYS_PATH;
 use dynamo_core::operators::messages::backup::{
-    BACKUP_KEYS_PATH, BACKUP_RECORDS_PATH, BACKUP_REPORT_PATH, BACKUP_SUMS_PATH,
+    BACKUP_HORIZON_PATH, BACKUP_KEYS_PATH, BACKUP_RECORDS_PATH, BACKUP_REPORT_PATH,
+    BACKUP_SUMS_PATH,
 };
 use dynamo_core::operators::messages::compaction::COMPACTION_PATH;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
@@ -81,6 +82,7 @@ fn of_backups() -> Vec<Route> {
         route(BACKUP_SUMS_PATH).post(Need::Admin, backup::sums),
         route(BACKUP_KEYS_PATH).post(Need::Admin, backup::keys),
         route(BACKUP_RECORDS_PATH).post(Need::Admin, backup::records),
+        route(BACKUP_HORIZON_PATH).get(Need::Admin, backup::horizon),
         route(BACKUP_REPORT_PATH).post(Need::Admin, backup::report),
         route("/v1/admin/backup/rollback/{bucket}").post(Need::Admin, backup::rollback),
     ]

@@ -25,6 +25,7 @@ mod listing;
 mod load;
 mod local_buckets;
 mod modes;
+mod old_backups;
 mod operations;
 mod operators;
 mod proxy;

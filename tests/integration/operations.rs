@@ -137,8 +137,10 @@ fn a_backup_restores_data_that_every_disk_lost() {
     let all: Vec<String> = (0..partitions).map(|partition| partition.to_string()).collect();
     let mut accept = vec!["transfers", "accept-loss", "--data-is-lost"];
     accept.extend(all.iter().map(String::as_str));
-    cluster.atoll_ok(&accept);
-    cluster.atoll_ok(&["restore", &backup]);
+    let (code, said) = crate::commands::complaint(cluster, &accept, "");
+    let lost = all.join(",");
+    assert!(code == 0 && said.contains(&format!("--partition {lost}\n")), "{said}");
+    cluster.atoll_ok(&["restore", &backup, "--partition", &lost]);
     settle(cluster, &http.get(&format!("{}/v1/ring", cluster.router(1))).json()["version"]);
     verify(cluster);
     for host in 1..=3 {

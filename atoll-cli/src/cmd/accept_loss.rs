@@ -60,10 +60,16 @@ pub(super) async fn until_held(
 ) -> Result<Vec<NodeReport<TransfersDocument>>, Failure> {
     let (mut progressed, mut obstacles) = (Instant::now(), Obstacles::of_hosts(client, output));
     let mut nodes = Vec::new();
+    let numbers: Vec<String> = lost.iter().map(|partition| partition.0.to_string()).collect();
     loop {
         if let Ok(Some(Losses { all, reported })) = Losses::fetch(client, ring).await {
             let left = &lost & &all;
             if left.is_empty() {
+                output.note(format!(
+                    "to fill the lost partitions from a backup, run: atoll restore LOCATION --before TIME \
+                     --partition {}",
+                    numbers.join(",")
+                ));
                 return Ok(nodes);
             }
             if left.len() < lost.len() {

@@ -95,6 +95,7 @@ impl ClusterDocument {
         members.sort_by(|a, b| (&a.name, a.node).cmp(&(&b.name, b.node)));
         Self {
             cluster: view.cluster(),
+            founded_at_ms: view.history().events().next().map(|founding| founding.issued_at),
             version: view.version(),
             partitions: fold.map(|fold| fold.partitions().get()),
             spacing: fold.map(|fold| fold.spacing),

@@ -132,7 +132,7 @@ pub struct Event {
     pub id: EventId,
     /// Number among the events of its issuer, from 1.
     pub seq: u64,
-    /// Wall clock of the issuer. For display only.
+    /// Wall clock of the issuer. It has no effect on members and ring.
     pub issued_at: WallMs,
     /// The history that the change was planned on.
     pub parent: RingVersion,

@@ -16,6 +16,7 @@ use dynamo_core::operators::messages::backup::{
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::merkle::{Leaf, Prefix};
 use dynamo_core::repair::messages::partition::Page;
+use dynamo_core::repair::messages::reap::{Horizon, HorizonResponse, REAP_HORIZON_PATH};
 use dynamo_core::repair::messages::tree::{
     DigestsRequest, DigestsResponse, KeysRequest, KeysResponse, ObjectDto, TREE_DIGESTS_PATH,
     TREE_KEYS_PATH, TreeState,
@@ -217,6 +218,27 @@ pub(super) async fn fetch(
         page.records.extend(record.map(|record| (object.clone(), record)));
     }
     Ok(page)
+}
+
+/// How far tombstones have been removed
+///
+/// `removed_until_ms` is the latest deletion or expiry time among the removed records. Merging an
+/// earlier backup can bring them back. `complete` is false if a storage node could not tell.
+#[utoipa::path(get, operation_id = "backup_horizon", path = "/v1/admin/backup/horizon", tag = "admin",
+    responses((status = 200, description = "`removed_until_ms` and `complete`", body = Object)))]
+pub async fn horizon(State(app): State<App>, request: Request) -> Response {
+    let (call, _) = Call::begin(&app, request);
+    let result = async {
+        call.no_parameters()?;
+        let question = HostRequest::storage(Method::GET, REAP_HORIZON_PATH);
+        let nodes = reports::<HorizonResponse>(app.ask_all(&app.ring()?, question).await);
+        Ok::<_, Problem>(fresh_json(Horizon {
+            removed_until: nodes.iter().filter_map(|node| node.report?.horizon).max(),
+            complete: nodes.iter().all(|node| node.report.is_some_and(|it| !it.is_damaged)),
+        }))
+    };
+    let result = result.await;
+    call.conclude(result)
 }
 
 /// Announce a rollback

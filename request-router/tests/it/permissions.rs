@@ -33,7 +33,7 @@ const REPLICATE: Needed = &[Scope::Replicate];
 
 /// The scopes that each route needs. They are written by hand, so that a change of the router's
 /// table is noticed.
-const ROUTES: [(&str, &str, Needed); 78] = [
+const ROUTES: [(&str, &str, Needed); 79] = [
     ("GET", "/v1/kv/{bucket}/{*key}", READ),
     ("HEAD", "/v1/kv/{bucket}/{*key}", READ),
     ("PUT", "/v1/kv/{bucket}/{*key}", WRITE),
@@ -85,6 +85,7 @@ const ROUTES: [(&str, &str, Needed); 78] = [
     ("POST", "/v1/admin/backup/sums", ADMIN),
     ("POST", "/v1/admin/backup/keys", ADMIN),
     ("POST", "/v1/admin/backup/records", ADMIN),
+    ("GET", "/v1/admin/backup/horizon", ADMIN),
     ("POST", "/v1/admin/backup/report", ADMIN),
     ("POST", "/v1/admin/backup/rollback/{bucket}", ADMIN),
     ("GET", "/v1/admin/compaction", ADMIN),

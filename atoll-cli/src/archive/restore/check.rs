@@ -100,7 +100,7 @@ impl Job<'_> {
     ) -> Result<(), Failure> {
         let Some(mut entries) = checked.entries(self.source, part) else { return Ok(()) };
         while let Some((object, record)) = entries.try_next().await? {
-            let is_selected = self.options.selects(&object);
+            let is_selected = self.selects(&object);
             let Some(record) = record else {
                 if is_selected {
                     checked.lost.add("damaged", &object, Some(self.output))?;

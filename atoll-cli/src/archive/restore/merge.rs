@@ -5,9 +5,11 @@ use std::cell::{Cell, RefCell};
 
 use atoll_client::Error;
 use dynamo_core::entropy::Entropy;
-use dynamo_core::id::ClusterId;
 use dynamo_core::key::ObjectKey;
-use dynamo_core::repair::survey::restore::merge::{MergeEffect, is_safe_unseen, plan_merge};
+use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::repair::survey::restore::merge::{
+    MergeEffect, MergePlan, is_safe_unseen, plan_merge,
+};
 use dynamo_core::versions::record::Record;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
@@ -16,6 +18,7 @@ use service_kit::rng::OsEntropy;
 
 use super::Job;
 use super::findings::Findings;
+use super::forgotten::Forgotten;
 use super::journal::Journal;
 use super::pages::{Batch, bytes_of, send};
 use crate::archive::{fetch_first, is_old_router};
@@ -36,10 +39,34 @@ struct Counts {
     conflicts: Findings,
     /// Objects that were left alone, because a counter might have become wrong.
     refused: Findings,
+    /// Objects that come back, although they may have been deleted.
+    unverified: Findings,
+    /// Such objects that were left alone, because the operator has not agreed.
+    withheld: Findings,
+}
+
+impl Counts {
+    fn warn_of_revivals(&self) {
+        if self.unverified.count > 0 {
+            complain(format!(
+                "warning: this includes {} that may have been deleted since the backup",
+                counted(self.unverified.count, "object")
+            ));
+        }
+        if self.withheld.count > 0 {
+            complain(format!(
+                "{} may have been deleted since the backup; to merge them too, add --yes",
+                counted(self.withheld.count, "withheld object")
+            ));
+        }
+    }
 }
 
 struct Merge<'a> {
     job: &'a Job<'a>,
+    forgotten: &'a Forgotten<'a>,
+    /// True if values may come back that the cluster may have deleted.
+    may_revive: bool,
     dry_run: bool,
     counts: RefCell<Counts>,
     /// Where findings are printed.
@@ -56,13 +83,30 @@ enum Unread {
     HostsDown,
 }
 
-pub(super) async fn run(job: &Job<'_>, target: ClusterId) -> Done {
+/// The number of objects that a merge would bring back, although they may have been deleted.
+pub(super) async fn count_unverified(
+    job: &Job<'_>,
+    forgotten: &Forgotten<'_>,
+) -> Result<u64, Failure> {
+    let trial = &Merge::trial(job, forgotten);
+    let progress = &job.output.progress(Some(job.parts.len() as u64), "comparing {bar:30} {eta}");
+    let compare = async |part| trial.part(part).await.map(|()| progress.inc(1));
+    let parts = stream::iter(job.parts.clone()).map(Ok);
+    let compared =
+        parts.try_for_each_concurrent(usize::from(job.options.concurrency), compare).await;
+    progress.finish_and_clear();
+    compared.map(|()| trial.counts.take().unverified.count)
+}
+
+pub(super) async fn run(job: &Job<'_>, view: &ClusterView, may_revive: bool) -> Done {
     let (options, output) = (job.options, job.output);
-    let target = Some(target).filter(|_| options.bucket.is_none() && !options.dry_run);
+    let forgotten = &Forgotten::new(job, view).await;
+    let is_whole = options.bucket.is_none() && options.partitions.is_empty();
+    let target = Some(view.cluster()).filter(|_| is_whole && !options.dry_run);
     let mut journal = Journal::open(job.source, target, options.again).await;
     for part in journal.done.clone() {
         // The cluster may have lost it since, for example by a return to disk snapshots.
-        let check = Merge { output: None, ..Merge::new(job, true) };
+        let check = Merge::trial(job, forgotten);
         let is_done = |counts: Counts| counts.changed + counts.refused.count == 0;
         if check.part(part).await.is_err() || !is_done(check.counts.take()) {
             journal.done.remove(&part);
@@ -77,7 +121,12 @@ pub(super) async fn run(job: &Job<'_>, target: ClusterId) -> Done {
     }
     let left: Vec<_> = job.parts.clone().filter(|part| !journal.done.contains(part)).collect();
     let progress = output.progress(Some(left.len() as u64), "{bar:30} {elapsed} eta {eta}");
-    let merge = Merge::new(job, options.dry_run);
+    let merge = Merge {
+        may_revive,
+        dry_run: options.dry_run,
+        output: Some(output),
+        ..Merge::trial(job, forgotten)
+    };
     let parts = stream::iter(left).map(async |part| merge.part(part).await.map(|()| part));
     let mut parts = parts.buffer_unordered(options.concurrency.into());
     while let Some(part) = parts.try_next().await? {
@@ -90,9 +139,17 @@ pub(super) async fn run(job: &Job<'_>, target: ClusterId) -> Done {
 }
 
 impl<'a> Merge<'a> {
-    fn new(job: &'a Job<'a>, dry_run: bool) -> Self {
-        let (counts, output) = (RefCell::default(), Some(job.output));
-        Self { job, dry_run, counts, output, unread: Cell::new(None) }
+    /// A merge that only counts.
+    fn trial(job: &'a Job<'a>, forgotten: &'a Forgotten<'a>) -> Self {
+        Self {
+            job,
+            forgotten,
+            may_revive: true,
+            dry_run: true,
+            counts: RefCell::default(),
+            output: None,
+            unread: Cell::new(None),
+        }
     }
 
     async fn part(&self, part: usize) -> Result<(), Failure> {
@@ -116,15 +173,23 @@ impl<'a> Merge<'a> {
             let objects: Vec<_> = saved.iter().map(|(object, _)| object.clone()).collect();
             match fetch_first(&self.job.client.cluster(), &objects).await {
                 Ok((found, _)) => {
-                    for (entry, present) in saved.drain(..found.len()).zip(found) {
-                        records.extend(self.plan(entry, &present.unwrap_or_default())?);
+                    let read = saved.drain(..found.len()).zip(found);
+                    let plans: Vec<_> =
+                        read.map(|(entry, present)| self.plan(entry, present)).collect();
+                    let is_doubtful = plans.iter().any(|(_, plan)| plan.brings_back)
+                        && self.forgotten.is_possible().await;
+                    for (object, plan) in plans {
+                        records.extend(self.admit(object, plan, is_doubtful)?);
                     }
                 }
                 Err(error) => self.go_on_without(error)?,
             }
         }
+        let withholds = !saved.is_empty() && !self.may_revive && self.forgotten.is_possible().await;
         for (object, record) in saved {
-            if self.unread.get() == Some(Unread::OldRouter) || is_safe_unseen(&record) {
+            if withholds && !record.is_deleted(self.job.clock.now()) {
+                self.counts.borrow_mut().withheld.add("withheld", &object, self.output)?;
+            } else if self.unread.get() == Some(Unread::OldRouter) || is_safe_unseen(&record) {
                 records.push((object, record));
             } else {
                 self.counts.borrow_mut().refused.add("refused", &object, self.output)?;
@@ -150,15 +215,33 @@ impl<'a> Merge<'a> {
         Ok(())
     }
 
-    /// Counts the effect of a saved record, and returns the record to send.
     fn plan(
         &self,
         (object, saved): (ObjectKey, Record),
-        present: &Record,
-    ) -> Result<Option<(ObjectKey, Record)>, Failure> {
+        present: Option<Record>,
+    ) -> (ObjectKey, MergePlan) {
         let rule = self.job.target.props(object.bucket().as_str()).reconciliation;
-        let plan = plan_merge(present, &saved, rule, self.job.clock.now(), OsEntropy.next_u64());
+        let present = present.unwrap_or_default();
+        (object, plan_merge(&present, &saved, rule, self.job.clock.now(), OsEntropy.next_u64()))
+    }
+
+    /// Counts the effect of a plan, and returns the record to send. `is_doubtful` if the cluster may
+    /// have forgotten deletes.
+    fn admit(
+        &self,
+        object: ObjectKey,
+        plan: MergePlan,
+        is_doubtful: bool,
+    ) -> Result<Option<(ObjectKey, Record)>, Failure> {
         let mut counts = self.counts.borrow_mut();
+        if is_doubtful && plan.brings_back {
+            if !self.may_revive {
+                counts.withheld.add("withheld", &object, self.output)?;
+                return Ok(None);
+            }
+            // After a loss of data, these are all objects.
+            counts.unverified.add("unverified", &object, self.output.filter(|_| self.dry_run))?;
+        }
         match plan.effect {
             MergeEffect::Changed => counts.changed += 1,
             MergeEffect::Identical => counts.identical += 1,
@@ -177,19 +260,21 @@ impl<'a> Merge<'a> {
         let Counts { records, quorum, changed, identical, superseded, expired, .. } = counts;
         let no_effect = identical + superseded + expired;
         let (conflicts, refused) = (counts.conflicts.count, counts.refused.count);
-        let unknown = records - changed - no_effect - refused;
+        let left_alone = refused + counts.withheld.count;
+        let unknown = records - changed - no_effect - left_alone;
         let mut document = json!(counts);
         document["no_effect"] = json!(no_effect);
         document["effect_unknown"] = json!(unknown);
         document["partitions_skipped"] = json!(skipped);
-        let mut text = format!("{} records merged", records - refused);
+        let mut text = format!("{} records merged", records - left_alone);
         if unknown < records {
             text += &format!(
                 ": {changed} changed an object, {no_effect} had no effect ({identical} identical, \
                  {superseded} superseded, {expired} expired)"
             );
         }
-        let is_whole = self.job.report(document, &text)? && refused == 0;
+        let is_whole = self.job.report(document, &text)? && left_alone == 0;
+        counts.warn_of_revivals();
         let advice = "to undo those, use --rollback --bucket BUCKET";
         if superseded > 0 {
             output.note(format!(

@@ -3,7 +3,9 @@
 mod changes;
 mod check;
 pub(super) mod clock;
+mod consent;
 mod findings;
+mod forgotten;
 mod journal;
 mod merge;
 pub(super) mod pages;
@@ -20,10 +22,11 @@ use std::time::SystemTime;
 use atoll_client::Client;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, value_parser};
-use dynamo_core::id::ClusterId;
+use dynamo_core::id::PartitionId;
 use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::operators::duration::parse_seconds;
+use dynamo_core::ring::Partitions;
 use dynamo_core::time::WallMs;
 use futures_util::{StreamExt, TryStreamExt};
 use request_router::limits::TTL_S_MAX;
@@ -35,7 +38,6 @@ use super::repository::snapshot::Buckets;
 use super::selection::{Purpose, Selection};
 use super::source::{Entries, Source};
 use super::{CONCURRENCY_DEFAULT, CONCURRENCY_MAX, failed};
-use crate::cmd::confirm;
 use crate::exit;
 use crate::output::{Done, Failure, Output, complain};
 use crate::retry::next_key;
@@ -55,6 +57,10 @@ pub struct Restore {
     /// Restore only this key.
     #[arg(long, requires = "bucket", conflicts_with = "prefix")]
     key: Option<Key>,
+    /// Merge only the keys of these partitions of the cluster, after their loss.
+    #[arg(long = "partition", value_name = "PARTITION", value_delimiter = ',',
+          conflicts_with_all = ["key", "rollback", "into", "revive_expired", "check"])]
+    partitions: Vec<u32>,
     /// Return to the state of the backup: undo later writes and deletes, and delete the keys that
     /// it does not have. Without this the backup is merged, and newer writes and deletes stay.
     #[arg(long, requires = "bucket")]
@@ -78,7 +84,7 @@ pub struct Restore {
     /// Show what would change, and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before objects are overwritten or deleted.
+    /// Do not ask before objects are overwritten or deleted, or deleted ones can come back.
     #[arg(long, short)]
     yes: bool,
     /// Only check the backup, like `atoll backup verify`. Needs no cluster.
@@ -104,6 +110,8 @@ struct Job<'a> {
     client: &'a Client,
     /// The buckets of the cluster.
     target: Buckets,
+    /// The partitions of the cluster.
+    partitions: Partitions,
     checked: Checked,
     clock: Clock,
     output: Output,
@@ -153,23 +161,39 @@ impl Restore {
             );
         }
         let view = ClusterView::from_snapshot(ring.clone()).map_err(failed)?;
+        let partitions = view.partitions();
+        if let Some(other) = self.partitions.iter().find(|it| **it >= partitions.get()) {
+            let message = format!("the cluster has no partition {other}; see `atoll ring`");
+            return Err(Failure::new(exit::USAGE, message));
+        }
         let (parts, target) = (self.parts(source)?, Buckets::of(ring));
         let (checked, clock) = (Checked::default(), Clock::of(&client.cluster()).await?);
-        let mut job = Job { options: self, source, parts, client, target, checked, clock, output };
+        let mut job = Job {
+            options: self,
+            source,
+            parts,
+            client,
+            target,
+            partitions,
+            checked,
+            clock,
+            output,
+        };
         let rewritten = self
             .bucket
             .as_ref()
             .filter(|_| self.rollback || self.into.is_some() || self.only_revives());
         if let Some(from) = rewritten {
-            job.confirm(self.into.as_ref().unwrap_or(from), view.cluster()).await?;
+            job.confirm_rewrite(self.into.as_ref().unwrap_or(from), &view).await?;
         }
         job.checked = job.check(view.cluster_version()).await?;
+        let may_revive = rewritten.is_none() && job.confirm_merge(&view).await?;
         if !self.no_buckets && !self.only_revives() {
             job.restore_properties(view.members().count()).await?;
         }
         match rewritten {
             Some(from) => rollback::run(&job, from, &view).await,
-            None => merge::run(&job, view.cluster()).await,
+            None => merge::run(&job, &view, may_revive).await,
         }
     }
 
@@ -221,45 +245,21 @@ impl Job<'_> {
         WallMs::default().plus(since.unwrap_or_default()).min(self.clock.now())
     }
 
+    fn selects(&self, object: &ObjectKey) -> bool {
+        let named = &self.options.partitions;
+        let is_named = |PartitionId(partition)| named.contains(&partition);
+        self.options.selects(object)
+            && (named.is_empty() || is_named(self.partitions.of(object.position())))
+    }
+
     /// The selected entries of a part; `None` if the part cannot be used.
     fn entries(&self, part: usize) -> Option<Entries<'_>> {
         let all = self.checked.entries(self.source, part)?;
-        Some(all.try_filter(|(object, _)| ready(self.options.selects(object))).boxed_local())
+        Some(all.try_filter(|(object, _)| ready(self.selects(object))).boxed_local())
     }
 
     async fn has_objects(&self, bucket: &str) -> Result<bool, Failure> {
         Ok(next_key(&mut self.client.bucket(bucket).keys()).await?.is_some())
-    }
-
-    /// Asks before a bucket of `cluster` that has objects is overwritten, and before a revival.
-    async fn confirm(&self, bucket: &Bucket, cluster: ClusterId) -> Result<(), Failure> {
-        let (options, backup) = (self.options, &self.source.summary);
-        let (what, id) = (options.describe(bucket), &backup.id);
-        if options.rollback && backup.cluster != cluster && !options.source.is_explicit() {
-            let why = format!("backup {id} is of another cluster, {}", backup.cluster);
-            if self.has_objects(bucket.as_str()).await? {
-                let message = format!("{why}; to overwrite {what} with it, pass --backup {id}");
-                return Err(Failure::new(exit::USAGE, message));
-            }
-            complain(why);
-        }
-        if options.yes
-            || options.dry_run
-            || !(options.only_revives() || self.has_objects(bucket.as_str()).await?)
-        {
-            return Ok(());
-        }
-        let also = if options.deletes() { ", and delete the keys that it lacks" } else { "" };
-        let action = match options.only_revives() {
-            true => format!("make the expired objects of {what} valid again, from backup {id}"),
-            false => format!("overwrite {what} with backup {id}{also}"),
-        };
-        if !confirm::can_ask() {
-            let message = format!("this would {action}: confirm with --yes, or see --dry-run");
-            return Err(Failure::new(exit::USAGE, message));
-        }
-        let is_agreed = confirm::is_agreed(&format!("{action}?"))?;
-        if is_agreed { Ok(()) } else { Err(failed("nothing was restored")) }
     }
 
     /// Prints the result. False if the backup has lost a part of the selection.

@@ -14,6 +14,7 @@ use crate::membership::registers::StagedChange;
 use crate::membership::state::StoreState;
 use crate::params::{BucketProps, Regions};
 use crate::ring::{PartitionSet, RingVersion};
+use crate::time::WallMs;
 
 /// `GET`: the node and the state of its agent, a [`NodeView`].
 pub const NODE_PATH: &str = "/v1/node";
@@ -232,6 +233,9 @@ pub struct ClusterDocument {
     /// The cluster; absent before the founding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterId>,
+    /// The time of the founding. Agents before 0.10.0 do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub founded_at_ms: Option<WallMs>,
     /// Version of history and ring.
     pub version: RingVersion,
     /// Number of partitions; absent before the founding.

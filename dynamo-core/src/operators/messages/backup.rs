@@ -21,6 +21,9 @@ pub const BACKUP_RECORDS_PATH: &str = "/v1/admin/backup/records";
 /// `POST` of a [`BackupReport`], to a router and from there to every storage node.
 pub const BACKUP_REPORT_PATH: &str = "/v1/admin/backup/report";
 
+/// `GET` at a router returns a [`Horizon`](crate::repair::messages::reap::Horizon).
+pub const BACKUP_HORIZON_PATH: &str = "/v1/admin/backup/horizon";
+
 /// `POST` to this path and a bucket records the start of a rollback in the audit log.
 pub const BACKUP_ROLLBACK_PREFIX: &str = "/v1/admin/backup/rollback/";
 

@@ -54,6 +54,16 @@ pub struct CandidatesResponse {
     pub retained: Option<u64>,
 }
 
+/// How far the storage nodes have removed tombstones: the sum of their [`HorizonResponse`]s.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Horizon {
+    /// The latest deletion or expiry time among the removed records; `None` if there are none.
+    #[serde(rename = "removed_until_ms")]
+    pub removed_until: Option<WallMs>,
+    /// True if every node has responded.
+    pub complete: bool,
+}
+
 /// See [`crate::repair::reap::age`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HorizonResponse {

@@ -432,6 +432,40 @@ fn a_revival_selects_only_objects_that_expired_with_their_saved_content() {
 }
 
 #[test]
+fn a_merge_tells_whether_it_brings_back_a_value() {
+    type History = fn(&mut Cluster);
+    let histories: [(History, bool); 5] = [
+        (idle, false),
+        (|it| it.write(0, Action::Delete), false),
+        (Cluster::lose, true),
+        (
+            |it| {
+                it.lose();
+                it.change(0, r#"{"add":["b"]}"#, None);
+            },
+            true,
+        ),
+        (
+            |it| {
+                it.lose();
+                it.now.0 += 5_000;
+            },
+            false,
+        ),
+    ];
+    for (rule, wins) in [(Siblings, false), (Lww, false), (Lww, true)] {
+        for (case, (history, expected)) in histories.into_iter().enumerate() {
+            let mut cluster = Cluster::new(1, rule, wins, Format::Second);
+            cluster.change(0, r#"{"add":["a"]}"#, Some(1_000));
+            let saved = cluster.back_up().record;
+            history(&mut cluster);
+            let plan = plan_merge(&cluster.read(), &saved, rule, cluster.now, 1);
+            assert_eq!(plan.brings_back, expected, "{case}: {rule:?}, {wins}");
+        }
+    }
+}
+
+#[test]
 fn a_rollback_keeps_a_requested_expiry_requested() {
     for is_plain in [false, true] {
         let mut cluster = Cluster::new(0, Lww, true, Format::Second);

@@ -28,6 +28,9 @@ pub struct MergePlan {
     pub effect: MergeEffect,
     /// True if saved content loses against a write that has never seen it.
     pub is_conflict: bool,
+    /// True if it adds a saved value of which the key has no trace: it was lost, or its delete is
+    /// [forgotten](super::forgotten).
+    pub brings_back: bool,
     /// The record to send to the replicas.
     pub record: Option<Record>,
 }
@@ -54,7 +57,8 @@ pub fn plan_merge(
     let saved = &reconciled(saved.clone(), rule);
     let effect = if shown(&result) != shown(present) {
         if is_miscounted(present, &result) || is_miscounted(saved, &result) {
-            return MergePlan { effect: MergeEffect::Refused, is_conflict: false, record: None };
+            let effect = MergeEffect::Refused;
+            return MergePlan { effect, is_conflict: false, brings_back: false, record: None };
         }
         MergeEffect::Changed
     } else if shown(saved) != shown(present) {
@@ -64,7 +68,9 @@ pub fn plan_merge(
     } else {
         MergeEffect::Identical
     };
-    MergePlan { effect, is_conflict: is_conflict(present, saved, &result, now), record }
+    let is_conflict = is_conflict(present, saved, &result, now);
+    let brings_back = effect == MergeEffect::Changed && !saved.is_deleted(now);
+    MergePlan { effect, is_conflict, brings_back, record }
 }
 
 /// True if `saved` may be merged without a look at the present record.

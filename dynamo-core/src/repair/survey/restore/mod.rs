@@ -10,6 +10,7 @@
 //! - A value is valid beyond its saved expiry only if the application has extended it, or on request.
 //! - A revival writes no object that is live, or whose record shows a later delete or change.
 
+pub mod forgotten;
 pub mod merge;
 pub mod revival;
 pub mod rollback;
