@@ -13,6 +13,8 @@ pub const TYPE: &str = "x-atoll-type";
 pub const EXPIRES_AT: &str = "x-atoll-expires-at";
 /// The `expiry` parameter with which a put keeps an expiry that is not from the bucket's TTL.
 pub const CUSTOM_EXPIRY: &str = "x-atoll-custom-expiry";
+/// `lww` in the response to a read, if a write to the bucket replaces versions that it has not seen.
+pub const RECONCILIATION: &str = "x-atoll-reconciliation";
 /// Acknowledgements or replies: `got/asked`.
 pub const ACKS: &str = "x-atoll-acks";
 /// Primaries among them: `k/n`.

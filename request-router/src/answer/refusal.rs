@@ -2,7 +2,7 @@
 //! This module decides which parts a client may see. It hides the results of replicas unless the
 //! router is set to show them. It hides errors between our own processes.
 
-use dynamo_core::wire::headers::{CONTEXT, DELETED, SIBLINGS};
+use dynamo_core::wire::headers::{CONTEXT, DELETED, RECONCILIATION, SIBLINGS};
 use http::header::{ETAG, HeaderName};
 use service_kit::http::error::{ErrorCode, Problem};
 
@@ -10,10 +10,11 @@ use crate::refused::Refused;
 
 /// Headers of a refusal that are for the client. All other headers of a coordinator's response are
 /// only for our own processes.
-const KEPT: [HeaderName; 12] = [
+const KEPT: [HeaderName; 13] = [
     HeaderName::from_static(CONTEXT),
     HeaderName::from_static(SIBLINGS),
     HeaderName::from_static(DELETED),
+    HeaderName::from_static(RECONCILIATION),
     HeaderName::from_static("x-atoll-acks"),
     HeaderName::from_static("x-atoll-primaries"),
     HeaderName::from_static("x-atoll-hinted"),

@@ -2,7 +2,7 @@
 
 use dynamo_core::wire::headers::{
     ACKS, CONTEXT, COORDINATOR, CUSTOM_EXPIRY, DELETED, DURABILITY, EXPIRES_AT, HINTED,
-    META_PREFIX, PRIMARIES, REQUEST_ID, SIBLINGS, TYPE, WARNING,
+    META_PREFIX, PRIMARIES, RECONCILIATION, REQUEST_ID, SIBLINGS, TYPE, WARNING,
 };
 use utoipa::IntoParams;
 use utoipa::openapi::header::HeaderBuilder;
@@ -84,6 +84,10 @@ const EVIDENCE: Headers = &[
     (
         CUSTOM_EXPIRY,
         "In a read: the expiry, or `never`, if the bucket has a TTL and the expiry is not from it. To keep it, put with this as `expiry`.",
+    ),
+    (
+        RECONCILIATION,
+        "In a read: `lww` if a write replaces newer versions too, unless it has a condition.",
     ),
     (ACKS, "Replies or acknowledgements received, out of those requested: `2/2`."),
     (PRIMARIES, "Primaries among them, of the N of the bucket: `2/3`."),

@@ -1,8 +1,9 @@
 //! GET and HEAD of an object.
 
 use axum::response::Response;
-use dynamo_core::wire::headers::CONTEXT;
-use http::Method;
+use dynamo_core::params::Reconciliation;
+use dynamo_core::wire::headers::{CONTEXT, RECONCILIATION};
+use http::{HeaderValue, Method};
 use service_kit::header_name;
 
 use crate::answer;
@@ -47,5 +48,13 @@ pub(super) async fn read(call: &Call<'_>) -> Result<Response, Refused> {
     }
     let wish =
         answer::read::Wish { params: &params, accept: &accept, condition: condition.as_ref() };
-    Ok(holding(answer::read::respond(&found, wish)?, &found))
+    let mut answered = answer::read::respond(&found, wish);
+    if props.reconciliation == Reconciliation::Lww {
+        let headers = match &mut answered {
+            Ok(response) => response.headers_mut(),
+            Err(refused) => &mut refused.headers,
+        };
+        headers.insert(header_name!(RECONCILIATION), HeaderValue::from_static("lww"));
+    }
+    Ok(holding(answered?, &found))
 }
