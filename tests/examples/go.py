@@ -40,7 +40,15 @@ def source_of(text: str) -> str:
 
 def build(text: str, folder: Path) -> list[str]:
     (folder / "page.go").write_text(source_of(text))
-    shutil.copy(Path(__file__).parent / "drivers/driver.go", folder)
+    return compile_driver("driver.go", folder)
+
+
+def build_writes(folder: Path) -> list[str]:
+    return compile_driver("writes.go", folder)
+
+
+def compile_driver(name: str, folder: Path) -> list[str]:
+    shutil.copy(Path(__file__).parent / "drivers" / name, folder)
     (folder / "go.mod").write_text(f'module driver\ngo 1.24\nrequire {MODULE} v0.0.0\nreplace {MODULE} => "{ROOT / "clients/go"}"\n')
     # With the settings of clients/go/check, Go's cache already has the standard library.
     settings = {} if shutil.which("go") else {"CC": "cc", "CGO_ENABLED": "1"}

@@ -64,8 +64,16 @@ def build(text: str, folder: Path) -> list[str]:
     source = (Path(__file__).parent / "drivers/Driver.java").read_text()
     source = source.replace("// QUICK START", quick_start)
     source = source.replace("// DEFINITIONS", definitions(quick_start) + definitions(block(text, "class Sessions")))
-    (folder / "Driver.java").write_text(imports(PACKAGES) + source)
+    return compile_driver("Driver", source, folder)
+
+
+def build_writes(folder: Path) -> list[str]:
+    return compile_driver("Writes", (Path(__file__).parent / "drivers/Writes.java").read_text(), folder)
+
+
+def compile_driver(name: str, source: str, folder: Path) -> list[str]:
+    (folder / f"{name}.java").write_text(imports(PACKAGES) + source)
     path = f"{folder}:{class_path()}"
     javac = ["javac", *(f"-J{option}" for option in JVM_OPTIONS), "-encoding", "UTF-8", "-Xlint:all,-path", "-Werror"]
-    subprocess.run([*javac, "-cp", path, "Driver.java"], cwd=folder, check=True)
-    return ["java", *JVM_OPTIONS, "-cp", path, "Driver"]
+    subprocess.run([*javac, "-cp", path, f"{name}.java"], cwd=folder, check=True)
+    return ["java", *JVM_OPTIONS, "-cp", path, name]

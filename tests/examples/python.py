@@ -38,10 +38,17 @@ def build(text: str, folder: Path) -> list[str]:
     definitions = [ast.unparse(statement) for statement in ast.parse(quick_start + sessions).body if is_definition(statement)]
     (folder / "definitions.py").write_text("\n".join(definitions), encoding="utf-8")
     (folder / "quick_start.py").write_text(quick_start, encoding="utf-8")
+    return [*command_of("driver.py"), str(folder), customer[1]]
+
+
+def build_writes(_folder: Path) -> list[str]:
+    return command_of("writes.py")
+
+
+def command_of(driver: str) -> list[str]:
     # That environment has the client's dependency.
     subprocess.run([CLIENT / "check-venv"], check=True)
-    driver = Path(__file__).parent / "drivers/driver.py"
-    return [str(CLIENT / ".venv/bin/python"), "-B", "-X", "utf8", str(driver), str(CLIENT / "src"), str(folder), customer[1]]
+    return [str(CLIENT / ".venv/bin/python"), "-B", "-X", "utf8", str(Path(__file__).parent / "drivers" / driver), str(CLIENT / "src")]
 
 
 def is_definition(statement: ast.stmt) -> bool:

@@ -1,4 +1,4 @@
-"""An HTTP proxy between an example and its cluster, which shows the requests and can delay a write."""
+"""An HTTP proxy between an example and its cluster, which shows the requests and can delay or lose a write."""
 
 import http.server
 import threading
@@ -10,6 +10,10 @@ from tests.support.http import request
 TIMEOUT_S = 70
 # The relay sets these itself.
 HOP_HEADERS = {"connection", "content-length", "date", "host", "transfer-encoding"}
+
+
+class LostRequest(Exception):
+    """An action raises it to close the connection instead of passing the write on."""
 
 
 class Relay:
@@ -27,7 +31,10 @@ class Relay:
             disable_nagle_algorithm = True
 
             def forward(self) -> None:
-                relay._forward(self)
+                try:
+                    relay._forward(self)
+                except LostRequest:
+                    self.close_connection = True
 
             def log_message(self, *_: object) -> None:
                 pass

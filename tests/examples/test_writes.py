@@ -1,0 +1,312 @@
+"""A client changes only what it was asked to. The same stories run against the library of each language.
+
+Each client's module in this directory has `build_writes(folder)`, which builds a driver in the empty folder and returns its command.
+The driver's client has the endpoint `ATOLL_ENDPOINT` and a timeout of a minute. The lines have the format of driver.py.
+
+| request | action |
+|---|---|
+| `read BUCKET KEY` | gets the key, and remembers the result |
+| `write BUCKET KEY ACTION BASIS` | writes with the bare `context` or the bare `etag` of that result, as BASIS says |
+| `batch_write BUCKET KEY ACTION` | the same with the bare context, as the only operation of a batch; ACTION is `delete`, `set` or `remove` |
+| `update BUCKET KEY RESULT [OPTION]` | calls `update` |
+| `batch BUCKET KEY OTHER_KEY` | increments both keys by 1 in one batch |
+| `store BUCKET KEY CALL NUMBER` | stores `{"total": NUMBER}`, where NUMBER may be `NaN` or `Infinity` |
+
+ACTION is `put` (the text `mine`), `delete`, `touch` (a TTL of 60 seconds), or a change of a map: `increment` (its field `count` by 1),
+`set` (`count` to 5), `remove` (the member `theirs` from its field `tags`) or `drop` (`count`).
+
+The merge function of `update` sorts the texts of the siblings, adds `mine`, and joins them with `+`. RESULT says what it returns: that
+`text`, its `bytes`, or the `json` of `{"text": TEXT}`. With `delete`, it keeps the key if a sibling is `theirs`, and otherwise deletes it.
+OPTION is `meta` (the metadata `editor: me`), `no_meta` (empty metadata) or `type` (the content type `text/csv`).
+
+CALL is `put`, `update`, `set` (a register), or `batch_put` or `batch_set` as the only operation of a batch.
+
+The response is `ok`, `refused` if the client has refused an argument, or else the code of the error, such as `precondition_failed`.
+Rust's batch returns a result for each operation, so its driver responds with `batch_failed` if one of them is an error.
+"""
+
+import contextlib
+import functools
+import importlib
+import json
+import os
+import subprocess
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from tests.examples.driver import Driver
+from tests.examples.relay import LostRequest, Relay
+from tests.examples.stories import PATIENT, TIMEOUT_S, unique
+from tests.support.harness import eventually
+from tests.support.http import Headers, Response, fetch, request
+
+pytestmark = pytest.mark.examples
+
+CLIENTS = ["python", "javascript", "go", "java", "rust"]
+# These buckets, and the default bucket `notes`.
+BUCKETS = {"profiles": ["--reconciliation", "lww"], "logins": ["--delete-wins"], "codes": ["--reconciliation", "lww", "--ttl-s", "30d"]}
+THEIR_MAP = {"count": 2, "tags": ["theirs"]}
+SVG = {"Content-Type": "image/svg+xml", "X-Atoll-Meta-Owner": "dana"}
+
+
+class Key(NamedTuple):
+    """A new key. `ask` uses it through the client, and the other methods directly."""
+
+    cluster: str
+    relay: Relay
+    driver: Driver
+    bucket: str
+    name: str
+
+    def ask(self, action: str, *words: str) -> str:
+        return self.driver.ask(action, self.bucket, self.name, *words)
+
+    @property
+    def url(self) -> str:
+        return f"{self.cluster}/v1/kv/{self.bucket}/{self.name}?{PATIENT}"
+
+    def get(self) -> Response:
+        return request("GET", self.url, timeout=TIMEOUT_S)
+
+    def put(self, text: str, headers: Headers = None, query: str = "") -> None:
+        fetch("PUT", self.url + query, text, headers, TIMEOUT_S)
+
+    def delete(self) -> None:
+        fetch("DELETE", self.url, timeout=TIMEOUT_S)
+
+    def create_map(self) -> None:
+        fetch("POST", self.url, json.dumps({"update": {"count": {"increment": 2}, "tags": {"add": ["theirs"]}}}), timeout=TIMEOUT_S)
+
+    def texts(self) -> list[str]:
+        response = self.get()
+        if response.status == 300:
+            return sorted(sibling["value"] for sibling in response.json()["siblings"])
+        return {200: [response.text], 404: []}[response.status]
+
+    def description(self) -> tuple[str, dict[str, str]]:
+        """The content type and the metadata."""
+        headers = self.get().headers
+        return headers["content-type"], {name.removeprefix("x-atoll-meta-"): text for name, text in headers.items() if name.startswith("x-atoll-meta-")}
+
+
+KeyIn = Callable[[str], Key]
+Opener = Callable[[str], tuple[Relay, Driver]]
+
+
+@pytest.fixture(scope="module")
+def cluster(shop_cluster: str, binary: Path) -> str:
+    environment = os.environ | {"ATOLL_ENDPOINT": shop_cluster, "ATOLL_TIMEOUT_MS": "60000"}
+    for bucket, options in BUCKETS.items():
+        subprocess.run([binary, "bucket", "set", bucket, *options], env=environment, check=True)
+    urls = [f"{shop_cluster}/v1/kv/{bucket}/absent" for bucket in BUCKETS]
+    eventually("the router knows the buckets", lambda: all("x-atoll-reconciliation" in request("GET", url).headers for url in urls))
+    return shop_cluster
+
+
+@pytest.fixture(scope="module")
+def driver_of(cluster: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Opener]:
+    """Starts the driver of a client when a story first needs it."""
+    with contextlib.ExitStack() as stack:
+
+        @functools.cache
+        def start(client: str) -> tuple[Relay, Driver]:
+            command = importlib.import_module(f"tests.examples.{client}").build_writes(tmp_path_factory.mktemp(client))
+            relay = stack.enter_context(Relay(cluster))
+            return relay, stack.enter_context(Driver(command, relay.url))
+
+        yield start
+
+
+@pytest.fixture(params=[pytest.param(client, marks=pytest.mark.xdist_group(client)) for client in CLIENTS])
+def key_in(request: pytest.FixtureRequest, cluster: str, driver_of: Opener) -> KeyIn:
+    relay, driver = driver_of(request.param)
+    relay.before_next_write(None)
+    return lambda bucket: Key(cluster, relay, driver, bucket, unique())
+
+
+def read_before_it_exists(key: Key) -> Key:
+    assert key.ask("read") == "ok"
+    return key
+
+
+def test_first_write_after_an_absent_read(key_in: KeyIn) -> None:
+    for basis in ("context", "etag"):
+        for action, stored in {"put": "mine", "increment": '{"count":1}', "set": '{"count":5}'}.items():
+            key = read_before_it_exists(key_in("notes"))
+            assert key.ask("write", action, basis) == "ok", (action, basis)
+            assert key.texts() == [stored]
+
+
+def test_absent_read_spares_a_newer_value(key_in: KeyIn) -> None:
+    for bucket, action, basis, response, texts in [
+        ("notes", "put", "context", "ok", ["mine", "theirs"]),
+        ("profiles", "put", "etag", "precondition_failed", ["theirs"]),
+        ("notes", "delete", "context", "refused", ["theirs"]),
+        ("profiles", "delete", "etag", "refused", ["theirs"]),
+        ("profiles", "touch", "etag", "refused", ["theirs"]),
+    ]:
+        key = read_before_it_exists(key_in(bucket))
+        key.put("theirs")
+        assert key.ask("write", action, basis) == response, (action, basis)
+        assert key.texts() == texts
+        assert "x-atoll-expires-at" not in key.get().headers
+
+
+def test_absent_read_spares_a_newer_map(key_in: KeyIn) -> None:
+    key = read_before_it_exists(key_in("notes"))
+    key.create_map()
+    for basis in ("context", "etag"):
+        for action, response in {"set": "precondition_failed", "remove": "refused", "drop": "refused", "delete": "refused"}.items():
+            assert key.ask("write", action, basis) == response, (action, basis)
+    for action in ("set", "remove", "delete"):
+        assert key.ask("batch_write", action) == "refused", action
+    assert key.ask("write", "increment", "etag") == "precondition_failed"
+    assert key.get().json() == THEIR_MAP
+
+    assert key.ask("write", "increment", "context") == "ok"
+    assert key.get().json() == THEIR_MAP | {"count": 3}
+
+
+def test_read_of_a_deleted_key_spares_a_newer_map(key_in: KeyIn) -> None:
+    key = key_in("notes")
+    key.create_map()
+    key.delete()
+    key.ask("read")
+    key.create_map()
+    for action in ("remove", "drop"):
+        assert key.ask("write", action, "context") == "ok", action
+    assert key.ask("write", "set", "etag") == "precondition_failed"
+    assert key.ask("write", "delete", "etag") == "refused"
+    assert key.get().json() == THEIR_MAP
+
+
+def test_read_of_a_value_permits_every_write(key_in: KeyIn) -> None:
+    for basis in ("context", "etag"):
+        key = key_in("notes")
+        key.create_map()
+        for action in ("set", "increment", "remove"):
+            key.ask("read")
+            assert key.ask("write", action, basis) == "ok", (action, basis)
+        assert key.get().json()["count"] == 6
+        assert not key.get().json().get("tags")
+        key.ask("read")
+        assert key.ask("write", "delete", basis) == "ok"
+        assert key.texts() == []
+
+
+@pytest.mark.parametrize("bucket", ["profiles", "logins"])
+def test_update_merges_a_racing_write(key_in: KeyIn, bucket: str) -> None:
+    for exists, result, merged in [(True, "text", "theirs+mine"), (False, "text", "theirs+mine"), (True, "delete", "theirs")]:
+        key = key_in(bucket)
+        if exists:
+            key.put("old")
+        key.relay.before_next_write(functools.partial(key.put, "theirs"))
+        assert key.ask("update", result) == "ok", (exists, result)
+        assert key.texts() == [merged]
+
+    key = key_in(bucket)
+    key.put("old")
+    assert key.ask("update", "delete") == "ok"
+    assert key.texts() == []
+
+
+def test_update_has_no_condition_where_siblings_are_kept(key_in: KeyIn) -> None:
+    key = key_in("notes")
+    key.put("old")
+    key.relay.before_next_write(lambda: key.put("theirs"))
+    assert key.ask("update", "text") == "ok"
+    assert key.texts() == ["old+mine", "theirs"]
+
+
+def test_update_never_undoes_a_racing_logout(key_in: KeyIn) -> None:
+    """The condition fails first. With the context of the next read, which has seen the logout, the write would create the session again."""
+    session = key_in("logins")
+    session.put("old")
+    session.relay.before_next_write(session.delete)
+    assert session.ask("update", "text") == "key_deleted"
+    assert session.texts() == []
+
+    profile = key_in("profiles")
+    profile.put("old")
+    profile.relay.before_next_write(profile.delete)
+    assert profile.ask("update", "text") == "ok"
+    assert profile.texts() == ["mine"]
+
+
+def test_update_does_not_merge_again_after_an_unknown_outcome(key_in: KeyIn) -> None:
+    """The client cannot tell this from a write that was applied, and then replaced by one that builds on it."""
+    key = key_in("profiles")
+    key.put("old")
+
+    def lose_the_write() -> None:
+        key.put("old+mine+theirs")
+        raise LostRequest
+
+    key.relay.before_next_write(lose_the_write)
+    assert key.ask("update", "text") == "precondition_failed"
+    assert key.texts() == ["old+mine+theirs"]
+
+
+def test_update_keeps_metadata_and_content_type(key_in: KeyIn) -> None:
+    for words, description in [
+        (["text"], ("image/svg+xml", {"owner": "dana"})),
+        (["bytes"], ("image/svg+xml", {"owner": "dana"})),
+        (["json"], ("application/json", {"owner": "dana"})),
+        (["text", "meta"], ("image/svg+xml", {"editor": "me"})),
+        (["text", "no_meta"], ("image/svg+xml", {})),
+        (["bytes", "type"], ("text/csv", {"owner": "dana"})),
+    ]:
+        key = key_in("notes")
+        key.put("old", SVG)
+        assert key.ask("update", *words) == "ok"
+        assert key.description() == description, words
+
+
+def test_update_keeps_the_description_of_the_newest_sibling(key_in: KeyIn) -> None:
+    key = key_in("notes")
+    for text in ("a", "z"):
+        key.put(text, {"Content-Type": "text/html", "X-Atoll-Meta-Draft": text})
+
+    def add_the_newest() -> bool:
+        """Two puts can have the same millisecond."""
+        key.put("m", SVG)
+        siblings = key.get().json()["siblings"]
+        times = {sibling["value"]: sibling["last_modified"] for sibling in siblings}
+        return bool(times["m"] > max(times["a"], times["z"]))
+
+    eventually("a sibling is the newest", add_the_newest)
+    assert key.ask("update", "text") == "ok"
+    assert key.texts() == ["a+m+z+mine"]
+    assert key.description() == ("image/svg+xml", {"owner": "dana"})
+
+
+def test_update_keeps_a_custom_expiry(key_in: KeyIn) -> None:
+    for query in ("&ttl_s=1h", "&ttl_s=90d", "&expiry=never"):
+        key = key_in("codes")
+        key.put("old", query=query)
+        expiry = key.get().headers.get("x-atoll-expires-at")
+        assert key.ask("update", "text") == "ok"
+        assert key.texts() == ["old+mine"]
+        assert key.get().headers.get("x-atoll-expires-at") == expiry, query
+
+
+def test_batch_with_a_failed_write_is_an_error(key_in: KeyIn) -> None:
+    counter = key_in("notes")
+    other = key_in("notes")
+    assert counter.ask("batch", other.name) == "ok"
+    plain = key_in("notes")
+    plain.put("theirs")
+    assert counter.ask("batch", plain.name) == "batch_failed"
+    assert (counter.texts(), other.texts(), plain.texts()) == (["2"], ["1"], ["theirs"])
+
+
+def test_number_that_json_lacks_is_refused(key_in: KeyIn) -> None:
+    for call in ("put", "update", "set", "batch_put", "batch_set"):
+        key = key_in("notes")
+        assert key.ask("store", call, "9.5") == "ok", call
+        for number in ("NaN", "Infinity"):
+            assert key.ask("store", call, number) == "refused", (call, number)
+        assert key.get().json() == {"total": 9.5}
