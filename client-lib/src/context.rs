@@ -1,6 +1,7 @@
 //! The causal context: the versions of one key that a client has seen.
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -10,33 +11,57 @@ use serde::{Deserialize, Serialize};
 /// token that was altered, or belongs to another key, is refused.
 ///
 /// Contexts may be stored: they stay valid as long as the cluster's secret does.
-#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Context(Arc<str>);
+pub struct Context {
+    token: Arc<str>,
+    /// True if it is from a read that has found a deleted key.
+    #[serde(skip)]
+    pub(crate) is_of_deleted: bool,
+}
 
 impl Context {
     /// The context from a token that was kept as text.
     #[must_use]
     pub fn from_token(token: &str) -> Self {
-        Self(token.into())
+        Self { token: token.into(), is_of_deleted: false }
+    }
+
+    /// The context of a read that has found `versions` live versions.
+    pub(crate) fn of_read(token: &str, versions: usize) -> Self {
+        Self { token: token.into(), is_of_deleted: versions == 0 }
     }
 
     /// The token as text, to be kept.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.token
+    }
+}
+
+impl PartialEq for Context {
+    fn eq(&self, other: &Self) -> bool {
+        self.token == other.token
+    }
+}
+
+impl Eq for Context {}
+
+impl Hash for Context {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.token.hash(state);
     }
 }
 
 impl fmt::Display for Context {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.token)
     }
 }
 
 impl fmt::Debug for Context {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let shown = self.0.get(..12).unwrap_or(&self.0);
-        write!(f, "Context({shown}…, {} bytes)", self.0.len())
+        let shown = self.token.get(..12).unwrap_or(&self.token);
+        write!(f, "Context({shown}…, {} bytes)", self.token.len())
     }
 }

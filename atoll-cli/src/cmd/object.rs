@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use atoll_client::{Context, GetResult, Put, Siblings, Version};
+use atoll_client::{Context, Put, Siblings, Version};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
@@ -54,7 +54,7 @@ impl ContextArgs {
             (None, Some(path)) if !path.exists() => {
                 Err(unreadable(path, &std::io::ErrorKind::NotFound.into()))
             }
-            (None, Some(_)) => Ok(write.based_on(&GetResult::default())),
+            (None, None) => Ok(write),
             (context, _) => Ok(write.context(context)),
         }
     }

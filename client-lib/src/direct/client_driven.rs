@@ -302,7 +302,7 @@ fn result(outcome: &GetOutcome, tokens: &[String], ttl_s: u64) -> Result<GetResu
     };
     show_custom_expiry(&outcome.record, now, ttl_s, &mut view);
     let context = view.context.as_deref().filter(|token| !token.is_empty());
-    let context = context.map(Context::from_token);
+    let context = context.map(|token| Context::of_read(token, view.siblings.len()));
     if view.context.is_some() && context.is_none() {
         return Err(bad("the versions have no context"));
     }

@@ -73,7 +73,8 @@ pub(super) async fn get(direct: &Direct, operation: &GetOperation) -> Result<Get
     let (header, parts) = decode_frame::<GetResponse>(answer.body.clone()).map_err(bad)?;
     let evidence = Evidence::of_frame(&header.evidence, answer.text(headers::REQUEST_ID));
     let deleted = header.versions.deleted;
-    let context = header.versions.context.as_deref().map(Context::from_token);
+    let count = header.versions.siblings.len();
+    let context = header.versions.context.as_deref().map(|token| Context::of_read(token, count));
     let etag = header.versions.etag.as_deref().map(unquoted);
     let versions = versions(header.versions, parts).map_err(bad)?;
     Ok(GetResult { versions, context, deleted, etag, evidence })

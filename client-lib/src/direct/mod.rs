@@ -20,6 +20,8 @@ use std::sync::Arc;
 
 use tokio::task::JoinSet;
 
+use dynamo_core::params::Reconciliation;
+
 use crate::client::Mode;
 use crate::error::Error;
 use crate::kv::get::GetResult;
@@ -68,10 +70,13 @@ impl Direct {
     }
 
     pub(crate) async fn get(&self, operation: &GetOperation) -> Result<GetResult, Error> {
-        if self.mode == Mode::ClientDriven {
-            return self.reads.get(self, operation).await;
-        }
-        coordinated::get(self, operation).await
+        let mut read = match self.mode {
+            Mode::ClientDriven => self.reads.get(self, operation).await?,
+            _ => coordinated::get(self, operation).await?,
+        };
+        let props = self.view.current().await?.bucket(operation.object.bucket());
+        read.versions.is_lww = props.reconciliation == Reconciliation::Lww;
+        Ok(read)
     }
 
     pub(crate) async fn put(&self, operation: &PutOperation) -> Result<PutResult, Error> {

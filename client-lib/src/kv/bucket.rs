@@ -82,7 +82,13 @@ impl Bucket {
     /// Changes a counter, set, register or map. A get reads it as JSON. With a context, a removal
     /// takes only what that read has shown. In every mode the change goes through a router.
     pub fn change(&self, key: impl AsRef<[u8]>, change: Change) -> Put {
-        self.change_json(key, change.into_json())
+        match change.into_json() {
+            Ok(json) => self.change_json(key, json),
+            Err(reason) => {
+                let reason = format!("cannot be written as JSON: {reason}");
+                self.change_json(key, "").refuse("change", &reason)
+            }
+        }
     }
 
     /// As [`Bucket::change`], with the JSON of the HTTP API.
@@ -99,10 +105,12 @@ impl Bucket {
 
     /// Reads an object, merges its versions with `merge`, and writes the result with their
     /// context. Concurrent updates leave siblings, which the next update merges: no write is lost
-    /// and none is refused. `merge` may run more than once.
+    /// and none is refused. A last-write-wins bucket keeps no siblings, so there the update merges
+    /// again if the value has changed. `merge` may run more than once.
     ///
-    /// If all versions that were read expire, the result expires with the last of them. An expiry
-    /// that came from the bucket's time to live is renewed instead.
+    /// The result keeps the metadata and content type of the newest version. If all versions that were
+    /// read expire, it expires with the last of them. An expiry that came from the bucket's time to
+    /// live is renewed instead.
     ///
     /// ```no_run
     /// # async fn example(client: atoll_client::Client) -> Result<(), atoll_client::Error> {

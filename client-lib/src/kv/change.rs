@@ -1,7 +1,10 @@
 //! CRDT updates.
 
-use serde::{Deserialize, Serialize};
+use serde::ser::Error as _;
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
+
+use crate::kv::finite;
 
 /// A change of a counter, set, register or map, for [`Bucket::change`](crate::Bucket::change).
 ///
@@ -12,54 +15,64 @@ use serde_json::{Value, json};
 /// ```
 ///
 /// Any change of the HTTP API can be made from its JSON, with [`From`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct Change(Value);
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(from = "Value")]
+pub struct Change(Result<Value, String>);
 
 impl Change {
     /// Adds `amount` to a counter.
     #[must_use]
     pub fn increment(amount: i64) -> Self {
-        Self(json!({ "increment": amount }))
+        json!({ "increment": amount }).into()
     }
 
     /// Adds members to a set.
     pub fn add(members: impl IntoIterator<Item: Into<String>>) -> Self {
-        Self(json!({ "add": texts(members) }))
+        json!({ "add": texts(members) }).into()
     }
 
     /// Removes members from a set.
     pub fn remove(members: impl IntoIterator<Item: Into<String>>) -> Self {
-        Self(json!({ "remove": texts(members) }))
+        json!({ "remove": texts(members) }).into()
     }
 
     /// Sets a register. A whole number also assigns a counter, and can be incremented.
     ///
-    /// JSON has no NaN or infinity. The conversion to [`Value`] turns them into `null`, so check
-    /// [`f64::is_finite`] first.
-    pub fn set(value: impl Into<Value>) -> Self {
-        Self(json!({ "set": value.into() }))
+    /// If JSON cannot store the value, for example a NaN or an infinity, the write fails with
+    /// [`Error::Parameter`](crate::Error::Parameter). Pass such numbers directly or in your own types,
+    /// because [`json!`] turns them into `null` before they can be noticed.
+    pub fn set(value: impl Serialize) -> Self {
+        let value = finite::check(&value).and_then(|()| serde_json::to_value(value));
+        Self(value.map(|value| json!({ "set": value })).map_err(|error| error.to_string()))
     }
 
     /// Changes fields of a map, which may be maps themselves. Of two changes of one field, the last counts.
     pub fn update<N: Into<String>>(fields: impl IntoIterator<Item = (N, Self)>) -> Self {
-        let fields: Value = fields.into_iter().map(|(name, change)| (name, change.0)).collect();
-        Self(json!({ "update": fields }))
+        let fields: Result<Value, _> =
+            fields.into_iter().map(|(name, change)| change.0.map(|json| (name, json))).collect();
+        Self(fields.map(|fields| json!({ "update": fields })))
     }
 
     /// Removes fields from a map.
     pub fn drop(fields: impl IntoIterator<Item: Into<String>>) -> Self {
-        Self(json!({ "drop": texts(fields) }))
+        json!({ "drop": texts(fields) }).into()
     }
 
-    pub(crate) fn into_json(self) -> String {
-        self.0.to_string()
+    /// Its JSON, or the reason why it has none.
+    pub(crate) fn into_json(self) -> Result<String, String> {
+        self.0.map(|json| json.to_string())
+    }
+}
+
+impl Serialize for Change {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.0.as_ref().map_err(S::Error::custom)?.serialize(serializer)
     }
 }
 
 impl From<Value> for Change {
     fn from(json: Value) -> Self {
-        Self(json)
+        Self(Ok(json))
     }
 }
 

@@ -44,9 +44,11 @@ impl<'de> Deserialize<'de> for Entry {
         let json = Bytes::from(Box::<str>::from(Box::<RawValue>::deserialize(from)?).into_string());
         let Head { key, status, context, expired } =
             serde_json::from_slice(&json).map_err(D::Error::custom)?;
-        let context = context.as_deref().map(Context::from_token);
         let state = match status {
-            404 => GetResult { deleted: context.is_some(), context, ..GetResult::default() },
+            404 => {
+                let context = context.map(|token| Context::of_read(&token, 0));
+                GetResult { deleted: context.is_some(), context, ..GetResult::default() }
+            }
             _ => read_get(json.clone()).map_err(D::Error::custom)?,
         };
         Ok(Self { key: decode_key(&key).map_err(D::Error::custom)?, state, expired, json })

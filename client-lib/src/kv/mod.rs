@@ -19,6 +19,7 @@ pub(crate) mod change;
 pub(crate) mod entry;
 pub(crate) mod evidence;
 pub(crate) mod feed;
+mod finite;
 pub(crate) mod get;
 pub(crate) mod keys;
 pub(crate) mod operation;

@@ -21,6 +21,8 @@ use crate::kv::operation::{PutContent, PutOperation};
 use crate::kv::version::Siblings;
 use crate::trace::Trace;
 
+const NOTHING_TO_REMOVE: &str = "the read found nothing to remove";
+
 /// The result of a put or delete.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PutResult {
@@ -54,6 +56,8 @@ pub struct Put {
     pw: Option<Quorum>,
     durability: Option<Durability>,
     condition: Option<Condition>,
+    /// True if the condition is the ETag of a read that found nothing.
+    follows_absence: bool,
     unless_deleted: bool,
     timeout: Option<Duration>,
     /// The first option that cannot be honoured. Such a put is never sent.
@@ -97,50 +101,43 @@ impl Put {
             pw: None,
             durability: None,
             condition: None,
+            follows_absence: false,
             unless_deleted: false,
             timeout: None,
             invalid: None,
         }
     }
 
-    /// The context that the writer has seen. The put supersedes exactly the versions in it. Without
-    /// a context the put is concurrent with any present version, and a removal takes whatever it
-    /// finds. A read of an absent key may have no context, so pass a read to [`Put::based_on`].
-    pub fn context(mut self, context: impl Into<Option<Context>>) -> Self {
-        self.context = context.into();
-        self
-    }
-
-    /// Sends the context of `read`, so that the write replaces or removes only what was read.
+    /// The context of a read, so that the write replaces or removes only what was read. Without this
+    /// option a put is concurrent with any present version, and a removal takes whatever it finds.
     ///
-    /// If the key was absent, no write can remove a value that came later. Without a context, a
-    /// delete or a change that removes something fails with [`Error::Parameter`], and a change
-    /// with `set` gets the condition [`Put::if_absent`]. If the key had been deleted, a delete gets
-    /// that condition.
+    /// If the key was absent, no write can remove a value that came later. With `None` or an empty
+    /// token, a delete, a touch or a change that removes something fails with [`Error::Parameter`],
+    /// and a change with `set` gets the condition [`Put::if_absent`]. If the key had been deleted, a
+    /// delete gets that condition.
     ///
     /// In a last-write-wins bucket, the later write wins whatever its context. Use
-    /// [`Put::if_unchanged`] there. Also use it for a touch, which no context limits, and which
-    /// therefore fails here with [`Error::Parameter`].
+    /// [`Put::if_unchanged`] there.
+    pub fn context(mut self, context: impl Into<Option<Context>>) -> Self {
+        self.context = context.into().filter(|context| !context.as_str().is_empty());
+        match &self.context {
+            None if self.content.may_remove() => self.refuse("context", NOTHING_TO_REMOVE),
+            None if self.content.assigns() => self.if_absent(),
+            // In a last-write-wins bucket, a tombstone's context does not protect a later value.
+            Some(seen) if seen.is_of_deleted && matches!(self.content, PutContent::Delete) => {
+                self.if_absent()
+            }
+            _ => self,
+        }
+    }
+
+    /// Sends the [context](Put::context) of `read`. No context limits a touch, which therefore fails
+    /// here with [`Error::Parameter`]; use [`Put::if_unchanged`].
     pub fn based_on(self, read: &GetResult) -> Self {
         if matches!(self.content, PutContent::Touch(_)) {
             return self.refuse("context", "a context does not limit a touch; use if_unchanged");
         }
-        self.with_context_of(read)
-    }
-
-    fn with_context_of(mut self, read: &GetResult) -> Self {
-        self.context.clone_from(&read.context);
-        if read.context.is_none() && self.content.may_remove() {
-            return self.refuse("context", "the read found nothing to remove");
-        }
-        if read.context.is_none() && self.content.assigns() {
-            return self.if_absent();
-        }
-        // In a last-write-wins bucket, a tombstone's context does not protect a later value.
-        if read.versions.is_empty() && matches!(self.content, PutContent::Delete) {
-            return self.if_absent();
-        }
-        self
+        self.context(read.context.clone())
     }
 
     /// Acknowledgements to wait for (W). The default is the bucket's setting.
@@ -236,11 +233,17 @@ impl Put {
 
     /// Puts only if the set of versions has this entity tag. The coordinator checks it against the
     /// versions that its read quorum knows. This makes races less likely, but does not order
-    /// concurrent writers.
+    /// concurrent writers. An empty tag stands for a read that found nothing, as in
+    /// [`Put::if_unchanged`].
     ///
     /// A write has one condition. Two different ones fail with [`Error::Parameter`].
-    pub fn if_match(self, etag: impl Into<String>) -> Self {
-        self.only_if(Condition::Matches(vec![etag.into()]))
+    pub fn if_match(mut self, etag: impl Into<String>) -> Self {
+        let etag = etag.into();
+        if etag.is_empty() {
+            self.follows_absence = true;
+            return self.if_absent();
+        }
+        self.only_if(Condition::Matches(vec![etag]))
     }
 
     /// Like [`Put::based_on`], but fails with `precondition_failed` if the key has changed since
@@ -250,7 +253,7 @@ impl Put {
     /// Batches, listings and feeds return siblings without an entity tag. With such a read, the
     /// write fails with [`Error::Parameter`].
     pub fn if_unchanged(self, read: &GetResult) -> Self {
-        let put = self.with_context_of(read);
+        let put = self.context(read.context.clone());
         if read.versions.is_empty() {
             return put.if_absent();
         }
@@ -283,7 +286,7 @@ impl Put {
         self
     }
 
-    fn refuse(mut self, name: &str, reason: &str) -> Self {
+    pub(super) fn refuse(mut self, name: &str, reason: &str) -> Self {
         let error = Error::Parameter { name: name.to_owned(), reason: reason.to_owned() };
         self.invalid.get_or_insert(error);
         self
@@ -312,7 +315,10 @@ impl Put {
     }
 
     /// The put as a plain value.
-    pub(crate) fn operation(self) -> Result<PutOperation, Error> {
+    pub(crate) fn operation(mut self) -> Result<PutOperation, Error> {
+        if self.follows_absence && self.context.is_none() && self.content.may_remove() {
+            self = self.refuse("condition", NOTHING_TO_REMOVE);
+        }
         if let Some(error) = self.invalid {
             return Err(error);
         }

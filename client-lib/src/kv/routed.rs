@@ -114,6 +114,7 @@ pub(crate) fn get_result(answer: &Answer) -> Result<GetResult, Error> {
     let evidence = Evidence::of_headers(answer);
     let context = answer.text(headers::CONTEXT).map(Context::from_token);
     let etag = answer.text(ETAG.as_str()).map(unquoted);
+    let is_lww = answer.text(headers::RECONCILIATION) == Some("lww");
     match answer.status {
         StatusCode::OK if context.is_none() => Err(no_context(Outcome::NotApplied)),
         StatusCode::OK => {
@@ -121,11 +122,13 @@ pub(crate) fn get_result(answer: &Answer) -> Result<GetResult, Error> {
             let about = About { expires_at, kind: answer.text(headers::TYPE).and_then(kind) };
             let mut versions = Siblings::read([(single_version(answer), about)]);
             versions.custom_expiry = custom_expiry(answer);
+            versions.is_lww = is_lww;
             Ok(GetResult { versions, context, deleted: false, etag, evidence })
         }
         StatusCode::MULTIPLE_CHOICES => {
             let (body_context, mut versions) = siblings(&answer.body)?;
             versions.custom_expiry = custom_expiry(answer);
+            versions.is_lww = is_lww;
             let context =
                 context.or(body_context).ok_or_else(|| no_context(Outcome::NotApplied))?;
             let context = Some(context);
@@ -133,7 +136,10 @@ pub(crate) fn get_result(answer: &Answer) -> Result<GetResult, Error> {
         }
         StatusCode::NOT_FOUND if is_absence(answer) => {
             let deleted = answer.text(headers::DELETED) == Some("true");
-            Ok(GetResult { versions: Siblings::default(), context, deleted, etag, evidence })
+            let context = answer.text(headers::CONTEXT).map(|token| Context::of_read(token, 0));
+            let mut versions = Siblings::default();
+            versions.is_lww = is_lww;
+            Ok(GetResult { versions, context, deleted, etag, evidence })
         }
         _ => Err(Error::refused(answer, Kind::Read)),
     }

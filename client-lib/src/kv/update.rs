@@ -8,10 +8,13 @@ use serde::Serialize;
 
 use crate::error::{Error, Outcome};
 use crate::kv::bucket::Bucket;
+use crate::kv::finite;
 use crate::kv::get::GetResult;
-use crate::kv::put::PutResult;
+use crate::kv::put::{Put, PutResult};
 use crate::kv::version::Siblings;
 use crate::limits::UPDATE_ROUNDS_MAX;
+
+const JSON: &str = "application/json";
 
 /// The result of a merge function: the write that it asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,7 +23,7 @@ pub enum Update {
     Put {
         /// The bytes.
         value: Bytes,
-        /// Their content type. If absent, none is stored.
+        /// Their content type. If absent, that of the newest version is kept.
         content_type: Option<String>,
     },
     /// The deletion of the versions it was shown. If there were none, nothing is written.
@@ -36,14 +39,14 @@ impl Update {
         Self::Put { value: value.into(), content_type: None }
     }
 
-    /// Writes `value` as JSON. A NaN or an infinity becomes `null`, which cannot be read back as a
-    /// number, so check [`f64::is_finite`] first.
+    /// Writes `value` as JSON.
     ///
-    /// Fails with [`Error::Merge`] if it cannot be written as JSON.
+    /// Fails with [`Error::Merge`] if JSON cannot store it, for example a NaN or an infinity.
     pub fn json(value: &impl Serialize) -> Result<Self, Error> {
-        let value = serde_json::to_vec(value)
+        let value = finite::check(value)
+            .and_then(|()| serde_json::to_vec(value))
             .map_err(|error| Error::Merge(format!("cannot be written as JSON: {error}")))?;
-        Ok(Self::Put { value: value.into(), content_type: Some("application/json".to_owned()) })
+        Ok(Self::Put { value: value.into(), content_type: Some(JSON.to_owned()) })
     }
 }
 
@@ -67,9 +70,16 @@ where
     F: FnMut(&Siblings) -> Result<Update, Error>,
 {
     let mut round = 0;
+    let mut context_of_value = None;
     loop {
         round += 1;
-        let read = bucket.get(key).await?;
+        let mut read = bucket.get(key).await?;
+        if !read.versions.is_empty() {
+            context_of_value.clone_from(&read.context);
+        } else if context_of_value.is_some() {
+            // A write that has seen the delete would undo a logout. This one gets `key_deleted`.
+            read.context.clone_from(&context_of_value);
+        }
         if let Some(kind) = (0..read.versions.len()).find_map(|index| read.versions.kind(index)) {
             // A put would turn it into a plain value.
             return Err(Error::Merge(format!(
@@ -80,13 +90,13 @@ where
             Update::Keep => return Ok(unchanged(read)),
             Update::Delete if read.versions.is_empty() => return Ok(unchanged(read)),
             Update::Put { value, content_type } => {
-                let put = bucket.put(key, value).keep_expiry(&read.versions);
-                let put = if let Some(ttl) = options.ttl { put.ttl(ttl) } else { put };
-                if let Some(name) = content_type { put.content_type(name) } else { put }
+                let put = replacing(&read.versions, bucket.put(key, value), content_type);
+                if let Some(ttl) = options.ttl { put.ttl(ttl) } else { put }
             }
             Update::Delete => bucket.delete(key),
         };
-        let put = if options.exclusive { put.if_unchanged(&read) } else { put.based_on(&read) };
+        let is_conditional = options.exclusive || read.versions.is_lww;
+        let put = if is_conditional { put.if_unchanged(&read) } else { put.based_on(&read) };
         match put.await {
             // After an unknown outcome, another round could apply `merge` twice.
             Err(error) if is_conflict(&error) && error.outcome() == Outcome::NotApplied => {
@@ -99,6 +109,25 @@ where
             done => return done,
         }
     }
+}
+
+/// Gives `put` the expiry of the `versions`, and the metadata and content type of the newest.
+fn replacing(versions: &Siblings, put: Put, content_type: Option<String>) -> Put {
+    let newest = versions.iter().max_by_key(|version| version.last_modified);
+    let meta = newest.into_iter().flat_map(|version| &version.meta);
+    let put = meta.fold(put.keep_expiry(versions), |put, (name, value)| put.meta(name, value));
+    let kept = newest.and_then(|version| version.content_type.clone());
+    let content_type = match content_type {
+        Some(given) if given != JSON || !kept.as_deref().is_some_and(is_json) => Some(given),
+        _ => kept,
+    };
+    if let Some(name) = content_type { put.content_type(name) } else { put }
+}
+
+/// True for JSON's own type and those that refine it, such as `application/ld+json`.
+fn is_json(content_type: &str) -> bool {
+    let name = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+    name == JSON || name.ends_with("+json")
 }
 
 /// The result of an update that writes nothing.

@@ -48,6 +48,8 @@ pub struct Siblings {
     about: Vec<About>,
     /// Their expiry, if the bucket has a time to live and the expiry is not from it.
     pub(crate) custom_expiry: Option<ExactExpiry>,
+    /// True if they are from a last-write-wins bucket.
+    pub(crate) is_lww: bool,
 }
 
 /// The expiry and the type of a version.
@@ -67,7 +69,7 @@ impl Siblings {
     /// A set of versions that were read, each with its expiry.
     pub(crate) fn read(versions: impl IntoIterator<Item = (Version, About)>) -> Self {
         let (versions, about) = versions.into_iter().unzip();
-        Self { versions, about, custom_expiry: None }
+        Self { versions, about, ..Self::default() }
     }
 
     /// Time at which the last of the versions expires: the expiry that an update keeps. `None` if

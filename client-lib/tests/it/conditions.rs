@@ -104,7 +104,45 @@ async fn based_on_an_absent_read_lets_no_assignment_erase_increments() {
         assert_eq!(scene.send(scene.bucket.change("k", change).based_on(&read)).await, expected);
     }
     let plain = scene.bucket.change("k", Change::set(0)).context(read.context);
-    assert_eq!(scene.send(plain).await, "- - -");
+    assert_eq!(scene.send(plain).await, "- - *");
+}
+
+#[tokio::test]
+async fn the_bare_context_or_etag_of_an_absent_read_acts_as_that_read() {
+    let scene = Scene::start().await;
+    for response in [ABSENT, DELETED] {
+        let read = scene.read(response).await;
+        let etag = read.etag.clone().unwrap_or_default();
+        for index in 0..5 {
+            let write = || scene.writes().into_iter().nth(index).unwrap();
+            let bare = write().if_match(&etag).context(read.context.clone());
+            assert_eq!(scene.send(bare).await, scene.send(write().if_unchanged(&read)).await);
+        }
+        for index in 0..4 {
+            let write = || scene.writes().into_iter().nth(index).unwrap();
+            let bare = write().context(read.context.clone());
+            assert_eq!(scene.send(bare).await, scene.send(write().based_on(&read)).await);
+        }
+    }
+    let delete = || scene.bucket.delete("k");
+    assert_eq!(scene.send(delete().context(Context::from_token(""))).await, NOT_SENT);
+    assert_eq!(scene.send(delete().if_match("")).await, NOT_SENT);
+}
+
+#[tokio::test]
+async fn a_number_that_json_cannot_store_is_refused() {
+    #[derive(serde::Serialize)]
+    enum Price {
+        Net { amounts: Vec<Option<f32>> },
+    }
+    let scene = Scene::start().await;
+    for (amount, expected) in [(f32::NAN, NOT_SENT), (f32::INFINITY, NOT_SENT), (9.5, "- - -")] {
+        let price = Price::Net { amounts: vec![None, Some(amount)] };
+        assert_eq!(Update::json(&price).is_ok(), amount.is_finite());
+        let change = Change::update([("price", Change::set(price))]);
+        assert_eq!(serde_json::to_string(&change).is_ok(), amount.is_finite());
+        assert_eq!(scene.send(scene.bucket.change("k", change)).await, expected);
+    }
 }
 
 #[tokio::test]
@@ -134,7 +172,6 @@ async fn a_second_condition_never_replaces_the_first() {
         (put().if_match("e").if_exists(), "- \"e\" -"),
         (put().if_exists().if_match("e"), "- \"e\" -"),
         (put().if_absent().if_never_written(), "- - *"),
-        (scene.bucket.delete("k").context(None::<Context>), "- - -"),
     ] {
         assert_eq!(scene.send(write).await, expected);
     }

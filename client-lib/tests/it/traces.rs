@@ -137,7 +137,7 @@ async fn a_failure_has_only_its_code_and_an_absent_key_is_none() {
     bucket.delete("secret").await.unwrap_err();
     bucket.change("secret", Change::increment(1)).await.unwrap_err();
     client.cluster().explain("b", "secret").await.unwrap_err();
-    client.batch().add(bucket.get("secret")).add(bucket.get("other")).await;
+    drop(client.batch().add(bucket.get("secret")).add(bucket.get("other")).await);
     traced(&[nobody().await]).build().unwrap().bucket("b").get("secret").await.unwrap_err();
     let expected = [
         "get b, 404",

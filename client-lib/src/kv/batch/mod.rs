@@ -11,6 +11,7 @@ mod plan;
 mod send;
 
 use std::future::{Future, IntoFuture};
+use std::ops::{Deref, DerefMut};
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
@@ -69,8 +70,57 @@ impl BatchAnswer {
     }
 }
 
-/// Responses to the calls of a batch, in their order.
-pub type BatchAnswers = Vec<Result<BatchAnswer, Error>>;
+type Results = Vec<Result<BatchAnswer, Error>>;
+
+/// Responses to the calls of a batch, in their order. Use it like a `Vec`, or convert it with `into`.
+///
+/// ```compile_fail
+/// #![deny(unused_must_use)]
+/// async fn save(client: atoll_client::Client) {
+///     client.batch().add(client.bucket("carts").put("alice", "{}")).await;
+/// }
+/// ```
+#[derive(Debug, Clone, Default)]
+#[must_use = "each call of a batch can fail, so check the results"]
+pub struct BatchAnswers(Results);
+
+impl Deref for BatchAnswers {
+    type Target = Results;
+
+    fn deref(&self) -> &Results {
+        &self.0
+    }
+}
+
+impl DerefMut for BatchAnswers {
+    fn deref_mut(&mut self) -> &mut Results {
+        &mut self.0
+    }
+}
+
+impl From<BatchAnswers> for Results {
+    fn from(answers: BatchAnswers) -> Self {
+        answers.0
+    }
+}
+
+impl IntoIterator for BatchAnswers {
+    type Item = Result<BatchAnswer, Error>;
+    type IntoIter = std::vec::IntoIter<Self::Item>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.into_iter()
+    }
+}
+
+impl<'a> IntoIterator for &'a BatchAnswers {
+    type Item = &'a Result<BatchAnswer, Error>;
+    type IntoIter = std::slice::Iter<'a, Result<BatchAnswer, Error>>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.iter()
+    }
+}
 
 /// Builder of a batch: add calls, then `.await` it. It gives one result for each call, in the same
 /// order, as if the call had been made alone.
@@ -157,7 +207,8 @@ impl Batch {
                 span.set_error(error);
             }
         }
-        answers.into_iter().map(|answer| answer.unwrap_or_else(|| Err(unanswered()))).collect()
+        let results = answers.into_iter().map(|answer| answer.unwrap_or_else(|| Err(unanswered())));
+        BatchAnswers(results.collect())
     }
 }
 
