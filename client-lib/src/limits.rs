@@ -1,5 +1,6 @@
 //! All limits of the client, with their reasons.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use dynamo_core::requests::budget::Allowance;
@@ -15,9 +16,15 @@ pub const TIMEOUT_MAX: Duration = Duration::from_millis(dynamo_core::limits::TIM
 /// response ("deadline exceeded", with the outcome) arrives, and the client need not guess.
 pub const ANSWER_GRACE: Duration = Duration::from_millis(100);
 
-/// Time for a TCP connection. A host that is up responds in one round trip. One that drops packets
-/// must not use up the whole deadline.
-pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// Time for the TCP handshake with one address: an eighth of the time that a call has left, within these
+/// bounds. A host that is up responds in one round trip. One that drops packets must not use up the
+/// whole deadline.
+pub(crate) const TCP_TIME: RangeInclusive<Duration> =
+    Duration::from_millis(500)..=Duration::from_secs(2);
+
+/// The lookup of the name, TCP and TLS together may take half of the time that a call has left, but at
+/// least this long.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum attempts of one call, the first included, unless there are more endpoints. More only add
 /// load to a cluster in trouble.

@@ -4,8 +4,8 @@
 //! it. After an overdue attempt, the name gets a fixed order in which its first address comes last.
 
 use std::collections::HashMap;
+use std::future::{Ready, ready};
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Instant;
@@ -25,6 +25,11 @@ struct Order {
 }
 
 impl Addresses {
+    pub(super) async fn look_up(&self, name: &str) -> std::io::Result<Found> {
+        let found = tokio::net::lookup_host((name, 0)).await?.collect();
+        Ok(Found(self.sort(name, found)))
+    }
+
     /// Sorts the addresses that a lookup of `name` has `found`.
     fn sort(&self, name: &str, mut found: Vec<SocketAddr>) -> Vec<SocketAddr> {
         let mut names = self.0.lock();
@@ -50,20 +55,20 @@ impl Addresses {
     }
 }
 
-impl Service<Name> for Addresses {
+/// The result of a lookup, as a resolver for hyper.
+#[derive(Debug, Clone)]
+pub(super) struct Found(pub(super) Vec<SocketAddr>);
+
+impl Service<Name> for Found {
     type Response = std::vec::IntoIter<SocketAddr>;
     type Error = std::io::Error;
-    type Future = Pin<Box<dyn Future<Output = std::io::Result<Self::Response>> + Send>>;
+    type Future = Ready<std::io::Result<Self::Response>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<std::io::Result<()>> {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, name: Name) -> Self::Future {
-        let this = self.clone();
-        Box::pin(async move {
-            let found = tokio::net::lookup_host((name.as_str(), 0)).await?.collect();
-            Ok(this.sort(name.as_str(), found).into_iter())
-        })
+    fn call(&mut self, _: Name) -> Self::Future {
+        ready(Ok(self.0.clone().into_iter()))
     }
 }

@@ -17,10 +17,10 @@ use tokio_rustls::TlsConnector;
 use tower_service::Service;
 
 use crate::limits::{
-    CONNECT_TIMEOUT, KEEPALIVE_PROBES, KEEPALIVE_TIME, UNACKNOWLEDGED_MAX, WATCH_PROBE_IDLE,
-    WATCH_PROBE_INTERVAL, WATCH_UNACKNOWLEDGED_MAX,
+    CONNECT_TIMEOUT, KEEPALIVE_PROBES, KEEPALIVE_TIME, TCP_TIME, UNACKNOWLEDGED_MAX,
+    WATCH_PROBE_IDLE, WATCH_PROBE_INTERVAL, WATCH_UNACKNOWLEDGED_MAX,
 };
-use crate::transport::addresses::Addresses;
+use crate::transport::addresses::{Addresses, Found};
 
 /// An open connection. Dropping it closes the socket.
 pub(super) type Connection = http1::SendRequest<Full<Bytes>>;
@@ -35,39 +35,35 @@ pub(super) enum Usage {
 }
 
 pub(super) struct Connector {
-    requests: HttpConnector<Addresses>,
-    watches: HttpConnector<Addresses>,
+    pub(super) addresses: Addresses,
     /// `None` if no endpoint uses TLS.
     pub(super) tls: Option<TlsConnector>,
 }
 
 impl Connector {
-    pub(super) fn new(addresses: &Addresses, tls: Option<TlsConnector>) -> Self {
-        Self {
-            requests: tcp(addresses, KEEPALIVE_TIME, KEEPALIVE_TIME, UNACKNOWLEDGED_MAX),
-            watches: tcp(
-                addresses,
-                WATCH_PROBE_IDLE,
-                WATCH_PROBE_INTERVAL,
-                WATCH_UNACKNOWLEDGED_MAX,
-            ),
-            tls,
-        }
-    }
-
-    /// A new connection to the host of `url`, within [`CONNECT_TIMEOUT`].
-    pub(super) async fn connect(&self, url: &Uri, usage: Usage) -> Result<Connection, Cause> {
-        match tokio::time::timeout(CONNECT_TIMEOUT, self.open(url, usage)).await {
+    /// A new connection to the host of `url`, for a call that has `remaining` time. It fails within
+    /// that time, so that the call knows that it has sent nothing.
+    pub(super) async fn connect(
+        &self,
+        url: &Uri,
+        usage: Usage,
+        remaining: Duration,
+    ) -> Result<Connection, Cause> {
+        let limit = (remaining / 2).max(CONNECT_TIMEOUT).min(remaining);
+        let per_address = (remaining / 8).clamp(*TCP_TIME.start(), *TCP_TIME.end());
+        match tokio::time::timeout(limit, self.open(url, usage, per_address)).await {
             Ok(result) => result,
             Err(_) => Err(io::Error::from(io::ErrorKind::TimedOut).into()),
         }
     }
 
-    async fn open(&self, url: &Uri, usage: Usage) -> Result<Connection, Cause> {
-        let mut tcp = match usage {
-            Usage::Requests => self.requests.clone(),
-            Usage::Watches => self.watches.clone(),
-        };
+    async fn open(
+        &self,
+        url: &Uri,
+        usage: Usage,
+        per_address: Duration,
+    ) -> Result<Connection, Cause> {
+        let mut tcp = tcp(self.addresses.look_up(host(url)).await?, usage, per_address);
         std::future::poll_fn(|cx| tcp.poll_ready(cx)).await?;
         let stream = tcp.call(url.clone()).await?.into_inner();
         if url.scheme() == Some(&Scheme::HTTP) {
@@ -84,17 +80,18 @@ pub(crate) fn host(url: &Uri) -> &str {
     url.host().unwrap_or_default().trim_matches(['[', ']'])
 }
 
-fn tcp(
-    addresses: &Addresses,
-    probe_idle: Duration,
-    probe_interval: Duration,
-    #[cfg_attr(not(target_os = "linux"), expect(unused))] unacknowledged_max: Duration,
-) -> HttpConnector<Addresses> {
-    let mut tcp = HttpConnector::new_with_resolver(addresses.clone());
+fn tcp(found: Found, usage: Usage, per_address: Duration) -> HttpConnector<Found> {
+    #[cfg_attr(not(target_os = "linux"), expect(unused))]
+    let (probe_idle, probe_interval, unacknowledged_max) = match usage {
+        Usage::Requests => (KEEPALIVE_TIME, KEEPALIVE_TIME, UNACKNOWLEDGED_MAX),
+        Usage::Watches => (WATCH_PROBE_IDLE, WATCH_PROBE_INTERVAL, WATCH_UNACKNOWLEDGED_MAX),
+    };
+    let count = u32::try_from(found.0.len()).unwrap_or(u32::MAX);
+    let mut tcp = HttpConnector::new_with_resolver(found);
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
-    // The addresses of a name share this time, so that one that drops packets leaves time for the next.
-    tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    // hyper divides this time among the addresses.
+    tcp.set_connect_timeout(Some(per_address * count));
     tcp.set_keepalive(Some(probe_idle));
     tcp.set_keepalive_interval(Some(probe_interval));
     tcp.set_keepalive_retries(Some(KEEPALIVE_PROBES));

@@ -32,16 +32,23 @@ pub(crate) struct Http(Arc<Shared>);
 
 struct Shared {
     default_headers: HeaderMap,
-    addresses: Addresses,
     connector: Connector,
     /// By base URL.
     pools: RwLock<HashMap<Arc<str>, Arc<Pool>>>,
 }
 
+/// The connection of an exchange.
+struct Used {
+    connection: Connection,
+    is_new: bool,
+}
+
 /// Leaves out the API key.
 impl fmt::Debug for Http {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Http").field("addresses", &self.0.addresses).finish_non_exhaustive()
+        f.debug_struct("Http")
+            .field("addresses", &self.0.connector.addresses)
+            .finish_non_exhaustive()
     }
 }
 
@@ -67,14 +74,8 @@ impl Http {
         }
         let roots = tls::roots(ca)?;
         let tls = if secured { Some(tls::connector(roots)?) } else { None };
-        let addresses = Addresses::default();
-        let connector = Connector::new(&addresses, tls);
-        Ok(Self(Arc::new(Shared {
-            default_headers,
-            addresses,
-            connector,
-            pools: RwLock::default(),
-        })))
+        let connector = Connector { addresses: Addresses::default(), tls };
+        Ok(Self(Arc::new(Shared { default_headers, connector, pools: RwLock::default() })))
     }
 
     /// The base URL of a host that the ring knows by `address` (`host:port`).
@@ -94,7 +95,7 @@ impl Http {
     /// attempts use new connections, to the next one.
     pub(crate) fn avoid_address(&self, base: &str, begun: Instant) {
         if let Ok(url) = base.parse::<Uri>()
-            && url.host().is_some_and(|name| self.0.addresses.rotate(name, begun))
+            && url.host().is_some_and(|name| self.0.connector.addresses.rotate(name, begun))
             && let Some(pool) = self.0.pools.write().remove(base)
         {
             // The connections in use return to this pool, and are closed with it.
@@ -152,16 +153,18 @@ impl Http {
         let sent = Instant::now();
         request.trace.note_attempt(&url);
         let exchange = async {
-            let (connection, response) = self.send(&pool, &url, usage, message).await?;
+            let (connection, response) = self.send(&pool, &url, usage, message, remaining).await?;
             request.trace.note_response(response.status());
             Ok::<_, ExchangeError>((connection, read(response, request.answer_bytes_max).await?))
         };
-        let (mut connection, answer) = exchange.await.inspect_err(|error| {
+        let (Used { mut connection, is_new }, answer) = exchange.await.inspect_err(|error| {
             if matches!(error, ExchangeError::Connect(_) | ExchangeError::Broken(_)) {
                 pool.discard(sent);
             }
         })?;
         if matches!(timeout(REUSE_WAIT, connection.ready()).await, Ok(Ok(()))) {
+            // A distant host can make the attempt overdue by connecting alone, which replaces the pool.
+            let pool = if is_new { self.pool(base) } else { pool };
             pool.put(usage, connection);
         }
         Ok(answer)
@@ -174,10 +177,11 @@ impl Http {
         url: &Uri,
         usage: Usage,
         mut message: Message,
-    ) -> Result<(Connection, Response<Incoming>), ExchangeError> {
+        remaining: Duration,
+    ) -> Result<(Used, Response<Incoming>), ExchangeError> {
         while let Some(mut connection) = pool.take(usage) {
             let mut error = match connection.try_send_request(message).await {
-                Ok(response) => return Ok((connection, response)),
+                Ok(response) => return Ok((Used { connection, is_new: false }, response)),
                 Err(error) => error,
             };
             // The message comes back if the server closed the connection before any of it was sent.
@@ -185,10 +189,10 @@ impl Http {
                 error.take_message().ok_or_else(|| ExchangeError::Broken(error.into_error()))?;
         }
         // Boxed, because the state of a TLS handshake would make the future of every call large.
-        let connecting = Box::pin(self.0.connector.connect(url, usage));
+        let connecting = Box::pin(self.0.connector.connect(url, usage, remaining));
         let mut connection = connecting.await.map_err(ExchangeError::Connect)?;
         let response = connection.send_request(message).await.map_err(ExchangeError::Broken)?;
-        Ok((connection, response))
+        Ok((Used { connection, is_new: true }, response))
     }
 
     /// The HTTP message of one attempt.
