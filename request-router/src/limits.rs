@@ -302,6 +302,13 @@ pub const REDIS_STRANGER_COMMANDS_MAX: usize = 16;
 /// it with every request.
 pub const REDIS_REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Age after which `INFO` asks the storage nodes for their counts again. Some clients send it on every
+/// new connection.
+pub const REDIS_COUNTS_AGE_MAX: Duration = Duration::from_secs(5);
+
+/// Time for which `INFO` waits for these counts; longer: it gives the earlier ones.
+pub const REDIS_COUNTS_WAIT: Duration = Duration::from_millis(100);
+
 /// Time for which a new Redis connection waits for the cluster's API keys; longer: `AUTH` gets
 /// `TRYAGAIN`. A restarting host waits up to four seconds for its peers before it uses them.
 pub const REDIS_API_KEYS_WAIT: Duration = Duration::from_secs(5);

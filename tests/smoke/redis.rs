@@ -21,7 +21,8 @@ fn commands_mean_what_the_page_says() {
         refusals_keep_the_connection_and_change_nothing,
         a_pipeline_keeps_the_order_of_each_key,
         an_update_of_spring_loses_to_a_logout,
-        saves_deletes_and_plain_reads
+        saves_deletes_and_plain_reads,
+        info_estimates_keys_and_clients
     );
     let metrics = cluster.http.get(&(cluster.url(1, 1) + "/metrics")).text();
     for labels in [r#"command="select",result="ok""#, r#"command="eval",result="refused""#] {
@@ -42,6 +43,17 @@ fn a_restored_logout_spares_a_newer_session() {
     redis.check(&[("SET ann new", "+OK")]);
     new.atoll_ok(&["restore", &backup]);
     redis.check(&[("MGET ann bob", "[new old]")]);
+}
+
+fn info_estimates_keys_and_clients(cluster: &Cluster) {
+    let redis = &mut Client::new(cluster, 1);
+    redis.check(&[("SELECT 9", "+OK")]);
+    let writes: Vec<_> = (0..30).map(|number| format!("SET k{number} v")).collect();
+    redis.sure_pipeline(&writes);
+    eventually("INFO has the keys", || redis.call("INFO keyspace").contains("db9:keys=30,"));
+    let replies = redis.pipeline(&["GET k0", "INFO", "GET k1"]);
+    assert_eq!([&replies[0], &replies[2]], ["v", "v"]);
+    assert!(replies[1].contains("connected_clients:") && !replies[1].contains("clients:0"));
 }
 
 fn both_protocols_see_the_same(cluster: &Cluster) {

@@ -78,7 +78,7 @@ async fn properties(call: &Call<'_>) -> Result<BucketsDocument, Refused> {
 }
 
 /// The estimate, and the first responses of all nodes.
-async fn count(app: &App, ring: &RingView) -> Result<(Estimate, Reports), Problem> {
+pub(crate) async fn count(app: &App, ring: &RingView) -> Result<(Estimate, Reports), Problem> {
     let partitions = ring.view.partitions();
     let first = ask(app, ring, Vec::new()).await?;
     let absent = absent(partitions, &first);

@@ -12,6 +12,7 @@
 //! | `spring` | the writes of Spring Session that must not create a key |
 //! | `run`, `strings`, `collections`, `scan`, `cursors`, `glob` | a command as operations |
 //! | `sentinel`, `failover`, `switch` | discovery for Sentinel clients; when clients must change routers |
+//! | `info` | the sections of `INFO` |
 //! | `reads` | the last reads of each key, in place of contexts |
 //! | `database` | the bucket behind a number |
 //!
@@ -27,6 +28,7 @@ mod database;
 mod failover;
 mod failure;
 mod glob;
+mod info;
 mod memory;
 mod permit;
 mod pipeline;
@@ -62,6 +64,7 @@ pub use self::database::DatabaseSetup;
 use self::failover::Failover;
 use self::failure::{Cause, Failure};
 pub use self::glob::key_matches;
+use self::info::KeyCounts;
 use self::reads::RecentReads;
 use self::refusals::RefusalLog;
 use self::reply::Reply;
@@ -80,6 +83,7 @@ pub struct Redis {
     /// The rate of addresses, shared with HTTP.
     rate: AddressRate,
     cursors: Cursors,
+    key_counts: KeyCounts,
     reads: RecentReads,
     refusal_log: RefusalLog,
     /// Number of connections so far.
@@ -107,6 +111,7 @@ impl Redis {
             databases: app.config.redis.buckets()?.into_iter().map(Database::new).collect(),
             successes: successes.collect(),
             cursors: Cursors::default(),
+            key_counts: KeyCounts::default(),
             reads: RecentReads::default(),
             refusal_log: RefusalLog::default(),
             connections: AtomicI64::new(0),

@@ -15,6 +15,7 @@ use service_kit::telemetry::trace;
 
 use super::Redis;
 use super::failure::Failure;
+use super::info::info;
 use super::permit::Permit;
 use super::reply::{Reply, Version};
 use super::run;
@@ -27,8 +28,8 @@ use crate::limits::{
 use crate::metrics::OperationKind;
 use crate::outcomes::{Measurement, Protocol};
 
-/// A command that has run, with its number in the connection.
-pub(super) type Ended<'r> = (usize, Job<'r>, Result<Reply, Failure>);
+/// A command that has run, with its number in the connection. `INFO` has no job.
+pub(super) type Ended<'r> = (usize, Option<Job<'r>>, Result<Reply, Failure>);
 
 /// A command as it arrived.
 #[derive(Debug)]
@@ -109,6 +110,14 @@ impl<'r> Pipeline<'r> {
                 self.entries.push_back(Entry { arrival, keys, stage, measurement });
                 return;
             }
+            Ok(Task::Info(caller, asked)) => {
+                let number = self.first + self.entries.len();
+                let reply = info(self.redis, caller, asked);
+                self.running.push(Box::pin(async move { (number, None, Ok(reply.await)) }));
+                let stage = Stage::Running;
+                self.entries.push_back(Entry { arrival, keys: None, stage, measurement: None });
+                return;
+            }
             Ok(Task::Reply(reply)) => Ok(reply),
             Err(failure) => Err(failure),
         };
@@ -132,7 +141,7 @@ impl<'r> Pipeline<'r> {
     pub(super) fn begin(&mut self) {
         let mut taken: Vec<u64> = Vec::new();
         for index in 0..self.entries.len() {
-            if self.waiting == 0 || self.running.len() == REDIS_PARALLEL_MAX {
+            if self.waiting == 0 || self.running.len() >= REDIS_PARALLEL_MAX {
                 return;
             }
             let entry = &self.entries[index];
@@ -184,7 +193,7 @@ impl<'r> Pipeline<'r> {
                             trace::fail(&span);
                         }
                     }
-                    (number, job, result)
+                    (number, Some(job), result)
                 }));
             }
             Err(failure) => self.conclude_job(index, &job, Err(failure)),
@@ -200,6 +209,7 @@ impl<'r> Pipeline<'r> {
     /// Keeps the result of a command until its turn.
     pub(super) fn end(&mut self, (number, job, mut result): Ended<'r>) {
         let (index, app) = (number - self.first, &self.redis.app);
+        let Some(job) = job else { return self.conclude(index, result) };
         let bytes = result.as_ref().map_or(0, Reply::size);
         // One value may wait in each connection, as over HTTP.
         let free = if index == 0 { 2 * REDIS_PIPELINE_BYTES_MAX } else { REDIS_SMALL_REPLY_BYTES };

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use dynamo_core::time::WallMs;
+use service_kit::auth::api_keys::Principal;
 use service_kit::http::accept::Endpoint;
 use service_kit::http::body::ByteReservation;
 use service_kit::http::error::ErrorCode;
@@ -17,6 +18,7 @@ use super::Redis;
 use super::command::{Command, Local, Request};
 use super::database::Database;
 use super::failure::Failure;
+use super::info::REDIS_VERSION;
 use super::pipeline::Arrival;
 use super::reply::{Reply, Version};
 use super::sentinel::{self, Sentinel};
@@ -28,9 +30,6 @@ use crate::limits::{
     REDIS_ARGUMENTS_MAX, REDIS_EXTRA_BYTES_MAX, REDIS_LINE_BYTES_MAX, REDIS_SMALL_COMMAND_BYTES,
     REDIS_STRANGER_COMMANDS_MAX,
 };
-
-/// The version of Redis whose commands and replies these are. Clients choose commands by it.
-const REDIS_VERSION: &str = "7.0.0";
 
 /// A command about data, with the state that its connection had when it arrived.
 #[derive(Debug)]
@@ -52,6 +51,8 @@ pub(super) struct Job<'r> {
 pub(super) enum Task<'r> {
     Reply(Reply),
     Run(Job<'r>),
+    /// `INFO`, with its caller and arguments.
+    Info(Option<Arc<Principal>>, Vec<Bytes>),
 }
 
 #[derive(Debug)]
@@ -102,10 +103,14 @@ impl<'r> Session<'r> {
 
     /// Checks that the client has an API key that is valid now, if it needs one.
     pub(super) fn check_key(&self) -> Result<(), Failure> {
+        self.caller().map(drop)
+    }
+
+    fn caller(&self) -> Result<Option<Arc<Principal>>, Failure> {
         match (&self.redis.app.keys, &self.password) {
-            (None, _) => Ok(()),
+            (None, _) => Ok(None),
             (Some(_), None) => Err(Failure::no_key()),
-            (Some(keys), Some(password)) => Ok(keys.principal_now(password).map(drop)?),
+            (Some(keys), Some(password)) => Ok(Some(keys.principal_now(password)?)),
         }
     }
 
@@ -221,8 +226,7 @@ impl<'r> Session<'r> {
         memory: &mut Vec<ByteReservation>,
     ) -> Result<Task<'r>, Failure> {
         // The others must work without a valid key, or they leave the check to their job.
-        if matches!(local, Local::Ping | Local::Echo | Local::Info | Local::Client | Local::Select)
-        {
+        if matches!(local, Local::Ping | Local::Echo | Local::Client | Local::Select) {
             self.check_key()?;
         }
         let reply = match local {
@@ -242,7 +246,7 @@ impl<'r> Session<'r> {
             Local::Ping | Local::Echo => {
                 arguments.first().cloned().map_or(Reply::Status("PONG"), Reply::Bulk)
             }
-            Local::Info => info(arguments),
+            Local::Info => return Ok(Task::Info(self.caller()?, arguments.to_vec())),
             Local::Client => self.client(arguments)?,
             Local::Quit => {
                 self.is_over = true;
@@ -395,24 +399,4 @@ fn one_word(what: &str, text: &[u8]) -> Result<(), Failure> {
     }
     let reason = "cannot contain spaces, newlines or special characters.";
     Err(Failure::refused(format_args!("{what} {reason}")))
-}
-
-/// The sections that clients read before they use a server.
-fn info(asked: &[Bytes]) -> Reply {
-    let server = format!(
-        "redis_version:{REDIS_VERSION}\r\nredis_mode:standalone\r\nserver_name:atoll\r\n\
-         atoll_version:{}",
-        env!("CARGO_PKG_VERSION")
-    );
-    let sections = [
-        ("Server", server.as_str()),
-        ("Persistence", "loading:0"),
-        ("Replication", "role:master"),
-        ("Cluster", "cluster_enabled:0"),
-    ];
-    let has = |name: &str| asked.iter().any(|word| is(word, name));
-    let wants_all = asked.is_empty() || ["all", "default", "everything"].into_iter().any(has);
-    let wanted = sections.iter().filter(|(name, _)| wants_all || has(name));
-    let texts: Vec<_> = wanted.map(|(name, lines)| format!("# {name}\r\n{lines}\r\n")).collect();
-    Reply::Text(texts.join("\r\n"))
 }
