@@ -7,12 +7,13 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use atoll_client::{Reconciliation, Version};
+use atoll_client::{BucketProps, Reconciliation, Version};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dynamo_core::limits::VALUE_BYTES_MAX;
 use dynamo_core::versions::crdt::check_first_change;
+use dynamo_core::versions::record::expiry::ExactExpiry;
 use encoding_rs::UTF_8;
 use serde::{Deserialize, Serialize};
 use service_kit::http::json::check_change;
@@ -50,13 +51,13 @@ struct Exported<'a> {
     change: Option<Cow<'a, str>>,
 }
 
-/// The line of one version, with its end.
+/// The line of one version, with its end. `props` are those of its bucket.
 pub fn write(
     key: &[u8],
     version: &Version,
     expires_at: Option<SystemTime>,
     is_change: bool,
-    reconciliation: Reconciliation,
+    props: &BucketProps,
 ) -> serde_json::Result<Vec<u8>> {
     let (key, key_base64) = text_or_base64(key);
     let (value, value_base64) = text_or_base64(&version.value);
@@ -64,17 +65,18 @@ pub fn write(
     let content_type =
         version.content_type.as_deref().filter(|name| *name != NO_TYPE && !is_change);
     let meta = version.meta.iter().map(|(name, value)| (name.into(), value.into())).collect();
+    let never = (props.ttl_s > 0).then(|| ExactExpiry::NEVER.to_owned());
     let mut line = serde_json::to_vec(&Exported {
         key,
         key_base64,
         content_type: content_type.map(Cow::from),
         meta,
-        expires_at: expires_at.map(rfc3339),
+        expires_at: expires_at.map(rfc3339).or(never),
         value,
         value_base64,
         change,
     })?;
-    if reconciliation == Reconciliation::Lww {
+    if props.reconciliation == Reconciliation::Lww {
         line.push(OF_LWW_BUCKET);
     }
     line.push(b'\n');
@@ -92,8 +94,10 @@ pub fn read(bucket: &str, line: &[u8]) -> Result<(Object, Reconciliation), LineE
     }
     let line: Exported<'_> = serde_json::from_str(text)
         .map_err(|error| LineError::Exported(with_cause(&error, line)))?;
+    let never_expires = line.expires_at.as_deref() == Some(ExactExpiry::NEVER);
     let expires_at = match line.expires_at.map(|text| parse_rfc3339(&text)) {
         None => None,
+        Some(None) if never_expires => None,
         Some(Some(at)) => Some(at),
         Some(None) => {
             let reason = "expires_at is no time such as 2030-01-31T12:00:00+01:00";
@@ -112,6 +116,7 @@ pub fn read(bucket: &str, line: &[u8]) -> Result<(Object, Reconciliation), LineE
         content_type: line.content_type.map(owned),
         meta: line.meta.into_iter().map(|(name, value)| (owned(name), owned(value))).collect(),
         expires_at,
+        never_expires,
     };
     if is_change {
         // `--replace` deletes the key first, so a refusal must come before that.
@@ -176,6 +181,7 @@ mod tests {
                 content_type,
                 meta,
                 expires_at: expires_ms.map(|ms| UNIX_EPOCH + Duration::from_millis(ms)),
+                never_expires: expires_ms.is_none(),
             }
         }
     }
@@ -190,7 +196,8 @@ mod tests {
                 last_modified: None,
                 etag: None,
             };
-            let line = write(&object.key, &version, object.expires_at, false, Reconciliation::Lww).unwrap();
+            let props = BucketProps { reconciliation: Reconciliation::Lww, ttl_s: 60, ..BucketProps::default() };
+            let line = write(&object.key, &version, object.expires_at, false, &props).unwrap();
             prop_assert_eq!(line.iter().filter(|byte| **byte == b'\n').count(), 1);
             prop_assert_eq!(read("b", &line), Ok((object, Reconciliation::Lww)));
         }

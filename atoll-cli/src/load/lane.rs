@@ -8,7 +8,9 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use atoll_client::{Bucket, BucketProps, Client, Context, Error, Put, PutResult, Reconciliation};
+use atoll_client::{
+    Bucket, BucketProps, Client, Context, Error, Outcome, Put, PutResult, Reconciliation,
+};
 use tokio::sync::{Mutex, mpsc};
 use tokio::task::JoinSet;
 
@@ -32,6 +34,9 @@ pub(super) struct Job {
     pub(super) bucket: Bucket,
     /// `None` if the cluster does not report them. Then any of them may be set.
     pub(super) props: Option<BucketProps>,
+    /// True for an import into a session bucket without `--replace`. It stores only the keys that the
+    /// bucket does not know, so it undoes no logout or save.
+    pub(super) only_new: bool,
     pub(super) reader: BatchReader,
     pub(super) options: Options,
     /// For `import --replace`: the keys whose former versions are gone. Further lines of such a key
@@ -71,7 +76,11 @@ impl Job {
     }
 
     fn put(&self, object: &Object, context: Option<Context>) -> Put {
-        let mut put = object.put(&self.bucket).context(context);
+        let mut put = match context {
+            Some(context) => object.put(&self.bucket).context(context),
+            None if self.only_new => object.put(&self.bucket).if_never_written(),
+            None => object.put(&self.bucket),
+        };
         // A change takes no absolute expiry.
         if object.is_change
             && let Some(left) = object.time_left(SystemTime::now())
@@ -85,6 +94,9 @@ impl Job {
     /// to be replaced. `None` if it has another value.
     async fn make_state(&self, entry: &Entry) -> Result<Option<PutResult>, Error> {
         let object = &entry.object;
+        if self.only_new {
+            return self.put_state(object).await;
+        }
         let present = self.bucket.get(&object.key).as_change().notfound_ok(false).await?;
         let versions = &present.versions;
         if !versions.is_empty() && self.must_replace(entry.hash).await {
@@ -93,13 +105,10 @@ impl Job {
         }
         let mut states = versions.iter().enumerate().filter(|(at, _)| versions.kind(*at).is_some());
         if states.any(|(_, state)| state.value == object.value) {
-            let left = object.time_left(SystemTime::now()).filter(|_| versions.len() == 1);
-            return match left {
-                Some(left) => {
-                    self.with_options(self.bucket.touch(&object.key, left)).await.map(Some)
-                }
-                None => Ok(Some(PutResult::default())),
-            };
+            if versions.len() == 1 && (object.expires_at.is_some() || object.never_expires) {
+                return self.set_expiry(object).await.map(Some);
+            }
+            return Ok(Some(PutResult::default()));
         }
         if !versions.is_empty() {
             return Ok(None);
@@ -108,7 +117,28 @@ impl Job {
     }
 
     async fn put_state(&self, object: &Object) -> Result<Option<PutResult>, Error> {
-        put_all(&self.client, &[object], |object| self.put(object, None)).await.pop().transpose()
+        let done = put_all(&self.client, &[object], |object| self.put(object, None)).await.pop();
+        if object.never_expires && matches!(done, Some(Ok(_))) {
+            self.set_expiry(object).await?;
+        }
+        done.transpose()
+    }
+
+    async fn set_expiry(&self, object: &Object) -> Result<PutResult, Error> {
+        self.with_options(self.bucket.touch(&object.key, object.time_left(SystemTime::now()))).await
+    }
+
+    async fn count(&self, entry: &Entry, done: &Result<PutResult, Error>) {
+        let is_known = |error: &Error| {
+            matches!(error.code(), Some("precondition_failed" | "key_deleted"))
+                && error.outcome() == Outcome::NotApplied
+        };
+        let mut counts = self.counts.lock().await;
+        if self.only_new && done.as_ref().is_err_and(is_known) {
+            counts.skipped += 1;
+        } else {
+            counts.add_put(entry, done);
+        }
     }
 
     fn with_options(&self, mut put: Put) -> Put {
@@ -192,7 +222,7 @@ impl Lane {
                 let Some(done) = job.make_state(&entry).await.transpose() else {
                     return job.counts.lock().await.add_taken(&entry);
                 };
-                job.counts.lock().await.add_put(&entry, &done);
+                job.count(&entry, &done).await;
                 if let (Some(replaced), Ok(_)) = (&job.replaced, done) {
                     replaced.lock().await.insert(entry.hash);
                 }
@@ -207,7 +237,7 @@ impl Lane {
             |(entry, context): &(Entry, Option<Context>)| job.put(&entry.object, context.clone());
         let results = put_all(&job.client, &lines, put).await;
         for ((entry, _), done) in lines.into_iter().zip(results) {
-            job.counts.lock().await.add_put(&entry, &done);
+            job.count(&entry, &done).await;
             let Ok(done) = done else { continue };
             if let Some(replaced) = &job.replaced {
                 replaced.lock().await.insert(entry.hash);

@@ -22,8 +22,8 @@
 //! | `redis` | importing from a running Redis instead of a file |
 //!
 //! Nothing is skipped silently. Every line is stored, or reported as an error with its number, or
-//! counted as blank, expired, a ruler or a header. If a command stops early, it names the line to
-//! resume from.
+//! counted as blank, expired, a known session, a ruler or a header.
+//! If a command stops early, it names the line to resume from.
 
 pub mod args;
 mod decode;

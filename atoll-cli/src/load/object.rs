@@ -31,6 +31,8 @@ pub struct Object {
     pub meta: BTreeMap<String, String>,
     /// Time at which it expires.
     pub expires_at: Option<SystemTime>,
+    /// True if the TTL of a bucket must not give it an expiry.
+    pub never_expires: bool,
 }
 
 impl Object {
@@ -68,7 +70,7 @@ impl Object {
         if let Some(at) = self.expires_at {
             put = put.expires_at(at);
         }
-        put
+        if self.never_expires { put.never_expires() } else { put }
     }
 
     /// The time to live that ends with its expiry. It is rounded down, but never to zero, which
@@ -105,6 +107,7 @@ mod tests {
                 content_type: None,
                 meta: BTreeMap::new(),
                 expires_at: expires_ms.map(at),
+                never_expires: false,
             };
             assert_eq!(object.time_left(at(10_000)), seconds.map(Duration::from_secs));
         }

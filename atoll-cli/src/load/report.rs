@@ -75,6 +75,8 @@ pub(super) struct Counts {
     pub(super) headers: u64,
     pub(super) rulers: u64,
     pub(super) expired: u64,
+    /// Lines whose keys a session bucket has, or has deleted.
+    pub(super) skipped: u64,
     pub(super) keys: KeyLog,
     /// What happens to lines with the same key. `None` if they need no warning.
     effect_of_repeats: Option<&'static str>,
@@ -156,6 +158,13 @@ impl Counts {
             let lines = lines.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
             let more = if *more > 0 { format!(" and {more} more") } else { String::new() };
             warnings.push(format!("{noun} {lines}{more}: {warning}"));
+        }
+        if self.skipped > 0 {
+            warnings.push(format!(
+                "skipped {} that the session bucket has, or has deleted; --replace overwrites them, \
+                 and undoes logouts",
+                counted(self.skipped, "key")
+            ));
         }
         let keys = std::mem::take(&mut self.keys).count(self.start_line);
         match (&keys, self.effect_of_repeats) {
@@ -276,6 +285,7 @@ impl Counts {
             "rulers": self.rulers,
             "repeated_keys": keys.map(|keys| keys.repeated),
             "expired": self.expired,
+            "skipped": self.skipped,
             "concurrent": keys.filter(|_| self.knows_versions).map(|keys| keys.concurrent),
             "failed": self.failed,
             "unknown": self.unknown,

@@ -56,7 +56,11 @@ async fn run(
 ) -> Done {
     let name: Result<dynamo_core::key::Bucket, _> = bucket.parse();
     name.map_err(|error| Failure::new(exit::USAGE, error.to_string()))?;
-    let props = props(client, &bucket).await;
+    // Any API key may read the ring.
+    let ring = client.cluster().ring().await;
+    let adds = !options.replace && meaning == Meaning::Exported;
+    let only_new = adds && ring.clone()?.delete_wins.contains(&bucket);
+    let props = ring.ok().map(|ring| ring.buckets.get(&bucket).copied().unwrap_or(ring.defaults));
     let replaces_keys = options.replace && meaning == Meaning::Exported;
     let counts = Counts::new(&options, effect_of_repeats(&meaning, &options, props));
     let source = Source {
@@ -81,6 +85,7 @@ async fn run(
         client: client.clone(),
         bucket: client.bucket(&source.bucket),
         props,
+        only_new,
         reader: BatchReader::new(client),
         replaced: replaces_keys.then(Mutex::default),
         counts: Mutex::new(counts),
@@ -121,12 +126,6 @@ fn effect_of_repeats(
         (_, Meaning::Value { .. }) => Some("different values are kept as concurrent versions"),
         (_, Meaning::Exported) => None,
     }
-}
-
-/// The properties of a bucket. They are taken from the ring, which any API key may read.
-async fn props(client: &Client, bucket: &str) -> Option<BucketProps> {
-    let ring = client.cluster().ring().await.ok()?;
-    Some(ring.buckets.get(bucket).copied().unwrap_or(ring.defaults))
 }
 
 /// Gives each line to its lane, until the file ends or the command must stop.

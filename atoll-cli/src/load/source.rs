@@ -190,6 +190,7 @@ impl Source {
             content_type: Some(JSON.to_owned()),
             meta: Default::default(),
             expires_at: None,
+            never_expires: false,
             is_change: false,
         };
         Ok((object, None))
@@ -202,7 +203,7 @@ impl Source {
         Some(match origin {
             Reconciliation::Lww => format!(
                 "the export is of a last-write-wins bucket, but {bucket} keeps concurrent versions; to \
-                 change that: atoll bucket set {bucket} --reconciliation lww"
+                 change that: atoll bucket set {bucket} --reconciliation lww (for sessions, --delete-wins)"
             ),
             Reconciliation::Siblings => format!(
                 "{bucket} is a last-write-wins bucket, but the export does not say that its \

@@ -7,7 +7,7 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use atoll_client::{Bucket, Client, Error, GetResult, Keys, Quorum, Reconciliation};
+use atoll_client::{Bucket, BucketProps, Client, Error, GetResult, Keys, Quorum};
 use bytes::Bytes;
 use clap::Args;
 use serde_json::json;
@@ -63,7 +63,7 @@ impl Export {
         let mut target = Target::open(path).map_err(|error| unwritable(path, &error))?;
         let mut writer = Writer {
             flow: Flow::new(&mut target, is_stdout && io::stdout().is_terminal()),
-            reconciliation: own.unwrap_or(&ring.defaults).reconciliation,
+            props: *own.unwrap_or(&ring.defaults),
             counts: Counts::default(),
         };
         let progress = output.progress(None, "{spinner} {pos} objects {elapsed}");
@@ -116,7 +116,7 @@ type Objects = Vec<(Bytes, GetResult)>;
 /// Writes the lines of objects.
 struct Writer<'t> {
     flow: Flow<&'t mut Target>,
-    reconciliation: Reconciliation,
+    props: BucketProps,
     counts: Counts,
 }
 
@@ -174,7 +174,7 @@ impl Writer<'_> {
             for (index, version) in versions {
                 let is_change = object.versions.kind(index).is_some();
                 let expiry = object.versions.expiry(index);
-                let line = exported::write(key, version, expiry, is_change, self.reconciliation)?;
+                let line = exported::write(key, version, expiry, is_change, &self.props)?;
                 if !self.flow.write(&line)? {
                     return Ok(false);
                 }

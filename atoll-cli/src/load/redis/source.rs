@@ -233,6 +233,7 @@ impl Reader {
                 content_type: None,
                 meta: BTreeMap::new(),
                 expires_at: left.map(|ms| now + Duration::from_millis(ms)),
+                never_expires: false,
             });
             self.read.push_back((key, object));
         }
