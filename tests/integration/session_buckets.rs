@@ -48,11 +48,52 @@ fn session_buckets_get_strict_quorums_and_keep_them() {
     assert_eq!(safety(cluster, "by-cli"), strict);
 
     set_bucket(cluster, "sloppy", &["--delete-wins", "--pr", "0", "--pw", "0"]);
-    set_bucket(cluster, "sloppy", &["--delete-wins", "--ttl-s", "1h"]);
+    let (_, said) = complaint(cluster, &["bucket", "set", "sloppy", "--delete-wins"], "");
+    assert!(said.contains("run: atoll bucket set sloppy --pr 2 --pw 2"), "{said}");
     assert_eq!(safety(cluster, "sloppy"), json!([true, 3, 0, 0]));
     let (_, said) = complaint(cluster, &["upgrade", "status"], "");
     assert!(said.contains("run: atoll bucket set sloppy --pr 2 --pw 2"), "{said}");
     assert_eq!(said.matches("session bucket").count(), 1, "{said}");
+    let (_, said) = complaint(cluster, &["bucket", "reset", "sloppy"], "");
+    assert!(said.contains("no session bucket any more"), "{said}");
+}
+
+#[test]
+fn an_import_undoes_no_logout_or_save_and_keeps_a_missing_expiry() {
+    let cluster = &scene(1);
+    for bucket in ["web", "copy"] {
+        set_bucket(cluster, bucket, &["--delete-wins", "--ttl-s", "30m"]);
+    }
+    let url = |path: &str| cluster.object(1, path);
+    for key in ["left", "saved", "kept?expiry=never"] {
+        assert_eq!(cluster.http.put(&url(&format!("web/{key}")), "", b"old").status, 204);
+    }
+    for key in ["web/left-counter", "web/counter"] {
+        assert_eq!(cluster.http.call("POST", &url(key), &[], br#"{"increment":1}"#).status, 204);
+    }
+    assert_eq!(cluster.http.call("PATCH", &url("web/counter?ttl_s=0"), &[], b"").status, 204);
+    let file = cluster.data().join("web.ndjson").display().to_string();
+    cluster.atoll_ok(&["export", "web", "--out", &file]);
+    for key in ["web/left", "web/left-counter"] {
+        assert_eq!(cluster.http.call("DELETE", &url(key), &[], b"").status, 204);
+    }
+    assert_eq!(cluster.http.put(&url("web/saved"), "", b"new").status, 204);
+
+    let (code, said) = complaint(cluster, &["import", "web", &file], "");
+    assert!(code == 0 && said.contains("skipped 5 keys"), "{said}");
+    for key in ["web/left", "web/left-counter"] {
+        assert_eq!(cluster.http.get(&url(key)).status, 404, "{key}");
+    }
+    assert_eq!(cluster.http.get(&url("web/saved")).text(), "new");
+
+    cluster.atoll_ok(&["import", "copy", &file]);
+    for (key, expires) in [("left", true), ("kept", false), ("counter", false)] {
+        let read = cluster.http.get(&url(&format!("copy/{key}")));
+        assert_eq!(read.status, 200, "{key}");
+        assert_eq!(!read.header("x-atoll-expires-at").is_empty(), expires, "{key}");
+    }
+    cluster.atoll_ok(&["import", "web", &file, "--replace"]);
+    assert_eq!(cluster.http.get(&url("web/left")).text(), "old");
 }
 
 /// Logs in, reads, renews and logs out until `stop` is set. Returns the number of sessions.
@@ -96,4 +137,5 @@ fn a_cluster_with_sessions_grows_from_one_host_to_three() {
         assert!(users.join().unwrap() > 0 && grown.is_ok());
     });
     assert_eq!(safety(cluster, "sessions"), json!([true, 3, 2, 2]));
+    eventually("a host may stop", || cluster.atoll(&["safe-to-stop", "host-1"]).status.success());
 }

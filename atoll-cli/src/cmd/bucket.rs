@@ -6,7 +6,7 @@ use atoll_client::{
 };
 use clap::{Args, Subcommand};
 use dynamo_core::membership::buckets::feed_warning;
-use dynamo_core::membership::buckets::quorums::{Steps, strict_warning};
+use dynamo_core::membership::buckets::quorums::{Steps, session_warning, strict_warning};
 use dynamo_core::membership::links::Link;
 use dynamo_core::operators::duration::parse_seconds;
 use serde_json::json;
@@ -204,6 +204,13 @@ impl Set {
             bucket = self.send(client, &steps.quorums).await?;
         }
         add_strict_warning(&mut bucket, &before);
+        match self.delete_wins {
+            Some(true) if self.pr.is_none() && self.pw.is_none() => {
+                bucket.warnings.extend(session_warning(&self.bucket, &bucket.props));
+            }
+            None => add_session_warning(&mut bucket, known.delete_wins),
+            Some(_) => {}
+        }
         let is_changed =
             bucket.props != before || self.delete_wins.is_some() || self.touch_interval_s.is_some();
         if is_changed || self.regions.is_some() {
@@ -283,6 +290,7 @@ impl BucketCommand {
                 let mut bucket = cluster.bucket_props(&bucket).await?;
                 bucket.warnings.extend(feed_warning(before.feed_s, bucket.feed_s));
                 add_strict_warning(&mut bucket, &before.props);
+                add_session_warning(&mut bucket, before.delete_wins);
                 return wait.after(client, &bucket, before.props.n, output).await;
             }
         }
@@ -297,6 +305,16 @@ fn add_strict_warning(bucket: &mut BucketDocument, before: &BucketProps) {
         && !bucket.warnings.contains(&warning)
     {
         bucket.warnings.push(warning);
+    }
+}
+
+fn add_session_warning(bucket: &mut BucketDocument, had_delete_wins: bool) {
+    if had_delete_wins && !bucket.delete_wins {
+        bucket.warnings.push(format!(
+            "{0} is no session bucket any more, so a late save can undo a logout; to make it one \
+             again, run: atoll bucket set {0} --delete-wins",
+            bucket.bucket
+        ));
     }
 }
 

@@ -87,7 +87,9 @@ pub fn stopping(
         return verdict;
     }
     // Objects with fewer copies are no reason against stopping, or no node could ever be restarted.
-    let judged = |n: u8| n >= QUORUM_SURVIVES_FROM || n == view.defaults().n;
+    // That includes the default of a cluster that has grown from one host.
+    let has_enough = view.copies().iter().any(|n| *n >= QUORUM_SURVIVES_FROM);
+    let judged = |n: u8| n >= QUORUM_SURVIVES_FROM || (n == view.defaults().n && !has_enough);
     verdict.always_short = view.copies().iter().copied().filter(|n| !judged(*n)).collect();
     verdict.full_quorums = full_quorums(view);
     let others =

@@ -3,7 +3,7 @@
 use atoll_client::{BucketPatch, Regions};
 use dynamo_core::cluster_version::Format;
 use dynamo_core::key::Bucket;
-use dynamo_core::membership::buckets::quorums::{follow, strict_warning};
+use dynamo_core::membership::buckets::quorums::{follow, session_warning, strict_warning};
 use dynamo_core::params::BucketProps;
 use dynamo_core::repair::survey::restore::fitted;
 use serde_json::json;
@@ -48,7 +48,13 @@ impl Job<'_> {
             only.map_or_else(|| saved.own.keys().map(String::as_str).collect(), |it| vec![it])
         {
             let bucket = options.target_of(from).unwrap_or(from);
-            let options = differences((&self.target, bucket), (saved, from), hosts);
+            let mut options = differences((&self.target, bucket), (saved, from), hosts);
+            if self.target.delete_wins.contains(bucket) {
+                options.retain(|option| option != "--pr 0" && option != "--pw 0");
+                if let Some(warning) = session_warning(bucket, &self.target.props(bucket)) {
+                    complain(format!("warning: {warning}"));
+                }
+            }
             if !options.is_empty() {
                 complain(format!(
                     "bucket {bucket} keeps its current properties; for those of the backup, run: \

@@ -94,15 +94,18 @@ fn writes_overlap(props: &BucketProps) -> bool {
 /// A warning for each session bucket whose quorums let it serve a session after the logout.
 pub fn session_warnings(ring: &RingSnapshot) -> Vec<String> {
     let sessions = ring.buckets.iter().filter(|(bucket, _)| ring.delete_wins.contains(*bucket));
-    let sloppy = sessions.filter(|(_, props)| !reads_overlap(props) || !writes_overlap(props));
-    let warning = |(bucket, props): (&String, &BucketProps)| {
-        let command = strict_command(bucket, props);
+    sessions.filter_map(|(bucket, props)| session_warning(bucket, props)).collect()
+}
+
+/// The warning about one session bucket, if it has no strict quorums.
+pub fn session_warning(bucket: &str, props: &BucketProps) -> Option<String> {
+    (!reads_overlap(props) || !writes_overlap(props)).then(|| {
         format!(
             "the session bucket {bucket} has no strict quorums, so it can serve a session after its \
-             logout; run: {command}"
+             logout; run: {}",
+            strict_command(bucket, props)
         )
-    };
-    sloppy.map(warning).collect()
+    })
 }
 
 /// The command that gives a bucket strict quorums, and lowers neither.
