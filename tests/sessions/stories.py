@@ -1,7 +1,6 @@
 """Logged-in users, and the proxy in front of the routers."""
 
 import contextlib
-import json
 import re
 import ssl
 import subprocess
@@ -22,14 +21,6 @@ NEAR, FAR = 0, 1
 DOCS = ROOT / "docs"
 BEGUN = time.monotonic()
 Ask = Callable[..., Reply]
-
-
-def settings_for(names: list[str]) -> dict[str, dict[str, object]]:
-    """The settings of Atoll that the recipes of these applications ask for."""
-    if {"php", "laravel"}.isdisjoint(names):
-        return SETTINGS
-    name, value = re.search(r"`--set (\S+)=(\w+)`", (DOCS / "redis.md").read_text()).groups()
-    return {"router": SETTINGS["router"] | {name: json.loads(value)}}
 
 
 def passed(what: str, apps: list[App]) -> None:

@@ -17,7 +17,7 @@ import pytest
 
 from tests.sessions.apps import GROUPS, App, each, running
 from tests.sessions.install import install
-from tests.sessions.stories import DOCS, FAR, NEAR, REDIS, Ask, User, haproxy, passed, server, settings_for
+from tests.sessions.stories import DOCS, FAR, NEAR, REDIS, SETTINGS, Ask, User, haproxy, passed, server
 from tests.support.harness import PORTS_PER_REGION, Dev, eventually, free_base
 from tests.support.hosts import Hosts
 from tests.support.http import get_json
@@ -81,7 +81,7 @@ def settled(hosts: Hosts) -> None:
 def cluster(binary: Path, cache: Path, names: list[str], count: int, far: int) -> Iterator[tuple[Hosts, list[App], list[Ask]]]:
     """Hosts, the applications at the first of them and at `far`, and all routers."""
     with (
-        Hosts(binary, count, settings=settings_for(names)) as hosts,
+        Hosts(binary, count, settings=SETTINGS) as hosts,
         running(names, [f"redis://{hosts.address(k, REDIS)}" for k in (1, far)], cache, Path(hosts.folder.name)) as apps,
     ):
         yield hosts, apps, [server(hosts.ip(k)) for k in hosts.numbers()]
@@ -277,7 +277,7 @@ def test_regions(binary: Path, cache: Path, names: list[str]) -> None:
 @pytest.mark.needs("haproxy")
 def test_balancer(binary: Path, cache: Path, names: list[str]) -> None:
     """Behind HAProxy each host dies in turn, and then hangs: so does the one that an application is connected to."""
-    with Hosts(binary, 3, settings=settings_for(names)) as hosts, haproxy(hosts) as port:
+    with Hosts(binary, 3, settings=SETTINGS) as hosts, haproxy(hosts) as port:
         ask = server("127.0.0.1", port)
         with running(names, [f"redis://127.0.0.1:{port}"], cache, Path(hosts.folder.name)) as apps:
             users = each(apps, lambda app: User(app, "alice", ask))

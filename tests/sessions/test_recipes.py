@@ -11,7 +11,7 @@ import pytest
 from tests.sessions.apps import GROUPS, Browser, each, running
 from tests.sessions.install import install
 from tests.sessions.servers import LOOPBACK, valkey
-from tests.sessions.stories import NEAR, REDIS, haproxy, passed, server, settings_for
+from tests.sessions.stories import NEAR, REDIS, SETTINGS, haproxy, passed, server
 from tests.support.harness import Dev, eventually, free_base
 from tests.support.hosts import Hosts
 from tests.support.resp import Connection
@@ -130,7 +130,7 @@ def rolling_restart(hosts):
 @pytest.mark.parametrize("names", GROUPS, ids="-".join)
 def test_only_sessions_move_and_survive_restarts(binary, cache, names, tmp_path, restarts=1):
     with (
-        Hosts(binary, 3, settings=settings_for(names)) as hosts,
+        Hosts(binary, 3, settings=SETTINGS) as hosts,
         haproxy(hosts) as port,
         valkey(tmp_path) as other_port,
         running(names, [f"redis://{LOOPBACK}:{port}"], cache, tmp_path, f"redis://{LOOPBACK}:{other_port}", PHP_CLI_SERVER_WORKERS="4") as apps,
@@ -159,7 +159,7 @@ def test_outage_keeps_cookies(binary, cache, names, tmp_path):
     """Without their recipes, Rails, and PHP in strict mode, take a failed read for a missing session."""
     (tmp_path / "strict.ini").write_text("session.use_strict_mode = 1\n")
     with (
-        Hosts(binary, 3, settings=settings_for(names)) as hosts,
+        Hosts(binary, 3, settings=SETTINGS) as hosts,
         running(names, [f"redis://{hosts.address(1, REDIS)}"], cache, tmp_path, PHP_INI_SCAN_DIR=f":{tmp_path}") as apps,
     ):
         users = [log_in(app, 1)[0] for app in apps]
@@ -194,7 +194,7 @@ def test_refusal_throws_in_php(binary, cache, names, paths, tmp_path):
 
 def test_a_transaction_above_the_rate_gets_a_reply_for_each_command(binary):
     """phpredis waits for that many replies."""
-    settings = {"router": settings_for(["php"])["router"] | {"limits.requests_per_s_per_address": 100}}
+    settings = {"router": SETTINGS["router"] | {"limits.requests_per_s_per_address": 100}}
     with Hosts(binary, 3, settings=settings) as hosts, Connection(hosts.ip(1), REDIS) as redis:
         delete = ["DEL", *map(str, range(400))]
         *queued, result = redis.pipeline([["MULTI"], delete, delete, ["EXEC"]])
