@@ -2,9 +2,7 @@ package atoll
 
 import (
 	"context"
-	"errors"
 	"net/http"
-	"slices"
 )
 
 // Bucket is a namespace of keys, which are arbitrary bytes. It is safe for concurrent use.
@@ -69,75 +67,4 @@ func (b *Bucket) TouchAndGet(ctx context.Context, key string, options ...Option)
 	r := objectRequest(forTouch, http.MethodPatch, b.name, key, options)
 	object, err := send(ctx, b.client, r.withQuery("return_body", "true"), parseObject)
 	return object, err.orNil()
-}
-
-// MergeFunc turns zero or more siblings into a value as for [Bucket.Put], or into an [UpdateAction].
-type MergeFunc func(siblings []Version) (any, error)
-
-// UpdateAction is what a [MergeFunc] can return instead of a value.
-type UpdateAction int
-
-// The actions of an update.
-const (
-	KeepValue   UpdateAction = iota // Write nothing.
-	DeleteValue                     // Delete the siblings.
-)
-
-// Update reads a key, and replaces its siblings with the result of merge, which runs again after a conflict.
-// An error of merge is returned unchanged. Without [WithTTL] the expiry is kept, and one that came from
-// the bucket's TTL is renewed. The metadata is not kept.
-//
-// Update is not atomic: concurrent updates become siblings, and equal ones collapse, so count with
-// [Increment] instead. It refuses a CRDT with [ErrWrongType]. After [ErrOutcomeUnknown] it is not retryable,
-// because merge could be applied twice.
-func (b *Bucket) Update(ctx context.Context, key string, merge MergeFunc, options ...Option) (WriteResult, error) {
-	if err := newRequest(forUpdate, "", "", options).err; err != nil {
-		return WriteResult{}, err
-	}
-	for round := 1; ; round++ {
-		read, err := b.readForUpdate(ctx, key, optionsFor(forGet, options))
-		if err != nil {
-			return WriteResult{}, err
-		}
-		if slices.ContainsFunc(read.Siblings, func(v Version) bool { return v.Type != "" }) {
-			return WriteResult{}, newError(ErrWrongType, "Update would replace a CRDT with a plain value: use Change")
-		}
-		value, err := merge(slices.Clone(read.Siblings))
-		if err != nil {
-			return WriteResult{}, err
-		}
-		result, err := b.replace(ctx, key, read, value, options)
-		if failed := new(Error); errors.As(err, &failed) {
-			failed.Retryable, failed.IdempotencyKey = failed.Retryable && failed.Outcome == NotApplied, ""
-		}
-		isConflict := errors.Is(err, ErrConflict) || errors.Is(err, ErrTooManySiblings)
-		// After an unknown outcome, another round could apply merge twice.
-		if !isConflict || errors.Is(err, ErrOutcomeUnknown) || round == maxUpdateRounds {
-			return result, err
-		}
-		if err := b.client.sleep(ctx, backoff(round)); err != nil {
-			return WriteResult{}, err
-		}
-	}
-}
-
-func (b *Bucket) readForUpdate(ctx context.Context, key string, options []Option) (updateRead, error) {
-	read, err := send(ctx, b.client, objectRequest(forGet, http.MethodGet, b.name, key, options), parseUpdateRead)
-	return read, err.orNil()
-}
-
-func (b *Bucket) replace(ctx context.Context, key string, read updateRead, value any, options []Option) (WriteResult, error) {
-	options = slices.Concat(options, []Option{WithCausalContext(read.Context), keepExpiry(read)})
-	switch {
-	// A delete without a context would remove a value that was written after the read.
-	case value == KeepValue, value == DeleteValue && !read.Exists():
-		return WriteResult{Context: read.Context, ETag: read.ETag, SiblingCount: len(read.Siblings)}, nil
-	case value == DeleteValue:
-		return b.Delete(ctx, key, optionsFor(forDelete, options)...)
-	}
-	return b.Put(ctx, key, value, optionsFor(forPut, options)...)
-}
-
-func optionsFor(kind callKind, options []Option) []Option {
-	return slices.DeleteFunc(slices.Clone(options), func(o Option) bool { return o.kinds&kind == 0 })
 }

@@ -27,16 +27,15 @@ type SetChange struct {
 	Add, Remove []string
 }
 
-type scalarChange struct {
-	operation string
-	value     any
-}
+type increment int64
+
+type assignment struct{ value any }
 
 // Increment adds to a counter. The amount may be negative.
-func Increment(amount int64) Change { return scalarChange{"increment", amount} }
+func Increment(amount int64) Change { return increment(amount) }
 
 // Assign sets a register to the JSON of value, or a counter to an integer.
-func Assign(value any) Change { return scalarChange{"set", value} }
+func Assign(value any) Change { return assignment{value} }
 
 // Add adds members to a set.
 func Add(members ...string) Change { return SetChange{Add: append([]string{}, members...)} }
@@ -47,7 +46,12 @@ func Remove(members ...string) Change { return SetChange{Remove: members} }
 // Drop removes fields from a map.
 func Drop(fields ...string) Change { return MapChange{Drop: fields} }
 
-func (c scalarChange) document(*request) map[string]any { return map[string]any{c.operation: c.value} }
+func (c increment) document(*request) map[string]any { return map[string]any{"increment": int64(c)} }
+
+func (c assignment) document(r *request) map[string]any {
+	r.protectAssignment()
+	return map[string]any{"set": c.value}
+}
 
 func (c SetChange) document(r *request) map[string]any {
 	r.checkRemoval(len(c.Remove) > 0)

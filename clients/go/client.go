@@ -61,8 +61,11 @@ func (c Config) Format(state fmt.State, verb rune) {
 	fmt.Fprintf(state, fmt.FormatString(state, verb), redactedConfig(c))
 }
 
-// LogValue keeps the API key out of structured logs. Package slog calls it only if the Config is an
-// attribute of its own: the JSON of a Config has the key, and so has that of a struct that contains one.
+// MarshalText returns what Format prints for %+v. It keeps the API key out of JSON and other encodings,
+// also those of a struct that contains the Config.
+func (c Config) MarshalText() ([]byte, error) { return fmt.Appendf(nil, "%+v", c), nil }
+
+// LogValue keeps the API key out of structured logs.
 func (c Config) LogValue() slog.Value { return slog.StringValue(fmt.Sprintf("%+v", c)) }
 
 // Client makes calls to a cluster. It is safe for concurrent use.

@@ -214,7 +214,7 @@ func TestInvalidArgumentsAreRefusedWithoutShowingSecrets(t *testing.T) {
 		errOf(b.Put(ctx, "k", 1, IfMatch("e1"), IfMatch("*"))), errOf(b.Touch(ctx, "k", WithCausalContext("c1"))),
 	}
 	for _, option := range []Option{
-		WithReverse(), WithTTL(0), WithTimeout(time.Hour), IfMatch(""), WithIdempotencyKey(""), WithIdempotencyKey("secret\n"),
+		WithReverse(), WithTTL(0), WithTimeout(time.Hour), WithIdempotencyKey(""), WithIdempotencyKey("secret\n"),
 		WithMeta(map[string]string{"a": "secret é"}), WithMeta(map[string]string{"a b": "c"}),
 	} {
 		errs = append(errs, errOf(b.Put(ctx, "k", "v", option)))

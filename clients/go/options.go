@@ -81,8 +81,9 @@ func headerOption(name string, kinds callKind, header, value string) Option {
 
 // WithCausalContext passes the Context of a read. A put or delete replaces exactly
 // the versions that were read, a change removes or assigns only what was read, and a watch starts after it.
-// An absent key can have an empty Context. That counts as none, but a delete, [Remove] or [Drop] refuses it.
-// With an empty Context, add [IfAbsent] to an [Assign], or it erases the increments made since the read.
+//
+// An absent key can have an empty Context. A delete, [Remove] or [Drop] refuses it. With it, an [Assign]
+// is applied only if the key is still absent, and is refused in a batch.
 func WithCausalContext(causalContext string) Option {
 	kinds := (forWrites | forWriteOps | forWatch) &^ (forTouch | forOpTouch)
 	if causalContext == "" {
@@ -126,15 +127,6 @@ func WithExpiresAt(at time.Time) Option {
 	return queryOption("WithExpiresAt", forPut|forOpPut, "expiry", formatTime(at))
 }
 
-// keepExpiry makes a put keep the expiry of a read. Unlike the parameter, the header yields to the bucket's TTL,
-// so a session keeps sliding.
-func keepExpiry(read updateRead) Option {
-	if read.customExpiry != "" {
-		return queryOption("keepExpiry", forPut, "expiry", read.customExpiry)
-	}
-	return headerOption("keepExpiry", forPut, headerExpiresAt, formatTime(read.ExpiresAt()))
-}
-
 // formatTime returns an empty string for the zero time.
 func formatTime(at time.Time) string {
 	if at.IsZero() {
@@ -149,8 +141,10 @@ func WithContentType(contentType string) Option {
 }
 
 // WithMeta stores ASCII metadata with the value of a put or update. Names are stored in lower case.
+// In an update it replaces the stored metadata, so an empty map clears that.
 func WithMeta(meta map[string]string) Option {
 	return Option{"WithMeta", forValues, func(r *request) {
+		r.hasMeta = true
 		for name, value := range meta {
 			r.header.Set(headerMetaPrefix+name, value)
 		}
@@ -159,12 +153,20 @@ func WithMeta(meta map[string]string) Option {
 
 // IfMatch makes a write fail with [ErrPreconditionFailed] unless the key has this ETag, or for "*" any value.
 // It is not a lock: concurrent writers can both pass it.
+//
+// The empty ETag of an absent key means [IfAbsent]. A delete or touch refuses it, and so does
+// a [Remove] or [Drop] without a causal context.
 func IfMatch(etag string) Option {
 	return Option{"IfMatch", forWrites, func(r *request) {
 		condition := `"` + etag + `"`
 		switch etag {
 		case "":
-			r.fail(invalid("the ETag is empty: use IfAbsent for a key without a value"))
+			if r.kind&(forDelete|forTouch) != 0 {
+				r.fail(invalid("the ETag is empty: the read found nothing to %s", r.operation))
+			}
+			r.hasEmptyETag = true
+			IfAbsent().apply(r)
+			return
 		case "*":
 			condition = etag
 		}

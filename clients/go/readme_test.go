@@ -12,7 +12,7 @@ import (
 )
 
 const readmeProgram = `package main
-import ("context"; "crypto/rand"; "crypto/sha256"; "errors"; "fmt"; "log/slog"; "os"; "slices"; "strings"; "time"; atoll "atoll.example/source/clients/go")
+import ("context"; "crypto/rand"; "crypto/sha256"; "errors"; "fmt"; "os"; "slices"; "strings"; "time"; atoll "atoll.example/source/clients/go")
 func check(err error) { if err != nil { panic(err) } }
 func examples(ctx context.Context) { %s }
 %s`

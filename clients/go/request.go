@@ -23,6 +23,7 @@ const (
 	headerHedge          = "X-Atoll-Hedge"
 	headerMetaPrefix     = "X-Atoll-Meta-"
 	headerNotServing     = "X-Atoll-Not-Serving"
+	headerReconciliation = "X-Atoll-Reconciliation"
 	headerRepeated       = "X-Atoll-Repeated"
 	headerRequireServing = "X-Atoll-Require-Serving"
 	headerTimeout        = "X-Atoll-Timeout-Ms"
@@ -50,8 +51,10 @@ type request struct {
 	isRepeated bool
 	// mayBeAbsent is true if not_found is a result.
 	mayBeAbsent bool
-	// hasEmptyContext is true if the caller has passed the causal context of a read that found nothing.
-	hasEmptyContext bool
+	// These are true if the caller has passed the causal context or the ETag of a read that found nothing.
+	hasEmptyContext, hasEmptyETag bool
+	// hasMeta is true if the caller has passed metadata, which may be empty.
+	hasMeta bool
 
 	// err is the first invalid argument. Such a request is never sent.
 	err *Error
@@ -90,9 +93,20 @@ func (r *request) fail(err *Error) { r.err = cmp.Or(r.err, err) }
 
 // checkRemoval refuses a removal that would go out without a context, and so remove what the caller has not read.
 func (r *request) checkRemoval(removes bool) {
-	if removes && r.hasEmptyContext {
-		r.fail(invalid("the causal context is empty: the read found nothing to remove"))
+	if removes && (r.hasEmptyContext || r.hasEmptyETag && r.header.Get(headerContext) == "") {
+		r.fail(invalid("the causal context or ETag is empty: the read found nothing to remove"))
 	}
+}
+
+// protectAssignment keeps an assignment without a context from erasing the increments that were made since the read.
+func (r *request) protectAssignment() {
+	if !r.hasEmptyContext {
+		return
+	}
+	if r.kind == forOpChange {
+		r.fail(invalid("the read found nothing, so Assign needs a condition, which a batch cannot send: use Bucket.Change"))
+	}
+	IfAbsent().apply(r)
 }
 
 // withQuery returns a copy with a parameter set.

@@ -124,18 +124,6 @@ func parseRead(reply response) (Object, error) {
 	return parseObject(reply)
 }
 
-// updateRead is what an update reads.
-type updateRead struct {
-	Object
-	// customExpiry is a time or "never" if the bucket has a TTL and the expiry does not come from it.
-	customExpiry string
-}
-
-func parseUpdateRead(reply response) (updateRead, error) {
-	object, err := parseRead(reply)
-	return updateRead{object, reply.header.Get(headerCustomExpiry)}, err
-}
-
 func parseObject(reply response) (Object, error) {
 	head, err := parseWrite(reply)
 	if err != nil {

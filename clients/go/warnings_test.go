@@ -1,6 +1,8 @@
 package atoll
 
 import (
+	"encoding/json"
+	"encoding/xml"
 	"fmt"
 	"io"
 	"log/slog"
@@ -49,13 +51,37 @@ func TestWarningRepeatsAfterItsIntervalOrForAnotherCause(t *testing.T) {
 func TestPrintingShowsNoAPIKey(t *testing.T) {
 	config := Config{Endpoints: []string{refusingEndpoint(t)}, APIKey: "secret"}
 	client := connect(t, config)
+	type named struct{ Atoll Config }
+	type embedded struct{ Config }
+	type unexported struct {
+		config *Config
+		client *Client
+	}
 	var printed strings.Builder
-	for _, value := range []any{config, &config, client, client.Bucket("b"), struct{ client *Client }{client}} {
-		for _, verb := range []string{"%v", "%+v", "%#v", "%s"} {
+	for _, value := range []any{
+		config, &config, named{config}, &named{config}, embedded{config}, []Config{config}, map[string]any{"atoll": named{config}},
+		client, client.Bucket("b"), unexported{&config, client},
+	} {
+		for _, verb := range []string{"%v", "%+v", "%#v"} {
 			fmt.Fprintf(&printed, verb, value)
 		}
+		slog.New(slog.NewTextHandler(&printed, nil)).Info("", "value", value)
 		slog.New(slog.NewJSONHandler(&printed, nil)).Info("", "value", value)
+		printed.Write(must(json.Marshal(value))(t))
 	}
+	for _, value := range []any{config, named{config}, client, unexported{client: client}} {
+		for _, verb := range []string{"%s", "%q", "%d"} {
+			fmt.Fprintf(&printed, verb, value)
+		}
+	}
+	printed.Write(must(xml.Marshal(named{config}))(t))
 	equal(t, strings.Contains(printed.String(), "secret"), false)
 	equal(t, strings.Contains(fmt.Sprint(config), config.Endpoints[0]), true)
+	equal(t, strings.Contains(string(must(json.Marshal(named{config}))(t)), config.Endpoints[0]), true)
+}
+
+func TestConfigIsReadFromJSON(t *testing.T) {
+	var config Config
+	check(t, json.Unmarshal([]byte(`{"APIKey": "secret"}`), &config))
+	equal(t, config.APIKey, "secret")
 }

@@ -11,7 +11,7 @@ from tests.support.tools import ROOT
 PAGE = "clients/go/README.md"
 MODULE = "atoll.example/source/clients/go"
 # The page shows no imports, and Go refuses unused ones.
-PACKAGES = ["context", "crypto/rand", "crypto/sha256", "errors", "fmt", "log/slog", "slices", "strings", "time"]
+PACKAGES = ["context", "crypto/rand", "crypto/sha256", "errors", "fmt", "slices", "strings", "time"]
 
 MISTAKES: dict[str, tuple[str, str]] = {
     "repeated_purchases": ('user + " " + etag', "user"),

@@ -4,10 +4,8 @@ package main
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"net/http/httptrace"
 	"os"
-	"strings"
 	"time"
 
 	atoll "atoll.example/source/clients/go"
@@ -17,15 +15,6 @@ func expect(holds bool, what string) {
 	if !holds {
 		panic("expected that " + what)
 	}
-}
-
-func logSettings(config atoll.Config) {
-	var log strings.Builder
-	for _, handler := range []slog.Handler{slog.NewJSONHandler(&log, nil), slog.NewTextHandler(&log, nil)} {
-		slog.New(handler).Info("starting", "value", settings{Atoll: config}, "pointer", &settings{Atoll: config})
-	}
-	expect(strings.Count(log.String(), config.CAFile) == 4, "the log has the settings")
-	expect(!strings.Contains(log.String(), strings.TrimSpace(config.APIKey)), "the log has no API key")
 }
 
 // repeatCanceledChange cancels one change before the server can have it, and one after the server has applied it.
@@ -56,7 +45,6 @@ func main() {
 	config := atoll.Config{Endpoints: os.Args[1:], CAFile: ".atoll-dev/ca.crt", APIKey: os.Getenv("ATOLL_API_KEY"), Timeout: time.Minute}
 	client, err := atoll.New(config)
 	check(err)
-	logSettings(config)
 	repeatCanceledChange(ctx, client.Bucket("repeated"))
 
 	bucket := client.Bucket("followed")
