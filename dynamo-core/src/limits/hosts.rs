@@ -25,6 +25,9 @@ pub const LAST_COPY_WAIT_MS: u64 = 5 * 60_000;
 /// Removed nodes that one health check looks for. The others are not reported.
 pub const REMOVED_NODES_ASKED_MAX: usize = 8;
 
+/// Buckets that a sentence about failing requests names. It counts the others, and so stays readable.
+pub const IMPACT_BUCKETS_NAMED_MAX: usize = 4;
+
 /// Time for which a starting agent tries to gossip and to compare clocks. It covers a name lookup
 /// and a lost packet. The host then serves with its own clock.
 pub const AGENT_START_MS: u64 = 3_000;

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`hosts`], `remedies` | the problems that keep a host from doing its job; what to do about each |
 //! | [`health`] | the partitions that have all their copies, and those that do not |
+//! | [`impact`] | the reads and writes that fail |
 //! | [`stopping`] | the nodes that may stop now |
 //! | [`replacement`] | whether a host with an empty volume may replace its former self |
 //! | [`last_copy`] | whether a host may give up a damaged store, or delete one that was set aside |
@@ -21,6 +22,7 @@ pub mod duration;
 pub mod evenness;
 pub mod health;
 pub mod hosts;
+pub mod impact;
 pub mod last_copy;
 pub mod messages;
 mod remedies;

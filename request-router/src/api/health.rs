@@ -8,6 +8,7 @@ use axum::response::Response;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::operators::health::{HealthStatus, PartitionHealth};
 use dynamo_core::operators::hosts::Diagnosis;
+use dynamo_core::operators::impact::request_failures;
 use dynamo_core::operators::messages::hosts::{HostDocument, HostProblem};
 use dynamo_core::operators::messages::operations::{NodeReport, SafeToStop, StopReasonView};
 use dynamo_core::operators::stopping::{FullQuorum, StopRisk, stopping};
@@ -57,6 +58,10 @@ pub struct Health {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<Object>)]
     host_problems: Vec<HostProblem>,
+    /// What reads and writes get, with one sentence for each group of buckets. Absent while all succeed.
+    /// It names only buckets that the caller may see, and does not affect `status`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    request_failures: Vec<String>,
     /// Certificates and API keys that expire soon. They do not affect `status`. Only an admin sees
     /// the keys of others.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -89,7 +94,8 @@ async fn check(call: &Call<'_>) -> Result<Health, Problem> {
         links(call, view)
     );
     let diagnosis = Diagnosis::new(view, &hosts).with_processes(&failed);
-    let health = PartitionHealth::of_cluster(view, |node| diagnosis.availability(node));
+    let availability = |node| diagnosis.availability(node);
+    let health = PartitionHealth::of_cluster(view, availability);
     let clocks = || answers.iter().filter_map(|answer| answer.number("clock_ms"));
     let is_degraded = diagnosis.is_degraded() || links.iter().any(RegionStatus::is_degraded);
     let at_best = if is_degraded { HealthStatus::Degraded } else { HealthStatus::Healthy };
@@ -107,6 +113,7 @@ async fn check(call: &Call<'_>) -> Result<Health, Problem> {
         cluster_version: ring.view.cluster_version().0,
         upgrade_unfinalized: !ring.view.cluster_version().is_finalized(),
         host_problems: diagnosis.problems(),
+        request_failures: request_failures(view, availability, |it| call.sees(it.as_str())),
         expiry_warnings: expiry_warnings(call, &hosts),
         regions: ring.view.links().map(|link| link.name.clone()).collect(),
         region_warnings: links.iter().flat_map(RegionStatus::warnings).collect(),

@@ -13,6 +13,7 @@ mod health;
 mod history;
 mod host_addresses;
 mod host_status;
+mod impact;
 mod last_copy;
 mod links;
 mod majority;
