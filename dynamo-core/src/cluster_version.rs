@@ -53,6 +53,8 @@ pub enum Format {
     /// The expiry rule in a write. Linked regions need not allow it: they get only records, and
     /// earlier releases read those.
     ExpiryRule,
+    /// The expiry rule of a change that keeps the expiry.
+    KeptExpiry,
 }
 
 impl Format {
@@ -68,6 +70,7 @@ impl Format {
             Self::TouchInterval | Self::Feed => ClusterVersion::V0_6,
             Self::RemovedNodes => ClusterVersion::V0_7,
             Self::ExpiryRule => ClusterVersion::V0_9,
+            Self::KeptExpiry => ClusterVersion::V0_10,
         }
     }
 }

@@ -17,6 +17,7 @@ fn the_ttl_of_a_bucket_is_only_a_default() {
     set_bucket(cluster, "codes", &["--ttl-s", "30d"]);
     set_bucket(cluster, "sessions", &["--ttl-s", "30d", "--delete-wins"]);
     check_http(cluster);
+    check_changes(cluster);
     let (runtime, _) = cluster.http.parts();
     for mode in [Mode::Routed, Mode::PartitionAware, Mode::ClientDriven] {
         runtime.block_on(async {
@@ -60,6 +61,27 @@ fn check_http(cluster: &Cluster) {
         format!(r#"{{"op":"put","bucket":"codes","key":"b","value":"v","expiry":"{LATE}"}}"#);
     cluster.http.call("POST", &format!("{}/v1/batch", cluster.router(1)), &[], line.as_bytes());
     assert_eq!(expiries("codes/b"), [LATE, LATE]);
+}
+
+fn check_changes(cluster: &Cluster) {
+    let write = |method: &str, query: &str| {
+        let body: &[u8] = if method == "POST" { br#"{"increment":1}"# } else { b"" };
+        cluster.http.call(method, &cluster.object(1, &format!("codes/n?{query}")), &[], body).status
+    };
+    let expiry = || {
+        let read = cluster.http.get(&cluster.object(1, "codes/n"));
+        read.header("x-atoll-expires-at").to_owned()
+    };
+    for ttl in ["ttl_s=1d", "ttl_s=90d", "ttl_s=0"] {
+        assert_eq!(write("POST", ""), 204);
+        assert_eq!(write("PATCH", ttl), 204);
+        let before = expiry();
+        assert_eq!(write("POST", "keep_expiry"), 204);
+        assert_eq!(expiry(), before, "{ttl}");
+        assert_eq!(write("POST", "keep_expiry=false"), 204);
+        assert_ne!(expiry(), before, "{ttl}");
+    }
+    assert_eq!(write("POST", "keep_expiry&ttl_s=5"), 400);
 }
 
 async fn check_updates(bucket: &Bucket, prefix: &str) {

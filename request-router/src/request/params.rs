@@ -42,8 +42,8 @@ pub const PUT_PARAMETERS: [&str; 8] =
 pub const TOUCH_PARAMETERS: [&str; 7] =
     ["w", "pw", "dw", "durability", "timeout_ms", "return_body", "ttl_s"];
 
-pub const CHANGE_PARAMETERS: [&str; 8] =
-    ["w", "pw", "dw", "durability", "timeout_ms", "return_body", "ttl_s", "convert"];
+pub const CHANGE_PARAMETERS: [&str; 9] =
+    ["w", "pw", "dw", "durability", "timeout_ms", "return_body", "ttl_s", "convert", "keep_expiry"];
 
 /// Parameters of a put with a server-chosen key.
 pub const POST_PARAMETERS: [&str; 7] =
@@ -132,6 +132,8 @@ pub struct PutParams {
     pub ttl_s: u64,
     /// The expiry of a put, in the place of any time to live.
     pub expiry: Option<ExactExpiry>,
+    /// True if a change leaves the expiry alone, whatever the TTL of the bucket.
+    pub keep_expiry: bool,
     /// True if a change takes over a plain value.
     pub convert: bool,
 }
@@ -172,14 +174,20 @@ impl PutParams {
         props: &BucketProps,
         ttl_s: u64,
     ) -> Result<Self, Problem> {
+        let has_ttl = query.bytes("ttl_s").is_some();
+        let keep_expiry = query.switch("keep_expiry")?.unwrap_or(false);
+        if keep_expiry && has_ttl {
+            return Err(bad_parameter("keep_expiry", "cannot be combined with ttl_s"));
+        }
         Ok(Self {
             w: write_quorum(query, props.n)?,
             pw: quorum(query, "pw", props.n)?,
             durability: durability(query)?,
             timeout: timeout(query, headers)?,
             return_body: query.switch("return_body")?.unwrap_or(false),
-            ttl_s,
-            expiry: exact_expiry(query.text("expiry")?, query.bytes("ttl_s").is_some())?,
+            ttl_s: if keep_expiry { 0 } else { ttl_s },
+            expiry: exact_expiry(query.text("expiry")?, has_ttl)?,
+            keep_expiry,
             convert: query.switch("convert")?.unwrap_or(false),
         })
     }

@@ -52,6 +52,8 @@ pub enum ExpiryRule {
     Requested,
     /// A change gets the expiry of the bucket, unless the stored one was requested or is later.
     OnlyDefault,
+    /// A change leaves the stored expiry alone. It needs [`Format::KeptExpiry`].
+    Kept,
 }
 
 impl ExpiryRule {
@@ -63,12 +65,21 @@ impl ExpiryRule {
 
     /// The default TTL of the write in a bucket with `ttl_s`; 0 for none.
     pub fn default_ttl_s(self, ttl_s: u64) -> u64 {
-        if self == Self::Requested { 0 } else { ttl_s }
+        if matches!(self, Self::Requested | Self::Kept) { 0 } else { ttl_s }
     }
 
     /// The rule of a put that asks for the `exact` expiry, if any.
     pub fn of_put(exact: Option<ExactExpiry>) -> Self {
         Self::of_copy(exact.is_some())
+    }
+
+    /// The rule of a change that keeps the expiry, in a bucket with `ttl_s`. `None` if a cluster at
+    /// `version` has no such rule.
+    pub fn of_keeping(ttl_s: u64, version: ClusterVersion) -> Option<Self> {
+        if version.allows(Format::KeptExpiry) {
+            return Some(Self::Kept);
+        }
+        (ttl_s == 0).then_some(Self::Replace)
     }
 
     /// The id for a write under this rule. All attempts of the write get the same one from `given`.
@@ -151,6 +162,13 @@ pub fn latest_expiry(versions: impl IntoIterator<Item = Option<WallMs>>) -> Opti
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn before_an_upgrade_is_finalized_only_a_bucket_without_a_ttl_keeps_an_expiry() {
+        assert_eq!(ExpiryRule::of_keeping(60, ClusterVersion::V0_10), Some(ExpiryRule::Kept));
+        assert_eq!(ExpiryRule::of_keeping(60, ClusterVersion::V0_9), None);
+        assert_eq!(ExpiryRule::of_keeping(0, ClusterVersion::V0_9), Some(ExpiryRule::Replace));
+    }
 
     #[test]
     fn request_comes_before_bucket_and_bucket_before_read_versions() {

@@ -108,6 +108,8 @@ pub(super) struct ExpiryQuery {
 pub(super) struct ChangeQuery {
     /// Take over a plain JSON number, array of strings or object.
     convert: Option<bool>,
+    /// Leave the expiry as it is, even if the bucket has a TTL. It cannot be combined with `ttl_s`.
+    keep_expiry: Option<bool>,
 }
 
 /// Query parameters of a touch.
