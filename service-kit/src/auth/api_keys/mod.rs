@@ -396,10 +396,14 @@ impl ApiKeys {
     pub fn forbidden(&self, principal: &Principal, scope: Scope) -> Problem {
         self.count("forbidden");
         tracing::debug!(key = %principal.id, %scope, "a request was not permitted");
-        Problem::new(
-            ErrorCode::Forbidden,
-            format!("the API key does not permit '{scope}' here; check its scopes and buckets"),
-        )
+        let reason = if principal.scopes.contains(&scope) {
+            let patterns: Vec<_> = principal.buckets.iter().map(BucketPattern::as_str).collect();
+            format!("it is limited to the buckets '{}'", patterns.join("', '"))
+        } else {
+            "it lacks this scope".to_owned()
+        };
+        let detail = format!("the API key does not permit '{scope}' here: {reason}");
+        Problem::new(ErrorCode::Forbidden, detail)
     }
 
     /// The refusal of credentials in a URL, because logs and histories keep URLs.
