@@ -11,10 +11,11 @@ use dynamo_core::membership::buckets::{BucketOptions, BucketPatch};
 use dynamo_core::membership::messages::membership::BucketDocument;
 use dynamo_core::params::BucketProps;
 use http::{Method, StatusCode};
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use service_kit::auth::scope::Scope;
-use service_kit::http::error::{ErrorCode, Problem};
-use service_kit::http::json::parse_strict;
+use service_kit::http::error::{ErrorCode, Problem, escape_echo};
+use service_kit::http::json::{parse_strict, printable};
 use service_kit::http::warning_headers;
 use utoipa::IntoParams;
 
@@ -225,12 +226,23 @@ fn parse_patch(mut given: Map<String, Value>) -> Result<BucketPatch, Problem> {
             given.insert(name.to_owned(), seconds.into());
         }
     }
-    let patch = parse_strict(&to_json(&given)?)?;
+    let patch = parse_properties(&given)?;
     // In a JSON merge patch, null resets a member. Ignoring it would be a false success.
     match given.iter().find(|(_, value)| value.is_null()) {
         Some((name, _)) => Err(wrong(name, &"expected a value, not null")),
         None => Ok(patch),
     }
+}
+
+/// Parses the members of a body. A refusal names the member that is wrong.
+fn parse_properties<T: DeserializeOwned>(given: &Map<String, Value>) -> Result<T, Problem> {
+    for (name, value) in given {
+        let alone = json!({ name: value });
+        T::deserialize(alone).map_err(|error| {
+            wrong(&escape_echo(name.as_bytes()), &printable(&error.to_string()))
+        })?;
+    }
+    parse_strict(&to_json(given)?)
 }
 
 fn wrong(name: &str, error: &dyn Display) -> Problem {
@@ -263,7 +275,7 @@ async fn properties(call: &Call<'_>, body: Body) -> Result<(Bytes, BucketOptions
     if options != BucketOptions::default() {
         bytes = to_json(&given)?.into();
     }
-    let props: BucketProps = parse_strict(&bytes)?;
+    let props: BucketProps = parse_properties(&given)?;
     props.validated().map_err(|(name, error)| wrong(name, &error))?;
     Ok((bytes, options))
 }

@@ -108,14 +108,18 @@ pub fn array_for_object() -> Problem {
 }
 
 fn refuse(code: ErrorCode, error: &serde_json::Error) -> Problem {
-    // serde's messages may repeat input, so they are escaped and cut like any other.
     let place = format!(" (line {} column {})", error.line(), error.column());
     let text = error.to_string();
     let message = text.split(" at line ").next().unwrap_or_default();
-    let mut printable = message.chars().filter(|c| !c.is_control());
-    let mut shown: String = printable.by_ref().take(160).collect();
-    shown.extend(printable.next().map(|_| '…'));
-    Problem::new(code, shown + &place)
+    Problem::new(code, printable(message) + &place)
+}
+
+/// A message of serde for a response. It may repeat input, so it is cleaned and cut.
+pub fn printable(message: &str) -> String {
+    let mut characters = message.chars().filter(|c| !c.is_control());
+    let mut shown: String = characters.by_ref().take(160).collect();
+    shown.extend(characters.next().map(|_| '…'));
+    shown
 }
 
 /// A response with a JSON body.
