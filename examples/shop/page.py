@@ -45,15 +45,25 @@ def add_button(product: str) -> str:
 
 
 def contents(user: str | None, cart: Cart) -> str:
-    if not cart.lines:
+    if not cart.items:
         return "<p>It is empty.</p>"
-    rows = "".join(row(name, count, cart.read.context or "") for name, count in cart.lines.items())
-    total = sum(cost(name, count) for name, count in cart.lines.items())
-    checkout = button(f"Check out for ${total}", "checkout", shown=json.dumps(cart.lines), order=cart.order_id)
+    rows = "".join(row(name, count, cart.read.context or "") for name, count in cart.items.items())
+    if not is_for_sale(cart.items):
+        return f"<ul>{rows}</ul><p>To check out, remove what is not available.</p>"
+    total = sum(cost(name, count) for name, count in cart.items.items())
+    checkout = button(f"Check out for ${total}", "checkout", shown=json.dumps(cart.items), order=cart.order_id)
     return f"<ul>{rows}</ul>{checkout if user else '<p>Log in to check out.</p>'}"
 
 
+def is_for_sale(items: dict[str, int]) -> bool:
+    """A cart can outlive a product, and other programs can write to it."""
+    return all(name.partition(":")[0] in PRODUCTS and isinstance(count, int) and count > 0 for name, count in items.items())
+
+
 def row(name: str, count: int, context: str) -> str:
+    remove = button("Remove", "remove", line=name, context=context)
+    if not is_for_sale({name: count}):
+        return f"<li><span>{escape(name)} is not available</span>{remove}</li>"
     product, *values = name.split(":")
     options = dict(zip(OPTIONS.get(product, {}), values, strict=False))
     box = f'<input type="number" name="quantity" value="{count}" min="0" max="{QUANTITY_MAX}" required aria-label="Quantity">'
@@ -61,7 +71,7 @@ def row(name: str, count: int, context: str) -> str:
         button("−", "minus", line=name, context=context, quantity=str(count - 1)),
         button("Set", "quantity", box, line=name, context=context),
         button("+", "add", product=product, request=secrets.token_hex(16), **options),
-        button("Remove", "remove", line=name, context=context),
+        remove,
     )
     title = escape(", ".join([product, *values]))
     return f"<li><span>{count} × {title}</span>${cost(name, count)}{''.join(controls)}</li>"

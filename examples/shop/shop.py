@@ -90,6 +90,8 @@ def act(path: str, form: dict[str, str], session: str) -> Response:
         # A real shop checks a password here. The merge comes first: if it fails, the browser still has the guest's cookie for a retry.
         if session:
             store.merge(guest_of(session), form["user"])
+            # The new cookie replaces this one, so no logout could end its session later.
+            store.log_out(session)
         return Response(303, new_session=store.log_in(form["user"]))
     if not session:
         return Response(303)
@@ -103,7 +105,7 @@ def act(path: str, form: dict[str, str], session: str) -> Response:
         case "/remove":
             store.remove(owner, form["line"], form.get("context"))
         case "/checkout" if user:
-            if store.check_out(user, json.loads(form["shown"]), form.get("order")):
+            if store.check_out(user, shown_items(form), form.get("order")):
                 return Response(200, page.message("Thank you. Your order is placed."))
             return Response(409, page.message("Your cart has changed, or some of it is already ordered. Please look at it again."))
         case "/checkout":
@@ -113,6 +115,13 @@ def act(path: str, form: dict[str, str], session: str) -> Response:
         case _:
             raise ValueError("no such action")
     return Response(303)
+
+
+def shown_items(form: dict[str, str]) -> dict[str, int]:
+    shown = json.loads(form["shown"])
+    if not isinstance(shown, dict) or not page.is_for_sale(shown):
+        raise ValueError("not for sale")
+    return shown
 
 
 def line_of(form: dict[str, str]) -> str:

@@ -34,6 +34,11 @@ class Cart:
     read: GetResult
 
     @property
+    def items(self) -> dict[str, int]:
+        """The lines to show and to order. Another program can leave a line with the quantity 0."""
+        return {line: quantity for line, quantity in self.lines.items() if quantity != 0}
+
+    @property
     def order_id(self) -> str:
         """The ID that a checkout of this version of the cart gets. It includes the owner, because ETags repeat across keys."""
         return digest(f"{self.owner} {self.read.etag}")[:32]
@@ -108,11 +113,11 @@ class Store:
         cart = self.cart(user)
         if order in cart.orders:
             return shown == cart.orders[order]
-        if not shown or shown != cart.lines or order not in (None, cart.order_id):
+        if not shown or shown != cart.items or order not in (None, cart.order_id):
             return False
         # One change, so an item is never both in the cart and in an order, or in neither.
         members = [f"{cart.order_id} {quantity} {line}" for line, quantity in shown.items()]
-        move: MapChange = {"update": {"lines": {"drop": list(shown)}, "orders": {"add": members}}}
+        move: MapChange = {"update": {"lines": {"drop": list(cart.lines)}, "orders": {"add": members}}}
         try:
             self.carts.change(user, move, context=cart.read, if_match=cart.read, idempotency_key=f"checkout-{cart.order_id}")
         except AtollError as error:

@@ -314,6 +314,40 @@ def test_a_session_slides_and_ends_with_the_logout(tab, store):
     assert store.user_of(session) is None
 
 
+@pytest.mark.parametrize("second", ["peggy", "quentin"])
+def test_a_new_login_ends_the_earlier_session(tab, store, second):
+    tab.post("/login", data={"user": "peggy"})
+    earlier = tab.cookies["shop_session"]
+    tab.post("/login", data={"user": second})
+    assert store.user_of(earlier) is None
+    assert store.user_of(tab.cookies["shop_session"]) == second
+
+
+@pytest.mark.parametrize(("user", "line", "quantity"), [("rita", "yacht:<b>", 1), ("sam", "pen", -2)])
+def test_a_line_that_is_not_for_sale_can_only_be_removed(tab, store, user, line, quantity):
+    tab.post("/login", data={"user": user})
+    press(tab, "add", "book")
+    store.carts.change(user, {"update": {"lines": {"update": {line: {"increment": quantity}}}}})
+    page = tab.get("/").raise_for_status().text
+    assert f"{html.escape(line)} is not available" in page
+    assert "/checkout" not in page
+    assert tab.post("/checkout", data={"shown": json.dumps(cart(store, user))}).status_code == 400
+    press(tab, "remove", line)
+    press(tab, "checkout")
+    assert orders(store, user) == [{"book": 1}]
+
+
+def test_a_line_with_the_quantity_0_is_neither_shown_nor_ordered(tab, store):
+    tab.post("/login", data={"user": "tina"})
+    press(tab, "add", "plant")
+    store.carts.change("tina", {"update": {"lines": {"update": {"plant": {"set": 0}}}}})
+    assert "It is empty" in tab.get("/").text
+    assert "× plant" not in press(tab, "add", "book")
+    press(tab, "checkout")
+    assert orders(store, "tina") == [{"book": 1}]
+    assert cart(store, "tina") == {}
+
+
 def test_no_key_contains_a_session_id(tab, store):
     press(tab, "add", "book")
     guest = tab.cookies["shop_session"]
@@ -335,6 +369,7 @@ def test_bad_forms_are_refused(tab):
         ("quantity", {"line": "pen", "quantity": "-1", "context": "x"}),
         ("remove", {"line": "pen", "context": "x"}),
         ("checkout", {"shown": "{"}),
+        ("checkout", {"shown": "[1]"}),
     ]:
         assert tab.post(f"/{action}", data=fields).status_code == 400
 
