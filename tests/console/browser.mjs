@@ -4,9 +4,11 @@
 import assert from 'node:assert/strict';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 
 const FLAGS = ['--no-sandbox', '--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking', '--disable-component-update', '--disable-sync'];
+// This channel drives an unmodified Firefox. Without DNS, its background services reach nobody.
+const FIREFOX = { channel: 'moz-firefox', firefoxUserPrefs: { 'network.dns.disabled': true } };
 const PATIENCE_MS = 60_000;
 // A stall of the machine makes requests run out of time.
 const LATE = /status of 50[34]/;
@@ -15,11 +17,13 @@ export const DESKTOP = { width: 1360, height: 900 };
 export const PHONE = { width: 360, height: 780 };
 
 export class Browser {
-  static async open({ playwright, chromium, screenshots }, origin, more = {}) {
+  // `program` is the path of Chromium or Firefox.
+  static async open({ playwright, program, screenshots }, origin, more = {}) {
     const browser = new Browser();
     browser.profile = await mkdtemp(join(tmpdir(), 'atoll-browser-'));
-    const { chromium: launcher } = await import(playwright);
-    browser.context = await launcher.launchPersistentContext(browser.profile, { executablePath: chromium, headless: true, args: FLAGS, viewport: DESKTOP, colorScheme: 'light', ...more });
+    const { chromium, firefox } = await import(playwright);
+    const [launcher, options] = basename(program).startsWith('firefox') ? [firefox, FIREFOX] : [chromium, { args: FLAGS }];
+    browser.context = await launcher.launchPersistentContext(browser.profile, { executablePath: program, headless: true, ...options, viewport: DESKTOP, colorScheme: 'light', ...more });
     browser.context.setDefaultTimeout(PATIENCE_MS);
     const page = browser.context.pages()[0] ?? (await browser.context.newPage());
     Object.assign(browser, { page, origin, screenshots, complaints: [], elsewhere: [] });

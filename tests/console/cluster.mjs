@@ -121,9 +121,11 @@ export class Cluster {
   }
 
   // A further key, which may do only this.
-  async newKey(name, scope, buckets) {
-    const { stdout } = await run(this.binary, ['keys', 'new', name, '--file', join(this.files, 'keys.json'), '--scope', scope, '--bucket', buckets]);
-    return stdout.match(/atoll_\S+/)[0];
+  async newKey(name, scope, buckets, ...more) {
+    const limit = buckets ? ['--bucket', buckets] : [];
+    const key = (await this.atoll('keys', 'new', name, '--scope', scope, ...limit, ...more)).match(/atoll_\S+/)[0];
+    await this.until('known to the router', () => run(this.binary, ['--endpoint', this.router(), '--ca', join(this.files, 'ca.crt'), '--api-key', key, 'status']));
+    return key;
   }
 
   // What a command of the command line prints.

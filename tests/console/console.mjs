@@ -7,16 +7,15 @@ import { fillBuckets, keySteps } from './keys.mjs';
 import { largeCluster } from './large.mjs';
 import { Load } from './load.mjs';
 import { assertNoHostWarns, overviewSteps } from './overview.mjs';
+import { binary, mode, tools } from './script.mjs';
 import { typeSteps } from './types.mjs';
 import { browseWithoutHost, valueSteps } from './values.mjs';
-
-const [, , playwright, chromium, binary, screenshots, mode] = process.argv;
 
 const PAGES = ['overview', 'traffic', 'movement', 'keys', 'keys/orders', 'keys/orders?new=', 'keys/carts/alice', 'membership'];
 
 const cluster = await Cluster.start(binary, 3, 1);
 const origin = cluster.router();
-const browser = await Browser.open({ playwright, chromium, screenshots }, origin);
+const browser = await Browser.open(tools, origin);
 const { page, complaints, elsewhere } = browser;
 const shoot = (name, options) => browser.shoot(name, options);
 const text = (selector) => browser.text(selector);
@@ -71,7 +70,7 @@ step('a host that is stopped is shown as unreachable, and comes back', async () 
   await sees('#nodes tbody tr', /host-2[\s\S]*unreachable/);
   await sees('.tile', /Degraded/);
   await sees('#ring-nodes li', /host-2[\s\S]*unreachable/);
-  await sees('#alarms li', /host-2 does not respond: 64 partitions lack a replica/);
+  await sees('#alarms li', /host-2 does not respond: start it/);
   // On a busy machine another host may really be slow. That is a cause of its own.
   const lines = (await page.locator('#alarms li').allTextContents()).filter((line) => line.includes('host-2') || !/slow for/.test(line));
   assert.equal(lines.length, 1, `one cause is one line: ${lines}`);
@@ -281,7 +280,6 @@ step('an endpoint that fails is said, and the rest stays', async () => {
   assert.match(await text('#strip'), /Status/);
   await page.unroute('**/v1/**');
   await page.unroute('**/v1/stats');
-  await page.getByRole('button', { name: 'Try now' }).click();
   await sees('#freshness', /live/);
   await page.waitForFunction(() => document.getElementById('alarms').textContent === '');
   forgive();
@@ -318,7 +316,7 @@ step('hundreds of nodes and 1,024 partitions stay usable', async () => {
   await assertNoHostWarns(page, 300);
   const arcs = await page.locator('#ring-picture .slices path:first-child').evaluateAll((paths) => paths.map((path) => path.getAttribute('d').split('M').length - 1));
   assert.deepEqual(new Set(arcs), new Set([1]), 'each owner has one arc');
-  await sees('.figure', /Release0\.2\.0 on 295 of 300 hosts.*0\.1\.0: node-8.*earlier: node-9/);
+  await sees('.figure', /Release0\.2\.0 on 296 of 300 hosts.*0\.1\.0: node-8/);
   await sees('.figure', /▲ fullest: node-13, 95 %/);
   await sees('.figure', /Objects.*an estimate/);
   assert.equal(await page.locator('#hosts tbody tr').count(), 8);

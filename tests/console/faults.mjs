@@ -11,8 +11,8 @@ import { promisify } from 'node:util';
 import { Browser } from './browser.mjs';
 import { Cluster } from './cluster.mjs';
 import { Load } from './load.mjs';
+import { binary, tools } from './script.mjs';
 
-const [, , playwright, chromium, binary, screenshots] = process.argv;
 const run = promisify(execFile);
 const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
@@ -28,7 +28,7 @@ const LEFT_BYTES = 2 * 1024 * 1024;
 const KEYS_BEHIND = 12;
 
 const cluster = await Cluster.start(binary, 3, 0);
-const browser = await Browser.open({ playwright, chromium, screenshots }, cluster.router());
+const browser = await Browser.open(tools, cluster.router());
 const { page } = browser;
 const load = new Load([cluster.router(1), cluster.router(3)], 3);
 const row = (table, pattern) => page.locator(`${table} tbody tr`).filter({ hasText: pattern });

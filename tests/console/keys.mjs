@@ -48,7 +48,7 @@ export function keySteps(browser) {
       await browser.illustrate('console-buckets', page, { fullPage: true, clip: await browser.downTo('#key-view', '.place') });
       await browser.press('Objects');
       await browser.sees('#bucket-table tbody tr:first-child', /^visits/);
-      await page.getByLabel('Find a bucket').fill('ord');
+      await page.getByLabel('Find a bucket').fill('orders');
       await page.keyboard.press('Enter');
       await browser.sees('#key-words', /about 7 objects/);
       await browser.sees('.names tr', /^order-1001application\/json122 B.* agonevernone$/);
@@ -118,10 +118,10 @@ export function keySteps(browser) {
     ['a listing that is refused says why, and what to do', async () => {
       const cases = [
         [503, 'absence_unconfirmed', /keys could be missing/], [503, 'not_ready', /not built yet/],
-        [403, 'forbidden', /needs the scope 'list'/],
+        [403, 'forbidden', /cannot be listed: forbidden/],
       ];
       for (const [status, code, words] of cases) {
-        await page.route('**/v1/kv/photos?*', (route) => (route.request().url().includes('notfound_ok')
+        await page.route('**/v1/kv/photos?*', (route) => (route.request().url().includes('notfound_ok=true')
           ? route.fulfill({ json: { bucket: 'photos', keys: ['one'], details: [{ key: 'one', siblings: 0 }], complete: false } })
           : route.fulfill({ status, contentType: 'application/problem+json', body: JSON.stringify({ status, code, detail: code }) })));
         await open(`/photos?prefix=${code}`);

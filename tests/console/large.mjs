@@ -12,6 +12,7 @@ export function largeCluster(count, partitions, zones) {
   const silent = new Set([5, 77, 210]);
   const defaults = { n: 3, r: 2, w: 2 };
   const reports = (report) => nodes.map((node, index) => (silent.has(index) ? { node: node.id, name: node.name, reachable: false } : { node: node.id, name: node.name, reachable: true, report: report(node, index) }));
+  const down = [...silent].map((index) => ({ node: nodes[index].id, name: nodes[index].name, problem: 'down', detail: `${nodes[index].name} does not respond` }));
   const moving = (index) => (index % 10 ? [] : [{ partition: index, state: 'copying', peer: id(2), records: 40, bytes: 4000, records_total: 100, eta_ms: 9000, restarts: 0 }]);
   const usage = (index) => ({
     version: index === 7 ? '0.1.0' : '0.2.0', store: 'healthy', disk_bytes: 2e12, free_bytes: index === 12 ? 1e11 : 8e11 + index * 1e9, data_bytes: 9e11,
@@ -19,7 +20,7 @@ export function largeCluster(count, partitions, zones) {
   });
   const props = { ...defaults, reconciliation: 'siblings', durability: 'fsync', ttl_s: 0 };
   return {
-    '/v1/cluster/hosts': { nodes: reports((_, index) => usage(index)).with(8, { node: id(9), name: 'node-9', reachable: true, refused: 'unknown_route' }) },
+    '/v1/cluster/hosts': { nodes: reports((_, index) => usage(index)) },
     '/v1/buckets': {
       defaults: props, buckets: {}, complete: false, counting: [], silent: [...silent].map((index) => nodes[index].name), outdated: ['node-9'],
       list: Array.from({ length: 1000 }, (_, index) => ({ bucket: `tenant-${String(index).padStart(3, '0')}`, own: false, props, objects: 2000 * index, bytes: 16e7 * index })),
@@ -29,7 +30,7 @@ export function largeCluster(count, partitions, zones) {
       cluster: id(9), version: '41-00000000000000aa', partitions, spacing: 3, defaults, staged: 0, partitions_pending: 0,
       members: nodes.map((node) => ({ ...node, node: node.id, owns: 3, replicas: 10, holds: 10, pending: 0 })),
     },
-    '/v1/cluster/health': { status: 'degraded', nodes: count, nodes_reachable: count - 3, partitions, partitions_all_ok: partitions - 30, partitions_quorum_ok: partitions, pending_moves: 30, hints: 1234 },
+    '/v1/cluster/health': { status: 'degraded', nodes: count, nodes_reachable: count - 3, partitions, partitions_all_ok: partitions - 30, partitions_quorum_ok: partitions, pending_moves: 30, hints: 1234, host_problems: down },
     '/v1/hints': { hints: 1234, bytes: 1e6, unreachable: 3, nodes: reports(() => ({ hints: 4, bytes: 3000, targets: [{ node: id(6), hints: 4, bytes: 3000 }] })) },
     '/v1/transfers': {
       totals: { copying: 30, held: 3000 }, incoming: 30, outgoing: 0, records: 1200, records_total: 3000, bytes: 120000, eta_ms: 9000, paused: 0, silent: 3,

@@ -52,6 +52,9 @@ export function operatorSteps(browser, cluster) {
     ['properties are set; a refusal keeps the form, and the changes of others stay', async () => {
       await browser.openKeys('/sessions');
       await browser.press('Properties …');
+      await field('r').fill('Quorum');
+      await browser.press('Save');
+      await browser.sees('#property-notes', /Nothing is changed: property 'r': expected a number/);
       await field('r').fill('9');
       await browser.press('Save');
       await browser.sees('#property-notes', /Nothing is changed: r: /);
@@ -65,10 +68,10 @@ export function operatorSteps(browser, cluster) {
       await field('ttl_s').fill('30m');
       await browser.sees('#property-notes', /Only the latest concurrent version is kept/);
       await shootAll(browser, 'properties');
-      await cluster.atoll('bucket', 'set', 'sessions', '--pw', '1');
+      await cluster.atoll('bucket', 'set', 'sessions', '--pw', '3');
       await save();
       const { props, delete_wins: wins, regions } = await stored();
-      assert.deepEqual([props.r, props.ttl_s, props.reconciliation, props.pw, wins, regions], [1, 1800, 'lww', 1, true, 'none']);
+      assert.deepEqual([props.r, props.ttl_s, props.reconciliation, props.pr, props.pw, wins, regions], [1, 1800, 'lww', 2, 3, true, 'none']);
       await browser.sees('#key-words', /deletes win/);
       await browser.shoot('properties-saved');
       await browser.press('Properties …');

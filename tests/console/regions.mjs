@@ -3,11 +3,10 @@
 import assert from 'node:assert/strict';
 import { Browser, DESKTOP, PHONE } from './browser.mjs';
 import { Cluster } from './cluster.mjs';
-
-const [, , playwright, chromium, binary, screenshots] = process.argv;
+import { binary, run, tools } from './script.mjs';
 
 const cluster = await Cluster.start(binary, 2, 0, { secure: true, regions: 2 });
-const browser = await Browser.open({ playwright, chromium, screenshots }, cluster.router(), { ignoreHTTPSErrors: true });
+const browser = await Browser.open(tools, cluster.router(), { ignoreHTTPSErrors: true });
 const { page } = browser;
 
 const ROW = '#regions tbody tr';
@@ -100,32 +99,16 @@ const steps = [
     await browser.sees('#alarms li', /region-2 refuses some records/);
     await browser.sees(ROW, /● up · ▲ refusing/);
   }],
-  ['a key without the scope admin sees the regions, and changes nothing', async () => {
+  ['a key without the scope admin sees the regions, and is offered no changes', async () => {
     const reader = await cluster.newKey('reader', 'read', 'carts');
-    await cluster.until('taken over by the router', async () => (await page.request.get(`${browser.origin}/v1/ring`, { headers: { Authorization: `Bearer ${reader}` } })).ok());
     await browser.openKeys('/carts');
     await use(reader);
-    await browser.sees('dialog[open]', /The key does not allow this/);
-    await page.keyboard.press('Escape');
-    await browser.press('Make region-local …');
-    await browser.press('Make region-local');
-    await browser.sees('#bucket-outcome', /Nothing is changed: .*'admin'/);
+    await browser.sees('#key-words', /replicated to all regions/);
+    assert.equal(await page.locator('#bucket-home button').count(), 0);
     await browser.goTo('overview');
-    await browser.press('Forget region-2 …');
-    await browser.press('Forget');
-    await browser.sees('#regions .note', /Nothing is changed: .*'admin'/);
-    assert.deepEqual([await regionsOf('carts'), await linked()], ['all', true]);
-    browser.forgive();
-  }],
-  ['a router that does not tell of regions leaves the page as it was', async () => {
-    for (const [status, code] of [[404, 'unknown_route'], [403, 'forbidden']]) {
-      await page.route('**/v1/regions', (route) => route.fulfill({ status, contentType: 'application/problem+json', body: JSON.stringify({ status, code }) }));
-      await Promise.all([page.waitForResponse((answer) => answer.status() === status && answer.url().endsWith('/v1/regions')), use(await cluster.adminKey())]);
-      await browser.sees('#nodes tbody tr', /host-2/);
-      await browser.sees('#freshness', /live$/);
-      assert.equal(await page.locator('#regions:visible, dialog[open]').count(), 0);
-      await page.unroute('**/v1/regions');
-    }
+    await browser.sees(ROW, /^region-2/);
+    assert.equal(await page.locator('#regions button').count(), 0);
+    await use(await cluster.adminKey());
     browser.forgive();
   }],
   ['a region is forgotten only after a confirmation', async () => {
@@ -150,12 +133,4 @@ const steps = [
   }],
 ];
 
-let holds = false;
-try {
-  holds = await browser.walk(steps);
-  assert.deepEqual(browser.elsewhere, []);
-} finally {
-  await browser.close();
-  await cluster.stop();
-}
-process.exit(holds ? 0 : 1);
+await run(browser, cluster, steps);

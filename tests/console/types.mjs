@@ -30,6 +30,12 @@ export function typeSteps(browser, cluster) {
     return (await cluster.request(`/v1/kv/typed/${key}?as_change`)).text();
   }
 
+  // The same after another client has changed the key.
+  async function merged(key) {
+    await browser.press('Save');
+    return saved(key, 'Merge my edits with theirs');
+  }
+
   return [
     ['each type is listed, and shown with its value and expiry', async () => {
       for (const [type, [change]] of Object.entries(CHANGES)) await write('POST', type, change, type === 'map' ? '?ttl_s=3600' : '');
@@ -59,7 +65,7 @@ export function typeSteps(browser, cluster) {
       await browser.sees('#editor', '"book":{"set":5}');
       await browser.shoot('edit-map');
       await write('POST', 'map', '{"update":{"book":{"increment":10},"tags":{"add":["a"]}}}');
-      assert.equal(await saved('map'), '{"update":{"book":{"increment":15},"price":{"set":1.10},"tags":{"add":["a","b","c"]},"zip":{"set":5003}}}');
+      assert.equal(await merged('map'), '{"update":{"book":{"increment":15},"price":{"set":1.10},"tags":{"add":["a","b","c"]},"zip":{"set":5003}}}');
       assert.equal(await expires(), before);
       await browser.press('Edit');
       await field('expiry').selectOption('never');
@@ -73,7 +79,7 @@ export function typeSteps(browser, cluster) {
     }],
     ['an edit whose response is lost counts once', async () => {
       await edit('counter', '9007199254740995');
-      await page.route('**/v1/kv/typed/counter?*', async (route) => {
+      await page.route('**/v1/kv/typed/counter?keep_expiry*', async (route) => {
         await route.fetch();
         await route.abort();
       }, { times: 1 });
@@ -110,7 +116,7 @@ export function typeSteps(browser, cluster) {
       await field('text').fill('{"shirt":{"quantity":3}}');
       // Somebody else enters the same quantity.
       await write('POST', 'lines', '{"update":{"shirt":{"update":{"quantity":{"set":3},"size":{"set":"M"}}}}}');
-      assert.equal(await saved('lines'), '{"update":{"shirt":{"update":{"quantity":{"increment":3},"size":{"set":"M"}}}}}');
+      assert.equal(await merged('lines'), '{"update":{"shirt":{"update":{"quantity":{"increment":3},"size":{"set":"M"}}}}}');
       browser.forgive();
     }],
     ['a counter that is too busy to be assigned is changed by the difference', async () => {
@@ -118,7 +124,7 @@ export function typeSteps(browser, cluster) {
       for (let count = 0; count < 25; count += 1) await write('POST', 'busy', '{"increment":4}');
       await edit('busy', '0');
       for (let count = 0; count < 60; count += 1) await write('POST', 'busy', '{"increment":1}');
-      assert.equal(await saved('busy'), '{"increment":60}');
+      assert.equal(await merged('busy'), '{"increment":60}');
       assert.match(complaints.join(), /status of 409/);
       browser.forgive();
     }],

@@ -67,15 +67,13 @@ export function valueSteps(browser, cluster) {
       assert.equal(await stored('shop/lines'), 'one\r\nthree\r\n');
       assert.deepEqual(complaints, []);
     }],
-    ['an edit and a delete leave what was written since the read', async () => {
+    ['a delete leaves what was written since the read', async () => {
       await put('shop/race', '{"by":"nobody"}');
-      await edit('shop/race', '{"by":"console"}');
-      await overwrite('shop/race', '{"by":"other"}');
-      await save();
-      await browser.sees('#key-message', /kept as a sibling/);
+      await put('shop/race', '{"by":"other"}');
+      await browser.openKeys('/shop/race');
       await browser.sees('#versions-title', '2 siblings');
       await press('Delete …');
-      await browser.sees('dialog[open]', /deletes the 2 versions of race in shop/);
+      await browser.sees('dialog[open]', /deletes the 2 versions of race in shop.*after this page read the key are kept/);
       await browser.shoot('delete', {});
       await overwrite('shop/race', '{"by":"late"}');
       await press('Delete');
@@ -90,24 +88,6 @@ export function valueSteps(browser, cluster) {
       await field('text').fill('{"by":"again"}');
       await save('Create');
       assert.equal(await stored('shop/race'), '{"by":"again"}');
-      browser.forgive();
-    }],
-    ['where the last write wins, a newer value is not overwritten, and the expiry stays', async () => {
-      await put('visits/v?ttl_s=600', '1');
-      await edit('visits/v', '2');
-      await save();
-      const left = Date.parse((await get('visits/v')).headers.get('x-atoll-expires-at')) - Date.now();
-      assert.ok(left > 400_000 && left < 700_000, `not the day of the bucket: ${left} ms`);
-      await edit('visits/v', '3');
-      await overwrite('visits/v', '4');
-      await press('Save');
-      await browser.sees('#editor-trouble', /another client has written this key/);
-      assert.equal(await field('text').inputValue(), '3');
-      await press('Cancel');
-      await press('Delete …');
-      await press('Delete');
-      await browser.sees('#key-message', /another client has written this key/);
-      assert.equal(await stored('visits/v'), '4');
       browser.forgive();
     }],
     ['an object is created from a file in a new bucket, and never over another', async () => {

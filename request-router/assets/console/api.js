@@ -29,11 +29,11 @@ export class Failure extends Error {
   }
 }
 
-export const keyWanted = new EventTarget();
+// Tells that the router has refused the API key in use, or wants one.
+export const refusals = new EventTarget();
 
-// The response, whatever 2xx, 3xx or accepted status it has. Everything else throws a Failure. With `quiet` no API key
-// is asked for after a 403: the page says what is missing.
-export async function ask(path, { method = 'GET', headers = {}, json, body, accept = [], timeout = TIMEOUT_MS, quiet = false } = {}) {
+// The response, whatever 2xx, 3xx or accepted status it has. Everything else throws a Failure.
+export async function ask(path, { method = 'GET', headers = {}, json, body, accept = [] } = {}) {
   const head = new Headers(headers);
   // Marks the request as same-origin, even behind a proxy that rewrites the host.
   head.set('X-Atoll-Console', 'true');
@@ -49,17 +49,18 @@ export async function ask(path, { method = 'GET', headers = {}, json, body, acce
       cache: 'no-store',
       credentials: 'omit',
       redirect: 'error',
-      signal: AbortSignal.timeout(timeout),
+      signal: AbortSignal.timeout(TIMEOUT_MS),
     });
   } catch (error) {
-    if (error.name === 'TimeoutError') throw new Failure(`no response within ${timeout / 1000} s`);
+    if (error.name === 'TimeoutError') throw new Failure(`no response within ${TIMEOUT_MS / 1000} s`);
     throw new Failure('the router does not respond');
   }
   if (response.ok || response.status === 304 || response.status === 300 || accept.includes(response.status)) return response;
-  throw await failure(response, quiet);
+  if (response.status === 401 && secret === key.get()) refusals.dispatchEvent(new Event('refused'));
+  throw await failure(response);
 }
 
-async function failure(response, quiet) {
+async function failure(response) {
   const { status } = response;
   let problem = null;
   try {
@@ -68,9 +69,7 @@ async function failure(response, quiet) {
     // Not a problem document, so probably from a proxy. Use the status.
   }
   const said = problem?.detail ?? problem?.title ?? response.statusText;
-  const result = new Failure(said ? `${said} (${status}${problem?.code ? ` ${problem.code}` : ''})` : `status ${status}`, { status, code: problem?.code, problem });
-  if (result.wantsKey && !(quiet && status === 403)) keyWanted.dispatchEvent(new CustomEvent('wanted', { detail: result }));
-  return result;
+  return new Failure(said ? `${said} (${status}${problem?.code ? ` ${problem.code}` : ''})` : `status ${status}`, { status, code: problem?.code, problem });
 }
 
 export async function jsonOf(response) {

@@ -19,7 +19,7 @@ const COLUMNS = [
   { head: 'Time to live', by: (entry) => entry.props.ttl_s },
   { head: 'Touch interval', by: (entry) => touchInterval(entry.bucket) },
   { head: 'Change feed', by: (entry) => feed(entry.bucket) },
-  { head: 'Regions', by: (entry) => Number(atHome(entry.bucket)) },
+  { head: 'Regions', shown: () => hasRegions(), by: (entry) => Number(atHome(entry.bucket)) },
 ];
 
 const view = { order: new Order(COLUMNS), all: false };
@@ -36,7 +36,6 @@ const feed = (bucket) => sources.ring.data?.feeds?.[bucket]?.seconds ?? 0;
 const unlessOff = (seconds) => (seconds > 0 ? h('b', {}, duration(seconds * 1000)) : h('span.quiet', {}, 'off'));
 const life = (props) => (props.ttl_s > 0 ? duration(props.ttl_s * 1000) : 'unlimited');
 
-// Without regions, the last column is left out.
 const hasRegions = () => regions().length > 0 || homeBuckets().length > 0;
 
 // The buckets that this API key may see, or null while they are not known.
@@ -72,11 +71,10 @@ export function bucketTable(filter, rerender) {
     view.all = true;
     rerender();
   };
-  const { columns, ...head } = view.order.head(rerender);
   return [
     doubt() && note('warn', doubt()),
     table({
-      caption: 'Buckets', ...head, columns: hasRegions() ? columns : columns.slice(0, -1), rows: shown.map(row),
+      caption: 'Buckets', ...view.order.head(rerender), rows: shown.map(row),
       empty: filter ? 'No bucket matches. Press Enter to open it anyway.' : 'No bucket has objects yet. A bucket is created by its first write.',
     }),
     shown.length < matching.length && h('p', {}, h('button.plain', { type: 'button', onclick: showAll }, `Show all ${number(matching.length)}`)),
@@ -95,7 +93,7 @@ function row({ bucket, objects, bytes: size, props: own }) {
       h('a.entry.bucket', { href: address(bucket) }, bucket), number(known ? objects : null), bytes(known ? size : null),
       ...[({ n }) => number(n), quorums, reconciliation, ({ durability }) => durability, life].map(property),
       unlessOff(touchInterval(bucket)), unlessOff(feed(bucket)),
-      ...(hasRegions() ? [atHome(bucket) ? h('b', {}, 'region-local') : h('span.quiet', {}, 'all')] : []),
+      atHome(bucket) ? h('b', {}, 'region-local') : h('span.quiet', {}, 'all'),
     ],
   };
 }

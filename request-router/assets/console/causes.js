@@ -1,11 +1,14 @@
-// Current problems, one line each, with their impact.
+// Current problems, one line each. The router says what is wrong with a host, and what requests get.
 
-import { awayKind, hostProblems, isForgotten, nodes, regions, ring, sources } from './cluster.js';
+import { hostProblems, isForgotten, nodes, regions, sources } from './cluster.js';
 import { h, state } from './dom.js';
 import { duration, listed, number, plural } from './format.js';
 
 // Maximum links to other consoles shown on a removed host.
 const LINKS_MAX = 4;
+
+// Problems of hosts that are listed. The others are counted.
+const HOST_PROBLEMS_MAX = 6;
 
 // Clock skew above this is reported. The alert has the same threshold.
 const CLOCKS_APART_MS = 5000;
@@ -13,22 +16,9 @@ const CLOCKS_APART_MS = 5000;
 export const namesOf = (list) => listed(list.map((node) => node.name));
 
 // Members that this router does not reach.
-export const away = (byId) => [...byId.values()].filter((node) => node.reachable === false && node.status !== 'removed');
+export const away = (byId) => [...byId.values()].filter((node) => node.reachable === false);
 
 const verb = (list, one, several) => (list.length === 1 ? one : several);
-
-function awayWords(list) {
-  const ids = new Set(list.map((node) => node.node));
-  const now = ring();
-  const lacking = now ? now.partitions.filter((entries) => entries.some(({ node }) => ids.has(node))).length : 0;
-  const reports = (sources.hints.data?.nodes ?? []).flatMap((report) => report.report?.targets ?? []);
-  const waiting = reports.filter((target) => ids.has(target.node)).reduce((sum, target) => sum + target.hints, 0);
-  return [
-    h('b', {}, namesOf(list)), ` ${verb(list, 'does', 'do')} not respond`,
-    lacking > 0 && `: ${plural(lacking, 'partition')} ${lacking === 1 ? 'lacks' : 'lack'} a replica`,
-    waiting > 0 && `, ${plural(waiting, 'write')} ${waiting === 1 ? 'waits' : 'wait'} as hints`, '.',
-  ];
-}
 
 // The console of a removed host still works, but the cluster no longer uses that host's data.
 function removedWords(node, byId) {
@@ -41,8 +31,8 @@ function removedWords(node, byId) {
 // The router's sentence, with the host in bold and its commands as code.
 function problemWords({ name, detail }) {
   const [first, ...rest] = `${detail}.`.split('`');
-  const start = first.replace(/^(the|a) /, (word) => word.replace(/^./, (letter) => letter.toUpperCase()));
-  const at = start.indexOf(name);
+  const start = first.replace(/^(the|a|in) /, (word) => word.replace(/^./, (letter) => letter.toUpperCase()));
+  const at = name ? start.indexOf(name) : -1;
   const named = at < 0 ? [start] : [start.slice(0, at), h('b', {}, name), start.slice(at + name.length)];
   return [...named, ...rest.map((text, index) => (index % 2 === 0 ? h('code', {}, text) : text))];
 }
@@ -62,32 +52,26 @@ function regionWords(status) {
 }
 
 // `{key, kind, words}`, the worst first.
-export function causes() {
+function causes() {
   const { byId } = nodes();
   const all = [...byId.values()];
   const found = [];
   const add = (key, kind, words) => found.push({ key, kind, words });
+  for (const detail of sources.health.data?.request_failures ?? []) add(detail, 'bad', problemWords({ detail }));
   const removed = all.find((node) => node.status === 'removed');
   if (removed) add('removed', 'warn', removedWords(removed, byId));
-  const missing = away(byId);
-  if (missing.length > 0) add('away', awayKind(), awayWords(missing));
-  const present = all.filter((node) => node.reachable);
-  for (const problem of hostProblems()) {
-    if (problem.problem !== 'down' && problem.node !== removed?.node) add(`${problem.problem}-${problem.node}`, 'warn', problemWords(problem));
-  }
-  const slow = present.filter((node) => node.sight?.slow);
+  const problems = hostProblems().filter(({ node }) => node !== removed?.node);
+  for (const problem of problems.slice(0, HOST_PROBLEMS_MAX)) add(`${problem.problem}-${problem.node}`, 'warn', problemWords(problem));
+  if (problems.length > HOST_PROBLEMS_MAX) add('more', 'warn', [h('code', {}, 'atoll health'), ` lists all ${number(problems.length)} problems of hosts.`]);
+  const slow = all.filter((node) => node.reachable && node.sight?.slow);
   if (slow.length > 0) add('slow', 'warn', [h('b', {}, namesOf(slow)), ` ${verb(slow, 'is', 'are')} slow for ${verb(slow, 'its', 'their')} peers.`]);
-  const outdated = sources.health.data?.outdated ?? [];
-  if (outdated.length > 0) add('outdated', 'warn', [h('b', {}, listed(outdated)), ` ${verb(outdated, 'runs', 'run')} a release that cannot read counters, sets and maps.`]);
   const apart = sources.health.data?.clocks_apart_ms ?? 0;
   if (apart > CLOCKS_APART_MS) add('clocks', 'warn', [`Clocks differ by ${duration(apart)}: `, h('code', {}, 'atoll health'), ' names the host.']);
   for (const status of regions()) {
     const words = regionWords(status);
     if (words) add(`region-${status.region}`, 'warn', words);
   }
-  const lost = sources.health.data ? sources.health.data.partitions - sources.health.data.partitions_quorum_ok : 0;
-  if (lost > 0) add('quorum', 'bad', [h('b', {}, plural(lost, 'partition')), ` ${lost === 1 ? 'has' : 'have'} no quorum: reads from ${lost === 1 ? 'it' : 'them'} fail, and writes go to fallbacks.`]);
-  return found.sort((a, b) => Number(b.kind === 'bad') - Number(a.kind === 'bad'));
+  return found;
 }
 
 export const causeList = () => {

@@ -3,48 +3,65 @@
 import { Source, followVisibility } from './poll.js';
 
 let page = 'overview';
-const on = (...pages) => () => pages.includes(page);
+
+// `refusal`: why the router wants another API key, or null. Nothing is polled until there is one.
+export const login = { refusal: null };
+
+const scopes = () => sources.access.data?.scopes;
+export const isAdmin = () => scopes()?.includes('admin') ?? false;
+export const lacksAdmin = () => Boolean(scopes()) && !isAdmin();
+
+// A source is polled on these pages, or on all, once the API key is known to allow it.
+const on = (...pages) => () => Boolean(scopes()) && (pages.length === 0 || pages.includes(page));
+const forAdminOn = (...pages) => () => isAdmin() && on(...pages)();
 
 export const sources = {
-  health: new Source('health', 'v1/cluster/health', { every: 2000 }),
-  hints: new Source('hints', 'v1/hints', { every: 2000 }),
-  cluster: new Source('cluster', 'v1/cluster', { every: 3000 }),
-  ring: new Source('ring', 'v1/ring', { every: 3000, tagged: true }),
-  equal: new Source('equal', 'v1/anti-entropy?summary=true', { every: 5000 }),
-  exchange: new Source('exchange', 'v1/anti-entropy', { every: 5000, wanted: on('movement') }),
-  transfers: new Source('transfers', 'v1/transfers', { every: 3000, wanted: on('movement') }),
+  // The scope `admin` does not depend on the bucket.
+  access: new Source('access', 'v1/permissions?bucket=any', { every: 2000, wanted: () => login.refusal === null }),
+  health: new Source('health', 'v1/cluster/health', { every: 2000, wanted: on() }),
+  hints: new Source('hints', 'v1/hints', { every: 2000, wanted: forAdminOn('movement') }),
+  cluster: new Source('cluster', 'v1/cluster', { every: 3000, wanted: on() }),
+  ring: new Source('ring', 'v1/ring', { every: 3000, wanted: on(), tagged: true }),
+  equal: new Source('equal', 'v1/anti-entropy?summary=true', { every: 3000, wanted: forAdminOn() }),
+  exchange: new Source('exchange', 'v1/anti-entropy', { every: 3000, wanted: forAdminOn('movement') }),
+  transfers: new Source('transfers', 'v1/transfers', { every: 3000, wanted: forAdminOn('movement') }),
   stats: new Source('stats', 'v1/stats', { every: 1000, wanted: on('overview') }),
-  top: new Source('top', 'v1/admin/top', { every: 3000, wanted: on('traffic') }),
-  outcomes: new Source('outcomes', 'v1/admin/top?limit=1', { every: 3000, wanted: on('overview'), absent: {} }),
+  top: new Source('top', 'v1/admin/top', { every: 3000, wanted: forAdminOn('traffic') }),
+  outcomes: new Source('outcomes', 'v1/admin/top?limit=1', { every: 3000, wanted: forAdminOn('overview') }),
   load: new Source('load', 'v1/cluster/load', { every: 5000, wanted: on('overview') }),
-  peers: new Source('peers', 'v1/cluster/peers', { every: 5000 }),
-  hosts: new Source('hosts', 'v1/cluster/hosts', { every: 2000 }),
+  peers: new Source('peers', 'v1/cluster/peers', { every: 5000, wanted: on() }),
+  hosts: new Source('hosts', 'v1/cluster/hosts', { every: 2000, wanted: on() }),
   buckets: new Source('buckets', 'v1/buckets', { every: 5000, wanted: on('overview', 'keys') }),
   // This queries every worker. A region that was never linked is not in the ring.
   regions: new Source('regions', 'v1/regions', {
     every: 3000,
-    absent: [],
+    wanted: on(),
     idle: () => regions().length === 0 && links().every((link) => link.forgotten),
   }),
   plan: new Source('plan', 'v1/cluster/plan', {
     every: 5000,
-    wanted: () => page === 'membership' && (sources.cluster.data?.staged ?? 0) > 0,
+    wanted: () => forAdminOn('membership')() && (sources.cluster.data?.staged ?? 0) > 0,
   }),
 };
 
 // Display names of the sources.
 export const NAMES = {
-  health: 'health', hints: 'hints', cluster: 'members', ring: 'the ring', equal: 'anti-entropy status', exchange: 'exchanges',
+  access: 'permissions', health: 'health', hints: 'hints', cluster: 'members', ring: 'the ring', equal: 'anti-entropy status', exchange: 'exchanges',
   transfers: 'moves', stats: 'request rates', load: 'node load', peers: 'peer latencies', plan: 'the plan',
   top: 'traffic', outcomes: 'failure rates', hosts: 'disks and releases', buckets: 'buckets', regions: 'regions',
 };
 
-export function start() {
-  followVisibility(Object.values(sources));
-  for (const source of Object.values(sources)) source.now();
+followVisibility(Object.values(sources));
+
+// Drops what the previous API key has seen, and begins again.
+export function restart(refusal = null) {
+  login.refusal = refusal;
+  for (const source of Object.values(sources)) source.forget();
+  show();
 }
 
-export function show(next) {
+// Polls the sources that a page needs.
+export function show(next = page) {
   page = next;
   for (const source of Object.values(sources)) {
     if (source.wanted()) source.wake();
@@ -90,20 +107,20 @@ export function listOf(owners, partition, n) {
   return list;
 }
 
-let memory = { tag: null, ring: null };
+let memory = { data: null, ring: null };
 
 // The ring as it is drawn: for every partition its first N nodes and whether they hold it.
 export function ring() {
-  const { data, etag } = sources.ring;
+  const { data } = sources.ring;
   if (!data) return null;
-  if (memory.tag === etag && memory.ring) return memory.ring;
+  if (memory.data === data) return memory.ring;
   const ids = data.nodes.map((node) => node.id);
   const holds = new Map(data.nodes.map((node) => [node.id, partitionSet(node.holds)]));
   const owners = data.owners.map((index) => (index === null ? null : ids[index]));
   const n = data.spacing;
   const partitions = owners.map((_, partition) =>
     listOf(owners, partition, n).map((node) => ({ node, holds: holds.get(node)?.(partition) ?? false })));
-  memory = { tag: etag, ring: { version: data.version, partitions, owners, n } };
+  memory = { data, ring: { version: data.version, partitions, owners, n } };
   return memory.ring;
 }
 
@@ -117,24 +134,18 @@ export function nodes() {
     rank[a.status] - rank[b.status] || a.name.localeCompare(b.name, 'en', { numeric: true }) || (a.node < b.node ? -1 : 1));
   // A colour stays with its node as long as the page does.
   for (const node of sorted) if (!colors.has(node.node)) colors.set(node.node, colorAt(colors.size));
-  const reports = new Map((sources.hints.data?.nodes ?? []).map((node) => [node.node, node]));
+  const down = new Set(hostProblems().filter(({ problem }) => problem === 'down').map(({ node }) => node));
   const sights = new Map((sources.peers.data?.nodes ?? []).map((node) => [node.node, node]));
   const hosts = new Map((sources.hosts.data?.nodes ?? []).map((node) => [node.node, node]));
   const zones = [...new Set(sorted.map((node) => node.zone).filter(Boolean))].sort();
   for (const node of sorted) {
-    const said = reports.get(node.node);
     byId.set(node.node, {
       ...node,
       color: colors.get(node.node),
       zoneColor: node.zone ? zoneColor(zones.indexOf(node.zone), zones.length) : 'var(--line)',
-      // Candidates are not asked.
-      reachable: said ? said.reachable : null,
-      refused: said?.refused ?? null,
-      hints: said?.report ?? null,
+      reachable: sources.health.data && storesData(node) ? !down.has(node.node) : null,
       sight: sights.get(node.node) ?? null,
       usage: hosts.get(node.node)?.report ?? null,
-      // An earlier release lacks this route.
-      outdated: ['unknown_route', 'not_found'].includes(hosts.get(node.node)?.refused),
     });
   }
   return { byId, zones: zones.map((zone, index) => ({ zone, color: zoneColor(index, zones.length) })) };
@@ -142,14 +153,10 @@ export function nodes() {
 
 const colors = new Map();
 
-// The nodes that store data.
-export const hostsOf = (byId) => [...byId.values()].filter((node) => node.status === 'member' || node.status === 'leaving');
+const storesData = (node) => node.status === 'member' || node.status === 'leaving';
+export const hostsOf = (byId) => [...byId.values()].filter(storesData);
 
-// A node that is down is critical only if some partition has lost its quorum.
-export const awayKind = () => {
-  const now = sources.health.data;
-  return now && now.partitions_quorum_ok < now.partitions ? 'bad' : 'warn';
-};
+export const hasZones = () => sources.ring.data?.nodes.some((node) => node.zone && node.status !== 'removed') ?? false;
 
 export const nameOf = (id, byId) => byId.get(id)?.name ?? sources.ring.data?.nodes.find((node) => node.id === id)?.name ?? id;
 

@@ -37,18 +37,17 @@ export const isOpen = () => dialog.open;
 
 export const confirm = (title, content, action, kind) => form(title, content, { action, kind, submit: () => true });
 
-// Asks for an API key. True where it was changed.
+// Asks for an API key. False if the user has cancelled.
 export async function askForKey(why) {
-  const known = key.get();
   const field = h('input', { type: 'password', name: 'key', autocomplete: 'off', spellcheck: 'false', autofocus: true, pattern: '[ -~]*', title: 'An API key has only ASCII characters' });
-  field.value = known ?? '';
+  field.value = key.get() ?? '';
   const content = [
     why && h('p.note.warn', {}, why),
     h('label', {}, 'API key', field),
     h('p.quiet.small', {}, 'Sent as a bearer token with every request from this tab, and discarded when the tab is closed. Membership needs the scope ', h('code', {}, 'admin'), ', and reading values needs ', h('code', {}, 'read'), '. Leave it empty to send none.'),
   ];
   const typed = await form('API key', content, { action: 'Use this key', submit: (element) => ({ text: element.elements.key.value.trim() }) });
-  if (typed === null || typed.text === (known ?? '')) return false;
+  if (typed === null) return false;
   key.set(typed.text);
   return true;
 }

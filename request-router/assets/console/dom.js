@@ -75,19 +75,20 @@ function attributes(old, fresh) {
 }
 
 // A table with real rows and cells; on narrow screens each row becomes a block of labelled lines.
-// `columns`: {head, label?, num?, sort?}; `rows`: {key, cells, attributes?}.
+// `columns`: {head, label?, num?, sort?, shown?}; `rows`: {key, cells, attributes?}.
 export function table({ caption, columns, rows, empty, sorted, onsort, compact }) {
+  const isShown = (_, index) => columns[index].shown?.() ?? true;
   const head = columns.map((column, index) => {
     const direction = sorted?.column === index ? (sorted.down ? 'descending' : 'ascending') : column.sort ? 'none' : null;
     const label = column.sort && onsort
       ? h('button.sort', { type: 'button', onclick: () => onsort(index) }, column.head, h('span', { 'aria-hidden': 'true' }, { ascending: ' ▲', descending: ' ▼', none: '' }[direction]))
       : column.head;
     return h('th', { scope: 'col', role: 'columnheader', 'aria-sort': direction, class: column.num ? 'num' : '' }, label);
-  });
+  }).filter(isShown);
   const body = rows.map(({ key: rowKey, cells, attributes: more }) =>
     h('tr', { role: 'row', 'data-key': rowKey, ...more },
-      cells.map((cell, index) => h('td', { role: 'cell', class: columns[index].num ? 'num' : '', 'data-label': columns[index].label ?? columns[index].head }, cell))));
-  if (rows.length === 0) body.push(h('tr', { role: 'row' }, h('td.quiet', { role: 'cell', colspan: columns.length }, empty ?? 'Nothing.')));
+      cells.map((cell, index) => h('td', { role: 'cell', class: columns[index].num ? 'num' : '', 'data-label': columns[index].label ?? columns[index].head }, cell)).filter(isShown)));
+  if (rows.length === 0) body.push(h('tr', { role: 'row' }, h('td.quiet', { role: 'cell', colspan: head.length }, empty ?? 'Nothing.')));
   return h('table', { role: 'table', class: compact ? 'cards compact' : 'cards' },
     h('caption', { class: 'visually-hidden' }, caption),
     h('thead', { role: 'rowgroup' }, h('tr', { role: 'row' }, head)),

@@ -6,7 +6,7 @@ import { VERBATIM, h, put } from './dom.js';
 import { bytes, duration, plural } from './format.js';
 import { compact, indented, parse, treeOf } from './json.js';
 import { fromText } from './names.js';
-import { Writer, expiryOf, propsOf, read, refusalWords } from './stored.js';
+import { Conflict, Writer, expiryOf, refusalWords } from './stored.js';
 
 const JSON_TYPE = /^application\/([^;]*\+)?json\s*(;|$)/i;
 
@@ -46,23 +46,21 @@ function metaOf(text) {
   return entries;
 }
 
-function expiryChoices(found, props, type) {
+function expiryChoices(found) {
   const kept = found && expiryOf(found);
-  const ofBucket = props?.ttl_s > 0;
-  const left = kept && duration(Date.parse(kept) - Date.now());
-  const usual = ofBucket ? `after ${duration(props.ttl_s * 1000)} (bucket default)` : props ? 'never' : 'bucket default';
-  return [['keep', kept ? `${found.count > 1 ? 'with the last sibling' : 'as before'}, in ${left}` : usual], kept && (type || !ofBucket) && ['never', 'never'], ['after', 'after …']].filter(Boolean);
+  const now = kept ? `in ${duration(Date.parse(kept) - Date.now())}` : 'never';
+  return [['keep', found ? `${found.count > 1 ? 'with the last sibling' : 'unchanged'} (${now})` : 'bucket default'], ['never', 'never'], ['after', 'after …']];
 }
 
 export class Editor {
   #writer = null;
   #assigns = true;
 
-  // To edit: `found` is the read, `version` the one to begin with, `props` those of the bucket.
+  // To edit: `found` is the read, `version` the one to begin with.
   // To create: `bucket` and `key` are proposals. `ondone(bucket, key)` follows a write.
-  constructor({ found = null, version = NEW_VERSION, props = null, bucket = '', key = '', ondone, oncancel }) {
+  constructor({ found = null, version = NEW_VERSION, bucket = '', key = '', ondone, oncancel }) {
     Object.assign(this, { found, version, ondone, draft: draftOf(version) });
-    if (found) this.#writer = new Writer(found, props);
+    if (found) this.#writer = new Writer(found);
     const several = found?.count > 1;
     const title = several ? `Merge, starting from version ${found.versions.indexOf(version) + 1}` : found ? `Edit the ${version.type ?? 'value'}` : 'New object';
     this.form = h('form.card.editor', { id: 'editor', 'aria-labelledby': 'editor-title', onsubmit: (event) => this.#submit(event), oninput: (event) => this.#update(event.target) },
@@ -70,7 +68,7 @@ export class Editor {
         several && h('p.quiet.small', {}, 'This is one complete version. Add anything you want to keep from the others.')),
       !found && this.#placeFields(bucket, key),
       this.#valueFields(),
-      this.#settingFields(props),
+      this.#settingFields(),
       h('p.bad-text', { id: 'editor-trouble', role: 'alert' }),
       h('div.buttons', {},
         h('button.plain', { type: 'button', onclick: oncancel }, 'Cancel'),
@@ -103,12 +101,12 @@ export class Editor {
     ];
   }
 
-  #settingFields(props) {
-    const { contentType, meta, type } = this.version;
+  #settingFields() {
+    const { contentType, meta } = this.version;
     return [
       h('div.line-form', {},
         h('label', { 'data-part': 'plain' }, 'Content type', h('input', { name: 'contentType', value: contentType, pattern: '[ -~]*', ...VERBATIM })),
-        h('label', {}, 'Expires', h('select', { name: 'expiry' }, expiryChoices(this.found, props, type).map(([name, words]) => h('option', { value: name }, words)))),
+        h('label', {}, 'Expires', h('select', { name: 'expiry' }, expiryChoices(this.found).map(([name, words]) => h('option', { value: name }, words)))),
         h('label', { 'data-part': 'ttl' }, 'Time to live', h('input', { name: 'ttl', placeholder: '90s, 30m, 12h or 7d', pattern: '\\s*\\d.*', ...VERBATIM }))),
       h('label', { 'data-part': 'plain' }, 'Metadata', h('textarea', { name: 'meta', rows: Math.max(2, meta.length + 1), placeholder: 'name: value', ...VERBATIM }, meta.map((entry) => entry.join(': ')).join('\n'))),
     ];
@@ -145,7 +143,7 @@ export class Editor {
     if (!this.#type) return `The ${bytes(this.version.bytes.length)} of this value cannot be edited as text. They stay as they are, unless you choose a file.`;
     try {
       const change = this.#change();
-      return change === null ? 'Only your edits are sent, so concurrent changes are preserved.' : ['Sends the change ', h('code.block', {}, change)];
+      return change === null ? 'Only your edits are sent.' : ['Sends the change ', h('code.block', {}, change)];
     } catch (error) {
       return this.fields.text.value.trim() ? `Cannot save: ${error.message}.` : 'Type its value as JSON.';
     }
@@ -181,23 +179,31 @@ export class Editor {
     return new TextEncoder().encode(this.draft.stored(typed));
   }
 
-  // A new key is read first: if it was deleted, the write needs that context.
-  async #writerOfNewKey() {
+  #writerOfNewKey() {
     const [bucket, key] = [this.fields.bucket.value.trim(), fromText(this.fields.key.value)];
     if (key === '.' || key === '..') throw new RangeError('this key cannot be used in a URL');
     if (this.#writer?.found.bucket === bucket && this.#writer.found.key === key) return this.#writer;
-    const [found, props] = await Promise.all([read(bucket, key), propsOf(bucket)]);
-    if (found.count > 0) throw new RangeError('this key exists');
-    return new Writer(found, props);
+    return new Writer({ bucket, key, count: 0, versions: [] });
   }
 
   async #write() {
-    const { expiry, ttl: time, contentType: typeField, meta } = this.fields;
+    const { expiry, ttl: time, contentType, meta } = this.fields;
     const ttl = expiry.value === 'after' ? time.value.trim() : expiry.value;
-    const contentType = typeField.value.trim();
-    const content = this.#type ? this.#change() : { bytes: await this.#bytes(contentType), contentType, meta: metaOf(meta.value), ttl };
-    if (!this.found) this.#writer = await this.#writerOfNewKey();
-    await (this.#type ? this.#sendChange(content, ttl) : this.#writer.put(content));
+    if (!this.found) this.#writer = this.#writerOfNewKey();
+    if (this.#type) return this.#sendChange(this.#change(), ttl);
+    const isEdited = (field) => !this.found || field.value !== field.defaultValue;
+    const edited = { ...(isEdited(contentType) && { contentType: contentType.value.trim() }), ...(isEdited(meta) && { meta: metaOf(meta.value) }) };
+    return this.#writer.put(await this.#bytes(contentType.value.trim()), edited, this.found?.versions.indexOf(this.version), ttl);
+  }
+
+  #remedy(error) {
+    const merge = () => {
+      this.#writer.merges = true;
+      this.form.requestSubmit();
+    };
+    if (error.canMerge) return h('button', { type: 'button', onclick: merge }, 'Merge my edits with theirs');
+    if (error instanceof Conflict && this.found) return 'Copy what you need, then cancel to see the key as it is now.';
+    return error.wantsKey && h('button', { type: 'button', 'data-act': 'key' }, 'Use another key');
   }
 
   async #submit(event) {
@@ -210,7 +216,7 @@ export class Editor {
       if (this.form.isConnected) this.ondone(this.#writer.found.bucket, this.#writer.found.key);
     } catch (error) {
       if (!(error instanceof Failure || error instanceof RangeError)) console.error(error);
-      put(trouble, refusalWords(error, this.found), error.wantsKey && [' ', h('button', { type: 'button', 'data-act': 'key' }, 'Use another key')]);
+      put(trouble, refusalWords(error), ' ', this.#remedy(error));
       this.fields.save.disabled = false;
       this.fields.save.focus();
     }

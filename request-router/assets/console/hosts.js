@@ -24,7 +24,7 @@ const COLUMNS = [
 
 const view = { order: new Order(COLUMNS), all: false };
 
-const releaseOf = (node) => node.usage?.version ?? (node.outdated ? 'earlier' : null);
+const releaseOf = (node) => node.usage?.version;
 
 // Unlike the share of `df`, it has the blocks that the file system reserves: Atoll cannot write them.
 const usedPercent = (usage) => (usage?.disk_bytes > 0 ? 100 * (1 - usage.free_bytes / usage.disk_bytes) : null);

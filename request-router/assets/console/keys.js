@@ -2,7 +2,7 @@
 // key, or the form for a new one.
 
 import { bucketTable, bucketWords, summaryWords } from './buckets.js';
-import { sources } from './cluster.js';
+import { isAdmin, sources } from './cluster.js';
 import { VERBATIM, h, put } from './dom.js';
 import { Editor } from './editor.js';
 import { focusName, leave, list } from './listing.js';
@@ -28,7 +28,7 @@ export function build(root) {
 export function render() {
   const { bucket } = placeOf(location.hash);
   put(part('key-words'), bucket ? bucketWords(bucket) : summaryWords());
-  put(part('bucket-home'), part('key-form') && [homeButton(bucket), propertiesButton(bucket)]);
+  put(part('bucket-home'), part('key-form') && isAdmin() && [homeButton(bucket), propertiesButton(bucket)]);
   put(part('bucket-outcome'), outcomeNote(), savedNotes());
   if (part('bucket-table')) put(part('bucket-table'), bucketTable(part('bucket-filter').value.trim().toLowerCase(), render));
 }
@@ -102,8 +102,7 @@ function bucketsCard() {
   const onsubmit = (event) => {
     event.preventDefault();
     const typed = part('bucket-filter').value.trim().toLowerCase();
-    const names = [...part('bucket-table').querySelectorAll('a.bucket')].map((link) => link.textContent);
-    if (typed) open(address(names.length === 1 ? names[0] : typed));
+    if (typed) open(address(typed));
   };
   return h('section.card', { 'aria-label': 'Buckets' },
     h('form.toolbar', { onsubmit },

@@ -20,7 +20,6 @@ const BY_NAME = ' A key can still be opened by its name.';
 const TROUBLE = {
   absence_unconfirmed: 'Too few replicas of some keys respond, so keys could be missing here.',
   not_ready: `The key index is not built yet. Each host builds its own after an upgrade.${BY_NAME}`,
-  forbidden: `This API key may not list the keys of this bucket: it needs the scope 'list'.${BY_NAME}`,
   overloaded: 'Too many listings are running. Try again in a moment.',
 };
 
@@ -57,7 +56,7 @@ async function load(starts = view.starts) {
 
 function askForKeys({ bucket, prefix, incompleteOk }, parameters) {
   const query = Object.entries({ prefix, notfound_ok: Boolean(incompleteOk), ...parameters }).map(([name, value]) => `${name}=${encode(String(value))}`);
-  return askJson(`v1/kv/${encodeURIComponent(bucket)}?${query.join('&')}&${PATIENCE}`, { quiet: true });
+  return askJson(`v1/kv/${encodeURIComponent(bucket)}?${query.join('&')}&${PATIENCE}`);
 }
 
 // Asks for the details of each run of keys between folders, so that nothing within a folder is read.
@@ -207,7 +206,7 @@ function trouble({ failure, complete, undescribed }) {
       : h('div.note.warn', {}, h('p', {}, `Size, age, expiry and siblings are missing: ${undescribed.message}.`), button('Try again', again(false)));
   }
   if (!failure) return !complete && h('div.note.warn', {}, h('p', {}, 'Keys may be missing: too few replicas of some keys respond.'), button('Try again', again(false)));
-  const known = TROUBLE[failure.code];
+  const known = failure.status === 403 ? `The keys cannot be listed: ${failure.message}.` : TROUBLE[failure.code];
   return h('div.note', { class: known ? 'warn' : 'bad' }, h('p', {}, known ?? failure.message),
     h('div.buttons', {},
       failure.code === 'absence_unconfirmed' && button('List them anyway', again(true)),

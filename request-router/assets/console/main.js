@@ -1,7 +1,7 @@
 // Puts the page together: which part is in view, and drawing it when something has changed.
 
-import { key, keyWanted } from './api.js';
-import { sources, show, start } from './cluster.js';
+import { key, refusals } from './api.js';
+import { lacksAdmin, login, restart, show, sources } from './cluster.js';
 import { askForKey, isOpen } from './dialog.js';
 import { h, put } from './dom.js';
 import * as keys from './keys.js';
@@ -15,10 +15,10 @@ import * as traffic from './traffic.js';
 
 const PAGES = {
   overview: { title: 'Overview', part: overview },
-  traffic: { title: 'Traffic', part: traffic },
-  movement: { title: 'Movement', part: movement },
+  traffic: { title: 'Traffic', part: traffic, forAdmin: true },
+  movement: { title: 'Movement', part: movement, forAdmin: true },
   keys: { title: 'Keys', part: keys },
-  membership: { title: 'Membership', part: membership },
+  membership: { title: 'Membership', part: membership, forAdmin: true },
 };
 
 const content = document.getElementById('content');
@@ -47,11 +47,19 @@ function open() {
   current = page;
   content.replaceChildren(h('h2.visually-hidden', {}, PAGES[page].title));
   PAGES[page].part.build(content, words);
-  put(document.getElementById('pages'), Object.entries(PAGES).map(([name, { title }]) =>
-    h('li', { 'data-key': name }, h('a', { href: `#${name}`, 'aria-current': name === page ? 'page' : null }, title))));
   show(page);
+  showPages();
   draw();
   if (moved) content.focus({ preventScroll: true });
+}
+
+// Links to the pages that the API key may see. Another page can still be opened by its address.
+function showPages() {
+  put(document.getElementById('pages'), Object.entries(PAGES).filter(([, { forAdmin }]) => !forAdmin || !lacksAdmin()).map(([name, { title }]) =>
+    h('li', { 'data-key': name }, h('a', { href: `#${name}`, 'aria-current': name === current ? 'page' : null }, title))));
+  const isDenied = Boolean(PAGES[current].forAdmin) && lacksAdmin();
+  document.getElementById('denied').hidden = !isDenied;
+  content.hidden = isDenied || login.refusal !== null;
 }
 
 let planned = false;
@@ -63,14 +71,15 @@ function draw() {
   requestAnimationFrame(() => {
     planned = false;
     showStatus();
+    showPages();
     PAGES[current].part.render();
   });
 }
 
 changes.addEventListener('change', ({ detail }) => {
   remember(detail);
-  // A plan is there as soon as something is staged.
-  if (detail === 'cluster' && sources.plan.wanted()) sources.plan.wake();
+  // These decide which other sources are wanted.
+  if (detail === 'access' || detail === 'cluster') show();
   if (detail === 'ring') sources.regions.hurry();
   draw();
 });
@@ -80,21 +89,19 @@ setInterval(() => {
   if (!document.hidden) draw();
 }, 1000);
 
-async function typeKey(why) {
-  if (isOpen()) return;
-  if (await askForKey(why)) {
-    refused = 0;
-    for (const source of Object.values(sources)) source.now();
-    keys.again();
-  }
+async function typeKey() {
+  if (isOpen() || !(await askForKey(login.refusal))) return;
+  restart();
+  keys.again();
 }
 
-// Prompt only once; afterwards the user can use the button.
-let refused = 0;
-keyWanted.addEventListener('wanted', ({ detail }) => {
-  refused += 1;
-  const unauthorized = key.get() ? 'This API key is wrong, expired or revoked.' : 'This cluster requires an API key.';
-  if (refused === 1) typeKey(detail.status === 401 ? unauthorized : `The key does not allow this: ${detail.message}`);
+// The router does not say why it refuses a key. One that has worked is not mistyped.
+refusals.addEventListener('refused', () => {
+  if (login.refusal !== null) return;
+  const ofKey = sources.access.data ? 'This API key has been revoked, or has expired.' : 'This API key is wrong, expired or revoked.';
+  restart(key.get() ? ofKey : 'This cluster requires an API key.');
+  draw();
+  typeKey();
 });
 
 document.addEventListener('click', (event) => {
@@ -108,4 +115,3 @@ document.addEventListener('click', (event) => {
 
 addEventListener('hashchange', open);
 open();
-start();

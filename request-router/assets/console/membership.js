@@ -18,6 +18,7 @@ const KINDS = {
 };
 
 let kind = 'join';
+// Builds the note on the last action. Drawing consumes the elements, so each draw needs new ones.
 let message = null;
 let busy = false;
 
@@ -34,7 +35,7 @@ export function build(root, [wanted] = []) {
 
 export function render() {
   put(document.getElementById('stage-form'), stageForm());
-  put(document.getElementById('membership-message'), message);
+  put(document.getElementById('membership-message'), message?.());
   put(document.getElementById('plan'), plan());
 }
 
@@ -83,7 +84,7 @@ function stage(event) {
   event.preventDefault();
   act(async () => {
     const { staged } = await askJson('v1/cluster/stage', { method: 'POST', json: change(event.target) });
-    message = note('ok', `Staged; ${plural(staged.length, 'change')} in total.`);
+    message = () => note('ok', `Staged; ${plural(staged.length, 'change')} in total.`);
     return staged.length;
   });
 }
@@ -98,12 +99,12 @@ async function act(action) {
     staged = await action();
   } catch (error) {
     if (!(error instanceof Failure)) console.error(error);
-    message = note('bad', error.message);
+    message = () => note('bad', error.message);
   }
   busy = false;
-  sources.cluster.anew((data) => { data.staged = staged ?? data.staged; });
+  if (sources.cluster.data) sources.cluster.data.staged = staged ?? sources.cluster.data.staged;
   if (staged === 0) sources.plan.data = null;
-  sources.plan.anew();
+  for (const name of ['cluster', 'plan']) sources[name].now();
   render();
 }
 
@@ -144,12 +145,13 @@ async function commitPlan() {
   act(async () => {
     try {
       const { version } = await askJson('v1/cluster/commit', { method: 'POST', headers: { 'If-Match': `"${looked.plan}"` } });
-      message = note('ok', `Committed: ring ${version.split('-')[0]}. `, h('a', { href: '#movement' }, 'View transfers'), '.');
+      message = () => note('ok', `Committed: ring ${version.split('-')[0]}. `, h('a', { href: '#movement' }, 'View transfers'), '.');
+      if (sources.cluster.data) sources.cluster.data.partitions_pending += looked.moves_total;
       for (const name of ['ring', 'health']) sources[name].now();
       return 0;
     } catch (error) {
       if (error.status !== 412) throw error;
-      message = note('warn', 'Nothing was committed: the plan has changed. Review the new plan below.');
+      message = () => note('warn', 'Nothing was committed: the plan has changed. Review the new plan below.');
       return undefined;
     }
   });
@@ -160,7 +162,7 @@ async function dropAll() {
   if (!(await confirm('Discard staged changes?', h('p', {}, `${plural(staged, 'staged change')}, including any from other users, will be discarded. The cluster is not changed.`), 'Discard', 'danger'))) return;
   act(async () => {
     await ask('v1/cluster/stage', { method: 'DELETE' });
-    message = note('ok', 'Staged changes discarded.');
+    message = () => note('ok', 'Staged changes discarded.');
     return 0;
   });
 }

@@ -1,7 +1,7 @@
 // Rebalancing, hinted handoff and anti-entropy status.
 
 import { away } from './causes.js';
-import { awayKind, nameOf, nodes, sources } from './cluster.js';
+import { nameOf, nodes, sources } from './cluster.js';
 import { h, note, put, state, swatch, table } from './dom.js';
 import { ago, bytes, duration, number, plural } from './format.js';
 
@@ -88,8 +88,11 @@ function moves(byId) {
   ];
 }
 
+// The workers learn of a new ring later than the membership agent and the router.
+const isPending = () => sources.cluster.data?.partitions_pending > 0 || sources.health.data?.pending_moves > 0;
+
 function moveWords(data) {
-  if (data.incoming === 0 && data.outgoing === 0) return `no transfers; ${plural(data.totals.held ?? 0, 'replica')} held`;
+  if (data.incoming === 0 && data.outgoing === 0) return isPending() ? '' : `no transfers; ${plural(data.totals.held ?? 0, 'replica')} held`;
   const left = data.eta_ms === undefined ? '' : `, about ${duration(data.eta_ms)} left`;
   return `${number(data.incoming)} to copy, ${number(data.outgoing)} to release${left}`;
 }
@@ -98,6 +101,7 @@ function moveWords(data) {
 function busy(data, byId) {
   const rows = data.nodes.filter(({ report }) => report && Object.entries(report.totals).some(([name, count]) => name !== 'held' && count > 0));
   const whose = data.silent ? 'Every node that responds' : 'Every node';
+  if (rows.length === 0 && isPending()) return h('p', {}, state('wait', 'Transfers are pending. No worker reports them at the moment.'));
   if (rows.length === 0) return h('p', {}, state('ok', `${whose} has exactly the partitions assigned to it.`));
   return table({
     caption: 'Transfers by node',
@@ -159,7 +163,7 @@ function exchanges(byId) {
                 : peers.some((peer) => peer.running) ? state('wait', 'running') : last ? ago(last) : h('span.quiet', {}, 'not yet'),
               number(peers.length), number(said.keys_behind), number(peers.reduce((sum, peer) => sum + peer.keys_repaired, 0)),
             ]
-            : [node(report.node, byId), state(report.reachable ? 'warn' : awayKind(), report.refused ?? 'no response'), '–', '–', '–', '–'],
+            : [node(report.node, byId), state('warn', report.refused ?? 'no response'), '–', '–', '–', '–'],
         };
       }),
     }),

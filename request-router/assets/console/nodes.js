@@ -1,15 +1,15 @@
 // The node table: membership state, partitions and load.
 
-import { awayKind, hostProblems, sources } from './cluster.js';
+import { hasZones, hostProblems, sources } from './cluster.js';
 import { Order, h, state, swatch, table } from './dom.js';
-import { bytes, deviation, latency, number, plural, rate, short } from './format.js';
+import { deviation, latency, number, plural, rate, short } from './format.js';
 
 const WINDOWS = { 60: 'last minute', 1800: 'last 30 minutes' };
 
 // A column is sorted by `by`, where it has one.
 const COLUMNS = [
   { head: 'Node', by: (node) => node.name },
-  { head: 'Zone', by: (node) => node.zone ?? '' },
+  { head: 'Zone', shown: hasZones, by: (node) => node.zone ?? '' },
   { head: 'State', by: (node) => node.status },
   { head: 'Reachable', by: (node) => Number(node.reachable ?? -1) },
   { head: 'p99 seen by peers', num: true, by: (node) => node.sight?.p99_us ?? -1 },
@@ -34,7 +34,7 @@ export function nodeTable(byId, rerender, highlightNode) {
   return [
     h('div.card-head', {},
       h('h2', { id: 'nodes-title' }, 'Nodes'),
-      all > 8 && h('label.filter', {}, h('span.visually-hidden', {}, 'Show nodes with'), h('input', { type: 'search', placeholder: 'Name, zone or state', 'data-own': '', oninput: (event) => { view.filter = event.target.value; rerender(); } })),
+      all > 8 && h('label.filter', {}, h('span.visually-hidden', {}, 'Show nodes with'), h('input', { type: 'search', placeholder: hasZones() ? 'Name, zone or state' : 'Name or state', 'data-own': '', oninput: (event) => { view.filter = event.target.value; rerender(); } })),
       windowChoice(rerender)),
     h('p.quiet.small', { class: 'evenness' }, evenness(window)),
     table({
@@ -83,13 +83,11 @@ export function reach(node) {
   if (node.status === 'candidate') return state('none', 'not checked', 'Candidates store no data, so they are not checked');
   if (node.status === 'removed') return state('none', 'not checked', 'It is no longer in the cluster');
   if (node.reachable === null) return state('wait', 'asking');
-  if (!node.reachable) return state(awayKind(), 'unreachable');
-  if (node.refused) return state('warn', node.refused, 'It returned an error');
-  const found = hostProblems().find(({ node: id, problem }) => id === node.node && problem !== 'down');
+  if (!node.reachable) return state('warn', 'unreachable');
+  const found = hostProblems().find(({ node: id }) => id === node.node);
   if (found) return state('warn', found.problem.replace('_', ' '), found.detail);
   if (node.sight?.slow) return state('warn', 'slow', slowWords(node.sight));
-  const kept = node.hints?.hints;
-  return state('ok', 'reachable', kept ? `keeps ${plural(kept, 'hint')} for others, ${bytes(node.hints.bytes)}` : null);
+  return state('ok', 'reachable');
 }
 
 const slowWords = ({ p99_us: p99, slow_for: slow, observers }) =>

@@ -9,7 +9,7 @@ import { differingFields, differingLines } from './merge.js';
 import { address, encode, folderOf, shortened, shown, textOf } from './names.js';
 import { seen } from './poll.js';
 import { placement } from './replicas.js';
-import { PATIENCE, Writer, propsOf, read, refusalWords } from './stored.js';
+import { Conflict, PATIENCE, Writer, deleteRule, read, refusalWords } from './stored.js';
 import { download, facts, isIndented, value } from './value.js';
 
 // Siblings of which the values are shown.
@@ -17,6 +17,13 @@ const SHOWN_SIBLINGS_MAX = 12;
 
 // Fields that are named above siblings. All are marked.
 const NAMED_FIELDS_MAX = 12;
+
+// By the rule of `deleteRule`.
+const OTHER_WRITES = {
+  keeps: 'Writes made after this page read the key are kept.',
+  stops: 'If another client has changed the value since this page read it, nothing is deleted.',
+  deletes: 'In this session bucket, saves made since this page read the key, and concurrent saves, are deleted too.',
+};
 
 const button = (text, onclick, kind = '') => h('button', { type: 'button', class: kind, onclick }, text);
 
@@ -56,8 +63,8 @@ export class ObjectView {
     await seen();
     // The explanation comes first: the read would repair the replicas that it is to show.
     const [place, explained] = await Promise.all([
-      settled(askJson(`v1/ring/preference?bucket=${encodeURIComponent(bucket)}&key=${encode(key)}`, { quiet: true })),
-      settled(askJson(`${objectPath(bucket, key)}?explain=true&${PATIENCE}`, { quiet: true })),
+      settled(askJson(`v1/ring/preference?bucket=${encodeURIComponent(bucket)}&key=${encode(key)}`)),
+      settled(askJson(`${objectPath(bucket, key)}?explain=true&${PATIENCE}`)),
     ]);
     const found = await settled(read(bucket, key));
     const failed = found instanceof Error;
@@ -65,7 +72,9 @@ export class ObjectView {
     else {
       this.found = found;
       put(this.#message, done && outcomeNote(done, found));
-      this.#closeEditor();
+      this.#editor.replaceChildren();
+      this.#versions.hidden = false;
+      this.#draw();
     }
     const replicas = place instanceof Error ? '' : placement(place, explained instanceof Error ? null : explained);
     element.replaceChildren(this.#message, ...(failed ? [] : [this.#versions, this.#editor]), replicas);
@@ -75,7 +84,7 @@ export class ObjectView {
 
   #fail(words, error, again) {
     const remedy = error.wantsKey ? h('button', { type: 'button', 'data-act': 'key' }, 'Use another key')
-      : [409, 412].includes(error.status) ? button('Reload', () => this.load()) : button('Try again', again);
+      : error instanceof Conflict || error.status === 409 ? button('Reload', () => this.load()) : button('Try again', again);
     this.#message.replaceChildren(h('div.note.bad', {}, h('p', {}, words), remedy));
   }
 
@@ -94,7 +103,8 @@ export class ObjectView {
       h('div.card-head', {}, h('h2', { id: 'versions-title' }, title), h('p.quiet.small', {}, words), h('div.buttons', {}, this.#actions())),
       paths.length > 0 && h('p.small.differences', {}, 'They differ in ', paths.slice(0, NAMED_FIELDS_MAX).map((path) => [h('mark', {}, h('code', {}, path)), ' ']), more > 0 && `and ${plural(more, 'other field')}`),
       listed.length > 0 && h('div.siblings', {}, listed.map(article)),
-      count > listed.length && note('warn', listed.length > 0 ? `${plural(count - listed.length, 'further sibling')} not shown. Resolve them: a key can have at most 100.` : 'Too large to show here. atoll get reads it.'),
+      count > listed.length && note('warn', listed.length > 0 ? `${plural(count - listed.length, 'further sibling')} not shown.` : 'Too large to show here.',
+        ' To merge them all, read them with', h('code', {}, 'atoll get --json'), ', and write the result with', h('code', {}, 'atoll put --context'), '.'),
       context && h('details', {}, h('summary', {}, 'Causal context'), h('code.block', {}, context)),
     ].filter(Boolean));
   }
@@ -131,46 +141,35 @@ export class ObjectView {
     ];
   }
 
-  async #edit(version) {
+  #edit(version) {
     const { found } = this;
-    const props = await settled(propsOf(this.bucket));
-    if (props instanceof Error) return this.#fail(`Could not load the bucket properties: ${props.message}.`, props, () => this.#edit(version));
-    const oncancel = () => {
-      this.#closeEditor();
-      this.#versions.querySelector('.main').focus();
-    };
-    const editor = new Editor({ found, version, props, ondone: () => this.load('saved'), oncancel });
+    const editor = new Editor({ found, version, ondone: () => this.load('saved'), oncancel: () => this.load() });
     this.#message.replaceChildren();
     this.#editor.replaceChildren(editor.form);
     // Siblings stay in view, to take from.
     this.#versions.hidden = found.count === 1;
-    return editor.focus();
-  }
-
-  #closeEditor() {
-    this.#editor.replaceChildren();
-    this.#versions.hidden = false;
-    this.#draw();
+    editor.focus();
   }
 
   async #delete() {
     const { found, bucket, key } = this;
+    const rule = await settled(deleteRule(found));
+    if (rule instanceof Error) return this.#fail(`Could not load the bucket properties: ${rule.message}.`, rule, () => this.#delete());
     const what = found.count > 1 ? `the ${plural(found.count, 'version')}` : `the ${found.versions[0]?.type ?? 'value'}`;
     const words = [
       h('p', {}, `This deletes ${what} of `, h('code.block', {}, h('bdi', {}, shortened(key))), ' in ', h('code', {}, bucket), '. It cannot be undone.'),
-      h('p.quiet.small', {}, 'Writes made after this page read the key are kept.')];
-    if (!(await confirm('Delete this object?', words, 'Delete', 'danger'))) return;
-    let writer = null;
+      h('p.quiet.small', {}, OTHER_WRITES[rule])];
+    if (!(await confirm('Delete this object?', words, 'Delete', 'danger'))) return undefined;
+    const writer = new Writer(found);
     const attempt = async () => {
       try {
-        writer ??= new Writer(found, await propsOf(bucket));
-        await writer.delete();
+        await writer.delete(rule);
       } catch (error) {
-        return this.#fail(refusalWords(error, found), error, attempt);
+        return this.#fail(refusalWords(error), error, attempt);
       }
       return this.load('deleted');
     };
-    await attempt();
+    return attempt();
   }
 }
 

@@ -1,6 +1,6 @@
 // The first page: the hosts with their disks and objects, the other regions, the requests, the ring, and the load of the nodes.
 
-import { awayKind, nodes, ring, sources } from './cluster.js';
+import { hasZones, nodes, ring, sources } from './cluster.js';
 import { h, put, state, swatch } from './dom.js';
 import { number, plural } from './format.js';
 import { hostsCard } from './hosts.js';
@@ -28,7 +28,7 @@ export function build(root) {
       h('section.card.ring-card', { 'aria-labelledby': 'ring-title' },
         h('div.card-head', {}, h('h2', { id: 'ring-title' }, 'Ring'), h('p.quiet.small', { id: 'ring-words' })),
         h('div', { id: 'ring-picture' }),
-        h('p.ring-legend.small.quiet', {}, h('span', {}, 'Outer band: zone'), h('span', {}, 'wide band: owner'), h('span', {}, 'inner bands: further replicas'), h('span', {}, h('span.hatch-key', { 'aria-hidden': 'true' }), ' transfer pending')),
+        h('p.ring-legend.small.quiet', {}, h('span', {}, 'Wide band: owner'), h('span', { id: 'zone-band' }, 'outer band: zone'), h('span', {}, 'inner bands: further replicas'), h('span', {}, h('span.hatch-key', { 'aria-hidden': 'true' }), ' transfer pending')),
         h('ul.legend', { id: 'ring-nodes', 'aria-label': 'Nodes of the ring' }),
         details)),
     h('section.card', { 'aria-labelledby': 'nodes-title', id: 'nodes' }));
@@ -65,12 +65,13 @@ function showRing(about, zones) {
     return;
   }
   const entries = [...new Set(now.owners.filter(Boolean))];
-  const looks = [now.version, sources.ring.etag, ...entries.map((id) => `${about(id).name}${about(id).reachable}${about(id).zoneColor}`)].join(' ');
+  const looks = [now.version, sources.ring.data.etag, ...entries.map((id) => `${about(id).name}${about(id).reachable}${about(id).zoneColor}`)].join(' ');
   if (looks !== drawn) {
     drawn = looks;
     drawRing(holder, now, about);
     showTable();
   }
+  document.getElementById('zone-band').hidden = !hasZones();
   const waiting = now.partitions.flat().filter((entry) => !entry.holds).length;
   put(document.getElementById('ring-words'), `${plural(now.partitions.length, 'partition')}, ${plural(now.n, 'replica')} each${isGrouped(now.partitions.length) ? ', grouped by host' : ''}${waiting ? `, ${number(waiting)} pending` : ''}`);
   const owned = new Map();
@@ -81,7 +82,7 @@ function showRing(about, zones) {
     onpointerenter: () => light(node.node), onpointerleave: () => light(null), onfocus: () => light(node.node), onblur: () => light(null),
     onclick: () => { pinned = pinned === node.node ? null : node.node; light(null); render(); },
   }, swatch(node.color), h('b', {}, node.name), ' ', h('span.quiet', {}, `${number(owned.get(node.node))}`, node.zone ? ` · ${node.zone}` : ''),
-  node.reachable === false ? [' ', state(awayKind(), 'unreachable')] : node.sight?.slow && [' ', state('warn', 'slow')]))),
+  node.reachable === false ? [' ', state('warn', 'unreachable')] : node.sight?.slow && [' ', state('warn', 'slow')]))),
   zones.length > 0 && h('li.zones-key', { 'data-key': 'zones' }, zones.map(({ zone, color }) => h('span', {}, h('span.swatch.square', { 'aria-hidden': 'true', style: { '--c': color } }), ` ${zone} `))));
 }
 

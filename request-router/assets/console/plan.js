@@ -31,7 +31,7 @@ export function planView(plan, byId) {
       figure('Replicas to copy', number(plan.moves_total)),
       figure('To copy', plan.bytes === undefined ? 'unknown' : bytes(plan.bytes)),
       figure('Highest load', plan.load_max_milli ? deviation(highest) : '–', 'relative to the weighted mean'),
-      figure('On distinct zones', [number(plan.spread.partitions_spread), h('span.of', {}, ` of ${number(plan.spread.partitions_spread + plan.spread.partitions_short)}`)], `${plural(plan.spread.zones, 'zone')}, ${number(plan.spread.zones_wanted)} wanted`)),
+      !plan.spread.unset && figure('On distinct zones', [number(plan.spread.partitions_spread), h('span.of', {}, ` of ${number(plan.spread.partitions_spread + plan.spread.partitions_short)}`)], `${plural(plan.spread.zones, 'zone')}, ${number(plan.spread.zones_wanted)} wanted`)),
     pictures(plan, byId),
     table({
       caption: 'Every node before and after',

@@ -1,10 +1,13 @@
-// Polled data sources, each with an interval, a timeout and backoff. Polling pauses while the page is hidden, and the
+// Polled data sources, each with an interval and a timeout. Polling pauses while the page is hidden, and the
 // last response is kept with its age.
 
 import { Failure, ask, askJson, jsonOf } from './api.js';
 
-// Longest pause after failures.
-const PAUSE_MAX_MS = 30_000;
+// Longest pause after a failure, so that a recovery shows within seconds.
+const RETRY_MS = 2000;
+
+// An API key with a rate limit gets some refusals. They are reported only if this many come in a row.
+const LIMITED_MAX = 5;
 
 // Polling interval of an idle source.
 const IDLE_MS = 60_000;
@@ -13,38 +16,29 @@ export const changes = new EventTarget();
 
 export class Source {
   // `wanted()`: the current page needs the source. `tagged`: uses ETags to skip unchanged responses. `idle()`: the
-  // source has no data, so it is polled rarely and never reported as missing. `absent`: the value to use if the router
-  // lacks or forbids the route.
-  constructor(name, path, { every, wanted = () => true, tagged = false, idle = () => false, absent = null }) {
-    Object.assign(this, { name, path, every, wanted, tagged, idle, absent });
-    Object.assign(this, { data: null, at: null, error: null, failures: 0, etag: null, asking: false, timer: null, due: 0, turn: 0 });
+  // source has no data, so it is polled rarely and never reported as missing.
+  constructor(name, path, { every, wanted = () => true, tagged = false, idle = () => false }) {
+    Object.assign(this, { name, path, every, wanted, tagged, idle, asking: false, timer: null, turn: 0 });
+    this.forget();
   }
 
-  // Applies the result of an action, refreshes immediately, and ignores any response already in flight.
-  anew(change) {
-    this.turn += 1;
-    if (this.data) change?.(this.data);
-    this.now();
+  // Drops all responses, including one in flight.
+  forget() {
+    this.sleep();
+    Object.assign(this, { data: null, at: null, error: null, failures: 0, due: 0, turn: this.turn + 1 });
   }
 
-  // Polls immediately.
+  // Polls immediately. A response that is in flight may be from before an action, so it is ignored.
   now() {
-    clearTimeout(this.timer);
-    this.timer = null;
-    if (document.hidden || !this.wanted()) return;
-    if (this.asking) {
-      this.again = true;
-      return;
-    }
+    this.sleep();
+    this.turn += 1;
+    if (this.asking || document.hidden || !this.wanted()) return;
     this.asking = true;
-    this.#ask().finally(() => {
+    const { turn } = this;
+    this.#ask(turn).finally(() => {
       this.asking = false;
-      if (this.again) {
-        this.again = false;
-        this.now();
-      } else {
-        this.#plan();
-      }
+      if (turn === this.turn) this.#plan();
+      else this.now();
       changes.dispatchEvent(new CustomEvent('change', { detail: this.name }));
     });
   }
@@ -56,7 +50,7 @@ export class Source {
 
   // Resumes normal polling of a source that is no longer idle.
   hurry() {
-    if (!this.idle() && !this.error && !this.asking && this.retryIn > this.every) this.now();
+    if (!this.idle() && !this.error && !this.asking && this.due - Date.now() > this.every) this.now();
   }
 
   // Whether the page in view lacks something without it.
@@ -69,40 +63,24 @@ export class Source {
     return this.at !== null && this.needed && Date.now() - this.at > 3 * this.every + 3000;
   }
 
-  get retryIn() {
-    return Math.max(0, this.due - Date.now());
-  }
-
-  async #ask() {
-    const { turn } = this;
+  async #ask(turn) {
     try {
-      const data = this.tagged ? await this.#askTagged() : await this.#askPlain();
+      const data = this.tagged ? await this.#askTagged() : await askJson(this.path);
       if (turn !== this.turn) return;
       Object.assign(this, { data, at: Date.now(), error: null, failures: 0 });
     } catch (error) {
       if (turn !== this.turn) return;
       // Anything but a Failure is a bug in this page, and must be shown too.
       if (!(error instanceof Failure)) console.error(error);
-      this.error = error;
       this.failures += 1;
-    }
-  }
-
-  async #askPlain() {
-    try {
-      return await askJson(this.path, { quiet: this.absent !== null });
-    } catch (error) {
-      if (this.absent !== null && [403, 404].includes(error.status)) return this.absent;
-      throw error;
+      if (error.status !== 429 || this.failures >= LIMITED_MAX) this.error = error;
     }
   }
 
   async #askTagged() {
-    const response = await ask(this.path, { headers: this.etag ? { 'If-None-Match': this.etag } : {} });
+    const response = await ask(this.path, { headers: this.data?.etag ? { 'If-None-Match': this.data.etag } : {} });
     if (response.status === 304) return this.data;
-    const data = await jsonOf(response);
-    this.etag = response.headers.get('ETag');
-    return data;
+    return { ...await jsonOf(response), etag: response.headers.get('ETag') };
   }
 
   #plan(pause = this.#pause()) {
@@ -113,9 +91,8 @@ export class Source {
 
   #pause() {
     if (this.failures === 0) return this.idle() ? IDLE_MS : this.every;
-    const grown = this.every * 2 ** Math.min(this.failures, 10);
     // Jitter, so that browsers do not all reconnect at once after a router restart.
-    return Math.min(grown, PAUSE_MAX_MS) * (0.8 + 0.4 * Math.random());
+    return RETRY_MS * (0.5 + 0.5 * Math.random());
   }
 
   sleep() {

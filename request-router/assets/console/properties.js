@@ -21,7 +21,7 @@ const FIELDS = [
 ];
 
 const pathOf = (bucket) => `v1/buckets/${encodeURIComponent(bucket)}`;
-const read = async (bucket) => valuesOf(await askJson(pathOf(bucket), { quiet: true }));
+const read = async (bucket) => valuesOf(await askJson(pathOf(bucket)));
 
 // The texts of the fields for a bucket's document.
 function valuesOf({ props, delete_wins: deleteWins, touch_interval_s: interval = 0, feed_s: feed = 0, regions = 'all' }) {
@@ -69,7 +69,7 @@ function consequences(before, { n, conflicts, ttl_s: ttl, touch_interval_s: inte
 
 async function save(bucket, { force, ...edited }) {
   if (Object.keys(edited).length === 0) return {};
-  return await askJson(`${pathOf(bucket)}?force=${Boolean(force)}`, { method: 'PATCH', json: patchOf(edited), quiet: true });
+  return await askJson(`${pathOf(bucket)}?force=${Boolean(force)}`, { method: 'PATCH', json: patchOf(edited) });
 }
 
 function trouble(error) {

@@ -1,14 +1,14 @@
 // Other regions: replication lag, forgetting a region, and region-local buckets.
 
 import { Failure, ask } from './api.js';
-import { atHome, isForgotten, regions, sources } from './cluster.js';
+import { atHome, isAdmin, isForgotten, regions, sources } from './cluster.js';
 import { confirm } from './dialog.js';
 import { h, note, state, table } from './dom.js';
 import { ago, duration, listed, number } from './format.js';
 
 const COLUMNS = [
   { head: 'Region' }, { head: 'Link' }, { head: 'Lag', num: true }, { head: 'Keys queued', num: true },
-  { head: 'Last in sync', num: true }, { head: 'Tombstones kept', num: true }, { head: 'Action', label: '', num: true },
+  { head: 'Last in sync', num: true }, { head: 'Tombstones kept', num: true }, { head: 'Action', label: '', num: true, shown: isAdmin },
 ];
 
 // How the last action ended, and the address of the page on which it was taken.
@@ -21,7 +21,7 @@ export const outcomeNote = () => outcome?.place === location.hash && note(outcom
 async function act(path, options, done) {
   const place = location.hash;
   try {
-    const response = await ask(path, { ...options, quiet: true });
+    const response = await ask(path, options);
     const { warnings = [] } = response.status === 200 ? await response.json() : {};
     outcome = { place, kind: warnings.length > 0 ? 'warn' : 'ok', words: [done, ...warnings.map((warning) => `Warning: ${warning}.`)].join(' ') };
   } catch (error) {

@@ -1,6 +1,6 @@
 // The placement of a key, and its versions on each replica.
 
-import { awayKind, nameOf, nodes } from './cluster.js';
+import { hasZones, nameOf, nodes } from './cluster.js';
 import { h, state, swatch, table } from './dom.js';
 import { number, plural } from './format.js';
 
@@ -31,9 +31,9 @@ export function placement(place, found) {
         h('span.name', {}, swatch(byId.get(entry.node)?.color ?? 'var(--quiet)', entry.role === 'fallback'), h('b', {}, entry.name ?? entry.node)),
         entry.zone ?? '–',
         replica?.fallback_for ? `fallback for ${nameOf(replica.fallback_for, byId)}` : role,
-        isReachable(entry, replica, byId) ? state('ok', 'reachable') : state(awayKind(), 'unreachable'),
+        isReachable(entry, replica, byId) ? state('ok', 'reachable') : state('warn', 'unreachable'),
         entry.holder ? 'complete' : h('span.quiet', {}, entry.role === 'primary' ? 'pending' : 'no'),
-        replica ? state(...(RESULTS[replica.result] ?? [awayKind(), replica.result])) : h('span.quiet', {}, 'not queried'),
+        replica ? state(...(RESULTS[replica.result] ?? ['warn', replica.result])) : h('span.quiet', {}, 'not queried'),
         h('span.dots', {}, (replica?.siblings ?? []).map((dot) => h('code.dot', { title: `written as ${dot}`, class: `dot-${dots.indexOf(dot) % 6}` }, letter(dots.indexOf(dot))))),
         replica?.digest ? h('code', { title: replica.digest }, replica.digest.slice(0, 8)) : '–',
       ],
@@ -46,7 +46,7 @@ export function placement(place, found) {
       : state('ok', answered.length < replicas.size ? 'All replicas that responded are in sync.' : 'All replicas are in sync.')),
     table({
       caption: 'Preference list and replicas',
-      columns: [{ head: '#', label: 'Position', num: true }, { head: 'Node' }, { head: 'Zone' }, { head: 'Role' }, { head: 'Reachable' }, { head: 'Partition' }, { head: 'Replica' }, { head: 'Versions' }, { head: 'Digest' }],
+      columns: [{ head: '#', label: 'Position', num: true }, { head: 'Node' }, { head: 'Zone', shown: hasZones }, { head: 'Role' }, { head: 'Reachable' }, { head: 'Partition' }, { head: 'Replica' }, { head: 'Versions' }, { head: 'Digest' }],
       rows,
     }),
     listed.length < place.list.length && h('p.quiet.small', {}, `and ${plural(place.list.length - listed.length, 'further fallback')}.`),

@@ -2,6 +2,7 @@
 // partition's first node, the bands within its replicas in order. What a node is to have and does
 // not hold yet is hatched. Partitions that would be too thin to see are grouped by their replicas.
 
+import { hasZones } from './cluster.js';
 import { h, put } from './dom.js';
 import { number } from './format.js';
 
@@ -161,7 +162,7 @@ export class PartitionTable {
       rows.push(h('tr', { 'data-key': `p${partition}` },
         h('th.num', { scope: 'row' }, number(partition)),
         h('td', {}, entries.map(({ node, holds }, index) => [index ? ', ' : '', about(node).name, holds ? '' : ' (pending)'])),
-        h('td', {}, zones.join(', '))));
+        hasZones() && h('td', {}, zones.join(', '))));
     }
     const turn = (by) => () => {
       this.first = Math.max(0, this.first + by);
@@ -174,7 +175,7 @@ export class PartitionTable {
         h('button.plain', { type: 'button', disabled: last >= count, onclick: turn(ROWS) }, 'Next')),
       h('table.compact', {},
         h('caption', { class: 'visually-hidden' }, 'Partitions and their replicas'),
-        h('thead', {}, h('tr', {}, h('th.num', { scope: 'col' }, 'Partition'), h('th', { scope: 'col' }, 'Replicas in order'), h('th', { scope: 'col' }, 'Zones'))),
+        h('thead', {}, h('tr', {}, h('th.num', { scope: 'col' }, 'Partition'), h('th', { scope: 'col' }, 'Replicas in order'), hasZones() && h('th', { scope: 'col' }, 'Zones'))),
         h('tbody', {}, rows)));
   }
 }

@@ -1,26 +1,12 @@
 // The status bar, data freshness, and polling errors.
 
 import { away, causeList, namesOf } from './causes.js';
-import { NAMES, awayKind, hostProblems, nodes, sources } from './cluster.js';
+import { NAMES, lacksAdmin, login, nodes, sources } from './cluster.js';
 import { h, put, state } from './dom.js';
 import { gone } from './membership.js';
-import { ago, bytes, duration, number, plural } from './format.js';
+import { ago, duration, number, plural } from './format.js';
 
-const STATES = {
-  healthy: ['ok', 'Healthy', 'every replica in place', 'Every replica is in its place and reachable.'],
-  degraded: ['warn', 'Degraded', 'a replica is missing', 'A replica is down or being transferred; every partition has its quorum.'],
-  unavailable: ['bad', 'Unavailable', 'a quorum is lost', 'Some partition has lost its quorum of primaries; fallbacks may still accept writes.'],
-};
-
-const REGIONS = ['warn', 'Degraded', 'a region needs attention', 'Every replica here is in place, but a link to another region has a problem.'];
-const HOSTS = ['warn', 'Degraded', 'a host needs attention', 'A host cannot do all of its job; every partition has its quorum.'];
-
-// The cause of a degraded cluster, if it is not a replica that is down or being transferred.
-function otherCause(now) {
-  if (now?.status !== 'degraded') return null;
-  if (now.nodes_reachable === now.nodes && now.pending_moves === 0 && hostProblems().some(({ problem }) => problem !== 'down')) return HOSTS;
-  return now.region_warnings && now.partitions_all_ok === now.partitions ? REGIONS : null;
-}
+const STATES = { healthy: ['ok', 'Healthy'], degraded: ['warn', 'Degraded'], unavailable: ['bad', 'Unavailable'] };
 
 const tile = (label, value, below, kind = '') =>
   h('div.tile', { class: kind }, h('dt', {}, label), h('dd', {}, h('span.value', {}, value), h('span.below', {}, below ?? '\u00a0')));
@@ -28,21 +14,21 @@ const tile = (label, value, below, kind = '') =>
 const of = (part, whole) => [number(part), h('span.of', {}, ` of ${number(whole)}`)];
 
 function tiles() {
-  const { health, hints, equal, cluster } = sources;
+  const { health, equal, cluster } = sources;
   const now = health.data;
-  const [kind, word, brief, why] = otherCause(now) ?? STATES[now?.status] ?? ['none', '–', 'not known yet', null];
+  const [kind, word] = STATES[now?.status] ?? ['none', '–'];
+  const brief = !now ? 'not known yet' : now.request_failures ? 'requests fail' : 'enough hosts';
   const lag = equal.data?.lag_ms;
   const behind = equal.data?.partitions_behind ?? 0;
   const staged = cluster.data?.staged ?? 0;
   return h('dl', {},
-    tile('Status', state(kind, word, why), staged ? h('a', { href: '#membership' }, `${plural(staged, 'change')} staged`) : brief, kind),
+    tile('Status', state(kind, word), staged ? h('a', { href: '#membership' }, `${plural(staged, 'change')} staged`) : brief, kind),
     reachable(now),
     tile('Partitions complete', now ? of(now.partitions_all_ok, now.partitions) : '–', now ? `${number(now.partitions_quorum_ok)} with a quorum` : null, now && now.partitions_quorum_ok < now.partitions ? 'bad' : ''),
-    tile('Pending transfers', number(now?.pending_moves), now?.pending_moves ? h('a', { href: '#movement' }, 'view transfers') : 'no transfers'),
-    tile('Pending hints', number(now?.hints ?? hints.data?.hints), hints.data?.hints ? bytes(hints.data.bytes) : 'nothing to deliver'),
+    tile('Pending transfers', number(now?.pending_moves), now?.pending_moves ? h('a', { href: '#movement' }, 'view transfers') : now && 'nothing to copy'),
+    tile('Pending hints', number(now?.hints), now && (now.hints ? 'waiting for a host' : 'nothing to deliver')),
     tile('Replicas in sync', lag === undefined || lag === null ? '–' : [duration(lag), h('span.of', {}, ' ago')],
-      behind ? h('a', { href: '#movement' }, `${plural(behind, 'partition')} out of sync`)
-        : equal.data ? (lag === undefined || lag === null ? unknownLag(equal.data) : `checked ${duration(Date.now() - equal.at)} ago`) : null,
+      behind ? h('a', { href: '#movement' }, `${plural(behind, 'partition')} out of sync`) : syncWords(equal),
       behind ? 'warn' : ''));
 }
 
@@ -53,32 +39,31 @@ function reachable(now) {
   const value = of(now.nodes_reachable, now.nodes);
   const slow = (sources.peers.data?.nodes ?? []).filter((node) => node.slow);
   const missing = away(nodes().byId);
-  if (now.nodes_reachable < now.nodes) return tile(label, value, missing.length > 0 ? `without ${namesOf(missing)}` : `${number(now.nodes - now.nodes_reachable)} unreachable`, awayKind());
+  if (now.nodes_reachable < now.nodes) return tile(label, value, missing.length > 0 ? `without ${namesOf(missing)}` : `${number(now.nodes - now.nodes_reachable)} unreachable`, 'warn');
   if (slow.length > 0) return tile(label, value, h('a', { href: '#overview' }, slow.length === 1 ? `${slow[0].name} is slow` : `${number(slow.length)} are slow`), 'warn');
   return tile(label, value, 'all of them');
 }
 
-const unknownLag = (data) => (data.silent ? `${plural(data.silent, 'worker')} not responding` : 'no full round yet');
+function syncWords({ data, at }) {
+  if (!data) return lacksAdmin() ? 'needs the scope admin' : null;
+  if (data.lag_ms !== undefined && data.lag_ms !== null) return `checked ${duration(Date.now() - at)} ago`;
+  return data.silent ? `${plural(data.silent, 'worker')} not responding` : 'no full round yet';
+}
 
 const trouble = () => Object.values(sources).filter((source) => source.error && source.needed && !(source.name === 'plan' && gone(source.error)));
 
 // Polling errors, one line per cause; the last data stays visible.
 function alarms(failing) {
   if (failing.length === 0) return [];
-  const reasons = Map.groupBy(failing, (source) => source.error.message);
-  const everything = reasons.size === 1 && failing.length > 1 && failing.length === Object.values(sources).filter((source) => source.needed && source.failures + Number(source.at !== null) > 0).length;
-  const lines = [...reasons].map(([reason, list]) => {
-    const next = Math.min(...list.map((source) => source.retryIn));
+  const lines = [...Map.groupBy(failing, (source) => source.error.message)].map(([reason, list]) => {
     const seen = Math.max(...list.map((source) => source.at ?? 0));
-    return h('li', { 'data-key': reason },
-      everything ? h('strong', {}, reason.replace(/^./, (first) => first.toUpperCase())) : [h('strong', {}, list.map((source) => NAMES[source.name]).join(', ')), ': ', reason], '. ',
-      seen > 0 ? ['Last updated ', ago(seen), '. '] : 'No data yet. ',
-      next > 1000 ? `Retrying in ${duration(next)}.` : 'Retrying.');
+    // If even the simplest request fails, it is no use to name the others.
+    const words = list.includes(sources.access)
+      ? h('strong', {}, reason.replace(/^./, (first) => first.toUpperCase()))
+      : [h('strong', {}, list.map((source) => NAMES[source.name]).join(', ')), ': ', reason];
+    return h('li', { 'data-key': reason }, words, '. ', seen > 0 ? ['Last updated ', ago(seen), '. '] : 'No data yet. ', 'Retrying.');
   });
-  const retry = () => {
-    for (const source of failing) source.now();
-  };
-  return h('div.note.bad', { 'data-key': 'asking' }, h('ul', {}, lines), h('button', { type: 'button', onclick: retry }, 'Try now'));
+  return h('div.note', { class: failing.every((source) => source.error.status === 429) ? 'warn' : 'bad', 'data-key': 'asking' }, h('ul', {}, lines));
 }
 
 // An unfinalized upgrade is no trouble, but it has a next step.
@@ -88,7 +73,7 @@ const upgradeNote = () => Boolean(sources.health.data?.upgrade_unfinalized) && h
 function freshness(failing) {
   if (document.hidden) return state('none', 'paused');
   const { health } = sources;
-  if (health.at === null) return state(health.error ? 'bad' : 'wait', health.error ? 'no response' : 'asking');
+  if (health.at === null) return failing.length > 0 ? state('bad', 'no response') : state('wait', 'asking');
   const age = Date.now() - health.at;
   if (health.error || health.stale) return state('bad', `stale: ${duration(age)} old`);
   const late = failing[0] ?? Object.values(sources).find((source) => source.stale);
@@ -105,15 +90,15 @@ function speak(failing) {
 
 // A missing key is no fault of the cluster, so the page shows nothing else.
 function showLogin() {
-  const words = 'Enter an API key to see this cluster.';
+  const words = `${login.refusal} Sign in to see this cluster.`;
   put(document.getElementById('spoken'), words);
   put(document.getElementById('freshness'), state('none', 'not signed in'));
   put(document.getElementById('alarms'), h('div.note', { 'data-key': 'login' }, h('p', {}, words), h('button', { type: 'button', 'data-act': 'key' }, 'Sign in')));
 }
 
 export function showStatus() {
-  const needsKey = Object.values(sources).some((source) => source.needed && source.error?.status === 401);
-  for (const id of ['strip', 'content']) document.getElementById(id).hidden = needsKey;
+  const needsKey = login.refusal !== null;
+  document.getElementById('strip').hidden = needsKey;
   if (needsKey) return showLogin();
   const failing = trouble();
   speak(failing);

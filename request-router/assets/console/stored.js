@@ -1,4 +1,4 @@
-// Reads and writes of one object. Every write carries the context of the read that a person saw.
+// Reads and writes of one object. A write replaces only the content that a person has seen.
 
 import { Failure, ask, askJson, objectPath } from './api.js';
 import { fieldTypesOf } from './changes.js';
@@ -10,7 +10,11 @@ const META = 'x-atoll-meta-';
 const READ_BYTES_MAX = 12 * 1024 * 1024;
 
 // Long, because waiting is better than an unknown outcome. Below TIMEOUT_MS of api.js.
-export const PATIENCE = 'timeout_ms=6000';
+const PATIENCE_MS = 6000;
+export const PATIENCE = `timeout_ms=${PATIENCE_MS}`;
+
+// A write is refused if the key is renewed between its read and its put, and then begins again.
+const ROUNDS_MAX = 5;
 
 // The bytes as text, or null if they are no UTF-8 or have control characters.
 export function textOfValue(bytes) {
@@ -43,12 +47,11 @@ const ofResponse = ({ headers }, bytes) => version({
 // number if they are too large to fetch.
 export async function read(bucket, key) {
   const path = `${objectPath(bucket, key)}?${PATIENCE}`;
-  const response = await ask(path, { accept: [404], quiet: true });
+  const response = await ask(path, { accept: [404] });
   const { headers, status } = response;
   const found = {
     bucket, key, versions: [], count: Number(headers.get('X-Atoll-Siblings')), deleted: headers.has('X-Atoll-Deleted'),
     context: headers.get('X-Atoll-Context'), etag: headers.get('ETag')?.replace(/^W\//, ''),
-    clockAhead: (Date.parse(headers.get('Date')) || Date.now()) - Date.now(),
   };
   try {
     if (status === 404 || Number(headers.get('Content-Length')) > READ_BYTES_MAX) await response.body.cancel();
@@ -57,91 +60,120 @@ export async function read(bucket, key) {
   } catch {
     throw new Failure('the response was interrupted');
   }
-  if (found.count === 1 && found.versions[0]?.type === 'map') found.fieldTypes = fieldTypesOf(await askJson(`${path}&as_change`, { quiet: true }));
+  if (found.count === 1 && found.versions[0]?.type === 'map') found.fieldTypes = fieldTypesOf(await askJson(`${path}&as_change`));
   return found;
 }
 
-// The properties that this router applies to a bucket right now.
-export async function propsOf(bucket) {
-  const { defaults, buckets } = await askJson('v1/ring');
-  return { ...defaults, ...(Object.hasOwn(buckets, bucket) && buckets[bucket]) };
+// What a delete does to the writes of others since `found` was read: 'deletes' them, 'stops' at them, or 'keeps' them.
+export async function deleteRule(found) {
+  const { props, delete_wins: isSession } = await askJson(`v1/buckets/${encodeURIComponent(found.bucket)}`);
+  if (isSession) return 'deletes';
+  return props.reconciliation === 'lww' && !found.versions[0]?.type ? 'stops' : 'keeps';
 }
 
 // The expiry of a value that replaces the versions: the latest, and none if one has none.
 export const expiryOf = ({ versions }) => (versions.length > 0 && versions.every((one) => one.expires)
   ? versions.map((one) => one.expires).toSorted((one, other) => Date.parse(one) - Date.parse(other)).at(-1) : null);
 
-// Writes that follow one read. Retries share an idempotency key, so a write is applied once.
+// The key is no longer what the person has seen. `canMerge`: it is a CRDT, which can still take the edit.
+export class Conflict extends RangeError {
+  constructor(message, canMerge = false) {
+    super(message);
+    this.canMerge = canMerge;
+  }
+}
+
+// Writes that follow the read `found`. Each reads the key again, and is conditional on that read. A renewal changes the
+// ETag, so it is not overwritten.
 export class Writer {
-  #names = new Map();
-  // A write that has or may have happened.
+  // Whether a change of a CRDT is sent although others have changed it too.
+  merges = false;
+  // The write that may have been applied: its `edit` as text, and its `requests`. A retry repeats them.
   #sent = null;
 
-  constructor(found, props) {
-    Object.assign(this, { found, props });
+  constructor(found) {
+    this.found = found;
   }
 
+  // `edited` has `contentType` and `meta` only if they were edited. Otherwise version number `index` keeps its own.
   // `ttl`: 'keep', 'never', or a duration such as '30m'.
-  async put({ bytes, contentType, meta, ttl }) {
-    const kept = ttl === 'keep' && expiryOf(this.found);
-    const headers = {
-      ...this.#condition(), ...(contentType && { 'Content-Type': contentType }), ...(kept && { 'X-Atoll-Expires-At': kept }),
-      ...Object.fromEntries(meta.map(([name, value]) => [META + name, value])),
-    };
-    await this.#send('PUT', ttl, headers, bytes);
+  put(bytes, edited, index, ttl) {
+    return this.#write([bytes.toString(), edited, ttl], async () => {
+      const now = await this.#reread(Object.keys(edited));
+      const { contentType, meta } = { ...now.versions[index], ...edited };
+      const headers = { ...basedOn(now), ...(contentType && { 'Content-Type': contentType }), ...Object.fromEntries(meta.map(([name, value]) => [META + name, value])) };
+      const kept = now.count > 0 ? { expiry: expiryOf(now) ?? 'never' } : {};
+      const query = ttl === 'keep' ? kept : ttl === 'never' ? { expiry: ttl } : { ttl_s: ttl };
+      return [{ method: 'PUT', query, headers, body: bytes }];
+    });
   }
 
   // `change` is null if only the expiry changes.
-  async change(change, ttl) {
-    const touches = ttl === 'never' || (change === null && ttl !== 'keep');
-    if (change === null && !touches) throw new RangeError('the value was not edited');
-    if (change !== null) await this.#send('POST', ttl, this.found.count === 0 ? this.#condition() : {}, change);
-    if (touches) await this.#send('PATCH', ttl, {});
+  change(change, ttl) {
+    if (change === null && ttl === 'keep') throw new RangeError('the value was not edited');
+    return this.#write([change, ttl], async () => {
+      const now = await this.#reread([]);
+      const touch = { method: 'PATCH', query: { ttl_s: ttl === 'never' ? 0 : ttl } };
+      if (change === null) return [{ ...touch, headers: { 'If-Match': now.etag } }];
+      const post = { method: 'POST', headers: basedOn(now), body: change };
+      if (ttl === 'never') return [post, touch];
+      return [{ ...post, query: ttl === 'keep' ? { keep_expiry: now.count > 0 } : touch.query }];
+    });
   }
 
-  async delete() {
-    await this.#send('DELETE', 'never', this.found.versions[0]?.type ? {} : this.#condition());
+  // `rule` is that of `deleteRule`.
+  delete(rule) {
+    return this.#write([], async () => {
+      const headers = rule === 'stops' ? basedOn(await this.#reread([])) : rule === 'keeps' ? { 'X-Atoll-Context': this.found.context } : {};
+      return [{ method: 'DELETE', headers }];
+    });
   }
 
-  // A new key must be absent. In a `lww` bucket a context protects no newer value, but a condition does.
-  #condition() {
-    if (this.found.count === 0) return { 'If-None-Match': '*' };
-    return this.props.reconciliation === 'lww' ? { 'If-Match': this.found.etag } : {};
+  // The read that a write builds on. Throws a Conflict if the content, or one of these `fields`, is not what was seen.
+  async #reread(fields) {
+    const { found } = this;
+    const now = await read(found.bucket, found.key);
+    const content = ({ count, versions }) => JSON.stringify([count, versions.map((one) => [one.type, one.text ?? [...one.bytes], fields.map((name) => one[name])])]);
+    const canMerge = now.count === 1 && Boolean(now.versions[0]?.type) && now.versions[0].type === found.versions[0]?.type;
+    if (canMerge && this.merges) return { ...found, etag: '*' };
+    if (content(now) === content(found)) return now;
+    if (found.count === 0) throw new Conflict('this key exists');
+    if (now.count === 0) throw new Conflict('the key has expired or was deleted since this page read it');
+    throw new Conflict('another client has changed this key since this page read it', canMerge);
   }
 
-  // The time to live of a bucket would win against a kept expiry, so the seconds that are left are sent.
-  #seconds(method, ttl) {
-    if (ttl === 'never') return method === 'PATCH' ? 0 : null;
-    if (ttl !== 'keep') return ttl;
-    const kept = expiryOf(this.found);
-    return kept && this.props.ttl_s > 0 ? Math.max(1, Math.round((Date.parse(kept) - Date.now() - this.found.clockAhead) / 1000)) : null;
-  }
-
-  async #send(method, ttl, more, body) {
-    const { bucket, key, context } = this.found;
-    const write = JSON.stringify([method, ttl, more, body?.toString()]);
-    // A second difference from the same read would count twice.
-    if (method === 'POST' && this.#sent && this.#sent !== write) throw new RangeError('the previous attempt may have been applied. Retry it unchanged, or reload the key');
-    const repeated = this.#names.has(write);
-    if (!repeated) this.#names.set(write, crypto.getRandomValues(new Uint32Array(4)).join('-'));
-    const headers = {
-      ...more, 'Idempotency-Key': this.#names.get(write), ...(repeated && { 'X-Atoll-Repeated': 'true' }),
-      ...(context && method !== 'PATCH' && { 'X-Atoll-Context': context }),
-    };
-    const seconds = this.#seconds(method, ttl);
-    const query = seconds === null ? PATIENCE : `${PATIENCE}&ttl_s=${encodeURIComponent(seconds)}`;
-    try {
-      await ask(`${objectPath(bucket, key)}?${query}`, { method, headers, body, quiet: true });
-      this.#sent ??= write;
-    } catch (error) {
-      if (!error.problem || error.problem.outcome === 'unknown') this.#sent ??= write;
-      throw Object.assign(error, { uncertain: this.#sent !== null });
+  async #write(parts, prepare) {
+    const edit = JSON.stringify(parts);
+    if (this.#sent && this.#sent.edit !== edit) throw new RangeError('the previous attempt may have been applied. Retry it unchanged, or reload the key');
+    for (let round = 0; round < ROUNDS_MAX; round += 1) {
+      const isRepeated = this.#sent !== null;
+      this.#sent ??= { edit, requests: (await prepare()).map((request) => ({ ...request, name: crypto.getRandomValues(new Uint32Array(4)).join('-') })) };
+      let done = 0;
+      try {
+        for (; done < this.#sent.requests.length; done += 1) await this.#send(this.#sent.requests[done], isRepeated);
+        return;
+      } catch (error) {
+        // The retry of a write that was applied passes its condition.
+        const isRefused = done === 0 && (isRepeated ? error.status === 412 : error.problem && error.problem.outcome !== 'unknown');
+        if (isRefused) this.#sent = null;
+        if (!isRefused || error.status !== 412) throw Object.assign(error, { uncertain: !isRefused });
+      }
     }
+    throw new Conflict('another client keeps writing this key', Boolean(this.found.versions[0]?.type));
+  }
+
+  #send({ method, query, headers, body, name }, isRepeated) {
+    const path = `${objectPath(this.found.bucket, this.found.key)}?${new URLSearchParams({ ...query, timeout_ms: PATIENCE_MS })}`;
+    return ask(path, { method, body, headers: { ...headers, 'Idempotency-Key': name, ...(isRepeated && { 'X-Atoll-Repeated': 'true' }) } });
   }
 }
+
+// The headers of a write that succeeds only while the key is as in this read.
+const basedOn = ({ count, etag, context }) => ({
+  ...(count > 0 ? { 'If-Match': etag } : { 'If-None-Match': '*' }), ...(context && { 'X-Atoll-Context': context }),
+});
 
 // The error message for a failed write.
-export function refusalWords(error, found) {
-  if (error.status === 412) return found?.count ? 'Nothing is changed: another client has written this key since it was read. Reload it to see the new value.' : 'Nothing is changed: this key exists.';
-  return error.uncertain ? `The write may have been applied: ${error.message}. Retry it unchanged: it is applied only once.` : `Nothing is changed: ${error.message}.`;
-}
+export const refusalWords = (error) => (error.uncertain
+  ? `The write may have been applied: ${error.message}. Retry it unchanged: it is applied only once.`
+  : `Nothing is changed: ${error.message}.`);

@@ -19,7 +19,6 @@ export function render() {
 }
 
 function content({ data, error }) {
-  if (error?.wantsKey) return note('warn', "This page needs an API key with the scope 'admin'.");
   if (!data) return h('p.quiet', {}, error ? 'Could not load the traffic statistics.' : 'Loading traffic …');
   const total = operations(data.total);
   const missing = [...Map.groupBy(data.missing, ({ reason }) => reason)];

@@ -1,0 +1,116 @@
+// Hosts stop one after another while the console is open. Its banner must say what real reads and writes get, in each
+// partition. The argument is the number of hosts.
+
+import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
+import { Browser, DESKTOP, PHONE } from './browser.mjs';
+import { Cluster } from './cluster.mjs';
+import { binary, mode, run, tools } from './script.mjs';
+
+const HOSTS = Number(mode);
+// `carts` has the default properties.
+const BUCKETS = { carts: null, sessions: ['--delete-wins'], audit: ['--w', 'all'], cache: ['--r', '1', '--w', 'any'], lenient: ['--notfound-ok', 'true'] };
+const KINDS = { writes: 'written', 'reads of stored keys': 'stored', 'reads of missing keys': 'missing' };
+const REQUESTS_AT_ONCE = 8;
+// With the time of one request, a recovery then shows within five seconds.
+const RETRY_MS_MAX = 2000;
+
+const cluster = await Cluster.start(binary, HOSTS, 0);
+const browser = await Browser.open(tools, cluster.router());
+const { page } = browser;
+const { partitions } = await cluster.json('/v1/cluster');
+
+// The path of one key in each partition, by the rule of the ring itself.
+function paths(bucket, prefix) {
+  const found = new Map();
+  for (let number = 0; found.size < partitions; number += 1) {
+    const key = `${prefix}-${number}`;
+    found.set(createHash('md5').update(`${bucket}\0${key}`).digest().readUInt32BE(0) >>> (32 - Math.log2(partitions)), `/v1/kv/${bucket}/${key}`);
+  }
+  return [...found.values()];
+}
+
+async function statusOf(path, options) {
+  const response = await fetch(cluster.router() + path, options);
+  await response.arrayBuffer();
+  return response.status;
+}
+
+// The number of partitions in which each kind of request fails.
+async function real(bucket) {
+  const failures = {};
+  for (const [kind, prefix] of Object.entries(KINDS)) {
+    const [options, success] = { written: [{ method: 'PUT', body: 'v' }, 204], stored: [{}, 200], missing: [{}, 404] }[prefix];
+    const waiting = paths(bucket, prefix);
+    failures[kind] = 0;
+    while (waiting.length > 0) {
+      const statuses = await Promise.all(waiting.splice(0, REQUESTS_AT_ONCE).map((path) => statusOf(path, options)));
+      failures[kind] += statuses.filter((status) => status !== success).length;
+    }
+  }
+  return failures;
+}
+
+// The same, by the banner. It says nothing of a bucket in which all requests succeed.
+async function announced(bucket) {
+  const lines = await page.locator('#alarms li:has(.state.bad)').allTextContents();
+  const line = lines.find((text) => new RegExp(`In the buckets? [^:]*\\b${bucket}[,:]`).test(text)) ?? lines.find((text) => /In all (other )?buckets/.test(text));
+  return Object.fromEntries(Object.keys(KINDS).map((kind) => {
+    const [, result, count] = line ? line.match(new RegExp(`(?:${kind}|reads and writes) (succeed|fail)(?: in (\\d+) of ${partitions} partitions)?`)) : [];
+    return [kind, result === 'fail' ? Number(count ?? partitions) : 0];
+  }));
+}
+
+// A stall of the machine can fail a request, so the comparison may be repeated.
+async function compare(stopped, buckets = Object.keys(BUCKETS)) {
+  await browser.tile('Nodes reachable').filter({ hasText: `${HOSTS - stopped} of ${HOSTS}` }).waitFor();
+  for (const bucket of buckets) {
+    await cluster.until(`agreed on ${bucket}`, async () => {
+      const got = await real(bucket);
+      assert.deepEqual(await announced(bucket), got);
+      console.log(`   ${bucket} fails in: ${JSON.stringify(got)}`);
+      return true;
+    });
+  }
+  await browser.shoot(`outage-${stopped}-of-${HOSTS}`, {});
+  await page.setViewportSize(PHONE);
+  await browser.shoot(`phone-outage-${stopped}-of-${HOSTS}`, {});
+  await page.setViewportSize(DESKTOP);
+}
+
+// The console's own host is the last to stop.
+const stopStep = (stopped) => [`the banner agrees with requests while ${stopped} of ${HOSTS} hosts are stopped`, async () => {
+  if (stopped > 0) await cluster.dev('stop', String(HOSTS + 1 - stopped));
+  await compare(stopped);
+}];
+
+const steps = [
+  ['every partition has a key of each bucket', async () => {
+    for (const [bucket, options] of Object.entries(BUCKETS)) {
+      if (options) await cluster.atoll('bucket', 'set', bucket, ...options);
+      for (const path of paths(bucket, 'stored')) await cluster.request(`${path}?w=all&pw=all`, { method: 'PUT', body: 'v' });
+    }
+    await page.goto(`${browser.origin}/console/#overview`);
+  }],
+  ...Array.from({ length: HOSTS }, (_, stopped) => stopStep(stopped)),
+  ['without any host, the banner says only that the router does not respond, and the page keeps asking', async () => {
+    await cluster.dev('stop', '1');
+    await assert.rejects(real('carts'));
+    await browser.sees('#alarms', /^The router does not respond\. Last updated [^.]* ago\. Retrying\.$/);
+    const polling = () => page.evaluate(async () => {
+      const { sources } = await import(new URL('cluster.js', location.href).href);
+      return { failures: sources.health.failures, pause: Math.max(...Object.values(sources).filter((one) => one.error).map((one) => one.due - Date.now())) };
+    });
+    await cluster.until('asked several times', async () => (await polling()).failures >= 4);
+    assert.ok((await polling()).pause <= RETRY_MS_MAX, 'the pauses do not grow');
+  }],
+  ['the page recovers with the hosts', async () => {
+    for (let host = 1; host <= HOSTS; host += 1) await cluster.dev('start', String(host));
+    await browser.sees('.tile', /Healthy/);
+    await compare(0, ['sessions']);
+    await browser.seesNo('#alarms li', /does not respond/);
+    browser.forgive();
+  }],
+];
+
+await run(browser, cluster, steps);
