@@ -61,6 +61,9 @@ fn check_http(cluster: &Cluster) {
         format!(r#"{{"op":"put","bucket":"codes","key":"b","value":"v","expiry":"{LATE}"}}"#);
     cluster.http.call("POST", &format!("{}/v1/batch", cluster.router(1)), &[], line.as_bytes());
     assert_eq!(expiries("codes/b"), [LATE, LATE]);
+    let get = br#"{"op":"get","bucket":"codes","key":"b"}"#;
+    let read = cluster.http.call("POST", &format!("{}/v1/batch", cluster.router(1)), &[], get);
+    assert_eq!(read.json()["custom_expiry"], LATE);
 }
 
 fn check_changes(cluster: &Cluster) {

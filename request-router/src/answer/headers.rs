@@ -86,6 +86,12 @@ pub fn http_date(at: WallMs) -> Option<String> {
     time.map(httpdate::fmt_http_date)
 }
 
+/// The custom expiry of a read, in the form in which a put asks for it.
+pub fn custom_expiry(versions: &VersionsView) -> Option<String> {
+    let time = versions.custom_expiry?.time();
+    Some(time.map_or_else(|| ExactExpiry::NEVER.to_owned(), rfc3339))
+}
+
 fn versions(headers: &mut HeaderMap, versions: &VersionsView) {
     if let Some(context) = versions.context.as_deref().and_then(|c| HeaderValue::from_str(c).ok()) {
         headers.insert(X_ATOLL_CONTEXT, context);
@@ -97,8 +103,7 @@ fn versions(headers: &mut HeaderMap, versions: &VersionsView) {
     if let Some(date) = newest.and_then(http_date).and_then(|d| HeaderValue::try_from(d).ok()) {
         headers.insert(LAST_MODIFIED, date);
     }
-    if let Some(expiry) = versions.custom_expiry {
-        let text = expiry.time().map_or_else(|| ExactExpiry::NEVER.to_owned(), rfc3339);
+    if let Some(text) = custom_expiry(versions) {
         headers.extend(HeaderValue::try_from(text).map(|text| (X_ATOLL_CUSTOM_EXPIRY, text)));
     }
     if versions.deleted {

@@ -77,6 +77,8 @@ pub(crate) struct BatchAnswerLine<'a> {
     last_modified: Option<String>,
     /// 200: time at which the value expires, in RFC 3339.
     expires_at: Option<String>,
+    /// 200, 300: the same as the header `X-Atoll-Custom-Expiry`.
+    custom_expiry: Option<String>,
     /// 200: user metadata.
     meta: Option<BTreeMap<String, String>>,
     /// 300: the versions.
@@ -124,6 +126,8 @@ pub(crate) struct Entry {
     last_modified: Option<String>,
     /// 200: time at which the value expires, in RFC 3339.
     expires_at: Option<String>,
+    /// 200, 300: the same as the header `X-Atoll-Custom-Expiry`.
+    custom_expiry: Option<String>,
     /// 200: user metadata.
     meta: Option<BTreeMap<String, String>>,
     /// 300: the versions.

@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::{Content, Sibling};
 use crate::cluster_version::{ClusterVersion, Format};
 use crate::id::PutId;
-use crate::limits::{EXPIRY_TOLERANCE_MS_MAX, EXPIRY_TOLERANCE_MS_MIN};
+use crate::limits::{EXPIRY_TOLERANCE_MS_MAX, EXPIRY_TOLERANCE_MS_MIN, EXPIRY_TOLERANCE_MS_QUEUED};
 use crate::time::WallMs;
 
 /// The first bits of the id of a put with a requested expiry.
@@ -125,9 +125,15 @@ pub fn custom_expiry<'a>(
     let Some(expires_at) = expires_at else { return Some(ExactExpiry::Never) };
     let written = longest.stamp.max(longest.touched_at()).wall();
     let ttl_ms = ttl_s.saturating_mul(1000);
-    let tolerance_ms = (ttl_ms / 10).clamp(EXPIRY_TOLERANCE_MS_MIN, EXPIRY_TOLERANCE_MS_MAX);
-    let is_default = expires_at.0.abs_diff(written.0.saturating_add(ttl_ms)) <= tolerance_ms;
+    let is_default =
+        expires_at.0.abs_diff(written.0.saturating_add(ttl_ms)) <= tolerance_ms(ttl_ms);
     (!is_default || is_requested_by(longest.put_id)).then_some(ExactExpiry::At(expires_at))
+}
+
+/// How far an expiry may be from its write plus `ttl_ms`, and still count as the bucket's.
+fn tolerance_ms(ttl_ms: u64) -> u64 {
+    let wanted = (ttl_ms / 10).clamp(EXPIRY_TOLERANCE_MS_QUEUED, EXPIRY_TOLERANCE_MS_MAX);
+    wanted.min(ttl_ms / 4).max(EXPIRY_TOLERANCE_MS_MIN)
 }
 
 /// The expiry of a value that is written at `now`; `None` if it never expires. It is the first of
@@ -168,6 +174,15 @@ mod tests {
         assert_eq!(ExpiryRule::of_keeping(60, ClusterVersion::V0_10), Some(ExpiryRule::Kept));
         assert_eq!(ExpiryRule::of_keeping(60, ClusterVersion::V0_9), None);
         assert_eq!(ExpiryRule::of_keeping(0, ClusterVersion::V0_9), Some(ExpiryRule::Replace));
+    }
+
+    #[test]
+    fn tolerance_covers_a_stalled_write_and_a_stepped_clock() {
+        let cases =
+            [(0, 500), (1, 500), (20, 5_000), (60, 10_000), (1800, 180_000), (86_400, 360_000)];
+        for (ttl_s, expected) in cases {
+            assert_eq!(tolerance_ms(ttl_s * 1000), expected, "{ttl_s} s");
+        }
     }
 
     #[test]

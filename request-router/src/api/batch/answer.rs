@@ -9,6 +9,7 @@ use serde::Serialize;
 use service_kit::http::error::{Problem, ReplicaResult};
 
 use crate::answer::Coordinated;
+use crate::answer::headers::custom_expiry;
 use crate::answer::siblings::{Sibling, Siblings, document, only_version, write_json};
 
 /// Room for a line without its values, so that its buffer seldom has to grow.
@@ -29,6 +30,8 @@ struct Written<'a> {
 struct Value<'a> {
     status: u16,
     context: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    custom_expiry: Option<String>,
     #[serde(flatten)]
     version: Sibling<'a>,
 }
@@ -37,6 +40,8 @@ struct Value<'a> {
 #[derive(Serialize)]
 struct Several<'a> {
     status: u16,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    custom_expiry: Option<String>,
     #[serde(flatten)]
     document: Siblings<'a>,
 }
@@ -75,11 +80,14 @@ pub(super) fn written(found: &Coordinated) -> Result<Vec<u8>, Problem> {
 /// The line of a get that has found something.
 pub(in crate::api) fn read(found: &Coordinated) -> Result<Vec<u8>, Problem> {
     let bytes = found.values.iter().map(Bytes::len).sum();
+    let custom_expiry = custom_expiry(&found.versions);
     match only_version(found) {
         Some(mut version) => {
             let (context, text) = (found.versions.context.as_deref(), version.value.take());
-            let mut line =
-                line(&Value { status: StatusCode::OK.as_u16(), context, version }, bytes)?;
+            let mut line = line(
+                &Value { status: StatusCode::OK.as_u16(), context, custom_expiry, version },
+                bytes,
+            )?;
             if let Some(text) = text {
                 // serde_json escapes byte by byte, which would be the largest cost of the get.
                 line.truncate(line.len() - b"}\n".len());
@@ -91,7 +99,7 @@ pub(in crate::api) fn read(found: &Coordinated) -> Result<Vec<u8>, Problem> {
         }
         None => {
             let status = StatusCode::MULTIPLE_CHOICES.as_u16();
-            line(&Several { status, document: document(found) }, bytes)
+            line(&Several { status, custom_expiry, document: document(found) }, bytes)
         }
     }
 }
