@@ -32,7 +32,7 @@ impl<'a> Forgotten<'a> {
         let origin = Origin {
             began_at: WallMs::default().plus(began),
             is_complete: backup.is_complete() && backup.hints == Some(0),
-            is_related: job.is_related(view),
+            is_related: job.is_related(view) || may_have_later_backup(job, &cluster).await,
             founded_at,
         };
         Self { job, cluster, origin, answer: Cell::new(None) }
@@ -51,4 +51,16 @@ impl<'a> Forgotten<'a> {
         self.answer.set(Some(answer));
         answer
     }
+}
+
+/// True if the cluster may have been filled from a later backup of the same location.
+async fn may_have_later_backup(job: &Job<'_>, cluster: &Cluster) -> bool {
+    if job.options.source.is_default() {
+        return false;
+    }
+    let Ok(buckets) = cluster.bucket_list().await else { return true };
+    let selected = job.options.bucket.as_ref();
+    buckets.list.iter().any(|entry| {
+        entry.objects > 0 && selected.is_none_or(|bucket| bucket.as_str() == entry.bucket)
+    })
 }

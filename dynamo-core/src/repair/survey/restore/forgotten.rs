@@ -17,7 +17,8 @@ pub struct Origin {
     pub began_at: WallMs,
     /// False if the backup may also lack deletes from before that time.
     pub is_complete: bool,
-    /// True if the cluster is known to have had the saved objects, or is linked to one that may have.
+    /// True if the cluster has had the saved objects, is linked to one that may have had them, or may
+    /// have been filled from a later backup.
     pub is_related: bool,
     /// The time at which the cluster was founded, if that is known.
     pub founded_at: Option<WallMs>,
