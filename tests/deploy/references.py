@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from tests.deploy.blocks import PAGES
 
 # Options of `atoll bucket set` that are no property.
-NO_PROPERTIES = {"json", "wait", "timeout-s", "help", "version"}
+NO_PROPERTIES = {"json", "force", "wait", "timeout-s", "help", "version"}
 
 
 def help_of(atoll: pathlib.Path, *command: str) -> str:

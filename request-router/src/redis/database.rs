@@ -6,6 +6,7 @@ use std::time::Duration;
 use dynamo_core::cluster_version::{ClusterVersion, Format};
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::buckets::BucketPatch;
+use dynamo_core::membership::buckets::quorums::Steps;
 use dynamo_core::membership::messages::membership::BucketDocument;
 use dynamo_core::params::{BucketProps, Reconciliation};
 use dynamo_core::time::Mono;
@@ -52,8 +53,20 @@ impl DatabaseSetup {
             return Ok(None);
         }
         let ring = app.ring()?;
-        let is_lww = ring.view.bucket(bucket).reconciliation == Reconciliation::Lww;
-        Ok(is_lww.then(|| Self::of(&ring)))
+        let before = ring.view.bucket(bucket);
+        if before.reconciliation != Reconciliation::Lww {
+            return Ok(None);
+        }
+        let setup = Self::of(&ring);
+        if Steps::of(&setup.props.into(), &before, setup.delete_wins).waits_for_move {
+            let detail = format!(
+                "the quorums of a reset Redis database would fail until its data has moved; first \
+                 run: atoll bucket set {bucket} --n {}",
+                setup.props.n
+            );
+            return Err(Problem::new(ErrorCode::Unprocessable, detail));
+        }
+        Ok(Some(setup))
     }
 
     /// The warning for a Redis database that an administrator's change has left without `delete_wins`.

@@ -4,6 +4,7 @@ use tests::harness::redis::Client;
 use tests::harness::{Cluster, Process, eventually};
 
 use super::super::scene::ATOLL;
+use crate::commands::complaint;
 
 #[test]
 fn a_bucket_ttl_replaces_no_requested_expiry_and_a_reset_stops_no_write() {
@@ -25,6 +26,16 @@ fn a_bucket_ttl_replaces_no_requested_expiry_and_a_reset_stops_no_write() {
         redis.sure("TTL probe") == ":-1"
     });
     redis.check(&[("SET probe w XX", "+OK"), ("DEL h", ":1")]);
+}
+
+#[test]
+fn a_reset_raises_no_quorum_before_the_data_has_moved() {
+    let cluster = &Cluster::start(ATOLL, 3);
+    cluster.atoll_ok(&["bucket", "set", "redis-0", "--delete-wins", "--n", "1"]);
+    let (_, said) = complaint(cluster, &["bucket", "reset", "redis-0"], "");
+    assert!(said.contains("atoll bucket set redis-0 --n 3"), "{said}");
+    cluster.atoll_ok(&["bucket", "set", "redis-0", "--n", "3"]);
+    cluster.atoll_ok(&["bucket", "reset", "redis-0"]);
 }
 
 /// Runs commands that are separated by semicolons, and returns the expiry of `k` after them.
