@@ -14,7 +14,7 @@ use super::error::{ErrorCode, Problem, escape_echo};
 use super::origins::Origins;
 
 /// Top-level domains in which nobody can register a name.
-const LOCAL_DOMAINS: [&str; 2] = ["localhost", "internal"];
+const LOCAL_DOMAINS: [&str; 3] = ["localhost", "internal", "test"];
 
 /// The values of `Host` that a listener serves.
 #[derive(Debug, Clone, Default)]
@@ -93,6 +93,7 @@ mod tests {
             ("[::ffff:127.0.0.1]:7700", true),
             ("app.localhost:7700", true),
             ("host.docker.INTERNAL", true),
+            ("shop.test", true),
             ("Shop.example:7700", true),
             ("www.shop.example", false),
             ("other.example:7700", false),
