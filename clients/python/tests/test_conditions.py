@@ -62,7 +62,7 @@ def test_a_batch_takes_reads_as_contexts(client, bucket, name):
 
 def test_a_read_that_found_nothing_lets_only_the_first_write_pass(bucket):
     for key, read in absent_reads(bucket).items():
-        assert read.etag is None
+        assert read.etag == ""
         bucket.change(key, {"set": {"drop": ["only a value"]}}, context=read, if_match=read)
         assert is_outdated(lambda key=key, read=read: bucket.put(key, "mine", context=read, if_match=read))
         assert is_outdated(lambda key=key, read=read: bucket.change(key, {"set": "mine"}, if_match=read))
@@ -107,7 +107,6 @@ def test_a_read_that_found_nothing_erases_no_increments(client, bucket, name):
         for call in (bucket.change, bucket.change_and_get):
             assert is_outdated(partial(call, key, wrap({"set": 0}), context=absent))
         assert bucket.get(key).json() == theirs.json()
-        bucket.change(key, wrap({"set": 0}), context=absent.context)
     assert not bucket.get("unsent")
 
     bucket.change("deleted", {"increment": 5})
@@ -125,6 +124,9 @@ def test_a_read_with_siblings_keeps_its_condition_or_is_refused(client, bucket, 
     for without_etag in (client.batch([Get(name, "k")])[0], next(bucket.list_values())):
         with pytest.raises(ValueError, match="no ETag"):
             bucket.put("k", "merged", if_match=without_etag)
+        assert is_outdated(partial(bucket.put, "k", "merged", if_match=without_etag.etag))
+        with pytest.raises(ValueError):
+            bucket.delete("k", if_match=without_etag.etag)
     read = bucket.get("k")
     bucket.put("k", "merged", if_match=read)
     assert is_outdated(lambda: bucket.put("k", "again", if_match=read))
@@ -134,10 +136,11 @@ def test_a_read_with_siblings_keeps_its_condition_or_is_refused(client, bucket, 
 def test_a_watch_starts_after_a_read(bucket):
     read = bucket.get("k")
     for text in ("first", "second"):
-        states = bucket.watch("k", context=read)
+        watches = [bucket.watch("k", context=seen) for seen in (read, read.context)]
         bucket.put("k", text, context=read)
-        read = next(states)
-        assert read.text == text
+        for states in watches:
+            read = next(states)
+            assert read.text == text
 
 
 def test_a_condition_that_a_call_cannot_send_is_refused(client, bucket, name):
@@ -163,15 +166,8 @@ def test_a_condition_that_a_call_cannot_send_is_refused(client, bucket, name):
         with pytest.raises(TypeError):
             call()
     for call in [
-        lambda: bucket.put("k", "new", context=""),
-        lambda: bucket.put("k", "new", if_match=""),
         lambda: bucket.put("k", "new", if_match=read, if_absent=True),
-        lambda: bucket.delete("k", context=""),
-        lambda: bucket.delete("k", if_match=""),
-        lambda: bucket.change("other", {"set": 1}, context=""),
         lambda: bucket.change("other", {"set": 1, "if_match": read.etag}),
-        lambda: client.batch([Delete(name, "k", context="")]),
-        lambda: next(bucket.watch("k", context="")),
     ]:
         with pytest.raises(AtollError) as raised:
             call()

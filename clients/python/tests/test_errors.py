@@ -52,7 +52,7 @@ def test_a_write_that_may_have_happened_stays_unknown(connect):
         error = error_of(lambda: bucket.change("k", {"increment": 1}))
     rebuilt = from_args(error)
     assert (rebuilt.outcome, rebuilt.idempotency_key) == ("unknown", scene.requests[0].headers["idempotency-key"])
-    assert rebuilt.code == "bad_answer" and rebuilt.code in {"bad_response"}
+    assert rebuilt.code == "bad_answer"
     assert str(rebuilt) == f"bad_answer: {error.detail} (the write may have happened; idempotency key {error.idempotency_key})"
     assert AtollError(error.detail).outcome == BatchError(error.detail).outcome == "unknown"
 

@@ -78,7 +78,7 @@ def test_an_invented_session_id_makes_no_session(cluster, bucket):
     log_out = readme_function("log_out", sessions=bucket, key_of=key_of)
     for invented in [None, "\udcff", "a" * 32]:
         assert current_user(invented) is None
-        assert bucket.get(key_of(invented), r="all").context is None
+        assert bucket.get(key_of(invented), r="all").context == ""
         log_out(invented)
         assert not bucket.get(key_of(invented), r="all")
 

@@ -128,17 +128,9 @@ def test_hedges_need_no_budget_while_other_calls_succeed(connect, monkeypatch, i
     assert len(scene.requests) == (3 if is_served else 1)
 
 
-def test_bad_answer_also_equals_its_former_name(connect):
+def test_bad_answer_is_a_plain_string(connect):
     with Scene(CONTRACT["steps"]) as scene, pytest.raises(AtollError, match=r"^bad_answer: ") as raised:
         connect(scene.add(["login_page"])).bucket("b").get("k")
-    for code in raised.value.code, pickle.loads(pickle.dumps(raised.value)).code:
-        assert [code == name for name in ("bad_answer", "bad_response", "timeout")] == [True, True, False]
-        assert [code != name for name in ("bad_answer", "bad_response", "timeout")] == [False, False, True]
-        assert code in {"bad_response"}
-
-
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="python-bad-answer-lookup")
-def test_bad_answer_is_found_in_a_set(connect):
-    with Scene(CONTRACT["steps"]) as scene, pytest.raises(AtollError) as raised:
-        connect(scene.add(["login_page"])).bucket("b").get("k")
-    assert raised.value.code in {"bad_answer", "timeout"}
+    for error in raised.value, pickle.loads(pickle.dumps(raised.value)), AtollError(str(raised.value)):
+        assert type(error.code) is str
+        assert error.code in {"bad_answer", "timeout"}

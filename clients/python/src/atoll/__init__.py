@@ -4,9 +4,9 @@ from ._async import AsyncBucket, AsyncClient
 from ._batch import Change, Delete, Get, Operation, Put, Touch
 from ._changes import AnyChange, CounterChange, MapChange, RegisterChange, SetChange
 from ._errors import AtollError, BatchError, NotFoundError, SiblingsError
-from ._objects import Update
 from ._results import Entry, FeedPage, GetResult, KeyDetails, Version, WriteResult
 from ._sync import Bucket, Client
+from ._update import Update
 
 __all__ = [
     "AnyChange",

@@ -5,7 +5,7 @@ import functools
 from collections.abc import AsyncIterator, Callable, Coroutine
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
-from . import _asyncio, _batch, _changes, _objects, _streams
+from . import _asyncio, _batch, _changes, _objects, _streams, _update
 from ._client import BaseClient
 from ._objects import BaseBucket
 from ._pool import Pools, wait_for_slot
@@ -77,7 +77,7 @@ class AsyncBucket(BaseBucket):
     get = _method(_objects.get)
     put = _method(_objects.put)
     delete = _method(_objects.delete)
-    update = _method(_objects.update)
+    update = _method(_update.update)
     change = _method(_changes.change)
     change_and_get = _method(_changes.change_and_get)
     touch = _method(_changes.touch)

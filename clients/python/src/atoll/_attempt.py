@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
 from . import _limits as limits
-from ._errors import BAD_ANSWER, AtollError, Outcome, refusal
+from ._errors import AtollError, Outcome, refusal
 from ._results import CONTEXT
 from ._steps import Done, Lane, NoResponse, Response, Send
 
@@ -80,7 +80,7 @@ def judge(call: Call[T], send: Send) -> Done[T] | Failure:
     except (ValueError, LookupError, TypeError, AttributeError):
         # The cause is left out, as it may quote the response.
         detail = f"the response of {send.endpoint} is not from an Atoll router (status {reply.status})"
-        return Failure(AtollError(detail, BAD_ANSWER, outcome=outcome), Source.PROXY, is_retried=False)
+        return Failure(AtollError(detail, "bad_answer", outcome=outcome), Source.PROXY, is_retried=False)
 
 
 def may_be_outage(error: AtollError) -> bool:

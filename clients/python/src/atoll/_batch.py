@@ -66,9 +66,9 @@ class Get(Operation[GetResult]):
 
     def _parse(self, line: Mapping[str, Any]) -> GetResult:
         if line["status"] == 200:
-            return GetResult((parse_version(line),), line.get("context"), line.get("etag"))
+            return GetResult((parse_version(line),), line.get("context", ""), line.get("etag", ""))
         if line["status"] == 300 or line["code"] == "not_found":
-            return GetResult(tuple(map(parse_version, line.get("siblings", ()))), line.get("context"), deleted=line.get("deleted", False))
+            return GetResult(tuple(map(parse_version, line.get("siblings", ()))), line.get("context", ""), deleted=line.get("deleted", False))
         raise refusal(line["status"], line)
 
 

@@ -1,6 +1,6 @@
 """The context and the condition of a write. Each may be given as the result of a read.
 
-A read that found nothing has no ETag, and often no context. Passed on as `None`, they would make the write unconditional.
+A read that found nothing has no ETag, and often no context. The empty string in their place stands for that read.
 """
 
 from collections.abc import Mapping
@@ -12,7 +12,8 @@ Seen = str | GetResult
 
 
 def context_of(context: Seen | None) -> str | None:
-    return context.context if isinstance(context, GetResult) else context
+    text = context.context if isinstance(context, GetResult) else context
+    return None if text == "" else text
 
 
 def condition_headers(context: Seen | None, if_match: Seen | None, if_absent: bool = False) -> dict[str, str | None]:
@@ -22,7 +23,7 @@ def condition_headers(context: Seen | None, if_match: Seen | None, if_absent: bo
 
 
 def found_nothing(seen: Seen | None) -> bool:
-    return isinstance(seen, GetResult) and not seen
+    return isinstance(seen, Seen) and not seen
 
 
 def require_value(call: str, *seen: Seen | None) -> None:
@@ -46,7 +47,7 @@ def needs_absent_key(change: object, context: Seen | None) -> bool:
 
 
 def _lacks_context(seen: Seen | None) -> bool:
-    return isinstance(seen, GetResult) and seen.context is None
+    return seen is not None and context_of(seen) is None
 
 
 def _assigns(change: object) -> bool:
@@ -69,7 +70,7 @@ def _removes(change: object) -> bool:
 
 def _entity_tag(if_match: Seen | None) -> str | None:
     if isinstance(if_match, GetResult):
-        if if_match.etag is None:
+        if not if_match.etag:
             raise ValueError("the read has no ETag for if_match: batches, listings and feeds give none for siblings, so read the key with `get`")
         return f'"{if_match.etag}"'
     if if_match is not None and not isinstance(if_match, str):

@@ -8,22 +8,6 @@ from urllib.parse import quote, unquote
 
 Outcome = Literal["not_applied", "unknown"]
 
-
-class _BadAnswer(str):
-    """The code `bad_answer`. It also equals `bad_response`, which programs for earlier releases test for, also in sets."""
-
-    def __eq__(self, other: object) -> bool:
-        return other in ("bad_answer", "bad_response") if type(other) is not _BadAnswer else True
-
-    def __ne__(self, other: object) -> bool:
-        return not self == other
-
-    def __hash__(self) -> int:
-        return hash("bad_response")
-
-
-BAD_ANSWER: str = _BadAnswer("bad_answer")
-
 _MAYBE_APPLIED = "the write may have happened"
 _NOT_APPLIED = "nothing was written"
 _MESSAGE = re.compile(
@@ -73,7 +57,7 @@ class AtollError(Exception):
         # An application's error with a code of its own only quotes the message.
         if self.code:
             return
-        self.code = BAD_ANSWER if message["code"] == BAD_ANSWER else message["code"]
+        self.code = message["code"]
         self.detail = message["detail"]
         self.retryable = self.retryable or message["retryable"] is not None
         self.idempotency_key = message["key"] and unquote(message["key"])

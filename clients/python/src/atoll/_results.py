@@ -50,14 +50,14 @@ class GetResult:
 
     Attributes:
         siblings: The versions: none, one, or several that were written concurrently.
-        context: Stands for these versions. A write with it replaces them, and no others.
-        etag: For `if_match`. Results of a batch have one only for a single version.
+        context: Stands for these versions. A write with it replaces them, and no others. It can be empty if the key has no value.
+        etag: For `if_match`. It is empty if the key has no value, and for siblings in a batch, listing or feed.
         deleted: True if the key had a value, and the cluster still knows of its deletion.
     """
 
     siblings: tuple[Version, ...]
-    context: str | None
-    etag: str | None = None
+    context: str
+    etag: str = ""
     deleted: bool = False
 
     def __bool__(self) -> bool:
@@ -114,11 +114,6 @@ def parse_get(response: Response) -> GetResult:
     return parse_state(response)
 
 
-def parse_get_for_update(response: Response) -> tuple[GetResult, str | None]:
-    """Also returns the expiry that a put must ask for, or else the bucket's TTL would replace it."""
-    return parse_get(response), response.headers.get("x-atoll-custom-expiry")
-
-
 def parse_state(response: Response) -> GetResult:
     """The state of a key after a read, or after a write that returns it."""
     _check_context(response)
@@ -132,7 +127,7 @@ def parse_state(response: Response) -> GetResult:
         expires_at = _time(headers.get(EXPIRES_AT))
         kind: Any = headers.get("x-atoll-type")
         siblings = (Version(response.body, headers.get("content-type"), meta, _etag(response), modified, expires_at, kind),)
-    return GetResult(siblings, headers.get(CONTEXT), _etag(response), headers.get("x-atoll-deleted") == "true")
+    return GetResult(siblings, headers.get(CONTEXT, ""), _etag(response) or "", headers.get("x-atoll-deleted") == "true")
 
 
 def parse_write(response: Response) -> WriteResult:
@@ -189,7 +184,7 @@ class Entry(GetResult):
 def parse_entry(document: Mapping[str, Any]) -> Entry:
     get = document.get
     siblings = tuple(map(parse_version, {200: [document], 300: get("siblings", ()), 404: ()}[document["status"]]))
-    return Entry(siblings, get("context"), get("etag"), not siblings, key=decode_key(document["key"]), expired=get("expired", False))
+    return Entry(siblings, get("context", ""), get("etag", ""), not siblings, key=decode_key(document["key"]), expired=get("expired", False))
 
 
 @dataclass(frozen=True)

@@ -171,7 +171,8 @@ class _Watch:
 
     def advance(self) -> Plan[GetResult]:
         state = yield from self._wait() if self._has_state else get(self._bucket, self._key, r=self._r)
-        self._context, self._has_state = state.context, True
+        self._context = context_of(state)
+        self._has_state = True
         return state
 
     def _wait(self) -> Plan[GetResult]:
