@@ -25,7 +25,8 @@ final class BatchLine {
             && Set.of("ttl_s", "expiry").containsAll(request.query.keySet())
             && !request.headers.containsKey(Headers.IF_MATCH)
             && !request.headers.containsKey(Headers.IF_NONE_MATCH),
-        "an operation of a batch takes no condition, conversion, quorum, durability or timeout");
+        "an operation of a batch takes no condition, conversion, quorum, durability or timeout;"
+            + " an assignment after a read that found nothing needs a condition");
     encoded = Json.PROTOCOL.encode(document(operation));
   }
 

@@ -14,6 +14,10 @@ public final class Bucket {
   /** A key that still conflicts after so many merges has too many writers for another to help. */
   private static final int MAX_UPDATE_ROUNDS = 5;
 
+  /** The write was refused because of another one, so a new merge can succeed. */
+  private static final List<String> CONFLICTS =
+      List.of(ErrorCodes.CONFLICT, ErrorCodes.TOO_MANY_SIBLINGS, ErrorCodes.PRECONDITION_FAILED);
+
   private final Dispatcher dispatcher;
   private final Requests requests;
   private final Parser parser;
@@ -128,8 +132,10 @@ public final class Bucket {
 
   /**
    * Reads a key, and replaces its siblings with the result of a function. Unless the call has a
-   * TTL, the expiry is kept, and one that came from the bucket's TTL is renewed. The metadata is
-   * not kept.
+   * TTL, the expiry is kept, and one that came from the bucket's TTL is renewed. Unless it has
+   * metadata, that of the newest sibling is kept. Unless it has a content type, that sibling's is
+   * kept too, but a value that is stored as JSON keeps only a JSON type, such as {@code
+   * application/ld+json}.
    *
    * <p>An update is not atomic: concurrent updates become siblings, and equal ones collapse, so
    * count with {@link Change#increment} instead. It refuses a CRDT with {@link
@@ -137,7 +143,8 @@ public final class Bucket {
    * could be applied twice.
    *
    * @param merge turns zero or more siblings into a value as for {@link #put}, or into an {@link
-   *     UpdateAction}; it runs again after a conflict
+   *     UpdateAction}; it runs again after a conflict, and in a last-write-wins bucket if the key
+   *     has changed since the read
    */
   public WriteResult update(String key, Function<List<Version>, ?> merge) {
     return update(key, merge, options -> {});
@@ -148,6 +155,7 @@ public final class Bucket {
       String key, Function<List<Version>, ?> merge, Consumer<UpdateOptions> options) {
     var chosen = new UpdateOptions();
     options.accept(chosen);
+    KeyState basis = KeyState.of();
     for (int round = 1; ; round++) {
       UpdateRead read = readForUpdate(key, chosen.get);
       List<Version> siblings = read.state().siblings();
@@ -157,13 +165,17 @@ public final class Bucket {
                 ErrorCodes.WRONG_TYPE,
                 "update() would replace a CRDT with a plain value: use change()"));
       }
+      // If the value was deleted between two rounds, the write keeps the earlier context, so that a
+      // session bucket refuses it.
+      if (read.state().exists() || !basis.exists() || !read.isLww()) {
+        basis = read.state();
+      }
       Object value = merge.apply(siblings);
       try {
-        return replace(key, read, value, chosen);
+        return replace(key, read, basis.context(), value, chosen);
       } catch (AtollException e) {
         boolean maybeApplied = e.outcome() == Outcome.UNKNOWN;
-        boolean isConflict =
-            e.hasCode(ErrorCodes.CONFLICT) || e.hasCode(ErrorCodes.TOO_MANY_SIBLINGS);
+        boolean isConflict = CONFLICTS.stream().anyMatch(e::hasCode);
         if (!isConflict || maybeApplied || round == MAX_UPDATE_ROUNDS) {
           throw new AtollException(
               e.problem().withRetryable(e.isRetryable() && !maybeApplied), maybeApplied, null);
@@ -279,22 +291,34 @@ public final class Bucket {
     return dispatcher.send(request, parser::readForUpdate);
   }
 
-  private WriteResult replace(String key, UpdateRead found, Object value, UpdateOptions chosen) {
+  private WriteResult replace(
+      String key, UpdateRead found, String context, Object value, UpdateOptions chosen) {
     KeyState read = found.state();
-    // A delete without a context would remove a value that was written after the read.
     if (value == UpdateAction.KEEP || (value == UpdateAction.DELETE && !read.exists())) {
       return new WriteResult(read.context(), read.etag(), read.siblings().size());
     }
+    Consumer<WriteOptions<?>> write =
+        found.isLww()
+            ? chosen.write.andThen(options -> options.ifMatch(read.etag()))
+            : chosen.write;
     if (value == UpdateAction.DELETE) {
-      return delete(key, options -> chosen.write.accept(options.context(read.context())));
+      return delete(key, options -> write.accept(options.context(context)));
     }
     return put(
         key,
         value,
         options -> {
-          options.context(read.context());
+          options.context(context);
           options.keepExpiry(found);
-          chosen.put.andThen(chosen.write).accept(options);
+          if (!chosen.hasMetadata) {
+            found.newest().map(Version::metadata).ifPresent(options::metadata);
+          }
+          found
+              .newest()
+              .map(Version::contentType)
+              .filter(type -> Content.fits(value, type))
+              .ifPresent(options::contentType);
+          chosen.put.andThen(write).accept(options);
         });
   }
 

@@ -74,6 +74,10 @@ public abstract sealed class Change {
     return false;
   }
 
+  boolean assigns() {
+    return false;
+  }
+
   private static List<String> join(List<String> names, Collection<String> more) {
     return Stream.concat(names.stream(), more.stream().map(Arguments::unicode)).toList();
   }
@@ -150,6 +154,11 @@ public abstract sealed class Change {
     boolean removes() {
       return !dropped.isEmpty() || updated.values().stream().anyMatch(Change::removes);
     }
+
+    @Override
+    boolean assigns() {
+      return updated.values().stream().anyMatch(Change::assigns);
+    }
   }
 
   private static final class Increment extends Change {
@@ -175,6 +184,11 @@ public abstract sealed class Change {
     @Override
     Map<String, Object> document(Json json) {
       return Map.of("set", Json.embed(json.encode(value)));
+    }
+
+    @Override
+    boolean assigns() {
+      return true;
     }
   }
 

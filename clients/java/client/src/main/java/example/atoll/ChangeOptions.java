@@ -10,8 +10,8 @@ public final class ChangeOptions extends WriteOptions<ChangeOptions> {
 
   /**
    * Removes or replaces only what the read with this {@link KeyState#context() context} returned. A
-   * change that removes anything refuses an empty context. With an empty context, an assignment
-   * replaces all increments of a counter: after a read that found nothing, add {@link #ifAbsent}.
+   * change that removes anything refuses an empty context. With an empty context, an assignment is
+   * applied only if the key is still absent, and is refused in a batch.
    */
   public ChangeOptions context(String context) {
     request.context(context);
@@ -29,7 +29,7 @@ public final class ChangeOptions extends WriteOptions<ChangeOptions> {
    * concurrent writers can both pass it.
    */
   public ChangeOptions ifAbsent() {
-    request.header(Headers.IF_NONE_MATCH, "*");
+    request.ifAbsent();
     return this;
   }
 

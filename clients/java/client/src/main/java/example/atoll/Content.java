@@ -7,6 +7,7 @@ import java.io.Reader;
 import java.nio.ByteBuffer;
 import java.nio.file.Path;
 import java.util.List;
+import java.util.Locale;
 import java.util.Objects;
 import java.util.Optional;
 
@@ -35,5 +36,14 @@ record Content(byte[] bytes, String type) {
       return new Content(Arguments.unicode(text).getBytes(UTF_8), "text/plain; charset=utf-8");
     }
     return new Content(json.encode(value), "application/json");
+  }
+
+  /** Bytes and text can have any content type, and other values a JSON type. */
+  static boolean fits(Object value, String type) {
+    if (value instanceof byte[] || value instanceof String) {
+      return !type.isEmpty();
+    }
+    String name = type.split(";", 2)[0].strip().toLowerCase(Locale.ROOT);
+    return name.equals("application/json") || name.endsWith("+json");
   }
 }

@@ -16,6 +16,7 @@ final class Headers {
   static final String IF_NONE_MATCH = "if-none-match";
   static final String META_PREFIX = "x-atoll-meta-";
   static final String NOT_SERVING = "x-atoll-not-serving";
+  static final String RECONCILIATION = "x-atoll-reconciliation";
   static final String REPEATED = "x-atoll-repeated";
   static final String REQUIRE_SERVING = "x-atoll-require-serving";
   static final String TIMEOUT = "x-atoll-timeout-ms";

@@ -2,6 +2,7 @@ package example.atoll;
 
 import com.fasterxml.jackson.annotation.JsonProperty;
 import com.fasterxml.jackson.core.JsonGenerator;
+import com.fasterxml.jackson.core.util.JsonGeneratorDelegate;
 import com.fasterxml.jackson.databind.BeanDescription;
 import com.fasterxml.jackson.databind.DeserializationConfig;
 import com.fasterxml.jackson.databind.DeserializationFeature;
@@ -22,10 +23,12 @@ import com.fasterxml.jackson.databind.module.SimpleModule;
 import com.fasterxml.jackson.databind.ser.BeanPropertyWriter;
 import com.fasterxml.jackson.databind.ser.BeanSerializerModifier;
 import com.fasterxml.jackson.datatype.jsr310.JavaTimeModule;
+import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.lang.reflect.Member;
 import java.lang.reflect.Type;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.List;
 import java.util.Optional;
 import java.util.Set;
@@ -49,7 +52,11 @@ final class Jackson2 implements Json.Codec {
 
   @Override
   public byte[] write(Object value) throws IOException {
-    return mapper().writeValueAsBytes(value);
+    var output = new ByteArrayOutputStream();
+    try (JsonGenerator generator = new NumberCheck(mapper().getFactory().createGenerator(output))) {
+      mapper().writer().writeValue(generator, value);
+    }
+    return output.toByteArray();
   }
 
   @Override
@@ -101,6 +108,31 @@ final class Jackson2 implements Json.Codec {
       context.appendAnnotationIntrospector(new ClassCheck());
       context.addBeanSerializerModifier(new WriteCheck(trial));
       context.addBeanDeserializerModifier(new ReadCheck());
+    }
+  }
+
+  private static final class NumberCheck extends JsonGeneratorDelegate {
+    NumberCheck(JsonGenerator generator) {
+      // With false, nested values and trees pass through this class too.
+      super(generator, false);
+    }
+
+    @Override
+    public void writeNumber(double number) throws IOException {
+      JsonGuard.checkNumber(number);
+      super.writeNumber(number);
+    }
+
+    @Override
+    public void writeNumber(float number) throws IOException {
+      JsonGuard.checkNumber(number);
+      super.writeNumber(number);
+    }
+
+    @Override
+    public void writeArray(double[] numbers, int offset, int length) throws IOException {
+      Arrays.stream(numbers, offset, offset + length).forEach(JsonGuard::checkNumber);
+      super.writeArray(numbers, offset, length);
     }
   }
 

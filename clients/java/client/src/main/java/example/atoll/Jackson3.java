@@ -1,15 +1,18 @@
 package example.atoll;
 
+import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.lang.reflect.Member;
 import java.lang.reflect.Type;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.List;
 import java.util.Optional;
 import java.util.Set;
 import java.util.stream.Collectors;
 import tools.jackson.core.JacksonException;
 import tools.jackson.core.JsonGenerator;
+import tools.jackson.core.util.JsonGeneratorDelegate;
 import tools.jackson.databind.BeanDescription;
 import tools.jackson.databind.DeserializationConfig;
 import tools.jackson.databind.DeserializationFeature;
@@ -46,11 +49,13 @@ final class Jackson3 implements Json.Codec {
 
   @Override
   public byte[] write(Object value) throws IOException {
-    try {
-      return mapper.writeValueAsBytes(value);
+    var output = new ByteArrayOutputStream();
+    try (JsonGenerator generator = new NumberCheck(mapper.createGenerator(output))) {
+      mapper.writeValue(generator, value);
     } catch (JacksonException e) {
       throw new IOException(e.getMessage(), e);
     }
+    return output.toByteArray();
   }
 
   @Override
@@ -76,6 +81,31 @@ final class Jackson3 implements Json.Codec {
       context.appendAnnotationIntrospector(new ClassCheck());
       context.addSerializerModifier(new WriteCheck(trial));
       context.addDeserializerModifier(new ReadCheck());
+    }
+  }
+
+  private static final class NumberCheck extends JsonGeneratorDelegate {
+    NumberCheck(JsonGenerator generator) {
+      // With false, nested values and trees pass through this class too.
+      super(generator, false);
+    }
+
+    @Override
+    public JsonGenerator writeNumber(double number) {
+      JsonGuard.checkNumber(number);
+      return super.writeNumber(number);
+    }
+
+    @Override
+    public JsonGenerator writeNumber(float number) {
+      JsonGuard.checkNumber(number);
+      return super.writeNumber(number);
+    }
+
+    @Override
+    public JsonGenerator writeArray(double[] numbers, int offset, int length) {
+      Arrays.stream(numbers, offset, offset + length).forEach(JsonGuard::checkNumber);
+      return super.writeArray(numbers, offset, length);
     }
   }
 

@@ -42,6 +42,11 @@ final class JsonGuard {
     return String.valueOf(error.getMessage()).contains(FOREIGN);
   }
 
+  /** Refuses the numbers that JSON lacks, which a mapper would store as strings. */
+  static void checkNumber(double number) {
+    Arguments.check(Double.isFinite(number), "JSON has no NaN or infinity");
+  }
+
   /** Refuses the client's own types, and annotations that the mapper would ignore. */
   void checkClass(Class<?> type) {
     if (Change.class.isAssignableFrom(type)) {

@@ -53,7 +53,8 @@ record Parser(Json json) {
   }
 
   UpdateRead readForUpdate(Response response) {
-    return new UpdateRead(read(response), response.header(Headers.CUSTOM_EXPIRY));
+    boolean isLww = response.header(Headers.RECONCILIATION).equals("lww");
+    return new UpdateRead(read(response), response.header(Headers.CUSTOM_EXPIRY), isLww);
   }
 
   KeyState state(Response response) {

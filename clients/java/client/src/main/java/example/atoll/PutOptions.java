@@ -58,7 +58,7 @@ public final class PutOptions extends WriteOptions<PutOptions> {
    * concurrent writers can both pass it.
    */
   public PutOptions ifAbsent() {
-    request.header(Headers.IF_NONE_MATCH, "*");
+    request.ifAbsent();
     return this;
   }
 }

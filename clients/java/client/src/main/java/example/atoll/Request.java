@@ -34,7 +34,9 @@ final class Request {
   /** Whether not_found is a result. */
   boolean mayBeAbsent;
 
+  // The caller has passed the context or the ETag of a read that found nothing.
   private boolean hasEmptyContext;
+  private boolean hasEmptyEtag;
 
   Request(String operation, String bucket, String method, String path, long timeout) {
     this.operation = operation;
@@ -74,9 +76,34 @@ final class Request {
     }
   }
 
+  void ifMatch(String etag) {
+    if (etag.isEmpty()) {
+      Arguments.check(
+          method.equals("PUT") || method.equals("POST"),
+          "the ETag is empty: the read found nothing to " + operation);
+      hasEmptyEtag = true;
+      ifAbsent();
+    } else {
+      header(Headers.IF_MATCH, etag.equals("*") ? etag : '"' + etag + '"');
+    }
+  }
+
+  void ifAbsent() {
+    header(Headers.IF_NONE_MATCH, "*");
+  }
+
   /** Refuses a removal that would lack its context, and so remove what the caller has not read. */
   void checkRemoval() {
-    Arguments.check(!hasEmptyContext, "the context is empty: the read found nothing to remove");
+    Arguments.check(
+        headers.containsKey(Headers.CONTEXT) || !(hasEmptyContext || hasEmptyEtag),
+        "the context or ETag is empty: the read found nothing to remove");
+  }
+
+  /** Keeps an assignment without a context from erasing the increments made since the read. */
+  void protectAssignment() {
+    if (hasEmptyContext) {
+      ifAbsent();
+    }
   }
 
   void ttl(Duration ttl) {

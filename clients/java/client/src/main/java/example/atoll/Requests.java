@@ -48,6 +48,9 @@ record Requests(String bucket, long timeout, Json json) {
     if (change.removes()) {
       request.checkRemoval();
     }
+    if (change.assigns()) {
+      request.protectAssignment();
+    }
     request.body = Json.PROTOCOL.encode(change.document(json));
     request.header(Headers.CONTENT_TYPE, "application/json");
     return request;

@@ -69,12 +69,6 @@ final class Transport implements AutoCloseable {
           .setTcpKeepCount(3)
           .build();
 
-  /**
-   * A larger body waits for "100 Continue". A router that refuses a request closes the connection,
-   * and a worker that is still writing would get a broken pipe instead of the response.
-   */
-  private static final int MAX_IMMEDIATE_BODY_BYTES = 64 << 10;
-
   private static final String ATTEMPT = Attempt.class.getName();
   private static final AtomicInteger WORKER_COUNT = new AtomicInteger();
 
@@ -238,8 +232,6 @@ final class Transport implements AutoCloseable {
         RequestConfig.custom()
             // Only the challenge of a proxy is answered.
             .setTargetPreferredAuthSchemes(List.of())
-            .setExpectContinueEnabled(
-                request.body != null && request.body.length > MAX_IMMEDIATE_BODY_BYTES)
             .setProtocolUpgradeEnabled(false)
             .setResponseTimeout(request.timeout + READ_GRACE, TimeUnit.NANOSECONDS)
             .build());

@@ -9,6 +9,7 @@ public final class UpdateOptions {
   Consumer<GetOptions> get = options -> {};
   Consumer<WriteOptions<?>> write = options -> {};
   Consumer<PutOptions> put = options -> {};
+  boolean hasMetadata;
 
   UpdateOptions() {}
 
@@ -55,14 +56,18 @@ public final class UpdateOptions {
     return this;
   }
 
-  /** Overrides the content type, which otherwise follows from the class of the value. */
+  /** Sets the content type. By default, that of the newest sibling is kept if it fits the value. */
   public UpdateOptions contentType(String contentType) {
     put = put.andThen(options -> options.contentType(contentType));
     return this;
   }
 
-  /** Stores ASCII metadata with the value. Names are stored in lower case. */
+  /**
+   * Replaces the stored metadata, so an empty map clears it. It must be ASCII, and names are stored
+   * in lower case.
+   */
   public UpdateOptions metadata(Map<String, String> metadata) {
+    hasMetadata = true;
     put = put.andThen(options -> options.metadata(metadata));
     return this;
   }

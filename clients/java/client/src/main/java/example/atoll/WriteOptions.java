@@ -26,10 +26,12 @@ public abstract class WriteOptions<T extends WriteOptions<T>> extends CallOption
   /**
    * Fails with {@link ErrorCodes#PRECONDITION_FAILED} unless the key has this ETag, or for {@code
    * "*"} any value. It is not a lock: concurrent writers can both pass it.
+   *
+   * <p>The empty ETag of an absent key requires that the key is still absent. A delete or touch
+   * refuses it, and so does a change that removes anything without a context.
    */
   public T ifMatch(String etag) {
-    Arguments.check(!etag.isEmpty(), "the ETag is empty: use ifAbsent() for a key without a value");
-    request.header(Headers.IF_MATCH, etag.equals("*") ? etag : '"' + etag + '"');
+    request.ifMatch(etag);
     return self();
   }
 

@@ -125,8 +125,7 @@ class AtollClientTest {
     List<Executable> mistakes =
         new ArrayList<>(
             List.of(
-                () -> bucket.put("k", "v", o -> o.ifMatch(absent.etag())),
-                () -> bucket.change("k", add, o -> o.ifMatch(absent.etag())),
+                () -> bucket.change("k", Change.drop("pen"), o -> o.ifMatch(absent.etag())),
                 () -> bucket.touch("k", o -> o.ifMatch(absent.etag())),
                 () -> bucket.delete("k", o -> o.ifMatch(absent.etag())),
                 () -> bucket.delete("k", o -> o.context(absent.context()))));
@@ -137,6 +136,7 @@ class AtollClientTest {
                 Operation.put("b", "k", "v", o -> o.ifMatch("e")),
                 Operation.change("b", "k", add, ChangeOptions::ifAbsent),
                 Operation.change("b", "k", add, o -> o.ifMatch("e")),
+                Operation.change("b", "k", Change.assign(5), o -> o.context(absent.context())),
                 Operation.touch("b", "k", o -> o.ifMatch("e")),
                 Operation.delete("b", "k", o -> o.ifMatch("e")),
                 Operation.delete("b", "k", o -> o.context(absent.context()))));

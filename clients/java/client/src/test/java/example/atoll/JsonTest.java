@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import com.fasterxml.jackson.annotation.JsonProperty;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.PropertyNamingStrategies;
+import com.fasterxml.jackson.databind.SerializationFeature;
 import com.fasterxml.jackson.databind.annotation.JsonNaming;
 import java.util.List;
 import java.util.Map;
@@ -35,6 +36,8 @@ class JsonTest {
   record Shared(@JsonProperty("total_cents") long total) {}
 
   record Plain(long totalCents) {}
+
+  record Total(double total) {}
 
   private static void checkConverted(Object mapper, Object... values) {
     for (Object value : values) {
@@ -71,6 +74,42 @@ class JsonTest {
         IllegalArgumentException.class, () -> AtollClient.builder().objectMapper("mapper"));
     // The application's own mapper refuses nothing.
     assertEquals("{\"totalCents\":1}", two.writeValueAsString(new ForThree(1)));
+  }
+
+  @Test
+  void numbersThatJsonLacksAreRefused() {
+    for (Object mapper : List.of(two, three)) {
+      for (double number : new double[] {Double.NaN, Double.NEGATIVE_INFINITY}) {
+        Object tree =
+            mapper == two
+                ? two.createObjectNode().put("total", number)
+                : three.createObjectNode().put("total", number);
+        List<Object> values =
+            List.of(
+                number,
+                (float) number,
+                new double[] {1, number},
+                new float[] {(float) number},
+                List.of(new Total(number)),
+                tree);
+        for (Object value : values) {
+          assertThrows(IllegalArgumentException.class, () -> Version.of(value, mapper));
+        }
+      }
+      assertEquals("[9.5,\"NaN\"]", Version.of(List.of(9.5, "NaN"), mapper).text());
+    }
+  }
+
+  @Test
+  void prettyPrintingOfTheApplicationApplies() throws Exception {
+    two.enable(SerializationFeature.INDENT_OUTPUT);
+    JsonMapper indenting =
+        JsonMapper.builder()
+            .enable(tools.jackson.databind.SerializationFeature.INDENT_OUTPUT)
+            .build();
+    var total = new Total(9.5);
+    assertEquals(two.writeValueAsString(total), Version.of(total, two).text());
+    assertEquals(indenting.writeValueAsString(total), Version.of(total, indenting).text());
   }
 
   @Test

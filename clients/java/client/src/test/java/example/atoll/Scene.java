@@ -137,9 +137,6 @@ final class Scene implements AutoCloseable {
     }
     Step step = choose(request, steps);
     if (!step.early()) {
-      if (request.headers.containsKey("expect")) {
-        socket.getOutputStream().write("HTTP/1.1 100 Continue\r\n\r\n".getBytes(UTF_8));
-      }
       int length = Integer.parseInt(request.headers.getOrDefault("content-length", "0"));
       request.body.set(new String(input.readNBytes(length), UTF_8));
     }
