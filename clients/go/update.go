@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strings"
 )
 
 // MergeFunc turns zero or more siblings into a value as for [Bucket.Put], or into an [UpdateAction].
@@ -24,8 +25,8 @@ const (
 // a last-write-wins bucket if the key has changed since the read. An error of merge is returned unchanged.
 //
 // Without [WithTTL] the expiry is kept, and one that came from the bucket's TTL is renewed. Without [WithMeta],
-// the metadata of the newest sibling is kept. A []byte or a string also keeps that sibling's content type,
-// unless you pass [WithContentType].
+// the metadata of the newest sibling is kept. Without [WithContentType], so is that sibling's content type,
+// but a value that is stored as JSON keeps only a JSON type, such as application/ld+json.
 //
 // Update is not atomic: concurrent updates become siblings, and equal ones collapse, so count with
 // [Increment] instead. It refuses a CRDT with [ErrWrongType]. After [ErrOutcomeUnknown] it is not retryable,
@@ -119,11 +120,21 @@ func keepDescription(read Object, value any) Option {
 		if !r.hasMeta {
 			WithMeta(newest.Meta).apply(r)
 		}
-		switch value.(type) {
-		case []byte, string:
+		if fitsContentType(value, newest.ContentType) {
 			WithContentType(cmp.Or(r.header.Get("Content-Type"), newest.ContentType)).apply(r)
 		}
 	}}
+}
+
+// fitsContentType reports whether a value can have this type. Bytes and text can have any, and other values a JSON type.
+func fitsContentType(value any, contentType string) bool {
+	switch value.(type) {
+	case []byte, string:
+		return true
+	}
+	name, _, _ := strings.Cut(strings.ToLower(contentType), ";")
+	name = strings.TrimSpace(name)
+	return name == "application/json" || strings.HasSuffix(name, "+json")
 }
 
 func optionsFor(kind callKind, options []Option) []Option {
