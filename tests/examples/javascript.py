@@ -65,3 +65,9 @@ def build(text: str, folder: Path) -> list[str]:
     shutil.copy(Path(__file__).parent / "drivers/driver.mjs", folder)
     compile_client(folder)
     return ["node", str(folder / "driver.mjs")]
+
+
+def build_writes(folder: Path) -> list[str]:
+    shutil.copy(Path(__file__).parent / "drivers/writes.mjs", folder)
+    compile_client(folder)
+    return ["node", str(folder / "writes.mjs")]

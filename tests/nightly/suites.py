@@ -14,6 +14,7 @@ CARGO_TEST = "cargo test --workspace --locked"
 CLUSTERS = f"CASES_FACTOR=4 {CARGO_TEST} --test smoke --test integration -- --include-ignored --test-threads=2"
 # These only compute, so they take the CPU time that the others leave.
 SIMULATION = f"nice -n 19 {CARGO_TEST} --test simulation --"
+RUNTIMES = f"python3 -m tests.support.tools chromium && ATOLL_BINARY={BIN}/atoll clients/javascript/check runtimes.nightly.js"
 THREE_YEARS = f"ATOLL_SIM_DAYS=1095 ATOLL_SIM_COUNTERS=250 {SIMULATION}"
 
 
@@ -58,6 +59,7 @@ NIGHTLY = [
         system("volumes", 20),
         system("openapi", 20),
         system("java", 40),
+        Suite("runtimes", RUNTIMES, 20),
         system("mistakes", 20),
         system("upgrade", 25),
         # With a loopback of its own, because these tests ignore the port reservations of the others.

@@ -17,7 +17,7 @@ import {
   utf8,
   type Value,
 } from './encoding.js';
-import { AtollError, badAnswer, invalid, type Problem, refusal } from './error.js';
+import { AtollError, badAnswer, type Problem, refusal } from './error.js';
 import { mayBeOutage } from './exchange.js';
 import { BATCH_TIMEOUT_FACTOR, OUTAGE_NOTICE_MS, ROUNDS, TIMEOUT_MS_MAX } from './limits.js';
 import type { ChangeOptions, Quorum, TouchOptions, ValueOptions, WriteOptions } from './options.js';
@@ -54,8 +54,13 @@ type ResultOf<Operation> = Operation extends { op: 'get' }
     ? boolean
     : WriteResult;
 
-export type BatchResult<Operation = BatchOperation> =
-  { ok: true; result: ResultOf<Operation> } | { ok: false; error: AtollError };
+export interface BatchSuccess<Operation = BatchOperation> {
+  ok: true;
+  result: ResultOf<Operation>;
+  error?: undefined;
+}
+
+export type BatchResult<Operation = BatchOperation> = BatchSuccess<Operation> | { ok: false; error: AtollError };
 
 interface Line {
   op: BatchOperation['op'];
@@ -125,7 +130,26 @@ async function runRounds(transport: Transport, lines: Line[], batch: Batch, opti
     if (open.length === 0 || round === ROUNDS || monotonicMs() + pauseMs >= deadline) break;
     await pause(pauseMs, options.signal);
   }
-  return lines.flatMap((line) => line.result ?? []);
+  const results = lines.flatMap((line) => line.result ?? []);
+  if (results.every(({ ok }) => ok)) return results;
+  // It is not enumerable, because a log of the error must not have the values that were read.
+  throw Object.defineProperty(batchFailure(lines, batch.name), 'results', { value: results });
+}
+
+function batchFailure(lines: Line[], name: string): AtollError {
+  const errors = lines.flatMap((line) => errorOf(line) ?? []);
+  const writes = lines.filter((line) => line.idempotencyKey !== undefined);
+  const mayHaveWritten = writes.some(({ result }) =>
+    result?.ok ? result.result !== false : result?.error.outcome === 'unknown',
+  );
+  return new AtollError({
+    code: 'batch_failed',
+    detail: `${errors.length} of ${lines.length} operations failed, the first with ${errors[0]?.message}`,
+    outcome: mayHaveWritten ? 'unknown' : 'not_applied',
+    // With new idempotency keys, a repetition would apply the other writes twice.
+    retryable: !mayHaveWritten && errors.every((error) => error.retryable),
+    idempotencyKey: writes.length > 0 ? name : undefined,
+  });
 }
 
 /** Gives each of `lines` its result. */
@@ -159,8 +183,6 @@ function encodeLine(operation: BatchOperation, defaultName: string): Line {
   checkLineSpelling[op]?.(operation);
   const object = { op, bucket: operation.bucket, key: percentEncode(operation.key) };
   if (operation.op === 'get') return { op, text: stringify(object), idempotencyKey: undefined, inDoubt: false };
-  // JSON would turn it into null, which means no expiry.
-  if ('ttlSeconds' in operation && Number.isNaN(operation.ttlSeconds)) throw invalid('ttlSeconds is NaN');
   const { idempotencyKey = defaultName } = operation;
   const context = contextInBatch(operation.op === 'change' ? operation : operation.op, operation.context);
   return {

@@ -1,5 +1,6 @@
 import type { Change } from './change.js';
 import { conditionHeaders, type Effect } from './conditions.js';
+import { isBytes } from './content.js';
 import {
   bucketPath,
   encodeExpiry,
@@ -16,7 +17,7 @@ import {
 import { AtollError, invalid } from './error.js';
 import type { Answer } from './exchange.js';
 import { type FeedPage, feedPages } from './feed.js';
-import { ROUNDS } from './limits.js';
+import { UPDATE_ROUNDS } from './limits.js';
 import { listKeys, listValues } from './list.js';
 import type {
   ChangeOptions,
@@ -27,6 +28,7 @@ import type {
   PutOptions,
   TouchOptions,
   UpdateOptions,
+  ValueOptions,
   WatchOptions,
 } from './options.js';
 import { backoffMs, pause } from './pause.js';
@@ -47,6 +49,9 @@ import { watchStates } from './watch.js';
 
 /** Marks a `MergeAction` of any copy of this module. Bundlers and frameworks may load several. */
 const MERGE_ACTION = Symbol.for('atoll-client.MergeAction');
+
+/** JSON's own content type, and those that refine it, such as `application/ld+json`. */
+const JSON_TYPE = /^(application\/|[^;]*\+)json\s*(;|$)/i;
 
 /** A result of a merge that is not a value. TypeScript would widen a symbol that an async merge returns. */
 class MergeAction {
@@ -160,31 +165,42 @@ export class Bucket {
 
   /**
    * Reads an object, and replaces its siblings with the result of `merge`. The result keeps their expiry, and one that
-   * came from the bucket's TTL is renewed. This is not a lock: a concurrent write becomes a sibling, which the next
-   * update merges. Throws `wrong_type` for a counter, set, register or map.
+   * came from the bucket's TTL is renewed. It keeps the metadata and the content type of the newest sibling, but JSON
+   * keeps only a JSON type. This is not a lock: a concurrent write becomes a sibling, or in an `lww` bucket makes `merge`
+   * run again. Throws `wrong_type` for a counter, set, register or map.
    */
   async update(key: Key, merge: Merge, options: UpdateOptions = {}): Promise<WriteResult> {
     checkSpelling.update(options);
     // Unlike the spread below, this also finds a condition that is inherited or a getter of a class.
     const { ifMatch, ifNoneMatch }: DeleteOptions = options;
+    let foundContext: string | undefined;
     for (let round = 1; ; round++) {
-      const { read, expiry } = await this.#get(key, options, readForUpdate);
-      const { siblings, context } = read;
+      const { read, expiry, isLww } = await this.#get(key, options, readForUpdate);
+      const { siblings, etag } = read;
+      if (siblings.length > 0) foundContext = read.context;
+      // The context of a read that has seen a logout would create the session again. An earlier one gets `key_deleted`.
+      const context = foundContext ?? read.context;
       const type = siblings.find((version) => version.type)?.type;
       if (type)
         throw invalid(`the key has a ${type}, and update would turn it into a plain value; use change`, 'wrong_type');
       const merged = await merge(siblings);
       const action = Object(merged)[MERGE_ACTION];
       // A delete without a context would remove a value that the merge has not seen.
-      if (action === 'keep' || (action === 'delete' && siblings.length === 0)) {
-        return { context, etag: siblings.length === 1 ? siblings[0]?.etag : undefined };
-      }
-      const write = { ...options, ifMatch, ifNoneMatch, context, idempotencyKey: undefined };
+      if (action === 'keep' || (action === 'delete' && siblings.length === 0)) return { context: read.context, etag };
+      // In an `lww` bucket, the later write wins whatever its context.
+      const isGuarded = isLww && (ifMatch === undefined || (ifMatch === '*' && siblings.length > 0));
+      const write = {
+        ...options,
+        ifMatch: isGuarded ? read : ifMatch,
+        ifNoneMatch,
+        context,
+        idempotencyKey: undefined,
+      };
       try {
-        return await (action === 'delete' ? this.#delete(key, write) : this.#put(key, merged as Value, write, expiry));
+        if (action === 'delete') return await this.#delete(key, write);
+        return await this.#put(key, merged as Value, { ...write, ...description(siblings, merged, options) }, expiry);
       } catch (error) {
-        const isConflict = error instanceof AtollError && error.status === 409 && error.outcome === 'not_applied';
-        if (!isConflict || round === ROUNDS) throw error;
+        if (!needsAnotherMerge(error, isGuarded) || round === UPDATE_ROUNDS) throw error;
       }
       await pause(backoffMs(round), options.signal);
     }
@@ -252,11 +268,27 @@ export class Bucket {
   }
 }
 
-/** A read, and what a put must send to keep its expiry. */
-function readForUpdate(answer: Answer): { read: ReadResult; expiry: Expiry } {
+/** A read, and what a put must know to replace it. */
+function readForUpdate(answer: Answer): { read: ReadResult; expiry: Expiry; isLww: boolean } {
   const read = readResult(answer);
   const exact = answer.headers.get('x-atoll-custom-expiry') ?? undefined;
-  return { read, expiry: { exact, kept: encodeExpiry(read.expiresAt) } };
+  const isLww = answer.headers.get('x-atoll-reconciliation') === 'lww';
+  return { read, expiry: { exact, kept: encodeExpiry(read.expiresAt) }, isLww };
+}
+
+/** The metadata and the content type of a merged value. */
+function description(siblings: readonly Version[], merged: Merged, options: UpdateOptions): ValueOptions {
+  const timeOf = (version: Version) => version.lastModified?.getTime() ?? 0;
+  const newest = [...siblings].sort((a, b) => timeOf(a) - timeOf(b)).at(-1);
+  const keepsType = typeof merged === 'string' || isBytes(merged) || JSON_TYPE.test(newest?.contentType ?? '');
+  const keptType = keepsType ? newest?.contentType : undefined;
+  return { meta: options.meta ?? newest?.meta, contentType: options.contentType ?? keptType };
+}
+
+function needsAnotherMerge(error: unknown, isGuarded: boolean): boolean {
+  // If the write may have been applied, another round could apply the merge twice.
+  if (!(error instanceof AtollError) || error.outcome === 'unknown') return false;
+  return error.code === 'precondition_failed' ? isGuarded : ['too_many_siblings', 'conflict'].includes(error.code);
 }
 
 function changeRequest(change: Change, options: ChangeOptions, returnBody?: true): Write {

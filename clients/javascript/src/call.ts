@@ -12,12 +12,14 @@ import {
   HEDGE_RECHECK_MS,
   OUTAGE_NOTICE_MS,
   OUTAGE_PAUSE_MS,
+  PING_PATIENCE_MS,
   SEND_MARGIN_MS_MAX,
   UNANSWERED_PAUSE_MS,
   WAITING_MAX,
 } from './limits.js';
 import { backoffMs, firstWithin } from './pause.js';
 import type { Regions, Target } from './regions.js';
+import { IS_WORKER } from './runtime.js';
 
 export interface CallPlan {
   kind: RequestKind;
@@ -30,6 +32,8 @@ export interface CallPlan {
   onSilence(endpoint: string, sentAt: number): void;
   graceMs: number;
   signal: AbortSignal | undefined;
+  /** Ends the message of an error that a blocked route may have caused. */
+  hint: string;
   attempt(
     endpoint: string,
     options: { remainingMs: number; isRepeated: boolean; isHedge: boolean; requiresServing: boolean },
@@ -89,6 +93,8 @@ export class Call {
   #final: Failure | undefined;
   /** The most informative of the other failures. */
   #retried: FailedAttempt | undefined;
+  /** The probe for a recovery, if this call has started one. */
+  #probe: Promise<void> | undefined;
   #resume = () => {};
 
   constructor(plan: CallPlan, regions: Regions, budget: RetryBudget) {
@@ -106,7 +112,8 @@ export class Call {
       this.#nextAttemptAt = 0;
       this.#resume();
     };
-    this.#regions.onFailover.add(onFailover);
+    // In a Worker, the call may be dropped before it removes its listener. It notices a failover at its next event.
+    if (!IS_WORKER) this.#regions.onFailover.add(onFailover);
     this.#budget.noteCall();
     try {
       this.#prepare();
@@ -119,7 +126,7 @@ export class Call {
         });
         await firstWithin([event], wakeAt - monotonicMs(), signal);
         const answer = this.#checkFlights();
-        if (answer) return { ...answer, inDoubt: this.#inDoubt() };
+        if (answer) return await this.#afterProbe({ ...answer, inDoubt: this.#inDoubt() });
         if (this.#waiting) this.#checkWait(this.#waiting);
         if (!this.#waiting && this.#mayRepeat() && monotonicMs() >= this.#nextAttemptAt) this.#repeat();
       }
@@ -128,6 +135,13 @@ export class Call {
       this.#stopWaiting();
       for (const flight of this.#flights) this.#cancel(flight);
     }
+  }
+
+  /** A Worker drops a probe with its request. A probe takes longer than a call, so the client would never fail back. */
+  async #afterProbe(answer: CallAnswer): Promise<CallAnswer> {
+    const patienceMs = Math.min(PING_PATIENCE_MS, this.#deadline - monotonicMs());
+    if (IS_WORKER && this.#probe) await firstWithin([this.#probe], patienceMs);
+    return answer;
   }
 
   /** When to look at the call again if nothing happens, or `undefined` if it has failed. */
@@ -152,7 +166,7 @@ export class Call {
 
   /** Chooses the endpoint of the next attempt, and asks for a slot there. */
   #prepare(): void {
-    this.#regions.lookForRecovery();
+    this.#probe = this.#regions.lookForRecovery() ?? this.#probe;
     if (this.#target !== this.#regions.target) {
       this.#target = this.#regions.target;
       this.#order = this.#regions.nextOrder();
@@ -303,7 +317,8 @@ export class Call {
     this.#wasShed ||= isShed(failure);
     if (isQueuedAgain || triesOther) this.#attempts--;
     const hasUntried = this.#attempts < this.#order.length;
-    const askedMs = !isQueuedAgain && !triesOther && (failure.status === 429 || !hasUntried) ? failure.retryAfterMs : 0;
+    const askedMs =
+      !isQueuedAgain && !triesOther && (failure.httpStatus === 429 || !hasUntried) ? failure.retryAfterMs : 0;
     const shortMs = hasUntried ? 0 : UNANSWERED_PAUSE_MS;
     const now = monotonicMs();
     if (this.#target?.requiresServing && mayBeOutage(failure.code)) this.#noticedBy ||= now + OUTAGE_NOTICE_MS;
@@ -318,7 +333,7 @@ export class Call {
     const { failure, source, isConnectionLimit } = attempt;
     if (isShed(failure)) return this.#budget.spend();
     // These add no load to the cluster, or lead to a failover.
-    const isFree = source !== 'router' || isConnectionLimit || isNotServing(attempt) || failure.status === 429;
+    const isFree = source !== 'router' || isConnectionLimit || isNotServing(attempt) || failure.httpStatus === 429;
     return isFree || this.#noticedBy > 0 || this.#budget.spendUnlessServed(this.#access, this.#beganAt);
   }
 
@@ -338,7 +353,7 @@ export class Call {
   }
 
   #giveUp(): AtollError {
-    const { timeoutMs, idempotencyKey } = this.#plan;
+    const { timeoutMs, idempotencyKey, hint } = this.#plan;
     for (const { endpoint, sentAt } of this.#flights) {
       // An attempt that was sent late had too little time to show that its endpoint is silent.
       if (this.#deadline - sentAt < timeoutMs / 4) continue;
@@ -347,9 +362,10 @@ export class Call {
     }
     const isOpen = this.#flights.size > 0;
     const detail = isOpen
-      ? `no response within ${timeoutMs} ms`
+      ? `no response within ${timeoutMs} ms${this.#regions.hasResponded ? '' : hint}`
       : `no connection became free within ${timeoutMs} ms; start fewer calls at once, or raise timeoutMs`;
     const failure = this.#final ?? (isOpen ? undefined : this.#retried?.failure);
+    if (failure?.code === 'unreachable') failure.detail += hint;
     const outcome = this.#inDoubt() ? 'unknown' : 'not_applied';
     return new AtollError({ ...(failure ?? { code: 'timeout', detail, retryable: true }), outcome }, idempotencyKey);
   }
@@ -357,12 +373,12 @@ export class Call {
 
 function isRetried({ failure, source }: FailedAttempt, isRead: boolean): boolean {
   if (source !== 'router' || !failure.retryable) return failure.retryable;
-  if (failure.status === 429) return true;
-  return [421, 503].includes(failure.status ?? 0) && (isRead || failure.outcome === 'not_applied');
+  if (failure.httpStatus === 429) return true;
+  return [421, 503].includes(failure.httpStatus ?? 0) && (isRead || failure.outcome === 'not_applied');
 }
 
-function isShed({ status, code }: Failure): boolean {
-  return status === 429 && code === 'overloaded';
+function isShed({ httpStatus, code }: Failure): boolean {
+  return httpStatus === 429 && code === 'overloaded';
 }
 
 function rank({ source }: FailedAttempt): number {

@@ -1,11 +1,11 @@
-import { type BatchOperation, type BatchOptions, type BatchResult, runBatch } from './batch.js';
+import { type BatchOperation, type BatchOptions, type BatchSuccess, runBatch } from './batch.js';
 import { Bucket } from './bucket.js';
 import { checkSpelling } from './spelling.js';
 import { type ClientOptions, Transport } from './transport.js';
 
 export type { ClientOptions };
 
-type BatchResults<Operations> = { -readonly [Index in keyof Operations]: BatchResult<Operations[Index]> };
+type BatchResults<Operations> = { -readonly [Index in keyof Operations]: BatchSuccess<Operations[Index]> };
 
 /** A client of one cluster. Create one and share it. It need not be closed. */
 export class Client {
@@ -26,8 +26,8 @@ export class Client {
   }
 
   /**
-   * Runs up to 1,000 operations, 16 MiB in total, and returns one result for each. Check each `ok`. A batch is not
-   * atomic and has no order, so it may contain a key only once. It throws if it fails as a whole.
+   * Runs up to 1,000 operations, 16 MiB in total, and returns one result for each. A batch is not atomic and has no
+   * order, so it may contain a key only once. If some operations fail, it throws `batch_failed` with all `results`.
    */
   async batch<const Operations extends readonly BatchOperation[]>(
     operations: Operations,

@@ -1,11 +1,11 @@
 // The context and the condition of a write, which may be given as the result of a read.
 //
-// A read that found nothing has no ETag, and often no context. Passed on as they are, they would mean "no condition".
+// A read that found nothing has an empty ETag, and often an empty context. Either stands for that read.
 
 import { stringify } from './encoding.js';
 import { invalid } from './error.js';
 import type { DeleteOptions } from './options.js';
-import type { ReadResult } from './results.js';
+import { ReadResult } from './results.js';
 
 /** What a write does to the key: a put, a delete, a touch, or this change. */
 export type Effect = 'put' | 'delete' | 'touch' | { change: unknown };
@@ -23,21 +23,29 @@ export function contextInBatch(effect: Effect, context: DeleteOptions['context']
   return contextFor(effect, context);
 }
 
+/** Turns the empty context or ETag of a read that found nothing back into such a read. */
+function seenIn(option: DeleteOptions['context'], context = ''): DeleteOptions['context'] {
+  return option === '' ? new ReadResult([], context) : option;
+}
+
 /** The context to send. Throws if the write could then remove something that the read did not see. */
-function contextFor(effect: Effect, context: DeleteOptions['context']): string | undefined {
-  if (!isRead(context)) return context;
+function contextFor(effect: Effect, option: DeleteOptions['context']): string | undefined {
+  const seen = seenIn(option);
+  if (!isRead(seen)) return seen;
   if (effect === 'touch') throw invalid('a context does not limit a touch; pass the read to bucket.touch as ifMatch');
-  if (context.siblings.length === 0) checkAfterAbsentRead(effect, context);
-  return context.context;
+  if (seen.siblings.length === 0) checkAfterAbsentRead(effect, seen);
+  return seen.context || undefined;
 }
 
 export function conditionHeaders(effect: Effect, options: DeleteOptions): Record<string, string | undefined> {
-  const { ifMatch, ifNoneMatch } = options;
+  const { ifNoneMatch } = options;
   // The server would take `true` for an ETag that nothing has, and so write in any case.
   if (ifNoneMatch && typeof ifNoneMatch !== 'string') throw invalid("ifNoneMatch must be '*' or an etag");
+  if (ifNoneMatch === '') throw invalid("ifNoneMatch is empty; to write only if the key is missing, pass '*'");
   const context = contextFor(effect, options.context);
   const noneMatch = needsAbsentKey(effect, options.context) ? '*' : quoted(ifNoneMatch);
   const headers = { 'x-atoll-context': context, 'if-none-match': noneMatch };
+  const ifMatch = seenIn(options.ifMatch, context);
   if (!isRead(ifMatch)) return { ...headers, 'if-match': quoted(ifMatch) };
   if (ifMatch.siblings.length === 0) {
     checkAfterAbsentRead(effect, ifMatch);
@@ -60,7 +68,7 @@ function checkAfterAbsentRead(effect: Effect, read: ReadResult): void {
 
 /** Without a context, `set` would erase the increments that a counter has received since the read. */
 function needsAbsentKey(effect: Effect, context: DeleteOptions['context']): boolean {
-  if (!isRead(context) || context.context) return false;
+  if (isRead(context) ? context.context : context !== '') return false;
   return typeof effect === 'object' && assigns(JSON.parse(stringify(effect.change)));
 }
 

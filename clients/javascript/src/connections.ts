@@ -15,6 +15,7 @@ import {
   WAITING_MAX,
   WATCH_TURN_MS,
 } from './limits.js';
+import { IS_WORKER } from './runtime.js';
 
 export type RequestKind = keyof typeof SLOTS;
 
@@ -25,7 +26,8 @@ const routers = new Map<string, Router>();
 export function takeTicket(endpoint: string, kind: RequestKind, onChange: () => void): Ticket | undefined {
   const origin = originOf(endpoint);
   const router = routers.get(origin) ?? new Router(origin);
-  routers.set(origin, router);
+  // A request of a Worker may never release its slot, and the runtime limits its connections itself.
+  if (!IS_WORKER) routers.set(origin, router);
   const lane = router.lanes[kind];
   return lane.isFull ? undefined : new Ticket(router, lane, onChange);
 }

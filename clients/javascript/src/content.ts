@@ -49,12 +49,14 @@ function refuse(name: string, lost: string): never {
 
 function lostKind(value: unknown): string | undefined {
   if (typeof value === 'symbol') return 'Symbol';
+  if (typeof value === 'number') return Number.isFinite(value) ? undefined : String(value);
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return undefined;
   const kind = kindOf(value);
   if (kind === 'Object' && !(Symbol.iterator in value)) return undefined;
   if ((kind === 'Map' || kind === 'Set') && Object(value).size === 0) return undefined;
   if (OPAQUE.has(kind)) return kind;
-  if (kind === 'Number' || kind === 'String' || kind === 'Boolean' || ArrayBuffer.isView(value)) return undefined;
+  if (kind === 'Number') return lostKind(Number(value));
+  if (kind === 'String' || kind === 'Boolean' || ArrayBuffer.isView(value)) return undefined;
   const names = Object.keys(value);
   if (kind === 'Error' && Object(value).message && !names.includes('message')) return kind;
   // Such as `Headers`, `URLSearchParams`, an iterator, or a collection with private fields.

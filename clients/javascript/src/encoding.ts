@@ -130,7 +130,7 @@ export function encodeHeaders(headers: Record<string, string | undefined>): Reco
   for (const [name, value] of Object.entries(headers)) {
     if (value === undefined) continue;
     if (!/^[\w!#$%&'*+.^`|~-]+$/.test(name)) throw invalid(`${JSON.stringify(name)} is not a valid header name`);
-    if (typeof value !== 'string' || !/^[ -~]*$/.test(value)) throw invalid(`${name} must be printable ASCII text`);
+    if (typeof value !== 'string' || !/^[\t -~]*$/.test(value)) throw invalid(`${name} must be printable ASCII text`);
     encoded[name] = value;
   }
   return encoded;

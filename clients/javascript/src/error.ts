@@ -1,3 +1,5 @@
+import type { BatchResult } from './batch.js';
+
 /** `not_applied`: nothing was changed, and nothing will be. `unknown`: the write may be there, now or later. */
 export type Outcome = 'not_applied' | 'unknown';
 
@@ -7,7 +9,7 @@ export interface Failure {
   detail: string;
   outcome: Outcome;
   retryable: boolean;
-  status?: number | undefined;
+  httpStatus?: number | undefined;
   requestId?: string | undefined;
   retryAfterMs?: number | undefined;
   cause?: unknown;
@@ -29,14 +31,16 @@ export class AtollError extends Error {
   readonly outcome: Outcome;
   /** Whether the same call may succeed later. */
   readonly retryable: boolean;
-  /** The HTTP status of the error response. */
-  readonly status: number | undefined;
+  /** The status of the error response. Web frameworks would send a property `status` to the application's visitor. */
+  readonly httpStatus: number | undefined;
   /** The request ID in the cluster's logs. */
   readonly requestId: string | undefined;
   /** The retry delay requested by the server. */
   readonly retryAfterMs: number | undefined;
   /** The idempotency key of the failed write. Retry with it, and the write is applied only once. */
   readonly idempotencyKey: string | undefined;
+  /** With the code `batch_failed`, the result or the error of each operation. */
+  declare readonly results?: readonly BatchResult[];
 
   /** Also rebuilds an error from a copy of its properties. With only its message, the outcome is `unknown`. */
   constructor(source: Failure | ErrorCopy | string = '', idempotencyKey?: string) {
@@ -45,7 +49,7 @@ export class AtollError extends Error {
     this.code = failure.code;
     this.outcome = failure.outcome;
     this.retryable = failure.retryable;
-    this.status = failure.status;
+    this.httpStatus = failure.httpStatus;
     this.requestId = failure.requestId;
     this.retryAfterMs = failure.retryAfterMs;
     this.idempotencyKey = idempotencyKey ?? failure.idempotencyKey;
@@ -102,7 +106,7 @@ export function refusal(status: number, problem: Problem): Failure {
     detail: problem.detail ?? 'the response has no problem document; is the endpoint an Atoll router?',
     outcome: isUnknown ? 'unknown' : 'not_applied',
     retryable: problem.retryable ?? [429, 502, 503, 504].includes(status),
-    status,
+    httpStatus: status,
     requestId: problem.request_id,
     retryAfterMs: problem.retry_after_s ? problem.retry_after_s * 1000 : undefined,
   };

@@ -26,7 +26,7 @@ export type Attempt = { answer: Answer } | FailedAttempt;
 /** True if no router seems to be behind the endpoint. */
 export function isUnanswered(attempt: Attempt): boolean {
   if ('answer' in attempt || attempt.source === 'router') return false;
-  return attempt.source === 'network' || [502, 503, 504].includes(attempt.failure.status ?? 0);
+  return attempt.source === 'network' || [502, 503, 504].includes(attempt.failure.httpStatus ?? 0);
 }
 
 /** True if the router refused the request because of `X-Atoll-Require-Serving`. */
@@ -88,7 +88,7 @@ function errorsOf(reason: unknown): unknown[] | undefined {
   return name === 'AggregateError' && Array.isArray(errors) ? errors : undefined;
 }
 
-/** True if the request certainly did not leave. Only Node.js reports this: in a browser all failures look alike. */
+/** True if the request certainly did not leave. Only Node.js and the client's own connections report this. */
 function neverConnected(reason: unknown): boolean {
   const errors = errorsOf(reason);
   if (errors) return errors.every(neverConnected);

@@ -1,4 +1,4 @@
-// The client's own connections. `fetch` takes no CA, and always uses the application's dispatcher, which may be a proxy.
+// The client's own connections, with HTTP/1.1. Those of `fetch` take no CA, may lead to a proxy, and cannot be closed.
 
 import dns from 'node:dns/promises';
 import http from 'node:http';
@@ -6,7 +6,7 @@ import https from 'node:https';
 import type { Socket } from 'node:net';
 import { urlToHttpOptions } from 'node:url';
 import { monotonicMs, startTimer, stopTimer } from './clock.js';
-import { ALWAYS_READ_BYTES, CONNECT_TIMEOUT_MS, IDLE_CONNECTION_MS } from './limits.js';
+import { CONNECT_TIMEOUT_MS, IDLE_CONNECTION_MS } from './limits.js';
 import type { HttpRequest, Network, Send } from './network.js';
 
 interface Connections {
@@ -68,23 +68,9 @@ export class HttpPool implements Network {
       request.on('error', fail);
       // After an earlier write, a failed handshake would be reported as a failed write, whose outcome is unknown.
       request.once('socket', (socket) => whenConnected(socket, url, () => request.end(body ?? undefined)));
-      request.once('response', (response) => {
-        const mayClose = mayBeUnread(body?.length ?? 0, response.statusCode ?? 0);
-        if (mayClose) request.shouldKeepAlive = false;
-        const result = read(response).then(resolve, fail);
-        // The body may still be being written.
-        if (mayClose) void result.then(() => request.socket?.destroy());
-      });
+      request.once('response', (response) => read(response).then(resolve, fail));
     });
   }
-}
-
-/**
- * A router may refuse a request without reading a large body. It then closes the connection without notice, and the next
- * write on it would fail with an unknown outcome. It finds a conflict only after it has read the body.
- */
-function mayBeUnread(bodyBytes: number, status: number): boolean {
-  return bodyBytes > ALWAYS_READ_BYTES && status >= 400 && status !== 409 && status !== 412;
 }
 
 function whenConnected(socket: Socket, url: URL, write: () => void): void {

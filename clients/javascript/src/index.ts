@@ -1,4 +1,4 @@
-export type { BatchOperation, BatchOptions, BatchResult } from './batch.js';
+export type { BatchOperation, BatchOptions, BatchResult, BatchSuccess } from './batch.js';
 export { type Bucket, DELETE, KEEP, type Merge } from './bucket.js';
 export type { Change, FieldChange, ValueType } from './change.js';
 export { Client, type ClientOptions } from './client.js';

@@ -57,9 +57,6 @@ export const IDLE_CONNECTION_MS = 4_000;
 /** They must be established within this time, as with `fetch`. A later failure would not be known as `not_applied`. */
 export const CONNECT_TIMEOUT_MS = 10_000;
 
-/** A body up to this size arrives with the headers, so a router reads it even if it refuses the request. */
-export const ALWAYS_READ_BYTES = 4_096;
-
 /** The slot of a refused connection stays unused for this time, which is the router's Retry-After. */
 export const REFUSED_SLOT_MS = 1_000;
 
@@ -97,8 +94,8 @@ export const HEALTH_TIMEOUT_MS = 5_000;
 export const PING_INTERVAL_MS = 2_000;
 
 /**
- * The same after a silent ping, if the client makes no calls. Node.js tries to connect for ten seconds, even for an
- * aborted request. Without a gap between such tries the process would never end.
+ * The same after a silent ping, if the client makes no calls. The dispatcher of an application tries to connect for ten
+ * seconds, even for an aborted request. Without a gap between such tries the process would never end.
  */
 export const SILENT_PING_INTERVAL_MS = 12_000;
 
@@ -106,8 +103,11 @@ export const SILENT_PING_INTERVAL_MS = 12_000;
 export const BACKOFF_MS_BASE = 10;
 export const BACKOFF_MS_MAX = 1_000;
 
-/** Rounds of an update, of a page of keys, and of the refused lines of a batch. Each round has its own attempts. */
+/** Rounds of a page of keys, and of the refused lines of a batch. Each round has its own attempts. */
 export const ROUNDS = 4;
+
+/** Merges of an update, as in the other clients. In an `lww` bucket, the concurrent updates of a key take turns. */
+export const UPDATE_ROUNDS = 5;
 
 /** Time for a batch, in multiples of that for a call. A router works on 32 lines at once. */
 export const BATCH_TIMEOUT_FACTOR = 10;

@@ -1,5 +1,5 @@
 // Bundlers take this file in place of network-node.ts.
 
-export function networkFor(): never {
-  throw new Error('a browser uses the CAs and the proxy of its system');
+export function ownNetwork(): never {
+  throw new Error('this runtime uses the CAs and the proxy of its system');
 }

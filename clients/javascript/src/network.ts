@@ -1,12 +1,17 @@
-// How requests leave the process. This file runs everywhere; network-node.ts adds what only Node.js can do.
+// How requests leave the process. This file runs everywhere; network-node.ts adds the client's own connections.
 
+import { monotonicMs } from './clock.js';
+import { originOf } from './connections.js';
 import { invalid } from './error.js';
+import { IS_NODE, IS_WORKER } from './runtime.js';
 
 export interface HttpRequest {
   method: string;
   headers: Record<string, string>;
   body?: Uint8Array<ArrayBuffer> | null;
   signal: AbortSignal;
+  /** Makes Bun use a new connection, because it cannot close its idle ones. Elsewhere it is the default of `fetch`. */
+  keepalive?: false;
 }
 
 /** The part of `fetch` that the client uses. It follows no redirect, and uses no cache. */
@@ -25,30 +30,57 @@ export interface Network {
 
 export interface NetworkOptions {
   ca: string | undefined;
-  bypassProxy: boolean;
+  bypassProxy: boolean | undefined;
 }
 
-/** Sends with the global `fetch` of the moment, so the application's stubs, wrappers and dispatcher apply. */
-export const sendWithFetch: Send = (url, request) => {
+/** Sends with the global `fetch` of the moment, so the application's stubs and wrappers apply. */
+export function sendWithFetch(url: string, request: HttpRequest, runtimeOptions: object): ReturnType<Send> {
   // Next.js replaces `fetch` with one that caches responses, and that throws at `no-store` in a static page. It exposes
   // the former `fetch`. If a wrapper hides that, `internal` makes Next.js pass the request on.
   const send: typeof fetch = Object(fetch)._nextOriginalFetch ?? fetch;
-  const init = { ...request, cache: 'no-store', redirect: 'manual', next: { internal: true } } as const;
-  return send(url, init);
+  const init = { ...request, ...runtimeOptions, redirect: 'manual', next: { internal: true } } as const;
+  return send(url, acceptsNoStore(url) ? { ...init, cache: 'no-store' } : init);
+}
+
+/** A Worker with an old compatibility date refuses the option. Its cache still observes the routers' `Cache-Control`. */
+function acceptsNoStore(url: string): boolean {
+  try {
+    return !IS_WORKER || Boolean(new Request(url, { cache: 'no-store' }));
+  } catch {
+    return false;
+  }
+}
+
+/** The pools that have replaced Deno's default one, by origin. */
+const denoPools = new Map<string, { client: { close(): void }; createdAt: number }>();
+
+/** The connections of the runtime or the application, which also choose the address. */
+const RUNTIME_NETWORK: Network = {
+  send(url, request) {
+    // Under this name, Node.js has the application's dispatcher without HTTP/2, whose one connection it would never give up.
+    const dispatcher = Object(globalThis)[Symbol.for('undici.globalDispatcher.1')];
+    return sendWithFetch(url, request, IS_NODE ? { dispatcher } : { client: denoPools.get(originOf(url))?.client });
+  },
+  byAddress: async () => [],
+  closeIdle(origin, sentAt) {
+    const former = denoPools.get(origin);
+    if (former && sentAt < former.createdAt) return;
+    // Requests in flight keep their connections.
+    former?.client.close();
+    const client = Object(globalThis).Deno?.createHttpClient?.({});
+    if (client) denoPools.set(origin, { client, createdAt: monotonicMs() });
+  },
 };
 
-/** A browser chooses the address and the connection itself. */
-export const FETCH_ONLY: Network = { send: sendWithFetch, byAddress: async () => [], closeIdle() {} };
-
 /** The modules for Node.js are loaded only here, so that a page needs no bundler. */
-export async function openNetwork(options: NetworkOptions): Promise<Network> {
-  const needsNode = options.ca !== undefined || options.bypassProxy;
-  if (!needsNode && !Object(globalThis).process?.versions?.node) return FETCH_ONLY;
+export async function openNetwork({ ca, bypassProxy }: NetworkOptions): Promise<Network> {
+  const isAskedFor = ca !== undefined || bypassProxy === true;
+  if (!isAskedFor && !(bypassProxy ?? IS_NODE)) return RUNTIME_NETWORK;
   try {
-    const { networkFor } = await import('#network');
-    return networkFor(options);
+    const { ownNetwork } = await import('#network');
+    return ownNetwork(ca);
   } catch (error) {
-    if (needsNode) throw invalid(`the options ca and bypassProxy need Node.js: ${error}`);
-    return FETCH_ONLY;
+    if (isAskedFor) throw invalid(`the options ca and bypassProxy need Node.js, Bun or Deno: ${error}`);
+    return RUNTIME_NETWORK;
   }
 }

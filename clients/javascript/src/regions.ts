@@ -1,8 +1,9 @@
 // Which endpoints a client asks. Calls go to a region that serves, or else to one that responds, or else to both.
 //
 // A silent request may just be slow, so only the silence of a ping counts as a failure.
+// A Worker may drop a probe at any point, so the note that one is running has an end.
 
-import { monotonicMs, startBackgroundTimer, stopTimer, type Timer } from './clock.js';
+import { monotonicMs, startBackgroundTimer } from './clock.js';
 import { parseObject, textOf } from './encoding.js';
 import { Endpoints } from './endpoints.js';
 import { invalid } from './error.js';
@@ -16,6 +17,7 @@ import {
   SILENT_PING_INTERVAL_MS,
 } from './limits.js';
 import { firstWithin } from './pause.js';
+import { IS_WORKER } from './runtime.js';
 
 type Ping = (url: string, required: 'region' | 'caught-up', signal: AbortSignal) => Promise<Attempt>;
 
@@ -38,16 +40,18 @@ export class Regions {
   readonly #fallback: Endpoints | undefined;
   readonly #all: Endpoints[];
   readonly #sendPing: Ping;
-  readonly #pinged = new Set<string>();
+  readonly #pingedUntil = new Map<string, number>();
   #target: Target = { region: undefined, requiresServing: false };
   /** True from a call in the fallback until the first region has caught up. */
   #isFirstBehind = false;
   #caughtUpAt = 0;
-  #isLooking = false;
+  #lookingUntil = 0;
   #nextPingAt = 0;
   /** Until then only calls send pings, as a silent one may still be connecting. */
   #quietUntil = 0;
-  #timer: Timer | undefined;
+  /** True while a region does not serve or is behind. */
+  #needsProbes = false;
+  #hasTimer = false;
 
   constructor(endpoints: readonly string[], fallbackEndpoints: readonly string[], sendPing: Ping) {
     this.#first = new Endpoints(endpoints, 'endpoints');
@@ -72,6 +76,10 @@ export class Regions {
   /** True if a client without a fallback requires serving. A single endpoint may be a proxy, which chooses for it. */
   get prefersServing(): boolean {
     return !this.hasFallback && this.#first.urls.length > 1 && !this.#first.isLastResort;
+  }
+
+  get hasResponded(): boolean {
+    return this.#all.some((region) => region.notResponding.lastSuccessAt > 0);
   }
 
   get isOnFallback(): boolean {
@@ -105,12 +113,12 @@ export class Regions {
     if (monotonicMs() >= notServing.lastSuccessAt + OUTAGE_PAUSE_MS / 2) this.#pingTarget(url);
   }
 
-  /** Probes the regions that do not serve or are behind, in the background, if that is due. */
-  lookForRecovery(): void {
-    const isNeeded = this.#timer !== undefined || this.#isGone(this.#first);
-    if (!isNeeded || this.#isLooking || monotonicMs() < this.#nextPingAt) return;
+  /** Probes the regions that do not serve or are behind, in the background, if that is due. Returns the new probe. */
+  lookForRecovery(): Promise<void> | undefined {
+    const isNeeded = this.#needsProbes || this.#isGone(this.#first);
+    if (!isNeeded || monotonicMs() < Math.max(this.#lookingUntil, this.#nextPingAt)) return undefined;
     this.#nextPingAt = monotonicMs() + PING_INTERVAL_MS;
-    void this.#look();
+    return this.#look();
   }
 
   /** True if only a probe can show that the region serves again. */
@@ -119,7 +127,7 @@ export class Regions {
   }
 
   async #look(): Promise<void> {
-    this.#isLooking = true;
+    this.#lookingUntil = monotonicMs() + PING_TIMEOUT_MS + 2 * HEALTH_TIMEOUT_MS;
     const down = this.#all.filter((region) => this.#isGone(region));
     await Promise.all(down.map((region) => this.#ping(region.nextToProbe())));
     if (this.#isFirstBehind && !this.#first.notServing.isConfirmed && (await this.#hasCaughtUp())) {
@@ -127,7 +135,7 @@ export class Regions {
       this.#caughtUpAt = monotonicMs();
       this.#choose();
     }
-    this.#isLooking = false;
+    this.#lookingUntil = 0;
   }
 
   async #hasCaughtUp(): Promise<boolean> {
@@ -146,7 +154,7 @@ export class Regions {
     const attempt = await this.#sendPing(`${region.nextOrder()[0]}/v1/cluster/health`, required, timeout);
     if (timeout.aborted) this.#quietUntil = sentAt + SILENT_PING_INTERVAL_MS;
     if ('answer' in attempt) return parseObject<Health>(textOf(attempt.answer.body));
-    return [403, 404].includes(attempt.failure.status ?? 0) ? {} : undefined;
+    return [403, 404].includes(attempt.failure.httpStatus ?? 0) ? {} : undefined;
   }
 
   /** Pings all endpoints of the target, if `url` is one of them. */
@@ -156,8 +164,8 @@ export class Regions {
   }
 
   async #ping(url: string): Promise<void> {
-    if (this.#pinged.has(url)) return;
-    this.#pinged.add(url);
+    if (monotonicMs() < (this.#pingedUntil.get(url) ?? 0)) return;
+    this.#pingedUntil.set(url, monotonicMs() + PING_TIMEOUT_MS);
     const [region, sentAt, timeout] = [this.#regionOf(url), monotonicMs(), AbortSignal.timeout(PING_TIMEOUT_MS)];
     const flight = this.#sendPing(`${url}/v1/ping`, 'region', timeout);
     // The fallback may be far away.
@@ -166,7 +174,7 @@ export class Regions {
       this.#choose();
     }
     const attempt = await flight;
-    this.#pinged.delete(url);
+    this.#pingedUntil.delete(url);
     if (timeout.aborted) this.#quietUntil = sentAt + SILENT_PING_INTERVAL_MS;
     // In a region that serves, an endpoint that answers pings and is slow with calls stays avoided.
     const wasDown = this.#isGone(region);
@@ -189,13 +197,9 @@ export class Regions {
   #choose(): void {
     if (!this.hasFallback) return;
     const serving = this.#all.filter((region) => !region.notServing.isConfirmed);
-    if (!this.#isFirstBehind && serving.length === this.#all.length) {
-      stopTimer(this.#timer);
-      this.#timer = undefined;
-    } else if (this.#timer === undefined) {
-      this.#nextPingAt = monotonicMs() + PING_INTERVAL_MS;
-      this.#lookLater();
-    }
+    if (!this.#needsProbes) this.#nextPingAt = monotonicMs() + PING_INTERVAL_MS;
+    this.#needsProbes = this.#isFirstBehind || serving.length < this.#all.length;
+    if (!this.#hasTimer && !IS_WORKER) this.#lookLater();
     const region = serving.at(this.#isFirstBehind ? -1 : 0) ?? this.#all.find((one) => !one.notResponding.isConfirmed);
     const [former, requiresServing] = [this.#target, serving.length > 0];
     if (region === former.region && requiresServing === former.requiresServing) return;
@@ -205,11 +209,13 @@ export class Regions {
 
   /** Probes for a client that makes no calls. The timer keeps neither the process alive, nor the client. */
   #lookLater(): void {
+    this.#hasTimer = this.#needsProbes;
+    if (!this.#needsProbes) return;
     const reference = new WeakRef(this);
-    this.#timer = startBackgroundTimer(() => {
+    startBackgroundTimer(() => {
       const regions = reference.deref();
       if (regions === undefined) return;
-      if (monotonicMs() >= regions.#quietUntil) regions.lookForRecovery();
+      if (monotonicMs() >= regions.#quietUntil) void regions.lookForRecovery();
       regions.#lookLater();
     }, PING_INTERVAL_MS / 4);
   }

@@ -64,18 +64,16 @@ export class Version {
 export class ReadResult {
   /** All values. It is empty if the object is missing. */
   readonly siblings: readonly Version[];
-  /** Identifies these siblings to a write that replaces them. Pass the read itself as `context`, because this may be `undefined`. */
-  readonly context: string | undefined;
-  /**
-   * Identifies this state of the key. It is `undefined` if the object is missing, and for siblings from a batch, a listing
-   * or a feed. So pass the read itself as `ifMatch`.
-   */
-  readonly etag: string | undefined;
+  /** Identifies these siblings to a write that replaces them. It may be `''` if the object is missing. */
+  readonly context: string;
+  /** Identifies this state of the key. It is `''` if the object is missing, and for siblings from a batch, listing or feed. */
+  readonly etag: string;
 
   constructor(siblings: readonly Version[], context: string | undefined, etagOfSiblings?: string) {
     this.siblings = siblings;
-    this.context = context;
-    this.etag = siblings.length === 1 ? siblings[0]?.etag : etagOfSiblings;
+    // As an option, `undefined` would make a write unconditional.
+    this.context = context ?? '';
+    this.etag = (siblings.length === 1 ? siblings[0]?.etag : etagOfSiblings) ?? '';
   }
 
   /** The latest expiry of the siblings. `undefined` if one never expires, or if there are none. */

@@ -84,7 +84,7 @@ export class CallSpan {
   async observe(endpoint: string, result: Promise<Attempt>): Promise<Attempt> {
     this.#endpoint = endpoint;
     const attempt = await result;
-    this.#status = 'answer' in attempt ? attempt.answer.status : (attempt.failure.status ?? this.#status);
+    this.#status = 'answer' in attempt ? attempt.answer.status : (attempt.failure.httpStatus ?? this.#status);
     return attempt;
   }
 

@@ -6,13 +6,15 @@ import { Call, type CallAnswer, type CallPlan } from './call.js';
 import { type Bytes, encodeHeaders, type Query, withQuery } from './encoding.js';
 import { invalid } from './error.js';
 import { GRACE_MS, HEDGE_MS_MIN, SLOW_GRACE_MS, TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX } from './limits.js';
-import { type NetworkOptions, openNetwork } from './network.js';
+import { type HttpRequest, type NetworkOptions, openNetwork } from './network.js';
 import type { CallOptions } from './options.js';
 import { Regions } from './regions.js';
+import { IS_NODE } from './runtime.js';
 import type { CallSpan } from './tracing.js';
 import { RetryWarnings, type WarningHandler } from './warnings.js';
 
 const REQUIRE_SERVING = 'x-atoll-require-serving';
+const PROXY_HINT = "; if the routers can be reached only through the application's proxy, set bypassProxy: false";
 
 export interface ClientOptions {
   /** URLs of routers. With several, calls fail over when a host is down. */
@@ -20,11 +22,11 @@ export interface ClientOptions {
   /** URLs of routers of a second region. Calls go there when `endpoints` cannot serve, until they have caught up. */
   fallbackEndpoints?: readonly string[] | undefined;
   apiKey?: string | undefined;
-  /** The CAs of `https://` endpoints, as PEM text. No other CA is trusted then. For Node.js only. */
+  /** The CAs of `https://` endpoints, as PEM text. No other CA is trusted then. For Node.js, Bun and Deno. */
   ca?: string | undefined;
   /**
-   * Connects straight to the routers, and not through the global `fetch` and its dispatcher, which may be a proxy.
-   * A client with `ca` always does. For Node.js only.
+   * Connects straight to the routers, and not through the application's proxy. A client with `ca` always does.
+   * The default is `true` in Node.js, and `false` in Bun and Deno.
    */
   bypassProxy?: boolean | undefined;
   /** Timeout for a call, retries included: 1 to 60,000. The default is 5,000. */
@@ -57,17 +59,11 @@ export class Transport {
   readonly #budget = new RetryBudget();
   readonly #authorization: Record<string, string>;
   readonly #networkOptions: NetworkOptions;
+  readonly #hint: string;
   #addresses: Promise<Addresses> | undefined;
 
   constructor(options: ClientOptions) {
-    const {
-      endpoints,
-      fallbackEndpoints = [],
-      apiKey,
-      ca,
-      bypassProxy = false,
-      timeoutMs = TIMEOUT_MS_DEFAULT,
-    } = options;
+    const { endpoints, fallbackEndpoints = [], apiKey, ca, bypassProxy, timeoutMs = TIMEOUT_MS_DEFAULT } = options;
     this.warnings = new RetryWarnings(options.onWarning);
     this.timeoutMs = checkedTimeout(timeoutMs);
     this.regions = new Regions(endpoints, fallbackEndpoints, async (url, required, signal) => {
@@ -80,8 +76,9 @@ export class Transport {
       const urls = [...endpoints, ...fallbackEndpoints];
       if (!urls.every((url) => /^https:/i.test(url))) throw invalid('with ca, all endpoints must be https://');
     }
-    if (typeof bypassProxy !== 'boolean') throw invalid('bypassProxy must be true or false');
+    if (![true, false, undefined].includes(bypassProxy)) throw invalid('bypassProxy must be true or false');
     this.#networkOptions = { ca, bypassProxy };
+    this.#hint = ca === undefined && (bypassProxy ?? IS_NODE) ? PROXY_HINT : '';
   }
 
   /** Returns the response to `request`. Throws on an error response. */
@@ -91,6 +88,7 @@ export class Transport {
     const target = withQuery(request.path, request.query);
     const common = encodeHeaders({ ...request.headers, ...this.#authorization, 'idempotency-key': idempotencyKey });
     const addresses = await this.#open();
+    let attempts = 0;
     const attempt: CallPlan['attempt'] = (endpoint, { remainingMs, isRepeated, isHedge, requiresServing }, signal) => {
       const headers: Record<string, string> = {
         ...common,
@@ -101,7 +99,9 @@ export class Transport {
       if (isHedge) headers['x-atoll-hedge'] = 'true';
       // The coordinator then asks the other replicas if they have the write.
       if (idempotencyKey !== undefined && (isRepeated || request.isRepeated)) headers['x-atoll-repeated'] = 'true';
-      const result = addresses.exchange(endpoint + target, { method, headers, body, signal }, isHedge);
+      const httpRequest: HttpRequest = { method, headers, body, signal };
+      if (++attempts > 1) httpRequest.keepalive = false;
+      const result = addresses.exchange(endpoint + target, httpRequest, isHedge);
       return span ? span.observe(endpoint, result) : result;
     };
     const hedgeMs = {
@@ -112,7 +112,8 @@ export class Transport {
     const graceMs = kind === 'call' ? GRACE_MS : SLOW_GRACE_MS;
     const { signal } = options;
     const onSilence = (endpoint: string, sentAt: number) => addresses.noteSilence(endpoint, sentAt);
-    const plan: CallPlan = { kind, idempotencyKey, timeoutMs, hedgeMs, graceMs, signal, attempt, onSilence };
+    const hint = this.#hint;
+    const plan: CallPlan = { kind, idempotencyKey, timeoutMs, hedgeMs, graceMs, signal, hint, attempt, onSilence };
     return new Call(plan, this.regions, this.#budget).run();
   }
 

@@ -71,7 +71,7 @@ async function nextState(
   let failures = 0;
   for (;;) {
     try {
-      const headers = { 'x-atoll-context': context };
+      const headers = { 'x-atoll-context': context || undefined };
       // Otherwise watches that have moved to a router together would stay in step.
       const timeoutMs = Math.ceil(pollMs * (1 - Math.random() / 2));
       const state = await traced({ name: 'watch', bucket }, async (span) => {

@@ -6,7 +6,7 @@ import { createServer } from 'node:http';
 import { test } from 'node:test';
 import { Client } from 'atoll-client';
 
-async function check(t, bypassProxy) {
+test('a hedge avoids the frozen address of a name, and so do later calls', async (t) => {
   async function listen(address, port, handler) {
     const server = createServer(handler).listen(port, address);
     t.after(() => server.close().closeAllConnections());
@@ -24,11 +24,8 @@ async function check(t, bypassProxy) {
   t.mock.method(dns, 'lookup', (_name, _options, done) => setImmediate(done, null, addresses));
   t.mock.method(dns.promises, 'lookup', async () => addresses);
 
-  const bucket = new Client({ endpoints: [`http://routers.test:${port}`], timeoutMs: 10_000, bypassProxy }).bucket('b');
+  const bucket = new Client({ endpoints: [`http://routers.test:${port}`], timeoutMs: 10_000 }).bucket('b');
   for (let call = 0; call < 10; call++) await bucket.get('k');
   assert.ok(unanswered < 8);
   assert.deepEqual([...hosts], [`routers.test:${port}`]);
-}
-
-test('a hedge avoids the frozen address of a name, and so do later calls', (t) => check(t, false));
-test("the same holds for the client's own connections", (t) => check(t, true));
+});

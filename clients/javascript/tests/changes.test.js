@@ -107,15 +107,34 @@ test('a batch changes and touches', async () => {
     { op: 'change', key: 'a', change: { increment: 2 }, ttlSeconds: DAY },
     { op: 'change', key: 'b', change: { add: ['x'] } },
   );
-  const [touched, missing, refused] = await batch(
+  const { results } = await batch(
     { op: 'touch', key: 'b', ttlSeconds: 2 * DAY },
     { op: 'touch', key: 'missing', ttlSeconds: DAY },
     { op: 'change', key: 'a', change: { set: 'one' } },
-  );
+  ).catch((error) => error);
+  const [touched, missing, refused] = results;
   assert.deepEqual([touched.result, missing.result, refused.error.code], [true, false, 'wrong_type']);
   const [a, b] = await batch({ op: 'get', key: 'a' }, { op: 'get', key: 'b' });
   assert.deepEqual(summary(a.result), [2, 'counter', 1]);
   assert.deepEqual(summary(b.result), [['x'], 'set', 2]);
+});
+
+test('the error of a batch tells whether it has written, and how to repeat it', async () => {
+  await client.bucket('partly').put('plain', 'secret');
+  await client.bucket('partly').put('read', 'secret');
+  const increment = (key) => ({ op: 'change', bucket: 'partly', key, change: { increment: 1 } });
+  const failureOf = (operations, options) => client.batch(operations, options).then(assert.fail, (error) => error);
+  const unwritten = await failureOf([increment('plain'), { op: 'get', bucket: 'partly', key: 'read' }]);
+  assert.deepEqual([unwritten.code, unwritten.outcome, unwritten.retryable], ['batch_failed', 'not_applied', false]);
+  assert.match(unwritten.message, /1 of 2 operations failed, the first with wrong_type/);
+  assert.equal(unwritten.results[1].result.text(), 'secret');
+  assert.ok(!Object.keys(unwritten).includes('results'));
+
+  const operations = [increment('counter'), increment('plain')];
+  const { outcome, idempotencyKey } = await failureOf(operations);
+  assert.equal(outcome, 'unknown');
+  await failureOf(operations, { idempotencyKey });
+  assert.equal((await client.bucket('partly').get('counter')).json(), 1);
 });
 
 test('refusals change nothing', async () => {
@@ -127,7 +146,8 @@ test('refusals change nothing', async () => {
     ['wrong_type', () => bucket.put('one', 'v')],
     ['wrong_type', () => bucket.change('plain', { increment: 1 })],
     ['wrong_type', () => bucket.touch('plain', { ttlSeconds: DAY })],
-    ['unprocessable', () => bucket.change('one', { increment: Number.NaN })],
+    ['unprocessable', () => bucket.change('one', { increment: null })],
+    ['invalid_argument', () => bucket.change('one', { increment: Number.NaN })],
     ['precondition_failed', () => bucket.change('one', { increment: 1 }, { ifNoneMatch: '*' })],
     ['bad_parameter', () => bucket.touch('one')],
     ['invalid_argument', () => bucket.change('one')],

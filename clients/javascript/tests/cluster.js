@@ -16,7 +16,7 @@ export const run = promisify(execFile);
 /** For calls that shall succeed: long enough for a machine that stalls. */
 export const PATIENT_MS = 60_000;
 
-const BINARY = process.env.ATOLL_BINARY;
+export const BINARY = process.env.ATOLL_BINARY;
 const PORT_OFFSETS = [0, 1, 2, 3, 10, 11, 20, 21, 30, 31];
 // No host listens here. A test does, to reserve the ports of that host.
 const RESERVATION = 99;
@@ -68,7 +68,7 @@ export async function eventually(check) {
 export const times = (count, make) => Array.from({ length: count }, (_, n) => make(n));
 
 export class Cluster {
-  static async start({ secure = false, twoRegions = false, oneHost = false } = {}) {
+  static async start({ secure = false, twoRegions = false, oneHost = false, flags = [] } = {}) {
     const cluster = new Cluster();
     cluster.folder = await mkdtemp(join(tmpdir(), 'atoll-js-'));
     cluster.data = join(cluster.folder, '.atoll-dev');
@@ -78,7 +78,7 @@ export class Cluster {
     const words = ['dev', '--base-port', String(base), '--data', cluster.data, ...(secure ? ['--secure'] : [])];
     if (twoRegions) words.push('--regions', '2');
     if (twoRegions || oneHost) words.push('--hosts', '1');
-    const child = spawn(BINARY, words, { stdio: ['ignore', 'pipe', 'pipe'] });
+    const child = spawn(BINARY, [...words, ...flags], { stdio: ['ignore', 'pipe', 'pipe'] });
     process.once('exit', () => child.kill('SIGINT'));
     for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));
     cluster.child = child;

@@ -17,8 +17,7 @@ const NESTED = { update: { a: { update: { tags: { add: ['x'] } } } } };
 const REMOVALS = [{ drop: ['a'] }, { update: { a: { update: { tags: { remove: ['x'] } } } } }];
 
 async function inBatch(target, key, operation) {
-  const [{ result, error }] = await client.batch([{ bucket: target.name, key, ...operation }]);
-  assert.ifError(error);
+  const [{ result }] = await client.batch([{ bucket: target.name, key, ...operation }]);
   return result;
 }
 
@@ -29,7 +28,7 @@ async function readDeleted(target, key) {
 }
 
 test('every kind of read has the etag', async () => {
-  assert.equal((await bucket.get('etag')).etag, undefined);
+  assert.equal((await bucket.get('etag')).etag, '');
   const { etag } = await bucket.put('etag', 'a');
   assert.ok(etag);
   const reads = [
@@ -119,7 +118,7 @@ test('after a read that found nothing, no removal hits a new value', async () =>
     const reads = { never: await target.get('never'), deleted: await readDeleted(target, 'deleted') };
     for (const [key, read] of Object.entries(reads)) {
       await target.change(key, NESTED);
-      for (const options of [{ context: read }, { ifMatch: read }]) {
+      for (const options of [{ context: read }, { ifMatch: read }, { ifMatch: read.etag }]) {
         await assert.rejects(target.delete(key, options), REFUSED);
         await assert.rejects(target.touch(key, { ...options, ttlSeconds: 1 }), REFUSED);
       }
@@ -131,6 +130,8 @@ test('after a read that found nothing, no removal hits a new value', async () =>
         ];
         for (const call of calls) await (key === 'deleted' ? call() : assert.rejects(call, REFUSED));
         await assert.rejects(target.changeAndGet(key, change, { ifMatch: read }), key === 'deleted' ? FAILED : REFUSED);
+        const bare = { context: read.context, ifMatch: read.etag };
+        await assert.rejects(target.change(key, change, bare), key === 'deleted' ? FAILED : REFUSED);
       }
       assert.deepEqual((await target.get(key)).json(), { a: { tags: ['x'] } });
     }
@@ -148,7 +149,7 @@ test('after a read that found nothing, set erases no increments', async () => {
     await assert.rejects(bucket.change(key, change, { context }), FAILED);
     await assert.rejects(bucket.changeAndGet(key, change, { context, ifNoneMatch: 'other' }), FAILED);
     assert.deepEqual((await bucket.get(key)).json(), theirs.json());
-    await bucket.change(key, change, { context: context.context });
+    await assert.rejects(bucket.change(key, change, { context: context.context }), FAILED);
   }
 
   const deleted = await readDeleted(bucket, 'deleted counter');
@@ -161,13 +162,20 @@ test('after a read that found nothing, set erases no increments', async () => {
 });
 
 test('a watch after a read that found nothing starts with the first value', async () => {
-  const watch = bucket.watch('watched', { context: await bucket.get('watched') });
-  const [{ value }] = await Promise.all([watch.next(), bucket.put('watched', 'a')]);
-  assert.equal(value.text(), 'a');
+  const read = await bucket.get('watched');
+  const states = [read, read.context].map((context) => bucket.watch('watched', { context }).next());
+  await bucket.put('watched', 'a');
+  for (const { value } of await Promise.all(states)) assert.equal(value.text(), 'a');
+});
+
+test('concurrent updates of a key in an lww bucket take turns', async () => {
+  await lww.put('turns', '');
+  await Promise.all([...'abcde'].map((letter) => lww.update('turns', ([version]) => version.text() + letter)));
+  assert.equal([...(await lww.get('turns')).text()].sort().join(''), 'abcde');
 });
 
 test('undefined is no condition, and the context of another library is none', async () => {
-  const { context, etag } = await lww.get('plain');
+  const { context, etag } = {};
   await lww.put('plain', 'theirs');
   await inBatch(lww, 'plain', { op: 'put', value: 'mine', context, ifMatch: etag, ifNoneMatch: undefined });
   await lww.update('plain', ([version]) => `${version.text()}!`, { context: { user: 'a' } });

@@ -39,6 +39,7 @@ test('a write that would lose content is refused', async () => {
     ...new Function(`return ${BUILT_IN}`)(),
     ...runInNewContext(BUILT_IN),
     ...[new Headers({ a: 'b' }), new URLSearchParams('a=b'), new Blob(['a']), new Tags()],
+    ...[Number.NaN, Number.NEGATIVE_INFINITY, Object(Number.NaN)],
   ];
   const refused = { code: 'invalid_argument', outcome: 'not_applied', message: /cannot be stored; convert it/ };
   for (const write of writes) {
@@ -47,7 +48,7 @@ test('a write that would lose content is refused', async () => {
   for (const date of [new Date('never'), runInNewContext('new Date(NaN)')]) {
     for (const json of [date, [date], { date }]) await assert.rejects(bucket.put('k', { json }), refused);
   }
-  await assert.rejects(line({ op: 'put', value: 'v', ttlSeconds: Number.NaN }), { message: /ttlSeconds is NaN/ });
+  await assert.rejects(line({ op: 'put', value: 'v', ttlSeconds: Number.NaN }), { message: /"ttl_s" \(NaN\)/ });
   await assert.rejects(bucket.put('k', { json: { tags: new Set('a') } }), { message: /"tags" \(Set\)/ });
   assert.deepEqual(await collect(bucket.list()), []);
 });
@@ -55,7 +56,6 @@ test('a write that would lose content is refused', async () => {
 test('other values are stored as JSON.stringify has them', async () => {
   const json = {
     date: new Date(0),
-    numbers: [Number.NaN, Number.NEGATIVE_INFINITY, Object(Number.NaN)],
     empty: [new Map(), new Set()],
     instances: [new (class {})(), Object.assign(new Tags(), { items: ['a'] }), Object.create(null), new URL('a:b')],
     converted: Object.assign(new Set('a'), { toJSON: () => ['a'] }),
@@ -104,9 +104,9 @@ test('a copy of an error keeps its meaning', async () => {
   const rebuilt = [structuredClone(sent), JSON.parse(JSON.stringify(sent)), error].map((one) => new AtollError(one));
   for (const copy of rebuilt) assert.equal(copy.message, error.message);
   const copies = [...rebuilt, new AtollError({ ...error }), Object.assign(new error.constructor(), error), sent];
-  for (const { code, outcome, retryable, idempotencyKey, status } of copies) {
+  for (const { code, outcome, retryable, idempotencyKey, httpStatus } of copies) {
     assert.deepEqual(
-      [code, outcome, retryable, idempotencyKey, status],
+      [code, outcome, retryable, idempotencyKey, httpStatus],
       ['precondition_failed', 'not_applied', false, 'mine', 412],
     );
   }

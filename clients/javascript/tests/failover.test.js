@@ -70,12 +70,13 @@ test('calls and watches go on while a host is stopped', async () => {
 test('without a quorum, writes and lines of a batch are refused', async () => {
   await cluster.dev('stop', 2);
   await assert.rejects(via(first, second, third).put('alone', 'v'), { code: 'quorum_unavailable', retryable: true });
-  const [put, get] = await cluster.client().batch([
+  const batch = cluster.client().batch([
     { op: 'put', bucket: 'failover', key: 'line', value: 'v' },
     { op: 'get', bucket: 'failover', key: 'missing' },
   ]);
+  const [put, get] = (await batch.catch((error) => error)).results;
   assert.deepEqual([put.ok, put.error.code], [false, 'quorum_unavailable']);
   assert.deepEqual([get.ok, get.error.outcome, get.error.retryable], [false, 'not_applied', true]);
-  await assert.rejects(collect(direct.list()), { status: 503 });
+  await assert.rejects(collect(direct.list()), { httpStatus: 503 });
   await direct.put('one', 'v', { w: 1 });
 });

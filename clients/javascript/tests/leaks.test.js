@@ -50,7 +50,10 @@ const ENDINGS = {
   'an error': [['forbidden'], ({ bucket }, options) => assert.rejects(bucket.put('k', 'v', options))],
   'a retry': [['reset', 'stored'], ({ bucket }, options) => bucket.put('k', 'v', options)],
   'a timeout': [['hang'], ({ bucket }, options) => assert.rejects(bucket.get('k', { ...options, timeoutMs: 50 }))],
-  'a batch': [[{ status: 200, lines: [{ status: 503, retryable: true }] }], ({ client }, o) => client.batch(GET, o)],
+  'a batch': [
+    [{ status: 200, lines: [{ status: 503, retryable: true }] }],
+    ({ client }, o) => assert.rejects(client.batch(GET, o)),
+  ],
   'a listing': [['reset', 'reset', 'reset', PAGE], ({ bucket }, options) => collect(bucket.list(options))],
   'an abandoned listing': [[PAGE], ({ bucket }, options) => bucket.list(options).next()],
   'an abandoned watch': [['unchanged', 'value'], ({ bucket }, o) => bucket.watch('k', { ...o, context: 'c0' }).next()],

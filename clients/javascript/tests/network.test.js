@@ -2,30 +2,22 @@
 
 import './clock.js';
 import assert from 'node:assert/strict';
-import { hasSubscribers } from 'node:diagnostics_channel';
-import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { connect } from 'node:net';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { rootCertificates } from 'node:tls';
+import { gzipSync } from 'node:zlib';
 import { Client } from 'atoll-client';
 import { getGlobalDispatcher, ProxyAgent, setGlobalDispatcher } from 'undici';
+import { listen } from './balancer.js';
 import { eventually, PATIENT_MS, times } from './cluster.js';
 import { Servers } from './scripted.js';
 
 const bucketAt = (url, options) => new Client({ endpoints: [url], timeoutMs: PATIENT_MS, ...options }).bucket('b');
 const answer = (response) => response.writeHead(200, { 'x-atoll-context': 'c1' }).end('v');
 
-async function listen(t, server) {
-  const sockets = [];
-  server.on('connection', (socket) => sockets.push(socket.on('error', () => {})));
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  t.after(() => {
-    for (const socket of sockets) socket.destroy();
-    server.close();
-  });
-  return `http://127.0.0.1:${server.address().port}`;
-}
+const urlOf = async (t, server) => `http://127.0.0.1:${await listen(t, server)}`;
 
 /** Makes a proxy the global dispatcher, and returns the targets of its tunnels. */
 async function useProxy(t) {
@@ -37,7 +29,7 @@ async function useProxy(t) {
     socket.pipe(upstream).pipe(socket);
   });
   const former = getGlobalDispatcher();
-  setGlobalDispatcher(new ProxyAgent(await listen(t, server)));
+  setGlobalDispatcher(new ProxyAgent(await urlOf(t, server)));
   t.after(() => setGlobalDispatcher(former));
   return targets;
 }
@@ -60,57 +52,68 @@ async function manualServer(t) {
     await setImmediate();
     return sockets;
   }
-  return { url: await listen(t, server), take, warm };
+  return { url: await urlOf(t, server), take, warm };
 }
 
-test('calls use the global dispatcher, unless the client bypasses it', async (t) => {
+test("calls bypass the application's proxy, unless the client asks for it", async (t) => {
   const targets = await useProxy(t);
   const { url } = await new Servers(t).start(['value']);
-  assert.equal((await bucketAt(url, { bypassProxy: true }).get('k')).text(), 'v');
+  for (const bypassProxy of [undefined, true])
+    assert.equal((await bucketAt(url, { bypassProxy }).get('k')).text(), 'v');
   assert.deepEqual(targets, []);
-  assert.equal((await bucketAt(url).get('k')).text(), 'v');
+  assert.equal((await bucketAt(url, { bypassProxy: false }).get('k')).text(), 'v');
   assert.deepEqual(targets, [url]);
   assert.throws(() => bucketAt(url, { bypassProxy: 'false' }), { code: 'invalid_argument' });
 });
 
-test('a hedge avoids the idle tunnels of a proxy', async (t) => {
-  await useProxy(t);
+test('the error of a blocked route names the option for a proxy', async (t) => {
   const servers = new Servers(t);
-  const bucket = bucketAt((await servers.start(['value'])).url);
-  await servers.forgetConnections(() => bucket.get('k'), 'hang');
-  await setImmediate();
-  assert.equal((await bucket.get('k', { timeoutMs: 5000 })).text(), 'v');
+  const refusing = await servers.start('refuse');
+  const silent = await servers.start(['hang']);
+  const message = /set bypassProxy: false$/;
+  await assert.rejects(bucketAt(refusing.url).get('k'), { code: 'unreachable', message });
+  await assert.rejects(bucketAt(silent.url).get('k', { timeoutMs: 200 }), { code: 'timeout', message });
+
+  const hasNoHint = (error) => !error.message.includes('bypassProxy');
+  await assert.rejects(bucketAt(refusing.url, { bypassProxy: false }).get('k'), hasNoHint);
+  const reached = bucketAt((await servers.start(['value', 'hang'])).url);
+  await reached.get('k');
+  await assert.rejects(reached.get('k', { timeoutMs: 200 }), hasNoHint);
 });
 
 test('calls use a stub of fetch, also one that is installed later', async (t) => {
-  const bucket = bucketAt((await new Servers(t).start(['value'])).url);
+  const { url, requests } = await new Servers(t).start(['value']);
+  const bucket = bucketAt(url);
   assert.equal((await bucket.get('k')).text(), 'v');
   t.mock.method(globalThis, 'fetch', async () => new Response('stub', { headers: { 'x-atoll-context': 'c1' } }));
-  assert.equal((await bucket.get('k')).text(), 'stub');
+  const others = [true, false].map((bypassProxy) => bucketAt(url, { bypassProxy }));
+  others.push(bucketAt(url.replace('http', 'https'), { ca: rootCertificates[0] }));
+  for (const one of [bucket, ...others]) assert.equal((await one.get('k')).text(), 'stub');
+  assert.equal(requests.length, 1);
 });
 
-for (const [name, bypassProxy] of Object.entries({ fetch: false, bypassProxy: true })) {
-  test(`with ${name}, a failure closes the idle connections to its endpoint, and no others`, async (t) => {
-    const server = await manualServer(t);
-    const other = await manualServer(t);
-    const bucket = bucketAt(server.url, { bypassProxy });
-    const otherBucket = bucketAt(other.url, { bypassProxy });
-    const [unrelated] = await other.warm(otherBucket, 1);
-    const sockets = await server.warm(bucket, 5);
-    const calls = [bucket.get('slow'), bucket.get('failing')];
-    const [slow, failing] = await server.take(2);
-    const busy = slow.socket;
-    failing.socket.destroy();
-    const [retry] = await server.take(1);
-    assert.ok(!sockets.includes(retry.socket));
-    await eventually(() => assert.ok(sockets.every((socket) => socket.destroyed || socket === busy)));
-    assert.ok(!busy.destroyed);
-    [slow, retry].forEach(answer);
-    await Promise.all(calls);
-    // The client closes its own connections after four seconds, which a stall can exceed.
-    if (!bypassProxy) assert.ok(!unrelated.destroyed);
-  });
-}
+test('a compressed response is decoded', async (t) => {
+  const headers = { 'x-atoll-context': 'c1', 'content-encoding': 'gzip' };
+  const server = createServer((_, response) => response.writeHead(200, headers).end(gzipSync('v')));
+  const bucket = bucketAt(await urlOf(t, server));
+  assert.equal((await bucket.get('k')).text(), 'v');
+});
+
+test('a failure closes the idle connections to its endpoint, and not the busy ones', async (t) => {
+  const server = await manualServer(t);
+  const bucket = bucketAt(server.url);
+  const sockets = await server.warm(bucket, 5);
+  const calls = [bucket.get('slow'), bucket.get('failing')];
+  const [slow, failing] = await server.take(2);
+  const busy = slow.socket;
+  failing.socket.destroy();
+  const [retry] = await server.take(1);
+  assert.ok(!sockets.includes(retry.socket));
+  await eventually(() => assert.ok(sockets.every((socket) => socket.destroyed || socket === busy)));
+  assert.ok(!busy.destroyed);
+  [slow, retry].forEach(answer);
+  await Promise.all(calls);
+});
 
 test('calls that fail together close the idle connections once', async (t) => {
   const server = await manualServer(t);
@@ -128,19 +131,6 @@ test('calls that fail together close the idle connections once', async (t) => {
   assert.ok(!fresh.destroyed);
 });
 
-test("a failure leaves the application's own request to the same origin alone", async (t) => {
-  const server = await manualServer(t);
-  const bucket = bucketAt(server.url);
-  await server.warm(bucket, 2);
-  const own = fetch(server.url);
-  const [response] = await server.take(1);
-  const call = bucket.get('k');
-  (await server.take(1))[0].socket.destroy();
-  [response, ...(await server.take(1))].forEach(answer);
-  assert.equal(await (await own).text(), 'v');
-  await call;
-});
-
 test('a call that times out without a hedge closes the idle connections', async (t) => {
   const server = await manualServer(t);
   const bucket = bucketAt(server.url);
@@ -153,24 +143,3 @@ test('a call that times out without a hedge closes the idle connections', async 
   await watch.return();
   await next;
 });
-
-test('a connection is not reused after a refusal that may have left a large body unread', async (t) => {
-  const server = await manualServer(t);
-  const bucket = bucketAt(server.url, { bypassProxy: true });
-  for (const [status, bytes, isReused] of [
-    [400, 10, true],
-    [412, 10_000, true],
-    [400, 10_000, false],
-  ]) {
-    const refused = bucket.put('k', new Uint8Array(bytes));
-    const [response] = await server.take(1);
-    const { socket } = response;
-    response.writeHead(status).end();
-    await assert.rejects(refused, { status });
-    const [next] = await server.warm(bucket, 1);
-    assert.equal(next === socket, isReused);
-  }
-});
-
-test('no subscription outlives the connections', () =>
-  eventually(() => assert.ok(!hasSubscribers('undici:client:sendHeaders'))));

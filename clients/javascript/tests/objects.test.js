@@ -54,7 +54,7 @@ test('conditions take the etag of a write or a read', async () => {
   assert.equal((await bucket.get('if')).only().etag, first.etag);
   const stale = { context: first.context, ifMatch: first.etag };
   await bucket.put('if', '2', stale);
-  await assert.rejects(bucket.put('if', '3', stale), { code: 'precondition_failed', status: 412 });
+  await assert.rejects(bucket.put('if', '3', stale), { code: 'precondition_failed', httpStatus: 412 });
 });
 
 test('concurrent updates through different hosts lose nothing', async () => {
@@ -112,12 +112,32 @@ for (const [name, ...flags] of [['codes'], ['sliding-sessions', '--delete-wins']
       ['both', { ttlSeconds: DAY_S, expiresAt: 'never' }, 1],
     ]) {
       await codes.put(key, '1', options);
-      const [line] = await client.batch([{ op: 'put', bucket: name, key: `batch-${key}`, value: '1', ...options }]);
-      assert.ifError(line.error);
+      await client.batch([{ op: 'put', bucket: name, key: `batch-${key}`, value: '1', ...options }]);
       for (const each of [key, `batch-${key}`]) await checkUpdates(codes, each, days, key === 'default');
     }
   });
 }
+
+test('an update to JSON keeps only a JSON content type', async () => {
+  for (const [stored, expected] of [
+    ['application/ld+json', 'application/ld+json'],
+    ['Application/Geo+JSON; charset=utf-8', 'Application/Geo+JSON; charset=utf-8'],
+    ['application/json;v=2', 'application/json;v=2'],
+    ['application/json-seq', 'application/json'],
+    ['text/plain; was=ld+json', 'application/json'],
+  ]) {
+    await bucket.put(stored, '1', { contentType: stored });
+    await bucket.update(stored, () => ({ json: 2 }));
+    assert.equal((await bucket.get(stored)).only().contentType, expected);
+  }
+});
+
+test('an update keeps any metadata that a router accepts', async () => {
+  const headers = { 'x-atoll-meta-row': 'a\tb' };
+  await (await fetch(`${cluster.endpoints[0]}/v1/kv/${bucket.name}/tab`, { method: 'PUT', headers, body: '1' })).text();
+  await bucket.update('tab', () => '2');
+  assert.deepEqual((await bucket.get('tab')).only().meta, { row: 'a\tb' });
+});
 
 test('an update keeps, deletes, and spares what it has not seen', async () => {
   await bucket.update('spared', async () => {
@@ -163,7 +183,7 @@ test('a refusal has its code, outcome and request', async () => {
   const error = await bucket.put('k', 'v', { context: 'nonsense' }).catch((thrown) => thrown);
   assert.ok(error instanceof AtollError);
   assert.deepEqual(
-    [error.code, error.status, error.outcome, error.retryable],
+    [error.code, error.httpStatus, error.outcome, error.retryable],
     ['bad_context', 400, 'not_applied', false],
   );
   assert.ok(error.requestId);
@@ -174,7 +194,7 @@ test('a refusal has its code, outcome and request', async () => {
 });
 
 test('mistakes are refused before anything is sent', async () => {
-  const invalid = { code: 'invalid_argument', outcome: 'not_applied', retryable: false, status: undefined };
+  const invalid = { code: 'invalid_argument', outcome: 'not_applied', retryable: false, httpStatus: undefined };
   const [url] = cluster.endpoints;
   for (const endpoints of [undefined, [], url, [new URL(url).host], [`${url}?a`]]) {
     assert.throws(() => new Client({ endpoints }), invalid);
@@ -223,7 +243,7 @@ test('a batch has one result for each operation', async () => {
   assert.deepEqual([texts(two.result), texts(missing.result), deleted.ok], [['a', 'b'], [], true]);
   assert.deepEqual(texts(await client.bucket('batch').get('% é')), []);
   assert.deepEqual(await batch(), []);
-  await assert.rejects(batch({ op: 'get', key: 'k' }, { op: 'delete', key: 'k' }), { status: 400 });
+  await assert.rejects(batch({ op: 'get', key: 'k' }, { op: 'delete', key: 'k' }), { httpStatus: 400 });
 });
 
 test('a watch gives the present state, then each new one, until it is aborted', async () => {

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { createHash, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { after, test } from 'node:test';
-import { AtollError } from 'atoll-client';
 import express from 'express';
 import fastify from 'fastify';
 import { Cluster, eventually } from './cluster.js';
@@ -23,7 +22,7 @@ test('a saved theme neither creates a session nor undoes a logout', async (t) =>
     await page.setTheme(invented, 'dark');
     await page.logOut(invented);
   }
-  assert.equal((await page.sessions.get(page.keyOf('..'))).context, undefined);
+  assert.equal((await page.sessions.get(page.keyOf('..'))).context, '');
 
   const id = await page.logIn('bob');
   await page.setTheme(id, 'dark');
@@ -54,41 +53,29 @@ test('the write with a context replaces siblings, and has its own TTL', async (t
   assert.ok(stored[0].expiresAt < expiresAt);
 });
 
-/** Each serves `route` until the test ends, with the README's error handler if there is a `log`, and returns its URL. */
+/** Each serves `route` until the test ends, and returns its URL. */
 const FRAMEWORKS = {
-  async Express(t, route, log) {
-    // In this environment, Express itself logs nothing.
-    const app = express().set('env', 'test').get('/:name', route);
-    if (log) app.use(readmeFunction('expressErrorHandler', { AtollError, console: { error: log } }));
-    const server = app.listen(0, '127.0.0.1');
+  async Express(t, route) {
+    // In this environment, Express logs nothing.
+    const server = express().set('env', 'test').get('/', route).listen(0, '127.0.0.1');
     await once(server, 'listening');
     t.after(() => server.close());
     return `http://127.0.0.1:${server.address().port}`;
   },
-  async Fastify(t, route, log) {
-    const app = fastify({ logger: log && { level: 'error', stream: { write: log } } });
-    if (log) app.setErrorHandler(readmeFunction('fastifyErrorHandler', { AtollError }));
+  async Fastify(t, route) {
+    const app = fastify();
     t.after(() => app.close());
-    return app.get('/:name', route).listen({ port: 0, host: '127.0.0.1' });
+    return app.get('/', route).listen({ port: 0, host: '127.0.0.1' });
   },
 };
 
 for (const [name, serve] of Object.entries(FRAMEWORKS)) {
-  test(`the error handler keeps the status of Atoll from the visitors of ${name}`, async (t) => {
-    async function route(request) {
-      if (request.params.name === 'own') throw Object.assign(new Error('no such page'), { status: 404 });
-      await client.bucket('pages').put('missing', '', { ifMatch: '*' });
-    }
-    async function visit(url) {
-      const response = await fetch(url);
-      return [response.status, await response.text()];
-    }
-    assert.equal((await visit(`${await serve(t, route)}/atoll`))[0], 412);
-    const logged = [];
-    const url = await serve(t, route, (entry) => logged.push(entry));
-    assert.deepEqual(await visit(`${url}/atoll`), [500, 'Internal Server Error']);
-    assert.match(logged.join(), /precondition_failed/);
-    assert.equal((await visit(`${url}/own`))[0], 404);
+  test(`the status of Atoll does not reach the visitors of ${name}`, async (t) => {
+    const route = () => client.bucket('pages').put('missing', '', { ifMatch: '*' });
+    await assert.rejects(route, { httpStatus: 412 });
+    const response = await fetch(await serve(t, route));
+    await response.text();
+    assert.equal(response.status, 500);
   });
 }
 

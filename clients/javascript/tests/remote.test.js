@@ -1,11 +1,11 @@
-// Many calls from an address that is not loopback, which has 256 connections left at a real router.
+// Many calls from an address that is not loopback, which may have 256 connections to a real router.
 
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { after, test } from 'node:test';
-import { Cluster, eventually, run, times } from './cluster.js';
+import { BINARY, Cluster, eventually, PATIENT_MS, run, times } from './cluster.js';
 
 const INSIDE = 'in-own-network';
 if (!process.argv.includes(INSIDE)) {
@@ -16,8 +16,26 @@ if (!process.argv.includes(INSIDE)) {
 }
 await run('ip', ['link', 'set', 'lo', 'up']);
 const cluster = await Cluster.start({ oneHost: true });
-after(() => cluster.stop());
-const port = Number(new URL(cluster.endpoints[0]).port);
+const devPort = Number(new URL(cluster.endpoints[0]).port);
+const port = devPort + 50;
+// `atoll dev` takes no settings, so the tests use a second router.
+const settings = {
+  listen: `127.0.0.1:${port}`,
+  metrics_listen: `127.0.0.1:${port + 1}`,
+  membership: `127.0.0.1:${devPort + 20}`,
+  'limits.connections_per_address': 256,
+};
+const flags = Object.entries(settings).map(([name, value]) => `--set=${name}=${value}`);
+const router = spawn(BINARY, ['router', '--exit-on-stdin-eof', ...flags], {
+  env: {},
+  stdio: ['pipe', 'ignore', 'ignore'],
+});
+after(() => {
+  router.kill();
+  return cluster.stop();
+});
+const remoteBucket = () => cluster.client({ endpoints: [`http://127.0.0.1:${port}`] }).bucket('remote');
+await eventually(() => cluster.atoll('health', '--endpoint', `http://127.0.0.1:${port}`));
 // Connections to 127.0.0.1 get another source address.
 await run('ip', ['address', 'add', '192.0.2.1/32', 'dev', 'lo']);
 await run('ip', ['route', 'replace', 'table', 'local', 'local', '127.0.0.1', 'dev', 'lo', 'src', '192.0.2.1']);
@@ -30,27 +48,30 @@ async function refused() {
   return counts.reduce((sum, [, count]) => sum + Number(count), 0);
 }
 
-/** Takes all connections that the address has left, as other processes of the machine may. */
-async function takeConnections(t, count = Infinity) {
+const requestFor = (query) =>
+  `GET /v1/kv/remote/missing${query} HTTP/1.1\r\nhost: 127.0.0.1\r\nx-atoll-timeout-ms: ${PATIENT_MS}\r\n\r\n`;
+
+/** Takes all connections of the address, as other processes may. Each has a watch, because a router closes idle ones. */
+async function takeConnections(t) {
   const sockets = [];
   t.after(() => {
     for (const socket of sockets) socket.destroy();
   });
-  while (sockets.length < count) {
+  while (sockets.length <= 256) {
     const socket = connect(port, '127.0.0.1').on('error', () => {});
-    socket.write('GET /v1/kv/remote/missing HTTP/1.1\r\nhost: 127.0.0.1\r\n\r\n');
+    socket.write(requestFor(''));
     const response = await once(socket, 'data').catch(() => '');
-    if (!String(response).startsWith('HTTP/1.1 404')) return sockets;
+    if (!String(response).startsWith('HTTP/1.1 404')) break;
+    const watch = () => socket.write(requestFor('?watch=true'));
+    socket.on('data', watch);
+    watch();
     sockets.push(socket);
   }
   return sockets;
 }
 
-// Routers before 0.4.0 accept only 256, so the client must get by with these.
-for (const socket of await takeConnections({ after }, 3072 - 256)) socket.unref();
-
 async function incrementTogether(key, count) {
-  const buckets = times(5, () => cluster.client().bucket('remote'));
+  const buckets = times(5, remoteBucket);
   await Promise.all(times(count, (n) => buckets[n % 5].change(key, { increment: 1 })));
   assert.equal((await buckets[0].get(key)).json(), count);
 }
@@ -71,7 +92,7 @@ test('a thousand calls of five clients stay within the limit', async () => {
 });
 
 test('more watches than connections let calls through, and miss nothing', async (t) => {
-  const bucket = cluster.client().bucket('remote');
+  const bucket = remoteBucket();
   const { context } = await bucket.put('watched', 'old');
   const before = await refused();
   const states = times(300, () => bucket.watch('watched', { context, signal: t.signal }).next());

@@ -19,7 +19,7 @@ function fieldsOf(error) {
 
 async function perform(client, { operation, value_bytes = 1 }) {
   if (operation === 'batch') {
-    const results = await client.batch(BATCH).catch((error) => BATCH.map(() => ({ error })));
+    const results = await client.batch(BATCH).catch((error) => error.results ?? BATCH.map(() => ({ error })));
     return { lines: results.map((one) => (one.ok ? 'ok' : fieldsOf(one.error))) };
   }
   const bucket = client.bucket('b');
@@ -113,8 +113,9 @@ async function check(t, one, bypassProxy) {
 
 describe('retry-cases.json', { concurrency: 16 }, () => {
   for (const one of cases) {
-    test(one.name, (t) => check(t, one, false));
-    test(`${one.name}, with the client's own connections`, (t) => check(t, one, true));
+    test(one.name, (t) => check(t, one, undefined));
+    // The client cannot close the idle connections of the application's dispatcher.
+    if (!one.forgotten) test(`${one.name}, with the application's dispatcher`, (t) => check(t, one, false));
   }
 });
 

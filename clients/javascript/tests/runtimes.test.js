@@ -27,7 +27,7 @@ test('bytes, dates and errors of another realm are recognized', async (t) => {
   const bucket = new Client({ endpoints: [url], timeoutMs: PATIENT_MS }).bucket('b');
   const { bytes, expiresAt } = runInNewContext('({ bytes: Uint8Array.of(107), expiresAt: new Date(0) })');
   await bucket.put(bytes, bytes, { expiresAt });
-  assert.deepEqual([requests[0].url, requests[0].body], ['/v1/kv/b/k', 'k']);
+  assert.deepEqual([requests[0].url, requests[0].body], ['/v1/kv/b/k?expiry=1970-01-01T00%3A00%3A00.000Z', 'k']);
 
   const refused = runInNewContext(`new TypeError('fetch failed', {
     cause: new AggregateError([Object.assign(new Error('connect ECONNREFUSED'), { syscall: 'connect' })]),

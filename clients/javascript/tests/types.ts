@@ -31,12 +31,12 @@ export async function use(client: Client): Promise<ReadResult | undefined> {
   // @ts-expect-error: a nested change has one type, too.
   await bucket.change('k', { update: { a: { update: { b: { increment: 1, drop: ['c'] } } } } });
   const [touched] = await client.batch([{ op: 'touch', bucket: 'b', key: 'k', ttlSeconds: 5 }]);
-  if (touched.ok) touched.result satisfies boolean;
+  touched.result satisfies boolean;
   const [got, put] = await client.batch([
     { op: 'get', bucket: 'b', key: 'k' },
     { op: 'put', bucket: 'b', key: 'l', value: '' },
   ]);
-  // @ts-expect-error: an operation may have failed.
-  put.result;
-  return got.ok ? got.result : undefined;
+  // @ts-expect-error: a put reads nothing.
+  put.result.siblings;
+  return got.result;
 }
