@@ -511,7 +511,7 @@ metrics:
     enabled: false
     ## @param metrics.prometheusRule.labels Labels that the operator selects by
     labels: {}
-    ## @param metrics.prometheusRule.disabled Alerts to leave out, such as `{AtollReadsStale: true}`
+    ## @param metrics.prometheusRule.disabled Alerts to leave out, such as `{AtollLatencyHigh/ReadsStale: true}`
     disabled: {}
     ## @param metrics.prometheusRule.runbookBaseUrl URL of your copy of docs/runbooks, for links in alerts and panels
     runbookBaseUrl: docs/runbooks

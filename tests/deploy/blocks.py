@@ -73,7 +73,7 @@ TOLD = {
     ("docker/README.md", "docker compose"): ("compose", "395ecd2e"),
     ("docker/README.md", "docker run"): ("compose", "87e8bb22"),
     ("docs/redis.md", "atoll import"): ("migration", "2b780131"),
-    ("docs/runbooks/AtollStoreUnhealthy.md", "atoll damaged"): ("last_copy", "8858cd1c"),
+    ("docs/runbooks/AtollDiskProblem.md", "atoll damaged"): ("last_copy", "8858cd1c"),
     ("helm/atoll/README.md", "helm install"): ("kubernetes", "44c7a552"),
     ("helm/atoll/README.md", "helm upgrade"): ("kubernetes", "bdc0b2d1"),
     ("helm/atoll/UPGRADING.md", "helm upgrade"): ("kubernetes", "5c073271"),

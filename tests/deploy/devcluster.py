@@ -172,6 +172,11 @@ class Traffic:
         until(f"load while {what}", 180, lambda: self.done >= goal)
 
 
+def condition_of(labels: dict[str, str]) -> str:
+    """What a series of `ALERTS` reports. An alert with a single condition has no such label."""
+    return labels.get("condition", labels["alertname"].removeprefix("Atoll"))
+
+
 class PrometheusServer:
     """Debian's Prometheus on a free port. Its series are in `folder`/tsdb."""
 

@@ -28,24 +28,36 @@ def named(text: str) -> set[str]:
     return {base(name) for name in NAMED.findall(text)} - NO_METRICS
 
 
-def check(root: pathlib.Path, alerts: dict[str, dict], tested: set[str]) -> str:
+def check_alert(name: str, rules: list[dict], page: str, index: str) -> None:
+    """The runbook and the index give the conditions and severities of an alert's rules."""
+    for rule in rules:
+        say = rule["annotations"]
+        assert {"summary", "description", "runbook_url"} == set(say) and rule["labels"]["severity"] in ("warning", "critical"), name
+        assert say["runbook_url"].endswith(f"/{name}.md"), f"{name}: {say['runbook_url']}"
+    severities = " or ".join(sorted({rule["labels"]["severity"] for rule in rules}))
+    row = f"| [{name}]({name}.md) | {severities} |"
+    if len(rules) == 1:
+        row += f" {rules[0]['annotations']['summary']} |"
+    else:
+        listed = re.findall(r"^\| `(\w+)` \| (warning|critical) \|", page, re.MULTILINE)
+        assert listed == [(rule["labels"]["condition"], rule["labels"]["severity"]) for rule in rules], f"{name}: conditions"
+    assert row in index, f"docs/runbooks/README.md lacks: {row}"
+
+
+def check(root: pathlib.Path, rules: list[dict], tested: set[str]) -> str:
     """Raises AssertionError where something is out of step."""
+    alerts = {rule["alert"] for rule in rules}
     known = reference.listed(root) | FOREIGN_METRICS
     registered = Sources(root).literal_metrics() - NO_METRICS
     missing = registered - known
     assert not missing, f"docs/metrics.md lacks {missing}: just generate metrics"
     pages = {path.stem: path.read_text() for path in (root / "docs/runbooks").glob("Atoll*.md")}
-    assert set(pages) == set(alerts) == tested, f"alert, page and unit test: {(set(pages) ^ set(alerts)) | (tested ^ set(alerts))}"
+    assert set(pages) == alerts == tested, f"alert, page and unit test: {(set(pages) ^ alerts) | (tested ^ alerts)}"
     questions = (root / "docs/runbooks/questions.md").read_text()
     index = (root / "docs/runbooks/README.md").read_text()
     panels = titles()
-    for name, rule in alerts.items():
-        say = rule["annotations"]
-        assert {"summary", "description", "runbook_url"} == set(say) and rule["labels"]["severity"] in ("warning", "critical"), name
-        assert say["runbook_url"].endswith(f"/{name}.md"), f"{name}: {say['runbook_url']}"
-        row = f"| [{name}]({name}.md) | {rule['labels']['severity']} | {say['summary']} |"
-        assert row in index, f"docs/runbooks/README.md lacks: {row}"
-        page = pages[name]
+    for name, page in pages.items():
+        check_alert(name, [rule for rule in rules if rule["alert"] == name], page, index)
         assert page.startswith(f"# {name}\n") and re.findall(r"^## (.+)$", page, re.MULTILINE) == HEADINGS, f"{name}: headings"
         bare = re.search(rf"(?<!\*){BOARDS} / \w+", page)
         assert not bare, f"{name}: panels are written *dashboard / panel*: {bare and bare[0]}"
@@ -55,11 +67,11 @@ def check(root: pathlib.Path, alerts: dict[str, dict], tested: set[str]) -> str:
     linked = set()
     for document in dashboards.files(root).values():
         linked |= set(re.findall(r"Runbook: (\w+)", document))
-    assert linked == set(alerts), f"alerts that no panel links to, or links to no alert: {linked ^ set(alerts)}"
+    assert linked == alerts, f"alerts that no panel links to, or links to no alert: {linked ^ alerts}"
     texts = {f"runbook {name}": text for name, text in pages.items()}
     texts["docs/runbooks/questions.md"] = questions
     texts["docs/monitoring.md"] = (root / "docs/monitoring.md").read_text()
-    texts |= {f"alert {name}": " ".join(map(str, [*metrics_of(r["expr"]), r["annotations"]["description"]])) for name, r in alerts.items()}
+    texts |= {f"alert {r['alert']} {r['labels']}": " ".join([*metrics_of(r["expr"]), r["annotations"]["description"]]) for r in rules}
     for where, text in texts.items():
         unknown = named(text) - known
         assert not unknown, f"{where}: no such metric: {unknown}"

@@ -86,24 +86,24 @@ tests:
       - eval_time: 400m
         alertname: AtollSpaceReclaimable
         exp_alerts: []
-  - name: AtollTreeIncomplete fires
+  - name: TreeIncomplete fires
     interval: 1m
     input_series:
       - {series: 'atoll_tree_built{namespace="shop",pod="atoll-0"}', values: '0x200'}
     alert_rule_test:
       - eval_time: 180m
-        alertname: AtollTreeIncomplete
+        alertname: AtollScrubSlow
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning, condition: TreeIncomplete}
             exp_annotations:
               summary: "A Merkle tree is incomplete"
               description: "The Merkle tree of atoll-0 has been incomplete for two hours. The host cannot run anti-entropy or receive partitions."
-              runbook_url: docs/runbooks/AtollTreeIncomplete.md
-  - name: AtollTreeIncomplete rests
+              runbook_url: docs/runbooks/AtollScrubSlow.md
+  - name: TreeIncomplete rests
     interval: 1m
     input_series:
       - {series: 'atoll_tree_built{namespace="shop",pod="atoll-0"}', values: '0x60 1x140'}
     alert_rule_test:
       - eval_time: 180m
-        alertname: AtollTreeIncomplete
+        alertname: AtollScrubSlow
         exp_alerts: []

@@ -1,4 +1,4 @@
-# Each alert: input with which it fires, and input with which it does not.
+# Each condition of each alert: input with which it fires, and input with which it does not.
 rule_files: [../../helm/atoll/rules/atoll.rules.yaml]
 evaluation_interval: 1m
 tests:
@@ -25,7 +25,7 @@ tests:
       - eval_time: 20m
         alertname: AtollClusterDown
         exp_alerts: []
-  - name: AtollProcessDown fires once for a whole host
+  - name: ProcessDown fires once for a whole host
     interval: 1m
     input_series:
       - {series: 'up{namespace="shop",pod="atoll-1",container="request-router"}', values: '1x60'}
@@ -34,28 +34,28 @@ tests:
       - {series: 'up{namespace="shop",pod="atoll-2",container="storage-node"}', values: '0x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollProcessDown
+        alertname: AtollHostUnresponsive
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-1, container: storage-node, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-1, container: storage-node, severity: warning, condition: ProcessDown}
             exp_annotations:
               summary: "An Atoll process cannot be scraped"
               description: "storage-node on atoll-1 has been down for 2 minutes. Requests succeed while enough replicas remain."
-              runbook_url: docs/runbooks/AtollProcessDown.md
-          - exp_labels: {namespace: shop, pod: atoll-2, severity: warning}
+              runbook_url: docs/runbooks/AtollHostUnresponsive.md
+          - exp_labels: {namespace: shop, pod: atoll-2, severity: warning, condition: ProcessDown}
             exp_annotations:
               summary: "An Atoll process cannot be scraped"
               description: "atoll-2 has been down for 2 minutes. Requests succeed while enough replicas remain."
-              runbook_url: docs/runbooks/AtollProcessDown.md
-  - name: AtollProcessDown rests
+              runbook_url: docs/runbooks/AtollHostUnresponsive.md
+  - name: ProcessDown rests
     interval: 1m
     input_series:
       - {series: 'up{namespace="shop",pod="atoll-1",container="request-router"}', values: '1x60'}
       - {series: 'up{container="other"}', values: '0x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollProcessDown
+        alertname: AtollHostUnresponsive
         exp_alerts: []
-  - name: AtollRequestsRefused fires
+  - name: RequestsRefused fires
     interval: 1m
     input_series:
       - {series: 'atoll_client_requests_total{namespace="shop",protocol="http",operation="get",result="ok"}', values: '0+900x60'}
@@ -63,14 +63,14 @@ tests:
       - {series: 'atoll_client_requests_total{namespace="shop",protocol="batch",operation="get",result="failed"}', values: '0+60x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollRequestsRefused
+        alertname: AtollRequestsFail
         exp_alerts:
-          - exp_labels: {namespace: shop, severity: critical}
+          - exp_labels: {namespace: shop, severity: critical, condition: RequestsRefused}
             exp_annotations:
               summary: "More than 1 % of the object requests fail"
               description: "10% of object requests and batch items fail with 5xx or 429 `overloaded`. See `atoll_router_refusals_total` for error codes, and `atoll health` for partitions without a quorum."
-              runbook_url: docs/runbooks/AtollRequestsRefused.md
-  - name: AtollRequestsRefused rests
+              runbook_url: docs/runbooks/AtollRequestsFail.md
+  - name: RequestsRefused rests while only Redis commands fail
     interval: 1m
     input_series:
       - {series: 'atoll_client_requests_total{namespace="shop",protocol="http",operation="get",result="ok"}', values: '0+1000x60'}
@@ -78,23 +78,28 @@ tests:
       - {series: 'atoll_client_requests_total{namespace="shop",protocol="redis",operation="get",result="failed"}', values: '0+100x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollRequestsRefused
-        exp_alerts: []
-  - name: AtollRedisCommandsFail fires
+        alertname: AtollRequestsFail
+        exp_alerts:
+          - exp_labels: {namespace: shop, severity: critical, condition: RedisCommandsFail}
+            exp_annotations:
+              summary: "More than 1 % of the Redis commands fail"
+              description: "100% of Redis commands fail with a server error. `atoll health` lists partitions without a quorum."
+              runbook_url: docs/runbooks/AtollRequestsFail.md
+  - name: RedisCommandsFail fires
     interval: 1m
     input_series:
       - {series: 'atoll_client_requests_total{namespace="shop",protocol="redis",operation="get",result="ok"}', values: '0+900x60'}
       - {series: 'atoll_client_requests_total{namespace="shop",protocol="redis",operation="get",result="failed"}', values: '0+100x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollRedisCommandsFail
+        alertname: AtollRequestsFail
         exp_alerts:
-          - exp_labels: {namespace: shop, severity: critical}
+          - exp_labels: {namespace: shop, severity: critical, condition: RedisCommandsFail}
             exp_annotations:
               summary: "More than 1 % of the Redis commands fail"
               description: "10% of Redis commands fail with a server error. `atoll health` lists partitions without a quorum."
-              runbook_url: docs/runbooks/AtollRedisCommandsFail.md
-  - name: AtollRedisCommandsFail rests
+              runbook_url: docs/runbooks/AtollRequestsFail.md
+  - name: RedisCommandsFail rests while only HTTP requests fail
     interval: 1m
     input_series:
       - {series: 'atoll_client_requests_total{namespace="shop",protocol="redis",operation="get",result="ok"}', values: '0+1000x60'}
@@ -102,8 +107,13 @@ tests:
       - {series: 'atoll_client_requests_total{namespace="shop",protocol="http",operation="get",result="failed"}', values: '0+100x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollRedisCommandsFail
-        exp_alerts: []
+        alertname: AtollRequestsFail
+        exp_alerts:
+          - exp_labels: {namespace: shop, severity: critical, condition: RequestsRefused}
+            exp_annotations:
+              summary: "More than 1 % of the object requests fail"
+              description: "100% of object requests and batch items fail with 5xx or 429 `overloaded`. See `atoll_router_refusals_total` for error codes, and `atoll health` for partitions without a quorum."
+              runbook_url: docs/runbooks/AtollRequestsFail.md
   - name: AtollRedisCommandsRefused fires for a single command
     interval: 1m
     input_series:
@@ -118,7 +128,7 @@ tests:
               summary: "An application sends Redis commands that Atoll does not support"
               description: "Atoll has refused commands that Redis would run, and the application may ignore that. Search the logs for `a Redis command was refused`."
               runbook_url: docs/runbooks/AtollRedisCommandsRefused.md
-  - name: AtollConnectionsRefused fires, but not for a burst or the metrics port
+  - name: ConnectionsRefused fires, but not for a burst or the metrics port
     interval: 1m
     input_series:
       - {series: 'atoll_http_connections_over_cap_total{namespace="shop",container="request-router",listener="redis"}', values: '0+10x10'}
@@ -126,14 +136,14 @@ tests:
       - {series: 'atoll_http_connections_over_cap_total{namespace="metrics",container="request-router",listener="admin"}', values: '0+10x10'}
     alert_rule_test:
       - eval_time: 8m
-        alertname: AtollConnectionsRefused
+        alertname: AtollTooManyConnections
         exp_alerts:
-          - exp_labels: {namespace: shop, container: request-router, severity: critical}
+          - exp_labels: {namespace: shop, container: request-router, severity: critical, condition: ConnectionsRefused}
             exp_annotations:
               summary: "A client listener keeps refusing connections"
               description: "request-router has been refusing new connections for 5 minutes because too many are open. Look for an application that leaks them."
-              runbook_url: docs/runbooks/AtollConnectionsRefused.md
-  - name: AtollClientsLockedOut fires if requests halve or are absent, and AtollApiKeyRefused otherwise
+              runbook_url: docs/runbooks/AtollTooManyConnections.md
+  - name: ClientsLockedOut fires if requests halve or are absent, and ApiKeyRefused otherwise
     interval: 1m
     input_series:
       # After 40 minutes, 60% of the requests are refused.
@@ -154,33 +164,41 @@ tests:
       - {series: 'atoll_coordinator_seconds_count{namespace="idle"}', values: '0x75'}
     alert_rule_test:
       - eval_time: 52m
-        alertname: AtollClientsLockedOut
+        alertname: AtollApiKeyOutdated
         exp_alerts:
-          - exp_labels: {namespace: halved, severity: critical}
+          - exp_labels: {namespace: halved, severity: critical, condition: ClientsLockedOut}
             exp_annotations: &locked-out
               summary: "Clients are locked out by an expired or revoked API key"
               description: "Expired or revoked API keys are refused, and served requests have halved or stopped. Search the logs for `credentials were refused` to find the key."
-              runbook_url: docs/runbooks/AtollClientsLockedOut.md
-          - exp_labels: {namespace: repaired, severity: critical}
+              runbook_url: docs/runbooks/AtollApiKeyOutdated.md
+          - exp_labels: {namespace: repaired, severity: critical, condition: ClientsLockedOut}
             exp_annotations: *locked-out
-          - exp_labels: {namespace: absent, severity: critical}
+          - exp_labels: {namespace: absent, severity: critical, condition: ClientsLockedOut}
             exp_annotations: *locked-out
-      - eval_time: 58m
-        alertname: AtollApiKeyRefused
-        exp_alerts:
-          - exp_labels: {namespace: leaked, reason: revoked, severity: warning}
-            exp_annotations:
+          - exp_labels: {namespace: leaked, reason: revoked, severity: warning, condition: ApiKeyRefused}
+            exp_annotations: &refused
               summary: "An expired or revoked API key is still in use"
               description: "Clients keep presenting revoked API keys. Search the logs for `credentials were refused` to find the key and the address."
-              runbook_url: docs/runbooks/AtollApiKeyRefused.md
-      - eval_time: 75m
-        alertname: AtollClientsLockedOut
+              runbook_url: docs/runbooks/AtollApiKeyOutdated.md
+      - eval_time: 58m
+        alertname: AtollApiKeyOutdated
         exp_alerts:
-          - exp_labels: {namespace: halved, severity: critical}
+          - exp_labels: {namespace: halved, severity: critical, condition: ClientsLockedOut}
             exp_annotations: *locked-out
-          - exp_labels: {namespace: absent, severity: critical}
+          - exp_labels: {namespace: absent, severity: critical, condition: ClientsLockedOut}
             exp_annotations: *locked-out
-  - name: AtollRequestsAbandoned fires for writes among many reads
+          - exp_labels: {namespace: leaked, reason: revoked, severity: warning, condition: ApiKeyRefused}
+            exp_annotations: *refused
+      - eval_time: 75m
+        alertname: AtollApiKeyOutdated
+        exp_alerts:
+          - exp_labels: {namespace: halved, severity: critical, condition: ClientsLockedOut}
+            exp_annotations: *locked-out
+          - exp_labels: {namespace: absent, severity: critical, condition: ClientsLockedOut}
+            exp_annotations: *locked-out
+          - exp_labels: {namespace: leaked, reason: revoked, severity: warning, condition: ApiKeyRefused}
+            exp_annotations: *refused
+  - name: RequestsAbandoned fires for writes among many reads
     interval: 1m
     input_series:
       - {series: 'atoll_client_hedges_completed_total{namespace="shop",protocol="http",operation="put"}', values: '0+0x60'}
@@ -189,14 +207,14 @@ tests:
       - {series: 'atoll_client_requests_total{namespace="shop",protocol="http",operation="put",result="abandoned"}', values: '0+50x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollRequestsAbandoned
+        alertname: AtollLatencyHigh
         exp_alerts:
-          - exp_labels: {namespace: shop, severity: critical}
+          - exp_labels: {namespace: shop, severity: critical, condition: RequestsAbandoned}
             exp_annotations:
               summary: "Clients give up on more than 20 % of their reads or writes"
               description: "Clients disconnect before the response to 50% of the requests of one kind. Search the logs for `slow operation`."
-              runbook_url: docs/runbooks/AtollRequestsAbandoned.md
-  - name: AtollRequestsAbandoned rests if every hedge wins
+              runbook_url: docs/runbooks/AtollLatencyHigh.md
+  - name: RequestsAbandoned rests if every hedge wins
     interval: 1m
     input_series:
       - {series: 'atoll_client_hedges_completed_total{namespace="shop",protocol="http",operation="get"}', values: '0+5000x60'}
@@ -206,9 +224,9 @@ tests:
       - {series: 'atoll_client_requests_total{namespace="shop",protocol="http",operation="delete",result="abandoned"}', values: '0+1x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollRequestsAbandoned
+        alertname: AtollLatencyHigh
         exp_alerts: []
-  - name: AtollRequestsSlow fires
+  - name: RequestsSlow fires
     interval: 1m
     input_series:
       - {series: 'atoll_client_request_seconds_bucket{namespace="shop",operation="get",le="0.1"}', values: '0+50x60'}
@@ -217,14 +235,14 @@ tests:
       - {series: 'atoll_client_request_seconds_bucket{namespace="shop",operation="get",le="+Inf"}', values: '0+100x60'}
     alert_rule_test:
       - eval_time: 30m
-        alertname: AtollRequestsSlow
+        alertname: AtollLatencyHigh
         exp_alerts:
-          - exp_labels: {namespace: shop, severity: warning}
+          - exp_labels: {namespace: shop, severity: warning, condition: RequestsSlow}
             exp_annotations:
               summary: "The p99.9 of object requests is above 300 ms"
               description: "p99.9 is 796ms. Search the logs for `slow operation` to find the host or the bucket."
-              runbook_url: docs/runbooks/AtollRequestsSlow.md
-  - name: AtollRequestsSlow rests
+              runbook_url: docs/runbooks/AtollLatencyHigh.md
+  - name: RequestsSlow rests
     interval: 1m
     input_series:
       - {series: 'atoll_client_request_seconds_bucket{namespace="shop",operation="get",le="0.1"}', values: '0+100x60'}
@@ -233,9 +251,9 @@ tests:
       - {series: 'atoll_client_request_seconds_bucket{namespace="shop",operation="get",le="+Inf"}', values: '0+100x60'}
     alert_rule_test:
       - eval_time: 30m
-        alertname: AtollRequestsSlow
+        alertname: AtollLatencyHigh
         exp_alerts: []
-  - name: AtollPeerDown names only the host that is cut off
+  - name: PeerDown names only the host that is cut off
     interval: 1m
     input_series:
       - {series: 'atoll_peer_down{namespace="shop",pod="atoll-0",peer_name="atoll-2"}', values: '1x60'}
@@ -245,14 +263,14 @@ tests:
       - {series: 'atoll_router_not_serving{namespace="shop",pod="atoll-2",reason="no_quorum"}', values: '1x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollPeerDown
+        alertname: AtollHostUnresponsive
         exp_alerts:
-          - exp_labels: {namespace: shop, peer_name: atoll-2, severity: warning}
+          - exp_labels: {namespace: shop, peer_name: atoll-2, severity: warning, condition: PeerDown}
             exp_annotations:
               summary: "A peer is unreachable"
               description: "atoll-2 has been unreachable for 5 minutes, from 2 of the hosts. Its writes are stored as hints."
-              runbook_url: docs/runbooks/AtollPeerDown.md
-  - name: AtollPeerDown names the forced removal of a host that is drained or leaving
+              runbook_url: docs/runbooks/AtollHostUnresponsive.md
+  - name: PeerDown names the forced removal of a host that is drained or leaving
     interval: 1m
     input_series:
       - {series: 'atoll_peer_down{namespace="shop",pod="atoll-0",peer_name="atoll-3"}', values: '1x3 stale'}
@@ -260,50 +278,50 @@ tests:
       - {series: 'atoll_peer_down{namespace="shop",pod="atoll-0",peer_name="atoll-4",departure="leaving"}', values: '1x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollPeerDown
+        alertname: AtollHostUnresponsive
         exp_alerts:
-          - exp_labels: {namespace: shop, peer_name: atoll-3, departure: drained, severity: warning}
+          - exp_labels: {namespace: shop, peer_name: atoll-3, departure: drained, severity: warning, condition: PeerDown}
             exp_annotations:
               summary: "A peer is unreachable"
               description: "atoll-3 has been unreachable for 5 minutes, from 1 of the hosts. It is drained, but counts as a failed replica until it has handed over its data. Start it. Only if it is lost for good, run the `force-remove` command that `atoll health` prints: that is final, and loses any write that only this host has."
-              runbook_url: docs/runbooks/AtollPeerDown.md
-          - exp_labels: {namespace: shop, peer_name: atoll-4, departure: leaving, severity: warning}
+              runbook_url: docs/runbooks/AtollHostUnresponsive.md
+          - exp_labels: {namespace: shop, peer_name: atoll-4, departure: leaving, severity: warning, condition: PeerDown}
             exp_annotations:
               summary: "A peer is unreachable"
               description: "atoll-4 has been unreachable for 5 minutes, from 1 of the hosts. It is leaving, but counts as a failed replica until it has handed over its data. Start it. Only if it is lost for good, run the `force-remove` command that `atoll health` prints: that is final, and loses any write that only this host has."
-              runbook_url: docs/runbooks/AtollPeerDown.md
-  - name: AtollPeerDown rests
+              runbook_url: docs/runbooks/AtollHostUnresponsive.md
+  - name: PeerDown rests
     interval: 1m
     input_series:
       - {series: 'atoll_peer_down{namespace="shop",pod="atoll-0",peer_name="atoll-2"}', values: '1x3 stale'}
     alert_rule_test:
       - eval_time: 7m
-        alertname: AtollPeerDown
+        alertname: AtollHostUnresponsive
         exp_alerts: []
-  - name: AtollHintsGrowing rests while a peer is down
+  - name: HintsGrowing rests while a peer is down
     interval: 1m
     input_series:
       - {series: 'atoll_peer_down{namespace="shop",pod="atoll-0",peer_name="atoll-2"}', values: '1x60'}
       - {series: 'atoll_hints{namespace="shop",pod="atoll-0"}', values: '0+10x60'}
     alert_rule_test:
       - eval_time: 50m
-        alertname: AtollHintsGrowing
+        alertname: AtollHintsUndelivered
         exp_alerts: []
-  - name: AtollClusterBusy fires
+  - name: ClusterBusy fires
     interval: 1m
     input_series:
       - {series: 'atoll_router_forwards_total{namespace="shop",pod="atoll-0"}', values: '0+1000x60'}
       - {series: 'atoll_router_queue_seconds_count{namespace="shop",pod="atoll-0"}', values: '0+500x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollClusterBusy
+        alertname: AtollOverloaded
         exp_alerts:
-          - exp_labels: {namespace: shop, severity: warning}
+          - exp_labels: {namespace: shop, severity: warning, condition: ClusterBusy}
             exp_annotations:
               summary: "The cluster is at its capacity"
               description: "50% of operations wait at a router, or are refused. Add hosts, unless one host or one key is the cause."
-              runbook_url: docs/runbooks/AtollClusterBusy.md
-  - name: AtollClusterBusy fires when operations are refused without waiting
+              runbook_url: docs/runbooks/AtollOverloaded.md
+  - name: ClusterBusy fires when operations are refused without waiting
     interval: 1m
     input_series:
       - {series: 'atoll_router_forwards_total{namespace="shop",pod="atoll-0"}', values: '0+1000x60'}
@@ -312,107 +330,112 @@ tests:
       - {series: 'atoll_client_requests_total{namespace="shop",pod="atoll-0"}', values: '0+2000x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollClusterBusy
+        alertname: AtollOverloaded
         exp_alerts:
-          - exp_labels: {namespace: shop, severity: warning}
+          - exp_labels: {namespace: shop, severity: warning, condition: ClusterBusy}
             exp_annotations:
               summary: "The cluster is at its capacity"
               description: "50% of operations wait at a router, or are refused. Add hosts, unless one host or one key is the cause."
-              runbook_url: docs/runbooks/AtollClusterBusy.md
-  - name: AtollClusterBusy rests
+              runbook_url: docs/runbooks/AtollOverloaded.md
+          - exp_labels: {namespace: shop, pool: objects, severity: warning, condition: Shedding}
+            exp_annotations:
+              summary: "A process is shedding load"
+              description: "The pool objects sheds 16.67 requests per second."
+              runbook_url: docs/runbooks/AtollOverloaded.md
+  - name: ClusterBusy rests
     interval: 1m
     input_series:
       - {series: 'atoll_router_forwards_total{namespace="shop",pod="atoll-0"}', values: '0+1000x60'}
       - {series: 'atoll_router_queue_seconds_count{namespace="shop",pod="atoll-0"}', values: '0+20x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollClusterBusy
+        alertname: AtollOverloaded
         exp_alerts: []
-  - name: AtollShedding fires
+  - name: Shedding fires
     interval: 1m
     input_series:
       - {series: 'atoll_admission_shed_total{namespace="shop",pod="atoll-0",pool="objects"}', values: '0+10x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollShedding
+        alertname: AtollOverloaded
         exp_alerts:
-          - exp_labels: {namespace: shop, pool: objects, severity: warning}
+          - exp_labels: {namespace: shop, pool: objects, severity: warning, condition: Shedding}
             exp_annotations:
               summary: "A process is shedding load"
               description: "The pool objects sheds 166.7m requests per second."
-              runbook_url: docs/runbooks/AtollShedding.md
-  - name: AtollShedding rests
+              runbook_url: docs/runbooks/AtollOverloaded.md
+  - name: Shedding rests
     interval: 1m
     input_series:
       - {series: 'atoll_admission_shed_total{namespace="shop",pod="atoll-0",pool="objects"}', values: '5x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollShedding
+        alertname: AtollOverloaded
         exp_alerts: []
-  - name: AtollHintsGrowing fires
+  - name: HintsGrowing fires
     interval: 1m
     input_series:
       - {series: 'atoll_hints{namespace="shop",pod="atoll-0"}', values: '0+10x90'}
     alert_rule_test:
       - eval_time: 60m
-        alertname: AtollHintsGrowing
+        alertname: AtollHintsUndelivered
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning, condition: HintsGrowing}
             exp_annotations:
               summary: "The hint backlog is growing"
               description: "atoll-0 has 600 undelivered hints. See `atoll hints`."
-              runbook_url: docs/runbooks/AtollHintsGrowing.md
-  - name: AtollHintsGrowing rests
+              runbook_url: docs/runbooks/AtollHintsUndelivered.md
+  - name: HintsGrowing rests
     interval: 1m
     input_series:
       - {series: 'atoll_hints{namespace="shop",pod="atoll-0"}', values: '900-10x90'}
     alert_rule_test:
       - eval_time: 60m
-        alertname: AtollHintsGrowing
+        alertname: AtollHintsUndelivered
         exp_alerts: []
-  - name: AtollHintsDropped fires
+  - name: HintsDropped fires
     interval: 1m
     input_series:
       - {series: 'atoll_hints_dropped_total{namespace="shop",pod="atoll-0",reason="full"}', values: '0+1x30'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollHintsDropped
+        alertname: AtollHintsUndelivered
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, reason: full, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, reason: full, severity: warning, condition: HintsDropped}
             exp_annotations:
               summary: "Hints were dropped undelivered"
               description: "atoll-0 dropped 15 hints (full); replicas are behind until they are repaired."
-              runbook_url: docs/runbooks/AtollHintsDropped.md
-  - name: AtollHintsDropped rests
+              runbook_url: docs/runbooks/AtollHintsUndelivered.md
+  - name: HintsDropped rests
     interval: 1m
     input_series:
       - {series: 'atoll_hints_dropped_total{namespace="shop",pod="atoll-0",reason="full"}', values: '7x30'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollHintsDropped
+        alertname: AtollHintsUndelivered
         exp_alerts: []
-  - name: AtollPartitionsPending fires
+  - name: PartitionsPending fires
     interval: 1m
     input_series:
       - {series: 'atoll_membership_partitions_pending{namespace="shop",pod="atoll-0"}', values: '4x120'}
     alert_rule_test:
       - eval_time: 90m
-        alertname: AtollPartitionsPending
+        alertname: AtollRebalancingSlow
         exp_alerts:
-          - exp_labels: {namespace: shop, severity: warning}
+          - exp_labels: {namespace: shop, severity: warning, condition: PartitionsPending}
             exp_annotations:
               summary: "Rebalancing has not finished after an hour"
               description: "4 partitions are still rebalancing after an hour. Their previous owners keep serving them. See `atoll status`."
-              runbook_url: docs/runbooks/AtollPartitionsPending.md
-  - name: AtollPartitionsPending rests
+              runbook_url: docs/runbooks/AtollRebalancingSlow.md
+  - name: PartitionsPending rests
     interval: 1m
     input_series:
       - {series: 'atoll_membership_partitions_pending{namespace="shop",pod="atoll-0"}', values: '4x30 0x90'}
     alert_rule_test:
       - eval_time: 90m
-        alertname: AtollPartitionsPending
+        alertname: AtollRebalancingSlow
         exp_alerts: []
-  - name: AtollReplicationSlow fires
+  - name: ReplicationSlow fires
     interval: 1m
     input_series:
       - {series: 'atoll_replication_lag_seconds_bucket{namespace="shop",pod="atoll-0",le="0.5"}', values: '0+50x60'}
@@ -421,14 +444,14 @@ tests:
       - {series: 'atoll_replication_lag_seconds_bucket{namespace="shop",pod="atoll-0",le="+Inf"}', values: '0+100x60'}
     alert_rule_test:
       - eval_time: 40m
-        alertname: AtollReplicationSlow
+        alertname: AtollLatencyHigh
         exp_alerts:
-          - exp_labels: {namespace: shop, severity: warning}
+          - exp_labels: {namespace: shop, severity: warning, condition: ReplicationSlow}
             exp_annotations:
               summary: "Replication lag is above one second"
               description: "The p99 time from acknowledging a put until all N replicas have it is 7.4s."
-              runbook_url: docs/runbooks/AtollReplicationSlow.md
-  - name: AtollReplicationSlow rests
+              runbook_url: docs/runbooks/AtollLatencyHigh.md
+  - name: ReplicationSlow rests
     interval: 1m
     input_series:
       - {series: 'atoll_replication_lag_seconds_bucket{namespace="shop",pod="atoll-0",le="0.5"}', values: '0+100x60'}
@@ -437,112 +460,112 @@ tests:
       - {series: 'atoll_replication_lag_seconds_bucket{namespace="shop",pod="atoll-0",le="+Inf"}', values: '0+100x60'}
     alert_rule_test:
       - eval_time: 40m
-        alertname: AtollReplicationSlow
+        alertname: AtollLatencyHigh
         exp_alerts: []
-  - name: AtollRegionClockSkew fires
+  - name: RegionClockSkew fires
     interval: 1m
     input_series:
       - {series: 'atoll_region_clock_offset_seconds{namespace="shop",pod="a",region="us"}', values: '-600x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollRegionClockSkew
+        alertname: AtollRegionsDiffer
         exp_alerts:
-          - exp_labels: {namespace: shop, region: us, severity: warning}
+          - exp_labels: {namespace: shop, region: us, severity: warning, condition: RegionClockSkew}
             exp_annotations:
               summary: "The clocks of two regions differ"
               description: "The clock of us differs from this one by more than 2 seconds. `atoll region list` has details."
-              runbook_url: docs/runbooks/AtollRegionClockSkew.md
-  - name: AtollRegionClockSkew rests
+              runbook_url: docs/runbooks/AtollRegionsDiffer.md
+  - name: RegionClockSkew rests
     interval: 1m
     input_series:
       - {series: 'atoll_region_clock_offset_seconds{namespace="shop",pod="a",region="us"}', values: '0x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollRegionClockSkew
+        alertname: AtollRegionsDiffer
         exp_alerts: []
-  - name: AtollRegionSecretsDiffer fires
+  - name: RegionSecretsDiffer fires
     interval: 1m
     input_series:
       - {series: 'atoll_region_secrets_differ{namespace="shop",pod="a",region="us"}', values: '1x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollRegionSecretsDiffer
+        alertname: AtollRegionsDiffer
         exp_alerts:
-          - exp_labels: {namespace: shop, region: us, severity: warning}
+          - exp_labels: {namespace: shop, region: us, severity: warning, condition: RegionSecretsDiffer}
             exp_annotations:
               summary: "Contexts from another region are refused"
               description: "us has a different cluster secret, and this cluster has not accepted its context key. `atoll region list` has details."
-              runbook_url: docs/runbooks/AtollRegionSecretsDiffer.md
-  - name: AtollRegionSecretsDiffer rests
+              runbook_url: docs/runbooks/AtollRegionsDiffer.md
+  - name: RegionSecretsDiffer rests
     interval: 1m
     input_series:
       - {series: 'atoll_region_secrets_differ{namespace="shop",pod="a",region="us"}', values: '0x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollRegionSecretsDiffer
+        alertname: AtollRegionsDiffer
         exp_alerts: []
-  - name: AtollRegionBucketsDiffer fires
+  - name: RegionBucketsDiffer fires
     interval: 1m
     input_series:
       - {series: 'atoll_region_mismatched_buckets{namespace="shop",pod="a",region="us"}', values: '1x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollRegionBucketsDiffer
+        alertname: AtollRegionsDiffer
         exp_alerts:
-          - exp_labels: {namespace: shop, region: us, severity: warning}
+          - exp_labels: {namespace: shop, region: us, severity: warning, condition: RegionBucketsDiffer}
             exp_annotations:
               summary: "Bucket properties differ between regions"
               description: "Some buckets have different properties in us, and may not replicate. `atoll region list` has details."
-              runbook_url: docs/runbooks/AtollRegionBucketsDiffer.md
-  - name: AtollRegionBucketsDiffer rests
+              runbook_url: docs/runbooks/AtollRegionsDiffer.md
+  - name: RegionBucketsDiffer rests
     interval: 1m
     input_series:
       - {series: 'atoll_region_mismatched_buckets{namespace="shop",pod="a",region="us"}', values: '0x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollRegionBucketsDiffer
+        alertname: AtollRegionsDiffer
         exp_alerts: []
-  - name: AtollRegionLinksDiffer fires
+  - name: RegionLinksDiffer fires
     interval: 1m
     input_series:
       - {series: 'atoll_region_mismatched_links{namespace="shop",pod="a",region="us"}', values: '1x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollRegionLinksDiffer
+        alertname: AtollRegionsDiffer
         exp_alerts:
-          - exp_labels: {namespace: shop, region: us, severity: warning}
+          - exp_labels: {namespace: shop, region: us, severity: warning, condition: RegionLinksDiffer}
             exp_annotations:
               summary: "Two regions are not linked with the same regions"
               description: "A third region is linked with only one of this region and us. `atoll region list` names the command to run."
-              runbook_url: docs/runbooks/AtollRegionLinksDiffer.md
-  - name: AtollRegionLinksDiffer rests
+              runbook_url: docs/runbooks/AtollRegionsDiffer.md
+  - name: RegionLinksDiffer rests
     interval: 1m
     input_series:
       - {series: 'atoll_region_mismatched_links{namespace="shop",pod="a",region="us"}', values: '1x10 0x50'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollRegionLinksDiffer
+        alertname: AtollRegionsDiffer
         exp_alerts: []
-  - name: AtollRegionKeyNotRevoked fires
+  - name: RegionKeyNotRevoked fires
     interval: 1m
     input_series:
       - {series: 'atoll_region_mismatched_api_keys{namespace="shop",pod="a",region="us"}', values: '1x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollRegionKeyNotRevoked
+        alertname: AtollRegionsDiffer
         exp_alerts:
-          - exp_labels: {namespace: shop, region: us, severity: warning}
+          - exp_labels: {namespace: shop, region: us, severity: warning, condition: RegionKeyNotRevoked}
             exp_annotations:
               summary: "An API key is revoked in only one region"
               description: "An API key is revoked either here or in us, and still valid in the other. `atoll region list` has details."
-              runbook_url: docs/runbooks/AtollRegionKeyNotRevoked.md
-  - name: AtollRegionKeyNotRevoked rests
+              runbook_url: docs/runbooks/AtollRegionsDiffer.md
+  - name: RegionKeyNotRevoked rests
     interval: 1m
     input_series:
       - {series: 'atoll_region_mismatched_api_keys{namespace="shop",pod="a",region="us"}', values: '0x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollRegionKeyNotRevoked
+        alertname: AtollRegionsDiffer
         exp_alerts: []
   - name: AtollRegionDown fires
     interval: 1m
@@ -603,112 +626,112 @@ tests:
       - eval_time: 20m
         alertname: AtollRegionBehind
         exp_alerts: []
-  - name: AtollStoreUnhealthy fires
+  - name: StoreUnhealthy fires
     interval: 1m
     input_series:
       - {series: 'atoll_store_state{namespace="shop",pod="atoll-0",file="records"}', values: '1x30'}
     alert_rule_test:
       - eval_time: 10m
-        alertname: AtollStoreUnhealthy
+        alertname: AtollDiskProblem
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, file: records, severity: critical}
+          - exp_labels: {namespace: shop, pod: atoll-0, file: records, severity: critical, condition: StoreUnhealthy}
             exp_annotations:
               summary: "A store is rejecting writes"
               description: "The file records of atoll-0 is in state 1 (1 read-only, 2 reopening, 3 damaged). Look at the disk, and at the log of storage-node."
-              runbook_url: docs/runbooks/AtollStoreUnhealthy.md
-  - name: AtollStoreUnhealthy rests
+              runbook_url: docs/runbooks/AtollDiskProblem.md
+  - name: StoreUnhealthy rests
     interval: 1m
     input_series:
       - {series: 'atoll_store_state{namespace="shop",pod="atoll-0",file="records"}', values: '0x30'}
     alert_rule_test:
       - eval_time: 10m
-        alertname: AtollStoreUnhealthy
+        alertname: AtollDiskProblem
         exp_alerts: []
-  - name: AtollCommitsFail fires
+  - name: CommitsFail fires
     interval: 1m
     input_series:
       - {series: 'atoll_store_commit_failures_total{namespace="shop",pod="atoll-0",file="records"}', values: '0x5 1x30'}
     alert_rule_test:
       - eval_time: 10m
-        alertname: AtollCommitsFail
+        alertname: AtollDiskProblem
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, file: records, severity: critical}
+          - exp_labels: {namespace: shop, pod: atoll-0, file: records, severity: critical, condition: CommitsFail}
             exp_annotations:
               summary: "Disk commits are failing"
               description: "1 commits of records on atoll-0 failed: a full or failing disk."
-              runbook_url: docs/runbooks/AtollCommitsFail.md
-  - name: AtollCommitsFail rests
+              runbook_url: docs/runbooks/AtollDiskProblem.md
+  - name: CommitsFail rests
     interval: 1m
     input_series:
       - {series: 'atoll_store_commit_failures_total{namespace="shop",pod="atoll-0",file="records"}', values: '3x40'}
     alert_rule_test:
       - eval_time: 10m
-        alertname: AtollCommitsFail
+        alertname: AtollDiskProblem
         exp_alerts: []
-  - name: AtollCorruptRecords fires
+  - name: CorruptRecords fires
     interval: 1m
     input_series:
       - {series: 'atoll_corrupt_records_total{namespace="shop",pod="atoll-0"}', values: '0x5 2x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollCorruptRecords
+        alertname: AtollDataDamaged
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical, condition: CorruptRecords}
             exp_annotations:
               summary: "Stored records failed their checksum"
               description: "atoll-0 found 2 damaged records. They are never served and are repaired from peers; suspect the disk."
-              runbook_url: docs/runbooks/AtollCorruptRecords.md
-  - name: AtollCorruptRecords rests
+              runbook_url: docs/runbooks/AtollDataDamaged.md
+  - name: CorruptRecords rests
     interval: 1m
     input_series:
       - {series: 'atoll_corrupt_records_total{namespace="shop",pod="atoll-0"}', values: '2x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollCorruptRecords
+        alertname: AtollDataDamaged
         exp_alerts: []
-  - name: AtollStoreQueueFull fires
+  - name: StoreQueueFull fires
     interval: 1m
     input_series:
       - {series: 'atoll_store_rejected_total{namespace="shop",pod="atoll-0",file="records"}', values: '0+5x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollStoreQueueFull
+        alertname: AtollOverloaded
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, file: records, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, file: records, severity: warning, condition: StoreQueueFull}
             exp_annotations:
               summary: "A write queue is full"
               description: "atoll-0 refuses 83.33m writes per second to records."
-              runbook_url: docs/runbooks/AtollStoreQueueFull.md
-  - name: AtollStoreQueueFull rests
+              runbook_url: docs/runbooks/AtollOverloaded.md
+  - name: StoreQueueFull rests
     interval: 1m
     input_series:
       - {series: 'atoll_store_rejected_total{namespace="shop",pod="atoll-0",file="records"}', values: '5x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollStoreQueueFull
+        alertname: AtollOverloaded
         exp_alerts: []
-  - name: AtollGossipStuck fires
+  - name: GossipStuck fires
     interval: 1m
     input_series:
       - {series: 'atoll_membership_convergence_age_seconds{namespace="shop",pod="atoll-0"}', values: '0+60x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollGossipStuck
+        alertname: AtollGossipFails
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning, condition: GossipStuck}
             exp_annotations:
               summary: "Gossip is not converging"
               description: "The membership of atoll-0 last matched a peer's 20m 0s ago."
-              runbook_url: docs/runbooks/AtollGossipStuck.md
-  - name: AtollGossipStuck rests
+              runbook_url: docs/runbooks/AtollGossipFails.md
+  - name: GossipStuck rests
     interval: 1m
     input_series:
       - {series: 'atoll_membership_convergence_age_seconds{namespace="shop",pod="atoll-0"}', values: '3x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollGossipStuck
+        alertname: AtollGossipFails
         exp_alerts: []
-  - name: AtollRingVersionsDiffer fires
+  - name: RingVersionsDiffer fires
     interval: 1m
     input_series:
       - {series: 'atoll_ring_version{namespace="shop",pod="atoll-0"}', values: '4x60'}
@@ -716,21 +739,21 @@ tests:
       - {series: 'atoll_ring_version{namespace="shop",pod="other-release-0"}', values: '9x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollRingVersionsDiffer
+        alertname: AtollGossipFails
         exp_alerts:
-          - exp_labels: {namespace: shop, statefulset: atoll, severity: warning}
+          - exp_labels: {namespace: shop, statefulset: atoll, severity: warning, condition: RingVersionsDiffer}
             exp_annotations:
               summary: "Hosts have different ring versions"
               description: "Storage nodes have differed by 1 ring versions for 5 minutes."
-              runbook_url: docs/runbooks/AtollRingVersionsDiffer.md
-  - name: AtollRingVersionsDiffer rests
+              runbook_url: docs/runbooks/AtollGossipFails.md
+  - name: RingVersionsDiffer rests
     interval: 1m
     input_series:
       - {series: 'atoll_ring_version{namespace="shop",pod="atoll-0"}', values: '5x60'}
       - {series: 'atoll_ring_version{namespace="shop",pod="atoll-1"}', values: '4x2 5x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollRingVersionsDiffer
+        alertname: AtollGossipFails
         exp_alerts: []
   - name: AtollNodeFenced fires
     interval: 1m
@@ -753,134 +776,134 @@ tests:
       - eval_time: 5m
         alertname: AtollNodeFenced
         exp_alerts: []
-  - name: AtollHostNotReplaced fires
+  - name: HostNotReplaced fires
     interval: 1m
     input_series:
       - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="not_replaced"}', values: '1x30'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollHostNotReplaced
+        alertname: AtollHostOutsideRing
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical, condition: HostNotReplaced}
             exp_annotations:
               summary: "A host with an empty volume waits for a decision"
               description: "atoll-0 has an empty volume, and its old one may have the only copy of some data. Bring that back, or run `atoll replace atoll-0 --lost`. `atoll health` has the reason, and the command for several hosts."
-              runbook_url: docs/runbooks/AtollHostNotReplaced.md
-  - name: AtollHostNotReplaced rests while a pod replaces its former self
+              runbook_url: docs/runbooks/AtollHostOutsideRing.md
+  - name: HostNotReplaced rests while a pod replaces its former self
     interval: 1m
     input_series:
       - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="not_replaced"}', values: '0x17 1x2 0x10'}
       - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="disk_full"}', values: '1x30'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollHostNotReplaced
+        alertname: AtollHostOutsideRing
         exp_alerts: []
-  - name: AtollHostNotMember fires
+  - name: HostNotMember fires
     interval: 1m
     input_series:
       - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="not_member"}', values: '1x30'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollHostNotMember
+        alertname: AtollHostOutsideRing
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning, condition: HostNotMember}
             exp_annotations:
               summary: "A host has not joined the cluster"
               description: "atoll-0 has been running for 15 minutes without being a member, so it stores no data. `atoll health` has the reason."
-              runbook_url: docs/runbooks/AtollHostNotMember.md
-  - name: AtollHostNotMember rests while a host joins
+              runbook_url: docs/runbooks/AtollHostOutsideRing.md
+  - name: HostNotMember rests while a host joins
     interval: 1m
     input_series:
       - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="not_member"}', values: '1x10 0x20'}
       - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="disk_full"}', values: '1x30'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollHostNotMember
+        alertname: AtollHostOutsideRing
         exp_alerts: []
-  - name: AtollNodeRemoved fires
+  - name: NodeRemoved fires
     interval: 1m
     input_series:
       - {series: 'atoll_host_problem{namespace="shop",pod="atoll-3",problem="removed"}', values: '1x30'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollNodeRemoved
+        alertname: AtollHostOutsideRing
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-3, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-3, severity: warning, condition: NodeRemoved}
             exp_annotations:
               summary: "A removed node is still running"
               description: "atoll-3 was removed from the ring but is still running. It was not shut down, or it returned with its old disk."
-              runbook_url: docs/runbooks/AtollNodeRemoved.md
-  - name: AtollNodeRemoved rests while a host that has left is switched off
+              runbook_url: docs/runbooks/AtollHostOutsideRing.md
+  - name: NodeRemoved rests while a host that has left is switched off
     interval: 1m
     input_series:
       - {series: 'atoll_host_problem{namespace="shop",pod="atoll-3",problem="removed"}', values: '0x5 1x8'}
     alert_rule_test:
       - eval_time: 13m
-        alertname: AtollNodeRemoved
+        alertname: AtollHostOutsideRing
         exp_alerts: []
-  - name: AtollGossipFlood fires
+  - name: GossipFlood fires
     interval: 1m
     input_series:
       - {series: 'atoll_membership_gossip_rate_alarm{namespace="shop",pod="atoll-0"}', values: '1x30'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollGossipFlood
+        alertname: AtollPeersRejected
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning, condition: GossipFlood}
             exp_annotations:
               summary: "A host is receiving excessive gossip"
               description: "atoll-0: look for a host that restarts in a loop, or for a foreign cluster on these addresses."
-              runbook_url: docs/runbooks/AtollGossipFlood.md
-  - name: AtollGossipFlood rests
+              runbook_url: docs/runbooks/AtollPeersRejected.md
+  - name: GossipFlood rests
     interval: 1m
     input_series:
       - {series: 'atoll_membership_gossip_rate_alarm{namespace="shop",pod="atoll-0"}', values: '0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollGossipFlood
+        alertname: AtollPeersRejected
         exp_alerts: []
-  - name: AtollAgentUnresponsive fires
+  - name: AgentUnresponsive fires
     interval: 1m
     input_series:
       - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="agent_unresponsive"}', values: '1x30'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollAgentUnresponsive
+        alertname: AtollHostUnresponsive
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning, condition: AgentUnresponsive}
             exp_annotations:
               summary: "A membership agent does not respond"
               description: "The storage node of atoll-0 cannot reach its agent, so the host misses changes of the ring and of buckets. Restart the agent."
-              runbook_url: docs/runbooks/AtollAgentUnresponsive.md
-  - name: AtollAgentUnresponsive rests while an agent restarts
+              runbook_url: docs/runbooks/AtollHostUnresponsive.md
+  - name: AgentUnresponsive rests while an agent restarts
     interval: 1m
     input_series:
       - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="agent_unresponsive"}', values: '0x18 1 0x10'}
       - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="disk_full"}', values: '1x30'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollAgentUnresponsive
+        alertname: AtollHostUnresponsive
         exp_alerts: []
-  - name: AtollStorageSilent fires
+  - name: StorageSilent fires
     interval: 1m
     input_series:
       - {series: 'atoll_membership_storage_report_age_seconds{namespace="shop",pod="atoll-0"}', values: '0+60x30'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollStorageSilent
+        alertname: AtollHostUnresponsive
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning, condition: StorageSilent}
             exp_annotations:
               summary: "A storage node does not report to its agent"
               description: "The storage node of atoll-0 last reported 20m 0s ago."
-              runbook_url: docs/runbooks/AtollStorageSilent.md
-  - name: AtollStorageSilent rests
+              runbook_url: docs/runbooks/AtollHostUnresponsive.md
+  - name: StorageSilent rests
     interval: 1m
     input_series:
       - {series: 'atoll_membership_storage_report_age_seconds{namespace="shop",pod="atoll-0"}', values: '1x30'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollStorageSilent
+        alertname: AtollHostUnresponsive
         exp_alerts: []
   - name: AtollKeysStale fires
     interval: 1m
@@ -928,7 +951,7 @@ tests:
       - eval_time: 20m
         alertname: AtollCertificateExpires
         exp_alerts: []
-  - name: AtollApiKeyExpires fires
+  - name: ApiKeyExpires fires
     interval: 1m
     input_series:
       - {series: 'atoll_api_key_expires_timestamp_seconds{namespace="shop",pod="atoll-0",key="app",version="1"}', values: '174000x30'}
@@ -936,14 +959,14 @@ tests:
       - {series: 'atoll_api_key_lifetime_seconds{namespace="shop",pod="atoll-0",key="app",version="1"}', values: '864000x30'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollApiKeyExpires
+        alertname: AtollApiKeyOutdated
         exp_alerts:
-          - exp_labels: {namespace: shop, key: app, version: "1", severity: warning}
+          - exp_labels: {namespace: shop, key: app, version: "1", severity: warning, condition: ApiKeyExpires}
             exp_annotations:
               summary: "An API key expires within a week"
               description: "Version 1 of the API key app expires in 2d 0h 0m 0s. Its requests will then fail."
-              runbook_url: docs/runbooks/AtollApiKeyExpires.md
-  - name: AtollApiKeyExpires rests
+              runbook_url: docs/runbooks/AtollApiKeyOutdated.md
+  - name: ApiKeyExpires rests
     interval: 1m
     input_series:
       - {series: 'atoll_api_key_expires_timestamp_seconds{namespace="shop",pod="atoll-0",key="app",version="2"}', values: '8640000x30'}
@@ -951,7 +974,7 @@ tests:
       - {series: 'atoll_api_key_lifetime_seconds{namespace="shop",pod="atoll-0",key="job",version="1"}', values: '86400x30'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollApiKeyExpires
+        alertname: AtollApiKeyOutdated
         exp_alerts: []
   - name: AtollClockWrong fires
     interval: 1m
@@ -967,62 +990,62 @@ tests:
               summary: "A host's clock is skewed"
               description: "The clock of atoll-0 is off by 5m 0s. The host uses its peers' time until the clock is corrected."
               runbook_url: docs/runbooks/AtollClockWrong.md
-  - name: AtollPeersNotBelieved fires
+  - name: PeersNotBelieved fires
     interval: 1m
     input_series:
       - {series: 'atoll_peer_auth_refused_total{namespace="shop",pod="atoll-0",reason="missing"}', values: '0+6x30'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollPeersNotBelieved
+        alertname: AtollPeersRejected
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, reason: missing, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, reason: missing, severity: warning, condition: PeersNotBelieved}
             exp_annotations:
               summary: "Peer authentication is failing"
               description: "atoll-0 rejects peer messages (missing). Look for mismatched keys or certificates, a wrong clock or an unauthorized caller."
-              runbook_url: docs/runbooks/AtollPeersNotBelieved.md
-  - name: AtollPeersNotBelieved fires for certificates
+              runbook_url: docs/runbooks/AtollPeersRejected.md
+  - name: PeersNotBelieved fires for certificates
     interval: 1m
     input_series:
       - {series: 'atoll_tls_handshakes_failed_total{namespace="shop",pod="atoll-0",listener="api",reason="certificate"}', values: '0+6x30'}
       - {series: 'atoll_tls_handshakes_failed_total{namespace="shop",pod="atoll-0",listener="api",reason="not_tls"}', values: '0+6x30'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollPeersNotBelieved
+        alertname: AtollPeersRejected
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, reason: certificate, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, reason: certificate, severity: warning, condition: PeersNotBelieved}
             exp_annotations:
               summary: "Peer authentication is failing"
               description: "atoll-0 rejects peer messages (certificate). Look for mismatched keys or certificates, a wrong clock or an unauthorized caller."
-              runbook_url: docs/runbooks/AtollPeersNotBelieved.md
-  - name: AtollPeersNotBelieved rests
+              runbook_url: docs/runbooks/AtollPeersRejected.md
+  - name: PeersNotBelieved rests
     interval: 1m
     input_series:
       - {series: 'atoll_peer_auth_refused_total{namespace="shop",pod="atoll-0",reason="other_receiver"}', values: '0+6x30'}
       - {series: 'atoll_peer_auth_refused_total{namespace="shop",pod="atoll-0",reason="missing"}', values: '3x30'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollPeersNotBelieved
+        alertname: AtollPeersRejected
         exp_alerts: []
-  - name: AtollProcessRestarts fires
+  - name: ProcessRestarts fires
     interval: 1m
     input_series:
       - {series: 'process_start_time_seconds{namespace="shop",pod="atoll-0",container="storage-node"}', values: '0 0 100 100 200 200 300 300 400 400 400x60'}
     alert_rule_test:
       - eval_time: 30m
-        alertname: AtollProcessRestarts
+        alertname: AtollHostUnresponsive
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, container: storage-node, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, container: storage-node, severity: warning, condition: ProcessRestarts}
             exp_annotations:
               summary: "An Atoll process keeps restarting"
               description: "storage-node on atoll-0 restarted 4 times in an hour. Check its last log lines and the termination reason in Kubernetes."
-              runbook_url: docs/runbooks/AtollProcessRestarts.md
-  - name: AtollProcessRestarts rests
+              runbook_url: docs/runbooks/AtollHostUnresponsive.md
+  - name: ProcessRestarts rests
     interval: 1m
     input_series:
       - {series: 'process_start_time_seconds{namespace="shop",pod="atoll-0",container="storage-node"}', values: '100x10 200x60'}
     alert_rule_test:
       - eval_time: 30m
-        alertname: AtollProcessRestarts
+        alertname: AtollHostUnresponsive
         exp_alerts: []
   - name: AtollHandlerPanics fires
     interval: 1m
@@ -1045,50 +1068,50 @@ tests:
       - eval_time: 10m
         alertname: AtollHandlerPanics
         exp_alerts: []
-  - name: AtollDescriptorsRunOut fires
+  - name: DescriptorsRunOut fires
     interval: 1m
     input_series:
       - {series: 'process_open_fds{namespace="shop",pod="atoll-0",container="storage-node"}', values: '900x60'}
       - {series: 'process_max_fds{namespace="shop",pod="atoll-0",container="storage-node"}', values: '1000x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollDescriptorsRunOut
+        alertname: AtollTooManyConnections
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, container: storage-node, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, container: storage-node, severity: warning, condition: DescriptorsRunOut}
             exp_annotations:
               summary: "A process is running out of file descriptors"
               description: "storage-node on atoll-0 uses 90% of its file descriptors. At the limit, it cannot accept connections."
-              runbook_url: docs/runbooks/AtollDescriptorsRunOut.md
-  - name: AtollDescriptorsRunOut rests
+              runbook_url: docs/runbooks/AtollTooManyConnections.md
+  - name: DescriptorsRunOut rests
     interval: 1m
     input_series:
       - {series: 'process_open_fds{namespace="shop",pod="atoll-0",container="storage-node"}', values: '100x60'}
       - {series: 'process_max_fds{namespace="shop",pod="atoll-0",container="storage-node"}', values: '1000x60'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollDescriptorsRunOut
+        alertname: AtollTooManyConnections
         exp_alerts: []
-  - name: AtollPeerMessagesRefused fires
+  - name: PeerMessagesRefused fires
     interval: 1m
     input_series:
       - {series: 'atoll_peer_refused_total{namespace="shop",pod="atoll-0",code="wrong_cluster"}', values: '0+60x60'}
     alert_rule_test:
       - eval_time: 30m
-        alertname: AtollPeerMessagesRefused
+        alertname: AtollPeersRejected
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, code: wrong_cluster, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, code: wrong_cluster, severity: warning, condition: PeerMessagesRefused}
             exp_annotations:
               summary: "A host is rejecting peer messages"
               description: "atoll-0 rejects 1 peer messages per second (wrong_cluster). Look for another cluster on these addresses, a stale process or incompatible versions."
-              runbook_url: docs/runbooks/AtollPeerMessagesRefused.md
-  - name: AtollPeerMessagesRefused rests
+              runbook_url: docs/runbooks/AtollPeersRejected.md
+  - name: PeerMessagesRefused rests
     interval: 1m
     input_series:
       - {series: 'atoll_peer_refused_total{namespace="shop",pod="atoll-0",code="wrong_cluster"}', values: '7x60'}
       - {series: 'atoll_membership_gossip_refused_total{namespace="shop",pod="atoll-0",reason="overloaded"}', values: '0+60x60'}
     alert_rule_test:
       - eval_time: 30m
-        alertname: AtollPeerMessagesRefused
+        alertname: AtollPeersRejected
         exp_alerts: []
   - name: AtollPartitionWithoutHolder fires
     interval: 1m
@@ -1112,110 +1135,110 @@ tests:
       - eval_time: 20m
         alertname: AtollPartitionWithoutHolder
         exp_alerts: []
-  - name: AtollTransferStalled fires
+  - name: TransferStalled fires
     interval: 1m
     input_series:
       - {series: 'atoll_transfer_stalled_seconds{namespace="shop",pod="atoll-0"}', values: '0+60x60'}
     alert_rule_test:
       - eval_time: 30m
-        alertname: AtollTransferStalled
+        alertname: AtollRebalancingSlow
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning, condition: TransferStalled}
             exp_annotations:
               summary: "A partition transfer has stalled"
               description: "A transfer on atoll-0 has made no progress for 30m 0s. `atoll transfers` shows the partition and its last error."
-              runbook_url: docs/runbooks/AtollTransferStalled.md
-  - name: AtollTransferStalled rests
+              runbook_url: docs/runbooks/AtollRebalancingSlow.md
+  - name: TransferStalled rests
     interval: 1m
     input_series:
       - {series: 'atoll_transfer_stalled_seconds{namespace="shop",pod="atoll-0"}', values: '500x60'}
     alert_rule_test:
       - eval_time: 30m
-        alertname: AtollTransferStalled
+        alertname: AtollRebalancingSlow
         exp_alerts: []
-  - name: AtollExchangesStale fires
+  - name: ExchangesStale fires
     interval: 1m
     input_series:
       - {series: 'atoll_anti_entropy_lag_seconds{namespace="shop",pod="atoll-0"}', values: '2000x90'}
     alert_rule_test:
       - eval_time: 60m
-        alertname: AtollExchangesStale
+        alertname: AtollRepairBehind
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning, condition: ExchangesStale}
             exp_annotations:
               summary: "Anti-entropy has not completed for 30 minutes"
               description: "atoll-0 has not been fully in sync with its peers for 2000 seconds (-1: never). Stale replicas are repaired only by reads. See `atoll anti-entropy`."
-              runbook_url: docs/runbooks/AtollExchangesStale.md
-  - name: AtollExchangesStale rests
+              runbook_url: docs/runbooks/AtollRepairBehind.md
+  - name: ExchangesStale rests
     interval: 1m
     input_series:
       - {series: 'atoll_anti_entropy_lag_seconds{namespace="shop",pod="atoll-0"}', values: '-1x20 90x90'}
     alert_rule_test:
       - eval_time: 60m
-        alertname: AtollExchangesStale
+        alertname: AtollRepairBehind
         exp_alerts: []
-  - name: AtollWorkerPaused fires
+  - name: WorkerPaused fires
     interval: 1m
     input_series:
       - {series: 'atoll_anti_entropy_paused{namespace="shop",pod="atoll-0"}', values: '1x120'}
     alert_rule_test:
       - eval_time: 90m
-        alertname: AtollWorkerPaused
+        alertname: AtollRepairBehind
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning, condition: WorkerPaused}
             exp_annotations:
               summary: "Anti-entropy is paused"
               description: "The worker on atoll-0 has been paused for an hour. Repair, rebalancing and tombstone removal are stopped there."
-              runbook_url: docs/runbooks/AtollWorkerPaused.md
-  - name: AtollWorkerPaused rests
+              runbook_url: docs/runbooks/AtollRepairBehind.md
+  - name: WorkerPaused rests
     interval: 1m
     input_series:
       - {series: 'atoll_anti_entropy_paused{namespace="shop",pod="atoll-0"}', values: '1x30 0x90'}
     alert_rule_test:
       - eval_time: 90m
-        alertname: AtollWorkerPaused
+        alertname: AtollRepairBehind
         exp_alerts: []
-  - name: AtollRecordsUnrepaired fires
+  - name: RecordsUnrepaired fires
     interval: 1m
     input_series:
       - {series: 'atoll_corrupt_keys{namespace="shop",pod="atoll-0"}', values: '3x120'}
     alert_rule_test:
       - eval_time: 90m
-        alertname: AtollRecordsUnrepaired
+        alertname: AtollDataDamaged
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical, condition: RecordsUnrepaired}
             exp_annotations:
               summary: "Corrupt records have not been repaired"
               description: "atoll-0 has had 3 unreadable records for an hour. Automatic repair is failing, or no peer has a copy."
-              runbook_url: docs/runbooks/AtollRecordsUnrepaired.md
-  - name: AtollRecordsUnrepaired rests
+              runbook_url: docs/runbooks/AtollDataDamaged.md
+  - name: RecordsUnrepaired rests
     interval: 1m
     input_series:
       - {series: 'atoll_corrupt_keys{namespace="shop",pod="atoll-0"}', values: '3x30 0x90'}
     alert_rule_test:
       - eval_time: 90m
-        alertname: AtollRecordsUnrepaired
+        alertname: AtollDataDamaged
         exp_alerts: []
-  - name: AtollTombstonesNotReaped fires
+  - name: TombstonesNotReaped fires
     interval: 1m
     input_series:
       - {series: 'atoll_reap_overdue_seconds{namespace="shop",pod="atoll-0"}', values: '20000+60x60'}
     alert_rule_test:
       - eval_time: 50m
-        alertname: AtollTombstonesNotReaped
+        alertname: AtollRepairBehind
         exp_alerts:
-          - exp_labels: {namespace: shop, severity: warning}
+          - exp_labels: {namespace: shop, severity: warning, condition: TombstonesNotReaped}
             exp_annotations:
               summary: "Tombstones cannot be removed"
               description: "For six hours, tombstones and expired objects of some partition could not be removed, so they use more and more disk. A host or region is down, a worker is paused, or replicas differ."
-              runbook_url: docs/runbooks/AtollTombstonesNotReaped.md
-  - name: AtollTombstonesNotReaped rests
+              runbook_url: docs/runbooks/AtollRepairBehind.md
+  - name: TombstonesNotReaped rests
     interval: 1m
     input_series:
       - {series: 'atoll_reap_overdue_seconds{namespace="shop",pod="atoll-0"}', values: '0+60x60'}
     alert_rule_test:
       - eval_time: 50m
-        alertname: AtollTombstonesNotReaped
+        alertname: AtollRepairBehind
         exp_alerts: []
   - name: AtollObjectsNearLimit fires
     interval: 1m
@@ -1280,28 +1303,33 @@ tests:
       - eval_time: 20m
         alertname: AtollIdempotencyWindowShort
         exp_alerts: []
-  - name: AtollDiskStalled fires
+  - name: DiskStalled fires
     interval: 1m
     input_series:
       - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="disk_stalled"}', values: '1x30'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollDiskStalled
+        alertname: AtollDiskProblem
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical, condition: DiskStalled}
             exp_annotations:
               summary: "A disk is stalled"
               description: "The disk of atoll-0 does not respond. Requests use the other replicas. Check its volume."
-              runbook_url: docs/runbooks/AtollDiskStalled.md
-  - name: AtollDiskStalled rests after a short stall
+              runbook_url: docs/runbooks/AtollDiskProblem.md
+  - name: DiskStalled rests after a short stall, and on a full disk
     interval: 1m
     input_series:
       - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="disk_stalled"}', values: '0x19 1 0x10'}
       - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="disk_full"}', values: '1x30'}
     alert_rule_test:
       - eval_time: 20m
-        alertname: AtollDiskStalled
-        exp_alerts: []
+        alertname: AtollDiskProblem
+        exp_alerts:
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical, condition: DiskFull}
+            exp_annotations:
+              summary: "A disk is full"
+              description: "The disk of atoll-0 is full. Reads and deletes still work, and writes go to the other replicas."
+              runbook_url: docs/runbooks/AtollDiskProblem.md
   - name: AtollHostUnhealthy fires for each problem without an alert of its own
     interval: 1m
     input_series:
@@ -1374,7 +1402,7 @@ tests:
         alertname: AtollHostUnhealthy
         exp_alerts: []
     promql_expr_test:
-      - expr: max_over_time(ALERTS{alertname=~"AtollHostUnhealthy|AtollPeerDown",alertstate="firing"}[1h])
+      - expr: max_over_time(ALERTS{alertname=~"AtollHostUnhealthy|AtollHostUnresponsive",alertstate="firing"}[1h])
         eval_time: 40m
         exp_samples: []
   - name: No host is reported during a join
@@ -1387,7 +1415,7 @@ tests:
         alertname: AtollHostUnhealthy
         exp_alerts: []
     promql_expr_test:
-      - expr: max_over_time(ALERTS{alertname=~"AtollHostUnhealthy|AtollPeerDown",alertstate="firing"}[1h])
+      - expr: max_over_time(ALERTS{alertname=~"AtollHostUnhealthy|AtollHostUnresponsive",alertstate="firing"}[1h])
         eval_time: 40m
         exp_samples: []
   - name: No host is reported during a leave, in which the host restarts once
@@ -1401,31 +1429,31 @@ tests:
         alertname: AtollHostUnhealthy
         exp_alerts: []
     promql_expr_test:
-      - expr: max_over_time(ALERTS{alertname=~"AtollHostUnhealthy|AtollPeerDown",alertstate="firing"}[1h])
+      - expr: max_over_time(ALERTS{alertname=~"AtollHostUnhealthy|AtollHostUnresponsive",alertstate="firing"}[1h])
         eval_time: 40m
         exp_samples: []
-  - name: AtollDiskFull fires
+  - name: DiskFull fires
     interval: 1m
     input_series:
       - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="disk_full"}', values: '1x30'}
     alert_rule_test:
       - eval_time: 10m
-        alertname: AtollDiskFull
+        alertname: AtollDiskProblem
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical, condition: DiskFull}
             exp_annotations:
               summary: "A disk is full"
               description: "The disk of atoll-0 is full. Reads and deletes still work, and writes go to the other replicas."
-              runbook_url: docs/runbooks/AtollDiskFull.md
-  - name: AtollDiskFull rests
+              runbook_url: docs/runbooks/AtollDiskProblem.md
+  - name: DiskFull rests
     interval: 1m
     input_series:
       - {series: 'atoll_host_problem{namespace="shop",pod="atoll-0",problem="store_failed"}', values: '1x30'}
     alert_rule_test:
       - eval_time: 10m
-        alertname: AtollDiskFull
+        alertname: AtollDiskProblem
         exp_alerts: []
-  - name: AtollDiskAlmostFull fires 20 minutes after tombstone removal stops, at 2,000 deletes per second
+  - name: DiskAlmostFull fires 20 minutes after tombstone removal stops, at 2,000 deletes per second
     interval: 1m
     input_series:
       - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '3000000000x600 3000000000-33600000x89'}
@@ -1433,14 +1461,14 @@ tests:
       - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '10000000000x700'}
     alert_rule_test:
       - eval_time: 622m
-        alertname: AtollDiskAlmostFull
+        alertname: AtollDiskProblem
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical, condition: DiskAlmostFull}
             exp_annotations:
               summary: "A disk will be full within four hours"
               description: "The disk of atoll-0 is three quarters full, and will be full within four hours. A host that is down stops tombstone removal on all others: see `atoll health`."
-              runbook_url: docs/runbooks/AtollDiskAlmostFull.md
-  - name: AtollDiskAlmostFull rests on a disk that is steadily 90% full
+              runbook_url: docs/runbooks/AtollDiskProblem.md
+  - name: DiskAlmostFull rests on a disk that is steadily 90% full
     interval: 1m
     input_series:
       - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '1000000000x700'}
@@ -1448,9 +1476,9 @@ tests:
       - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '10000000000x700'}
     alert_rule_test:
       - eval_time: 622m
-        alertname: AtollDiskAlmostFull
+        alertname: AtollDiskProblem
         exp_alerts: []
-  - name: AtollDiskAlmostFull rests while the data file grows by free pages
+  - name: DiskAlmostFull rests while the data file grows by free pages
     interval: 1m
     input_series:
       - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '3000000000x600 3000000000-33600000x89'}
@@ -1458,9 +1486,9 @@ tests:
       - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '10000000000x700'}
     alert_rule_test:
       - eval_time: 622m
-        alertname: AtollDiskAlmostFull
+        alertname: AtollDiskProblem
         exp_alerts: []
-  - name: AtollDiskAlmostFull rests during an import that leaves room
+  - name: DiskAlmostFull rests during an import that leaves room
     interval: 1m
     input_series:
       - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '9000000000x600 9000000000-100000000x40'}
@@ -1468,9 +1496,9 @@ tests:
       - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '10000000000x700'}
     alert_rule_test:
       - eval_time: 622m
-        alertname: AtollDiskAlmostFull
+        alertname: AtollDiskProblem
         exp_alerts: []
-  - name: AtollDiskAlmostFull rests while the log and the reserve grow
+  - name: DiskAlmostFull rests while the log and the reserve grow
     interval: 1m
     input_series:
       - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '1000000000x600 1000000000-40000000x20 200000000x80'}
@@ -1480,12 +1508,12 @@ tests:
       - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '10000000000x700'}
     alert_rule_test:
       - eval_time: 620m
-        alertname: AtollDiskAlmostFull
+        alertname: AtollDiskProblem
         exp_alerts: []
       - eval_time: 677m
-        alertname: AtollDiskFillsUp
+        alertname: AtollDiskProblem
         exp_alerts: []
-  - name: AtollDiskAlmostFull fires if the data grows beside the log
+  - name: DiskAlmostFull fires if the data grows beside the log
     interval: 1m
     input_series:
       - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '2000000000x600 2000000000-60000000x20'}
@@ -1495,41 +1523,41 @@ tests:
       - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '10000000000x700'}
     alert_rule_test:
       - eval_time: 620m
-        alertname: AtollDiskAlmostFull
+        alertname: AtollDiskProblem
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: critical, condition: DiskAlmostFull}
             exp_annotations:
               summary: "A disk will be full within four hours"
               description: "The disk of atoll-0 is three quarters full, and will be full within four hours. A host that is down stops tombstone removal on all others: see `atoll health`."
-              runbook_url: docs/runbooks/AtollDiskAlmostFull.md
-  - name: AtollDiskFillsUp fires
+              runbook_url: docs/runbooks/AtollDiskProblem.md
+  - name: DiskFillsUp fires
     interval: 1m
     input_series:
       - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '1000000000-1000000x600'}
     alert_rule_test:
       - eval_time: 420m
-        alertname: AtollDiskFillsUp
+        alertname: AtollDiskProblem
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning, condition: DiskFillsUp}
             exp_annotations:
               summary: "A disk will be full within a day"
               description: "The disk of atoll-0 will be full within 24 hours, based on both the last hour and the last six hours."
-              runbook_url: docs/runbooks/AtollDiskFillsUp.md
-  - name: AtollDiskFillsUp rests
+              runbook_url: docs/runbooks/AtollDiskProblem.md
+  - name: DiskFillsUp rests
     interval: 1m
     input_series:
       - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '1000000000-10000x600'}
     alert_rule_test:
       - eval_time: 420m
-        alertname: AtollDiskFillsUp
+        alertname: AtollDiskProblem
         exp_alerts: []
-  - name: AtollDiskFillsUp rests after an import of two hours
+  - name: DiskFillsUp rests after an import of two hours
     interval: 1m
     input_series:
       - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '1000000000-5000000x120 400000000x480'}
     alert_rule_test:
       - eval_time: 240m
-        alertname: AtollDiskFillsUp
+        alertname: AtollDiskProblem
         exp_alerts: []
   - name: AtollFilesSetAside fires
     interval: 1m
@@ -1552,76 +1580,76 @@ tests:
       - eval_time: 20m
         alertname: AtollFilesSetAside
         exp_alerts: []
-  - name: AtollEpochEnded fires
+  - name: EpochEnded fires
     interval: 1m
     input_series:
       - {series: 'atoll_actor_losses_total{namespace="shop",pod="atoll-0"}', values: '0x5 1x90'}
     alert_rule_test:
       - eval_time: 60m
-        alertname: AtollEpochEnded
+        alertname: AtollDataDamaged
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning, condition: EpochEnded}
             exp_annotations:
               summary: "A node detected local data loss"
               description: "atoll-0 detected missing or unreadable data 1 times. The other replicas have it; check the disk."
-              runbook_url: docs/runbooks/AtollEpochEnded.md
-  - name: AtollEpochEnded rests
+              runbook_url: docs/runbooks/AtollDataDamaged.md
+  - name: EpochEnded rests
     interval: 1m
     input_series:
       - {series: 'atoll_actor_losses_total{namespace="shop",pod="atoll-0"}', values: '1x90'}
     alert_rule_test:
       - eval_time: 60m
-        alertname: AtollEpochEnded
+        alertname: AtollDataDamaged
         exp_alerts: []
-  - name: AtollScrubMismatches fires
+  - name: ScrubMismatches fires
     interval: 1m
     input_series:
       - {series: 'atoll_scrub_mismatches_total{namespace="shop",pod="atoll-0"}', values: '0x5 2x90'}
     alert_rule_test:
       - eval_time: 60m
-        alertname: AtollScrubMismatches
+        alertname: AtollDataDamaged
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning, condition: ScrubMismatches}
             exp_annotations:
               summary: "Records did not match the Merkle tree"
               description: "The scrub on atoll-0 corrected 2 Merkle leaves that did not match their records. This indicates silent corruption; check the disk."
-              runbook_url: docs/runbooks/AtollScrubMismatches.md
-  - name: AtollScrubMismatches rests
+              runbook_url: docs/runbooks/AtollDataDamaged.md
+  - name: ScrubMismatches rests
     interval: 1m
     input_series:
       - {series: 'atoll_scrub_mismatches_total{namespace="shop",pod="atoll-0"}', values: '2x90'}
     alert_rule_test:
       - eval_time: 60m
-        alertname: AtollScrubMismatches
+        alertname: AtollDataDamaged
         exp_alerts: []
-  - name: AtollScrubOverdue fires
+  - name: ScrubOverdue fires
     interval: 1m
     input_series:
       - {series: 'atoll_scrub_last_full_timestamp_seconds{namespace="shop",pod="atoll-0"}', values: '-1900000x120'}
     alert_rule_test:
       - eval_time: 90m
-        alertname: AtollScrubOverdue
+        alertname: AtollScrubSlow
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning, condition: ScrubOverdue}
             exp_annotations:
               summary: "No scrub has completed for three weeks"
               description: "atoll-0 has not completed a scrub for 22d 1h 16m 40s. A pass takes a week by default."
-              runbook_url: docs/runbooks/AtollScrubOverdue.md
-  - name: AtollScrubOverdue fires where no scrub has ever ended
+              runbook_url: docs/runbooks/AtollScrubSlow.md
+  - name: ScrubOverdue fires where no scrub has ever ended
     interval: 1m
     input_series:
       - {series: 'atoll_scrub_last_full_timestamp_seconds{namespace="shop",pod="atoll-0",container="storage-node"}', values: '0x120'}
       - {series: 'process_start_time_seconds{namespace="shop",pod="atoll-0",container="storage-node"}', values: '-1900000x120'}
     alert_rule_test:
       - eval_time: 90m
-        alertname: AtollScrubOverdue
+        alertname: AtollScrubSlow
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning, condition: ScrubOverdue}
             exp_annotations:
               summary: "No scrub has completed for three weeks"
               description: "atoll-0 has not completed a scrub for 22d 1h 16m 40s. A pass takes a week by default."
-              runbook_url: docs/runbooks/AtollScrubOverdue.md
-  - name: AtollScrubOverdue rests
+              runbook_url: docs/runbooks/AtollScrubSlow.md
+  - name: ScrubOverdue rests
     interval: 1m
     input_series:
       - {series: 'atoll_scrub_last_full_timestamp_seconds{namespace="shop",pod="atoll-0",container="storage-node"}', values: '0x120'}
@@ -1629,85 +1657,85 @@ tests:
       - {series: 'process_start_time_seconds{namespace="shop",pod="atoll-0",container="request-router"}', values: '-1900000x120'}
     alert_rule_test:
       - eval_time: 90m
-        alertname: AtollScrubOverdue
+        alertname: AtollScrubSlow
         exp_alerts: []
-  - name: AtollRingStale fires
+  - name: RingStale fires
     interval: 1m
     input_series:
       - {series: 'atoll_ring_watch_age_seconds{namespace="shop",pod="atoll-0",container="storage-node"}', values: '0+60x60'}
     alert_rule_test:
       - eval_time: 30m
-        alertname: AtollRingStale
+        alertname: AtollHostUnresponsive
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, container: storage-node, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, container: storage-node, severity: warning, condition: RingStale}
             exp_annotations:
               summary: "A process cannot refresh its ring"
               description: "storage-node on atoll-0 last reached its agent 30m 0s ago. It uses a cached ring, and misses membership changes."
-              runbook_url: docs/runbooks/AtollRingStale.md
-  - name: AtollRingStale rests
+              runbook_url: docs/runbooks/AtollHostUnresponsive.md
+  - name: RingStale rests
     interval: 1m
     input_series:
       - {series: 'atoll_ring_watch_age_seconds{namespace="shop",pod="atoll-0",container="storage-node"}', values: '10x60'}
     alert_rule_test:
       - eval_time: 30m
-        alertname: AtollRingStale
+        alertname: AtollHostUnresponsive
         exp_alerts: []
-  - name: AtollStoreUnhealthy rests while the disk is full
+  - name: StoreUnhealthy rests while the disk is full
     interval: 1m
     input_series:
       - {series: 'atoll_store_state{namespace="shop",pod="atoll-0",file="records"}', values: '4x30'}
     alert_rule_test:
       - eval_time: 10m
-        alertname: AtollStoreUnhealthy
+        alertname: AtollDiskProblem
         exp_alerts: []
-  - name: AtollExchangesStale fires where nothing was ever compared
+  - name: ExchangesStale fires where nothing was ever compared
     interval: 1m
     input_series:
       - {series: 'atoll_anti_entropy_lag_seconds{namespace="shop",pod="atoll-0"}', values: '-1x90'}
     alert_rule_test:
       - eval_time: 60m
-        alertname: AtollExchangesStale
+        alertname: AtollRepairBehind
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, severity: warning, condition: ExchangesStale}
             exp_annotations:
               summary: "Anti-entropy has not completed for 30 minutes"
               description: "atoll-0 has not been fully in sync with its peers for -1 seconds (-1: never). Stale replicas are repaired only by reads. See `atoll anti-entropy`."
-              runbook_url: docs/runbooks/AtollExchangesStale.md
-  - name: AtollPeerMessagesRefused fires for gossip
+              runbook_url: docs/runbooks/AtollRepairBehind.md
+  - name: PeerMessagesRefused fires for gossip
     interval: 1m
     input_series:
       - {series: 'atoll_membership_gossip_refused_total{namespace="shop",pod="atoll-0",reason="wrong_cluster"}', values: '0+60x60'}
     alert_rule_test:
       - eval_time: 30m
-        alertname: AtollPeerMessagesRefused
+        alertname: AtollPeersRejected
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, code: wrong_cluster, severity: warning}
+          - exp_labels: {namespace: shop, pod: atoll-0, code: wrong_cluster, severity: warning, condition: PeerMessagesRefused}
             exp_annotations:
               summary: "A host is rejecting peer messages"
               description: "atoll-0 rejects 1 peer messages per second (wrong_cluster). Look for another cluster on these addresses, a stale process or incompatible versions."
-              runbook_url: docs/runbooks/AtollPeerMessagesRefused.md
-  - name: AtollReadsStale fires
+              runbook_url: docs/runbooks/AtollPeersRejected.md
+  - name: ReadsStale fires
     interval: 1m
     input_series:
       - {series: 'atoll_freshness_ratio{namespace="shop",pod="atoll-0",n="3",r="1",w="1",after_ms="1000"}', values: '0.98x60'}
       - {series: 'atoll_freshness_ratio{namespace="shop",pod="atoll-1",n="3",r="1",w="1",after_ms="1000"}', values: '1x60'}
     alert_rule_test:
       - eval_time: 30m
-        alertname: AtollReadsStale
+        alertname: AtollLatencyHigh
         exp_alerts:
-          - exp_labels: {namespace: shop, n: "3", r: "1", w: "1", severity: warning}
+          - exp_labels: {namespace: shop, n: "3", r: "1", w: "1", severity: warning, condition: ReadsStale}
             exp_annotations:
               summary: "Low-quorum reads are stale"
               description: "For reads with r=1 one second after a put with w=1 (n=3), estimated freshness is 98%. A replica is lagging."
-              runbook_url: docs/runbooks/AtollReadsStale.md
-  - name: AtollReadsStale rests
+              runbook_url: docs/runbooks/AtollLatencyHigh.md
+  - name: ReadsStale rests
     interval: 1m
     input_series:
       - {series: 'atoll_freshness_ratio{namespace="shop",pod="atoll-0",n="3",r="1",w="1",after_ms="0"}', values: '0.4x60'}
       - {series: 'atoll_freshness_ratio{namespace="shop",pod="atoll-0",n="3",r="1",w="1",after_ms="1000"}', values: '0.9999x60'}
     alert_rule_test:
       - eval_time: 30m
-        alertname: AtollReadsStale
+        alertname: AtollLatencyHigh
         exp_alerts: []
   - name: AtollReplicasCrowded fires
     interval: 1m
@@ -1731,26 +1759,26 @@ tests:
       - eval_time: 30m
         alertname: AtollReplicasCrowded
         exp_alerts: []
-  - name: AtollRouterNotServing fires
+  - name: RouterNotServing fires
     interval: 1m
     input_series:
       - {series: 'atoll_router_not_serving{namespace="shop",pod="atoll-0",reason="no_quorum"}', values: '1x40'}
     alert_rule_test:
       - eval_time: 30m
-        alertname: AtollRouterNotServing
+        alertname: AtollRequestsFail
         exp_alerts:
-          - exp_labels: {namespace: shop, pod: atoll-0, reason: no_quorum, severity: critical}
+          - exp_labels: {namespace: shop, pod: atoll-0, reason: no_quorum, severity: critical, condition: RouterNotServing}
             exp_annotations:
               summary: "A router cannot serve"
               description: "The router of atoll-0 fails /servingz with the reason no_quorum."
-              runbook_url: docs/runbooks/AtollRouterNotServing.md
-  - name: AtollRouterNotServing rests
+              runbook_url: docs/runbooks/AtollRequestsFail.md
+  - name: RouterNotServing rests
     interval: 1m
     input_series:
       - {series: 'atoll_router_not_serving{namespace="shop",pod="atoll-0",reason="no_quorum"}', values: '0x27 1x2 0x10'}
     alert_rule_test:
       - eval_time: 30m
-        alertname: AtollRouterNotServing
+        alertname: AtollRequestsFail
         exp_alerts: []
   - name: AtollLeaseUnavailable fires
     interval: 1m

@@ -407,15 +407,12 @@ def test_queries(chart: Chart) -> None:
     here, rules = chart.root / "tests/deploy", chart.path / "rules/atoll.rules.yaml"
     files = [here / "rules_test.yaml", here / "rules_slow_test.yaml"]
     subprocess.run(["promtool", "check", "rules", rules], check=True)
-    rules_by_name = rules_of(chart)
-    alerts = {name: rule["expr"] for name, rule in rules_by_name.items()}
+    conditions = rules_of(chart)
     cases = [case for file in files for test in yaml.safe_load(file.read_text())["tests"] for case in test["alert_rule_test"]]
-    tested = {case["alertname"] for case in cases}
-    fired = {case["alertname"] for case in cases if case["exp_alerts"]}
-    if fired != tested:
-        raise AssertionError(f"alerts that no test lets fire: {tested - fired}")
-    in_step = instep.check(chart.root, rules_by_name, tested)
-    expressions = [(f"alert {name}", expression) for name, expression in alerts.items()]
+    fired = {key_of(case["alertname"], alert["exp_labels"]) for case in cases for alert in case["exp_alerts"]}
+    assert fired == set(conditions), f"conditions that no test lets fire, or that have no rule: {fired ^ set(conditions)}"
+    in_step = instep.check(chart.root, list(conditions.values()), {case["alertname"] for case in cases})
+    expressions = [(f"alert {key}", rule["expr"]) for key, rule in conditions.items()]
     for path in sorted((chart.path / "dashboards").glob("*.json")):
         panels = json.loads(path.read_text())["panels"]
         found = [(f"{path.name}, {p['title']}", t["expr"]) for p in panels for t in p.get("targets", [])]
@@ -428,7 +425,7 @@ def test_queries(chart: Chart) -> None:
         names = metrics_of(expression)
         if not names or names - known:
             raise AssertionError(f"{where}: no such metric: {names - known or expression}")
-    print(f"{len(alerts)} alerts, {len(expressions)} queries, {in_step}")
+    print(f"{len(conditions)} conditions, {len(expressions)} queries, {in_step}")
 
 
 def test_panels(chart: Chart) -> None:
@@ -441,7 +438,8 @@ def test_panels(chart: Chart) -> None:
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
         raise AssertionError(f"Grafana's types: {(done.stdout + done.stderr)[:2000]}")
-    alerts, count, uids = set(rules_of(chart)), 0, set()
+    alerts = {rule["alert"] for rule in rules_of(chart).values()}
+    count, uids = 0, set()
     for name, text in found.items():
         document = json.loads(text)
         uids.add(document["uid"])
@@ -465,10 +463,18 @@ def test_panels(chart: Chart) -> None:
     print(f"{len(found)} dashboards, {count} panels")
 
 
+def key_of(alert: str, labels: dict[str, str]) -> str:
+    """The name of a rule in `metrics.prometheusRule.disabled`."""
+    return f"{alert}/{labels['condition']}" if "condition" in labels else alert
+
+
 def rules_of(chart: Chart) -> dict[str, dict]:
-    """Every alert by its name."""
+    """Every rule by its key."""
     document = yaml.safe_load((chart.path / "rules/atoll.rules.yaml").read_text())
-    return {rule["alert"]: rule for group in document["groups"] for rule in group["rules"]}
+    rules = [rule for group in document["groups"] for rule in group["rules"]]
+    by_key = {key_of(rule["alert"], rule["labels"]): rule for rule in rules}
+    assert len(by_key) == len(rules), "rules of one alert need different conditions"
+    return by_key
 
 
 def test_dockerfile(chart: Chart) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from tests.deploy import blocks
 from tests.deploy.sources import selectors_of
-from tests.deploy.test_chart import HELMS, MONITORING, Chart, rules_of
+from tests.deploy.test_chart import HELMS, MONITORING, Chart, key_of, rules_of
 from tests.support.tools import ROOT
 
 pytestmark = [pytest.mark.ci, pytest.mark.needs("promtool")]
@@ -37,7 +37,7 @@ def test_rules_are_those_of_the_file_for_one_release(chart, tmp_path):
         assert all(scope in selector for selector in selectors_of(rule["expr"])), rule
         assert rule["labels"].pop("release") == "rel" and "ALERTS{alertname" not in rule["expr"]
         unscoped = re.sub(rf'{re.escape(scope)},?|release="rel",', "", rule["expr"]).replace("{}", "")
-        assert rule | {"expr": unscoped} == originals.pop(rule["alert"])
+        assert rule | {"expr": unscoped} == originals.pop(key_of(rule["alert"], rule["labels"]))
     assert not originals
 
 
@@ -48,13 +48,31 @@ def test_documented_setup_matches_the_selectors_of_kube_prometheus_stack(chart):
         assert r.one(kind)["metadata"]["labels"]["release"] == "kube-prometheus-stack"
 
 
-def test_single_alerts_can_be_disabled(chart):
-    options = MONITORED, "-a", MONITORING, "--set-json"
-    r = chart.render(*options, 'metrics.prometheusRule.disabled={"AtollReadsStale":true,"AtollShedding":false}')
-    names = {rule["alert"] for group in r.one("PrometheusRule")["spec"]["groups"] for rule in group["rules"]}
-    assert set(rules_of(chart)) - names == {"AtollReadsStale"}
-    with pytest.raises(AssertionError, match="there is no alert AtollReads"):
-        chart.render(*options, 'metrics.prometheusRule.disabled={"AtollReads":true}')
+def left_out(chart: Chart, *settings: str, helm: str = "helm4") -> set[str]:
+    """The rules that are missing with these entries of `disabled`."""
+    options = [f"--set=metrics.prometheusRule.disabled.{setting}" for setting in settings]
+    groups = chart.render(MONITORED, "-a", MONITORING, *options, helm=helm).one("PrometheusRule")["spec"]["groups"]
+    return set(rules_of(chart)) - {key_of(rule["alert"], rule["labels"]) for group in groups for rule in group["rules"]}
+
+
+@pytest.mark.parametrize("helm", HELMS)
+def test_single_alerts_and_conditions_can_be_disabled(chart: Chart, helm: str) -> None:
+    settings = ["AtollSpaceReclaimable=true", "AtollLatencyHigh/ReadsStale=true", "AtollScrubSlow=true", "AtollOverloaded=false"]
+    wanted = {"AtollSpaceReclaimable", "AtollLatencyHigh/ReadsStale", "AtollScrubSlow/ScrubOverdue", "AtollScrubSlow/TreeIncomplete"}
+    assert left_out(chart, *settings, helm=helm) == wanted
+
+
+@pytest.mark.parametrize(
+    ("key", "error"),
+    [
+        ("AtollReads", "there is no alert AtollReads"),
+        ("AtollOverloaded/ReadsStale", "there is no alert AtollOverloaded/ReadsStale"),
+        ("AtollReadsStale", "replace this key with AtollLatencyHigh/ReadsStale"),
+    ],
+)
+def test_disabling_an_unknown_alert_fails(chart: Chart, key: str, error: str) -> None:
+    with pytest.raises(AssertionError, match=error):
+        left_out(chart, f"{key}=true")
 
 
 def test_gitops_renders_monitoring_without_a_cluster(chart):

@@ -20,7 +20,7 @@ from unittest import mock
 
 import pytest
 
-from tests.deploy.devcluster import Prometheus
+from tests.deploy.devcluster import Prometheus, condition_of
 from tests.support.harness import PORTS_PER_HOST, Dev, free_base, until
 from tests.support.http import request
 from tests.support.resp import OK, Connection
@@ -62,7 +62,7 @@ class Monitor(Prometheus):
         self.targets.write_text(json.dumps([target for target in self.all_targets if target["labels"]["pod"] not in gone]))
 
     def fired(self):
-        alerts = [(labels["alertname"].removeprefix("Atoll"), labels) for labels, _ in self.samples('ALERTS{alertstate="firing"}')]
+        alerts = [(condition_of(labels), labels) for labels, _ in self.samples('ALERTS{alertstate="firing"}')]
         return [alert for alert in alerts if alert[0] not in OF_THIS_MACHINE]
 
 
@@ -226,7 +226,7 @@ def key_rotation(site, _):
 
 WITH_KEYS = (expired_key, revoked_redis_password, leaked_key, key_rotation)
 SLOWNESS = "RequestsSlow ReplicationSlow ReadsStale"
-# The incident, its hosts and minutes, the alerts that must fire, and those that may. No other may.
+# The incident, its hosts and minutes, the conditions that must fire, and those that may. No other may.
 INCIDENTS = [
     (dead_host, 6, 65, "ProcessDown PeerDown", ""),
     (vanished_host_of_an_idle_cluster, 3, 15, "PeerDown", ""),
@@ -257,6 +257,10 @@ def test_alerts(binary, tmp_path, row):
         until("the alerts fire", 120, lambda: set(must.split()) <= set(dict(monitor.fired())) or monitor.fired())
         fired = monitor.fired()
     assert set(dict(fired)) <= {*must.split(), *may.split()}, fired
+    paging = {labels["alertname"] for _, labels in fired if labels["severity"] == "critical"}
+    assert len(paging) <= 1, fired
+    if incident not in (lost_quorum, overload):
+        assert len({labels["alertname"] for _, labels in fired}) <= 1, fired
     if incident in (dead_host, vanished_host_of_an_idle_cluster):
         assert len(fired) <= 3 and all("host-2" in labels.values() for _, labels in fired), fired
 

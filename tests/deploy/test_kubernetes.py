@@ -17,7 +17,7 @@ import pytest
 
 from tests.deploy.blocks import blocks
 from tests.deploy.cluster import Load, lost
-from tests.deploy.devcluster import Prometheus
+from tests.deploy.devcluster import Prometheus, condition_of
 from tests.deploy.kubernetes import HOSTS, MORE, RELEASE, Release, run
 from tests.deploy.partition import all_cut_off, all_restart, pod_cut_off
 from tests.deploy.volumes import founders_lost, grown_and_lost, held_rebuild, lost_volumes, old_volume
@@ -33,11 +33,11 @@ ROUNDS = 5
 # After the last operation. Rates of five minutes may still show it until then.
 QUIET_S = 360
 # It looks back for an hour, in which this run has written all the time.
-LOOKS_BACK = {"AtollDiskFillsUp"}
+LOOKS_BACK = {"DiskFillsUp"}
 # What an operation is not planned to do: whoever is told of it is not misled.
 EXPECTED = {
-    "node_dies": {"AtollPeerDown", "AtollProcessDown"}, "lost_volumes": {"AtollPeerDown"}, "held_rebuild": {"AtollPeerDown"},
-    "old_volume": {"AtollPeerDown", "AtollNodeRemoved"}, "grown_and_lost": {"AtollPeerDown"},
+    "node_dies": {"PeerDown", "ProcessDown"}, "lost_volumes": {"PeerDown"}, "held_rebuild": {"PeerDown"},
+    "old_volume": {"PeerDown", "NodeRemoved"}, "grown_and_lost": {"PeerDown"},
 }
 # Without it in the cluster, `monitored` adds what it reads for as long as the test runs.
 OPERATOR = "github.com/prometheus-operator/prometheus-operator@v0.86.1"
@@ -192,15 +192,15 @@ class Scraped(Prometheus):
         }
 
     def fired(self, since: float) -> set[str]:
-        """Alerts that fired after that time."""
+        """Conditions that fired after that time."""
         seconds = int(time.time() - since) + 1
-        found = self.api("query", query=f'max by (alertname) (max_over_time(ALERTS{{alertstate="firing"}}[{seconds}s]))')["result"]
-        return {series["metric"]["alertname"] for series in found}
+        found = self.api("query", query=f'max by (alertname, condition) (max_over_time(ALERTS{{alertstate="firing"}}[{seconds}s]))')["result"]
+        return {condition_of(series["metric"]) for series in found}
 
     def pending(self) -> set[str]:
-        """Alerts that fire later if nothing changes: some wait for longer than all operations take."""
-        found = self.api("query", query='count by (alertname) (ALERTS{alertstate="pending"})')["result"]
-        return {series["metric"]["alertname"] for series in found} - LOOKS_BACK
+        """Conditions that fire later if nothing changes: some wait for longer than all operations take."""
+        found = self.api("query", query='count by (alertname, condition) (ALERTS{alertstate="pending"})')["result"]
+        return {condition_of(series["metric"]) for series in found} - LOOKS_BACK
 
 
 def operations(release: Release, prometheus: Scraped) -> list[str]:
