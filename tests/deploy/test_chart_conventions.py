@@ -57,7 +57,7 @@ def left_out(chart: Chart, *settings: str, helm: str = "helm4") -> set[str]:
 
 @pytest.mark.parametrize("helm", HELMS)
 def test_single_alerts_and_conditions_can_be_disabled(chart: Chart, helm: str) -> None:
-    settings = ["AtollSpaceReclaimable=true", "AtollLatencyHigh/ReadsStale=true", "AtollScrubSlow=true", "AtollOverloaded=false"]
+    settings = ["AtollSpaceReclaimable=true", "AtollLatencyHigh/ReadsStale=true", "AtollScrubSlow=true", "AtollOverloaded=false", "AtollShedding=false"]
     wanted = {"AtollSpaceReclaimable", "AtollLatencyHigh/ReadsStale", "AtollScrubSlow/ScrubOverdue", "AtollScrubSlow/TreeIncomplete"}
     assert left_out(chart, *settings, helm=helm) == wanted
 
@@ -67,7 +67,7 @@ def test_single_alerts_and_conditions_can_be_disabled(chart: Chart, helm: str) -
     [
         ("AtollReads", "there is no alert AtollReads"),
         ("AtollOverloaded/ReadsStale", "there is no alert AtollOverloaded/ReadsStale"),
-        ("AtollReadsStale", "replace this key with AtollLatencyHigh/ReadsStale"),
+        ("AtollReadsStale", "and set AtollLatencyHigh/ReadsStale"),
     ],
 )
 def test_disabling_an_unknown_alert_fails(chart: Chart, key: str, error: str) -> None:

@@ -3,7 +3,10 @@
 {{- if or (include "atoll.gitops" .) (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1") }}true{{ end -}}
 {{- end -}}
 
-{{/* Fails unless each key of `disabled` is ALERT or ALERT/CONDITION. For a condition that is named like an alert, it gives the right key. */}}
+{{/*
+Fails unless each key of `disabled` is ALERT or ALERT/CONDITION. For a condition that is named like an alert, it gives the right key.
+Such a key may be false, because `--set` cannot always remove a reused value.
+*/}}
 {{- define "atoll.checkDisabledAlerts" -}}
 {{- $keys := list -}}
 {{- $meant := dict -}}
@@ -17,10 +20,11 @@
     {{- end -}}
   {{- end -}}
 {{- end -}}
-{{- range $name, $_ := .disabled -}}
-  {{- if hasKey $meant $name -}}
-    {{- fail (printf "metrics.prometheusRule.disabled: %s is a condition of another alert; replace this key with %s" $name (get $meant $name)) -}}
-  {{- else if not (has $name $keys) -}}
+{{- range $name, $isDisabled := .disabled -}}
+  {{- $key := get $meant $name -}}
+  {{- if and $key $isDisabled -}}
+    {{- fail (printf "metrics.prometheusRule.disabled: %s is a condition of another alert; remove this key or set it to false, and set %s" $name $key) -}}
+  {{- else if not (or $key (has $name $keys)) -}}
     {{- fail (printf "metrics.prometheusRule.disabled: there is no alert %s" $name) -}}
   {{- end -}}
 {{- end -}}
