@@ -69,3 +69,9 @@ def build(text: str, folder: Path) -> list[str]:
     source = shutil.copy(Path(__file__).parent / "drivers/driver.rs", folder)
     subprocess.run(["rustc", *options(manifest, folder), source], cwd=ROOT, env=os.environ | {"CUSTOMER": customer[1]}, check=True)
     return [str(folder / "driver")]
+
+
+def build_writes(folder: Path) -> list[str]:
+    manifest = blocks((ROOT / PAGE).read_text())[0]
+    subprocess.run(["rustc", *options(manifest, folder), Path(__file__).parent / "drivers/writes.rs"], cwd=ROOT, check=True)
+    return [str(folder / "writes")]

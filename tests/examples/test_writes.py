@@ -22,7 +22,10 @@ OPTION is `meta` (the metadata `editor: me`), `no_meta` (empty metadata) or `typ
 CALL is `put`, `update`, `set` (a register), or `batch_put` or `batch_set` as the only operation of a batch.
 
 The response is `ok`, `refused` if the client has refused an argument, or else the code of the error, such as `precondition_failed`.
-Rust's batch returns a result for each operation, so its driver responds with `batch_failed` if one of them is an error.
+
+Rust differs in four ways. Its batch returns a result for each operation, so its driver responds with `batch_failed` if one of them is an
+error. Its batch sends a conditional write as a request of its own, instead of refusing it. Its `update` has no option for metadata, and
+its puts take only bytes, so it has no CALL `put` or `batch_put`.
 """
 
 import contextlib
@@ -31,7 +34,7 @@ import importlib
 import json
 import os
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -56,6 +59,7 @@ class Key(NamedTuple):
     """A new key. `ask` uses it through the client, and the other methods directly."""
 
     cluster: str
+    client: str
     relay: Relay
     driver: Driver
     bucket: str
@@ -120,11 +124,15 @@ def driver_of(cluster: str, tmp_path_factory: pytest.TempPathFactory) -> Iterato
         yield start
 
 
-@pytest.fixture(params=[pytest.param(client, marks=pytest.mark.xdist_group(client)) for client in CLIENTS])
+def cases(clients: Iterable[str]) -> list[object]:
+    return [pytest.param(client, marks=pytest.mark.xdist_group(client)) for client in clients]
+
+
+@pytest.fixture(params=cases(CLIENTS))
 def key_in(request: pytest.FixtureRequest, cluster: str, driver_of: Opener) -> KeyIn:
     relay, driver = driver_of(request.param)
     relay.before_next_write(None)
-    return lambda bucket: Key(cluster, relay, driver, bucket, unique())
+    return lambda bucket: Key(cluster, request.param, relay, driver, bucket, unique())
 
 
 def read_before_it_exists(key: Key) -> Key:
@@ -161,8 +169,9 @@ def test_absent_read_spares_a_newer_map(key_in: KeyIn) -> None:
     for basis in ("context", "etag"):
         for action, response in {"set": "precondition_failed", "remove": "refused", "drop": "refused", "delete": "refused"}.items():
             assert key.ask("write", action, basis) == response, (action, basis)
-    for action in ("set", "remove", "delete"):
+    for action in ("remove", "delete"):
         assert key.ask("batch_write", action) == "refused", action
+    assert key.ask("batch_write", "set") == ("precondition_failed" if key.client == "rust" else "refused")
     assert key.ask("write", "increment", "etag") == "precondition_failed"
     assert key.get().json() == THEIR_MAP
 
@@ -255,14 +264,30 @@ def test_update_keeps_metadata_and_content_type(key_in: KeyIn) -> None:
         (["text"], ("image/svg+xml", {"owner": "dana"})),
         (["bytes"], ("image/svg+xml", {"owner": "dana"})),
         (["json"], ("application/json", {"owner": "dana"})),
-        (["text", "meta"], ("image/svg+xml", {"editor": "me"})),
-        (["text", "no_meta"], ("image/svg+xml", {})),
         (["bytes", "type"], ("text/csv", {"owner": "dana"})),
     ]:
         key = key_in("notes")
         key.put("old", SVG)
         assert key.ask("update", *words) == "ok"
         assert key.description() == description, words
+
+
+@pytest.mark.parametrize("key_in", cases(client for client in CLIENTS if client != "rust"), indirect=True)
+def test_update_replaces_metadata_on_request(key_in: KeyIn) -> None:
+    for option, metadata in [("meta", {"editor": "me"}), ("no_meta", {})]:
+        key = key_in("notes")
+        key.put("old", SVG)
+        assert key.ask("update", "text", option) == "ok"
+        assert key.description() == ("image/svg+xml", metadata), option
+
+
+def test_update_keeps_a_json_type_for_json(key_in: KeyIn) -> None:
+    for content_type in ("application/ld+json", "application/vnd.Shop+JSON; version=2", "application/json; charset=utf-8"):
+        key = key_in("notes")
+        key.put("1", {"Content-Type": content_type})
+        assert key.ask("update", "json") == "ok"
+        assert key.get().json() == {"text": "1+mine"}
+        assert key.description() == (content_type, {})
 
 
 def test_update_keeps_the_description_of_the_newest_sibling(key_in: KeyIn) -> None:
@@ -304,7 +329,8 @@ def test_batch_with_a_failed_write_is_an_error(key_in: KeyIn) -> None:
 
 
 def test_number_that_json_lacks_is_refused(key_in: KeyIn) -> None:
-    for call in ("put", "update", "set", "batch_put", "batch_set"):
+    puts = [] if key_in("notes").client == "rust" else ["put", "batch_put"]
+    for call in ["update", "set", "batch_set", *puts]:
         key = key_in("notes")
         assert key.ask("store", call, "9.5") == "ok", call
         for number in ("NaN", "Infinity"):
