@@ -23,11 +23,16 @@ def add_book(hosts: Served, cart: str, click: int) -> None:
     post_json(url, {"update": {"book": {"increment": 1}}}, {"Idempotency-Key": f"click-{click}"})
 
 
-def test_sessions_and_carts_survive_the_upgrade(old_binary, binary):
+@pytest.fixture
+def django():
+    return install("django")
+
+
+def test_sessions_and_carts_survive_the_upgrade(django, old_binary, binary):
     new = str(binary)
     with Served(str(old_binary), 3, settings=SETTINGS) as hosts, haproxy(hosts) as port:
         ask = server("127.0.0.1", port)
-        with running(["django"], [f"redis://127.0.0.1:{port}"], install("django"), Path(hosts.folder.name)) as (app,):
+        with running(["django"], [f"redis://127.0.0.1:{port}"], django, Path(hosts.folder.name)) as (app,):
             is_over = threading.Event()
             staying, gone = [], []
 
