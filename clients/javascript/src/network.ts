@@ -51,15 +51,25 @@ function acceptsNoStore(url: string): boolean {
   }
 }
 
+/** The application's dispatcher, if it prefers HTTP/2, as from Node.js 26 on. It would never give up that connection. */
+function withoutHttp2(): object | undefined {
+  const dispatcher = Object(globalThis)[Symbol.for('undici.globalDispatcher.2')];
+  // An earlier `fetch` does not use this dispatcher, which a newer undici package may have set.
+  if (!dispatcher || Number.parseInt(process.versions.node, 10) < 26) return undefined;
+  return {
+    isMockActive: dispatcher.isMockActive,
+    dispatch: (options: object, handler: object) => dispatcher.dispatch({ ...options, allowH2: false }, handler),
+  };
+}
+
 /** The pools that have replaced Deno's default one, by origin. */
 const denoPools = new Map<string, { client: { close(): void }; createdAt: number }>();
 
 /** The connections of the runtime or the application, which also choose the address. */
 const RUNTIME_NETWORK: Network = {
   send(url, request) {
-    // Under this name, Node.js has the application's dispatcher without HTTP/2, whose one connection it would never give up.
-    const dispatcher = Object(globalThis)[Symbol.for('undici.globalDispatcher.1')];
-    return sendWithFetch(url, request, IS_NODE ? { dispatcher } : { client: denoPools.get(originOf(url))?.client });
+    const options = IS_NODE ? { dispatcher: withoutHttp2() } : { client: denoPools.get(originOf(url))?.client };
+    return sendWithFetch(url, request, options);
   },
   byAddress: async () => [],
   closeIdle(origin, sentAt) {

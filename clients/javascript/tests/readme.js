@@ -31,7 +31,7 @@ export async function runExamples(cluster, { secure }) {
     .replace('new Client({', `$& timeoutMs: ${PATIENT_MS},`);
   const expected = [...program.matchAll(/console\.log.* \/\/ (.*)/g)].map((match) => match[1]);
   assert.ok(expected.length > 0);
-  const file = fileURLToPath(new URL('example.mjs', import.meta.url));
+  const file = fileURLToPath(new URL(secure ? 'secure-example.mjs' : 'example.mjs', import.meta.url));
   await writeFile(file, program);
   const { stdout, stderr } = await run(process.execPath, [file], { cwd: cluster.folder, env: {} });
   assert.deepEqual(stdout.trimEnd().split('\n'), expected);

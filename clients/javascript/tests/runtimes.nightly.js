@@ -42,6 +42,9 @@ for (const [runtime, [name, version, program, ...words]] of Object.entries(RUNTI
     const withCa = { endpoints: secure.endpoints, ...secure.access };
     assert.deepEqual(await play('story', withCa, trustingNothing), STORY_RESULT);
     assert.equal(await play('stub', { endpoints }), 'stub');
+    if (name.startsWith('node-')) {
+      assert.deepEqual(await play('besideUndici', { endpoints, bypassProxy: false }), STORY_RESULT);
+    }
 
     const { url, forgetUrl } = await startBalancer(t, endpoints[0], identity);
     // The dispatcher of a Node.js application closes only the connection that has failed.

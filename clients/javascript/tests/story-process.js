@@ -17,6 +17,11 @@ const parts = {
     for (let n = 0; n < 5; n++) await shop.change(key, { increment: 1 });
     return (await shop.get(key)).json();
   },
+  /** Loading undici 6 sets a global dispatcher that the `fetch` of Node.js 26 cannot use. */
+  async besideUndici(options) {
+    await import('undici');
+    return story(options);
+  },
   async stub(options) {
     globalThis.fetch = async () => new Response('stub', { headers: { 'x-atoll-context': 'c1' } });
     return (await new Client(options).bucket('shop').get('k')).text();
