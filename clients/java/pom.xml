@@ -35,6 +35,7 @@
   <properties>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
+    <spring-session.version>3.5.7</spring-session.version>
     <test.options>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</test.options>
     <!-- The tests with this tag need a cluster, which tests/java starts for them. -->
     <excludedGroups>cluster</excludedGroups>
@@ -174,6 +175,10 @@
             <extensions>true</extensions>
             <configuration>
               <autoPublish>true</autoPublish>
+              <excludeArtifacts>
+                <artifact>atoll-client</artifact>
+                <artifact>atoll-spring-session</artifact>
+              </excludeArtifacts>
             </configuration>
           </plugin>
         </plugins>

@@ -215,8 +215,10 @@ def test_uploads_to_pypi_and_maven_can_be_repeated(run, clone, packages, tmp_pat
         (java / ".mvn").mkdir(exist_ok=True)
         (java / ".mvn/maven.config").write_text(f"--settings={tmp_path}/settings.xml\n-Dgpg.skip\n")
         check_repeatable(run, registries, "maven", ["maven"])
-        for module in re.findall("<module>(.*)</module>", (java / "pom.xml").read_text()):
-            artifact = re.search(r"</parent>\s*<artifactId>(.*)</", (java / module / "pom.xml").read_text())[1]
+        published = ("atoll-client-shaded", "atoll-spring-session-starter")
+        uploaded = re.findall(rb"test/my-shops/atoll/([\w-]+)/[\d.]+/", registries.body)
+        assert {name.decode() for name in uploaded} == {"atoll-parent", *published}
+        for artifact in published:
             for end in (".pom", ".jar", "-sources.jar", "-javadoc.jar"):
                 assert f"test/my-shops/atoll/{artifact}/{VERSION}/{artifact}-{VERSION}{end}".encode() in registries.body, artifact + end
 

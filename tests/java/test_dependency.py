@@ -14,8 +14,6 @@ from tests.java.projects import JVM_OPTIONS, PACKAGES, README, SPRING_PACKAGES, 
 
 pytestmark = [pytest.mark.java, pytest.mark.needs("javac", "mvn")]
 STARTER = block("xml", "atoll-spring-session")
-UNSHADED = block("xml", "atoll-client").replace("-shaded", "")
-WARNING = "can send a POST twice"
 APPLICATION = """
 @SpringBootApplication class App {
   record Order(long totalCents) {}
@@ -53,15 +51,6 @@ VALUES = """
 CUSTOMIZER = """
   @org.springframework.context.annotation.Bean
   example.atoll.spring.AtollClientCustomizer mapper(ObjectMapper mapper) { return builder -> builder.objectMapper(mapper); }"""
-# It uses only what release 0.7.0 has.
-RELEASED = """
-  Consumer<org.apache.hc.client5.http.impl.classic.HttpClientBuilder> http = builder -> builder.setUserAgent("shop");
-  AtollClient own = AtollClient.builder().endpoints(System.getenv("ATOLL_ENDPOINTS").split(",")).timeout(Duration.ofSeconds(30))
-      .caFile(Path.of(System.getenv("ATOLL_CA_FILE"))).apiKey(System.getenv("ATOLL_API_KEY"))
-      .httpCustomizer(http).objectMapper(new com.fasterxml.jackson.databind.ObjectMapper()).build();
-  for (AtollClient client : List.of(own, context.getBean(AtollClient.class))) {
-    show(() -> client.bucket("orders").get("k").json(new com.fasterxml.jackson.core.type.TypeReference<Order>() {}).get());
-  }"""
 
 
 class Application:
@@ -76,7 +65,6 @@ class Application:
         self.jars = set(map(Path, self.classpath.split(":")))
         jackson = "com.fasterxml.jackson.databind" if is_boot_3 else "tools.jackson.databind"
         self.packages = [jackson, *SPRING_PACKAGES, *(name for name in PACKAGES if dependency or name.startswith("java."))]
-        self.log = ""
 
     def run(self, statements: str, *options: str, members: str = "") -> list[str]:
         folder = self.cluster.folder
@@ -85,9 +73,8 @@ class Application:
         settings = ["--server.address=127.0.0.1", "--server.port=0", "--atoll.timeout=30s", "--spring.jackson.property-naming-strategy=SNAKE_CASE"]
         command = ["java", *JVM_OPTIONS, "-cp", f"classes:{self.classpath}", "app.App", *settings, *options]
         result = subprocess.run(command, cwd=folder, env=os.environ | self.cluster.variables, stdout=subprocess.PIPE, text=True, timeout=600, check=False)
-        self.log = result.stdout
-        assert result.returncode == 0, self.log
-        return re.findall(r"^SEEN (.*)", self.log, re.MULTILINE)
+        assert result.returncode == 0, result.stdout
+        return re.findall(r"^SEEN (.*)", result.stdout, re.MULTILINE)
 
 
 def test_the_client_is_one_jar_with_only_its_own_packages(classpath: str) -> None:
@@ -133,9 +120,8 @@ def test_the_starter_leaves_the_application_as_it_was(installed: Path, cluster: 
     after = Application(cluster, boot_version, STARTER)
     assert before.jars <= after.jars
     added = {jar.parent.parent.name for jar in after.jars - before.jars}
-    assert added == {"atoll-client-shaded", "atoll-spring-session", "atoll-spring-session-starter", "spring-session-core"}
+    assert added == {"atoll-client-shaded", "atoll-spring-session-starter", "spring-session-core"}
     assert after.run(SURROUNDINGS, "--atoll.use-application-mapper=true") == before.run(SURROUNDINGS) != []
-    assert WARNING not in after.log
 
 
 def test_the_applications_mapper_is_used_only_on_request(installed: Path, cluster: Cluster, boot_version: str) -> None:
@@ -144,17 +130,3 @@ def test_the_applications_mapper_is_used_only_on_request(installed: Path, cluste
     assert application.run(VALUES) == ['{"totalCents":1}', *(converted if boot_version.startswith("3.") else ["refused"] * 2)]
     assert application.run(VALUES, "--atoll.use-application-mapper=true") == ['{"total_cents":1}', *converted]
     assert application.run(VALUES, members=CUSTOMIZER) == ['{"total_cents":1}', *converted]
-
-
-def test_a_program_for_the_unshaded_artifacts_runs_with_a_warning(installed: Path, cluster: Cluster, boot_version: str) -> None:
-    cluster.send("PUT", "/v1/kv/orders/k", '{"totalCents":1250}')
-    application = Application(cluster, boot_version, STARTER.replace("-starter", ""))
-    assert application.run(RELEASED) == ["Order[totalCents=1250]"] * 2
-    assert application.log.count(WARNING) == 1
-
-
-@pytest.mark.parametrize("dependencies", [STARTER + UNSHADED, UNSHADED + STARTER], ids=["shaded first", "unshaded first"])
-def test_both_client_jars_cause_a_warning(installed: Path, cluster: Cluster, dependencies: str) -> None:
-    application = Application(cluster, "4.2.0", dependencies)
-    application.run("")
-    assert application.log.count("Both atoll-client and atoll-client-shaded") == 1

@@ -106,8 +106,6 @@
                   <excludes>
                     <exclude>module-info.class</exclude>
                     <exclude>META-INF/DEPENDENCIES</exclude>
-                    <!-- By this folder, Packaging finds an unshaded jar beside this one. -->
-                    <exclude>META-INF/maven/*/atoll-client/**</exclude>
                     <exclude>META-INF/services/**</exclude>
                     <exclude>META-INF/versions/**</exclude>
                   </excludes>

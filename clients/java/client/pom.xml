@@ -12,6 +12,8 @@
 
   <properties>
     <module.name>example.atoll</module.name>
+    <!-- Applications get these classes from ../client-shaded. -->
+    <maven.install.skip>true</maven.install.skip>
     <jackson.version>2.23.0</jackson.version>
     <opentelemetry.version>1.68.0</opentelemetry.version>
   </properties>

@@ -11,7 +11,7 @@
   <description>The Spring Session repository of Atoll, with the shaded client</description>
 
   <properties>
-    <module.name>example.atoll.starter</module.name>
+    <module.name>example.atoll.spring</module.name>
     <maven.source.skip>true</maven.source.skip>
   </properties>
 
@@ -22,15 +22,16 @@
       <version>${project.version}</version>
     </dependency>
     <dependency>
+      <groupId>org.springframework.session</groupId>
+      <artifactId>spring-session-core</artifactId>
+      <version>${spring-session.version}</version>
+    </dependency>
+    <!-- This is copied into the jar. It is optional so that no application inherits it. -->
+    <dependency>
       <groupId>example.atoll</groupId>
       <artifactId>atoll-spring-session</artifactId>
       <version>${project.version}</version>
-      <exclusions>
-        <exclusion>
-          <groupId>example.atoll</groupId>
-          <artifactId>atoll-client</artifactId>
-        </exclusion>
-      </exclusions>
+      <optional>true</optional>
     </dependency>
   </dependencies>
 
@@ -39,6 +40,10 @@
       <!-- Maven Central requires sources and Javadoc. They are those of ../spring-session. -->
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
+        <configuration>
+          <!-- A second build must not keep the classes of the first. -->
+          <forceCreation>true</forceCreation>
+        </configuration>
         <executions>
           <execution>
             <id>sources</id>
@@ -60,6 +65,25 @@
               <classifier>javadoc</classifier>
               <classesDirectory>../spring-session/target/reports/apidocs</classesDirectory>
               <skipIfEmpty>true</skipIfEmpty>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
+      <plugin>
+        <artifactId>maven-shade-plugin</artifactId>
+        <version>3.6.1</version>
+        <executions>
+          <execution>
+            <goals>
+              <goal>shade</goal>
+            </goals>
+            <configuration>
+              <createDependencyReducedPom>false</createDependencyReducedPom>
+              <artifactSet>
+                <includes>
+                  <include>*:atoll-spring-session</include>
+                </includes>
+              </artifactSet>
             </configuration>
           </execution>
         </executions>

@@ -12,6 +12,8 @@
 
   <properties>
     <module.name>example.atoll.spring</module.name>
+    <!-- Applications get these classes from ../spring-session-starter. -->
+    <maven.install.skip>true</maven.install.skip>
   </properties>
   <!-- It is compiled for Spring Boot 3. In an application, Spring Boot chooses the versions. -->
 
@@ -24,7 +26,7 @@
     <dependency>
       <groupId>org.springframework.session</groupId>
       <artifactId>spring-session-core</artifactId>
-      <version>3.5.7</version>
+      <version>${spring-session.version}</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>

@@ -1,6 +1,5 @@
 package example.atoll;
 
-import com.fasterxml.jackson.databind.ObjectMapper;
 import java.io.IOException;
 import java.io.InputStream;
 import java.net.URI;
@@ -167,16 +166,9 @@ public final class AtollClient implements AutoCloseable {
     }
 
     /**
-     * Sets the mapper for your values. The default ignores unknown fields, and writes the types of
-     * {@code java.time} in ISO 8601.
-     */
-    public Builder objectMapper(ObjectMapper mapper) {
-      return objectMapper((Object) mapper);
-    }
-
-    /**
      * Sets an {@code ObjectMapper} of Jackson 2 or 3 for your values. The client uses a copy, which
-     * refuses the types and annotations of the other version.
+     * refuses the types and annotations of the other version. The default ignores unknown fields,
+     * and writes the types of {@code java.time} in ISO 8601.
      */
     public Builder objectMapper(Object mapper) {
       json = Json.of(mapper);
@@ -222,7 +214,6 @@ public final class AtollClient implements AutoCloseable {
       Arguments.check(
           isEncrypted || sslContext == null,
           "with a CA file or an SSL context, all endpoints must be https://");
-      Packaging.warnOfUnshadedJar();
       return new AtollClient(this);
     }
 

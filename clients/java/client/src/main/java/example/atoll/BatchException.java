@@ -2,7 +2,6 @@ package example.atoll;
 
 import java.util.ArrayList;
 import java.util.List;
-import java.util.Objects;
 
 /**
  * Some operations of a batch have failed. The outcome is {@link Outcome#NOT_APPLIED} only if
@@ -11,7 +10,6 @@ import java.util.Objects;
 public final class BatchException extends AtollException {
   private static final long serialVersionUID = 1;
 
-  /** It is null in an error that was serialized by release 0.8.0 or earlier. */
   @SuppressWarnings("serial") // The JDK's immutable lists are serializable.
   private final List<OperationResult> results;
 
@@ -27,7 +25,7 @@ public final class BatchException extends AtollException {
 
   /** Returns the results of all operations, in their order. */
   public List<OperationResult> results() {
-    return Objects.requireNonNullElse(results, List.of());
+    return results;
   }
 
   private static Problem summarize(

@@ -32,7 +32,7 @@ record Json(Codec codec) {
 
   private static Json findDefault() {
     try {
-      return Packaging.IS_SHADED ? load("Jackson2", null) : PROTOCOL;
+      return load("Jackson2", null);
     } catch (IllegalArgumentException | LinkageError e) {
       return PROTOCOL;
     }

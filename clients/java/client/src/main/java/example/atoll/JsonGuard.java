@@ -25,8 +25,6 @@ final class JsonGuard {
   private static final String FOREIGN =
       " belongs to a JSON library that this client is not using. Pass the matching Jackson"
           + " mapper to objectMapper(), or set atoll.use-application-mapper in Spring Boot."
-          + " Values that atoll-client 0.7.0 has stored ignored such annotations: read those with"
-          + " a class that has none, because that mapper would misread them."
           + " For another library, store the JSON as a String.";
 
   private final String databindPackage;
