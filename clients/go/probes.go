@@ -90,7 +90,7 @@ func (c *Client) probeForRecovery() {
 
 type health struct {
 	Status string `json:"status"`
-	// Links is nil if the router does not report them.
+	// Links is nil if a proxy hides the document.
 	Links []json.RawMessage `json:"regions"`
 }
 

@@ -9,7 +9,6 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
 
-import pytest
 from atoll import AsyncClient, AtollError, _limits
 from atoll._endpoints import LastFailure
 from cluster import PATIENCE, open_sockets, until
@@ -112,10 +111,9 @@ def test_a_client_that_has_all_connections_lets_another_in(cluster):
         asyncio.run(main(gate))
 
 
-@pytest.mark.parametrize("refusal", [REFUSAL, {"status": 503, "headers": {"retry-after": "1"}}], ids=["problem", "older router"])
-def test_refused_connections_of_concurrent_calls_are_no_attempts(connect, refusal):
+def test_refused_connections_of_concurrent_calls_are_no_attempts(connect):
     with Scene() as scene, ThreadPoolExecutor() as pool:
-        bucket = connect(scene.add([{**refusal, "after_requests": 2}] * 2 * _limits.ATTEMPTS + [VALUE])).bucket("b")
+        bucket = connect(scene.add([{**REFUSAL, "after_requests": 2}] * 2 * _limits.ATTEMPTS + [VALUE])).bucket("b")
         assert [read.text for read in pool.map(bucket.get, "ab")] == ["v", "v"]
 
 

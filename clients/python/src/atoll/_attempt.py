@@ -93,12 +93,8 @@ def is_connection_limit(reply: Response | NoResponse) -> bool:
     if isinstance(reply, NoResponse):
         # A router that has no capacity for a TLS handshake closes the connection.
         return reply.is_closed_in_handshake
-    if reply.status != 503:
-        return False
-    if problem := _problem(reply):
-        return problem.code == "overloaded" and "connections" in str(problem.detail)
-    # Older routers send no problem document.
-    return not reply.body and reply.headers.get("retry-after") == "1"
+    problem = _problem(reply) if reply.status == 503 else None
+    return problem is not None and problem.code == "overloaded" and "connections" in str(problem.detail)
 
 
 def _refused(call: Call[T], response: Response) -> Failure:

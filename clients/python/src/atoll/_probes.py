@@ -88,7 +88,7 @@ def _has_caught_up(regions: Regions, headers: Mapping[str, str]) -> Plan[bool]:
     first = yield from _health(regions.first, headers, "caught-up")
     if first is None or first.get("status") == "unavailable":
         return False
-    # Releases before 0.4.0 do not report their links.
+    # The list is missing if a proxy hides the document.
     if first.get("regions") != []:
         return True
     # A rebuilt cluster has no link yet, so it does not know what it lacks.

@@ -78,7 +78,6 @@ def list_values(
 
 def _range(prefix: Key | None, start: Key | None, end: Key | None, reverse: bool) -> dict[str, object]:
     bounds = {name: key_bytes(key) for name, key in {"prefix": prefix, "start": start, "end": end}.items() if key is not None}
-    # Older routers refuse the parameter.
     return {**bounds, "reverse": reverse or None}
 
 
