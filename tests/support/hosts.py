@@ -199,7 +199,7 @@ class Hosts:
             for i in range(objects):
                 file.write(json.dumps({"id": f"object-{i}", "text": f"{i:08}" * (bytes_each // 8)}) + "\n")
             file.flush()
-            self.atoll("load", file.name, "--bucket", bucket, "--key", "id", "--concurrency", "64")
+            self.atoll("load", bucket, file.name, "--key", "id", "--concurrency", "64")
 
     def bench(self, seconds, *args, bucket="foreground", keys=2000):
         """Load on all routers, as `args` of `atoll bench` say; the report."""
