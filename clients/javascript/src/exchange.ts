@@ -62,9 +62,7 @@ export async function exchange(send: Send, url: string, init: HttpRequest): Prom
     const isNotServing = status === 503 && headers.has('x-atoll-not-serving');
     return { failure, source: 'router', isConnectionLimit, isNotServing };
   }
-  // Older routers refuse a connection with an empty 503.
-  const isConnectionLimit = status === 503 && body.length === 0 && failure.retryAfterMs === 1000;
-  return { failure, source: 'proxy', isConnectionLimit };
+  return { failure, source: 'proxy', isConnectionLimit: false };
 }
 
 // Errors are recognized by their properties. In a sandbox such as Jest's, those of Node.js are no `instanceof Error`.

@@ -31,8 +31,8 @@ export const HEDGE_RECHECK_MS = 250;
 export const HEDGE_MS_MIN = 1_000;
 
 /**
- * Requests in flight from this process to one router, which before 0.4.0 accepts 256 connections per address. There are
- * `initial` slots, and one more every `growthMs`, up to `max`. A refused connection leaves at least `min`.
+ * Requests in flight from this process to one router, which limits the connections per address. There are `initial`
+ * slots, and one more every `growthMs`, up to `max`. A refused connection leaves at least `min`.
  *
  * Without watches that makes at most 128, and eight processes that start calls together all get connections. Hedges
  * have their own slots, because frozen attempts may hold all others. Watches are limited only after a refusal, because

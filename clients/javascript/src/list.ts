@@ -29,7 +29,6 @@ export async function* listValues(transport: Transport, bucket: string, options:
 async function* pages(transport: Transport, bucket: string, request: ApiRequest, options: ListOptions) {
   checkSpelling.list(options);
   const { prefix, start, end, pageSize, r } = options;
-  // Older routers refuse the parameter.
   const reverse = options.reverse || undefined;
   // Some buckets permit pages with gaps unless told otherwise.
   const query = { ...request.query, prefix, start, end, reverse, limit: pageSize, r, notfound_ok: false };

@@ -141,7 +141,7 @@ export class Regions {
   async #hasCaughtUp(): Promise<boolean> {
     const first = await this.#health(this.#first, 'caught-up');
     if (first === undefined || first.status === 'unavailable') return false;
-    // Releases before 0.4.0 do not report their links.
+    // The list is missing if a proxy hides the document.
     if (first.regions?.length !== 0) return true;
     // A rebuilt cluster has no link yet, so it does not know what it lacks.
     const fallback = this.#fallback && (await this.#health(this.#fallback, 'region'));
