@@ -43,10 +43,9 @@ def limit_mib(name):
 def settings_of(chart):
     """The settings that the chart derives from its limits."""
     files = chart.settings()
-    variables = {variable["name"]: variable.get("value") for variable in chart.containers()["storage-node"]["env"]}
     storage = {
         "store.cache_bytes": files["storage.toml"]["store"]["cache_bytes"],
-        "store.memtable_bytes": int(variables["ATOLL_STORE__MEMTABLE_BYTES"]),
+        "store.memtable_bytes": files["storage.toml"]["store"]["memtable_bytes"],
         "limits.body_bytes": files["storage.toml"]["limits"]["body_bytes"],
     }
     return {"storage-node": storage, "router": {"limits.body_bytes": files["router.toml"]["limits"]["body_bytes"]}}

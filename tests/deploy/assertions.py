@@ -362,10 +362,9 @@ def memory(r: Rendered, sources: Sources) -> None:
         limit = r.containers()[name]["resources"]["limits"]["memory"]
         most = 2 * settings["limits"]["body_bytes"]
         if name == "storage-node":
-            env = {e["name"]: e.get("value") for e in r.containers()[name].get("env", [])}
-            most += int(env.get("ATOLL_STORE__IDEMPOTENCY_BYTES", settings["store"].get("idempotency_bytes", 256 * 2**20)))
+            most += settings["store"]["idempotency_bytes"]
             cache = settings["store"]["cache_bytes"]
-            memtable = int(env.get("ATOLL_STORE__MEMTABLE_BYTES", cache / 4))
+            memtable = settings["store"].get("memtable_bytes", cache / 4)
             most += 2 * cache + 2 * (memtable + max(memtable / 2, cache / 4))
         part = most / (int(limit[:-2]) * units[limit[-2:]])
         assert 0.3 < part <= (0.875 if name == "storage-node" else 0.7), f"{name}: {most} bytes in {limit}"

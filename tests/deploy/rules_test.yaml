@@ -1457,6 +1457,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '3000000000x600 3000000000-33600000x89'}
+      - {series: 'atoll_store_log_disk_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
+      - {series: 'atoll_store_reserve_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
       - {series: 'atoll_store_reclaimable_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
       - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '10000000000x700'}
     alert_rule_test:
@@ -1472,6 +1474,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '1000000000x700'}
+      - {series: 'atoll_store_log_disk_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
+      - {series: 'atoll_store_reserve_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
       - {series: 'atoll_store_reclaimable_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
       - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '10000000000x700'}
     alert_rule_test:
@@ -1482,6 +1486,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '3000000000x600 3000000000-33600000x89'}
+      - {series: 'atoll_store_log_disk_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
+      - {series: 'atoll_store_reserve_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
       - {series: 'atoll_store_reclaimable_bytes{namespace="shop",pod="atoll-0"}', values: '0x600 0+33600000x89'}
       - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '10000000000x700'}
     alert_rule_test:
@@ -1492,6 +1498,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '9000000000x600 9000000000-100000000x40'}
+      - {series: 'atoll_store_log_disk_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
+      - {series: 'atoll_store_reserve_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
       - {series: 'atoll_store_reclaimable_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
       - {series: 'atoll_store_disk_bytes{namespace="shop",pod="atoll-0"}', values: '10000000000x700'}
     alert_rule_test:
@@ -1534,6 +1542,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '1000000000-1000000x600'}
+      - {series: 'atoll_store_log_disk_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
+      - {series: 'atoll_store_reserve_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
     alert_rule_test:
       - eval_time: 420m
         alertname: AtollDiskProblem
@@ -1547,6 +1557,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '1000000000-10000x600'}
+      - {series: 'atoll_store_log_disk_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
+      - {series: 'atoll_store_reserve_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
     alert_rule_test:
       - eval_time: 420m
         alertname: AtollDiskProblem
@@ -1555,6 +1567,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'atoll_store_free_bytes{namespace="shop",pod="atoll-0"}', values: '1000000000-5000000x120 400000000x480'}
+      - {series: 'atoll_store_log_disk_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
+      - {series: 'atoll_store_reserve_bytes{namespace="shop",pod="atoll-0"}', values: '0x700'}
     alert_rule_test:
       - eval_time: 240m
         alertname: AtollDiskProblem

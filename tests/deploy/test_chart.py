@@ -157,7 +157,7 @@ def test_redis(chart: Chart) -> None:
     full = default | {"listen": "0.0.0.0:6379", "databases": ["sessions", "logins"], "relaxed_prefixes": ["", "spring:session:"]}
     cases = [
         (["--set", "redis.enabled=true"], default, "redis://:API_KEY@rel-atoll.shop.svc.cluster.local:7702/0"),
-        (["--set", "redis.enabled=true,tls.enabled=true,auth.enabled=false,ports.redis=null"], default, "rediss://rel-atoll.shop.svc.cluster.local:7702/0"),
+        (["--set", "redis.enabled=true,tls.enabled=true,auth.enabled=false"], default, "rediss://rel-atoll.shop.svc.cluster.local:7702/0"),
         (["--set", "redis.enabled=true", "--set-json", "redis.relaxedPrefixes=[]"], default | {"relaxed_prefixes": []}, ":7702/0"),
         (["--set", "redis.enabled=true,redis.distinctErrors=false"], default | {"distinct_errors": False}, ":7702/0"),
         (["-f", chart.path / "ci/full-values.yaml"], full, "@rel-store.shop.svc.k8s.example.org:6379/0"),
@@ -185,14 +185,17 @@ def test_backup(chart: Chart) -> None:
 
 def test_replacement(chart: Chart) -> None:
     """Empty pods replace their former selves and ask all pods before they create a cluster, unless the values say otherwise."""
-    def env(*args: str) -> set[str]:
-        return {e["name"] for e in chart.render(*args).containers()["membership-svc"]["env"]} & {"ATOLL_JOIN__REPLACE", "ATOLL_SEED_DNS"}
+    def agent(*args: str) -> dict:
+        return chart.render(*args).settings()["membership.toml"]
 
-    assert len(env()) == 2 and env("--set", "membership.autoJoin=false") == env("--set", "existingConfigMap=own") == set()
-    assert env("--set", "membership.autoReplace=false") == env("--set", "image.tag=0.4.0") == {"ATOLL_SEED_DNS"}
-    assert env("--set", "membershipSvc.config.seed_dns=own:7720") == {"ATOLL_JOIN__REPLACE"}
+    default = agent()
+    assert default["join"]["replace"]
+    assert default["seed_dns"] == "rel-atoll-peers.shop.svc.cluster.local:7720"
+    assert not agent("--set", "membership.autoJoin=false").keys() & {"join", "seed_dns"}
+    assert agent("--set", "membership.autoReplace=false")["join"].keys() == {"auto", "founders"}
+    assert agent("--set", "membershipSvc.config.seed_dns=own:7720") == default | {"seed_dns": "own:7720"}
     r = chart.render("--set", "membership.bootstrap=false,updateStrategy.partition=2")
-    assert r.settings()["membership.toml"]["join"] == {"auto": True}
+    assert r.settings()["membership.toml"]["join"] == {"auto": True, "replace": True}
     assert r.workload()["spec"]["updateStrategy"]["rollingUpdate"] == {"partition": 2}
     assert r.of("PodDisruptionBudget")[0]["spec"]["unhealthyPodEvictionPolicy"] == "IfHealthyBudget"
 
@@ -268,13 +271,13 @@ def test_restarts(chart: Chart) -> None:
     ("storage.resources.limits.memory=768Mi", 64),
     ("storage.resources.limits.memory=8Gi", 128),
     ("storage.config.store.cache_bytes=99999999", 0),
-    ("storage.config.store.memtable_bytes=9999999", 0),
-    ("image.tag=0.7.0", 0),
+    ("storage.config.store.memtable_bytes=9437184", 9),
+    ("storage.extraEnv[0].name=ATOLL_STORE__CACHE_BYTES", 0),
 ])
 def test_memtable(chart: Chart, change: str, mib: int) -> None:
-    """The memtable follows the memory limit, unless the user has chosen a size or the image lacks the setting."""
-    env = {e["name"]: e.get("value") for e in chart.render("--set", change).containers()["storage-node"].get("env", [])}
-    assert env.get("ATOLL_STORE__MEMTABLE_BYTES", "0") == str(mib * 2**20)
+    """The memtable follows the memory limit, unless the user has chosen a size."""
+    store = chart.render("--set", change).settings()["storage.toml"]["store"]
+    assert store.get("memtable_bytes", 0) == mib * 2**20
 
 
 def test_releases(chart: Chart) -> None:

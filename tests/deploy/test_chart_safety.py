@@ -52,7 +52,7 @@ def cluster_with(release: Rendered, *own_secrets: str) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("helm", HELMS)
-@pytest.mark.parametrize("options", [[], ["--set=gitops.enabled=false"], ["--set=gitops=null"], ["--set=gitops.enabled=true", INSPECT]])
+@pytest.mark.parametrize("options", [[], ["--set=gitops.enabled=false"], ["--set=gitops.enabled=true", INSPECT]])
 def test_a_render_without_a_cluster_names_all_that_is_missing(chart: Chart, helm: str, options: list[str]) -> None:
     check_refused(template(chart, "--set=tls.enabled=true", *options, helm=helm), MISSING)
 
@@ -110,7 +110,6 @@ def test_an_upgrade_that_omits_a_secret_in_use_is_refused(chart: Chart, helm: st
     ("values", "missing"),
     [
         ("regionLink.type=LoadBalancer", NO_TLS),
-        ("regionLink.type=null", NO_TLS),
         ("regionLink.type=NodePort", NO_TLS),
         ("regionLink.sourceRanges={192.0.2.0/24}", NO_TLS),
         ("tls.enabled=true,tls.optional=true", NO_TLS),

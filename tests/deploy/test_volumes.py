@@ -109,6 +109,16 @@ def test_another_storage_class_replaces_one_host_at_a_time(release):
     assert {claim["spec"]["storageClassName"] for claim in release.get("pvc")} == {"fast"}
 
 
+def test_stopping_all_pods_keeps_all_claims(release: Release) -> None:
+    release.install("Delete")
+    before = release.settled()
+    release.refuses(f"{UPGRADE} --set peerAuth.enabled=false", "stop all pods first")
+    (script,) = steps("Stopping all pods")
+    release.run(script.replace("replicaCount=3", f"replicaCount={HOSTS},peerAuth.enabled=false"))
+    after = release.settled()
+    assert {name for name in after if after[name] != before[name]} == {f"atoll-{host}" for host in range(HOSTS)}
+
+
 def test_a_missing_stateful_set_is_no_new_cluster(release):
     release.install("Retain")
     before = release.settled()

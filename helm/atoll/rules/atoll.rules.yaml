@@ -409,11 +409,11 @@ groups:
           runbook_url: docs/runbooks/AtollDiskProblem.md
       - alert: AtollDiskProblem
         # For a sudden change, which the long trend of DiskFillsUp would show too late.
-        # Both trends leave out the commit log and the reserve, whose sizes are bounded. Hosts of 0.7.0 do not report the log.
+        # Both trends leave out the commit log and the reserve, whose sizes are bounded.
         expr: >-
           min by (namespace, pod) (atoll_store_free_bytes + atoll_store_reclaimable_bytes < atoll_store_disk_bytes / 4)
           and min by (namespace, pod) (predict_linear(atoll_store_free_bytes[20m], 14400) + predict_linear(atoll_store_reclaimable_bytes[20m], 14400)
-          + (14400 * (deriv(atoll_store_log_disk_bytes[20m]) + deriv(atoll_store_reserve_bytes[20m])) or 0 * atoll_store_free_bytes)) < 0
+          + 14400 * (deriv(atoll_store_log_disk_bytes[20m]) + deriv(atoll_store_reserve_bytes[20m]))) < 0
         for: 5m
         labels: {severity: critical, condition: DiskAlmostFull}
         annotations:
@@ -424,9 +424,9 @@ groups:
         # Also checks the last hour: an import or a join fills a disk only temporarily.
         expr: >-
           min by (namespace, pod) (predict_linear(atoll_store_free_bytes[6h], 86400)
-          + (86400 * (deriv(atoll_store_log_disk_bytes[6h]) + deriv(atoll_store_reserve_bytes[6h])) or 0 * atoll_store_free_bytes)) < 0
+          + 86400 * (deriv(atoll_store_log_disk_bytes[6h]) + deriv(atoll_store_reserve_bytes[6h]))) < 0
           and min by (namespace, pod) (predict_linear(atoll_store_free_bytes[1h], 86400)
-          + (86400 * (deriv(atoll_store_log_disk_bytes[1h]) + deriv(atoll_store_reserve_bytes[1h])) or 0 * atoll_store_free_bytes)) < 0
+          + 86400 * (deriv(atoll_store_log_disk_bytes[1h]) + deriv(atoll_store_reserve_bytes[1h]))) < 0
         for: 1h
         labels: {severity: warning, condition: DiskFillsUp}
         annotations:

@@ -29,6 +29,27 @@ with (dict "values" … "part" 4 "least" …). */}}
 {{- end -}}
 {{- end -}}
 
+{{/* The store's shares of the memory limit; empty without a limit. Call with the section `storage`. */}}
+{{- define "atoll.storeMemory" -}}
+{{- $store := (.config).store | default dict -}}
+{{- with $store.memtable_bytes -}}
+{{- $third := include "atoll.memoryPart" (dict "values" $ "part" 3 "least" 262144) | default 134217728 -}}
+{{- if or (lt (int64 .) 262144) (gt (int64 .) (min (int64 $third) 134217728)) -}}
+{{- fail "storage.config.store.memtable_bytes must be a number of bytes from 262144 to 134217728, and at most a third of the memory limit" -}}
+{{- end -}}
+{{- end -}}
+{{- $hasOwnCache := hasKey $store "cache_bytes" -}}
+{{- range .extraEnv }}{{ $hasOwnCache = or $hasOwnCache (eq .name "ATOLL_STORE__CACHE_BYTES") }}{{ end -}}
+{{- with include "atoll.memoryPart" (dict "values" . "part" 16 "least" 1048576) -}}
+cache_bytes: {{ . }}
+idempotency_bytes: {{ include "atoll.memoryPart" (dict "values" $ "part" 6 "least" 8388608) | min 268435456 }}
+{{- /* With a cache of the user's choice, the memtable follows the cache. */}}
+{{- if not $hasOwnCache }}
+memtable_bytes: {{ include "atoll.memoryPart" (dict "values" $ "part" 12 "least" 262144) | min 134217728 }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
 {{/* Settings common to all processes. Call with (dict "root" $ "values" … "port" … "metricsPort" … "data" …). */}}
 {{- define "atoll.commonSettings" -}}
 {{- $listen := .root.Values.listenAddress -}}
@@ -83,9 +104,14 @@ membership.toml:
   zone_file: /tmp/zone
   {{- end }}
   {{- if $v.membership.autoJoin }}
+  # All pods are asked before a cluster is created, because the seeds may have lost their volumes together.
+  seed_dns: {{ printf "%s:%d" (include "atoll.peersDomain" .) (int $v.ports.membership) | quote }}
   join:
     auto: true
-    {{- if dig "bootstrap" true $v.membership }}
+    {{- if $v.membership.autoReplace }}
+    replace: true
+    {{- end }}
+    {{- if $v.membership.bootstrap }}
     # The first pod bootstraps the cluster with the first N pods as members. This does not use replicaCount, because a
     # changed file would restart all pods on scale-up.
     founders:
@@ -100,9 +126,9 @@ storage.toml:
   cluster_secret_file: /etc/atoll/cluster-secret/{{ $v.clusterSecret.key }}
   hints:
     handover_s: {{ int $v.storage.handoverSeconds }}
-  {{- with include "atoll.memoryPart" (dict "values" $v.storage "part" 16 "least" 1048576) }}
+  {{- with include "atoll.storeMemory" $v.storage }}
   store:
-    cache_bytes: {{ . }}
+    {{- . | nindent 4 }}
   {{- end }}
   {{- with include "atoll.memoryPart" (dict "values" $v.storage "part" 6 "least" 16777216) }}
   limits:

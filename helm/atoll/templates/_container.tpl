@@ -103,38 +103,7 @@ certificates. */}}
 {{- toYaml (merge (dict "httpGet" $get) (deepCopy .values) .defaults) -}}
 {{- end -}}
 
-{{/* Environment of the storage node: the memtable, and less memory for idempotency keys than the default, if its limit is small.
-Older releases refuse these settings, and their pods read the ConfigMap again when they restart during an upgrade. */}}
-{{- define "atoll.storageEnv" -}}
-{{- $store := dig "store" dict (.Values.storage.config | default dict) | default dict -}}
-{{- with $store.memtable_bytes -}}
-{{- $third := include "atoll.memoryPart" (dict "values" $.Values.storage "part" 3 "least" 262144) | default 134217728 -}}
-{{- if or (lt (int64 .) 262144) (gt (int64 .) (min (int64 $third) 134217728)) -}}
-{{- fail "storage.config.store.memtable_bytes must be a number of bytes from 262144 to 134217728, and at most a third of the memory limit" -}}
-{{- end -}}
-{{- end -}}
-{{- $env := list -}}
-{{- $keys := include "atoll.memoryPart" (dict "values" .Values.storage "part" 6 "least" 8388608) -}}
-{{- if and $keys (not $store.idempotency_bytes) (lt (int64 $keys) 268435456) -}}
-{{- $env = append $env (dict "name" "ATOLL_STORE__IDEMPOTENCY_BYTES" "value" $keys) -}}
-{{- end -}}
-{{- $memtable := include "atoll.memoryPart" (dict "values" .Values.storage "part" 12 "least" 262144) -}}
-{{- /* With a cache of the user's choice, the memtable follows the cache. */ -}}
-{{- $isSet := or (hasKey $store "memtable_bytes") (hasKey $store "cache_bytes") -}}
-{{- range .Values.storage.extraEnv -}}
-{{- $isSet = or $isSet (has .name (list "ATOLL_STORE__MEMTABLE_BYTES" "ATOLL_STORE__CACHE_BYTES")) -}}
-{{- end -}}
-{{- $isOldImage := regexMatch "^v?0[.][0-7]([.-]|$)" (toString .Values.image.tag) -}}
-{{- if and $memtable (not $isSet) (not $isOldImage) -}}
-{{- $env = append $env (dict "name" "ATOLL_STORE__MEMTABLE_BYTES" "value" (min (int64 $memtable) 134217728 | toString)) -}}
-{{- end -}}
-{{- if and $env (not .Values.existingConfigMap) -}}
-{{- toYaml $env -}}
-{{- end -}}
-{{- end -}}
-
-{{/* Environment of the membership agent: what differs from pod to pod, and what must stay out of the ConfigMap because
-pods of an older release read that again if they restart during an upgrade. */}}
+{{/* Environment of the membership agent: what differs from pod to pod. */}}
 {{- define "atoll.membershipEnv" -}}
 {{- $domain := include "atoll.peersDomain" . -}}
 - name: ATOLL_NAME
@@ -163,20 +132,4 @@ pods of an older release read that again if they restart during an upgrade. */}}
   value: $(ATOLL_NAME).{{ $domain }}:{{ int .Values.ports.membership }}
 - name: ATOLL_ADVERTISE__WORKER
   value: $(ATOLL_NAME).{{ $domain }}:{{ int .Values.ports.antiEntropy }}
-{{- $given := list }}
-{{- range .Values.membershipSvc.extraEnv }}{{ $given = append $given .name }}{{ end }}
-{{- $own := .Values.membershipSvc.config | default dict }}
-{{- if and .Values.membership.autoJoin (not .Values.existingConfigMap) }}
-{{- if not (or (has "ATOLL_SEED_DNS" $given) (hasKey $own "seed_dns")) }}
-{{- /* All pods are asked before a cluster is created, because the seeds may have lost their volumes together. */}}
-- name: ATOLL_SEED_DNS
-  value: {{ printf "%s:%d" $domain (int .Values.ports.membership) | quote }}
-{{- end }}
-{{- /* Images before 0.5 refuse this setting. */}}
-{{- $isOlder := regexMatch "^v?0\\.[0-4](\\.|$)" (toString .Values.image.tag) }}
-{{- if and (dig "autoReplace" true .Values.membership) (not $isOlder) }}
-- name: ATOLL_JOIN__REPLACE
-  value: "true"
-{{- end }}
-{{- end }}
 {{- end -}}

@@ -130,9 +130,9 @@ API keys: a client without one could pose as a host. */}}
 {{- include "atoll.encrypted" . | empty | ternary "http" "https" -}}
 {{- end -}}
 
-{{/* The Redis port; empty if disabled. With `--reuse-values` from an earlier chart, these values are missing. */}}
+{{/* The Redis port; empty if disabled. */}}
 {{- define "atoll.redisPort" -}}
-{{- if (.Values.redis).enabled -}}{{ int (default 7702 .Values.ports.redis) }}{{- end -}}
+{{- if .Values.redis.enabled -}}{{ int .Values.ports.redis }}{{- end -}}
 {{- end -}}
 
 {{/* The API key and CA for containers that run admin commands; empty if neither is required. With `mayLackSecrets`, the
@@ -188,14 +188,14 @@ tolerations:
 volumes:
   # Excludes the hosts' private key.
   - name: tls
-    {{- if include "atoll.trustBundle" . }}
+    {{- if .Values.tls.trustBundle.configMap }}
     configMap:
-      name: {{ include "atoll.trustBundle" . }}
+      name: {{ .Values.tls.trustBundle.configMap }}
       {{- if .mayLackSecrets }}
       optional: true
       {{- end }}
       items:
-        - key: {{ include "atoll.trustBundleKey" . }}
+        - key: {{ .Values.tls.trustBundle.key }}
           path: ca.crt
     {{- else }}
     secret:
@@ -209,15 +209,6 @@ volumes:
           path: ca.crt
     {{- end }}
 {{- end }}
-{{- end -}}
-
-{{/* The ConfigMap with the trusted CAs, if any, and its entry. Values that are reused from earlier releases lack both. */}}
-{{- define "atoll.trustBundle" -}}
-{{- dig "trustBundle" "configMap" "" .Values.tls -}}
-{{- end -}}
-
-{{- define "atoll.trustBundleKey" -}}
-{{- dig "trustBundle" "key" "ca.crt" .Values.tls -}}
 {{- end -}}
 
 {{/* Client ports of pods that survive a scale-down to replicaCount, comma-separated. */}}
@@ -304,7 +295,7 @@ silently disable TLS. */}}
 {{- end -}}
 {{- $signed := "(?m)^mode = .*$" -}}
 {{- if ne (regexFind $signed $old) (regexFind $signed $new) -}}
-{{- fail (printf "peerAuth.enabled %s; %s; to change it, stop all pods first: kubectl -n %s scale statefulset %s --replicas=0" $refuse $keep $.Release.Namespace (include "atoll.fullname" $)) -}}
+{{- fail (printf "peerAuth.enabled %s; %s; to change it, stop all pods first, as described in the chart's UPGRADING.md" $refuse $keep) -}}
 {{- end -}}
 {{- $partitions := "(?m)^partitions = .*$" -}}
 {{- if ne (regexFind $partitions $old) (regexFind $partitions $new) -}}
@@ -347,10 +338,9 @@ silently disable TLS. */}}
 {{/* Non-empty if the manifests must be right whatever runs in the cluster: with gitops.enabled, and whenever Helm has no
 cluster to ask. In that case every lookup is empty, whereas a cluster returns a list object even if it has no pods. */}}
 {{- define "atoll.gitops" -}}
-{{- $gitops := .Values.gitops | default dict -}}
-{{- if $gitops.enabled -}}
+{{- if .Values.gitops.enabled -}}
   true
-{{- else if not $gitops.inspect -}}
+{{- else if not .Values.gitops.inspect -}}
   {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "atoll.fullname" .) -}}
   {{- if not (or $set (lookup "v1" "Pod" .Release.Namespace "")) -}}true{{- end -}}
 {{- end -}}
@@ -364,7 +354,7 @@ cluster to ask. In that case every lookup is empty, whereas a cluster returns a 
 {{- end -}}
 {{- with $missing -}}
 {{- $advice := printf "set %s, or a sync could shrink the cluster or replace its secrets. If the release is running, first keep its Secrets as described under GitOps in the chart's README.md" (join ", " .) -}}
-{{- if ($.Values.gitops).enabled -}}
+{{- if $.Values.gitops.enabled -}}
 {{- fail (printf "gitops.enabled: %s" $advice) -}}
 {{- else -}}
 {{- fail (printf "the chart is rendered without access to the cluster: %s. To preview an install or upgrade, use --dry-run=server. To read the manifests without applying them, set gitops.inspect=true" $advice) -}}
@@ -374,8 +364,8 @@ cluster to ask. In that case every lookup is empty, whereas a cluster returns a 
 
 {{/* The Service for other regions serves the whole API, and usually has a public address. */}}
 {{- define "atoll.validateRegionLink" -}}
-{{- $link := .Values.regionLink | default dict -}}
-{{- if and $link.enabled (ne (toString $link.type) "ClusterIP") (not $link.allowInsecure) -}}
+{{- $link := .Values.regionLink -}}
+{{- if and $link.enabled (ne $link.type "ClusterIP") (not $link.allowInsecure) -}}
   {{- $generated := get (include "atoll.settings" . | fromYaml) "router.toml" -}}
   {{- $router := mergeOverwrite $generated (deepCopy .Values.router.config) -}}
   {{- $missing := list -}}
@@ -445,7 +435,7 @@ hints), then the agent. They are killed when the grace period ends. */ -}}
 docs/runbooks
 {{- end }}
 
-{{/* The name of the routers' Lease; empty without failover. Reused values of an older chart lack the section. */}}
+{{/* The name of the routers' Lease; empty without failover. */}}
 {{- define "atoll.lease" -}}
-{{- if dig "enabled" true (.Values.failover | default dict) -}}{{ include "atoll.fullname" . }}-serving{{- end -}}
+{{- if .Values.failover.enabled -}}{{ include "atoll.fullname" . }}-serving{{- end -}}
 {{- end -}}

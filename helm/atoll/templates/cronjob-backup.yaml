@@ -1,4 +1,4 @@
-{{- if (.Values.backup).enabled }}
+{{- if .Values.backup.enabled }}
 {{- $backup := .Values.backup }}
 {{- $fullname := include "atoll.fullname" . }}
 {{- if eq (empty $backup.location) (empty $backup.existingClaim) }}
@@ -6,7 +6,7 @@
 {{- end }}
 {{- $pod := include "atoll.helperPodSpec" . | fromYaml }}
 {{- $access := include "atoll.adminAccess" . | fromYaml }}
-{{- $env := concat ($access.env | default list) ($backup.extraEnv | default list) }}
+{{- $env := concat ($access.env | default list) $backup.extraEnv }}
 {{- $mounts := $access.volumeMounts | default list }}
 {{- $volumes := $pod.volumes | default list }}
 {{- range $name, $value := dict "AWS_ENDPOINT_URL" $backup.endpoint "AWS_REGION" $backup.region }}
@@ -55,7 +55,7 @@ spec:
         metadata:
           labels:
             {{- $labels := dict "app.kubernetes.io/component" "backup" (printf "%s-client" $fullname) "true" }}
-            {{- range $key, $value := merge $labels (include "atoll.selectorLabels" . | fromYaml) ($backup.podLabels | default dict) (include "atoll.labels" . | fromYaml) }}
+            {{- range $key, $value := merge $labels (include "atoll.selectorLabels" . | fromYaml) $backup.podLabels (include "atoll.labels" . | fromYaml) }}
             {{ $key }}: {{ $value | toString | quote }}
             {{- end }}
           {{- include "atoll.annotations" (dict "root" . "indent" 10 "extra" $backup.podAnnotations) }}

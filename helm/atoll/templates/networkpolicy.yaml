@@ -1,6 +1,6 @@
 {{- if .Values.networkPolicy.enabled }}
 {{- $policy := .Values.networkPolicy }}
-{{- $link := .Values.regionLink | default dict }}
+{{- $link := .Values.regionLink }}
 {{- $ports := .Values.ports }}
 {{- $release := include "atoll.selectorLabels" . | fromYaml }}
 apiVersion: networking.k8s.io/v1
@@ -99,7 +99,7 @@ spec:
     - ports:
         - {port: 443, protocol: TCP}
         - {port: 6443, protocol: TCP}
-      {{- with (.Values.failover).apiServerSelectors }}
+      {{- with .Values.failover.apiServerSelectors }}
       to:
         {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -107,7 +107,7 @@ spec:
     {{- if $link.enabled }}
     # The routers of the regions that `atoll region link` has linked.
     - ports:
-        {{- range $link.remotePorts | default (list ($link.port | default 7700)) }}
+        {{- range $link.remotePorts | default (list $link.port) }}
         - {port: {{ int . }}, protocol: TCP}
         {{- end }}
     {{- end }}

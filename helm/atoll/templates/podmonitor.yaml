@@ -25,10 +25,10 @@ spec:
       scheme: https
       tlsConfig:
         ca:
-          {{- if include "atoll.trustBundle" $ }}
+          {{- if $.Values.tls.trustBundle.configMap }}
           configMap:
-            name: {{ include "atoll.trustBundle" $ }}
-            key: {{ include "atoll.trustBundleKey" $ }}
+            name: {{ $.Values.tls.trustBundle.configMap }}
+            key: {{ $.Values.tls.trustBundle.key }}
           {{- else }}
           secret:
             name: {{ include "atoll.tlsName" $ }}

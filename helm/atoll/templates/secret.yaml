@@ -65,7 +65,7 @@ it. */}}
 {{- $year := mul 365 86400 }}
 {{- $now := now | unixEpoch | int64 }}
 {{- $renew := dig "metadata" "annotations" "atoll/renew-after" "0" $found | int64 }}
-{{- $extra := .Values.tls.extraNames | default list }}
+{{- $extra := .Values.tls.extraNames }}
 {{- $renamed := ne (join "," $extra) (dig "metadata" "annotations" "atoll/extra-names" "" $found) }}
 {{- if or (not (hasKey $data "tls.crt")) (and (hasKey $data "ca.key") (or $renamed (gt $now $renew))) }}
 {{- $ca := dict }}

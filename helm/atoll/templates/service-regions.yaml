@@ -1,6 +1,5 @@
-{{- $link := .Values.regionLink | default dict }}
+{{- $link := .Values.regionLink }}
 {{- if $link.enabled }}
-{{- $type := $link.type | default "LoadBalancer" }}
 # For other regions: the HTTP port of the routers, and never the Redis port.
 apiVersion: v1
 kind: Service
@@ -9,28 +8,28 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "atoll.labels" . | nindent 4 }}
-  {{- include "atoll.annotations" (dict "root" . "indent" 2 "extra" ($link.annotations | default dict)) }}
+  {{- include "atoll.annotations" (dict "root" . "indent" 2 "extra" $link.annotations) }}
 spec:
-  type: {{ $type }}
-  {{- if ne $type "ClusterIP" }}
+  type: {{ $link.type }}
+  {{- if ne $link.type "ClusterIP" }}
   # Keeps the address of the caller, which the network policy checks.
   externalTrafficPolicy: Local
   {{- end }}
-  {{- if and $link.sourceRanges (eq $type "LoadBalancer") }}
+  {{- if and $link.sourceRanges (eq $link.type "LoadBalancer") }}
   loadBalancerSourceRanges:
     {{- toYaml $link.sourceRanges | nindent 4 }}
   {{- end }}
   {{- with $link.ipFamilyPolicy }}
   ipFamilyPolicy: {{ . }}
   {{- end }}
-  {{- if and $link.loadBalancerClass (eq $type "LoadBalancer") }}
+  {{- if and $link.loadBalancerClass (eq $link.type "LoadBalancer") }}
   loadBalancerClass: {{ $link.loadBalancerClass | quote }}
   {{- end }}
   selector:
     {{- include "atoll.nodeLabels" . | nindent 4 }}
   ports:
     - name: http
-      port: {{ int ($link.port | default 7700) }}
+      port: {{ int $link.port }}
       targetPort: http
       protocol: TCP
       appProtocol: {{ include "atoll.scheme" . }}

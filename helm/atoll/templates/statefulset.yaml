@@ -19,7 +19,7 @@ spec:
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
-      partition: {{ int ($v.updateStrategy).partition }}
+      partition: {{ int $v.updateStrategy.partition }}
   selector:
     matchLabels:
       {{- toYaml $nodeLabels | nindent 6 }}
@@ -120,14 +120,13 @@ spec:
               "port" (dict "name" "storage" "number" $v.ports.storage)
               "metricsPort" (dict "name" "storage-metrics" "number" $v.ports.storageMetrics)
               "config" "storage.toml" "dataPath" "/var/lib/atoll/storage"
-              "env" (include "atoll.storageEnv" . | fromYamlArray)
               "mounts" (prepend $directMounts $secretMount)) | nindent 8 }}
       containers:
         {{- $routerEnv := list }}
         {{- $routerMounts := $authMounts }}
         {{- $readiness := dict }}
         {{- with include "atoll.lease" . }}
-        {{- /* Not in the ConfigMap: pods of an older release read that again if they restart during an upgrade. */}}
+        {{- /* Not in the ConfigMap, so that it also applies with existingConfigMap. */}}
         {{- $routerEnv = list (dict "name" "ATOLL_KUBERNETES_LEASE" "value" (printf "%s/%s" $.Release.Namespace .)) }}
         {{- $routerMounts = append $authMounts $accountMount }}
         {{- $readiness = dict "path" "/servingz/or-last-resort" "periodSeconds" 1 }}
@@ -179,7 +178,7 @@ spec:
         {{- end }}
         {{- if $v.tls.enabled }}
         - name: tls
-          {{- if include "atoll.trustBundle" . }}
+          {{- if $v.tls.trustBundle.configMap }}
           projected:
             defaultMode: 0400
             sources:
@@ -187,8 +186,8 @@ spec:
                   name: {{ include "atoll.tlsName" . }}
                   items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
               - configMap:
-                  name: {{ include "atoll.trustBundle" . }}
-                  items: [{key: {{ include "atoll.trustBundleKey" . }}, path: ca.crt}]
+                  name: {{ $v.tls.trustBundle.configMap }}
+                  items: [{key: {{ $v.tls.trustBundle.key }}, path: ca.crt}]
           {{- else }}
           secret:
             secretName: {{ include "atoll.tlsName" . }}
