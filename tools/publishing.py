@@ -32,7 +32,7 @@ VERBATIM = ("tools/publishing.py", "tests/deploy/test_publishing.py", "docs/rele
 WITH_ADDRESS = (CHART, CONTROL, NPM, PYPROJECT, POM, "docker/Dockerfile")
 WITH_RUNBOOK_LINKS = ("helm/atoll/rules/", "helm/atoll/dashboards/", "helm/atoll/templates/", "tests/deploy/rules_")
 # These may name the files of any release.
-WITH_OTHER_VERSIONS = (*VERBATIM, "tests/", "docs/upgrade-earlier.md", "helm/atoll/UPGRADING.md", "bench/README.md", "docs/performance.md")
+WITH_OTHER_VERSIONS = (*VERBATIM, "tests/", "helm/atoll/UPGRADING.md", "bench/README.md", "docs/performance.md")
 # An image, a package or a Maven artifact of this project, with its version.
 VERSIONED_NAME = re.compile(r"(?:\batoll(?:-client)?[:_-]|<artifactId>atoll-[\w-]+</artifactId>\s*<version>)(\d+\.\d+\.\d+)")
 
