@@ -161,6 +161,24 @@ const steps = [
     await refused(second, /another client has changed this key/);
     browser.forgive();
   }],
+  ['a file replaces the content, and not its type', async () => {
+    const customer = await edit({ bucket: 'carts', isMap: false }, 'uploaded');
+    await field('file').setInputFiles({ name: 'cart.txt', mimeType: 'text/plain', buffer: Buffer.from('{"book":5,"pen":1}') });
+    const stored = await save(customer, (await customer.read()).expiry);
+    assert.equal(stored.type, 'application/json');
+  }],
+  ['a merge is refused if a sibling has expired, and does not blame another client alone', async () => {
+    const put = (body, query, headers) => cluster.request(`/v1/kv/notes/pair?${query}`, { method: 'PUT', body, headers });
+    const first = await put('first', 'ttl_s=1h');
+    await put('second', 'ttl_s=1h');
+    await browser.openKeys('/notes/pair');
+    await browser.press('Merge');
+    await put('first', 'ttl_s=1', { 'X-Atoll-Context': first.headers.get('x-atoll-context') });
+    await cluster.until('expired', async () => (await cluster.request('/v1/kv/notes/pair')).status === 200);
+    await field('save').click();
+    await browser.sees('#editor-trouble', /Nothing is changed: a sibling has expired, or another client/);
+    browser.forgive();
+  }],
   ['a delete does to the writes of others what its dialog says', async () => {
     const rows = [
       ['notes', /Writes made after this page read the key are kept/, /written concurrently, and remains/, 200],
@@ -190,6 +208,19 @@ const steps = [
     for (let count = 0; count < 13; count += 1) await cluster.request('/v1/kv/notes/many', { method: 'PUT', body: String(count) });
     await browser.openKeys('/notes/many');
     await browser.sees('#key-answer .note', /1 further sibling not shown.*atoll get --json.*atoll put --context/);
+  }],
+  ['ages and expiries follow the clock of the cluster, whatever that of the browser says', async () => {
+    for (const hours of [3, -3]) {
+      const customer = await edit({ bucket: 'carts', isMap: false }, `clock${hours}`);
+      await page.evaluate((offsetMs) => {
+        Date.now = () => new Date().getTime() + offsetMs;
+      }, hours * 3_600_000);
+      await save(customer, (await customer.read()).expiry);
+      await browser.sees('.facts', /Written(\d+ min ?)?(\d+ s)? agoExpiresin (1 h|5\d min( \d+ s)?)ETag/);
+      await browser.press('Edit');
+      await browser.sees('#editor [name=expiry]', /unchanged \(in (1 h|5\d min( \d+ s)?)\)/);
+      await browser.sees('#freshness', /live$/);
+    }
   }],
 ];
 

@@ -67,7 +67,8 @@ async function slowHost() {
   const stutter = new Stutter(await cluster.pid(SLOW_HOST, 'storage-node'));
   undo = () => stutter.end();
 
-  await browser.tile('Nodes reachable').filter({ hasText: /host-2 is slow/ }).waitFor();
+  await browser.tile('Nodes reachable').filter({ hasText: /host-2 was slow/ }).waitFor();
+  await browser.sees('#alarms li', /host-2 was slow for its peers in the last 30 s/);
   await cell(SLOW_HOST, 'Reachable').filter({ hasText: /slow/ }).waitFor();
   await browser.sees('#ring-nodes li', /host-2.*slow/);
   // On a busy machine the other hosts pause too, and for a moment nobody may stand out.

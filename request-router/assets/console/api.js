@@ -29,6 +29,14 @@ export class Failure extends Error {
   }
 }
 
+// A `Date` header is rounded down to a second, and can be cached for another.
+const DATE_BEHIND_MS_MAX = 2000;
+
+let routerAheadMs = 0;
+
+// The time by the router's clock. The browser's clock is corrected as far as the responses contradict it.
+export const clusterNow = () => Date.now() + routerAheadMs;
+
 // Tells that the router has refused the API key in use, or wants one.
 export const refusals = new EventTarget();
 
@@ -40,6 +48,7 @@ export async function ask(path, { method = 'GET', headers = {}, json, body, acce
   const secret = key.get();
   if (secret) head.set('Authorization', `Bearer ${secret}`);
   if (json !== undefined) head.set('Content-Type', 'application/json');
+  const sentAt = Date.now();
   let response;
   try {
     response = await fetch(new URL(path, ROOT), {
@@ -55,6 +64,8 @@ export async function ask(path, { method = 'GET', headers = {}, json, body, acce
     if (error.name === 'TimeoutError') throw new Failure(`no response within ${TIMEOUT_MS / 1000} s`);
     throw new Failure('the router does not respond');
   }
+  const date = Date.parse(response.headers.get('Date'));
+  if (date) routerAheadMs = Math.max(date - Date.now(), Math.min(routerAheadMs, date + DATE_BEHIND_MS_MAX - sentAt));
   if (response.ok || response.status === 304 || response.status === 300 || accept.includes(response.status)) return response;
   if (response.status === 401 && secret === key.get()) refusals.dispatchEvent(new Event('refused'));
   throw await failure(response);
@@ -62,23 +73,15 @@ export async function ask(path, { method = 'GET', headers = {}, json, body, acce
 
 async function failure(response) {
   const { status } = response;
-  let problem = null;
-  try {
-    problem = await response.json();
-  } catch {
-    // Not a problem document, so probably from a proxy. Use the status.
-  }
+  // A response without a problem document is probably from a proxy. Then the status is all that is known.
+  const problem = await response.json().catch(() => null);
   const said = problem?.detail ?? problem?.title ?? response.statusText;
   return new Failure(said ? `${said} (${status}${problem?.code ? ` ${problem.code}` : ''})` : `status ${status}`, { status, code: problem?.code, problem });
 }
 
-export async function jsonOf(response) {
-  try {
-    return await response.json();
-  } catch {
-    throw new Failure('the response was interrupted or is not JSON', { status: response.status });
-  }
-}
+export const jsonOf = (response) => response.json().catch(() => {
+  throw new Failure('the response was interrupted or is not JSON', { status: response.status });
+});
 
 export const askJson = async (path, options) => jsonOf(await ask(path, options));
 

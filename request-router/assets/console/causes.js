@@ -64,7 +64,7 @@ function causes() {
   for (const problem of problems.slice(0, HOST_PROBLEMS_MAX)) add(`${problem.problem}-${problem.node}`, 'warn', problemWords(problem));
   if (problems.length > HOST_PROBLEMS_MAX) add('more', 'warn', [h('code', {}, 'atoll health'), ` lists all ${number(problems.length)} problems of hosts.`]);
   const slow = all.filter((node) => node.reachable && node.sight?.slow);
-  if (slow.length > 0) add('slow', 'warn', [h('b', {}, namesOf(slow)), ` ${verb(slow, 'is', 'are')} slow for ${verb(slow, 'its', 'their')} peers.`]);
+  if (slow.length > 0) add('slow', 'warn', [h('b', {}, namesOf(slow)), ` ${verb(slow, 'was', 'were')} slow for ${verb(slow, 'its', 'their')} peers in the last ${sources.peers.data.window_s} s.`]);
   const apart = sources.health.data?.clocks_apart_ms ?? 0;
   if (apart > CLOCKS_APART_MS) add('clocks', 'warn', [`Clocks differ by ${duration(apart)}: `, h('code', {}, 'atoll health'), ' names the host.']);
   for (const status of regions()) {

@@ -1,5 +1,6 @@
 // Charts over time. Their legend has the latest values in text, or those under the pointer.
 
+import { clusterNow } from './api.js';
 import { h, put, swatch } from './dom.js';
 
 // A chart begins with a minute, and grows to a quarter of an hour.
@@ -28,7 +29,7 @@ export class Trail {
 export function periodOf(trails) {
   const times = trails.flatMap(({ points }) => (points.length > 0 ? [points[0].at, points.at(-1).at] : []));
   const latest = Math.max(...times);
-  const end = Date.now() - latest < GAP_MS ? latest : Date.now();
+  const end = clusterNow() - latest < GAP_MS ? latest : clusterNow();
   return { end, span: Math.min(SPAN_MAX_MS, Math.max(SPAN_MIN_MS, end - Math.min(...times))) };
 }
 

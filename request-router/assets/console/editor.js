@@ -1,6 +1,6 @@
 // The form that creates an object, edits it, or replaces its siblings by one version.
 
-import { Failure } from './api.js';
+import { Failure, clusterNow } from './api.js';
 import { changeBetween } from './changes.js';
 import { VERBATIM, h, put } from './dom.js';
 import { bytes, duration, plural } from './format.js';
@@ -48,7 +48,7 @@ function metaOf(text) {
 
 function expiryChoices(found) {
   const kept = found && expiryOf(found);
-  const now = kept ? `in ${duration(Date.parse(kept) - Date.now())}` : 'never';
+  const now = kept ? `in ${duration(Date.parse(kept) - clusterNow())}` : 'never';
   return [['keep', found ? `${found.count > 1 ? 'with the last sibling' : 'unchanged'} (${now})` : 'bucket default'], ['never', 'never'], ['after', 'after …']];
 }
 
@@ -125,9 +125,9 @@ export class Editor {
   #update(changed) {
     const { fields } = this;
     const [type, file] = [this.#type, this.#file];
-    if (changed === fields.file && file) {
-      fields.contentType.value = file.type || (this.found ? this.version.contentType : 'application/octet-stream');
-      if (fields.key && /(^|\/)$/.test(fields.key.value)) fields.key.value += file.name;
+    if (changed === fields.file && file && !this.found) {
+      fields.contentType.value = file.type || 'application/octet-stream';
+      if (/(^|\/)$/.test(fields.key.value)) fields.key.value += file.name;
     }
     const shown = { plain: !type, text: Boolean(this.draft) && !file, ttl: fields.expiry.value === 'after', remark: Boolean(type || file || !this.draft) };
     for (const part of this.form.querySelectorAll('[data-part]')) part.hidden = !shown[part.dataset.part];

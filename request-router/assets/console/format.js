@@ -1,5 +1,6 @@
 // Numbers, sizes and times for people: units always stated, the exact value on hover.
 
+import { clusterNow } from './api.js';
 import { h } from './dom.js';
 
 const whole = new Intl.NumberFormat('en-US', { maximumFractionDigits: 0 });
@@ -44,19 +45,11 @@ export function duration(ms) {
 
 export const absolute = (at) => new Date(at).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'long' });
 
-// "34 s ago", with the moment itself on hover.
-export function ago(at, now = Date.now()) {
-  if (at === null || at === undefined) return 'never';
-  const moment = new Date(at);
-  return h('time', { datetime: moment.toISOString(), title: absolute(moment) }, `${duration(now - moment)} ago`);
-}
+const time = (at, words) => h('time', { datetime: new Date(at).toISOString(), title: absolute(at) }, words);
 
-// "in 59 min", with the moment itself on hover.
-export function expiry(at, now = Date.now()) {
-  if (!at) return 'never';
-  const moment = new Date(at);
-  return h('time', { datetime: moment.toISOString(), title: absolute(moment) }, `in ${duration(moment - now)}`);
-}
+// "34 s ago" and "in 59 min", with the moment itself on hover.
+export const ago = (at) => (at === null || at === undefined ? 'never' : time(at, `${duration(clusterNow() - new Date(at))} ago`));
+export const expiry = (at) => (at ? time(at, `in ${duration(new Date(at) - clusterNow())}`) : 'never');
 
 // Maximum names listed; the rest are counted.
 const NAMED_MAX = 4;

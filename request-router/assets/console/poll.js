@@ -1,7 +1,7 @@
 // Polled data sources, each with an interval and a timeout. Polling pauses while the page is hidden, and the
 // last response is kept with its age.
 
-import { Failure, ask, askJson, jsonOf } from './api.js';
+import { Failure, ask, askJson, clusterNow, jsonOf } from './api.js';
 
 // Longest pause after a failure, so that a recovery shows within seconds.
 const RETRY_MS = 2000;
@@ -60,14 +60,14 @@ export class Source {
 
   // Whether what is shown is older than it should be.
   get stale() {
-    return this.at !== null && this.needed && Date.now() - this.at > 3 * this.every + 3000;
+    return this.at !== null && this.needed && clusterNow() - this.at > 3 * this.every + 3000;
   }
 
   async #ask(turn) {
     try {
       const data = this.tagged ? await this.#askTagged() : await askJson(this.path);
       if (turn !== this.turn) return;
-      Object.assign(this, { data, at: Date.now(), error: null, failures: 0 });
+      Object.assign(this, { data, at: clusterNow(), error: null, failures: 0 });
     } catch (error) {
       if (turn !== this.turn) return;
       // Anything but a Failure is a bug in this page, and must be shown too.

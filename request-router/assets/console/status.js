@@ -1,5 +1,6 @@
 // The status bar, data freshness, and polling errors.
 
+import { clusterNow } from './api.js';
 import { away, causeList, namesOf } from './causes.js';
 import { NAMES, lacksAdmin, login, nodes, sources } from './cluster.js';
 import { h, put, state } from './dom.js';
@@ -40,13 +41,13 @@ function reachable(now) {
   const slow = (sources.peers.data?.nodes ?? []).filter((node) => node.slow);
   const missing = away(nodes().byId);
   if (now.nodes_reachable < now.nodes) return tile(label, value, missing.length > 0 ? `without ${namesOf(missing)}` : `${number(now.nodes - now.nodes_reachable)} unreachable`, 'warn');
-  if (slow.length > 0) return tile(label, value, h('a', { href: '#overview' }, slow.length === 1 ? `${slow[0].name} is slow` : `${number(slow.length)} are slow`), 'warn');
+  if (slow.length > 0) return tile(label, value, h('a', { href: '#overview' }, slow.length === 1 ? `${slow[0].name} was slow` : `${number(slow.length)} were slow`), 'warn');
   return tile(label, value, 'all of them');
 }
 
 function syncWords({ data, at }) {
   if (!data) return lacksAdmin() ? 'needs the scope admin' : null;
-  if (data.lag_ms !== undefined && data.lag_ms !== null) return `checked ${duration(Date.now() - at)} ago`;
+  if (data.lag_ms !== undefined && data.lag_ms !== null) return `checked ${duration(clusterNow() - at)} ago`;
   return data.silent ? `${plural(data.silent, 'worker')} not responding` : 'no full round yet';
 }
 
@@ -74,7 +75,7 @@ function freshness(failing) {
   if (document.hidden) return state('none', 'paused');
   const { health } = sources;
   if (health.at === null) return failing.length > 0 ? state('bad', 'no response') : state('wait', 'asking');
-  const age = Date.now() - health.at;
+  const age = clusterNow() - health.at;
   if (health.error || health.stale) return state('bad', `stale: ${duration(age)} old`);
   const late = failing[0] ?? Object.values(sources).find((source) => source.stale);
   return late ? state('warn', `live, but ${NAMES[late.name]}`) : state('ok', 'live');

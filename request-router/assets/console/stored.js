@@ -44,9 +44,9 @@ const ofResponse = ({ headers }, bytes) => version({
 });
 
 // One read: its `context`, and its `versions` with the latest first. `count` is larger than their
-// number if they are too large to fetch.
-export async function read(bucket, key) {
-  const path = `${objectPath(bucket, key)}?${PATIENCE}`;
+// number if they are too large to fetch. `confirmsAbsence`: it fails if the key may be on hosts that are down.
+export async function read(bucket, key, confirmsAbsence = false) {
+  const path = `${objectPath(bucket, key)}?${PATIENCE}${confirmsAbsence ? '&notfound_ok=false' : ''}`;
   const response = await ask(path, { accept: [404] });
   const { headers, status } = response;
   const found = {
@@ -132,14 +132,14 @@ export class Writer {
   // The read that a write builds on. Throws a Conflict if the content, or one of these `fields`, is not what was seen.
   async #reread(fields) {
     const { found } = this;
-    const now = await read(found.bucket, found.key);
+    const now = await read(found.bucket, found.key, found.count > 0);
     const content = ({ count, versions }) => JSON.stringify([count, versions.map((one) => [one.type, one.text ?? [...one.bytes], fields.map((name) => one[name])])]);
     const canMerge = now.count === 1 && Boolean(now.versions[0]?.type) && now.versions[0].type === found.versions[0]?.type;
     if (canMerge && this.merges) return { ...found, etag: '*' };
     if (content(now) === content(found)) return now;
     if (found.count === 0) throw new Conflict('this key exists');
     if (now.count === 0) throw new Conflict('the key has expired or was deleted since this page read it');
-    throw new Conflict('another client has changed this key since this page read it', canMerge);
+    throw new Conflict(`${now.count < found.count ? 'a sibling has expired, or ' : ''}another client has changed this key since this page read it`, canMerge);
   }
 
   async #write(parts, prepare) {
