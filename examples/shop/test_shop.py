@@ -323,7 +323,7 @@ def test_a_new_login_ends_the_earlier_session(tab, store, second):
     assert store.user_of(tab.cookies["shop_session"]) == second
 
 
-@pytest.mark.parametrize(("user", "line", "quantity"), [("rita", "yacht:<b>", 1), ("sam", "pen", -2)])
+@pytest.mark.parametrize(("user", "line", "quantity"), [("yachtsman", "yacht:<b>", 1), ("debtor", "pen", -2)])
 def test_a_line_that_is_not_for_sale_can_only_be_removed(tab, store, user, line, quantity):
     tab.post("/login", data={"user": user})
     press(tab, "add", "book")
