@@ -9,7 +9,10 @@ import { binary, mode, run, tools } from './script.mjs';
 
 const HOSTS = Number(mode);
 // `carts` has the default properties.
-const BUCKETS = { carts: null, sessions: ['--delete-wins'], audit: ['--w', 'all'], cache: ['--r', '1', '--w', 'any'], lenient: ['--notfound-ok', 'true'] };
+const BUCKETS = {
+  carts: null, sessions: ['--delete-wins'], audit: ['--w', 'all'], cache: ['--r', '1', '--w', 'any'], lenient: ['--notfound-ok', 'true'],
+  pair: ['--n', '2'], single: ['--n', '1', '--r', '1', '--w', '1', '--notfound-ok', 'true'],
+};
 const KINDS = { writes: 'written', 'reads of stored keys': 'stored', 'reads of missing keys': 'missing' };
 const REQUESTS_AT_ONCE = 8;
 // With the time of one request, a recovery then shows within five seconds.
@@ -78,9 +81,29 @@ async function compare(stopped, buckets = Object.keys(BUCKETS)) {
   await page.setViewportSize(DESKTOP);
 }
 
+// The path of a stored key that only the last host has.
+async function keyOfLastHost() {
+  for (const path of paths('single', 'stored')) {
+    const { list } = await cluster.json(`/v1/ring/preference?bucket=single&key=${path.split('/').at(-1)}`);
+    if (list[0].name === `host-${HOSTS}`) return path.replace('/v1/kv', '');
+  }
+  throw new Error('the last host has no partition');
+}
+
+async function editWhileStopping() {
+  await browser.openKeys(await keyOfLastHost());
+  await browser.press('Edit');
+  await cluster.dev('stop', String(HOSTS));
+  await browser.press('Save');
+  // Unlike a locator, this does not make the browser's operator try again.
+  const trouble = await page.waitForFunction(() => document.getElementById('editor-trouble').textContent);
+  assert.match(await trouble.jsonValue(), /^Nothing is changed: .*\(50[34] /);
+  await page.goto(`${browser.origin}/console/#overview`);
+}
+
 // The console's own host is the last to stop.
 const stopStep = (stopped) => [`the banner agrees with requests while ${stopped} of ${HOSTS} hosts are stopped`, async () => {
-  if (stopped > 0) await cluster.dev('stop', String(HOSTS + 1 - stopped));
+  if (stopped > 1) await cluster.dev('stop', String(HOSTS + 1 - stopped));
   await compare(stopped);
 }];
 
@@ -92,7 +115,9 @@ const steps = [
     }
     await page.goto(`${browser.origin}/console/#overview`);
   }],
-  ...Array.from({ length: HOSTS }, (_, stopped) => stopStep(stopped)),
+  stopStep(0),
+  ['an edit does not call a key deleted because its host has stopped', editWhileStopping],
+  ...Array.from({ length: HOSTS - 1 }, (_, index) => stopStep(index + 1)),
   ['without any host, the banner says only that the router does not respond, and the page keeps asking', async () => {
     await cluster.dev('stop', '1');
     await assert.rejects(real('carts'));
