@@ -91,6 +91,7 @@ pub use dynamo_core::operators::messages::top::{
 };
 pub use dynamo_core::operators::messages::upgrade::{ProcessState, ProcessUpgrade, UpgradeStatus};
 pub use dynamo_core::operators::messages::usage::{BucketEntry, BucketList};
+pub use dynamo_core::operators::store_status::StoreStatus;
 pub use dynamo_core::params::Regions;
 pub use dynamo_core::params::{BucketProps, Durability, Quorum, Reconciliation, WriteQuorum};
 pub use dynamo_core::regions::messages::RegionStatus;

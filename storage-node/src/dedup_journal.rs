@@ -21,6 +21,7 @@ use std::time::Duration;
 use bytes::{Buf, BufMut};
 use dynamo_core::id::{ActorId, KeyHash, NodeId, PutId};
 use dynamo_core::limits::PUT_ID_MEMORY_S;
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache, JournalEntry};
@@ -28,7 +29,6 @@ use dynamo_core::versions::record::fingerprint::Fingerprint;
 use service_kit::shutdown::Shutdown;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::engine::writer::StoreState;
 use crate::limits::DEDUP_JOURNAL_INTERVAL;
 use crate::node::Node;
 
@@ -92,7 +92,7 @@ impl DedupJournal {
             let (mut entries, now) =
                 (node.store.dedup_cache().take_journal(), node.clock.own_wall());
             // The space that a full disk has left is for deletes.
-            if node.store.state() != StoreState::Healthy {
+            if node.store.state() != StoreStatus::Healthy {
                 entries.clear();
             }
             if entries.is_empty() && !self.has_excess(now) {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use dynamo_core::membership::host_status::{HostStatus, is_overdue};
 use dynamo_core::operators::hosts::{Problem, diagnose};
 use dynamo_core::operators::messages::hosts::HostDocument;
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::regions::restore::DataStatus;
 use dynamo_core::time::Mono;
 use dynamo_core::wire::headers::{HOST_STATUS, IF_CURRENT};
@@ -13,7 +14,6 @@ use service_kit::header_name;
 use service_kit::http::error::{self, ErrorCode, Outcome};
 use service_kit::shutdown::Shutdown;
 
-use crate::engine::writer::StoreState;
 use crate::epoch::WriteFailure;
 use crate::limits::ADVERTISE_INTERVAL;
 use crate::metrics::{RequestEnd, RequestMetrics};
@@ -49,22 +49,23 @@ impl Node {
     }
 
     /// The state of the store in responses.
-    pub fn store_status(&self) -> &'static str {
+    pub fn store_status(&self) -> StoreStatus {
         if self.space.is_stalled() {
-            return "stalled";
+            return StoreStatus::Stalled;
         }
-        let state = match (self.store.state(), self.epochs.write_failure()) {
+        match (self.store.state(), self.epochs.write_failure()) {
             // Every read of a replica includes its hints.
-            (state, _) if state.serves_reads() && self.hints.fails_reads() => StoreState::Reopening,
-            (StoreState::Healthy, Some(WriteFailure::NoSpace)) => StoreState::Full,
-            (StoreState::Healthy, Some(WriteFailure::Other)) => StoreState::ReadOnly,
+            (state, _) if state.serves_reads() && self.hints.fails_reads() => {
+                StoreStatus::Reopening
+            }
+            (StoreStatus::Healthy, Some(WriteFailure::NoSpace)) => StoreStatus::Full,
+            (StoreStatus::Healthy, Some(WriteFailure::Other)) => StoreStatus::ReadOnly,
             // Both files are on one disk, and either may notice first.
-            (StoreState::Healthy, None) if self.hints.state() == StoreState::Full => {
-                StoreState::Full
+            (StoreStatus::Healthy, None) if self.hints.state() == StoreStatus::Full => {
+                StoreStatus::Full
             }
             (state, _) => state,
-        };
-        state.as_str()
+        }
     }
 
     /// The problems that neither the state of the store nor the ring shows.
@@ -105,7 +106,7 @@ impl Node {
         let silence = failing_since.map(|since| self.clock.mono().since(since)).unwrap_or_default();
         HostDocument {
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            store: self.store_status().to_owned(),
+            store: self.store_status(),
             store_obstacle: self.custody.obstacle(),
             conditions,
             store_id: Some(self.epochs.file().store_id),

@@ -16,7 +16,7 @@ use crate::engine::space::Space;
 use crate::last_copy::start::Start;
 use crate::metrics::Metrics;
 use crate::node_file::examine_node_file;
-use crate::service::STORE_READY;
+use crate::readiness::STORE_READY;
 
 type Context = ServiceContext<StorageConfig>;
 

@@ -7,7 +7,11 @@ use service_kit::shutdown::Shutdown;
 
 use crate::limits::{AGENT_RETRY, STORE_READY_GRACE};
 use crate::node::Node;
-use crate::service::STORE_READY;
+
+/// Readiness condition: the store serves reads. A store that accepts no writes, or on a full disk
+/// only deletes, is still ready. It can be read, and coordinators and routers send writes to other
+/// nodes. A store that has failed to reopen its files is not ready.
+pub(crate) const STORE_READY: &str = "store";
 
 /// Keeps readiness in step with the state of the store. After the store began empty, it records the
 /// new inventory and reports it to the agent at once.

@@ -4,6 +4,7 @@
 use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::params::Durability;
 use dynamo_core::replica::accept::{Accepted, Receiver, Refusal};
 use dynamo_core::replica::read::reply;
@@ -19,7 +20,6 @@ use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
 use service_kit::http::error::ErrorCode;
 
-use crate::engine::writer::StoreState;
 use crate::limits::REPLICA_ANSWER_BYTES_MAX;
 use crate::node::{Node, store_code};
 use crate::store::StoreError;
@@ -157,7 +157,7 @@ impl Node {
             is_replica: view.is_some_and(|view| self.takes(view, object)),
             is_behind: view.is_some_and(|v| v.is_behind(terms.senders_ring, terms.senders_buckets)),
             is_fenced: view.is_some_and(|view| self.check_fence(view, object.bucket()).is_err()),
-            is_full: [self.store.state(), self.hints.state()].contains(&StoreState::Full),
+            is_full: [self.store.state(), self.hints.state()].contains(&StoreStatus::Full),
         }
     }
 

@@ -52,16 +52,11 @@ use crate::peers::health::PeerHealth;
 use crate::peers::probe::Prober;
 use crate::peers::sender::Peers;
 use crate::possession::Possession;
-use crate::readiness::watch_store;
+use crate::readiness::{STORE_READY, watch_store};
 use crate::standing::{MEMBER_READY, Standing};
 use crate::store::hints::{HINTS_FILE, HintCaps, HintFile, HintStore};
 use crate::store::{RECORDS_FILE, Store};
 use crate::vault::Vault;
-
-/// Readiness condition: the store serves reads. A store that accepts no writes, or on a full disk
-/// only deletes, is still ready. It can be read, and coordinators and routers send writes to other
-/// nodes. A store that has failed to reopen its files is not ready.
-pub const STORE_READY: &str = "store";
 
 /// File in the data directory with the last ring that was seen.
 pub const RING_CACHE_FILE: &str = "ring.json";

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::messages::hosts::{HostDocument, HostProblem};
 use super::messages::operations::NodeReport;
+use super::store_status::StoreStatus;
 use crate::id::NodeId;
 use crate::limits::{AGENT_SILENCE_MS, REMOVED_NODES_ASKED_MAX};
 use crate::membership::cluster_view::{ClusterView, MemberStatus, NodeInfo};
@@ -175,10 +176,10 @@ pub fn diagnose(
         None if is_stated(&Problem::NoRing) => None,
         Some((MemberStatus::Candidate, _)) | None => Some(Problem::NotMember),
     };
-    let store = report.and_then(|report| match report.store.as_str() {
-        "healthy" => None,
-        "stalled" => Some(Problem::DiskStalled),
-        "full" => Some(Problem::DiskFull),
+    let store = report.and_then(|report| match report.store {
+        StoreStatus::Healthy => None,
+        StoreStatus::Stalled => Some(Problem::DiskStalled),
+        StoreStatus::Full => Some(Problem::DiskFull),
         _ => Some(Problem::StoreFailed),
     });
     let is_silent = report.is_some_and(|report| report.agent_silent_ms >= AGENT_SILENCE_MS);
@@ -313,9 +314,10 @@ impl<'a> Diagnosis<'a> {
 
 impl Finding<'_> {
     fn availability(&self) -> Availability {
-        match (self.problem, self.report.map(|report| report.store.as_str())) {
-            (Problem::StoreFailed, Some("reopening" | "quarantined")) => Availability::Down,
-            (problem, _) => problem.availability(),
+        let is_closed = self.report.is_some_and(|report| report.store.is_closed());
+        match self.problem {
+            Problem::StoreFailed if is_closed => Availability::Down,
+            problem => problem.availability(),
         }
     }
 

@@ -20,6 +20,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::store_status::StoreStatus;
 use crate::by_bucket::ByBucket;
 use crate::id::{NodeId, PartitionId};
 use crate::key::Bucket;
@@ -31,7 +32,7 @@ use crate::repair::messages::partition::PartitionsDocument;
 #[derive(Debug, Clone)]
 pub struct Witness {
     /// [`super::messages::hosts::HostDocument::store`].
-    pub store: String,
+    pub store: StoreStatus,
     /// [`crate::repair::messages::reap::HorizonResponse::can_vouch`].
     pub is_checked: bool,
     pub partitions: PartitionsDocument,
@@ -39,7 +40,7 @@ pub struct Witness {
 
 impl Witness {
     fn can_vouch(&self, view: &ClusterView) -> bool {
-        matches!(self.store.as_str(), "healthy" | "full")
+        self.store.takes_writes()
             && self.is_checked
             && self.partitions.ring == view.version()
             && self.partitions.check().is_ok()
@@ -153,7 +154,8 @@ impl Inquiry {
 
     /// After a cold start, one absent host keeps the age checks of all others from ending.
     fn without_witness(&self, view: &ClusterView, witnesses: &Witnesses) -> Obstacle {
-        let is_checking = witnesses.values().any(|it| it.store == "healthy" && !it.is_checked);
+        let is_checking =
+            witnesses.values().any(|it| it.store == StoreStatus::Healthy && !it.is_checked);
         let mut others = view.nodes().filter(|node| node.id != self.me && node.status.may_hold());
         match others.find(|node| !witnesses.contains_key(&node.id)) {
             Some(absent) if is_checking => Obstacle::AgeUnchecked(absent.name.clone()),

@@ -3,6 +3,7 @@
 //! | module | subject |
 //! |---|---|
 //! | [`hosts`], `remedies` | the problems that keep a host from doing its job; what to do about each |
+//! | [`store_status`] | the operations that a store accepts |
 //! | [`health`] | the partitions that have all their copies, and those that do not |
 //! | [`impact`] | the reads and writes that fail |
 //! | [`stopping`] | the nodes that may stop now |
@@ -29,6 +30,7 @@ mod remedies;
 pub mod replacement;
 pub mod size;
 pub mod stopping;
+pub mod store_status;
 pub mod survey;
 pub mod upgrade;
 pub mod usage;

@@ -2,8 +2,9 @@
 //! find out if a node is back.
 
 use dynamo_core::id::NodeId;
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::requests::failure_detector::FailureKind;
-use serde_json::Value;
+use serde::Deserialize;
 use service_kit::peer::probes::Probes;
 use service_kit::peer::{NotSentReason, PeerError, PeerRequest};
 
@@ -12,6 +13,15 @@ use crate::state::App;
 
 /// The route for pings at storage nodes.
 pub(crate) const PING: &str = "/v1/ping";
+
+/// The state of the store in the response to a ping, if that has one.
+pub(crate) fn store_status(body: &[u8]) -> Option<StoreStatus> {
+    #[derive(Deserialize)]
+    struct Ping {
+        store: StoreStatus,
+    }
+    serde_json::from_slice::<Ping>(body).ok().map(|ping| ping.store)
+}
 
 /// The reason for a ping.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,8 +66,7 @@ async fn ping(app: &App, node: NodeId) -> Result<bool, FailureKind> {
     let request = PeerRequest::get(address, PING, PROBE_TIMEOUT).to(node);
     let error = match app.peers.call(request).await {
         Ok(response) if response.status.is_success() => {
-            let document: Value = serde_json::from_slice(&response.body).unwrap_or_default();
-            return Ok(document["store"].as_str().is_none_or(|state| state == "healthy"));
+            return Ok(store_status(&response.body).is_none_or(|it| it == StoreStatus::Healthy));
         }
         Ok(_) => return Err(FailureKind::ConnectionLost),
         Err(error) => error,

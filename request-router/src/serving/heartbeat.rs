@@ -11,17 +11,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::{MemberStatus, NodeInfo};
+use dynamo_core::operators::store_status::StoreStatus;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
-use serde_json::Value;
 use service_kit::http::error::ErrorCode;
 use service_kit::peer::{PeerClient, PeerRequest, PeerResponse};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::http::REQUIRE_SERVING;
-use crate::dispatch::probe::PING;
+use crate::dispatch::probe::{PING, store_status};
 use crate::limits::{
     HEARTBEAT_INTERVAL_TICKS, HEARTBEAT_LOST_TICKS, HEARTBEAT_NODES_MAX, HEARTBEAT_RECENT_TICKS,
     HEARTBEAT_TICK, HEARTBEAT_TIMEOUT,
@@ -220,8 +220,7 @@ fn request(node: NodeId, address: &str) -> PeerRequest<'_> {
 fn storage_pulse(response: PeerResponse) -> Pulse {
     match response.into_success() {
         Ok(response) => {
-            let document: Value = serde_json::from_slice(&response.body).unwrap_or_default();
-            let is_closed = matches!(document["store"].as_str(), Some("reopening" | "quarantined"));
+            let is_closed = store_status(&response.body).is_some_and(StoreStatus::is_closed);
             if is_closed { Pulse::Missed } else { Pulse::Alive }
         }
         // Moving clients to another router would not relieve the node.

@@ -7,6 +7,7 @@ use dynamo_core::limits::{PEER_SIGHT_WINDOW_S, TREE_LEAF_BITS};
 use dynamo_core::operators::messages::load::LoadDocument;
 use dynamo_core::operators::messages::peers::PeersDocument;
 use dynamo_core::operators::messages::upgrade::ProcessVersion;
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::WallMs;
@@ -28,8 +29,7 @@ pub struct PingDocument {
     pub incarnation: Incarnation,
     /// The ring in use.
     pub ring: Option<RingVersion>,
-    /// `healthy`, `full`, `stalled`, `read_only`, `reopening` or `quarantined`.
-    pub store: String,
+    pub store: StoreStatus,
     /// The result of `/readyz`.
     #[serde(default)]
     pub ready: bool,
@@ -39,10 +39,9 @@ pub struct PingDocument {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct StoreDocument {
     pub store_id: StoreId,
-    /// `healthy`, `full`, `stalled`, `read_only`, `reopening` or `quarantined`.
-    pub state: String,
+    pub state: StoreStatus,
     /// The state of the hint file.
-    pub hints_state: String,
+    pub hints_state: StoreStatus,
     /// The actor epoch.
     pub epoch: u64,
     /// Records, tombstones included. Absent while they cannot be read.
@@ -94,7 +93,7 @@ pub async fn ping(
         cluster: file.cluster_id,
         incarnation: file.incarnation,
         ring: node.view.load().as_deref().map(|view| view.version()),
-        store: node.store_status().to_owned(),
+        store: node.store_status(),
         ready: node.standing.is_ready(),
     }))
 }
@@ -106,8 +105,8 @@ pub async fn store(State(api): State<Api>) -> Json<StoreDocument> {
     let tree = node.store.tree_stats();
     Json(StoreDocument {
         store_id: node.epochs.file().store_id,
-        state: node.store_status().to_owned(),
-        hints_state: node.hints.state().as_str().to_owned(),
+        state: node.store_status(),
+        hints_state: node.hints.state(),
         epoch: node.epochs.actor().epoch,
         records: stats.records,
         queue: stats.queue,
@@ -137,7 +136,7 @@ pub async fn peers(State(api): State<Api>) -> Json<PeersDocument> {
     let nodes = view.iter().flat_map(|view| view.nodes());
     let others = nodes.filter(|info| info.id != node.me && info.status.may_hold());
     let peers = node.health.sights(others.map(|info| info.id));
-    let store = node.store_status().to_owned();
+    let store = node.store_status();
     Json(PeersDocument { node: node.me, window_s: PEER_SIGHT_WINDOW_S, store, peers })
 }
 

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::merkle::Leaf;
 use service_kit::shutdown::Shutdown;
 use tokio::time::Instant;
 
-use crate::engine::writer::StoreState;
 use crate::limits::{SCRUB_RETRY, SCRUB_STEP_LEAVES, SLICE_WAIT_MAX};
 use crate::node::Node;
 use crate::store::scrub::{ScrubReport, ScrubStep};
@@ -39,7 +39,7 @@ impl Schedule {
 pub async fn run(node: Arc<Node>, interval: Duration, shutdown: Shutdown) {
     let mut schedule = Schedule::new(interval, Instant::now());
     while !shutdown.is_requested() {
-        let step = node.store.next_scrub().filter(|_| node.store.state() == StoreState::Healthy);
+        let step = node.store.next_scrub().filter(|_| node.store.state() == StoreStatus::Healthy);
         let Some(step) = step else {
             tokio::select! {
                 () = shutdown.requested() => {}

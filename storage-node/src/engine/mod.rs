@@ -11,7 +11,7 @@
 //! | `timed` | reads, writes and syncs that have not returned |
 //! | [`writer`], `queue` | one writer for each file, group commit, behaviour after failures |
 //! | `readers` | threads that wait for the disk in place of requests and the writer |
-//! | [`state`], [`space`] | the state of a file; free space on the disk |
+//! | [`space`] | free space on the disk |
 //! | [`compaction`] | returning free space to the file system |
 //! | `aside`, [`custody`] | damaged files, kept under another name; the consent that a store of records needs for that |
 //!
@@ -30,7 +30,6 @@ pub mod compaction;
 pub mod custody;
 pub mod error;
 pub mod space;
-pub mod state;
 pub mod writer;
 
 pub(crate) mod aside;

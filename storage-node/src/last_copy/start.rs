@@ -14,6 +14,7 @@ use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::messages::ring::RING_PATH;
 use dynamo_core::operators::hosts::Problem as HostProblem;
 use dynamo_core::operators::messages::hosts::{HOST_PATH, HostDocument};
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
 use prometheus::Registry;
 use service_kit::disk::damage::{Diagnosis, Failures, probe};
@@ -39,7 +40,6 @@ use crate::data_dir::{OpenError, put_aside};
 use crate::engine::aside::files_aside;
 use crate::engine::custody::Custody;
 use crate::engine::space::is_full;
-use crate::engine::state::StoreState;
 use crate::metrics::Metrics;
 use crate::node_file::NodeFileError;
 use crate::store::{EngineError, RECORDS_FILE};
@@ -137,13 +137,13 @@ impl Start {
         }
         let problem = metrics.host_problem.with_label_values(&[HostProblem::StoreFailed.as_str()]);
         problem.set(1);
-        metrics.records_file.state.set(StoreState::Reopening as i64);
+        metrics.records_file.state.set(StoreStatus::Reopening as i64);
         let stop = context.shutdown.child();
         self.start_custodian(context, me, &stop)?;
         let opened = context.serve_api_during(self.routes(context, me)?.into(), opening).await;
         stop.request();
         problem.set(0);
-        metrics.records_file.state.set(StoreState::Healthy as i64);
+        metrics.records_file.state.set(StoreStatus::Healthy as i64);
         opened
     }
 
@@ -203,7 +203,7 @@ fn not_open() -> Problem {
 async fn host(State(start): State<Arc<Start>>) -> Json<HostDocument> {
     Json(HostDocument {
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        store: StoreState::Reopening.as_str().to_owned(),
+        store: StoreStatus::Reopening,
         store_obstacle: start.custody.obstacle(),
         ..HostDocument::default()
     })

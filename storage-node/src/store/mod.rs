@@ -65,6 +65,7 @@ use dynamo_core::class::Class;
 use dynamo_core::id::KeyHash;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::params::Durability;
 use dynamo_core::repair::merkle::{Prefix, TreeDigest};
 use dynamo_core::repair::messages::tree::TreeState;
@@ -91,7 +92,7 @@ use self::tree::{Opened, TreeKeeper, TreeStats};
 use self::watchers::Watchers;
 use crate::engine::Engine;
 use crate::engine::timed::Ages;
-use crate::engine::writer::{JobOptions, Location, Queued, StoreState, Writer, WriterParts};
+use crate::engine::writer::{JobOptions, Location, Queued, Writer, WriterParts};
 use crate::epoch::EpochKeeper;
 use crate::limits::{BACKGROUND_CHECKPOINT_TICK, BACKGROUND_CHECKPOINT_WAIT};
 use crate::limits::{SCAN_BYTES_MAX, SCAN_ROWS_MAX, SIZE_SAMPLE_BYTES_MAX, SIZE_SAMPLE_ROWS};
@@ -113,7 +114,7 @@ pub struct ScanPage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoreStats {
     /// The state of the file, which tells if the store accepts writes.
-    pub state: StoreState,
+    pub state: StoreStatus,
     /// Records, tombstones included; `None` while they cannot be read.
     pub records: Option<u64>,
     /// Jobs waiting for the writer.
@@ -389,7 +390,7 @@ impl Store {
     }
 
     /// The state of the main file.
-    pub fn state(&self) -> StoreState {
+    pub fn state(&self) -> StoreStatus {
         self.writer.state()
     }
 
@@ -405,7 +406,7 @@ impl Store {
     }
 
     /// Changes of the state.
-    pub fn watch_state(&self) -> watch::Receiver<StoreState> {
+    pub fn watch_state(&self) -> watch::Receiver<StoreStatus> {
         self.writer.watch()
     }
 

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::{NodeId, StoreId};
 use crate::membership::capacity::Disk;
 use crate::operators::messages::operations::NodeReport;
+use crate::operators::store_status::StoreStatus;
 
 /// `GET` at a storage node; returns a [`HostDocument`].
 pub const HOST_PATH: &str = "/v1/host";
@@ -17,8 +18,8 @@ pub const HOSTS_PATH: &str = "/v1/cluster/hosts";
 pub struct HostDocument {
     /// The version of its storage node.
     pub version: String,
-    /// `healthy`, `full`, `stalled`, `read_only`, `reopening` or `quarantined`.
-    pub store: String,
+    /// The state of its store.
+    pub store: StoreStatus,
     /// The reason why it keeps damaged files that it would be better off without, and the remedy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store_obstacle: Option<String>,

@@ -15,6 +15,7 @@ use crate::limits::{
     HEDGE_DELAY_MS_MAX, PEER_SIGHT_MESSAGES_MIN, PEER_SLOW_FACTOR, PEER_SLOW_STRIKES,
 };
 use crate::operators::messages::operations::NodeReport;
+use crate::operators::store_status::StoreStatus;
 use crate::requests::failure_detector::{FailureDetector, PeerState};
 
 /// `GET` at a storage node; returns a [`PeersDocument`].
@@ -68,8 +69,8 @@ pub struct PeersDocument {
     pub node: NodeId,
     /// Length of the measured time in seconds, at most.
     pub window_s: u64,
-    /// The state of its own store: `healthy`, or the reason why it takes no values.
-    pub store: String,
+    /// The state of its own store.
+    pub store: StoreStatus,
     /// The peers that it has measured, by node.
     pub peers: Vec<PeerSight>,
 }
@@ -97,10 +98,9 @@ pub struct NodeSight {
     pub p99_us: Option<u64>,
     /// True if it is much slower than the other nodes, or if most peers avoid it.
     pub slow: bool,
-    /// The state of its store: `healthy`, or the reason why it takes no values. Absent if it does
-    /// not respond.
+    /// The state of its store. Absent if it does not respond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub store: Option<String>,
+    pub store: Option<StoreStatus>,
 }
 
 /// Measurements of all nodes by their peers.
@@ -153,7 +153,7 @@ impl NodeSight {
             p50_us: enough(PEER_SLOW_STRIKES.into()).filter_map(|sight| sight.p50_us).min(),
             p99_us: enough(PEER_SIGHT_MESSAGES_MIN).filter_map(|sight| sight.p99_us).min(),
             slow: false,
-            store: report.report.as_ref().map(|document| document.store.clone()),
+            store: report.report.as_ref().map(|document| document.store),
         }
     }
 }
@@ -188,7 +188,7 @@ mod tests {
         let report = said.map(|said| PeersDocument {
             node: NodeId(node),
             window_s: 30,
-            store: "healthy".to_owned(),
+            store: StoreStatus::Healthy,
             peers: said.iter().map(sight).collect(),
         });
         let reachable = report.is_some();

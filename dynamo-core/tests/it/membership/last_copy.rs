@@ -9,9 +9,10 @@ use dynamo_core::operators::last_copy::Obstacle::{
 };
 use dynamo_core::operators::last_copy::Step::{Delete, SetAside};
 use dynamo_core::operators::last_copy::{Inquiry, Obstacle, Witness, Witnesses};
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::ring::RingVersion;
 
-use self::Peer::{Checking, Emptied, Failing, Full, OtherRing, Serving, Silent};
+use self::Peer::{Checking, Emptied, Failing, Full, Later, OtherRing, Serving, Silent};
 use crate::membership::cluster::{at_rest, inventory, on_host, with_n};
 use crate::membership::support::node;
 
@@ -27,6 +28,8 @@ enum Peer {
     Full,
     Silent,
     Failing,
+    /// Its store is in a state of a later release.
+    Later,
     /// Its age check has not ended.
     Checking,
     /// It is still advertised as a holder.
@@ -46,12 +49,13 @@ fn witnesses(view: &ClusterView, peers: &[Peer]) -> Witnesses {
             partitions.ring = RingVersion::default();
         }
         let store = match peer {
-            Full => "full",
-            Failing => "read_only",
-            _ => "healthy",
+            Full => StoreStatus::Full,
+            Failing => StoreStatus::ReadOnly,
+            Later => StoreStatus::Unknown,
+            _ => StoreStatus::Healthy,
         };
         let is_checked = *peer != Checking;
-        (node(index), Witness { store: store.to_owned(), is_checked, partitions })
+        (node(index), Witness { store, is_checked, partitions })
     };
     (1..).zip(peers).filter(|(_, peer)| **peer != Silent).map(witness).collect()
 }
@@ -69,7 +73,7 @@ fn files_are_given_up_only_while_others_vouch() {
         (vec![Serving, Serving], Ok(()), Ok(())),
         (vec![Full, Full], Ok(()), Ok(())),
     ];
-    for peer in [Silent, Failing, Checking, Emptied, OtherRing] {
+    for peer in [Silent, Failing, Later, Checking, Emptied, OtherRing] {
         rows.push((vec![Serving, peer], after("n2"), Ok(())));
         let all = cluster(2, 3).partitions().iter().count();
         let refusal = Err(if peer == Emptied { Unvouched(all) } else { NoWitness });

@@ -21,6 +21,7 @@ use dynamo_core::limits::PROBE_TIMEOUT_MS;
 use dynamo_core::limits::{LOAD_WINDOWS_S, PEER_SIGHT_WINDOW_S};
 use dynamo_core::operators::messages::load::{LOAD_PATH, LoadDocument, LoadWindow};
 use dynamo_core::operators::messages::peers::{PEERS_PATH, PeerSight, PeersDocument};
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::params::Durability;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::PutCommand;
@@ -265,7 +266,7 @@ async fn peers(State(node): State<Arc<Node>>) -> axum::Json<PeersDocument> {
         std::future::pending::<()>().await;
     }
     let peers = node.sights.lock().unwrap().clone();
-    let store = "healthy".to_owned();
+    let store = StoreStatus::Healthy;
     axum::Json(PeersDocument { node: node.id, window_s: PEER_SIGHT_WINDOW_S, store, peers })
 }
 

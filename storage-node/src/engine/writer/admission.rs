@@ -8,9 +8,10 @@
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use dynamo_core::operators::store_status::StoreStatus;
+
 use super::super::error::{EngineError, StoreError};
 use super::super::space::{Level, Metered, Shortage, bytes_of_job};
-use super::super::state::StoreState;
 use super::WriteJob;
 use super::commits::Loop;
 use crate::limits::SPACE_COMMIT_BYTES;
@@ -75,7 +76,7 @@ impl Loop {
 
     fn show_level(&self, level: Level) {
         let state = self.shared.state();
-        let next = if level == Level::Ample { StoreState::Healthy } else { StoreState::Full };
+        let next = if level == Level::Ample { StoreStatus::Healthy } else { StoreStatus::Full };
         if state.takes_writes() && state != next {
             self.shared.set_state(next);
         }

@@ -36,6 +36,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
 use dynamo_core::id::KeyHash;
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::time::Mono;
 use parking_lot::Mutex;
 use service_kit::time::Clock;
@@ -56,7 +57,6 @@ pub(crate) use self::closure::{JobOptions, Queued, job};
 #[cfg(test)]
 pub(crate) use self::renewal::RenewStep;
 pub(crate) use self::renewal::{ReplacementPolicy, SuspectedDamage};
-pub use super::state::StoreState;
 
 /// One change of the file, from the request to the response.
 pub(crate) trait WriteJob: Send {
@@ -174,7 +174,7 @@ impl std::fmt::Debug for Writer {
 struct WriterState {
     queue: Queue<Box<dyn WriteJob>>,
     state: AtomicU8,
-    watch: watch::Sender<StoreState>,
+    watch: watch::Sender<StoreStatus>,
     /// See [`Writer::reopen_failure`]. A change of `state` follows each change.
     reopen_failure: Mutex<Option<String>>,
     space: Arc<Space>,
@@ -203,11 +203,11 @@ impl WriterState {
         }
     }
 
-    fn state(&self) -> StoreState {
-        StoreState::from_number(self.state.load(Ordering::Acquire))
+    fn state(&self) -> StoreStatus {
+        StoreStatus::from_number(self.state.load(Ordering::Acquire))
     }
 
-    fn set_state(&self, state: StoreState) {
+    fn set_state(&self, state: StoreStatus) {
         self.state.store(state as u8, Ordering::Release);
         self.metrics.state.set(i64::from(state as u8));
         self.watch.send_replace(state);
@@ -224,8 +224,8 @@ impl WriterState {
     /// The reason why a job is refused now; `None` if it is not.
     fn refusal(&self, job: &dyn WriteJob) -> Option<StoreError> {
         match self.state() {
-            StoreState::Healthy => None,
-            StoreState::Full => {
+            StoreStatus::Healthy => None,
+            StoreStatus::Full => {
                 let room = match self.space.level() {
                     Level::Ample => true,
                     Level::Low => !job.adds_values(),
@@ -233,7 +233,7 @@ impl WriterState {
                 };
                 (!room).then_some(StoreError::Full)
             }
-            StoreState::ReadOnly | StoreState::Reopening | StoreState::Quarantined => {
+            _ => {
                 // A full disk is reported as such. All other reasons are reported as unavailable.
                 let full = self.space.level() == Level::Exhausted;
                 Some(if full { StoreError::Full } else { StoreError::Unavailable })
@@ -247,8 +247,8 @@ impl Writer {
     pub(crate) fn start(parts: WriterParts) -> std::io::Result<Self> {
         let shared = Arc::new(WriterState {
             queue: Queue::new(STORE_QUEUE_MAX, STORE_QUEUE_BYTES_MAX),
-            state: AtomicU8::new(StoreState::Healthy as u8),
-            watch: watch::channel(StoreState::Healthy).0,
+            state: AtomicU8::new(StoreStatus::Healthy as u8),
+            watch: watch::channel(StoreStatus::Healthy).0,
             reopen_failure: Mutex::default(),
             space: Arc::clone(&parts.home.space),
             checking: AtomicBool::new(false),
@@ -304,7 +304,7 @@ impl Writer {
     }
 
     /// The current state of the file.
-    pub(crate) fn state(&self) -> StoreState {
+    pub(crate) fn state(&self) -> StoreStatus {
         self.shared.state()
     }
 
@@ -314,7 +314,7 @@ impl Writer {
     }
 
     /// Changes of the state.
-    pub(crate) fn watch(&self) -> watch::Receiver<StoreState> {
+    pub(crate) fn watch(&self) -> watch::Receiver<StoreStatus> {
         self.shared.watch.subscribe()
     }
 

@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::time::Mono;
 use service_kit::disk::damage::{Diagnosis, Failures, Symptom};
 
@@ -12,7 +13,6 @@ use super::super::custody::Custody;
 use super::super::error::{EngineError, StoreError};
 use super::super::redb_engine::RedbEngine;
 use super::super::space::Level;
-use super::super::state::StoreState;
 use super::WriteJob;
 use super::admission::Flush;
 use super::commits::Loop;
@@ -137,7 +137,7 @@ impl Loop {
     }
 
     fn break_off(&mut self, error: EngineError) {
-        self.shared.set_state(StoreState::ReadOnly);
+        self.shared.set_state(StoreStatus::ReadOnly);
         // Unsynced writes may be lost. Replicas may have writes that this node lost with the failed
         // commit. So the epoch ends before any job is answered.
         (self.on_failure)();
@@ -174,7 +174,7 @@ impl Loop {
             if std::mem::replace(&mut needs_space, true) && !self.await_space() {
                 return false;
             }
-            self.shared.set_state(StoreState::Reopening);
+            self.shared.set_state(StoreStatus::Reopening);
             self.shared.metrics.reopens.inc();
             match self.open_again() {
                 Ok(()) if self.shared.space.check_now() == Level::Exhausted => full = true,
@@ -195,7 +195,7 @@ impl Loop {
                     if full {
                         self.shared.space.ran_out(self.clock.mono());
                     }
-                    self.shared.set_state(StoreState::ReadOnly);
+                    self.shared.set_state(StoreStatus::ReadOnly);
                 }
             }
         }
@@ -221,14 +221,14 @@ impl Loop {
 
     /// Reopens the file for reads only, since the disk may stay full for long.
     fn read_on(&mut self) {
-        self.shared.set_state(StoreState::Reopening);
+        self.shared.set_state(StoreStatus::Reopening);
         self.dismiss_case();
         match self.engine.reopen_for_reads() {
             Ok(()) => self.commit_hook.reopened(self.engine.as_ref()),
             // A copy-on-write file system may have no room even to open the file.
             Err(error) => tracing::error!(%error, "the store cannot be read until it has space"),
         }
-        self.shared.set_state(StoreState::ReadOnly);
+        self.shared.set_state(StoreStatus::ReadOnly);
     }
 
     /// Opens the file, and checks it if damage is suspected. Opening writes and syncs, so an open
@@ -309,7 +309,7 @@ impl Loop {
         self.recovery.check = false;
         let level = self.shared.space.check(now);
         let room = level == Level::Ample;
-        self.shared.set_state(if room { StoreState::Healthy } else { StoreState::Full });
+        self.shared.set_state(if room { StoreStatus::Healthy } else { StoreStatus::Full });
     }
 
     /// Replaces the damaged file by an empty one. False if the writer must end.
@@ -317,7 +317,7 @@ impl Loop {
         tracing::error!(why, "the store's file cannot be used and is replaced by an empty one");
         self.dismiss_case();
         self.shared.metrics.quarantines.inc();
-        self.shared.set_state(StoreState::Quarantined);
+        self.shared.set_state(StoreStatus::Quarantined);
         self.replacement.forget();
         self.engine.abandon();
         self.engine.discard();

@@ -3,6 +3,7 @@
 use std::sync::Mutex;
 
 use bytes::Bytes;
+use dynamo_core::operators::store_status::StoreStatus;
 use prometheus::Registry;
 use test_support::wait;
 
@@ -166,7 +167,7 @@ fn a_file_that_stays_damaged_is_replaced() {
     let (writer, metrics) = start(Arc::default());
     wait::until(|| {
         let is_replaced =
-            metrics.records_file.quarantines.get() > 0 && writer.state() == StoreState::Healthy;
+            metrics.records_file.quarantines.get() > 0 && writer.state() == StoreStatus::Healthy;
         if !is_replaced {
             writer.check();
         }
@@ -183,7 +184,7 @@ fn a_file_that_cannot_be_set_aside_stays_out_of_use() {
     let (writer, metrics) = start(engine);
     wait::until(|| {
         writer.check();
-        writer.state() == StoreState::Quarantined
+        writer.state() == StoreStatus::Quarantined
     });
     writer.check();
     assert_eq!(metrics.records_file.quarantines.get(), 1);

@@ -20,6 +20,7 @@ use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::HINT_BATCH_MAX;
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::replica::accept::has_values;
 use dynamo_core::time::{Mono, WallMs};
@@ -36,9 +37,7 @@ use crate::engine::KeyRange;
 use crate::engine::error::{EngineError, StoreError};
 use crate::engine::readers::{Readers, Urgency};
 use crate::engine::timed::Ages;
-use crate::engine::writer::{
-    JobOptions, Location, NoHook, Queued, StoreState, Writer, WriterParts,
-};
+use crate::engine::writer::{JobOptions, Location, NoHook, Queued, Writer, WriterParts};
 use crate::engine::{Engine, TableId};
 use crate::limits::{HINT_CACHE_BYTES, SCAN_BYTES_MAX, SCAN_ROWS_MAX};
 use crate::metrics::{FileMetrics, HintMetrics};
@@ -403,7 +402,7 @@ impl HintStore {
     }
 
     /// The state of the hint file.
-    pub fn state(&self) -> StoreState {
+    pub fn state(&self) -> StoreStatus {
         self.writer.state()
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use dynamo_core::class::Class;
 use dynamo_core::id::{ActorId, NodeId};
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::repair::merkle::{Leaf, TreeDigest};
 use dynamo_core::time::WallMs;
@@ -20,13 +21,12 @@ use super::{MAIN_TABLES, ME, block_on, command, object, put, store, store_at, te
 use crate::engine::error::StoreError;
 use crate::engine::memory::MemoryEngine;
 use crate::engine::test_disk::{Fault, FaultyDisk};
-use crate::engine::writer::StoreState;
 use crate::engine::{Commit, Engine};
 use crate::store::scrub::ScrubStep;
 use crate::store::tables::{META, RECORDS};
 
 #[track_caller]
-pub(super) fn wait_for(store: &Store, state: StoreState) {
+pub(super) fn wait_for(store: &Store, state: StoreStatus) {
     wait::until(|| store.state() == state);
 }
 
@@ -54,13 +54,13 @@ fn a_failed_commit_is_not_acknowledged_and_ends_the_epoch() {
         assert!(StoreError::CommitFailed.may_have_happened());
         assert_eq!(metrics.epochs.ended.get(), 1);
         // Writes are refused, reads go on.
-        wait_for(&store, StoreState::ReadOnly);
+        wait_for(&store, StoreStatus::ReadOnly);
         let refused = put(&store, "k", command(9_999_999, "no", None), Durability::Fsync);
         let refused = refused.unwrap_err();
         let whys = [StoreError::Unavailable, StoreError::Full].map(PutError::Store);
         assert!(whys.contains(&refused), "{fault:?}: {refused:?}");
         disk.set_fault(Fault::None);
-        wait_for(&store, StoreState::Healthy);
+        wait_for(&store, StoreStatus::Healthy);
         assert_eq!(texts(&store.read(&object("k")).unwrap().unwrap()), ["kept"]);
         let minted = put(&store, "after", command(0, "v", None), Durability::Fsync).unwrap();
         assert_eq!(minted.dot.actor, ActorId { node: ME, epoch: 2 });

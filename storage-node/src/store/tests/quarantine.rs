@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use dynamo_core::entropy::SplitMix;
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::params::Durability;
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::repair::transfer::Inventory;
@@ -32,7 +33,7 @@ use crate::engine::custody::{Answer, Custody};
 use crate::engine::error::{EngineError, StoreError};
 use crate::engine::space::Space;
 use crate::engine::test_disk::{Fault, FaultyDisk};
-use crate::engine::writer::{Location, RenewStep, ReplacementPolicy, StoreState};
+use crate::engine::writer::{Location, RenewStep, ReplacementPolicy};
 use crate::epoch::EpochKeeper;
 use crate::limits::UNREADABLE_RECORDS_MAX;
 use crate::metrics::Metrics;
@@ -145,7 +146,7 @@ fn a_damaged_file_is_replaced_while_the_process_runs() {
     // Report it as a read would that finds the damage.
     store.shared.damaged.store(true, Ordering::Release);
     wait::until(|| {
-        metrics.records_file.quarantines.get() > 0 && store.state() == StoreState::Healthy
+        metrics.records_file.quarantines.get() > 0 && store.state() == StoreStatus::Healthy
     });
     assert_eq!(store.life(), life + 1);
     let after = node(dir);
@@ -192,11 +193,11 @@ fn a_damaged_store_is_kept_without_consent_and_serves_when_it_reads_again() {
     wait::until(|| store.reopen_failure().is_some_and(|why| why == "the last copy"));
     assert_eq!(store.read(&object("k")), Err(StoreError::Unavailable));
     flip();
-    wait_for(&store, StoreState::Healthy);
+    wait_for(&store, StoreStatus::Healthy);
     assert_eq!(texts(&store.read(&object("k")).unwrap().unwrap()), ["v"]);
     assert!(custody.case().is_none() && metrics.records_file.quarantines.get() == 0);
     custody.answer(&damage(), Answer::Vouched);
-    wait::until(|| store.life() == 1 && store.state() == StoreState::Healthy);
+    wait::until(|| store.life() == 1 && store.state() == StoreStatus::Healthy);
     assert_eq!(count_aside(dir.path()).unwrap(), 1);
 }
 
@@ -223,7 +224,7 @@ fn a_passing_fault_costs_an_epoch_and_no_data() {
     let (store, metrics) = store_at(disk.open().unwrap(), dir.path(), actor, |m| disk.home(m));
     put(&store, "k", command(1, "v", None), Durability::Fsync).unwrap();
     store.shared.damaged.store(true, Ordering::Release);
-    wait::until(|| metrics.records_file.reopens.get() > 0 && store.state() == StoreState::Healthy);
+    wait::until(|| metrics.records_file.reopens.get() > 0 && store.state() == StoreStatus::Healthy);
     assert_eq!((metrics.epochs.ended.get(), metrics.records_file.quarantines.get()), (1, 0));
     assert_eq!(texts(&store.read(&object("k")).unwrap().unwrap()), ["v"]);
     assert_eq!((store.life(), disk.times_aside()), (0, 0));
@@ -248,7 +249,7 @@ fn many_unreadable_records_are_replaced_and_few_are_not() {
         }
         if replaced {
             wait::until(|| metrics.records_file.quarantines.get() > 0);
-            wait_for(&store, StoreState::Healthy);
+            wait_for(&store, StoreStatus::Healthy);
             assert_eq!(store.read(&names[0]), Ok(None));
             assert_eq!(metrics.store.corrupt_keys.get(), 0);
         } else {
@@ -274,7 +275,7 @@ fn a_file_is_kept_while_its_volume_fails() {
         assert!(store.reopen_failure().unwrap().starts_with("the volume fails"));
         assert_ne!(store.read(&object("k")), Ok(None));
         disk.set_fault(Fault::None);
-        wait_for(&store, StoreState::Healthy);
+        wait_for(&store, StoreStatus::Healthy);
         assert!(store.read(&object("k")).unwrap().is_some());
         assert_eq!((disk.times_aside(), store.reopen_failure()), (0, None));
     }

@@ -6,6 +6,7 @@ use std::ops::Bound;
 use std::path::{Path, PathBuf};
 
 use dynamo_core::entropy::{Entropy, SplitMix};
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::params::Durability;
 use service_kit::disk::suspect::Mark;
 use simulation::strategy::count;
@@ -21,7 +22,6 @@ use crate::engine::error::EngineError;
 use crate::engine::files::log_path;
 use crate::engine::logged::SEGMENTS;
 use crate::engine::test_disk::{places, written_blocks};
-use crate::engine::writer::StoreState;
 use crate::node_file::{NODE_FILE_NAME, read_node_file};
 
 const KEYS: u128 = 40;
@@ -95,7 +95,7 @@ fn check(image: &Image, what: &str) -> (usize, bool) {
         }
     }
     wait::until(|| put(&store, "new", command(1_000, "new", None), Durability::Fsync).is_ok());
-    wait_for(&store, StoreState::Healthy);
+    wait_for(&store, StoreStatus::Healthy);
     let after = store.shared.epochs.file();
     let replaced = after.store_id != before.store_id;
     let doubted = replaced || !before.clean || metrics.store.corrupt_records.get() > 0;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use dynamo_core::entropy::SplitMix;
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::clock::actor::{Actor, Completeness};
@@ -20,7 +21,6 @@ use crate::engine::compaction::{CompactionError, CompactionOutcome, Compactor};
 use crate::engine::error::{EngineError, StoreError};
 use crate::engine::space::{Level, Volume};
 use crate::engine::test_disk::{FaultyDisk, places};
-use crate::engine::writer::StoreState;
 use crate::engine::{Commit, Engine, Tables};
 use crate::metrics::Metrics;
 
@@ -64,7 +64,7 @@ fn a_full_disk_takes_deletes_and_everything_again_when_it_has_space() {
     assert!(metrics.space.reserve_bytes.get() > 0);
     put(&store, "k", command(1, "kept", None), Durability::Fsync).unwrap();
     assert!(fill(&store, 1_000) > 20);
-    wait_for(&store, StoreState::Full);
+    wait_for(&store, StoreStatus::Full);
     // Reads and deletes go on. Values are refused, which ends no epoch.
     let ended = metrics.epochs.ended.get();
     assert_eq!(ended, 0);
@@ -92,7 +92,7 @@ fn a_full_disk_takes_deletes_and_everything_again_when_it_has_space() {
     assert!(metrics.records_file.refused_full.get() >= 21);
     // When there is space again, the store takes all writes again by itself.
     disk.set_capacity(64 * MIB, 0);
-    wait_for(&store, StoreState::Healthy);
+    wait_for(&store, StoreStatus::Healthy);
     put(&store, "k", command(30_000, "more", None), Durability::Fsync).unwrap();
     assert!(metrics.space.reserve_bytes.get() > 0);
     assert!(store.close());
@@ -125,7 +125,7 @@ fn values_in_the_log_count_with_the_pages_that_they_will_take() {
         let (store, metrics) = store_with_large_log(&disk, dir.path());
         let values = fill_with(&store, 1_000, bytes);
         assert!(values as usize * bytes > 5 << 20, "only {values} values of {bytes} bytes");
-        assert_eq!(store.state(), StoreState::Full);
+        assert_eq!(store.state(), StoreStatus::Full);
         check_reads_and_deletes(&store, &metrics, values, || ());
         assert!(store.close());
     }
@@ -174,7 +174,7 @@ fn deletes_go_on_while_another_program_takes_every_free_byte() {
     // The store gives back a part of its reserve after each checkpoint.
     wait::until(|| {
         disk.fill_up();
-        store.state() == StoreState::Full
+        store.state() == StoreStatus::Full
     });
     check_reads_and_deletes(&store, &metrics, values, || disk.fill_up());
     assert!(store.close());
@@ -264,14 +264,14 @@ fn little_space_stops_values_before_a_commit_fails() {
     put(&store, "k", command(1, "kept", None), Durability::Fsync).unwrap();
     let others = 58 * MIB;
     disk.set_capacity(64 * MIB, others);
-    wait_for(&store, StoreState::Full);
+    wait_for(&store, StoreStatus::Full);
     let refused = put(&store, "k", command(2, "more", None), Durability::Fsync).unwrap_err();
     assert_eq!(refused, PutError::Store(StoreError::Full));
     assert_eq!(delete(&store, "k", 3), Ok(()));
     assert_eq!((metrics.epochs.ended.get(), metrics.records_file.failures.get()), (0, 0));
     assert_eq!(metrics.space.ran_out.get(), 0);
     disk.set_capacity(64 * MIB, 0);
-    wait_for(&store, StoreState::Healthy);
+    wait_for(&store, StoreStatus::Healthy);
     assert!(store.close());
 }
 
@@ -302,14 +302,14 @@ fn deletes_make_room_on_a_full_disk_and_compaction_returns_it() {
     let (disk, dir) = (FaultyDisk::default(), tempfile::tempdir().unwrap());
     let (store, compactor) = compacted(&disk, dir.path(), 64 * MIB);
     let values = fill(&store, 1_000);
-    wait_for(&store, StoreState::Full);
+    wait_for(&store, StoreStatus::Full);
     let delete_all = |tenths: std::ops::Range<u128>| {
         for n in (0..values).filter(|n| tenths.contains(&(n % 10))) {
             delete(&store, &format!("big{n}"), 20_000 + n).unwrap();
         }
     };
     delete_all(1..6);
-    wait_for(&store, StoreState::Healthy);
+    wait_for(&store, StoreStatus::Healthy);
     put(&store, "k", command(1, "more", None), Durability::Fsync).unwrap();
     delete_all(6..10);
     let outcome = compact(&compactor);
@@ -323,7 +323,7 @@ fn a_compaction_needs_little_room_and_says_if_it_lacks_that() {
     let (disk, dir) = (FaultyDisk::default(), tempfile::tempdir().unwrap());
     let (store, compactor) = compacted(&disk, dir.path(), 64 * MIB);
     let values = fill(&store, 1_000);
-    wait_for(&store, StoreState::Full);
+    wait_for(&store, StoreStatus::Full);
     assert_eq!(compact(&compactor).error, None, "in place, as a copy has no room");
     assert!(can_read(&store, values));
     disk.set_capacity(64 * MIB, 64 * MIB);
@@ -351,7 +351,7 @@ fn a_file_in_which_a_compaction_finds_damage_is_checked_and_replaced() {
     let error = compact(&compactor).error;
     assert!(matches!(error, Some(CompactionError::Engine(EngineError::Damaged(_)))), "{error:?}");
     wait::until(|| disk.times_aside() == 1);
-    wait_for(&store, StoreState::Healthy);
+    wait_for(&store, StoreStatus::Healthy);
     assert_eq!(compact(&compactor).error, None);
 }
 
@@ -428,7 +428,7 @@ fn an_exhausted_disk_refuses_writes_without_ending_epochs_and_still_reads() {
     let ended = metrics.epochs.ended.get();
     assert!(ended <= 3, "{ended}");
     disk.set_capacity(64 * MIB, 0);
-    wait_for(&store, StoreState::Healthy);
+    wait_for(&store, StoreStatus::Healthy);
     put(&store, "k", command(9_999, "more", None), Durability::Fsync).unwrap();
     assert!(store.stats().records.is_some());
     assert!(store.close());

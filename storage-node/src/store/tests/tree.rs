@@ -7,6 +7,7 @@ use std::sync::Arc;
 use dynamo_core::class::Class;
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::id::{KeyHash, NodeId, PartitionId};
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::repair::merkle::{Leaf, Prefix, Tree, entry_digest};
 use dynamo_core::repair::messages::reap::{ReapAction, ReapItem, ReapResult};
@@ -36,7 +37,6 @@ use super::{ME, block_on, command, context, object, put, store};
 use crate::engine::error::StoreError;
 use crate::engine::memory::MemoryEngine;
 use crate::engine::test_disk::{Fault, FaultyDisk};
-use crate::engine::writer::StoreState;
 use crate::engine::{Commit, Engine};
 
 /// The tree computed from the records, with the classes of the store.
@@ -253,7 +253,7 @@ fn run(disk: Option<&FaultyDisk>, steps: &[StoreAction]) {
                     put(&current, &format!("k{key}"), command(id, "f", None), Durability::Fsync);
                 assert!(put.is_err());
                 disk.set_fault(Fault::None);
-                wait_for(&current, StoreState::Healthy);
+                wait_for(&current, StoreStatus::Healthy);
             }
             StoreAction::Drop { quarter, below } => drop_quarter(&current, *quarter, *below),
             StoreAction::Reap { key } => reap(&current, &format!("k{key}"), id),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use dynamo_core::class::Class;
 use dynamo_core::id::NodeId;
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::repair::merkle::Leaf;
 use dynamo_core::time::WallMs;
@@ -22,7 +23,6 @@ use super::super::tables::RECORDS;
 use super::tree::{check as check_tree, reap, scrub_all, truth};
 use super::{ME, block_on, command, context, object, put, store};
 use crate::engine::memory::MemoryEngine;
-use crate::engine::writer::StoreState;
 use crate::engine::{Commit, Engine};
 use crate::metrics::Metrics;
 
@@ -55,7 +55,7 @@ fn a_record_that_vanished_is_noticed_and_ends_the_epoch() {
     assert_eq!(scrub_all(&store), 1);
     assert_eq!(metrics.store.tree.mismatches.get(), 1);
     // The file is checked as a whole, once, and found to be good.
-    wait::until(|| metrics.records_file.reopens.get() > 0 && store.state() == StoreState::Healthy);
+    wait::until(|| metrics.records_file.reopens.get() > 0 && store.state() == StoreStatus::Healthy);
     assert!(metrics.epochs.ended.get() > 0);
     assert_eq!(metrics.records_file.quarantines.get(), 0);
     check(&store);
