@@ -18,7 +18,7 @@ pub const PLAN_WARN_PERCENT: u64 = 90;
 /// Time without a response of its agent after which a host reports that. An agent restarts in less.
 pub const AGENT_SILENCE_MS: u64 = 10_000;
 
-/// Time for which a host keeps a damaged store although a holder vouches, if another owner does not.
+/// Time for which a host keeps a damaged store although a holder vouches, if another replica does not.
 /// It outlasts a restart of that host, and the failover of shared storage.
 pub const LAST_COPY_WAIT_MS: u64 = 5 * 60_000;
 

@@ -7,9 +7,9 @@
 //! - Only a holder with a working store vouches: for the partitions that it has finished copying, and
 //!   after its age check. A host asks only while it does not serve the files in question. So two hosts
 //!   never rely on each other, and the last holder never gives up.
-//! - An owner that does not vouch may share the only copies of a write with this host, which then
-//!   waits [`LAST_COPY_WAIT_MS`] first. So it does after another owner was seen to rebuild: that one
-//!   may have finished without the writes of this host.
+//! - An owner or a former holder that does not vouch may share the only copies of a write with this
+//!   host, which then waits [`LAST_COPY_WAIT_MS`] first. So it does after one of them was seen to lack a
+//!   partition: that one may have finished its rebuild without the writes of this host.
 //! - Only time in which all partitions are vouched for counts as waiting. Otherwise the first host to
 //!   return from a long outage would make all others give up.
 //! - A bucket with one copy does not keep a store from being set aside if the default is higher, because
@@ -87,7 +87,7 @@ pub enum Obstacle {
 pub struct Inquiry {
     me: NodeId,
     step: Step,
-    /// Another owner that has lacked a partition since the inquiry began.
+    /// Another replica that has lacked a partition since the inquiry began.
     rebuilt: Option<NodeId>,
     /// The age of the inquiry at its last round, and the part of it in which all was vouched for.
     age: Duration,
@@ -98,7 +98,7 @@ pub struct Inquiry {
 #[derive(Default)]
 struct Tally {
     unvouched: BTreeSet<PartitionId>,
-    /// Another owner that does not vouch.
+    /// Another replica that does not vouch.
     missing: Option<NodeId>,
 }
 
@@ -107,8 +107,18 @@ impl Inquiry {
         Self { me, step, rebuilt: None, age: Duration::ZERO, waited: Duration::ZERO }
     }
 
-    /// Fails if no response of another host can permit the step.
-    pub fn is_possible(&self, view: &ClusterView) -> Result<(), Obstacle> {
+    /// Begins a round, `age` after the inquiry. Fails if no response of another host can permit the step.
+    /// The round is then over, and its time does not count as waiting.
+    pub fn begin_round<'a>(
+        &mut self,
+        view: Option<&'a ClusterView>,
+        age: Duration,
+    ) -> Result<&'a ClusterView, Obstacle> {
+        let view = view.ok_or(Obstacle::NoRing);
+        view.and_then(|view| self.is_possible(view).map(|()| view)).inspect_err(|_| self.age = age)
+    }
+
+    fn is_possible(&self, view: &ClusterView) -> Result<(), Obstacle> {
         view.node(self.me).ok_or(Obstacle::NoRing)?;
         if self.step == Step::Delete && view.copies().contains(&1) {
             return Err(Obstacle::OnlyCopy);
@@ -144,9 +154,9 @@ impl Inquiry {
             return Err(Obstacle::Unvouched(tally.unvouched.len()));
         }
         self.waited += since_last_round;
-        match tally.missing.or(self.rebuilt).and_then(|owner| view.node(owner)) {
-            Some(owner) if self.waited < Duration::from_millis(LAST_COPY_WAIT_MS) => {
-                Err(Obstacle::OtherOwner(owner.name.clone()))
+        match tally.missing.or(self.rebuilt).and_then(|other| view.node(other)) {
+            Some(other) if self.waited < Duration::from_millis(LAST_COPY_WAIT_MS) => {
+                Err(Obstacle::OtherOwner(other.name.clone()))
             }
             _ => Ok(()),
         }
@@ -177,7 +187,9 @@ impl Inquiry {
         }
         for partition in view.partitions().iter() {
             let sets = replication.replica_sets(partition);
-            if !sets.write_targets().contains(&self.me) {
+            // A former holder counts, because owners can return to a partition without a transfer.
+            let replicas = sets.write_targets();
+            if !replicas.contains(&self.me) {
                 continue;
             }
             let holds = |node: &NodeId| {
@@ -187,10 +199,10 @@ impl Inquiry {
             if !sets.holders.iter().any(vouches) {
                 tally.unvouched.insert(partition);
             }
-            for owner in sets.owners.iter().filter(|node| **node != self.me && !vouches(node)) {
-                tally.missing = Some(*owner);
-                if holds(owner) == Some(false) {
-                    self.rebuilt = Some(*owner);
+            for other in replicas.iter().filter(|node| **node != self.me && !vouches(node)) {
+                tally.missing = Some(*other);
+                if holds(other) == Some(false) {
+                    self.rebuilt = Some(*other);
                 }
             }
         }

@@ -119,16 +119,16 @@ impl Custodian {
     }
 
     async fn ask(&self, inquiry: &mut Inquiry, since: Instant) -> Result<(), Obstacle> {
-        let view = self.rings.borrow().clone().ok_or(Obstacle::NoRing)?;
+        let view = self.rings.borrow().clone();
         let age = since.elapsed();
         // Spares the other hosts a question that they cannot change.
-        inquiry.is_possible(&view)?;
+        let view = inquiry.begin_round(view.as_deref(), age)?;
         let mut asking = JoinSet::new();
         for peer in view.nodes().filter(|peer| peer.id != self.me && peer.status.may_hold()) {
             asking.spawn(witness(self.client.clone(), peer.clone()));
         }
         let witnesses = asking.join_all().await.into_iter().flatten().collect();
-        inquiry.judge(&view, &witnesses, age)
+        inquiry.judge(view, &witnesses, age)
     }
 }
 

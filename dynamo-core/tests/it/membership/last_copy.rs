@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use dynamo_core::by_bucket::ByBucket;
+use dynamo_core::id::NodeId;
 use dynamo_core::limits::LAST_COPY_WAIT_MS;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::operators::last_copy::Obstacle::{
@@ -10,7 +12,7 @@ use dynamo_core::operators::last_copy::Obstacle::{
 use dynamo_core::operators::last_copy::Step::{Delete, SetAside};
 use dynamo_core::operators::last_copy::{Inquiry, Obstacle, Witness, Witnesses};
 use dynamo_core::operators::store_status::StoreStatus;
-use dynamo_core::ring::RingVersion;
+use dynamo_core::ring::{PartitionSet, RingVersion};
 
 use self::Peer::{Checking, Emptied, Failing, Full, Later, OtherRing, Serving, Silent};
 use crate::membership::cluster::{at_rest, inventory, on_host, with_n};
@@ -139,6 +141,31 @@ fn time_without_a_witness_does_not_count_as_waiting() {
     assert_eq!(judge(&[Failing, Failing], 2 * WAIT), Err(NoWitness));
     assert_eq!(judge(&[Serving, Failing], 2 * WAIT + EARLY), after("n2"));
     assert_eq!(judge(&[Serving, Failing], 3 * WAIT), Ok(()));
+}
+
+#[test]
+fn time_without_a_ring_does_not_count_as_waiting() {
+    let view = cluster(2, 3);
+    let peers = witnesses(&view, &[Serving, Failing]);
+    let mut inquiry = Inquiry::new(node(0), SetAside);
+    assert_eq!(inquiry.begin_round(None, 2 * WAIT).err(), Some(NoRing));
+    assert_eq!(inquiry.judge(&view, &peers, 2 * WAIT + EARLY), after("n2"));
+    assert_eq!(inquiry.judge(&view, &peers, 3 * WAIT), Ok(()));
+}
+
+#[test]
+fn a_former_holder_is_awaited_as_an_owner_is() {
+    let mut snapshot = cluster(2, 3).to_snapshot();
+    let mut former = snapshot.nodes[2].clone();
+    former.id = NodeId(u128::MAX);
+    former.name = "n3".to_owned();
+    former.buckets = Some(ByBucket::all(PartitionSet::full(snapshot.partitions)));
+    snapshot.nodes.push(former);
+    let view = ClusterView::from_snapshot(snapshot).unwrap();
+    let owners = witnesses(&view, &[Serving, Serving]);
+    let mut inquiry = Inquiry::new(node(0), SetAside);
+    assert_eq!(inquiry.judge(&view, &owners, EARLY), after("n3"));
+    assert_eq!(inquiry.judge(&view, &owners, WAIT), Ok(()));
 }
 
 #[test]
