@@ -26,6 +26,7 @@
 //! | [`checks`] | what a run must satisfy |
 //! | [`regions`] | several clusters with their links, in a simulation of their own |
 //! | [`aged`] | years of a shop on such clusters, in accelerated time |
+//! | [`last_copy`] | hosts that give up damaged stores, in a simulation of their own |
 //! | [`feed_table`] | the feed indexes of a store |
 //! | [`scripted`] | steps that random runs take too rarely |
 //! | [`values`], [`strategy`], [`model`] | small values, random values and a naive model, for all tests |
@@ -75,6 +76,7 @@ mod cluster;
 pub mod config;
 pub mod feed_table;
 pub mod kinds;
+pub mod last_copy;
 pub mod model;
 pub mod mutant;
 pub mod regions;

@@ -46,10 +46,11 @@ fn cluster_id(region: usize) -> ClusterId {
     ClusterId((1 << 64) + region as u128)
 }
 
-fn info(node: &Node) -> NodeInfo {
+/// A member that has advertised nothing.
+pub(crate) fn info(id: NodeId) -> NodeInfo {
     NodeInfo {
-        id: node.id(),
-        name: format!("n{}", Region::index(node.id())),
+        id,
+        name: format!("n{}", Region::index(id)),
         zone: None,
         weight: 1,
         addresses: Addresses::default(),
@@ -94,7 +95,7 @@ impl Region {
         let lww = BucketProps { reconciliation: Reconciliation::Lww, ..BucketProps::default() };
         let mut snapshot = RingSnapshot {
             cluster_version: ClusterVersion::LATEST,
-            nodes: nodes.iter().map(info).collect(),
+            nodes: nodes.iter().map(Node::id).map(info).collect(),
             owners: partitions.iter().map(|p| Some(p.0 % hosts as u32)).collect(),
             buckets: [LWW_BUCKET, LOGIN_BUCKET].map(|name| (name.to_owned(), lww)).into(),
             delete_wins: [LOGIN_BUCKET.to_owned()].into(),

@@ -2,6 +2,7 @@
 
 mod checks;
 mod edit_checks;
+mod last_copy;
 mod listing_checks;
 mod order_checks;
 

@@ -11,6 +11,7 @@
 mod aged;
 mod bounds;
 mod known;
+mod last_copy;
 mod overload;
 mod regions;
 mod regressions;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use simulation::aged::{self, AgedConfig};
 use simulation::kinds::KINDS;
-use simulation::regions;
+use simulation::{last_copy, regions};
 
 use super::{run_seed, setting, with_seed};
 
@@ -24,6 +24,8 @@ fn new_seeds_show_no_violation() {
         }
         let report = with_seed("regions", seed, || regions::run(seed, None));
         failed.extend(report.err().map(|what| ("regions", seed, what)));
+        let report = with_seed("last_copy", seed, || last_copy::run(seed, None));
+        failed.extend(report.err().map(|what| ("last_copy", seed, what)));
         // A prime, so that all kinds of cluster occur.
         if seed.is_multiple_of(31) {
             let (days, counters) = (super::aged::DAYS as usize, super::aged::COUNTERS as usize);
