@@ -1,12 +1,14 @@
-//! The layers of settings, and the rules by which one overrides another.
+//! The sources of settings. The `config` crate lays each one over the earlier ones.
 //!
-//! A value from the environment or a flag is text; it gets the type of the default at its key. Each
-//! value is applied and checked by itself, so that a refusal names the one key that is wrong.
+//! The result is checked after every layer, so that a refusal names its source. `toml` checks the
+//! types, because `config` converts between them: it would take `off` for 0, and 1.5 for 2.
 
 use std::fmt;
 use std::net::Ipv6Addr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use config::builder::DefaultState;
+use config::{Config, ConfigBuilder, File, FileFormat};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use toml::{Table, Value};
@@ -37,33 +39,21 @@ const ADDRESSES: [&str; 7] =
 /// Settings that are refused: one line, naming the key and its source.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// The file cannot be read.
-    #[error("configuration file {}: {error}", path.display())]
-    Read {
+    /// The file cannot be read, or is not TOML.
+    #[error("configuration file {}: {reason}", path.display())]
+    File {
         /// The file.
         path: PathBuf,
-        /// The reason.
-        error: std::io::Error,
-    },
-    /// The file is not TOML.
-    #[error("configuration file {} line {line}: {message}", path.display())]
-    Syntax {
-        /// The file.
-        path: PathBuf,
-        /// Line of the mistake, from 1.
-        line: usize,
-        /// The problem.
-        message: String,
-    },
-    /// A key is unknown, or its value does not fit.
-    #[error("{key} (from {source_name}): {reason}")]
-    Key {
-        /// Dotted path.
-        key: String,
-        /// File, variable or flag.
-        source_name: String,
         /// The problem.
         reason: String,
+    },
+    /// A key is unknown, or its value does not fit.
+    #[error("{} (from {source_name}): {}", invalid.key, invalid.reason)]
+    Key {
+        /// The key and its problem.
+        invalid: Invalid,
+        /// File, variable or flag.
+        source_name: String,
     },
     /// The settings as a whole make no sense.
     #[error("{0}")]
@@ -73,7 +63,7 @@ pub enum ConfigError {
     Defaults(String),
 }
 
-/// One setting from a flag.
+/// One setting from a flag or an environment variable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Override {
     key: String,
@@ -97,6 +87,36 @@ impl Override {
             text.split_once('=').ok_or_else(|| Invalid::new("--set", "expected key=value"))?;
         Ok(Self { key: key.into(), value: value.into(), source: "flag --set".into() })
     }
+
+    /// The setting of an environment variable; `None` if it is not one of ours.
+    fn of_variable(name: &str, value: &str) -> Option<Self> {
+        let key = name.strip_prefix(ENV_PREFIX)?.to_ascii_lowercase().replace("__", ".");
+        let source = format!("environment variable {name}");
+        let is_setting = !ENV_ALLOWED.contains(&name) && !is_service_link(name, value);
+        is_setting.then(|| Self { key, value: value.into(), source })
+    }
+
+    /// Lays the value over `below`, with the type that its setting has in `T`.
+    fn lay_over<T: DeserializeOwned>(&self, below: &Config) -> Result<Config, ConfigError> {
+        let refused = |reason: String| ConfigError::Key {
+            invalid: Invalid::new(&self.key, reason),
+            source_name: self.source.clone(),
+        };
+        if below.get_table(&self.key).is_ok() || self.key.contains('[') {
+            return Err(refused("expected one setting, not a table or a part of a list".into()));
+        }
+        let mut reason = String::new();
+        for value in readings(&self.value) {
+            let layers = Config::builder().add_source(below.clone()).set_override(&self.key, value);
+            let layers = layers.and_then(ConfigBuilder::<DefaultState>::build);
+            let layers = layers.map_err(|_| refused("not the name of a setting".into()))?;
+            match typed::<T>(&layers) {
+                Ok(_) => return Ok(layers),
+                Err(invalid) => reason = invalid.reason,
+            }
+        }
+        Err(refused(reason))
+    }
 }
 
 /// The sources of settings besides the defaults.
@@ -115,39 +135,66 @@ pub fn load<T>(sources: &Sources) -> Result<T, ConfigError>
 where
     T: Serialize + DeserializeOwned + Default + Validate,
 {
-    let defaults =
-        Table::try_from(T::default()).map_err(|e| ConfigError::Defaults(e.to_string()))?;
-    let mut layers = Layers { table: defaults };
+    let defaults = print_effective(&T::default())?;
+    let mut layers = lay_toml(Config::default(), &defaults).map_err(ConfigError::Defaults)?;
     if let Some(path) = &sources.file {
-        layers.lay_file::<T>(path)?;
+        layers = lay_file::<T>(layers, path)?;
     }
-    for (name, value) in &sources.env {
-        if let Some(key) = setting_of_variable(name, value) {
-            layers.lay_text::<T>(&key, value, &format!("environment variable {name}"))?;
-        }
+    let env = sources.env.iter().filter_map(|(name, value)| Override::of_variable(name, value));
+    for setting in env.chain(sources.flags.iter().cloned()) {
+        layers = setting.lay_over::<T>(&layers)?;
     }
-    for flag in &sources.flags {
-        layers.lay_text::<T>(&flag.key, &flag.value, &flag.source)?;
-    }
-    for key in ADDRESSES {
-        let value = match key.split_once('.') {
-            Some((table, key)) => layers.table.get_mut(table).and_then(|table| table.get_mut(key)),
-            None => layers.table.get_mut(key),
-        };
-        value.into_iter().for_each(add_brackets);
-    }
-    let settings: T = layers
-        .table
-        .try_into()
-        .map_err(|e: toml::de::Error| ConfigError::Defaults(one_line(e.message())))?;
+    let settings: T = typed(&layers)?;
     settings.validate().map_err(|invalid| with_value(invalid, &settings))?;
     Ok(settings)
 }
 
+fn lay_file<T: DeserializeOwned>(below: Config, path: &Path) -> Result<Config, ConfigError> {
+    let unusable = |reason: String| ConfigError::File { path: path.to_owned(), reason };
+    let text = std::fs::read_to_string(path).map_err(|error| unusable(error.to_string()))?;
+    let layers = lay_toml(below, &text).map_err(unusable)?;
+    let source_name = format!("file {}", path.display());
+    typed::<T>(&layers).map_err(|invalid| ConfigError::Key { invalid, source_name })?;
+    Ok(layers)
+}
+
+/// The error has the number of the wrong line, but not its text, which may contain a secret.
+fn lay_toml(below: Config, text: &str) -> Result<Config, String> {
+    text.parse::<Table>().map_err(|error| {
+        let at = error.span().map_or(0, |span| span.start);
+        let line = text.bytes().take(at).filter(|byte| *byte == b'\n').count() + 1;
+        format!("line {line}: {}", one_line(error.message()))
+    })?;
+    let file = File::from_str(text, FileFormat::Toml);
+    Config::builder().add_source(below).add_source(file).build().map_err(one_line)
+}
+
+/// What the text of a variable or flag can mean. Its setting takes the first value that fits, so
+/// the name `007` remains text. If none fits, the last one gives the reason.
+fn readings(text: &str) -> impl Iterator<Item = config::Value> {
+    let list: Vec<&str> = text.split(',').map(str::trim).filter(|it| !it.is_empty()).collect();
+    let integer = text.parse::<i64>().ok().map(Into::into);
+    let float = text.parse::<f64>().ok().filter(|it| it.is_finite()).map(Into::into);
+    let boolean = text.parse::<bool>().ok().map(Into::into);
+    [list.into(), text.into()].into_iter().chain(integer.or(float).or(boolean))
+}
+
+/// The settings in `layers`, or the key that does not fit.
+fn typed<T: DeserializeOwned>(layers: &Config) -> Result<T, Invalid> {
+    let table = layers.clone().try_deserialize::<Value>();
+    let mut table = table.map_err(|error| Invalid::new("settings", one_line(error)))?;
+    for key in ADDRESSES {
+        let address = key.split('.').try_fold(&mut table, |table, name| table.get_mut(name));
+        address.into_iter().for_each(add_brackets);
+    }
+    serde_path_to_error::deserialize(table)
+        .map_err(|error| Invalid::new(error.path().to_string(), one_line(error.inner().message())))
+}
+
 /// Adds the value of the refused setting, unless it is a secret.
 fn with_value(invalid: Invalid, settings: &impl Serialize) -> Invalid {
-    let shown = Table::try_from(settings).unwrap_or_default();
-    match get(&shown, &invalid.key) {
+    let Ok(shown) = Value::try_from(settings) else { return invalid };
+    match invalid.key.split('.').try_fold(&shown, |table, name| table.get(name)) {
         None | Some(Value::Table(_)) => invalid,
         Some(Value::String(text)) if text.is_empty() || text == REDACTED => invalid,
         Some(Value::String(text)) => invalid.with_value(text),
@@ -180,15 +227,6 @@ pub fn print_effective<T: Serialize>(settings: &T) -> Result<String, ConfigError
     toml::to_string_pretty(settings).map_err(|e| ConfigError::Defaults(e.to_string()))
 }
 
-/// The dotted path that an environment variable sets; `None` if it is not one of ours.
-fn setting_of_variable(name: &str, value: &str) -> Option<String> {
-    let rest = name.strip_prefix(ENV_PREFIX)?;
-    if ENV_ALLOWED.contains(&name) || is_service_link(name, value) {
-        return None;
-    }
-    Some(rest.to_ascii_lowercase().replace("__", "."))
-}
-
 /// True for a variable with which Kubernetes describes a Service. Every pod gets them for all
 /// Services of the namespace. A Service called `atoll` or `atoll-…` must not look like a setting.
 fn is_service_link(name: &str, value: &str) -> bool {
@@ -208,157 +246,6 @@ fn is_described_port(port: &str) -> bool {
 
 fn is_protocol(word: &str) -> bool {
     ["tcp", "udp", "sctp"].iter().any(|protocol| word.eq_ignore_ascii_case(protocol))
-}
-
-struct Layers {
-    table: Table,
-}
-
-impl Layers {
-    fn lay_file<T: DeserializeOwned>(&mut self, path: &PathBuf) -> Result<(), ConfigError> {
-        let text = std::fs::read_to_string(path)
-            .map_err(|error| ConfigError::Read { path: path.clone(), error })?;
-        let given: Table = toml::from_str(&text).map_err(|error| {
-            let at = error.span().map_or(0, |span| span.start);
-            let line = text.bytes().take(at).filter(|b| *b == b'\n').count() + 1;
-            ConfigError::Syntax { path: path.clone(), line, message: one_line(error.message()) }
-        })?;
-        let source = format!("file {}", path.display());
-        let mut whole = self.table.clone();
-        merge(&mut whole, given.clone());
-        let Err(error) = whole.clone().try_into::<T>() else {
-            self.table = whole;
-            return Ok(());
-        };
-        // Something in it is wrong: apply its values one by one to find out which.
-        for (key, value) in leaves(&given) {
-            let mut one = self.table.clone();
-            let reason = match set(&mut one, &key, value) {
-                Err(reason) => Some(reason),
-                Ok(()) => one.try_into::<T>().err().map(|e| one_line(e.message())),
-            };
-            if let Some(reason) = reason {
-                return Err(ConfigError::Key { key, source_name: source, reason });
-            }
-        }
-        let reason = one_line(error.message());
-        Err(ConfigError::Key { key: "settings".into(), source_name: source, reason })
-    }
-
-    fn lay_text<T: DeserializeOwned>(
-        &mut self,
-        key: &str,
-        text: &str,
-        source: &str,
-    ) -> Result<(), ConfigError> {
-        let fail = |reason: String| ConfigError::Key {
-            key: key.to_owned(),
-            source_name: source.to_owned(),
-            reason,
-        };
-        let candidates = match get(&self.table, key) {
-            Some(current) => vec![coerce(current, text).map_err(fail)?],
-            None => guesses(text),
-        };
-        let mut first_reason = None;
-        for value in candidates {
-            let mut one = self.table.clone();
-            set(&mut one, key, value).map_err(fail)?;
-            match one.clone().try_into::<T>() {
-                Ok(_) => {
-                    self.table = one;
-                    return Ok(());
-                }
-                Err(error) => {
-                    first_reason.get_or_insert_with(|| one_line(error.message()));
-                }
-            }
-        }
-        Err(fail(first_reason.unwrap_or_else(|| "not a setting".to_owned())))
-    }
-}
-
-/// Converts `text` to the type of `current`.
-fn coerce(current: &Value, text: &str) -> Result<Value, String> {
-    let wrong = |kind: &str| format!("expected {kind}; it is {text:?}");
-    match current {
-        Value::String(_) | Value::Datetime(_) => Ok(Value::String(text.to_owned())),
-        Value::Boolean(_) => text.parse().map(Value::Boolean).map_err(|_| wrong("true or false")),
-        Value::Integer(_) => text.parse().map(Value::Integer).map_err(|_| wrong("an integer")),
-        Value::Float(_) => match text.parse::<f64>() {
-            Ok(number) if number.is_finite() => Ok(Value::Float(number)),
-            _ => Err(wrong("a number")),
-        },
-        Value::Array(items) => {
-            let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
-            let values: Result<Vec<Value>, String> = match items.first() {
-                Some(sample) => parts.map(|part| coerce(sample, part)).collect(),
-                None => Ok(parts.map(|part| Value::String(part.to_owned())).collect()),
-            };
-            values.map(Value::Array)
-        }
-        Value::Table(_) => {
-            Err("expected a setting inside this table, not the table itself".to_owned())
-        }
-    }
-}
-
-/// The possible values of `text` if no default tells the type. The first that fits is taken.
-fn guesses(text: &str) -> Vec<Value> {
-    let mut values = vec![Value::String(text.to_owned())];
-    values.extend(text.parse().ok().map(Value::Integer));
-    values.extend(text.parse().ok().map(Value::Boolean));
-    values.extend(text.parse().ok().filter(|n: &f64| n.is_finite()).map(Value::Float));
-    let parts = text.split(',').map(|part| Value::String(part.trim().to_owned()));
-    values.push(Value::Array(parts.collect()));
-    values
-}
-
-fn get<'a>(table: &'a Table, key: &str) -> Option<&'a Value> {
-    match key.split_once('.') {
-        None => table.get(key),
-        Some((head, rest)) => get(table.get(head)?.as_table()?, rest),
-    }
-}
-
-fn set(table: &mut Table, key: &str, value: Value) -> Result<(), String> {
-    match key.split_once('.') {
-        None => {
-            table.insert(key.to_owned(), value);
-            Ok(())
-        }
-        Some((head, rest)) => {
-            let inner = table.entry(head).or_insert_with(|| Value::Table(Table::new()));
-            let inner = inner.as_table_mut().ok_or_else(|| format!("{head} is not a table"))?;
-            set(inner, rest, value)
-        }
-    }
-}
-
-fn merge(base: &mut Table, over: Table) {
-    for (key, value) in over {
-        match (base.get_mut(&key), value) {
-            (Some(Value::Table(inner)), Value::Table(over)) => merge(inner, over),
-            (_, value) => {
-                base.insert(key, value);
-            }
-        }
-    }
-}
-
-/// Every value of a table that is not itself a table, with its dotted path.
-fn leaves(table: &Table) -> Vec<(String, Value)> {
-    let mut found = Vec::new();
-    for (key, value) in table {
-        match value {
-            Value::Table(inner) if !inner.is_empty() => {
-                let below = leaves(inner).into_iter();
-                found.extend(below.map(|(path, value)| (format!("{key}.{path}"), value)));
-            }
-            other => found.push((key.clone(), other.clone())),
-        }
-    }
-    found
 }
 
 /// Joins the lines of a message: serde's may have several, ours have one.

@@ -1,5 +1,6 @@
 //! Tables of inputs on several layers, and the expected settings.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
@@ -19,6 +20,14 @@ struct Settings {
     file: Option<PathBuf>,
     key: Secret,
     inner: Inner,
+    regions: BTreeMap<String, Region>,
+}
+
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Region {
+    routers: Vec<String>,
+    merges: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -40,6 +49,7 @@ impl Default for Settings {
             file: None,
             key: Secret::default(),
             inner: Inner::default(),
+            regions: BTreeMap::new(),
         }
     }
 }
@@ -104,6 +114,7 @@ fn later_layers_win() {
         file: Some("12".into()),
         key: Secret::default(),
         inner: Inner { level: "flag".into(), depth: 7 },
+        regions: BTreeMap::new(),
     };
     assert_eq!(got, Ok(expected));
 }
@@ -111,20 +122,27 @@ fn later_layers_win() {
 #[test]
 fn refusals_are_one_line_with_key_and_source() {
     type Case<'a> = (&'a str, &'a [(&'a str, &'a str)], &'a [(&'a str, &'a str)], [&'a str; 2]);
-    let cases: [Case<'_>; 14] = [
+    let cases: [Case<'_>; 21] = [
         ("lisen = 'x'", &[], &[], ["lisen (from file", "unknown field"]),
         ("workers = 'x'", &[], &[], ["workers (from file", "invalid type"]),
         ("workers = 70000", &[], &[], ["workers (from file", "u16"]),
         ("[inner]\nlevl = 'x'", &[], &[], ["inner.levl (from file", "unknown field"]),
         ("inner = 3", &[], &[], ["inner (from file", "invalid type"]),
-        ("a = = b", &[], &[], ["atoll.toml line 1", ""]),
+        ("a = = b", &[], &[], ["atoll.toml: line 1", ""]),
         ("\n\nworkers = 1\nworkers = 2", &[], &[], ["line 4", "duplicate"]),
         ("", &[("ATOLL_LISEN", "x")], &[], ["variable ATOLL_LISEN", "unknown field"]),
-        ("", &[("ATOLL_WORKERS", "many")], &[], ["variable ATOLL_WORKERS", "an integer"]),
-        ("", &[("ATOLL_ON", "yes")], &[], ["variable ATOLL_ON", "true or false"]),
-        ("", &[("ATOLL_RATIO", "NaN")], &[], ["variable ATOLL_RATIO", "a number"]),
+        ("", &[("ATOLL_WORKERS", "many")], &[], ["variable ATOLL_WORKERS", "expected u16"]),
+        ("", &[("ATOLL_ON", "yes")], &[], ["variable ATOLL_ON", "a boolean"]),
+        ("", &[("ATOLL_RATIO", "NaN")], &[], ["variable ATOLL_RATIO", "expected f64"]),
         ("", &[("ATOLL_INNER", "x")], &[], ["variable ATOLL_INNER", "table"]),
         ("", &[], &[("cap", "lots")], ["cap (from flag --cap)", "invalid type"]),
+        ("workers = 1.5", &[], &[], ["workers (from file", "expected u16"]),
+        ("listen = 1.10", &[], &[], ["listen (from file", "expected a string"]),
+        ("", &[("ATOLL_WORKERS", "off")], &[], ["variable ATOLL_WORKERS", "expected u16"]),
+        ("", &[("ATOLL_WORKERS", "70000")], &[], ["variable ATOLL_WORKERS", "integer `70000`"]),
+        ("", &[("ATOLL_", "x")], &[], ["variable ATOLL_", "not the name"]),
+        ("", &[], &[("listen.port", "1")], ["listen.port (from flag", "expected a string"]),
+        ("", &[], &[("seeds[0]", "a")], ["seeds[0] (from flag", "part of a list"]),
         ("", &[], &[("workers", "0")], ["workers", "at least 1"]),
     ];
     for (file, env, flags, wanted) in cases {
@@ -137,10 +155,37 @@ fn refusals_are_one_line_with_key_and_source() {
 }
 
 #[test]
+fn text_gets_the_type_of_its_setting() {
+    for text in ["007", "1.10", "true", "a, b", ""] {
+        let settings = load_from("", &[("ATOLL_LISTEN", text)], &[("key", text)]).unwrap();
+        assert_eq!((settings.listen.as_str(), settings.key.expose()), (text, text.as_bytes()));
+    }
+    assert_eq!(load_from("", &[], &[("ratio", "1")]).unwrap().ratio.to_string(), "1");
+    for (text, seeds) in [("007", &["007"][..]), ("", &[]), ("b, c,", &["b", "c"])] {
+        let settings = load_from("seeds = ['a', 'z', 'y']", &[], &[("seeds", text)]).unwrap();
+        assert_eq!(settings.seeds, seeds);
+    }
+}
+
+#[test]
+fn a_table_without_defaults_is_layered_too() {
+    let file = "[regions.'EU.west']\nrouters = ['a']\n[regions.us]\nrouters = ['b']";
+    let env = [("ATOLL_REGIONS__US__MERGES", "true")];
+    let settings = load_from(file, &env, &[("regions.ap-1.routers", "c,d")]).unwrap();
+    let region = |routers: &[&str], merges| Region {
+        routers: routers.iter().map(ToString::to_string).collect(),
+        merges,
+    };
+    assert_eq!(settings.regions["EU.west"], region(&["a"], false));
+    assert_eq!(settings.regions["us"], region(&["b"], true));
+    assert_eq!(settings.regions["ap-1"], region(&["c", "d"], false));
+}
+
+#[test]
 fn a_wrong_value_is_shown() {
     let refused = |key, value| load_from("", &[], &[(key, value)]).unwrap_err();
     assert_eq!(refused("workers", "0"), "workers: must be at least 1; it is 0");
-    assert!(refused("workers", "4 # cores").ends_with("an integer; it is \"4 # cores\""));
+    assert!(refused("workers", "4 # cores").ends_with("\"4 # cores\", expected u16"));
     let secret = load_from("", &[], &[("workers", "9"), ("key", "hunter2")]).unwrap_err();
     assert_eq!(secret, "key: is too short");
 }
@@ -177,6 +222,8 @@ fn secrets_are_shown_nowhere() {
     assert!(shown.contains("<redacted>"), "{shown}");
     let error = load_from("key = 123456789", &[], &[]).unwrap_err();
     assert!(error.contains("key (from file") && !error.contains("123456789"), "{error}");
+    let error = load_from("key = hunter2", &[], &[]).unwrap_err();
+    assert!(error.contains("line 1") && !error.contains("hunter2"), "{error}");
 }
 
 #[test]
