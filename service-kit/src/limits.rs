@@ -60,11 +60,11 @@ pub const LAST_REQUEST_GRACE: Duration = Duration::from_millis(500);
 /// the body of an accepted request may take.
 pub const LINGER: Duration = BODY_TIMEOUT;
 
-/// Time of silence after which the server stops waiting for a refused client. One that is in the
-/// middle of a body has [`BODY_RATE_GRACE`].
+/// Time of silence after which the server stops waiting for a refused client. One whose body
+/// was left unread has [`BODY_RATE_GRACE`].
 pub const LINGER_SILENCE: Duration = Duration::from_secs(1);
 
-/// Bytes of a request head; larger: 431 (414 if the request line alone is larger) and close.
+/// Bytes of a request head; larger: 431 and close.
 pub const HEAD_BYTES_MAX: usize = 16 * 1024;
 
 /// Bytes of a request head of a peer. It is larger because it is also the largest single read, and
@@ -112,9 +112,6 @@ pub const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
 /// Bytes of request bodies in memory at once; a request that does not fit is 503 `overloaded`.
 pub const BODY_BUDGET_BYTES: usize = 256 * 1024 * 1024;
-
-/// Bytes that one chunk of a body may announce, the largest body of any route; more: 400 and close.
-pub const CHUNK_BYTES_MAX: u64 = dynamo_core::limits::PEER_MESSAGE_BYTES_MAX as u64;
 
 /// Bytes of a body on a method that does not use one (GET, HEAD, DELETE). Up to this size it is
 /// read and dropped, so that the connection stays usable; more: 413 and close. The same holds

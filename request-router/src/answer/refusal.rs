@@ -27,7 +27,7 @@ const KEPT: [HeaderName; 13] = [
 ];
 
 /// Codes with which one of our processes refuses another. A client neither causes nor can fix them.
-const BETWEEN_PROCESSES: [ErrorCode; 10] = [
+const BETWEEN_PROCESSES: [ErrorCode; 9] = [
     ErrorCode::WrongCluster,
     ErrorCode::StaleIncarnation,
     ErrorCode::BadFrame,
@@ -37,7 +37,6 @@ const BETWEEN_PROCESSES: [ErrorCode; 10] = [
     ErrorCode::Unauthorized,
     ErrorCode::Forbidden,
     ErrorCode::MethodNotAllowed,
-    ErrorCode::VersionNotSupported,
 ];
 
 /// The parts of a refusal that its caller may see, with the headers for clients.

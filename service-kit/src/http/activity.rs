@@ -7,9 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
 use dynamo_core::time::Mono;
-use parking_lot::{Mutex, MutexGuard};
 
-use super::framing::{Fault, Framing};
 use crate::limits::{
     ANSWER_READ_TIMEOUT, BODY_RATE_GRACE, IDLE_BEFORE_EVICTION, LINGER, LINGER_SILENCE,
 };
@@ -54,14 +52,14 @@ pub(super) struct Activity {
     clock: Clock,
     phase: AtomicU8,
     since_us: AtomicU64,
-    /// The messages in the bytes that hyper was given.
-    framing: Mutex<Framing>,
     /// The socket does not accept our writes.
     write_blocked: AtomicBool,
     /// The next response is the last one of the connection.
     ending: AtomicBool,
     /// The client was refused and may still be sending.
     linger: AtomicBool,
+    /// The last response did not wait for the end of its request's body.
+    has_unread_body: AtomicBool,
     /// End of the time in which such a client may go on.
     lingers_until_us: AtomicU64,
     /// Some of our response is not written yet. Only if this is false can a write come from hyper
@@ -78,22 +76,21 @@ impl Activity {
             clock,
             phase: AtomicU8::new(Phase::Head as u8),
             since_us: AtomicU64::new(now.0),
-            framing: Mutex::new(Framing::new()),
             write_blocked: AtomicBool::new(false),
             ending: AtomicBool::new(false),
             linger: AtomicBool::new(false),
+            has_unread_body: AtomicBool::new(false),
             lingers_until_us: AtomicU64::new(0),
             answer_open: AtomicBool::new(false),
             answer_ended: AtomicBool::new(false),
         })
     }
 
-    /// hyper has found a request. Returns the fault for which it must be refused, if any.
-    pub(super) fn request_begins(&self) -> Option<Fault> {
+    /// hyper has found a request.
+    pub(super) fn request_begins(&self) {
         self.phase.store(Phase::Busy as u8, Ordering::Relaxed);
         self.answer_ended.store(false, Ordering::Relaxed);
         self.answer_open.store(true, Ordering::Relaxed);
-        self.framing().request_begins()
     }
 
     /// Marks the response as written. hyper flushes the stream only after it has written everything
@@ -128,13 +125,13 @@ impl Activity {
     }
 
     /// The time for which the connection has been idle, if it may be closed to make room: its last
-    /// response is written, and no further request has begun.
+    /// response is written, and nothing has arrived since.
     pub(super) fn evictable_for(&self) -> Option<Duration> {
         if self.phase() != Phase::Answered || !self.is_answered() {
             return None;
         }
         let idle = self.quiet();
-        (idle >= IDLE_BEFORE_EVICTION && self.framing().is_between_requests()).then_some(idle)
+        (idle >= IDLE_BEFORE_EVICTION).then_some(idle)
     }
 
     /// Notes that the client was refused and may still be sending.
@@ -142,9 +139,14 @@ impl Activity {
         self.linger.store(true, Ordering::Relaxed);
     }
 
+    /// Notes that the last response does not wait for the end of its request's body.
+    pub(super) fn body_left_unread(&self) {
+        self.has_unread_body.store(true, Ordering::Relaxed);
+    }
+
     /// True if further input is to be read and dropped before closing.
     pub(super) fn lingers(&self) -> bool {
-        self.linger.load(Ordering::Relaxed) || self.framing().is_in_body()
+        self.linger.load(Ordering::Relaxed) || self.has_unread_body.load(Ordering::Relaxed)
     }
 
     /// Notes that the last response is written.
@@ -176,7 +178,9 @@ impl Activity {
         let (limit, late) = match self.phase() {
             Phase::Busy => return DueAction::Wait(limits.head),
             Phase::Head => (limits.head, DueAction::Drop),
-            Phase::Closing if self.framing().is_in_body() => (BODY_RATE_GRACE, DueAction::Drop),
+            Phase::Closing if self.has_unread_body.load(Ordering::Relaxed) => {
+                (BODY_RATE_GRACE, DueAction::Drop)
+            }
             Phase::Closing => (LINGER_SILENCE, DueAction::Drop),
             Phase::Answered if self.write_blocked.load(Ordering::Relaxed) => {
                 (limits.idle.min(ANSWER_READ_TIMEOUT), DueAction::Drop)
@@ -208,17 +212,11 @@ impl Activity {
         self.since_us.store(self.clock.mono().0, Ordering::Relaxed);
     }
 
-    /// Notes that `bytes` arrived and go to hyper next.
-    pub(super) fn received(&self, bytes: &[u8]) {
-        self.framing().feed(bytes);
+    /// Notes that bytes have arrived.
+    pub(super) fn received(&self) {
         if self.phase() == Phase::Answered {
             self.enter(Phase::Head);
         }
-    }
-
-    /// The messages in the bytes that hyper was given.
-    pub(super) fn framing(&self) -> MutexGuard<'_, Framing> {
-        self.framing.lock()
     }
 
     /// Notes that hyper has taken the whole response; its next flush writes the rest.
@@ -259,7 +257,7 @@ mod tests {
         activity.request_answered(false);
         hand.advance(Duration::from_secs(59));
         assert_eq!(activity.verdict(limits), DueAction::Wait(Duration::from_secs(1)));
-        activity.received(b"GET / HT");
+        activity.received();
         assert_eq!(activity.verdict(limits), DueAction::Wait(limits.head));
         hand.advance(Duration::from_secs(5));
         assert_eq!(activity.verdict(limits), DueAction::Drop, "a head that does not end");
@@ -296,8 +294,8 @@ mod tests {
         let (clock, hand) = Clock::manual(WallMs(0));
         let limits = PhaseLimits { head: Duration::from_secs(5), idle: Duration::from_secs(60) };
         let activity = Activity::new(clock);
-        activity.received(b"PUT / HTTP/1.1\r\nContent-Length: 9\r\n\r\n");
         activity.request_begins();
+        activity.body_left_unread();
         activity.request_answered(false);
         assert!(activity.lingers());
         activity.closes();

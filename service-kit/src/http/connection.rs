@@ -1,7 +1,6 @@
-//! The stream of one accepted connection, below hyper. It passes incoming bytes to
-//! [`super::framing`], and corrects the way in which hyper ends a connection:
+//! The stream of one accepted connection, below hyper. It notes the traffic in
+//! [`Activity`], and corrects the way in which hyper ends a connection:
 //! - hyper answers a malformed head with an empty body; [`super::refusal`] replaces that response;
-//! - hyper waits forever for the rest of an absurdly large chunk; here the connection is cut;
 //! - the kernel resets a connection that is closed while the client is still sending, and the
 //!   refusal is lost; here the rest is read and dropped for a moment first.
 //!
@@ -92,16 +91,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for ConnectionIo<S> {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<std::io::Result<()>> {
-        if self.activity.framing().has_absurd_chunk() {
-            // hyper has received everything before that chunk, and waits for the rest of it.
-            let reason = "a chunk is larger than any body may be";
-            return Poll::Ready(Err(std::io::Error::new(std::io::ErrorKind::InvalidData, reason)));
-        }
         let before = buf.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
-        let received = buf.filled().get(before..).unwrap_or_default();
-        if !received.is_empty() {
-            self.activity.received(received);
+        if buf.filled().len() > before {
+            self.activity.received();
         }
         Poll::Ready(Ok(()))
     }
@@ -173,9 +166,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionIo<S> {
         cx: &mut Context<'_>,
         bare: &[u8],
     ) -> Poll<std::io::Result<usize>> {
-        let activity = &self.activity;
-        let (answer, written) =
-            self.replacement.get_or_insert_with(|| (full_refusal(bare, &activity.framing()), 0));
+        let (answer, written) = self.replacement.get_or_insert_with(|| (full_refusal(bare), 0));
         while let Some(rest) = answer.get(*written..)
             && !rest.is_empty()
         {

@@ -110,8 +110,8 @@ error_table! {
         "A header has an invalid value; the detail names it.",
         "Correct the value of the named header.";
     BadFraming "bad_framing" 400 false "Invalid message framing",
-        "Content-Length and Transfer-Encoding are invalid or conflicting. The connection is closed.",
-        "Send one Content-Length or 'Transfer-Encoding: chunked', not both; look for a proxy that rewrites messages.";
+        "Transfer-Encoding is not just 'chunked', or a chunk of the body is malformed. The connection is closed.",
+        "Send Content-Length or 'Transfer-Encoding: chunked'; look for a proxy that rewrites messages.";
     BadBucket "bad_bucket" 400 false "Invalid bucket name",
         "Bucket names are 1 to 64 of a-z, 0-9, '.', '_' and '-', and start with a letter or digit.",
         "Choose another bucket name.";
@@ -205,9 +205,6 @@ error_table! {
     PayloadTooLarge "payload_too_large" 413 false "Body too large",
         "The body is larger than this route accepts.",
         "Send a smaller body; split large values.";
-    UriTooLong "uri_too_long" 414 false "Request line too long",
-        "The request line exceeds the header size limit.",
-        "Shorten path and query.";
     UnsupportedMediaType "unsupported_media_type" 415 false "Unsupported media type",
         "Content-Type or Content-Encoding is not one that this route accepts.",
         "Send the documented Content-Type, and the body without Content-Encoding.";
@@ -233,8 +230,8 @@ error_table! {
         "The caller exceeded its rate limit; Retry-After says when to try again.",
         "Honor Retry-After, and reduce the request rate.";
     HeaderTooLarge "header_too_large" 431 false "Request head too large",
-        "The request headers exceed the size or count limit. The connection is closed.",
-        "Send fewer or shorter headers.";
+        "The request line and headers exceed the size limit, or there are too many headers. The connection is closed.",
+        "Send fewer or shorter headers, or shorten the path and query.";
     Internal "internal" 500 false "Internal error",
         "An unexpected server error occurred; the log has the request id.",
         "Look for the request id in the server's log and report it; a write may have been applied, so read before you retry.";
@@ -262,9 +259,6 @@ error_table! {
     DeadlineExceeded "deadline_exceeded" 504 true "Deadline exceeded",
         "The deadline of the request passed before its quorum was reached, or before every queried node responded.",
         "Allow more time with timeout_ms; if the outcome is unknown, retry with the same idempotency key.";
-    VersionNotSupported "version_not_supported" 505 false "HTTP version not supported",
-        "HTTP/1.1 and HTTP/1.0 are supported.",
-        "Use HTTP/1.1; HTTP/2 is not supported.";
 }
 
 impl ErrorCode {
@@ -309,19 +303,17 @@ impl ErrorCode {
             410 => Self::Gone,
             412 => Self::PreconditionFailed,
             413 => Self::PayloadTooLarge,
-            414 => Self::UriTooLong,
             415 => Self::UnsupportedMediaType,
             417 => Self::ExpectationFailed,
             421 => Self::NotOwner,
             422 => Self::Unprocessable,
             426 => Self::ProtocolVersion,
             429 => Self::TooManyRequests,
-            431 => Self::HeaderTooLarge,
+            414 | 431 => Self::HeaderTooLarge,
             400..=499 => Self::BadRequest,
             501 => Self::NotImplemented,
             503 => Self::Overloaded,
             504 => Self::DeadlineExceeded,
-            505 => Self::VersionNotSupported,
             _ => Self::Internal,
         }
     }

@@ -10,7 +10,6 @@ mod connection;
 pub mod entrance;
 pub mod error;
 pub mod fallback;
-mod framing;
 pub mod hosts;
 pub mod json;
 pub mod log_level;

@@ -1,11 +1,9 @@
 //! hyper answers a head that it cannot parse with an empty body; here that becomes a problem like
-//! any other. The reason comes from hyper's status and from [`Framing`].
+//! any other. The reason comes from hyper's status.
 
-use http::StatusCode;
 use http::header::RETRY_AFTER;
 
 use super::error::{ErrorCode, Problem};
-use super::framing::Framing;
 use super::request_id::RequestId;
 
 /// True for the response that hyper itself writes to a head it cannot parse.
@@ -16,8 +14,14 @@ pub(super) fn is_bare_refusal(bytes: &[u8]) -> bool {
 }
 
 /// Builds the problem that replaces hyper's empty response, as the bytes of a whole response.
-pub(super) fn full_refusal(bare: &[u8], framing: &Framing) -> Vec<u8> {
-    closing_response(problem(bare, framing))
+pub(super) fn full_refusal(bare: &[u8]) -> Vec<u8> {
+    let (code, detail) = match bare.get(9..12) {
+        Some(b"414" | b"431") => {
+            (ErrorCode::HeaderTooLarge, "the request line and the headers are too large")
+        }
+        _ => (ErrorCode::BadRequest, "this is not a well-formed HTTP/1.1 request head"),
+    };
+    closing_response(Problem::new(code, detail))
 }
 
 /// The bytes of a whole response with `problem`, after which the connection is closed.
@@ -37,22 +41,6 @@ pub(super) fn closing_response(problem: Problem) -> Vec<u8> {
     [head.into_bytes(), json].concat()
 }
 
-fn problem(bare: &[u8], framing: &Framing) -> Problem {
-    if let Some(fault) = framing.fault_of_next() {
-        return fault.problem();
-    }
-    let status = bare.get(9..12).and_then(|digits| StatusCode::from_bytes(digits).ok());
-    let (code, detail) = match status.map(|s| s.as_u16()) {
-        Some(431) if !framing.line_done() => {
-            (ErrorCode::UriTooLong, "the request line is too long")
-        }
-        Some(414) => (ErrorCode::UriTooLong, "the request target is too long"),
-        Some(431) => (ErrorCode::HeaderTooLarge, "the request head is too large"),
-        _ => (ErrorCode::BadRequest, "this is not a well-formed HTTP/1.1 request head"),
-    };
-    Problem::new(code, detail)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -61,16 +49,7 @@ mod tests {
     fn only_empty_answers_of_hyper_are_replaced() {
         let bare = b"HTTP/1.1 431 Request Header Fields Too Large\r\ncontent-length: 0\r\n\r\n";
         assert!(is_bare_refusal(bare));
-        let mut framing = Framing::new();
-        let starts = |framing: &Framing, status: &[u8]| {
-            assert!(full_refusal(bare, framing).starts_with(status), "{framing:?}");
-        };
-        starts(&framing, b"HTTP/1.1 414 ");
-        framing.feed(b"GET / HTTP/1.1\r\n");
-        starts(&framing, b"HTTP/1.1 431 ");
-        let mut framing = Framing::new();
-        framing.feed(b"GET / HTTP/2.0\r\n");
-        starts(&framing, b"HTTP/1.1 505 ");
+        assert!(full_refusal(bare).starts_with(b"HTTP/1.1 431 "));
         assert!(!is_bare_refusal(
             b"HTTP/1.1 404 Not Found\r\nx-request-id: a\r\ncontent-length: 0\r\n\r\n"
         ));

@@ -28,7 +28,6 @@ use super::activity::Activity;
 use super::body::discard;
 use super::connection::ResponseBody;
 use super::error::{ErrorCode, Problem, is_behind_retrying_proxy};
-use super::framing::Fault;
 use super::hosts::ServedHosts;
 use super::origins::Origins;
 use super::problem::ResponseProblem;
@@ -66,7 +65,7 @@ impl ConnectionContext {
         &self,
         mut request: Request<Incoming>,
     ) -> http::Response<ResponseBody> {
-        let fault = self.activity.request_begins();
+        self.activity.request_begins();
         let opened = self.pipe.as_ref().filter(|_| opens_pipe(&request)).map(|pipe| {
             let upgrade = hyper::upgrade::on(&mut request);
             *pipe.lock() = Some(upgrade);
@@ -76,7 +75,7 @@ impl ConnectionContext {
         let id = RequestId::accept_or_mint(&parts.headers);
         let listed = self.origins.listed(&parts.headers);
         let is_in_doubt = !parts.method.is_safe() && is_behind_retrying_proxy(&parts.headers);
-        let mut response = match self.prepare(&mut parts, body, fault).await {
+        let mut response = match self.prepare(&mut parts, body).await {
             Ok(_) if opened.is_some() => {
                 let mut agreed = StatusCode::SWITCHING_PROTOCOLS.into_response();
                 pipe::announce(agreed.headers_mut());
@@ -96,8 +95,10 @@ impl ConnectionContext {
         if requests >= self.requests_max || self.activity.is_ending() {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        if let Some(unread) = unread {
-            unread.finish(response.headers_mut()).await;
+        if let Some(unread) = unread
+            && !unread.finish(response.headers_mut()).await
+        {
+            self.activity.body_left_unread();
         }
         let refused_and_closed = response.headers().contains_key(CONNECTION)
             && (response.status().is_client_error() || response.status().is_server_error());
@@ -105,15 +106,7 @@ impl ConnectionContext {
         response.map(|body| ResponseBody::new(body, Arc::clone(&self.activity)))
     }
 
-    async fn prepare(
-        &self,
-        parts: &mut Parts,
-        body: Body,
-        fault: Option<Fault>,
-    ) -> Result<Body, Problem> {
-        if let Some(fault) = fault {
-            return Err(fault.problem());
-        }
+    async fn prepare(&self, parts: &mut Parts, body: Body) -> Result<Body, Problem> {
         strict::check(parts)?;
         self.hosts.admit(&parts.headers)?;
         if !body.is_end_stream() && !takes_body(&parts.method) {

@@ -2,9 +2,10 @@
 //! `Transfer-Encoding: gzip, chunked`). Every message has exactly one meaning, or is refused. The
 //! check runs on every listener, before any route is looked up.
 //!
-//! Not here: rules that depend on the route (empty keys, parameters, media types), and those that
-//! hyper applies before a request is visible ([`super::framing`]: lengths, fragments, versions).
-//! The framing headers that are still visible are checked here too.
+//! Not here: rules that depend on the route (empty keys, parameters, media types), and the framing
+//! of messages. hyper refuses other versions of HTTP and conflicting lengths. If a request has both
+//! Content-Length and Transfer-Encoding, hyper reads the chunks and then closes the connection, so
+//! the bytes that follow are never taken for a request (RFC 9112, section 6.1).
 
 use http::header::{
     AUTHORIZATION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, HeaderName,
@@ -52,20 +53,12 @@ const OWN_PREFIX: &str = "x-atoll-";
 /// # Errors
 /// The refusal. It closes the connection if the end of the message is uncertain.
 pub fn check(parts: &mut Parts) -> Result<(), Problem> {
-    check_version(parts.version)?;
     check_method(&parts.method)?;
     check_headers(&mut parts.headers)?;
-    check_framing(&parts.headers)?;
+    check_coding(&parts.headers)?;
     check_host(parts.version, &parts.headers)?;
     check_expect(&parts.headers)?;
     check_target(&mut parts.uri)
-}
-
-fn check_version(version: Version) -> Result<(), Problem> {
-    if matches!(version, Version::HTTP_11 | Version::HTTP_10) {
-        return Ok(());
-    }
-    Err(Problem::new(ErrorCode::VersionNotSupported, "only HTTP/1.1 is supported").close())
 }
 
 fn check_method(method: &Method) -> Result<(), Problem> {
@@ -124,18 +117,14 @@ fn duplicate(name: &HeaderName) -> Problem {
     if *name == HOST {
         return Problem::new(ErrorCode::BadHost, detail).close();
     }
-    if *name == CONTENT_LENGTH || *name == TRANSFER_ENCODING {
+    if *name == TRANSFER_ENCODING {
         return Problem::new(ErrorCode::BadFraming, detail).close();
     }
     Problem::new(ErrorCode::DuplicateHeader, detail)
 }
 
-fn check_framing(headers: &HeaderMap) -> Result<(), Problem> {
+fn check_coding(headers: &HeaderMap) -> Result<(), Problem> {
     let Some(coding) = headers.get(TRANSFER_ENCODING) else { return Ok(()) };
-    if headers.contains_key(CONTENT_LENGTH) {
-        let detail = "Content-Length and Transfer-Encoding cannot be combined";
-        return Err(Problem::new(ErrorCode::BadFraming, detail).close());
-    }
     if !coding.as_bytes().eq_ignore_ascii_case(b"chunked") {
         let detail = "the only Transfer-Encoding is 'chunked', given once";
         return Err(Problem::new(ErrorCode::BadFraming, detail).close());
@@ -248,7 +237,7 @@ mod tests {
     fn each_rule_has_its_code() {
         let h = ("host", "a");
         type Case<'a> = (&'a str, &'a str, &'a [(&'a str, &'a str)], Result<(), ErrorCode>);
-        let cases: [Case<'_>; 28] = [
+        let cases: [Case<'_>; 27] = [
             ("GET", "/a", &[h], Ok(())),
             ("GET", "/a%2Fb?c=%41", &[h], Ok(())),
             ("GET", "//v1//kv", &[h], Ok(())),
@@ -276,12 +265,6 @@ mod tests {
             (
                 "PUT",
                 "/a",
-                &[h, ("transfer-encoding", "chunked"), ("content-length", "3")],
-                Err(ErrorCode::BadFraming),
-            ),
-            (
-                "PUT",
-                "/a",
                 &[h, ("x-atoll-context", "a"), ("x-atoll-context", "a")],
                 Err(ErrorCode::DuplicateHeader),
             ),
@@ -302,8 +285,6 @@ mod tests {
             );
         }
         assert!(check_request("GET", "/a", Version::HTTP_10, &[]).is_ok());
-        let http2 = check_request("GET", "/a", Version::HTTP_2, &[h]);
-        assert_eq!(http2.unwrap_err().code(), ErrorCode::VersionNotSupported);
     }
 
     #[test]

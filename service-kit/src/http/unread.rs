@@ -46,8 +46,8 @@ pub(super) fn lend(headers: &HeaderMap, incoming: Incoming) -> (Body, Option<Unr
 
 impl Unread {
     /// Reads a small rest, so that the connection stays usable. Otherwise announces its end in the
-    /// headers of the `response`.
-    pub(super) async fn finish(mut self, response: &mut HeaderMap) {
+    /// headers of the `response`, and returns false.
+    pub(super) async fn finish(mut self, response: &mut HeaderMap) -> bool {
         let is_read = match self.rest.try_recv() {
             Err(TryRecvError::Closed) => true,
             Err(TryRecvError::Empty) => false,
@@ -60,6 +60,7 @@ impl Unread {
         if !is_read {
             response.insert(CONNECTION, HeaderValue::from_static("close"));
         }
+        is_read
     }
 }
 

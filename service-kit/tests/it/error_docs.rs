@@ -37,7 +37,8 @@ something else.
 - `retryable` says whether the same request may succeed later without change. Outcome and retryability below
   are defaults; a response may override them.
 - `request_id` is also in the header `X-Request-Id` and in the logs of every process that took part.
-- Framing errors close the connection.
+- Framing errors close the connection. A request with both `Content-Length` and `Transfer-Encoding` is read
+  as chunked, and is the last one of its connection.
 
 [Retries](retries.md) says which errors the clients retry, and lists the codes that only clients report.
 

@@ -63,10 +63,24 @@ async fn the_connection_that_was_idle_longest_makes_room() {
 }
 
 #[tokio::test]
+async fn a_head_that_has_begun_keeps_its_connection() {
+    let (server, hand) = server(1);
+    let (mut busy, _) = ask(&server, HELLO).await;
+    let (start, rest) = HELLO.split_at(8);
+    busy.write_all(start.as_bytes()).await.unwrap();
+    // After the first refusal, the server has certainly seen the start.
+    for _ in 0..2 {
+        assert_is_over_limit(&ask(&server, HELLO).await.1);
+        hand.advance(2 * IDLE_BEFORE_EVICTION);
+    }
+    busy.write_all(rest.as_bytes()).await.unwrap();
+    assert!(read_one(&mut busy).await.ends_with("hello"));
+}
+
+#[tokio::test]
 async fn a_request_in_progress_keeps_its_connection() {
     // Each follows a complete request, and says whether a part of its response comes.
     let unfinished = [
-        ("GET /hel", false),
         ("PUT /v1/kv/k HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\na", false),
         ("GET /watch HTTP/1.1\r\nHost: a\r\n\r\n", false),
         ("GET /stream HTTP/1.1\r\nHost: a\r\n\r\n", true),

@@ -58,9 +58,9 @@ fn framing_rows() -> Vec<Row> {
         row("hello there\r\n\r\n", 400, "bad_request"),
         row("\u{16}\u{3}\u{1}\u{0}\u{1}\u{1}", 400, "bad_request"),
         row("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", 0, ""),
-        row("GET /hello HTTP/2.0\r\nHost: a\r\n\r\n", 505, "version_not_supported"),
-        row("GET /hello HTTP/0.9\r\nHost: a\r\n\r\n", 505, "version_not_supported"),
-        row("GET /hello#top HTTP/1.1\r\nHost: a\r\n\r\n", 400, "bad_request"),
+        row("GET /hello HTTP/2.0\r\nHost: a\r\n\r\n", 400, "bad_request"),
+        row("GET /hello HTTP/0.9\r\nHost: a\r\n\r\n", 400, "bad_request"),
+        row(request("GET /hello#top HTTP/1.1", "", ""), 200, ""),
         row("GET /hello HTTP/1.2\r\nHost: a\r\n\r\n", 400, "bad_request"),
         row("GET /hello\r\n\r\n", 400, "bad_request"),
         row(request(put, "Transfer-Encoding: gzip, chunked\r\n", "0\r\n\r\n"), 400, "bad_framing"),
@@ -93,17 +93,15 @@ fn framing_rows() -> Vec<Row> {
     for fields in [
         "Content-Length: 3\r\nContent-Length: 3\r\n",
         "Content-Length: 3\r\nX: y\r\ncontent-length: 003\r\n",
-        "Content-Length: 3\r\nTransfer-Encoding: chunked\r\n",
-        "Transfer-Encoding: chunked\r\nContent-Length: 3\r\n",
     ] {
-        rows.push(row(format!("{put}\r\nHost: a\r\n{fields}\r\n0\r\n\r\n"), 400, "bad_framing"));
+        rows.push(row(request(put, fields, "abc"), 200, ""));
     }
     for length in ["3\r\nContent-Length: 4", "3, 3", "+3", "-1", "0x3", "", "18446744073709551616"]
     {
         rows.push(row(
             request(put, &format!("Content-Length: {length}\r\n"), "abc"),
             400,
-            "bad_framing",
+            "bad_request",
         ));
     }
     for coding in ["xchunked", "chunked, identity", "identity"] {
@@ -130,7 +128,7 @@ fn size_rows() -> Vec<Row> {
     let chunked = |bytes: usize| format!("{bytes:x}\r\n{}\r\n0\r\n\r\n", "x".repeat(bytes));
     let chunks = "Transfer-Encoding: chunked\r\n";
     vec![
-        row(long_line, 414, "uri_too_long"),
+        row(long_line, 431, "header_too_large"),
         row(request("GET /hello HTTP/1.1", &large, ""), 431, "header_too_large"),
         row(request("GET /hello HTTP/1.1", &many, ""), 431, "header_too_large"),
         row(request("GET /hello HTTP/1.1", &too_many, ""), 431, "header_too_large"),
@@ -166,9 +164,14 @@ fn size_rows() -> Vec<Row> {
             half_close: true,
             ..row(request(put, chunks, "3\r\nabc\r\n"), 400, "truncated_body")
         },
-        // hyper accepts any size that fits 64 bits, and would wait for the rest.
-        row(request(put, chunks, "ffffffffffffffff\r\nabc"), 400, "bad_framing"),
-        row(request(put, chunks, "ffffffffffffffff\r\n"), 400, "bad_framing"),
+        // The size that a chunk announces reserves nothing, and lifts no limit.
+        row(request(put, chunks, "ffffffffffffffff\r\nabc"), 408, "request_timeout"),
+        row(request(put, chunks, "ffffffffffffffff\r\n"), 408, "request_timeout"),
+        row(
+            request(put, chunks, &format!("ffffffffffffffff\r\n{}", "x".repeat(BODY_MAX + 1))),
+            413,
+            "payload_too_large",
+        ),
         row(request(put, chunks, "fffff\r\nabc"), 408, "request_timeout"),
     ]
 }
@@ -243,15 +246,30 @@ async fn each_row_gets_its_answer() {
 #[tokio::test]
 async fn smuggled_bytes_are_never_taken_as_a_request() {
     let server = serve(routes(), ServerLimits::client());
-    let sent = "PUT /v1/kv/a HTTP/1.1\r\nHost: a\r\nContent-Length: 6\r\n\
-        Transfer-Encoding: chunked\r\n\r\n0\r\n\r\nGET /hello HTTP/1.1\r\nHost: a\r\n\r\n";
-    let answer = exchange(server.address, sent.as_bytes(), true).await;
-    assert!(answer.contains("bad_framing"), "{answer}");
-    assert!(!answer.contains("hello"), "the tail is no request: {answer}");
+    let tail = "GET /hello HTTP/1.1\r\nHost: a\r\n\r\n";
+    let body = format!("3\r\nabc\r\n0\r\n\r\n{tail}");
+    let chunks = "Transfer-Encoding: chunked\r\n";
+    let keep = "Connection: keep-alive\r\n";
+    let targets = [("PUT /v1/kv/a", "200"), ("DELETE /v1/kv/a", "200"), ("PUT /nowhere", "404")];
+    for (target, status) in targets {
+        // The length ends within the chunks, with them, or after the tail.
+        for bytes in [3, body.len() - tail.len(), body.len()] {
+            let length = format!("Content-Length: {bytes}\r\n");
+            for fields in [format!("{length}{chunks}"), format!("{chunks}{length}{keep}")] {
+                let sent = format!("{target} HTTP/1.1\r\nHost: a\r\n{fields}\r\n{body}");
+                let answer = exchange(server.address, sent.as_bytes(), false).await;
+                assert_eq!(answer.get(9..12), Some(status), "{sent}");
+                assert!(answer.contains("connection: close"), "{answer}");
+                assert_eq!(answer.matches("HTTP/1.1 ").count(), 1, "the tail is no request");
+                if target == "PUT /v1/kv/a" {
+                    assert!(answer.ends_with("3 bytes"), "the chunks are the body: {answer}");
+                }
+            }
+        }
+    }
 }
 
-/// The framing that runs beside hyper stays in step with it, for any messages and any cuts between
-/// them.
+/// It holds for any messages, and for any cuts between them.
 #[tokio::test]
 async fn messages_are_told_apart_on_a_long_connection() {
     let server = serve(routes(), ServerLimits::client());
@@ -274,7 +292,7 @@ async fn messages_are_told_apart_on_a_long_connection() {
     ]
     .concat();
     let rounds = 20;
-    let twice = put("Content-Length: 1\r\nContent-Length: 1\r\n", "a");
+    let twice = put("Content-Length: 1\r\nContent-Length: 2\r\n", "a");
     let sent = sound.repeat(rounds) + &twice + &message("GET /hello", "", "");
     for size in [1, 17, 1000, sent.len()] {
         let mut stream = TcpStream::connect(server.address).await.unwrap();
@@ -291,7 +309,7 @@ async fn messages_are_told_apart_on_a_long_connection() {
         };
         let counts = (count("200"), count("404"), count("400"));
         assert_eq!(counts, (8 * rounds, rounds, 1), "{size}");
-        assert!(answer.contains("Content-Length is given twice"), "{answer}");
+        assert!(answer.contains("bad_request"), "{answer}");
     }
 }
 
