@@ -119,7 +119,7 @@ fn objects_are_listed_exported_imported_and_deleted() {
 fn many_keys_are_listed_once_while_a_host_is_away() {
     let cluster = &scene(3);
     let lines: String = (0..2500).map(|i| format!("{{\"id\":\"k{i:04}\"}}\n")).collect();
-    run(cluster, &["load", "-", "--bucket", "many", "--key", "id"], &lines);
+    run(cluster, &["load", "many", "-", "--key", "id"], &lines);
     cluster.dev("stop", 2, &[]);
     let expected: String = (0..2500).map(|i| format!("k{i:04}\n")).collect();
     assert_eq!(run(cluster, &["ls", "many"], ""), expected);

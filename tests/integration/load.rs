@@ -37,7 +37,7 @@ fn a_load_survives_a_host_that_stops_half_way() {
     std::fs::write(&file, lines.join("\n") + "\n").expect("writing to a string");
 
     let load = command(ATOLL)
-        .args(["load", file.to_str().unwrap(), "--bucket", "packages", "--key", "Package"])
+        .args(["load", "packages", file.to_str().unwrap(), "--key", "Package"])
         .env("ATOLL_ENDPOINT", cluster.router(1))
         .stdin(Stdio::null())
         .stdout(Stdio::piped())

@@ -1,6 +1,6 @@
 //! Options of `atoll load` and `atoll import`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use atoll_client::{Durability, WriteQuorum};
 use clap::{Args, ValueEnum};
@@ -14,14 +14,9 @@ use crate::output::Failure;
 #[derive(Debug, Args)]
 pub struct Load {
     /// Bucket to store into.
-    #[arg(value_name = "BUCKET")]
-    pub first: PathBuf,
+    pub bucket: String,
     /// The file, or - for stdin [default: stdin].
-    #[arg(conflicts_with = "bucket")]
     pub file: Option<PathBuf>,
-    /// Bucket to store into, in the form `atoll load FILE --bucket BUCKET`.
-    #[arg(long)]
-    pub bucket: Option<String>,
     /// Field or column containing the key: a string, or a number as written. Use dots for nested
     /// fields.
     #[arg(long, value_name = "FIELD")]
@@ -64,18 +59,15 @@ pub enum Quoting {
 }
 
 impl Load {
-    /// The bucket and the file.
+    /// The file to load.
     ///
-    /// Fails if one of them seems to be forgotten.
-    pub(super) fn operands(&self) -> Result<(String, PathBuf), Failure> {
-        let first = self.first.to_string_lossy().into_owned();
-        match (&self.bucket, &self.file) {
-            (Some(bucket), _) => Ok((bucket.clone(), self.first.clone())),
-            (None, Some(file)) => Ok((first, file.clone())),
-            (None, None) if first != "-" && !self.first.is_file() && has_input() => {
-                Ok((first, "-".into()))
-            }
-            (None, None) => {
+    /// Fails if it or the bucket seems to be forgotten.
+    pub(super) fn file(&self) -> Result<PathBuf, Failure> {
+        let names_file = self.bucket == "-" || Path::new(&self.bucket).is_file();
+        match &self.file {
+            Some(file) => Ok(file.clone()),
+            None if !names_file && has_input() => Ok("-".into()),
+            None => {
                 let message =
                     "specify the bucket and the file: atoll load BUCKET FILE, with - for stdin";
                 Err(Failure::new(exit::USAGE, message))

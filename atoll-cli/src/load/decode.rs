@@ -1,11 +1,14 @@
-//! Converts a file to UTF-8.
+//! Converts a file to UTF-8. The encoding is that of the byte-order mark, or else the one that the
+//! user has named. It is never guessed.
 //!
 //! Invariant: bytes that are invalid in the file's encoding are invalid UTF-8 in the result. The
 //! record that contains them is therefore refused with its line, and all others can still be read.
+//! The reader of `encoding_rs_io` does not allow this: it turns such bytes into U+FFFD, which valid
+//! files contain too.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
-use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 
 /// Stands for undecodable bytes. It never occurs in UTF-8.
 const INVALID: u8 = 0xff;
@@ -15,15 +18,6 @@ const BUFFER_BYTES: usize = 1 << 16;
 
 /// A file in UTF-8, without a byte-order mark.
 pub(super) type Text = BufReader<Box<dyn Read>>;
-
-/// The encoding of a file that begins with `start`, and the length of its byte-order mark.
-pub(super) fn detect(start: &[u8], named: Option<&'static Encoding>) -> (&'static Encoding, usize) {
-    Encoding::for_bom(start).unwrap_or(match start {
-        [1..=127, 0, 1..=127, 0, ..] => (UTF_16LE, 0),
-        [0, 1..=127, 0, 1..=127, ..] => (UTF_16BE, 0),
-        _ => (named.unwrap_or(UTF_8), 0),
-    })
-}
 
 /// The text of `input`, which begins after its byte-order mark.
 pub(super) fn decode(input: impl Read + 'static, encoding: &'static Encoding) -> Text {
@@ -37,14 +31,6 @@ pub(super) fn decode(input: impl Read + 'static, encoding: &'static Encoding) ->
         })
     };
     BufReader::with_capacity(BUFFER_BYTES, text)
-}
-
-/// True if `text` was decoded from bytes that are also valid UTF-8. Code pages accept nearly any
-/// bytes, so this is the only sign that `Köln` has become `KÃ¶ln`.
-pub(super) fn was_utf8(text: &[u8], encoding: &'static Encoding) -> bool {
-    encoding.is_single_byte()
-        && !text.is_ascii()
-        && str::from_utf8(text).is_ok_and(|text| str::from_utf8(&encoding.encode(text).0).is_ok())
 }
 
 struct Decoded<R> {
@@ -87,7 +73,7 @@ impl<R: BufRead> Read for Decoded<R> {
 
 #[cfg(test)]
 mod tests {
-    use encoding_rs::{EUC_KR, ISO_8859_2, SHIFT_JIS, WINDOWS_1252};
+    use encoding_rs::{EUC_KR, ISO_8859_2, SHIFT_JIS, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
     use super::*;
 
@@ -124,13 +110,5 @@ mod tests {
     fn text_may_be_longer_than_the_buffer() {
         let text = lines(&vec![0x80; 2 * BUFFER_BYTES], 1, WINDOWS_1252);
         assert_eq!(text, [Some("€".repeat(2 * BUFFER_BYTES))]);
-    }
-
-    #[test]
-    fn utf8_that_was_read_as_a_code_page_is_noticed() {
-        for (text, expected) in [("KÃ¶ln", true), ("Köln", false), ("Bonn", false)] {
-            assert_eq!(was_utf8(text.as_bytes(), WINDOWS_1252), expected, "{text}");
-            assert!(!was_utf8(text.as_bytes(), UTF_8));
-        }
     }
 }

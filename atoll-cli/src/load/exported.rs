@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use atoll_client::{BucketProps, Reconciliation, Version};
+use atoll_client::{BucketProps, Version};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -24,10 +24,6 @@ use crate::human::{parse_rfc3339, rfc3339};
 
 /// Content type that a get returns if none is stored. It is omitted.
 const NO_TYPE: &str = "application/octet-stream";
-
-/// Ends the lines of a last-write-wins bucket. It is no field, as earlier releases refuse those that
-/// they do not know.
-const OF_LWW_BUCKET: u8 = b' ';
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -76,18 +72,19 @@ pub fn write(
         value_base64,
         change,
     })?;
-    if props.reconciliation == Reconciliation::Lww {
-        line.push(OF_LWW_BUCKET);
-    }
     line.push(b'\n');
     Ok(line)
 }
 
-/// The object that a line stands for, and the reconciliation of the bucket that it comes from.
-pub fn read(bucket: &str, line: &[u8]) -> Result<(Object, Reconciliation), LineError> {
+/// True if `line`, which lacks its line end, is marked as coming from a last-write-wins bucket.
+/// Exports up to 0.9.0 have this mark, a trailing space.
+pub(super) fn has_lww_mark(line: &[u8]) -> bool {
+    line.ends_with(b" ")
+}
+
+/// The object that a line stands for.
+pub fn read(bucket: &str, line: &[u8]) -> Result<Object, LineError> {
     let text = std::str::from_utf8(line).map_err(|_| LineError::Encoding(UTF_8))?;
-    let is_lww = text.trim_end_matches(['\r', '\n']).as_bytes().ends_with(&[OF_LWW_BUCKET]);
-    let origin = if is_lww { Reconciliation::Lww } else { Reconciliation::Siblings };
     // The parser would take its elements for the fields.
     if text.trim_start().starts_with('[') {
         return Err(LineError::Exported("an array, not an object".to_owned()));
@@ -123,7 +120,7 @@ pub fn read(bucket: &str, line: &[u8]) -> Result<(Object, Reconciliation), LineE
         check_new_state(&object.value)
             .map_err(|reason| LineError::Exported(format!("change: {reason}")))?;
     }
-    Ok((object.check(bucket)?, origin))
+    object.check(bucket)
 }
 
 /// Checks that `json` is a change that makes a state of an absent key.
@@ -161,6 +158,7 @@ fn bytes(
 mod tests {
     use std::time::{Duration, UNIX_EPOCH};
 
+    use atoll_client::Reconciliation;
     use proptest::prelude::*;
 
     use super::*;
@@ -199,7 +197,8 @@ mod tests {
             let props = BucketProps { reconciliation: Reconciliation::Lww, ttl_s: 60, ..BucketProps::default() };
             let line = write(&object.key, &version, object.expires_at, false, &props).unwrap();
             prop_assert_eq!(line.iter().filter(|byte| **byte == b'\n').count(), 1);
-            prop_assert_eq!(read("b", &line), Ok((object, Reconciliation::Lww)));
+            prop_assert!(line.ends_with(b"}\n"), "nothing follows the object");
+            prop_assert_eq!(read("b", &line), Ok(object));
         }
     }
 

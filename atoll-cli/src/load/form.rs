@@ -1,13 +1,13 @@
-//! Accepted file formats: JSON or a table, with a byte-order mark, in UTF-16 or a named encoding,
+//! Accepted file formats: JSON or a table, in UTF-8, with a byte-order mark or in a named encoding,
 //! optionally compressed with gzip. For any other file, the error names its format.
 
 use std::io::{self, BufRead, Cursor, Read};
 
-use encoding_rs::Encoding;
+use encoding_rs::{Encoding, UTF_8};
 use flate2::read::MultiGzDecoder;
 
 use super::args::TableOptions;
-use super::decode::{Text, decode, detect};
+use super::decode::{Text, decode};
 use super::header::{self, Candidate};
 use super::json::{Elements, Lines};
 use super::line::{Records, invalid};
@@ -39,6 +39,10 @@ const FOREIGN: [(&[u8], &str); 10] = [
 
 /// The same for text that is no table with the key's column.
 const FOREIGN_TEXT: [(&[u8], &str); 3] = [(b"<", "XML or HTML"), (b"---", "YAML"), (b"-- ", "SQL")];
+
+/// The refusal of text with NUL bytes.
+const BINARY: &str =
+    "this is binary data, or UTF-16 that needs --encoding utf-16le or --encoding utf-16be";
 
 /// What a command takes.
 #[derive(Debug, Clone, Copy)]
@@ -81,10 +85,10 @@ pub(super) fn recognize(input: impl Read + 'static, expected: Expected<'_>) -> i
     let mut header = None;
     let may_be_json = options.separator.is_none() && options.header_line.is_none();
     let first = head.trim_ascii_start().first().copied();
-    // A title such as `[Report]` is no array.
-    let is_title =
-        matches!(head.trim_ascii_start(), [b'[', next, ..] if next.is_ascii_alphabetic());
-    let is_json = may_be_json && !is_title && matches!(first, Some(b'{' | b'['));
+    // A title such as `[Report]` is no array, and JSON has no NUL bytes.
+    let is_other =
+        matches!(head.trim_ascii_start(), [b'[', b'a'..=b'z' | b'A'..=b'Z', ..] | [_, 0, ..]);
+    let is_json = may_be_json && !is_other && matches!(first, Some(b'{' | b'['));
     if (first.is_some() || options.header_line.is_some()) && !is_json {
         text.by_ref().take(HEAD_BYTES as u64).read_to_end(&mut head)?;
         match find_header(&head, expected, encoding) {
@@ -145,7 +149,7 @@ fn find_header(
             _ if reason.contains("--header-line") && !head.contains(&0) => reason,
             Some((_, what)) => format!("this is {what}, not JSON, CSV or TSV"),
             None if start.starts_with(b"```") => "this is Markdown: remove its fences".to_owned(),
-            None if head.contains(&0) => "this is binary data, not JSON, CSV or TSV".to_owned(),
+            None if head.contains(&0) => BINARY.to_owned(),
             None => reason,
         }
     })
@@ -167,7 +171,7 @@ fn unpack(
         let left = packed_max.checked_sub(1).ok_or_else(too_often)?;
         return unpack(Box::new(MultiGzDecoder::new(Cursor::new(mark).chain(input))), named, left);
     }
-    let (encoding, bom_bytes) = detect(&mark, named);
+    let (encoding, bom_bytes) = Encoding::for_bom(&mark).unwrap_or((named.unwrap_or(UTF_8), 0));
     mark.drain(..bom_bytes);
     Ok((decode(Cursor::new(mark).chain(input), encoding), encoding))
 }
@@ -223,12 +227,14 @@ mod tests {
                 .to_owned(),
         ];
         let windows = Expected { encoding: Some(encoding_rs::WINDOWS_1252), ..LOAD };
+        let wide = Expected { encoding: Some(encoding_rs::UTF_16LE), ..LOAD };
         for text in texts {
             let marked = format!("\u{feff}{text}");
             let twice = packed(&packed(marked.as_bytes()));
-            for bytes in [text.clone().into(), utf16(&text), utf16(&marked), twice] {
+            for bytes in [text.clone().into(), utf16(&marked), twice] {
                 assert_eq!(read(bytes, LOAD), records, "{text}");
             }
+            assert_eq!(read(utf16(&text), wide), records, "{text}");
             assert_eq!(read(marked.into(), windows), records, "the mark knows better: {text}");
             let (bytes, _, has_gaps) = encoding_rs::WINDOWS_1252.encode(&text);
             if !has_gaps {
@@ -254,6 +260,10 @@ mod tests {
             (packed(&tar), LOAD, "tar archive"),
             (b"<?xml version=\"1.0\"?>".to_vec(), LOAD, "XML"),
             (b"\x89PNG\r\n\x1a\n\0".to_vec(), LOAD, "binary"),
+            (utf16("id,city\n1,Bonn"), LOAD, "--encoding utf-16le"),
+            (utf16("{\"id\":\"Köln\"}"), LOAD, "--encoding utf-16le"),
+            (utf16("[{}]"), import, "--encoding utf-16le"),
+            (b"\0{\0}".to_vec(), import, "utf-16be"),
             (b"id;Stra\xdfe\n1;a".to_vec(), LOAD, "--encoding"),
             (b"key,value\na,b".to_vec(), import, "atoll load"),
         ];

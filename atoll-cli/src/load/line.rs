@@ -97,10 +97,6 @@ pub enum LineError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(super) enum Warning {
     #[error(
-        "stored using the specified encoding, but valid as UTF-8; if it is UTF-8, omit --encoding"
-    )]
-    Utf8,
-    #[error(
         "quotes enclose lines that look like rows, and were read as one cell; use --quoting none \
          if they are rows, or --quoting csv to confirm"
     )]

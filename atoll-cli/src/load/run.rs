@@ -1,6 +1,7 @@
 //! Distributes the lines of a file to lanes by key.
 
-use std::path::PathBuf;
+use std::fs::Metadata;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use super::redis;
 use super::report::{Cause, Counts, Ending};
 use super::source::{Entry, Item, Meaning, Source};
 use crate::cmd::confirm::Interrupt;
+use crate::cmd::object::unreadable;
 use crate::exit;
 use crate::output::{Done, Failure, Output};
 use crate::reading::BatchReader;
@@ -29,9 +31,9 @@ const SILENCE_MAX: Duration = Duration::from_millis(200);
 
 /// Runs `atoll load`.
 pub(crate) async fn load(args: Load, client: &Client, output: Output) -> Done {
-    let (bucket, file) = args.operands()?;
+    let file = args.file()?;
     let meaning = Meaning::Value { key_field: args.key, table: args.table };
-    run(bucket, file, meaning, args.options, client, output).await
+    run(args.bucket, file, meaning, args.options, client, output).await
 }
 
 /// Runs `atoll import`.
@@ -56,6 +58,8 @@ async fn run(
 ) -> Done {
     let name: Result<dynamo_core::key::Bucket, _> = bucket.parse();
     name.map_err(|error| Failure::new(exit::USAGE, error.to_string()))?;
+    let metadata = (file != Path::new("-")).then(|| std::fs::metadata(&file));
+    let metadata = metadata.transpose().map_err(|error| unreadable(&file, &error))?;
     // Any API key may read the ring.
     let ring = client.cluster().ring().await;
     let adds = !options.replace && meaning == Meaning::Exported;
@@ -69,9 +73,9 @@ async fn run(
         meaning,
         encoding: options.encoding,
         start_line: options.start_line,
-        reconciliation: props.map(|props| props.reconciliation),
+        keeps_siblings: props.is_some_and(|it| it.reconciliation == Reconciliation::Siblings),
     };
-    let length = std::fs::metadata(&file).ok().filter(|meta| meta.is_file()).map(|meta| meta.len());
+    let length = metadata.filter(Metadata::is_file).map(|meta| meta.len());
     let style = match length {
         Some(_) => "{bar:30} {bytes}/{total_bytes} {elapsed} {msg}",
         None => "{spinner} {bytes} {elapsed} {msg}",

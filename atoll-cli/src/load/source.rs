@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use atoll_client::Reconciliation;
 use bytes::Bytes;
 use dynamo_core::limits::VALUE_BYTES_MAX;
 use encoding_rs::Encoding;
@@ -14,7 +13,6 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::args::TableOptions;
-use super::decode::was_utf8;
 use super::exported;
 use super::form::{Expected, Opened, recognize};
 use super::line::{Line, LineError, Next, Warning, key};
@@ -75,9 +73,8 @@ pub(super) struct Source {
     pub(super) meaning: Meaning,
     pub(super) encoding: Option<&'static Encoding>,
     pub(super) start_line: u64,
-    /// The bucket's conflict resolution mode, if it is known and no line has been found to differ
-    /// from it.
-    pub(super) reconciliation: Option<Reconciliation>,
+    /// True if the bucket is known to keep siblings, until a line has caused a warning about that.
+    pub(super) keeps_siblings: bool,
 }
 
 impl Source {
@@ -132,14 +129,11 @@ impl Source {
                     let share = u32::try_from(bytes.len()).expect("a line is bounded");
                     let room = runtime.block_on(Arc::clone(&room).acquire_many_owned(share));
                     let _room = room.expect("nobody closes it");
-                    if was_utf8(&bytes, encoding) {
-                        send(Item::Warning(number, Warning::Utf8));
+                    if let Some(text) = self.warn_once(&bytes) {
+                        send(Item::Note(text));
                     }
                     let item = match self.object(bytes) {
-                        Ok((object, origin)) => {
-                            if let Some(text) = origin.and_then(|origin| self.warn_once(origin)) {
-                                send(Item::Note(text));
-                            }
+                        Ok(object) => {
                             Item::Entry(Entry { number, hash: object.key_hash(), object, _room })
                         }
                         Err(LineError::Encoding(_)) => {
@@ -150,7 +144,7 @@ impl Source {
                     (number, item)
                 }
                 Ok(Next::Line(Line { number, bytes })) => {
-                    if let Ok((object, _)) = self.object(bytes)
+                    if let Ok(object) = self.object(bytes)
                         && !object.has_expired(SystemTime::now())
                     {
                         send(Item::Earlier(number, object.key_hash()));
@@ -178,13 +172,12 @@ impl Source {
         }
     }
 
-    /// The object that a line stands for, and the reconciliation of the bucket that it comes from.
-    fn object(&self, line: Bytes) -> Result<(Object, Option<Reconciliation>), LineError> {
+    /// The object that a line stands for.
+    fn object(&self, line: Bytes) -> Result<Object, LineError> {
         let Meaning::Value { key_field, .. } = &self.meaning else {
-            return exported::read(&self.bucket, &line)
-                .map(|(object, origin)| (object, Some(origin)));
+            return exported::read(&self.bucket, &line);
         };
-        let object = Object {
+        Ok(Object {
             key: key(&line, key_field)?.into(),
             value: line,
             content_type: Some(JSON.to_owned()),
@@ -192,23 +185,18 @@ impl Source {
             expires_at: None,
             never_expires: false,
             is_change: false,
-        };
-        Ok((object, None))
+        })
     }
 
-    /// The warning for the first line from a bucket that reconciles otherwise.
-    fn warn_once(&mut self, origin: Reconciliation) -> Option<String> {
-        self.reconciliation.take_if(|own| *own != origin)?;
+    /// The warning for the first line from a last-write-wins bucket, if this bucket is none.
+    fn warn_once(&mut self, line: &[u8]) -> Option<String> {
+        let is_lww = self.meaning == Meaning::Exported && exported::has_lww_mark(line);
         let bucket = &self.bucket;
-        Some(match origin {
-            Reconciliation::Lww => format!(
+        (is_lww && std::mem::take(&mut self.keeps_siblings)).then(|| {
+            format!(
                 "the export is of a last-write-wins bucket, but {bucket} keeps concurrent versions; to \
                  change that: atoll bucket set {bucket} --reconciliation lww (for sessions, --delete-wins)"
-            ),
-            Reconciliation::Siblings => format!(
-                "{bucket} is a last-write-wins bucket, but the export does not say that its \
-                 source was: only the last version of each key is kept"
-            ),
+            )
         })
     }
 }

@@ -21,7 +21,6 @@ use encoding_rs::Encoding;
 use serde::Serializer;
 
 use super::args::{Quoting, TableOptions};
-use super::decode::was_utf8;
 use super::header::{
     columns, has_number, has_other_separator, is_label, is_same_header, is_same_name, is_similar,
     name, name_set, named_width,
@@ -97,9 +96,6 @@ impl<R: Read> Table<R> {
         let key_column = columns.iter().position(|name| name == key);
         let key_column = key_column.ok_or_else(|| refused(LineError::Quote))?;
         let width = named_width(&header).max(key_column + 1);
-        if was_utf8(header.as_slice(), encoding) {
-            notes.push(format!("line {line}: {}", Warning::Utf8));
-        }
         let mut table = Self {
             is_padded: width > 1
                 && header.iter().take(width).skip(1).all(|it| it.starts_with(b" ")),

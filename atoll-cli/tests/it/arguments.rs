@@ -50,8 +50,8 @@ fn valid_lines_parse() {
         "export carts --prefix a -o carts.ndjson",
         "import carts carts.ndjson --replace --keep-going",
         "import carts",
-        "load f.ndjson --bucket b --key Package --concurrency 64 --w 2 --keep-going",
-        "load - --bucket b --key k --replace --start-line 7",
+        "load b f.ndjson --key Package --concurrency 64 --w 2 --keep-going",
+        "load b - --key k --replace --start-line 7",
         "load b f.csv --key id --separator tab --encoding latin1",
         "status",
         "ring --partitions",
@@ -163,14 +163,14 @@ fn invalid_lines_are_refused() {
         "put carts alice v --context t --context-file f",
         "put carts alice v --if-match e --if-absent",
         "put carts alice v --idempotency-key é",
-        "load b f --bucket b --key k",
+        "load f --bucket b --key k",
         "load b f --key k --separator ab",
         "load b f --key k --encoding ansi",
         "put carts alice v --replace --if-absent",
         "delete carts alice --all",
         "delete carts alice --dry-run --if-match e",
-        "load f --bucket b --key k --concurrency 0",
-        "load f --bucket b --key k --start-line 0",
+        "load b f --key k --concurrency 0",
+        "load b f --key k --start-line 0",
     ] {
         assert!(parse(line).is_err(), "{line}");
     }
@@ -280,10 +280,7 @@ fn exit_codes_say_what_went_wrong() {
         ([&nobody[..], &["get", "carts", ""]].concat(), exit::USAGE),
         ([&nobody[..], &["load", "forgotten.csv", "--key", "k"]].concat(), exit::USAGE),
         (vec!["--endpoint", &dead_https, "status"], exit::CONFIG),
-        (
-            [&nobody[..], &["load", "/nonexistent", "--bucket", "b", "--key", "k"]].concat(),
-            exit::FAILURE,
-        ),
+        ([&nobody[..], &["load", "b", "/nonexistent", "--key", "k"]].concat(), exit::FAILURE),
     ]
     .into_iter()
     .map(|(line, exit)| (line.into_iter().map(str::to_owned).collect(), exit))
@@ -363,9 +360,8 @@ fn a_bad_line_is_named_and_nothing_is_skipped_silently() {
         "--endpoint",
         &dead_address(),
         "load",
-        file.to_str().unwrap(),
-        "--bucket",
         "b",
+        file.to_str().unwrap(),
         "--key",
         "k",
         "--keep-going",

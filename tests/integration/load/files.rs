@@ -53,10 +53,10 @@ fn files_are_loaded_into_one_host() {
         &scene(1),
         a_repeated_key_is_reported_with_its_effect,
         doubts_about_lines_reach_the_user,
+        a_marked_export_of_a_last_write_wins_bucket_keeps_its_meaning,
         an_expiry_comes_before_the_time_to_live_of_the_bucket,
         a_number_is_the_key_that_the_file_spells,
         tables_and_indented_json_are_loaded,
-        an_import_warns_of_a_bucket_that_reconciles_otherwise,
         all_before_a_break_is_stored_and_counted,
         a_bad_line_ends_the_command_although_its_input_stays_open,
         super::repeats::lines_of_unknown_outcome_are_repeated,
@@ -75,7 +75,7 @@ fn files_are_loaded_into_three_hosts() {
 
 fn a_file_is_stored_again_after_a_delete_and_twice_without_siblings(cluster: &Cluster) {
     let lines = file((0..20).map(|number| line(number, "x")));
-    let load = ["load", "-", "--key", "key", "--bucket"];
+    let load = ["load", "--key", "key"];
     for (command, bucket) in [(&["import"][..], "imported"), (&load[..], "loaded")] {
         let command = [command, &[bucket]].concat();
         let first = run(cluster, &command, &lines);
@@ -104,9 +104,9 @@ fn the_last_line_of_a_key_wins_at_any_concurrency(cluster: &Cluster) {
     for (concurrency, w) in [("50", "quorum"), ("200", "quorum"), ("1024", "1")] {
         let (latest, replaced) = (format!("latest-{concurrency}"), format!("plain-{concurrency}"));
         set_bucket(cluster, &latest, &["--reconciliation", "lww"]);
-        let load = ["load", "-", "--key", "key", "--concurrency", concurrency, "--w", w];
+        let load = ["load", "--key", "key", "--concurrency", concurrency, "--w", w];
         for (bucket, more) in [(&latest, &[][..]), (&replaced, &["--replace"][..])] {
-            let said = run(cluster, &[&load[..], &["--bucket", bucket], more].concat(), &lines);
+            let said = run(cluster, &[&load[..], &[bucket, "-"], more].concat(), &lines);
             assert!(said.starts_with(&format!("stored {} objects", 180 * parts)), "{said}");
             assert!(said.contains(&format!(", {} repeated keys", 120 * parts)), "{said}");
             // After writes with `--w 1` a read may be stale for a moment.
@@ -131,17 +131,36 @@ fn a_repeated_key_is_reported_with_its_effect(cluster: &Cluster) {
     }
 }
 
+fn a_marked_export_of_a_last_write_wins_bucket_keeps_its_meaning(cluster: &Cluster) {
+    let plain = "{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"b\",\"value\":\"2\"}\n";
+    let marked = plain.replace('\n', " \n");
+    set_bucket(cluster, "marked-lww", &["--reconciliation", "lww"]);
+    let cases = [
+        ("marked", marked.as_str(), 1),
+        ("marked-lww", marked.as_str(), 0),
+        ("unmarked", plain, 0),
+        ("marked-lww", plain, 0),
+    ];
+    for (bucket, lines, warnings) in cases {
+        let (code, said) = complaint(cluster, &["import", bucket], lines);
+        assert_eq!((code, said.matches("last-write-wins").count()), (0, warnings), "{said}");
+        let exported = run(cluster, &["export", bucket], "");
+        let mut exported: Vec<&str> = exported.split_inclusive('\n').collect();
+        exported.sort_unstable();
+        assert_eq!(exported.concat(), plain);
+    }
+}
+
 fn doubts_about_lines_reach_the_user(cluster: &Cluster) {
     let load = ["--json", "load", "doubts", "--key", "id", "--encoding"];
     let report = |encoding, file: &[u8]| -> Value {
         let done = attempt(cluster, &[&load[..], &[encoding]].concat(), file);
         serde_json::from_slice(&done.stdout).expect("one document")
     };
-    let said = report("windows-1252", "id,city\n--,----\n1,Köln\n".as_bytes());
+    let said = report("windows-1252", b"id,city\n--,----\n1,K\xf6ln\n");
     assert_eq!((&said["stored"], &said["rulers"]), (&json!(1), &json!(1)));
     let warnings = said["warnings"].to_string();
     assert!(warnings.contains("line 2: skipped as a ruler"), "{warnings}");
-    assert!(warnings.contains("line 3: stored using the specified encoding"), "{warnings}");
     for file in [&b"id\n\xff\n"[..], b"\n{\"id\":\"\xff\"}\n"] {
         let failure = &report("shift_jis", file)["failures"][0];
         assert_eq!(failure["line"], 2);
@@ -192,7 +211,7 @@ fn an_expiry_comes_before_the_time_to_live_of_the_bucket(cluster: &Cluster) {
 fn a_number_is_the_key_that_the_file_spells(cluster: &Cluster) {
     let numbers = ["1.1", "1.10", "1e3", "89014103211118510720", "89014103211118510721"];
     let lines = file(numbers.map(|number| format!(r#"{{"id":{number}}}"#)));
-    run(cluster, &["load", "-", "--bucket", "sims", "--key", "id"], &lines);
+    run(cluster, &["load", "sims", "-", "--key", "id"], &lines);
     assert_eq!(run(cluster, &["list", "sims"], ""), file(numbers.map(str::to_owned)));
 }
 
@@ -209,20 +228,6 @@ fn tables_and_indented_json_are_loaded(cluster: &Cluster) {
     let object = |id| format!("{:#}", json!({ "_id": { "$oid": id } }));
     run(cluster, &["load", "orders", "-", "--key", "_id.$oid"], &file(["a", "b"].map(object)));
     assert_eq!(run(cluster, &["get", "orders", "b"], ""), object("b"));
-}
-
-fn an_import_warns_of_a_bucket_that_reconciles_otherwise(cluster: &Cluster) {
-    set_bucket(cluster, "one-value", &["--reconciliation", "lww"]);
-    let buckets = ["one-value", "many-values"];
-    for bucket in buckets {
-        complaint(cluster, &["import", bucket], &file([line(0, "x"), line(1, "x")]));
-    }
-    for (from, to) in buckets.into_iter().flat_map(|from| buckets.map(|to| (from, to))) {
-        let (code, said) =
-            complaint(cluster, &["import", to], &run(cluster, &["export", from], ""));
-        let warnings = said.matches("last-write-wins").count();
-        assert_eq!((code, warnings), (0, usize::from(from != to)), "{from} to {to}: {said}");
-    }
 }
 
 fn all_before_a_break_is_stored_and_counted(cluster: &Cluster) {
