@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"log/slog"
 	"net/http"
 	"slices"
+	"strconv"
 	"time"
 )
 
@@ -16,13 +18,18 @@ import (
 //
 // If any operation fails, Batch returns all results together with [ErrBatchFailed]. That error wraps the
 // failure of a whole request, if there was one, and is [NotApplied] only if nothing can have been written.
+// Repeat the batch with its IdempotencyKey, and each write counts once.
 //
 // Each request of up to 1,000 operations has ten times the client's timeout, and at most a minute.
 func (c *Client) Batch(ctx context.Context, ops []Op, options ...Option) ([]OpResult, error) {
 	r := newRequest(forBatch, http.MethodPost, "/v1/batch", options)
 	r.header.Set("Content-Type", "application/x-ndjson")
 	r.isBulk, r.timeout = true, cmp.Or(r.timeout, min(c.timeout*batchTimeoutFactor, maxTimeout))
-	lines, err := linesOf(ops)
+	name := cmp.Or(r.idempotencyKey, rand.Text())
+	lines, err := linesOf(ops, name, r.idempotencyKey != "")
+	// The lines carry the keys, and say whether they are repeated.
+	r.idempotencyKey = ""
+	r.isRepeated = false
 	if err = cmp.Or(r.err, err); err != nil {
 		return nil, err
 	}
@@ -40,7 +47,7 @@ func (c *Client) Batch(ctx context.Context, ops []Op, options ...Option) ([]OpRe
 	for i, l := range lines {
 		results[i] = l.result
 	}
-	err = batchError(lines, err.orNil())
+	err = batchError(lines, name, err.orNil())
 	span.end(err)
 	return results, err.orNil()
 }
@@ -53,10 +60,10 @@ func commonBucket(ops []Op) string {
 	return ops[0].bucket
 }
 
-func linesOf(ops []Op) (lines []*line, _ *Error) {
+func linesOf(ops []Op, name string, isNamed bool) (lines []*line, _ *Error) {
 	positions := map[[2]string]int{}
 	for i, op := range ops {
-		l, err := op.line()
+		l, err := op.line(name+"-"+strconv.Itoa(i), isNamed)
 		if err != nil {
 			return nil, invalid("operation %d: %s", i, err.Detail)
 		}
@@ -139,7 +146,7 @@ func (c *Client) sendLines(ctx context.Context, span *span, r request, lines []*
 	return err
 }
 
-func batchError(lines []*line, cause error) *Error {
+func batchError(lines []*line, name string, cause error) *Error {
 	var first *Error
 	failures, maybeWritten, areRetryable := 0, false, true
 	for _, l := range lines {
@@ -153,7 +160,10 @@ func batchError(lines []*line, cause error) *Error {
 		return nil
 	}
 	err := newError(ErrBatchFailed, "%d of %d operations failed, the first with %s: %s", failures, len(lines), first.Code, first.Detail)
-	// Repeating the whole batch would make new idempotency keys, and apply its writes twice.
+	if slices.ContainsFunc(lines, (*line).isWrite) {
+		err.IdempotencyKey = name
+	}
+	// With a new idempotency key, a repetition would apply the successful writes twice.
 	err.Outcome, err.Retryable, err.cause = unknownIf(maybeWritten), areRetryable && !maybeWritten, cause
 	return err
 }

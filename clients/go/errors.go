@@ -81,7 +81,9 @@ type Error struct {
 // Error returns the code and the detail, and says if the outcome is unknown.
 func (e *Error) Error() string {
 	text := fmt.Sprintf("atoll: %s: %s", e.Code, e.Detail)
-	if e.Outcome == Unknown {
+	if e.Outcome == Unknown && e.Code == ErrBatchFailed {
+		text += " (some writes of the batch may have been applied)"
+	} else if e.Outcome == Unknown {
 		text += " (the write may have been applied)"
 	}
 	return text

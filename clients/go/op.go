@@ -75,8 +75,11 @@ type line struct {
 	err                      *Error
 }
 
-func (op Op) line() (*line, *Error) {
-	r := objectRequest(op.kind, "", op.bucket, op.key, op.options)
+// line encodes the operation. If the caller has named the batch, an earlier call may have used defaultKey.
+func (op Op) line(defaultKey string, isBatchNamed bool) (*line, *Error) {
+	withDefaultKey := Option{"defaultKey", op.kind, func(r *request) { r.defaultKey = defaultKey }}
+	r := objectRequest(op.kind, "", op.bucket, op.key, append([]Option{withDefaultKey}, op.options...))
+	r.isRepeated = r.isRepeated || isBatchNamed && r.isWrite && op.kind != forOpChange
 	document := opJSON{
 		Op: op.name, Bucket: op.bucket, Key: escape(op.key), IdempotencyKey: r.idempotencyKey, Context: r.header.Get(headerContext),
 		TTL: json.Number(r.query.Get("ttl_s")), Expiry: r.query.Get("expiry"), Meta: metaOf(r.header),

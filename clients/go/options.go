@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -82,20 +83,24 @@ func headerOption(name string, kinds callKind, header, value string) Option {
 // WithCausalContext passes the Context of a read. A put or delete replaces exactly
 // the versions that were read, a change removes or assigns only what was read, and a watch starts after it.
 //
-// An absent key can have an empty Context. A delete, [Remove] or [Drop] refuses it. With it, an [Assign]
-// is applied only if the key is still absent, and is refused in a batch.
+// If the read found nothing, a delete, [Remove] or [Drop] refuses its Context. An [Assign] is then
+// applied only if the key is still absent, and is refused in a batch.
 func WithCausalContext(causalContext string) Option {
 	kinds := (forWrites | forWriteOps | forWatch) &^ (forTouch | forOpTouch)
-	if causalContext == "" {
-		return Option{"WithCausalContext", kinds, func(r *request) { r.hasEmptyContext = true }}
-	}
-	return headerOption("WithCausalContext", kinds, headerContext, causalContext)
+	token, isMarked := strings.CutPrefix(causalContext, absentMark)
+	return Option{"WithCausalContext", kinds, func(r *request) {
+		r.hasAbsentContext = r.hasAbsentContext || isMarked || token == ""
+		if token != "" {
+			r.header.Set(headerContext, token)
+		}
+	}}
 }
 
 // WithIdempotencyKey identifies a write, so that it counts once if it is repeated within ten minutes.
-// By default, each call has a random key.
+// By default, each call has a random key. In a batch, a write without a key of its own gets one that is
+// made of the batch's key and its position.
 func WithIdempotencyKey(key string) Option {
-	return Option{"WithIdempotencyKey", forWrites | forWriteOps, func(r *request) {
+	return Option{"WithIdempotencyKey", forWrites | forWriteOps | forBatch, func(r *request) {
 		if key == "" {
 			r.fail(invalid("the idempotency key is empty"))
 		}

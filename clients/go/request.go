@@ -41,6 +41,8 @@ type request struct {
 	header            http.Header
 	body              []byte
 	idempotencyKey    string
+	// defaultKey replaces the random idempotency key in an operation of a batch.
+	defaultKey string
 	// A timeout of 0 stands for the client's.
 	timeout time.Duration
 
@@ -52,7 +54,7 @@ type request struct {
 	// mayBeAbsent is true if not_found is a result.
 	mayBeAbsent bool
 	// These are true if the caller has passed the causal context or the ETag of a read that found nothing.
-	hasEmptyContext, hasEmptyETag bool
+	hasAbsentContext, hasEmptyETag bool
 	// hasMeta is true if the caller has passed metadata, which may be empty.
 	hasMeta bool
 
@@ -84,23 +86,23 @@ func newRequest(kind callKind, method, path string, options []Option) *request {
 	// A change looks for an earlier call anyway. A counter remembers only a few retries, which first attempts must not displace.
 	r.isRepeated = r.idempotencyKey != "" && kind&(forChange|forOpChange) == 0
 	if r.isWrite && r.idempotencyKey == "" {
-		r.idempotencyKey = rand.Text()
+		r.idempotencyKey = cmp.Or(r.defaultKey, rand.Text())
 	}
 	return r
 }
 
 func (r *request) fail(err *Error) { r.err = cmp.Or(r.err, err) }
 
-// checkRemoval refuses a removal that would go out without a context, and so remove what the caller has not read.
+// checkRemoval refuses a removal that could remove what the caller has not read.
 func (r *request) checkRemoval(removes bool) {
-	if removes && (r.hasEmptyContext || r.hasEmptyETag && r.header.Get(headerContext) == "") {
-		r.fail(invalid("the causal context or ETag is empty: the read found nothing to remove"))
+	if removes && (r.hasAbsentContext || r.hasEmptyETag && r.header.Get(headerContext) == "") {
+		r.fail(invalid("the read found nothing to remove"))
 	}
 }
 
-// protectAssignment keeps an assignment without a context from erasing the increments that were made since the read.
+// protectAssignment keeps an assignment from overwriting what was written since a read that found nothing.
 func (r *request) protectAssignment() {
-	if !r.hasEmptyContext {
+	if !r.hasAbsentContext {
 		return
 	}
 	if r.kind == forOpChange {

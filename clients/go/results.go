@@ -117,6 +117,17 @@ func parseWrite(reply response) (WriteResult, error) {
 	return result, nil
 }
 
+// absentMark precedes the token in the Context of a read that found nothing.
+const absentMark = "~"
+
+// marked returns the object with the Context that callers get.
+func (o Object) marked() Object {
+	if !o.Exists() && o.Context != "" {
+		o.Context = absentMark + o.Context
+	}
+	return o
+}
+
 func parseRead(reply response) (Object, error) {
 	if reply.status > http.StatusOK && reply.status < http.StatusMultipleChoices {
 		return Object{}, ErrBadAnswer
@@ -145,7 +156,7 @@ func parseObject(reply response) (Object, error) {
 		}
 		object.Siblings = []Version{version}
 	}
-	return object, err
+	return object.marked(), err
 }
 
 func metaOf(header http.Header) (meta map[string]string) {
@@ -205,7 +216,7 @@ func (e entryJSON) versions() ([]Version, error) {
 
 func (e entryJSON) object() (Object, error) {
 	siblings, err := e.versions()
-	return Object{Siblings: siblings, Context: e.Context, ETag: e.ETag, Deleted: e.Deleted}, err
+	return Object{Siblings: siblings, Context: e.Context, ETag: e.ETag, Deleted: e.Deleted}.marked(), err
 }
 
 func (e entryJSON) entry() (Entry, error) {

@@ -3,6 +3,7 @@ package atoll
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"net/http"
 	"slices"
@@ -27,6 +28,7 @@ const (
 // Without [WithTTL] the expiry is kept, and one that came from the bucket's TTL is renewed. Without [WithMeta],
 // the metadata of the newest sibling is kept. Without [WithContentType], so is that sibling's content type,
 // but a value that is stored as JSON keeps only a JSON type, such as application/ld+json.
+// Text and bytes keep a JSON type only if they are JSON.
 //
 // Update is not atomic: concurrent updates become siblings, and equal ones collapse, so count with
 // [Increment] instead. It refuses a CRDT with [ErrWrongType]. After [ErrOutcomeUnknown] it is not retryable,
@@ -126,15 +128,18 @@ func keepDescription(read Object, value any) Option {
 	}}
 }
 
-// fitsContentType reports whether a value can have this type. Bytes and text can have any, and other values a JSON type.
+// fitsContentType reports whether a value can have this type. A JSON type needs JSON, and any other text or bytes.
 func fitsContentType(value any, contentType string) bool {
-	switch value.(type) {
-	case []byte, string:
-		return true
-	}
 	name, _, _ := strings.Cut(strings.ToLower(contentType), ";")
 	name = strings.TrimSpace(name)
-	return name == "application/json" || strings.HasSuffix(name, "+json")
+	isJSON := name == "application/json" || strings.HasSuffix(name, "+json")
+	switch value := value.(type) {
+	case []byte:
+		return !isJSON || json.Valid(value)
+	case string:
+		return !isJSON || json.Valid([]byte(value))
+	}
+	return isJSON
 }
 
 func optionsFor(kind callKind, options []Option) []Option {

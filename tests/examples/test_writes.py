@@ -9,7 +9,7 @@ The driver's client has the endpoint `ATOLL_ENDPOINT` and a timeout of a minute.
 | `write BUCKET KEY ACTION BASIS` | writes with the bare `context` or the bare `etag` of that result, as BASIS says |
 | `batch_write BUCKET KEY ACTION` | the same with the bare context, as the only operation of a batch; ACTION is `delete`, `set` or `remove` |
 | `update BUCKET KEY RESULT [OPTION]` | calls `update` |
-| `batch BUCKET KEY OTHER_KEY` | increments both keys by 1 in one batch |
+| `batch BUCKET KEY OTHER_KEY [again]` | increments both keys by 1 in one batch; with `again`, under the idempotency key of the last error |
 | `store BUCKET KEY CALL NUMBER` | stores `{"total": NUMBER}`, where NUMBER may be `NaN` or `Infinity` |
 
 ACTION is `put` (the text `mine`), `delete`, `touch` (a TTL of 60 seconds), or a change of a map: `increment` (its field `count` by 1),
@@ -23,8 +23,8 @@ CALL is `put`, `update`, `set` (a register), or `batch_put` or `batch_set` as th
 
 The response is `ok`, `refused` if the client has refused an argument, or else the code of the error, such as `precondition_failed`.
 
-Rust differs in four ways. Its batch returns a result for each operation, so its driver responds with `batch_failed` if one of them is an
-error. Its batch sends a conditional write as a request of its own, instead of refusing it. Its `update` has no option for metadata, and
+Rust differs in five ways. Its batch returns a result for each operation, so its driver responds with `batch_failed` if one of them is an
+error. It has no `again`. Its batch sends a conditional write as a request of its own, instead of refusing it. Its `update` has no option for metadata, and
 its puts take only bytes, so it has no CALL `put` or `batch_put`.
 """
 
@@ -81,8 +81,8 @@ class Key(NamedTuple):
     def delete(self) -> None:
         fetch("DELETE", self.url, timeout=TIMEOUT_S)
 
-    def create_map(self) -> None:
-        fetch("POST", self.url, json.dumps({"update": {"count": {"increment": 2}, "tags": {"add": ["theirs"]}}}), timeout=TIMEOUT_S)
+    def create_map(self, query: str = "") -> None:
+        fetch("POST", self.url + query, json.dumps({"update": {"count": {"increment": 2}, "tags": {"add": ["theirs"]}}}), timeout=TIMEOUT_S)
 
     def texts(self) -> list[str]:
         response = self.get()
@@ -179,17 +179,42 @@ def test_absent_read_spares_a_newer_map(key_in: KeyIn) -> None:
     assert key.get().json() == THEIR_MAP | {"count": 3}
 
 
-def test_read_of_a_deleted_key_spares_a_newer_map(key_in: KeyIn) -> None:
-    key = key_in("notes")
-    key.create_map()
-    key.delete()
-    key.ask("read")
-    key.create_map()
-    for action in ("remove", "drop"):
+def read_after_it_is_gone(key: Key, cause: str) -> Key:
+    if cause == "deleted":
+        key.create_map()
+        key.delete()
+    else:
+        key.create_map("&ttl_s=1")
+    eventually("the key is gone", lambda: key.get().status == 404)
+    assert "x-atoll-context" in key.get().headers
+    assert key.ask("read") == "ok"
+    return key
+
+
+@pytest.mark.parametrize("cause", ["deleted", "expired"])
+def test_read_of_a_former_key_spares_a_newer_map(key_in: KeyIn, cause: str) -> None:
+    for bucket in ("notes", "profiles", "logins"):
+        key = read_after_it_is_gone(key_in(bucket), cause)
+        key.create_map()
+        for basis in ("context", "etag"):
+            for action, response in {"set": "precondition_failed", "remove": "refused", "drop": "refused", "delete": "refused"}.items():
+                assert key.ask("write", action, basis) == response, (bucket, action, basis)
+        assert key.ask("write", "touch", "etag") == "refused"
+        for action in ("remove", "delete"):
+            assert key.ask("batch_write", action) == "refused", (bucket, action)
+        assert key.ask("batch_write", "set") == ("precondition_failed" if key.client == "rust" else "refused")
+        assert key.get().json() == THEIR_MAP
+
+        assert key.ask("write", "increment", "context") == "ok"
+        assert key.get().json() == THEIR_MAP | {"count": 3}
+
+
+@pytest.mark.parametrize("cause", ["deleted", "expired"])
+def test_first_write_after_a_read_of_a_former_key(key_in: KeyIn, cause: str) -> None:
+    for action, stored in {"put": "mine", "increment": '{"count":1}', "set": '{"count":5}'}.items():
+        key = read_after_it_is_gone(key_in("logins"), cause)
         assert key.ask("write", action, "context") == "ok", action
-    assert key.ask("write", "set", "etag") == "precondition_failed"
-    assert key.ask("write", "delete", "etag") == "refused"
-    assert key.get().json() == THEIR_MAP
+        assert key.texts() == [stored]
 
 
 def test_read_of_a_value_permits_every_write(key_in: KeyIn) -> None:
@@ -290,6 +315,15 @@ def test_update_keeps_a_json_type_for_json(key_in: KeyIn) -> None:
         assert key.description() == (content_type, {})
 
 
+def test_update_keeps_no_json_type_for_other_content(key_in: KeyIn) -> None:
+    for result, content_type in [("text", "text/plain"), ("bytes", "application/octet-stream")]:
+        key = key_in("notes")
+        key.put("1", {"Content-Type": "application/json"})
+        assert key.ask("update", result) == "ok"
+        assert key.texts() == ["1+mine"]
+        assert key.description()[0].partition(";")[0] == content_type, result
+
+
 def test_update_keeps_the_description_of_the_newest_sibling(key_in: KeyIn) -> None:
     key = key_in("notes")
     for text in ("a", "z"):
@@ -326,6 +360,18 @@ def test_batch_with_a_failed_write_is_an_error(key_in: KeyIn) -> None:
     plain.put("theirs")
     assert counter.ask("batch", plain.name) == "batch_failed"
     assert (counter.texts(), other.texts(), plain.texts()) == (["2"], ["1"], ["theirs"])
+
+
+@pytest.mark.parametrize("key_in", cases(client for client in CLIENTS if client != "rust"), indirect=True)
+def test_repeated_batch_counts_once(key_in: KeyIn) -> None:
+    counter = key_in("notes")
+    plain = key_in("notes")
+    plain.put("theirs")
+    assert counter.ask("batch", plain.name) == "batch_failed"
+    assert counter.ask("batch", plain.name, "again") == "batch_failed"
+    plain.delete()
+    assert counter.ask("batch", plain.name, "again") == "ok"
+    assert (counter.texts(), plain.texts()) == (["1"], ["1"])
 
 
 def test_number_that_json_lacks_is_refused(key_in: KeyIn) -> None:

@@ -166,8 +166,8 @@ export class Bucket {
   /**
    * Reads an object, and replaces its siblings with the result of `merge`. The result keeps their expiry, and one that
    * came from the bucket's TTL is renewed. It keeps the metadata and the content type of the newest sibling, but JSON
-   * keeps only a JSON type. This is not a lock: a concurrent write becomes a sibling, or in an `lww` bucket makes `merge`
-   * run again. Throws `wrong_type` for a counter, set, register or map.
+   * keeps only a JSON type, and only JSON keeps one. This is not a lock: a concurrent write becomes a sibling, or in an
+   * `lww` bucket makes `merge` run again. Throws `wrong_type` for a counter, set, register or map.
    */
   async update(key: Key, merge: Merge, options: UpdateOptions = {}): Promise<WriteResult> {
     checkSpelling.update(options);
@@ -280,9 +280,18 @@ function readForUpdate(answer: Answer): { read: ReadResult; expiry: Expiry; isLw
 function description(siblings: readonly Version[], merged: Merged, options: UpdateOptions): ValueOptions {
   const timeOf = (version: Version) => version.lastModified?.getTime() ?? 0;
   const newest = [...siblings].sort((a, b) => timeOf(a) - timeOf(b)).at(-1);
-  const keepsType = typeof merged === 'string' || isBytes(merged) || JSON_TYPE.test(newest?.contentType ?? '');
-  const keptType = keepsType ? newest?.contentType : undefined;
+  const keptType = suits(newest?.contentType ?? '', merged) ? newest?.contentType : undefined;
   return { meta: options.meta ?? newest?.meta, contentType: options.contentType ?? keptType };
+}
+
+function suits(contentType: string, merged: Merged): boolean {
+  if (typeof merged !== 'string' && !isBytes(merged)) return JSON_TYPE.test(contentType);
+  try {
+    if (JSON_TYPE.test(contentType)) JSON.parse(isBytes(merged) ? (textOf(merged) ?? '') : merged);
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 function needsAnotherMerge(error: unknown, isGuarded: boolean): boolean {

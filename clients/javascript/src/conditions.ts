@@ -1,11 +1,11 @@
 // The context and the condition of a write, which may be given as the result of a read.
 //
-// A read that found nothing has an empty ETag, and often an empty context. Either stands for that read.
+// A read that found nothing has an empty ETag, and a context that is empty or marked. Either stands for that read.
 
 import { stringify } from './encoding.js';
 import { invalid } from './error.js';
 import type { DeleteOptions } from './options.js';
-import { ReadResult } from './results.js';
+import { ABSENT_MARK, type ReadResult } from './results.js';
 
 /** What a write does to the key: a put, a delete, a touch, or this change. */
 export type Effect = 'put' | 'delete' | 'touch' | { change: unknown };
@@ -23,53 +23,55 @@ export function contextInBatch(effect: Effect, context: DeleteOptions['context']
   return contextFor(effect, context);
 }
 
-/** Turns the empty context or ETag of a read that found nothing back into such a read. */
-function seenIn(option: DeleteOptions['context'], context = ''): DeleteOptions['context'] {
-  return option === '' ? new ReadResult([], context) : option;
+type Seen = DeleteOptions['context'];
+
+function foundNothing(seen: Seen): boolean {
+  if (typeof seen === 'string') return seen === '' || seen.startsWith(ABSENT_MARK);
+  return isRead(seen) && seen.siblings.length === 0;
+}
+
+/** The token to send for a read or its context. */
+export function tokenOf(seen: Seen): string | undefined {
+  const context = isRead(seen) ? seen.context : seen;
+  if (typeof context !== 'string') return context;
+  return (context.startsWith(ABSENT_MARK) ? context.slice(ABSENT_MARK.length) : context) || undefined;
 }
 
 /** The context to send. Throws if the write could then remove something that the read did not see. */
-function contextFor(effect: Effect, option: DeleteOptions['context']): string | undefined {
-  const seen = seenIn(option);
-  if (!isRead(seen)) return seen;
-  if (effect === 'touch') throw invalid('a context does not limit a touch; pass the read to bucket.touch as ifMatch');
-  if (seen.siblings.length === 0) checkAfterAbsentRead(effect, seen);
-  return seen.context || undefined;
+function contextFor(effect: Effect, seen: Seen): string | undefined {
+  if (effect === 'touch' && isRead(seen)) {
+    throw invalid('a context does not limit a touch; pass the read to bucket.touch as ifMatch');
+  }
+  if (foundNothing(seen)) checkAfterAbsentRead(effect);
+  return tokenOf(seen);
 }
 
 export function conditionHeaders(effect: Effect, options: DeleteOptions): Record<string, string | undefined> {
-  const { ifNoneMatch } = options;
+  const { ifMatch, ifNoneMatch } = options;
   // The server would take `true` for an ETag that nothing has, and so write in any case.
   if (ifNoneMatch && typeof ifNoneMatch !== 'string') throw invalid("ifNoneMatch must be '*' or an etag");
   if (ifNoneMatch === '') throw invalid("ifNoneMatch is empty; to write only if the key is missing, pass '*'");
   const context = contextFor(effect, options.context);
   const noneMatch = needsAbsentKey(effect, options.context) ? '*' : quoted(ifNoneMatch);
   const headers = { 'x-atoll-context': context, 'if-none-match': noneMatch };
-  const ifMatch = seenIn(options.ifMatch, context);
-  if (!isRead(ifMatch)) return { ...headers, 'if-match': quoted(ifMatch) };
-  if (ifMatch.siblings.length === 0) {
-    checkAfterAbsentRead(effect, ifMatch);
-    // A condition is not a lock, so a removal also needs the context.
-    const limit = isRemoval(effect) ? ifMatch.context : undefined;
-    return { 'x-atoll-context': context ?? limit, 'if-none-match': '*' };
+  if (foundNothing(ifMatch)) {
+    // A condition is not a lock, so a removal also needs a context that limits it.
+    if (context === undefined || typeof effect === 'string') checkAfterAbsentRead(effect);
+    return { ...headers, 'if-none-match': '*' };
   }
+  if (!isRead(ifMatch)) return { ...headers, 'if-match': quoted(ifMatch) };
   if (!ifMatch.etag) throw invalid('the read in ifMatch has no etag; read the key with get');
   return { ...headers, 'if-match': quoted(ifMatch.etag) };
 }
 
-/**
- * The context of a deleted key limits the removals of a change. It does not limit a touch, or a delete in a `lww` bucket,
- * and the client does not know the kind of the bucket.
- */
-function checkAfterAbsentRead(effect: Effect, read: ReadResult): void {
+function checkAfterAbsentRead(effect: Effect): void {
   if (effect === 'delete' || effect === 'touch') throw invalid(`the read found nothing to ${effect}`);
-  if (!read.context && isRemoval(effect)) throw invalid('the read found nothing to drop or remove');
+  if (isRemoval(effect)) throw invalid('the read found nothing to drop or remove');
 }
 
-/** Without a context, `set` would erase the increments that a counter has received since the read. */
-function needsAbsentKey(effect: Effect, context: DeleteOptions['context']): boolean {
-  if (isRead(context) ? context.context : context !== '') return false;
-  return typeof effect === 'object' && assigns(JSON.parse(stringify(effect.change)));
+/** Without a condition, `set` would overwrite what was written since the read. */
+function needsAbsentKey(effect: Effect, seen: Seen): boolean {
+  return foundNothing(seen) && typeof effect === 'object' && assigns(JSON.parse(stringify(effect.change)));
 }
 
 function assigns(change: unknown): boolean {

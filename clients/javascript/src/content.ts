@@ -32,19 +32,30 @@ export function checkContent<T>(name: string, value: T): T {
   return value;
 }
 
-/** The replacer for `JSON.stringify`. It gets what `toJSON` returns, which is null for an invalid date. */
-export function checkProperty(this: Record<string, unknown>, name: string, value: unknown): unknown {
-  if (value === null && isInvalidDate(this[name])) refuse(name, 'invalid Date');
-  return checkContent(name, value);
+/** A replacer for one call of `JSON.stringify`. It gets what `toJSON` returns, which is null for an invalid date. */
+export function checkingReplacer(): (this: Record<string, unknown>, name: string, value: unknown) => unknown {
+  const paths = new Map<unknown, string>();
+  return function (name, value) {
+    const lost = value === null && isInvalidDate(this[name]) ? 'invalid Date' : lostKind(value);
+    if (lost === undefined && typeof value !== 'object') return value;
+    const parent = paths.get(this);
+    const step = parent ? `.${name}` : name;
+    const path = (parent ?? '') + (Array.isArray(this) ? `[${name}]` : step);
+    if (lost !== undefined) refuse(path, lost);
+    paths.set(value, path);
+    return value;
+  };
 }
 
 function isInvalidDate(value: unknown): boolean {
   return kindOf(Object(value)) === 'Date' && Number.isNaN(Number(value));
 }
 
-function refuse(name: string, lost: string): never {
-  const place = name === '' ? 'the value' : `the property ${JSON.stringify(name)}`;
-  throw invalid(`${place} (${lost}) cannot be stored; convert it to an array, a plain object, a string or null`);
+function refuse(path: string, lost: string): never {
+  const place = path === '' ? 'the value' : `the property ${JSON.stringify(path)}`;
+  const isNumber = ['NaN', 'Infinity', '-Infinity'].includes(lost);
+  const kinds = isNumber ? 'a finite number' : 'an array, a plain object';
+  throw invalid(`${place} (${lost}) cannot be stored; convert it to ${kinds}, a string or null`);
 }
 
 function lostKind(value: unknown): string | undefined {

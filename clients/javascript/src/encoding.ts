@@ -1,6 +1,6 @@
 // Wire encoding of keys and values.
 
-import { checkProperty, isBytes, kindOf } from './content.js';
+import { checkingReplacer, isBytes, kindOf } from './content.js';
 import { AtollError, invalid } from './error.js';
 
 /** 1 to 1,024 bytes. A string is encoded as UTF-8. */
@@ -103,7 +103,7 @@ export function encodeValue(value: Value): { bytes: Bytes; contentType: string }
 export function stringify(value: unknown): string {
   let text: string | undefined;
   try {
-    text = JSON.stringify(value, checkProperty);
+    text = JSON.stringify(value, checkingReplacer());
   } catch (error) {
     if (error instanceof AtollError) throw error;
     throw invalid(`the value is not JSON-serializable: ${error}`);

@@ -86,11 +86,13 @@ function errorsOf(reason: unknown): unknown[] | undefined {
   return name === 'AggregateError' && Array.isArray(errors) ? errors : undefined;
 }
 
-/** True if the request certainly did not leave. Only Node.js and the client's own connections report this. */
+/** True if the request certainly did not leave. Only Node.js, Deno and the client's own connections report this. */
 function neverConnected(reason: unknown): boolean {
   const errors = errorsOf(reason);
   if (errors) return errors.every(neverConnected);
-  const { code, syscall } = Object(reason);
+  const { code, syscall, message } = Object(reason);
+  // Deno's `fetch` has no error codes.
+  if (String(message).includes('client error (Connect)')) return true;
   const handshake = /CERT|UNABLE_TO_VERIFY|CONNECT_TIMEOUT|SSL.*(WRONG_VERSION|PROTOCOL|HANDSHAKE|PACKET_LENGTH)/;
   return ['connect', 'getaddrinfo'].includes(syscall) || handshake.test(code) || isClosedInHandshake(reason);
 }

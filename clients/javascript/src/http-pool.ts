@@ -42,7 +42,8 @@ export class HttpPool implements Network {
   #agentFor({ origin, protocol }: URL): http.Agent {
     const known = this.#byOrigin.get(origin);
     if (known) return known.agent;
-    const reuse = { keepAlive: true, timeout: IDLE_CONNECTION_MS };
+    // Without `proxyEnv`, Deno would give the agent the proxy of `NODE_USE_ENV_PROXY`.
+    const reuse = { keepAlive: true, timeout: IDLE_CONNECTION_MS, proxyEnv: {} };
     // `ca` may be an intermediate CA without its root, as the hosts allow.
     const trust = this.#ca === undefined ? {} : { ca: this.#ca, allowPartialTrustChain: true };
     const agent = protocol === 'https:' ? new https.Agent({ ...reuse, ...trust }) : new http.Agent(reuse);

@@ -34,7 +34,7 @@ export interface WriteOptions extends CallOptions {
 export interface DeleteOptions extends WriteOptions {
   /**
    * A read, or its context. The write replaces the versions of that read. A delete refuses a read that found nothing.
-   * If the read has no context, a change with `set` requires that the object is still missing.
+   * After such a read, a change with `set` requires that the object is still missing.
    */
   context?: ReadResult | string | undefined;
   /**

@@ -7,6 +7,8 @@ import { badAnswer, invalid } from './error.js';
 import type { Answer } from './exchange.js';
 
 const META = 'x-atoll-meta-';
+/** Precedes the token in the context of a read that found nothing. */
+export const ABSENT_MARK = '~';
 
 /** A version as JSON has it. */
 export interface VersionFields {
@@ -64,15 +66,15 @@ export class Version {
 export class ReadResult {
   /** All values. It is empty if the object is missing. */
   readonly siblings: readonly Version[];
-  /** Identifies these siblings to a write that replaces them. It may be `''` if the object is missing. */
+  /** Identifies these siblings to a write that replaces them. */
   readonly context: string;
   /** Identifies this state of the key. It is `''` if the object is missing, and for siblings from a batch, listing or feed. */
   readonly etag: string;
 
-  constructor(siblings: readonly Version[], context: string | undefined, etagOfSiblings?: string) {
+  constructor(siblings: readonly Version[], token: string | undefined, etagOfSiblings?: string) {
     this.siblings = siblings;
     // As an option, `undefined` would make a write unconditional.
-    this.context = context ?? '';
+    this.context = token && siblings.length === 0 ? ABSENT_MARK + token : (token ?? '');
     this.etag = (siblings.length === 1 ? siblings[0]?.etag : etagOfSiblings) ?? '';
   }
 

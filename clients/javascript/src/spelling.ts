@@ -1,6 +1,6 @@
-// Refuses misspelled options, and conditions that a call does not have. Ignoring `ttl` would store a session that never
+// Refuses misspelled options, and options that a call does not have. Ignoring `ttl` would store a session that never
 // expires, and ignoring `ifMatch` would overwrite a newer value.
-// Other unknown properties pass, because programs share one object between calls or with other libraries.
+// Other unknown properties pass, because programs share one object with other libraries.
 
 import type { BatchOperation, BatchOptions } from './batch.js';
 import { isRead } from './conditions.js';
@@ -32,40 +32,35 @@ function stem(name: string): string {
     .replace(/^(causal|xatoll)context$/, 'context');
 }
 
-const CONDITIONS = new Set(['ifmatch', 'ifnonematch', 'ifmodifiedsince', 'ifunmodifiedsince']);
+/** The stems of the options of all calls, and of the conditions of HTTP. `checkOf` adds to them. */
+const KNOWN = new Set(['ifmodifiedsince', 'ifunmodifiedsince']);
+/** The options that come from a read. */
+const FROM_READ = ['context', 'ifMatch', 'ifNoneMatch'];
 
-function isCondition(name: string): boolean {
-  return CONDITIONS.has(stem(name));
-}
-
-function isConditionOrContext(name: string, value: unknown): boolean {
+function isKnown(name: string, value: unknown): boolean {
   // Other libraries also have an option `context`, which is an object of their own.
   if (stem(name) === 'context') return typeof value === 'string' || isRead(value);
-  return isCondition(name);
+  return KNOWN.has(stem(name));
 }
 
 function checkOf<Options>(...names: (keyof Options & string)[]): Check {
-  return checkWith(names, isConditionOrContext);
-}
-
-/** A read ignores a context, so that it can share its options with a write. */
-function checkOfRead<Options>(...names: (keyof Options & string)[]): Check {
-  return checkWith(names, isCondition);
-}
-
-function checkWith(names: string[], isRefused: (name: string, value: unknown) => boolean): Check {
-  const byStem = new Map(names.map((name) => [stem(name), name]));
+  for (const name of names) KNOWN.add(stem(name));
+  const byStem = new Map<string, string>(names.map((name) => [stem(name), name]));
   return (options) => {
     if (options && typeof options === 'string') throw invalid(`expected an object with options: ${names.join(', ')}`);
     const values = options as Record<string, unknown>;
     // A loop over the properties does not find the getters of a class.
-    const givenNames = ['context', 'ifMatch', 'ifNoneMatch'];
+    const givenNames = [...FROM_READ];
     for (const given in values) givenNames.push(given);
     for (const given of givenNames) {
+      if (values?.[given] === null && FROM_READ.includes(given) && byStem.has(stem(given))) {
+        throw invalid(`${given} is null; pass the value from a read, or leave the option out`);
+      }
       if ((values?.[given] ?? false) === false) continue;
       const meant = byStem.get(stem(given));
-      if (meant === undefined && isRefused(given, values[given])) {
-        throw invalid(`${given} is not an option here, and would have no effect; the options are ${names.join(', ')}`);
+      if (meant === undefined && isKnown(given, values[given])) {
+        const options = names.join(', ') || 'none';
+        throw invalid(`${given} is not an option here, and would have no effect; the options are ${options}`);
       }
       if (meant === undefined || values[meant] !== undefined) continue;
       throw invalid(
@@ -82,7 +77,6 @@ const WRITE = [...CALL, ...CONDITION, 'w', 'pw', 'durability', 'idempotencyKey',
 const VALUE = ['contentType', 'meta', 'ttlSeconds'] as const;
 const LINE = ['context', 'idempotencyKey'] as const;
 
-/** Each call checks only its own options: `ttl` does no harm to a get. */
 export const checkSpelling = {
   client: checkOf<ClientOptions>(
     'endpoints',
@@ -93,21 +87,21 @@ export const checkSpelling = {
     'timeoutMs',
     'onWarning',
   ),
-  get: checkOfRead<GetOptions>(...READ),
+  get: checkOf<GetOptions>(...READ),
   put: checkOf<PutOptions>(...WRITE, ...VALUE, 'expiresAt'),
   delete: checkOf<DeleteOptions>(...WRITE),
   change: checkOf<ChangeOptions>(...WRITE, 'ttlSeconds', 'convert'),
   touch: checkOf<TouchOptions & DeleteOptions>(...WRITE, 'ttlSeconds'),
   update: checkOf<UpdateOptions & DeleteOptions>(...READ, ...VALUE, ...CONDITION, 'w', 'pw', 'durability'),
-  list: checkOfRead<ListOptions>(...CALL, 'prefix', 'start', 'end', 'reverse', 'pageSize', 'r'),
-  feed: checkOfRead<FeedOptions>(...CALL, 'cursor', 'shard', 'pageSize'),
+  list: checkOf<ListOptions>(...CALL, 'prefix', 'start', 'end', 'reverse', 'pageSize', 'r'),
+  feed: checkOf<FeedOptions>(...CALL, 'cursor', 'shard', 'pageSize'),
   watch: checkOf<WatchOptions>(...READ, 'context'),
   batch: checkOf<BatchOptions>(...CALL, 'r', 'w', 'durability', 'idempotencyKey'),
 };
 
 /** The same for the operations of a batch. */
 export const checkLineSpelling: Partial<Record<BatchOperation['op'], Check>> = {
-  get: checkOfRead<BatchOperation>('bucket', 'key'),
+  get: checkOf(),
   put: checkOf<PutOptions>(...LINE, ...VALUE, 'expiresAt'),
   delete: checkOf<DeleteOptions>(...LINE),
   change: checkOf<ChangeOptions>(...LINE, 'ttlSeconds'),

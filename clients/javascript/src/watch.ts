@@ -1,7 +1,7 @@
 // There is no log of events. Each poll sends the context of the last state, and the cluster responds as soon as it has
 // anything that this context does not cover. So nothing is missed while a connection is lost.
 
-import { isRead } from './conditions.js';
+import { tokenOf } from './conditions.js';
 import { AtollError } from './error.js';
 import { WATCH_POLL_MS, WATCH_POLL_WITH_FALLBACK_MS } from './limits.js';
 import type { WatchOptions } from './options.js';
@@ -24,7 +24,7 @@ export function watchStates(
   async function* generate() {
     checkSpelling.watch(options);
     const get = request();
-    let context = isRead(options.context) ? options.context.context : options.context;
+    let context = tokenOf(options.context);
     for (let isFirst = options.context === undefined; ; isFirst = false) {
       let state: ReadResult;
       // No listener stays across a `yield`, where the application may abandon the iterator.
@@ -39,7 +39,7 @@ export function watchStates(
       } finally {
         stopListening();
       }
-      context = state.context;
+      context = tokenOf(state);
       yield state;
     }
   }
@@ -71,7 +71,7 @@ async function nextState(
   let failures = 0;
   for (;;) {
     try {
-      const headers = { 'x-atoll-context': context || undefined };
+      const headers = { 'x-atoll-context': context };
       // Otherwise watches that have moved to a router together would stay in step.
       const timeoutMs = Math.ceil(pollMs * (1 - Math.random() / 2));
       const state = await traced({ name: 'watch', bucket }, async (span) => {

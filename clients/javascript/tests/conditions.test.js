@@ -74,20 +74,6 @@ test('a touch takes a read only as ifMatch, because a context would not protect 
   assert.equal(await inBatch(lww, 'touch', { op: 'touch', ...released }), true);
 });
 
-test('a read ignores the context of the options that it shares with a write', async () => {
-  for (const contextOf of [(read) => read, (read) => read.context]) {
-    await bucket.put('shared', 'a');
-    const options = { context: contextOf(await bucket.get('shared')) };
-    await bucket.put('shared', 'b', options);
-    const reads = [
-      await bucket.get('shared', options),
-      await inBatch(bucket, 'shared', { op: 'get', ...options }),
-      ...(await collect(bucket.listValues({ prefix: 'shared', ...options }))),
-    ];
-    assert.deepEqual(reads.map(texts), [['b'], ['b'], ['b']]);
-  }
-});
-
 test('a read of siblings keeps its condition, or is refused', async () => {
   for (const value of ['a', 'b']) await bucket.put('siblings', value);
   const read = await bucket.get('siblings');
@@ -118,7 +104,7 @@ test('after a read that found nothing, no removal hits a new value', async () =>
     const reads = { never: await target.get('never'), deleted: await readDeleted(target, 'deleted') };
     for (const [key, read] of Object.entries(reads)) {
       await target.change(key, NESTED);
-      for (const options of [{ context: read }, { ifMatch: read }, { ifMatch: read.etag }]) {
+      for (const options of [{ context: read }, { context: read.context }, { ifMatch: read }, { ifMatch: read.etag }]) {
         await assert.rejects(target.delete(key, options), REFUSED);
         await assert.rejects(target.touch(key, { ...options, ttlSeconds: 1 }), REFUSED);
       }
@@ -128,10 +114,10 @@ test('after a read that found nothing, no removal hits a new value', async () =>
           () => target.change(key, change, { context: read }),
           () => inBatch(target, key, { op: 'change', change, context: read }),
         ];
-        for (const call of calls) await (key === 'deleted' ? call() : assert.rejects(call, REFUSED));
-        await assert.rejects(target.changeAndGet(key, change, { ifMatch: read }), key === 'deleted' ? FAILED : REFUSED);
+        for (const call of calls) await assert.rejects(call, REFUSED);
+        await assert.rejects(target.changeAndGet(key, change, { ifMatch: read }), REFUSED);
         const bare = { context: read.context, ifMatch: read.etag };
-        await assert.rejects(target.change(key, change, bare), key === 'deleted' ? FAILED : REFUSED);
+        await assert.rejects(target.change(key, change, bare), REFUSED);
       }
       assert.deepEqual((await target.get(key)).json(), { a: { tags: ['x'] } });
     }
@@ -154,7 +140,7 @@ test('after a read that found nothing, set erases no increments', async () => {
 
   const deleted = await readDeleted(bucket, 'deleted counter');
   await bucket.change('deleted counter', { increment: 5 });
-  assert.equal((await bucket.changeAndGet('deleted counter', { set: 1 }, { context: deleted })).json(), 6);
+  await assert.rejects(bucket.change('deleted counter', { set: 1 }, { context: deleted }), FAILED);
 
   const namedSet = { update: { set: { increment: 1 } } };
   await inBatch(bucket, 'named', { op: 'change', change: namedSet, context });
@@ -162,10 +148,12 @@ test('after a read that found nothing, set erases no increments', async () => {
 });
 
 test('a watch after a read that found nothing starts with the first value', async () => {
-  const read = await bucket.get('watched');
-  const states = [read, read.context].map((context) => bucket.watch('watched', { context }).next());
-  await bucket.put('watched', 'a');
-  for (const { value } of await Promise.all(states)) assert.equal(value.text(), 'a');
+  const reads = { watched: await bucket.get('watched'), gone: await readDeleted(bucket, 'gone') };
+  for (const [key, read] of Object.entries(reads)) {
+    const states = [read, read.context].map((context) => bucket.watch(key, { context }).next());
+    await bucket.put(key, 'a');
+    for (const { value } of await Promise.all(states)) assert.equal(value.text(), 'a');
+  }
 });
 
 test('concurrent updates of a key in an lww bucket take turns', async () => {

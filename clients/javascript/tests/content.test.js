@@ -22,6 +22,11 @@ const BUILT_IN = `[new Map([['a', 1]]), new Set(['a']), new WeakMap(), new WeakR
   Object.assign(new Set('a'), { b: 1 }), new Error('a'), Object.assign(new Error('a'), { code: 1 }), new ArrayBuffer(1),
   new DataView(new ArrayBuffer(1)), ['a'].values(), Symbol('a')]`;
 
+test('the error for NaN has its path', async () => {
+  const write = client.bucket('lossy').put('k', { json: { cart: { lines: [{}, { total: Number.NaN }] } } });
+  await assert.rejects(write, /"cart\.lines\[1\]\.total" \(NaN\) cannot be stored; convert it to a finite number/);
+});
+
 test('a write that would lose content is refused', async () => {
   const bucket = client.bucket('lossy');
   const line = (fields) => client.batch([{ bucket: 'lossy', key: 'k', ...fields }]);

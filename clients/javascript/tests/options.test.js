@@ -105,6 +105,40 @@ test('a condition or context that a call would drop is refused, and nothing is s
   assert.deepEqual(requests, []);
 });
 
+test('an option of another call is refused, and nothing is sent', async (t) => {
+  const { client, bucket, requests } = await connect(t, ['stored']);
+  const line = (op) => (options) => client.batch([{ op, bucket: 'b', key: 'k', change: { increment: 1 }, ...options }]);
+  const mistakes = [
+    [(options) => bucket.change('k', { increment: 1 }, options), 'expiresAt', 'expires_at', 'meta', 'r'],
+    [(options) => bucket.update('k', () => 'v', options), 'expiresAt', 'idempotencyKey'],
+    [(options) => bucket.touch('k', options), 'expiresAt', 'contentType'],
+    [(options) => bucket.put('k', 'v', options), 'convert', 'apiKey'],
+    [(options) => bucket.delete('k', options), 'ttlSeconds'],
+    [(options) => bucket.get('k', options), 'w', 'context'],
+    [(options) => bucket.feed(options).next(), 'prefix'],
+    [(options) => bucket.list(options).next(), 'cursor'],
+    [(options) => client.batch([], options), 'pw', 'ttlSeconds'],
+    [line('change'), 'convert', 'expiresAt', 'w'],
+    [line('get'), 'r'],
+    [(options) => connect(t, ['stored'], options), 'durability'],
+  ];
+  for (const [call, ...names] of mistakes) {
+    for (const name of names) {
+      await assert.rejects(call({ [name]: 'x' }), { message: new RegExp(`${name} is not an option here`) });
+    }
+  }
+  assert.deepEqual(requests, []);
+});
+
+test('null is neither a context nor a condition', async (t) => {
+  const { client, bucket, requests } = await connect(t, ['stored']);
+  for (const name of ['context', 'ifMatch', 'ifNoneMatch']) {
+    await assert.rejects(bucket.put('k', 'v', { [name]: null }), { message: new RegExp(`${name} is null`) });
+  }
+  await assert.rejects(client.batch([{ op: 'delete', bucket: 'b', key: 'k', context: null }]), /context is null/);
+  assert.deepEqual(requests, []);
+});
+
 test('harmless extra properties are ignored', async (t) => {
   const { bucket, requests } = await connect(t, ['stored']);
   const harmless = [
@@ -114,8 +148,7 @@ test('harmless extra properties are ignored', async (t) => {
     { ifMatch: undefined, context: undefined, ifExists: undefined, etag: 'of a version' },
   ];
   for (const options of harmless) await bucket.put('k', 'v', options);
-  await bucket.delete('k', { ttl: 5 });
-  assert.equal(requests.length, harmless.length + 1);
+  assert.equal(requests.length, harmless.length);
 });
 
 test('the default timeout is five seconds', async (t) => {

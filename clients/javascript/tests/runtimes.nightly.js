@@ -20,7 +20,7 @@ const node = (version) => [`Node.js ${version}`, [`node-linux-${arch}`, version,
 const RUNTIMES = {
   ...Object.fromEntries(NODE_VERSIONS.map(node)),
   Bun: [`@oven/bun-linux-${BUN_ARCH}`, '1.5.0', 'bin/bun'],
-  Deno: [`@deno/linux-${arch}-glibc`, '2.9.6', 'deno', 'run', '--allow-net'],
+  Deno: [`@deno/linux-${arch}-glibc`, '2.9.6', 'deno', 'run', '--allow-net', '--allow-env'],
 };
 
 const [plain, secure] = await Promise.all([false, true].map((secure) => Cluster.start({ oneHost: true, secure })));
@@ -42,6 +42,20 @@ for (const [runtime, [name, version, program, ...words]] of Object.entries(RUNTI
     const withCa = { endpoints: secure.endpoints, ...secure.access };
     assert.deepEqual(await play('story', withCa, trustingNothing), STORY_RESULT);
     assert.equal(await play('stub', { endpoints }), 'stub');
+
+    const proxy = createServer((_, response) => response.writeHead(502).end());
+    const proxyUrl = `http://127.0.0.1:${await listen(t, proxy)}`;
+    let proxied = 0;
+    proxy.on('connection', () => proxied++);
+    const withProxy = { ...trustingNothing, NODE_USE_ENV_PROXY: '1', HTTP_PROXY: proxyUrl, HTTPS_PROXY: proxyUrl };
+    for (const settings of [{ endpoints, bypassProxy: true }, withCa]) {
+      assert.deepEqual(await play('story', settings, withProxy), STORY_RESULT);
+    }
+    assert.equal(proxied, 0);
+    await once(proxy.close(), 'close');
+    // The `fetch` of Bun does not say whether it has sent the request.
+    assert.equal(await play('refused', { endpoints: [proxyUrl] }), runtime === 'Bun' ? 'unknown' : 'not_applied');
+
     if (name.startsWith('node-')) {
       assert.deepEqual(await play('besideUndici', { endpoints, bypassProxy: false }), STORY_RESULT);
     }

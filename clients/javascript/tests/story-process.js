@@ -22,6 +22,11 @@ const parts = {
     await import('undici');
     return story(options);
   },
+  /** The outcome of a write that cannot connect. */
+  async refused(options) {
+    const write = new Client(options).bucket('shop').put('k', 'v');
+    return write.catch((error) => error.outcome);
+  },
   async stub(options) {
     globalThis.fetch = async () => new Response('stub', { headers: { 'x-atoll-context': 'c1' } });
     return (await new Client(options).bucket('shop').get('k')).text();

@@ -83,13 +83,12 @@ def test_a_read_that_found_nothing_removes_nothing(cluster, client, bucket, name
         with pytest.raises(ValueError, match="found nothing"):
             client.batch([Put(name, "unsent", "v"), Delete(name, key, context=read)])
     for removal in (NESTED_DROP, NESTED_REMOVE, {"drop": ["lines"]}):
-        for argument in ("context", "if_match"):
+        for key, read in reads.items():
+            for argument in ("context", "if_match"):
+                with pytest.raises(ValueError, match="found nothing"):
+                    bucket.change(key, removal, **{argument: read})
             with pytest.raises(ValueError, match="found nothing"):
-                bucket.change("new", removal, **{argument: reads["new"]})
-        with pytest.raises(ValueError, match="found nothing"):
-            client.batch([Change(name, "new", removal, context=reads["new"])])
-        bucket.change("deleted", removal, context=reads["deleted"])
-        assert is_outdated(lambda removal=removal: bucket.change("deleted", removal, if_match=reads["deleted"]))
+                client.batch([Change(name, key, removal, context=read)])
     assert {entry.key: entry.json() for entry in bucket.list_values()} == {key: {"lines": {"book": ["theirs"]}} for key in reads}
 
 
@@ -110,8 +109,8 @@ def test_a_read_that_found_nothing_erases_no_increments(client, bucket, name):
     assert not bucket.get("unsent")
 
     bucket.change("deleted", {"increment": 5})
-    bucket.change("deleted", {"set": 1}, context=reads["deleted"])
-    assert bucket.get("deleted").json() == 6
+    assert is_outdated(partial(bucket.change, "deleted", {"set": 1}, context=reads["deleted"]))
+    assert bucket.get("deleted").json() == 5
 
     named_set = {"update": {"set": {"increment": 1}}}
     client.batch([Change(name, "named", named_set, context=absent)])
@@ -131,6 +130,16 @@ def test_a_read_with_siblings_keeps_its_condition_or_is_refused(client, bucket, 
     bucket.put("k", "merged", if_match=read)
     assert is_outdated(lambda: bucket.put("k", "again", if_match=read))
     assert bucket.get("k").text == "merged"
+
+
+def test_every_kind_of_absent_read_marks_its_context(cluster, client, bucket, name):
+    cluster.enable_feed(name)
+    read = absent_reads(bucket)["deleted"]
+    entry = next(entry for page in bucket.feed() for entry in page.changes if not entry)
+    for one in (read, entry, client.batch([Get(name, "deleted")])[0], next(bucket.watch("deleted"))):
+        assert one.context.startswith("~")
+    client.batch([Put(name, "deleted", "again", context=read.context)])
+    assert next(bucket.watch("deleted", context=read.context)).text == "again"
 
 
 def test_a_watch_starts_after_a_read(bucket):

@@ -93,6 +93,16 @@ def test_a_failed_operation_fails_the_batch(client, name):
     fine, refused = raised.value.results
     assert isinstance(fine, WriteResult) and (refused.code, refused.outcome) == ("idempotency_mismatch", "not_applied")
     assert (raised.value.outcome, raised.value.retryable) == ("unknown", False)
+    assert "the write may have happened" not in str(raised.value)
+    rebuilt = BatchError(str(raised.value))
+    assert (rebuilt.code, rebuilt.outcome) == ("batch_failed", "unknown")
+    assert rebuilt.idempotency_key == raised.value.idempotency_key is not None
+
+
+def test_a_repeated_batch_puts_once(client, bucket, name):
+    for _ in range(2):
+        client.batch([Put(name, "k", "v")], w="all", idempotency_key=name)
+    assert [version.text for version in bucket.get("k").siblings] == ["v"]
 
 
 def test_a_malformed_batch_changes_nothing(client, bucket, name):

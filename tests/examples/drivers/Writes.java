@@ -15,6 +15,7 @@ class Writes {
 
   final AtollClient client = AtollClient.builder().endpoints(System.getenv("ATOLL_ENDPOINT")).timeout(Duration.ofMinutes(1)).build();
   KeyState read;
+  AtollException lastError;
 
   void writeWithContext(Bucket bucket, String key, String action) {
     switch (action) {
@@ -79,7 +80,14 @@ class Writes {
                   ? Operation.delete(name, key, o -> o.context(read.context()))
                   : Operation.change(name, key, CHANGES.get(last), o -> o.context(read.context())));
       case "update" -> bucket.update(key, siblings -> merge(siblings, words[3]), UPDATE_OPTIONS.getOrDefault(last, o -> {}));
-      case "batch" -> batch(Operation.change(name, key, Change.increment(1)), Operation.change(name, last, Change.increment(1)));
+      case "batch" -> {
+        var operations = List.of(Operation.change(name, key, Change.increment(1)), Operation.change(name, words[3], Change.increment(1)));
+        if (last.equals("again")) {
+          client.batch(operations, o -> o.idempotencyKey(lastError.idempotencyKey().orElseThrow()));
+        } else {
+          client.batch(operations);
+        }
+      }
       case "store" -> store(bucket, key, words[3], Map.of("total", Double.valueOf(last)));
       default -> throw new IllegalStateException("unknown request " + words[0]);
     }
@@ -93,6 +101,7 @@ class Writes {
         driver.run(line.split("\t"));
         System.out.println("ok");
       } catch (AtollException e) {
+        driver.lastError = e;
         System.out.println(e.code());
       } catch (IllegalArgumentException e) {
         System.out.println("refused");

@@ -31,6 +31,7 @@ var updateOptions = map[string]atoll.Option{
 type driver struct {
 	client *atoll.Client
 	read   atoll.Object
+	failed *atoll.Error
 }
 
 func (d *driver) write(ctx context.Context, bucket *atoll.Bucket, key, action, basis string) (err error) {
@@ -111,7 +112,14 @@ func (d *driver) run(ctx context.Context, request, name, key string, words []str
 		_, err = bucket.Update(ctx, key, merge(words[0]), updateOptions[words[len(words)-1]])
 		return err
 	case "batch":
-		return d.batch(ctx, atoll.OpChange(name, key, atoll.Increment(1)), atoll.OpChange(name, words[0], atoll.Increment(1)))
+		var once atoll.Option
+		if len(words) > 1 {
+			once = atoll.WithIdempotencyKey(d.failed.IdempotencyKey)
+		}
+		ops := []atoll.Op{atoll.OpChange(name, key, atoll.Increment(1)), atoll.OpChange(name, words[0], atoll.Increment(1))}
+		_, err = d.client.Batch(ctx, ops, once)
+		errors.As(err, &d.failed)
+		return err
 	case "store":
 		return d.store(ctx, bucket, key, words[0], words[1])
 	}

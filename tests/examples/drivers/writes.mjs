@@ -13,6 +13,7 @@ const UPDATE_OPTIONS = { meta: { meta: { editor: 'me' } }, no_meta: { meta: {} }
 
 const client = new Client({ endpoints: [process.env.ATOLL_ENDPOINT], timeoutMs: 60_000 });
 let read;
+let lastError;
 
 function merge(siblings, result) {
   const texts = siblings.map((version) => version.text()).sort();
@@ -39,8 +40,9 @@ const actions = {
   update(bucket, key, result, option) {
     return bucket.update(key, (siblings) => merge(siblings, result), UPDATE_OPTIONS[option]);
   },
-  batch(bucket, ...keys) {
-    return client.batch(keys.map((key) => ({ op: 'change', bucket: bucket.name, key, change: { increment: 1 } })));
+  batch(bucket, first, other, again) {
+    const operations = [first, other].map((key) => ({ op: 'change', bucket: bucket.name, key, change: { increment: 1 } }));
+    return client.batch(operations, again && { idempotencyKey: lastError.idempotencyKey });
   },
   store(bucket, key, call, number) {
     const json = { total: Number(number) };
@@ -59,6 +61,7 @@ for await (const line of createInterface({ input: process.stdin })) {
     console.log('ok');
   } catch (error) {
     if (!(error instanceof AtollError)) throw error;
+    lastError = error;
     console.log(error.code === 'invalid_argument' ? 'refused' : error.code);
   }
 }

@@ -9,6 +9,7 @@ sys.path.insert(0, sys.argv[1])
 atoll = importlib.import_module("atoll")
 client = atoll.Client(os.environ["ATOLL_ENDPOINT"], timeout=60)
 reads: list[Any] = []
+errors: list[Any] = []
 
 CHANGES = {
     "increment": {"update": {"count": {"increment": 1}}},
@@ -68,6 +69,8 @@ def run(request: str, name: str, key: str, *words: str) -> None:
             client.batch([atoll.Change(name, key, CHANGES[action], context=reads[-1].context)])
         case ["batch", other]:
             client.batch([atoll.Change(name, one, {"increment": 1}) for one in (key, other)])
+        case ["batch", other, "again"]:
+            client.batch([atoll.Change(name, one, {"increment": 1}) for one in (key, other)], idempotency_key=errors[-1].idempotency_key)
         case _:
             calls: dict[str, Any] = {"write": write, "update": update, "store": store}
             calls[request](bucket, key, *words)
@@ -78,6 +81,7 @@ for line in sys.stdin:
         run(*line.removesuffix("\n").split("\t"))
         response = "ok"
     except atoll.AtollError as error:
+        errors.append(error)
         response = error.code
     except ValueError:
         response = "refused"

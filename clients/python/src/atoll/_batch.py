@@ -33,7 +33,7 @@ from ._encoding import (
     name_write,
 )
 from ._errors import AtollError, BatchError, refusal
-from ._results import GetResult, WriteResult, parse_version
+from ._results import GetResult, WriteResult, context_of_read, parse_version
 from ._steps import Plan, Response
 from ._tracing import traced
 
@@ -68,7 +68,8 @@ class Get(Operation[GetResult]):
         if line["status"] == 200:
             return GetResult((parse_version(line),), line.get("context", ""), line.get("etag", ""))
         if line["status"] == 300 or line["code"] == "not_found":
-            return GetResult(tuple(map(parse_version, line.get("siblings", ()))), line.get("context", ""), deleted=line.get("deleted", False))
+            siblings = tuple(map(parse_version, line.get("siblings", ())))
+            return GetResult(siblings, context_of_read(line.get("context", ""), siblings), deleted=line.get("deleted", False))
         raise refusal(line["status"], line)
 
 
@@ -163,10 +164,13 @@ class Touch(_Named[bool]):
 class _Line:
     """A pending operation. A write uses the same idempotency key in all attempts."""
 
-    def __init__(self, operation: Operation[object]) -> None:
+    def __init__(self, operation: Operation[object], default_name: str, is_batch_named: bool) -> None:
         self.operation = operation
-        self.name = name_write(operation.idempotency_key) if isinstance(operation, _Named) else None
-        self.is_repeated = isinstance(operation, _Named) and operation.idempotency_key is not None and not isinstance(operation, Change)
+        self.name: str | None = None
+        self.is_repeated = False
+        if isinstance(operation, _Named):
+            self.name = default_name if operation.idempotency_key is None else operation.idempotency_key
+            self.is_repeated = (is_batch_named or operation.idempotency_key is not None) and not isinstance(operation, Change)
         self.object = operation.bucket, encode_key(operation.key)
         fields = {"bucket": self.object[0], "key": self.object[1], "idempotency_key": self.name, **operation._fields()}
         self.encoded = encode_json({name: value for name, value in fields.items() if value is not None}) + b"\n"
@@ -189,14 +193,20 @@ def batch(
     r: Quorum | None = None,
     w: WriteQuorum | None = None,
     durability: Durability | None = None,
+    idempotency_key: str | None = None,
     timeout: float | None = None,
 ) -> Plan[list[T]]:
     """Runs any number of operations in few requests, and returns their results in the same order. Raises `BatchError` if any fails.
 
     A batch is not atomic and has no order, so it may contain a key only once. `timeout` is for each request of up to 1,000 operations, with
     its retries. The default is ten times the client's timeout, and at most 60 seconds.
+
+    A write without an idempotency key of its own gets one that is made of the batch's `idempotency_key` and its position.
     """
-    lines = [_Line(operation) for operation in operations]
+    name = name_write(idempotency_key)
+    if name == "":
+        raise ValueError("the idempotency key is empty")
+    lines = [_Line(operation, f"{name}-{position}", idempotency_key is not None) for position, operation in enumerate(operations)]
     positions: dict[tuple[str, str], int] = {}
     for position, line in enumerate(lines):
         if (earlier := positions.setdefault(line.object, position)) != position:
@@ -204,12 +214,12 @@ def batch(
     if timeout is None:
         timeout = min(client._caller.timeout * limits.BATCH_TIMEOUT_FACTOR, limits.TIMEOUT_MAX)
     buckets = {line.operation.bucket for line in lines}
-    plan = _send_all(client._caller, lines, {"r": r, "w": w, "durability": durability}, timeout)
+    plan = _send_all(client._caller, lines, name, {"r": r, "w": w, "durability": durability}, timeout)
     yield from traced(plan, "batch", buckets.pop() if len(buckets) == 1 else None, len(lines))
     return [line.result for line in lines]
 
 
-def _send_all(caller: Caller, lines: list[_Line], query: Mapping[str, object], timeout: float) -> Plan[None]:
+def _send_all(caller: Caller, lines: list[_Line], name: str, query: Mapping[str, object], timeout: float) -> Plan[None]:
     try:
         for group in _groups(lines):
             yield from _send(caller, group, query, timeout)
@@ -218,7 +228,7 @@ def _send_all(caller: Caller, lines: list[_Line], query: Mapping[str, object], t
         for line in lines:
             if line.result is None:
                 line.settle(unsent, maybe_applied=False)
-    _raise_failures(lines)
+    _raise_failures(lines, name)
 
 
 def _groups(lines: list[_Line]) -> Iterator[list[_Line]]:
@@ -274,14 +284,16 @@ def _parse_lines(lines: list[_Line], response: Response) -> list[object]:
     return results
 
 
-def _raise_failures(lines: list[_Line]) -> None:
+def _raise_failures(lines: list[_Line], name: str) -> None:
     failures = [line.result for line in lines if isinstance(line.result, AtollError)]
     if not failures:
         return
     written = any(isinstance(line.result, WriteResult) or line.result is True for line in lines) or any(failure.outcome == "unknown" for failure in failures)
     detail = f"{len(failures)} of {len(lines)} operations failed, the first with {failures[0].code}: {failures[0].detail}"
-    # Retrying the whole batch would generate new idempotency keys, and apply successful writes twice.
+    # With a new idempotency key, a repetition would apply the successful writes twice.
     retryable = not written and all(failure.retryable for failure in failures)
     error = BatchError(detail, "batch_failed", outcome="unknown" if written else "not_applied", retryable=retryable)
+    if any(line.name is not None for line in lines):
+        error.idempotency_key = name
     error.results = [line.result for line in lines]
     raise error

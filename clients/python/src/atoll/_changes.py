@@ -60,7 +60,7 @@ def change(bucket: BaseBucket, key: Key, change: AnyChange, **options: Unpack[Ch
     that read has shown. Without `ttl` the expiry stays, unless the bucket has one. With `convert` it first converts a plain JSON value: an
     integer to a counter, an array of strings to a set, an object to a map.
 
-    If the read that `context` comes from has no context, a change with `remove` or `drop` raises `ValueError`, and one with `set` is applied
+    If the read that `context` comes from found nothing, a change with `remove` or `drop` raises `ValueError`, and one with `set` is applied
     only if the key is still absent.
     """
     return _change(bucket, key, change, parse_write, None, **options)

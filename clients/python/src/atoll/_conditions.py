@@ -1,19 +1,20 @@
 """The context and the condition of a write. Each may be given as the result of a read.
 
-A read that found nothing has no ETag, and often no context. The empty string in their place stands for that read.
+A read that found nothing has an empty ETag, and a context that is empty or marked. Either stands for that read.
 """
 
 from collections.abc import Mapping
 
-from ._results import CONTEXT, GetResult
+from ._results import ABSENT_MARK, CONTEXT, GetResult
 
 # A context or an ETag, or the read that has it.
 Seen = str | GetResult
 
 
 def context_of(context: Seen | None) -> str | None:
+    """The token to send."""
     text = context.context if isinstance(context, GetResult) else context
-    return None if text == "" else text
+    return (text.removeprefix(ABSENT_MARK) or None) if isinstance(text, str) else text
 
 
 def condition_headers(context: Seen | None, if_match: Seen | None, if_absent: bool = False) -> dict[str, str | None]:
@@ -23,7 +24,9 @@ def condition_headers(context: Seen | None, if_match: Seen | None, if_absent: bo
 
 
 def found_nothing(seen: Seen | None) -> bool:
-    return isinstance(seen, Seen) and not seen
+    if isinstance(seen, str):
+        return seen == "" or seen.startswith(ABSENT_MARK)
+    return isinstance(seen, GetResult) and not seen
 
 
 def require_value(call: str, *seen: Seen | None) -> None:
@@ -34,20 +37,14 @@ def require_value(call: str, *seen: Seen | None) -> None:
 
 def context_for_change(change: object, context: Seen | None, if_match: Seen | None = None) -> str | None:
     """The context to send. Without one, `remove` and `drop` would take whatever the key has by now."""
-    if context is None and found_nothing(if_match) and _removes(change):
-        context = if_match
-    if _lacks_context(context) and _removes(change):
+    if found_nothing(if_match if context is None else context) and _removes(change):
         raise ValueError("the read found nothing to remove or drop: test its result first")
     return context_of(context)
 
 
 def needs_absent_key(change: object, context: Seen | None) -> bool:
-    """Without a context, `set` would erase the increments that a counter has received since the read."""
-    return _lacks_context(context) and _assigns(change)
-
-
-def _lacks_context(seen: Seen | None) -> bool:
-    return seen is not None and context_of(seen) is None
+    """Without a condition, `set` would overwrite what was written since the read."""
+    return found_nothing(context) and _assigns(change)
 
 
 def _assigns(change: object) -> bool:

@@ -9,9 +9,11 @@ from urllib.parse import quote, unquote
 Outcome = Literal["not_applied", "unknown"]
 
 _MAYBE_APPLIED = "the write may have happened"
+_PARTLY_APPLIED = "some writes of the batch may have happened"
 _NOT_APPLIED = "nothing was written"
 _MESSAGE = re.compile(
-    rf"(?P<code>[^\s:]*): (?P<detail>.*) \((?P<outcome>{_MAYBE_APPLIED}|{_NOT_APPLIED})(?P<retryable>; retryable)?(; idempotency key (?P<key>\S*))?\)",
+    rf"(?P<code>[^\s:]*): (?P<detail>.*) \((?P<outcome>{_MAYBE_APPLIED}|{_PARTLY_APPLIED}|{_NOT_APPLIED})"
+    r"(?P<retryable>; retryable)?(; idempotency key (?P<key>\S*))?\)",
     re.DOTALL,
 )
 # A message escapes the spaces of an idempotency key, so that no key can pass for an outcome.
@@ -53,7 +55,7 @@ class AtollError(Exception):
             self._restore(message)
 
     def _restore(self, message: re.Match[str]) -> None:
-        self.outcome = "unknown" if message["outcome"] == _MAYBE_APPLIED else "not_applied"
+        self.outcome = "not_applied" if message["outcome"] == _NOT_APPLIED else "unknown"
         # An application's error with a code of its own only quotes the message.
         if self.code:
             return
@@ -76,7 +78,8 @@ class AtollError(Exception):
         Exception.__init__(self, *vars(self)["args"])
 
     def __str__(self) -> str:
-        facts = [_MAYBE_APPLIED if self.outcome == "unknown" else _NOT_APPLIED]
+        maybe_applied = _PARTLY_APPLIED if self.code == "batch_failed" else _MAYBE_APPLIED
+        facts = [maybe_applied if self.outcome == "unknown" else _NOT_APPLIED]
         if self.retryable:
             facts.append("retryable")
         if self.idempotency_key is not None:
@@ -101,6 +104,7 @@ class BatchError(AtollError):
 
     `results` has a result or an `AtollError` for each operation, in their order.
     `outcome` is `not_applied` only if no write of the batch can have happened.
+    Repeat the batch with this error's `idempotency_key`, and each write is applied once.
     """
 
     results: Sequence[object] = ()

@@ -99,7 +99,7 @@ def delete(
 ) -> Plan[WriteResult]:
     """Deletes the versions that `context` covers. Without a context it deletes what a read finds.
 
-    If `context` or `if_match` is empty, or is a read that found nothing, the call raises `ValueError`.
+    If `context` or `if_match` comes from a read that found nothing, the call raises `ValueError`.
     """
     require_value("delete", context, if_match)
     query = {"w": w, "pw": pw, "durability": durability}

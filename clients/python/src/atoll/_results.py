@@ -15,6 +15,8 @@ from ._steps import Response
 CONTEXT = "x-atoll-context"
 EXPIRES_AT = "x-atoll-expires-at"
 META_PREFIX = "x-atoll-meta-"
+# Precedes the token in the context of a read that found nothing.
+ABSENT_MARK = "~"
 
 _RAISE: Any = object()
 
@@ -50,7 +52,7 @@ class GetResult:
 
     Attributes:
         siblings: The versions: none, one, or several that were written concurrently.
-        context: Stands for these versions. A write with it replaces them, and no others. It can be empty if the key has no value.
+        context: Stands for these versions. A write with it replaces them, and no others.
         etag: For `if_match`. It is empty if the key has no value, and for siblings in a batch, listing or feed.
         deleted: True if the key had a value, and the cluster still knows of its deletion.
     """
@@ -108,6 +110,10 @@ class WriteResult:
     sibling_count: int
 
 
+def context_of_read(token: str, siblings: tuple[Version, ...]) -> str:
+    return ABSENT_MARK + token if token and not siblings else token
+
+
 def parse_get(response: Response) -> GetResult:
     if response.status not in (200, 300, 304, 404):
         raise ValueError("unexpected status for a read")
@@ -127,7 +133,7 @@ def parse_state(response: Response) -> GetResult:
         expires_at = _time(headers.get(EXPIRES_AT))
         kind: Any = headers.get("x-atoll-type")
         siblings = (Version(response.body, headers.get("content-type"), meta, _etag(response), modified, expires_at, kind),)
-    return GetResult(siblings, headers.get(CONTEXT, ""), _etag(response) or "", headers.get("x-atoll-deleted") == "true")
+    return GetResult(siblings, context_of_read(headers.get(CONTEXT, ""), siblings), _etag(response) or "", headers.get("x-atoll-deleted") == "true")
 
 
 def parse_write(response: Response) -> WriteResult:
@@ -184,7 +190,8 @@ class Entry(GetResult):
 def parse_entry(document: Mapping[str, Any]) -> Entry:
     get = document.get
     siblings = tuple(map(parse_version, {200: [document], 300: get("siblings", ()), 404: ()}[document["status"]]))
-    return Entry(siblings, get("context", ""), get("etag", ""), not siblings, key=decode_key(document["key"]), expired=get("expired", False))
+    context = context_of_read(get("context", ""), siblings)
+    return Entry(siblings, context, get("etag", ""), not siblings, key=decode_key(document["key"]), expired=get("expired", False))
 
 
 @dataclass(frozen=True)

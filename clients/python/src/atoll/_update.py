@@ -1,8 +1,9 @@
 """The read, merge and write of `update`, as a plan. Its signature and docstring are those of the method of a bucket."""
 
 import enum
+import json
 from collections.abc import Callable, Mapping
-from typing import NamedTuple
+from typing import NamedTuple, NoReturn
 
 from . import _limits as limits
 from ._attempt import Call
@@ -51,7 +52,7 @@ def update(
 
     Unless `ttl` is given, the value keeps the expiry of what was read, and one that came from the bucket's TTL is renewed. Unless `meta` is
     given, it keeps that of the newest sibling. Unless `content_type` is given, it also keeps that sibling's content type, but a value that is
-    stored as JSON keeps only a JSON type, such as `application/ld+json`.
+    stored as JSON keeps only a JSON type, such as `application/ld+json`. Text and bytes keep a JSON type only if they are JSON.
 
     `timeout` is for each read and each write. A counter, set, register or map is refused with `wrong_type`.
     """
@@ -98,9 +99,24 @@ def _encode_replacement(read: GetResult, value: Value, content_type: str | None,
     if not read:
         return encode_content(value, content_type, meta)
     newest = max(read.siblings, key=lambda version: (version.last_modified, version.etag))
-    if isinstance(value, str | bytes | bytearray | memoryview) or _is_json(newest.content_type or ""):
+    if _suits(newest.content_type or "", value):
         content_type = content_type or newest.content_type
     return encode_content(value, content_type, newest.meta if meta is None else meta)
+
+
+def _suits(content_type: str, value: Value) -> bool:
+    if not isinstance(value, str | bytes | bytearray | memoryview):
+        return _is_json(content_type)
+    if _is_json(content_type):
+        try:
+            json.loads(value if isinstance(value, str) else str(value, "utf-8"), parse_int=str, parse_constant=_refuse_constant)
+        except (ValueError, RecursionError):
+            return False
+    return True
+
+
+def _refuse_constant(name: str) -> NoReturn:
+    raise ValueError(f"JSON has no {name}")
 
 
 def _is_json(content_type: str) -> bool:

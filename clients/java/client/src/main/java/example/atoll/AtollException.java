@@ -24,12 +24,7 @@ public class AtollException extends RuntimeException {
   }
 
   AtollException(Problem problem, boolean maybeApplied, String idempotencyKey) {
-    super(
-        problem.code()
-            + ": "
-            + problem.detail()
-            + (maybeApplied ? " (the write may have been applied)" : ""),
-        problem.cause());
+    super(messageOf(problem, maybeApplied), problem.cause());
     this.problem = problem;
     this.outcome = maybeApplied ? Outcome.UNKNOWN : Outcome.NOT_APPLIED;
     this.idempotencyKey = idempotencyKey;
@@ -62,7 +57,7 @@ public class AtollException extends RuntimeException {
 
   /**
    * Returns the key of a failed write. Repeat the write with {@link WriteOptions#idempotencyKey},
-   * and it counts once.
+   * or a batch with {@link BatchOptions#idempotencyKey}, and it counts once.
    */
   public Optional<String> idempotencyKey() {
     return Optional.ofNullable(idempotencyKey);
@@ -86,6 +81,13 @@ public class AtollException extends RuntimeException {
   /** Returns the key's causal context, if the response had one. */
   public Optional<String> context() {
     return Parser.nonEmpty(problem.context());
+  }
+
+  private static String messageOf(Problem problem, boolean maybeApplied) {
+    String message = problem.code() + ": " + problem.detail();
+    String writes =
+        ErrorCodes.BATCH_FAILED.equals(problem.code()) ? "some writes of the batch" : "the write";
+    return maybeApplied ? message + " (" + writes + " may have been applied)" : message;
   }
 
   Problem problem() {

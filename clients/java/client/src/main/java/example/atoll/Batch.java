@@ -9,6 +9,7 @@ import java.util.HashMap;
 import java.util.Iterator;
 import java.util.List;
 import java.util.Map;
+import java.util.UUID;
 import java.util.function.Consumer;
 import java.util.stream.IntStream;
 
@@ -25,6 +26,7 @@ final class Batch {
   private final Json json;
   private final Request request;
   private final long timeout;
+  private final String name;
 
   Batch(Dispatcher dispatcher, Json json, long callTimeout, Consumer<BatchOptions> options) {
     this.dispatcher = dispatcher;
@@ -40,6 +42,9 @@ final class Batch {
     request.isBulk = true;
     options.accept(new BatchOptions(request));
     timeout = request.timeout;
+    // The lines carry the idempotency keys.
+    String chosen = request.headers.remove(Headers.IDEMPOTENCY_KEY);
+    name = chosen == null ? UUID.randomUUID().toString() : chosen;
   }
 
   List<OperationResult> run(List<Operation> operations) {
@@ -68,7 +73,9 @@ final class Batch {
     }
     List<OperationResult> results = lines.stream().map(BatchLine::result).toList();
     if (results.stream().anyMatch(OperationResult.Failed.class::isInstance)) {
-      throw new BatchException(results, lines.stream().anyMatch(BatchLine::maybeApplied), cause);
+      boolean maybeApplied = lines.stream().anyMatch(BatchLine::maybeApplied);
+      String key = lines.stream().anyMatch(BatchLine::isWrite) ? name : null;
+      throw new BatchException(results, maybeApplied, cause, key);
     }
     return results;
   }
@@ -82,7 +89,7 @@ final class Batch {
         throw new IllegalArgumentException(
             "operations " + earlier + " and " + lines.size() + " have the same bucket and key");
       }
-      lines.add(new BatchLine(operation, json));
+      lines.add(new BatchLine(operation, json, name + "-" + lines.size(), request.isNamed));
     }
     return lines;
   }

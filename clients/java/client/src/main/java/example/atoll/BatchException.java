@@ -15,11 +15,12 @@ public final class BatchException extends AtollException {
 
   /** Creates an error for the tests of an application. At least one result must be a failure. */
   public BatchException(List<OperationResult> results, Outcome outcome) {
-    this(List.copyOf(results), outcome == Outcome.UNKNOWN, null);
+    this(List.copyOf(results), outcome == Outcome.UNKNOWN, null, null);
   }
 
-  BatchException(List<OperationResult> results, boolean maybeApplied, AtollException cause) {
-    super(summarize(results, maybeApplied, cause));
+  BatchException(
+      List<OperationResult> results, boolean maybeApplied, AtollException cause, String key) {
+    super(summarize(results, maybeApplied, cause), maybeApplied, key);
     this.results = results;
   }
 
@@ -41,7 +42,7 @@ public final class BatchException extends AtollException {
     String detail =
         "%s of %s operations failed, the first with %s: %s"
             .formatted(errors.size(), results.size(), first.code(), first.detail());
-    // Repeating the whole batch would make new idempotency keys, and apply its writes twice.
+    // With a new idempotency key, a repetition would apply the successful writes twice.
     return Problem.local(ErrorCodes.BATCH_FAILED, detail, maybeApplied, cause)
         .withRetryable(!maybeApplied && errors.stream().allMatch(AtollException::isRetryable));
   }

@@ -17,7 +17,7 @@ final class BatchLine {
   private OperationResult result;
   private boolean maybeApplied;
 
-  BatchLine(Operation operation, Json json) {
+  BatchLine(Operation operation, Json json, String defaultKey, boolean isBatchNamed) {
     kind = operation.kind;
     request = operation.request.apply(new Requests(operation.bucket(), 0, json));
     Arguments.check(
@@ -27,6 +27,10 @@ final class BatchLine {
             && !request.headers.containsKey(Headers.IF_NONE_MATCH),
         "an operation of a batch takes no condition, conversion, quorum, durability or timeout;"
             + " an assignment after a read that found nothing needs a condition");
+    if (request.isWrite && !request.isNamed) {
+      request.header(Headers.IDEMPOTENCY_KEY, defaultKey);
+      request.isRepeated = isBatchNamed && kind != Kind.CHANGE;
+    }
     encoded = Json.PROTOCOL.encode(document(operation));
   }
 

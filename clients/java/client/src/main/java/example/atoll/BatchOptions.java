@@ -20,6 +20,15 @@ public final class BatchOptions extends CallOptions<BatchOptions> {
     return this;
   }
 
+  /**
+   * Identifies the batch, so that each write counts once if it is repeated within ten minutes. A
+   * write without a key of its own gets one that is made of this key and its position.
+   */
+  public BatchOptions idempotencyKey(String key) {
+    request.name(key);
+    return this;
+  }
+
   /** Overrides the bucket's durability. */
   public BatchOptions durability(Durability durability) {
     request.parameter("durability", durability.name().toLowerCase(Locale.ROOT));

@@ -135,7 +135,7 @@ public final class Bucket {
    * TTL, the expiry is kept, and one that came from the bucket's TTL is renewed. Unless it has
    * metadata, that of the newest sibling is kept. Unless it has a content type, that sibling's is
    * kept too, but a value that is stored as JSON keeps only a JSON type, such as {@code
-   * application/ld+json}.
+   * application/ld+json}. Text and bytes keep a JSON type only if they are JSON.
    *
    * <p>An update is not atomic: concurrent updates become siblings, and equal ones collapse, so
    * count with {@link Change#increment} instead. It refuses a CRDT with {@link

@@ -9,8 +9,8 @@ public final class ChangeOptions extends WriteOptions<ChangeOptions> {
   }
 
   /**
-   * Removes or replaces only what the read with this {@link KeyState#context() context} returned. A
-   * change that removes anything refuses an empty context. With an empty context, an assignment is
+   * Removes or replaces only what the read with this {@link KeyState#context() context} returned.
+   * If that read found nothing, a change that removes anything is refused. An assignment is then
    * applied only if the key is still absent, and is refused in a batch.
    */
   public ChangeOptions context(String context) {

@@ -38,12 +38,16 @@ record Content(byte[] bytes, String type) {
     return new Content(json.encode(value), "application/json");
   }
 
-  /** Bytes and text can have any content type, and other values a JSON type. */
+  /** A JSON type needs JSON, and any other type needs text or bytes. */
   static boolean fits(Object value, String type) {
-    if (value instanceof byte[] || value instanceof String) {
-      return !type.isEmpty();
-    }
     String name = type.split(";", 2)[0].strip().toLowerCase(Locale.ROOT);
-    return name.equals("application/json") || name.endsWith("+json");
+    boolean isJson = name.equals("application/json") || name.endsWith("+json");
+    if (value instanceof String text) {
+      return isJson ? !Json.tree(text.getBytes(UTF_8)).isMissingNode() : !type.isEmpty();
+    }
+    if (value instanceof byte[] bytes) {
+      return isJson ? !Json.tree(bytes).isMissingNode() : !type.isEmpty();
+    }
+    return isJson;
   }
 }

@@ -7,8 +7,8 @@ public final class DeleteOptions extends WriteOptions<DeleteOptions> {
   }
 
   /**
-   * Removes exactly the versions of this {@link KeyState#context() context}, which must not be
-   * empty.
+   * Removes exactly the versions of this {@link KeyState#context() context}. That of a read that
+   * found nothing is refused.
    */
   public DeleteOptions context(String context) {
     request.context(context);

@@ -14,7 +14,7 @@ import java.util.stream.Stream;
  *
  * @param siblings no version, one, or several that were written concurrently
  * @param context the causal context, an opaque string that identifies these versions to a later
- *     write; it can be empty for an absent key
+ *     write
  * @param etag for {@link WriteOptions#ifMatch}; empty for an absent key, and for siblings in
  *     batches, listings and feeds
  * @param deleted whether the key had a value, and the cluster still knows of its deletion

@@ -65,8 +65,8 @@ record Parser(Json json) {
     } else if (response.status() == 300) {
       siblings = siblings(response.json());
     }
-    return new KeyState(
-        siblings, head.context(), head.etag(), response.header("x-atoll-deleted").equals("true"));
+    boolean deleted = response.header("x-atoll-deleted").equals("true");
+    return new KeyState(siblings, contextOf(head.context(), siblings), head.etag(), deleted);
   }
 
   /** Reads a result in a batch, listing or feed. */
@@ -79,8 +79,12 @@ record Parser(Json json) {
     } else if (status == 300) {
       siblings = siblings(entry);
     }
-    return new KeyState(
-        siblings, text(entry, "context"), text(entry, "etag"), entry.path("deleted").asBoolean());
+    String context = contextOf(text(entry, "context"), siblings);
+    return new KeyState(siblings, context, text(entry, "etag"), entry.path("deleted").asBoolean());
+  }
+
+  private static String contextOf(String token, List<Version> siblings) {
+    return siblings.isEmpty() && !token.isEmpty() ? Request.ABSENT_MARK + token : token;
   }
 
   KeyEntry entry(JsonNode entry) {

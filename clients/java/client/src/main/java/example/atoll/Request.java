@@ -11,6 +11,9 @@ import java.util.TreeMap;
  * attempt copies what it sends.
  */
 final class Request {
+  /** Precedes the token in the context of a read that found nothing. */
+  static final String ABSENT_MARK = "~";
+
   /** With the bucket, it names the span. */
   String operation;
 
@@ -31,11 +34,14 @@ final class Request {
   /** Whether an earlier call may have applied the write. */
   boolean isRepeated;
 
+  /** Whether the caller has chosen the idempotency key. */
+  boolean isNamed;
+
   /** Whether not_found is a result. */
   boolean mayBeAbsent;
 
   // The caller has passed the context or the ETag of a read that found nothing.
-  private boolean hasEmptyContext;
+  private boolean hasAbsentContext;
   private boolean hasEmptyEtag;
 
   Request(String operation, String bucket, String method, String path, long timeout) {
@@ -68,12 +74,21 @@ final class Request {
   }
 
   void context(String context) {
-    hasEmptyContext = context.isEmpty();
-    if (hasEmptyContext) {
+    boolean isMarked = context.startsWith(ABSENT_MARK);
+    String token = isMarked ? context.substring(ABSENT_MARK.length()) : context;
+    hasAbsentContext = isMarked || token.isEmpty();
+    if (token.isEmpty()) {
       headers.remove(Headers.CONTEXT);
     } else {
-      header(Headers.CONTEXT, context);
+      header(Headers.CONTEXT, token);
     }
+  }
+
+  void name(String idempotencyKey) {
+    Arguments.check(!idempotencyKey.isEmpty(), "the idempotency key is empty");
+    header(Headers.IDEMPOTENCY_KEY, idempotencyKey);
+    isNamed = true;
+    isRepeated = true;
   }
 
   void ifMatch(String etag) {
@@ -92,16 +107,16 @@ final class Request {
     header(Headers.IF_NONE_MATCH, "*");
   }
 
-  /** Refuses a removal that would lack its context, and so remove what the caller has not read. */
+  /** Refuses a removal that could remove what the caller has not read. */
   void checkRemoval() {
     Arguments.check(
-        headers.containsKey(Headers.CONTEXT) || !(hasEmptyContext || hasEmptyEtag),
-        "the context or ETag is empty: the read found nothing to remove");
+        !hasAbsentContext && (headers.containsKey(Headers.CONTEXT) || !hasEmptyEtag),
+        "the read found nothing to remove");
   }
 
-  /** Keeps an assignment without a context from erasing the increments made since the read. */
+  /** Keeps an assignment from overwriting what was written since a read that found nothing. */
   void protectAssignment() {
-    if (hasEmptyContext) {
+    if (hasAbsentContext) {
       ifAbsent();
     }
   }

@@ -17,9 +17,7 @@ public abstract class WriteOptions<T extends WriteOptions<T>> extends CallOption
    * each call has a random key.
    */
   public T idempotencyKey(String key) {
-    Arguments.check(!key.isEmpty(), "the idempotency key is empty");
-    request.header(Headers.IDEMPOTENCY_KEY, key);
-    request.isRepeated = true;
+    request.name(key);
     return self();
   }
 
