@@ -122,12 +122,6 @@ impl ClusterVersion {
     /// this one, so older processes refuse them, as [`Self::admit`] refuses theirs.
     pub const OLDEST_PEER: Self = Self::V0_9;
 
-    /// The lowest version that reads all records of a cluster at this one.
-    #[must_use]
-    pub fn of_records(self) -> Self {
-        self.min(Self::V0_4)
-    }
-
     /// True if a cluster at this version may write `format`.
     pub fn allows(self, format: Format) -> bool {
         self >= format.since()

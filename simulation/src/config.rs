@@ -83,8 +83,6 @@ pub struct SimConfig {
     pub keys: usize,
     /// Clients, each with one request at a time.
     pub clients: usize,
-    /// Those of them whose routers run 0.8.0.
-    pub old_routers: usize,
     /// Requests of each client.
     pub requests: usize,
     /// Further clients, which list all keys again and again.
@@ -197,7 +195,6 @@ impl SimConfig {
             ),
             keys: 1 + index(&mut rng, 4),
             clients: 2 + index(&mut rng, 3),
-            old_routers: if seed % 13 < 3 { 2 } else { 0 },
             requests: 25,
             listers: 0,
             watchers: 0,
@@ -455,12 +452,6 @@ impl SimConfig {
             pause_ms: 400,
             ..Self::of(seed).settled()
         }
-    }
-
-    /// The same run before the first router is upgraded.
-    #[must_use]
-    pub fn with_old_routers(self) -> Self {
-        Self { old_routers: usize::MAX, ..self }
     }
 
     /// The same run with a bug.

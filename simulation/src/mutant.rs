@@ -86,21 +86,14 @@ pub enum Mutant {
     RefusalForgetsFirstCopy,
     /// A write that was withdrawn from a stalled disk is applied when the disk resumes.
     WithdrawnWriteApplied,
-    /// A replica reports a higher rank only when it first sees a version.
-    LossReportedOnce,
-    /// A last-write-wins put is acknowledged although replicas keep a later version that its
-    /// coordinator did not know.
-    LostLastWriteAcknowledged,
-    /// A plain put stores before it reads, and is stored again above a write that has read it.
-    PutSkipsRead,
+    /// A stored put gets a second round if a replica has a later version, which may have read it.
+    StoredPutOutranked,
     /// Each attempt of a write gets its rank from its own coordinator.
     AttemptsChooseRanks,
     /// The delete of a CRDT gets its stamp when the store applies it.
     CrdtDeleteStampedLate,
     /// An acknowledgement does not count the fallbacks in the read of its write.
     ReadFallbacksUncounted,
-    /// A replica reports the stamp of a higher version, but not its generation.
-    ReportLacksGeneration,
     /// A store checks a proposal against its own record only, although the read has found more.
     ReadRankIgnored,
     /// A change or touch is applied on top of a write that has arrived since its read.
@@ -151,7 +144,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 68] = [
+    pub const ALL: [Self; 65] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -190,13 +183,10 @@ impl Mutant {
         Self::RefusalForgetsAttempts,
         Self::RefusalForgetsFirstCopy,
         Self::WithdrawnWriteApplied,
-        Self::LossReportedOnce,
-        Self::LostLastWriteAcknowledged,
-        Self::PutSkipsRead,
+        Self::StoredPutOutranked,
         Self::AttemptsChooseRanks,
         Self::CrdtDeleteStampedLate,
         Self::ReadFallbacksUncounted,
-        Self::ReportLacksGeneration,
         Self::ReadRankIgnored,
         Self::EditIgnoresBase,
         Self::OwnClockOnly,
@@ -299,21 +289,13 @@ impl Mutant {
     /// The run for a bug in the order of writes.
     fn run_with_ranks(self, seed: u64) -> Option<SimConfig> {
         Some(match self {
-            Self::LostLastWriteAcknowledged => SimConfig::last_write(seed).with_old_routers(),
-            Self::PutSkipsRead => SimConfig { old_routers: 0, ..SimConfig::stalling(2 * seed) },
-            Self::LossReportedOnce => SimConfig {
-                breaks: 900,
-                keys: 24,
-                ..SimConfig::last_write(seed).with_old_routers()
-            },
-            Self::AttemptsChooseRanks | Self::CrdtDeleteStampedLate => {
+            Self::StoredPutOutranked | Self::AttemptsChooseRanks | Self::CrdtDeleteStampedLate => {
                 SimConfig::stalling(2 * seed)
             }
             Self::EditIgnoresBase => SimConfig::stalling(2 * seed + 1),
             Self::ReadFallbacksUncounted | Self::ReadRankIgnored => {
                 SimConfig::stalling(6 * seed + 1)
             }
-            Self::ReportLacksGeneration => SimConfig::stalling(3 * seed + 2).with_old_routers(),
             _ => return None,
         })
     }

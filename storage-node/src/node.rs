@@ -124,8 +124,8 @@ impl Node {
             .ok_or_else(|| Problem::new(ErrorCode::NotReady, "the ring is not known yet"))
     }
 
-    /// Refuses to coordinate in the place of another node. Direct clients and routers before 0.5.0
-    /// send requests to an address, without a node ID.
+    /// Refuses to coordinate in the place of another node. Direct clients send requests to an address,
+    /// without a node ID.
     pub fn check_identity(&self) -> Result<(), Problem> {
         if self.view.load().as_ref().is_some_and(|view| has_wrong_identity(view, self.me)) {
             let detail = "this node was replaced, or has not replaced the member with its name";

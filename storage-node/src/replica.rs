@@ -11,9 +11,6 @@ use dynamo_core::replica::read::reply;
 use dynamo_core::requests::quorum::ReplicaReply;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::apply::merge::outranking;
-use dynamo_core::versions::clock::rank::Rank;
-use dynamo_core::versions::crdt::downgrade::in_first_format;
 use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::messages::replica::{RecentPuts, ReplicaOp, ReplicaResult};
 use dynamo_core::versions::record::Record;
@@ -24,7 +21,7 @@ use crate::limits::REPLICA_ANSWER_BYTES_MAX;
 use crate::node::{Node, store_code};
 use crate::store::StoreError;
 use crate::store::hints::{KeepRequest, KeepWhat};
-use crate::store::merge::{HigherRanks, MergeRequest};
+use crate::store::merge::MergeRequest;
 use crate::store::preload::Urgency;
 
 /// Options for handling one message.
@@ -39,8 +36,6 @@ pub struct Terms {
     /// Read only this node's own replicas, without hints for other nodes. Background work compares
     /// stored records, and a hint is not stored as a replica.
     pub stored_only: bool,
-    /// True if its sender reads CRDTs in their second format.
-    pub reads_second_crdt: bool,
 }
 
 /// Options of a read.
@@ -60,8 +55,6 @@ struct Sorted {
     hint_places: Vec<usize>,
     merge_durability: Durability,
     hint_durability: Durability,
-    /// The places of records that are known already, and the ranks that outrank them.
-    known_ranks: Vec<(usize, Rank)>,
 }
 
 impl Node {
@@ -103,14 +96,9 @@ impl Node {
                     let (record, hint_for) = match receiver.accept(&record, hint_for, stored) {
                         Ok(Accepted::Merge) => (record, None),
                         Ok(Accepted::Hint(target)) => (record, Some(target)),
-                        Ok(Accepted::Known) => {
-                            let rule = self.reconciliation(object.bucket());
-                            let higher = outranking(&stored(), &record, rule);
-                            sorted.known_ranks.extend(higher.map(|rank| (place, rank)));
-                            (Record::default(), None)
-                        }
+                        Ok(Accepted::Known) => (Record::default(), None),
                         Ok(Accepted::Empty) => {
-                            *result = Some(ReplicaResult::Merged { outranked_by: None });
+                            *result = Some(ReplicaResult::Merged);
                             continue;
                         }
                         Err(refusal) => {
@@ -209,7 +197,7 @@ impl Node {
         let targets: Vec<NodeId> = sorted.hints.iter().map(|hint| hint.target).collect();
         let merging = async {
             if sorted.merges.is_empty() {
-                return Ok(HigherRanks::new());
+                return Ok(());
             }
             self.store.merge(sorted.merges, sorted.merge_durability, deadline).await
         };
@@ -220,16 +208,8 @@ impl Node {
             self.hints.keep(sorted.hints, sorted.hint_durability, deadline).await
         };
         let (merged, kept) = tokio::join!(merging, keeping);
-        let done = merged.as_ref().map(|_| ()).map_err(|error| *error);
         for place in &sorted.merge_places {
-            set(results, *place, done);
-        }
-        let placed = |(index, rank)| Some((*sorted.merge_places.get(index)?, rank));
-        let ranks = merged.unwrap_or_default().into_iter().filter_map(placed);
-        for (place, rank) in ranks.chain(sorted.known_ranks) {
-            if let Some(Some(ReplicaResult::Merged { outranked_by })) = results.get_mut(place) {
-                *outranked_by = Some(rank);
-            }
+            set(results, *place, merged);
         }
         for ((place, kept), target) in sorted.hint_places.into_iter().zip(kept).zip(targets) {
             if kept.is_ok() {
@@ -289,12 +269,7 @@ impl Node {
             return ReplicaResult::Record { record, token: None, applied, puts, holds };
         }
         let context = read_context(&record, Some(self.me)).unwrap_or_default();
-        let (token, record) = if !terms.reads_second_crdt && record.needs_finalized_upgrade() {
-            (self.vault.contexts().encode_downgraded(object, &context), in_first_format(&record))
-        } else {
-            (self.token(object, &context), record)
-        };
-        match token {
+        match self.token(object, &context) {
             Ok(token) => ReplicaResult::Record { record, token: Some(token), applied, puts, holds },
             Err(error) => {
                 tracing::warn!(%error, "failed to create a context token");
@@ -328,7 +303,7 @@ fn within_message(result: ReplicaResult, answered: &mut usize) -> ReplicaResult 
 fn set(results: &mut [Option<ReplicaResult>], place: usize, done: Result<(), StoreError>) {
     if let Some(result) = results.get_mut(place) {
         *result = Some(match done {
-            Ok(()) => ReplicaResult::Merged { outranked_by: None },
+            Ok(()) => ReplicaResult::Merged,
             Err(error) => refused(store_code(error)),
         });
     }

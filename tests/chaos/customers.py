@@ -24,7 +24,6 @@ class Page(NamedTuple):
 
     tokens: list[str]
     context: str | None
-    day: int
 
 
 def tokens_of(bucket: str, values: Sequence[bytes]) -> list[str]:
@@ -63,7 +62,7 @@ class Customer:
 
     def use_session(self) -> None:
         """A session is renewed by a touch, or by writing all of it again. Its cookie may be used after the logout."""
-        page = self.read(SESSIONS) if self.keys[SESSIONS] else Page([], None, 0)
+        page = self.read(SESSIONS) if self.keys[SESSIONS] else Page([], None)
         luck = self.random.random()
         if page is None:
             return
@@ -135,14 +134,14 @@ class Customer:
     def read(self, bucket: str) -> Page | None:
         """`None` if the read has failed."""
         found = self.door(self.host).read(f"/v1/kv/{bucket}/{self.keys[bucket]}")
-        return found and Page(tokens_of(bucket, found[0]), found[1].get("x-atoll-context"), self.regions.calendar.day)
+        return found and Page(tokens_of(bucket, found[0]), found[1].get("x-atoll-context"))
 
     def write(self, bucket: str, method: str, body: dict | str | None, op: Op, page: Page | None = None) -> None:
         """Sends a write with the context of `page`. After a failure it is repeated at a host on the same side, under its idempotency key."""
         name, headers = f"{bucket}/{self.keys[bucket]}", {"Idempotency-Key": str(uuid.uuid4())}
         self.histories.setdefault(name, History(bucket)).ops.append(op)
         if page and page.context:
-            headers["X-Atoll-Context"], op.read_on = page.context, page.day
+            headers["X-Atoll-Context"] = page.context
         path, outcomes = f"/v1/kv/{name}" + (f"?ttl_s={TTL_S}" if op.extends else ""), []
         near = [host for host in self.regions.hosts if self.regions.place(host) == op.place]
         for host in (self.host, *self.random.choices(near, k=ATTEMPTS - 1)):

@@ -54,16 +54,13 @@ class Op:
     removes: Collection[str] = ()
     # It sets the expiry of its key anew.
     extends: bool = False
-    # The day on which its context was read.
-    read_on: int | None = None
 
 
 class Violation(NamedTuple):
-    """`issue` is the known issue whose cause the history shows, if any."""
+    """What is wrong with a token, a field or a size."""
 
     what: str
     subject: str
-    issue: str | None = None
 
 
 def is_alive(born: int, extensions: Iterable[Op], day: int) -> bool:
@@ -81,8 +78,6 @@ class History:
 
     bucket: str
     ops: list[Op] = dataclasses.field(default_factory=list)
-    # The earliest day on which its clock can have been truncated, once that was seen.
-    truncated_on: int | None = None
     first_week_bytes: int = 0
 
     def check(self, found: Collection[str], day: int) -> Iterator[Violation]:
@@ -93,15 +88,13 @@ class History:
             add, later = self.ops[at], [op for op in self.ops[at + 1 :] if op.outcome != REFUSED]
             removals = [op for op in later if token in op.removes]
             if token in found:
-                if acknowledged := [op for op in removals if op.outcome == OK]:
-                    issues = [self._why_back(add, removal) for removal in acknowledged]
-                    yield Violation(BACK, token, issues[0] if all(issues) else None)
-                elif add.extends and not is_alive(add.day, (op for op in later if op.extends), day):
+                is_removed = any(op.outcome == OK for op in removals)
+                if is_removed or (add.extends and not is_alive(add.day, (op for op in later if op.extends), day)):
                     yield Violation(BACK, token)
             elif add.outcome == OK and not removals:
                 sure = [op for op in later if self._surely_extends(op, add, later)]
                 if not add.extends or is_alive(add.day, sure, day):
-                    yield Violation(LOST, token, self._why_lost(add, sure, later))
+                    yield Violation(LOST, token)
 
     def check_counts(self, found: Mapping[str, int]) -> Iterator[Violation]:
         """The same for a map of counters, whose operations add 1 to each field that they name."""
@@ -116,33 +109,12 @@ class History:
         """Size must follow content, not age."""
         if context_chars > CONTEXT_CHARS_MAX:
             yield Violation(LARGE, "context")
-        if self.bucket == VIEWS:
-            if record_bytes > GROWTH_MAX * self.first_week_bytes:
-                yield Violation(LARGE, "record", "counters-grow-daily")
-        elif record_bytes > RECORD_BYTES_BASE + RECORD_BYTES_PER_TOKEN * tokens:
-            # A CRDT keeps an entry for each epoch, also after its clock has dropped it.
-            has_many_epochs = self.bucket in (CARTS, LISTS) and self.truncated_on is not None
-            yield Violation(LARGE, "record", "counters-grow-daily" if has_many_epochs else None)
+        bytes_max = GROWTH_MAX * self.first_week_bytes if self.bucket == VIEWS else RECORD_BYTES_BASE + RECORD_BYTES_PER_TOKEN * tokens
+        if record_bytes > bytes_max:
+            yield Violation(LARGE, "record")
 
     @staticmethod
     def _surely_extends(op: Op, add: Op, later: Sequence[Op]) -> bool:
         """An extension need not hold for what it cannot have seen. In a `lww` bucket a touch loses against a concurrent put."""
         is_outdone = op.verb == "touch" and any(other.verb == "save" and other.place.is_cut_from(op.place) for other in later)
         return op.extends and op.outcome == OK and not op.place.is_cut_from(add.place) and not is_outdone
-
-    def _why_lost(self, add: Op, sure: Sequence[Op], later: Sequence[Op]) -> str | None:
-        for write in later:
-            # It came after the expiry that its side knew, as the extensions were on the other side.
-            known = [op for op in sure if op.day < write.day and not op.place.is_cut_from(write.place)]
-            if self.bucket == CARTS and write.place.cut and not is_alive(add.day, known, write.day):
-                return "minority-empties-cart"
-        return None
-
-    def _why_back(self, add: Op, removal: Op) -> str | None:
-        has_not_arrived = removal.place.is_cut_from(add.place) or (removal.day == add.day and removal.place.region != add.place.region)
-        if self.bucket in (SESSIONS, NOTES):
-            return None
-        if has_not_arrived:
-            return "remove-after-failover"
-        is_truncated = self.truncated_on is not None and removal.read_on is not None and self.truncated_on <= removal.read_on
-        return "remove-from-old-list" if is_truncated and add.day < removal.day else None

@@ -1,8 +1,7 @@
 """Months in the life of a shop with two regions, on real processes whose time jumps from day to day.
 
 Every week a host crashes, and one more thing happens: a network partition within a region or between the regions, a rolling restart, the
-replacement of a host, or its restore from a snapshot. Each evening without a partition, every key is compared with `reference.py`.
-Violations that a known issue explains are reported under its name. Any other fails the scenario."""
+replacement of a host, or its restore from a snapshot. Each evening without a partition, every key is compared with `reference.py`."""
 
 import collections
 import json
@@ -15,7 +14,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.chaos import known
 from tests.chaos.aging import Regions
 from tests.chaos.customers import Customer, tokens_of
 from tests.chaos.reference import VIEWS, History, Violation
@@ -30,9 +28,6 @@ IDLE_DAYS = 7
 # Tombstones need two days, and clocks some weeks to grow beyond ten actors.
 CLEANUPS = {"atoll_reap_removed_keys_total": 1, "atoll_reap_truncated_keys_total": 3}
 
-# Only a cluster that began with an earlier release may show these.
-UNTIL_FINALIZED = ("counters-grow-daily", "minority-empties-cart", "remove-after-failover", "remove-from-old-list")
-
 
 class Scenario:
     """The weeks, and the violations that they have shown."""
@@ -44,8 +39,6 @@ class Scenario:
         self.pool = ThreadPoolExecutor(AT_ONCE)
         # By key, kind and subject, so that a violation that lasts counts once.
         self.violations: dict[tuple[str, str, str], tuple[Violation, int]] = {}
-        # The day of the last check of each key, and the actors of its clock then.
-        self.clocks: dict[str, tuple[int, set[tuple[str, int]]]] = {}
         self.largest: collections.Counter[str] = collections.Counter()
         self.cleanups: set[str] = set()
         self.crash_day = 0
@@ -153,8 +146,8 @@ class Scenario:
                 for region, cluster in self.regions.clusters.items():
                     print(*(f"{region}-{k}: {record}" for k, record in cluster.everywhere(*name.split("/")).items()), sep="\n")
             raise
-        for name, (actors, sizes) in zip(names, self.pool.map(self.regions.record, names), strict=True):
-            for violation in self.judge(name, *found[name], actors, sizes):
+        for name, (_, sizes) in zip(names, self.pool.map(self.regions.record, names), strict=True):
+            for violation in self.judge(name, *found[name], sizes):
                 self.violations.setdefault((name, violation.what, violation.subject), (violation, self.calendar.day))
 
     def read_both(self, name: str) -> list[tuple[list[bytes], int]]:
@@ -169,14 +162,9 @@ class Scenario:
 
         return [read(Door(cluster)) for cluster in self.regions.clusters.values()]
 
-    def judge(self, name: str, values: list[bytes], context_chars: int, actors: set[tuple[str, int]], sizes: list[int]) -> Iterator[Violation]:
+    def judge(self, name: str, values: list[bytes], context_chars: int, sizes: list[int]) -> Iterator[Violation]:
         """Holds one key against its history."""
         history, day = self.histories[name], self.calendar.day
-        checked_on, before = self.clocks.get(name, (0, set()))
-        self.clocks[name] = day, actors
-        # A record that was removed and made anew has lost all its actors.
-        if history.truncated_on is None and before - actors and before & actors:
-            history.truncated_on = checked_on + 1
         size = sum(sizes)
         if history.bucket == VIEWS:
             # All customers write this key. If the day's last writes were concurrent, each of their hosts left a whole state.
@@ -189,19 +177,12 @@ class Scenario:
         yield from history.check_counts(json.loads(values[0]) if values else {}) if history.bucket == VIEWS else history.check(tokens, day)
         yield from history.check_size(len(tokens), size, context_chars)
 
-    def report(self, is_upgraded: bool) -> int:
-        """Prints the violations, and returns the number of those that are not expected."""
-        listed = {name for name in known.listed() if is_upgraded or name not in UNTIL_FINALIZED}
-        by_issue = collections.defaultdict(list)
-        for (name, *_), (violation, day) in self.violations.items():
-            by_issue[violation.issue].append((name, violation, day))
-        for issue, found in by_issue.items():
-            print(f"{'expected failure' if issue in listed else 'WRONG'}: {issue or 'no known issue'} ({len(found)})")
-            for name, violation, day in found[: 1 if issue in listed else 6]:
-                print(f"  day {day}, {name}: {violation.subject} is {violation.what}")
-                if issue not in listed and self.histories[name].bucket != VIEWS:
-                    print(*(f"    {op}" for op in self.histories[name].ops if day - IDLE_DAYS <= op.day <= day or violation.subject in op.adds), sep="\n")
-        return sum(len(found) for issue, found in by_issue.items() if issue not in listed)
+    def report(self) -> None:
+        """Prints the first violations."""
+        for (name, *_), (violation, day) in list(self.violations.items())[:6]:
+            print(f"WRONG: day {day}, {name}: {violation.subject} is {violation.what}")
+            if self.histories[name].bucket != VIEWS:
+                print(*(f"    {op}" for op in self.histories[name].ops if day - IDLE_DAYS <= op.day <= day or violation.subject in op.adds), sep="\n")
 
 
 def test_aged_cluster(binary, seed, weeks=10, older=None):
@@ -214,5 +195,5 @@ def test_aged_cluster(binary, seed, weeks=10, older=None):
         try:
             scenario.run(weeks)
         finally:
-            unexpected = scenario.report(is_upgraded=older is not None)
-    assert not unexpected, f"{unexpected} violations are not expected"
+            scenario.report()
+    assert not scenario.violations, f"{len(scenario.violations)} violations"

@@ -185,7 +185,7 @@ impl Store {
                 ReplicaOp::Merge { object, record, puts, .. } => {
                     self.content().puts.insert(object.clone(), RecentPuts(puts));
                     self.merge(&object, &record);
-                    ReplicaResult::Merged { outranked_by: None }
+                    ReplicaResult::Merged
                 }
                 ReplicaOp::Read { object, unless, .. } => {
                     let content = self.content();

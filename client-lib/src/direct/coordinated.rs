@@ -14,7 +14,7 @@ use dynamo_core::versions::messages::coordinate::{
     COORDINATE_GET_PATH, COORDINATE_PUT_PATH, ContentDto, GetMessage, GetResponse, PutMessage,
     PutResponse, SiblingView, VersionsView,
 };
-use dynamo_core::versions::record::expiry::{ExactExpiry, ExpiryRule, expiry_to_ask};
+use dynamo_core::versions::record::expiry::{ExactExpiry, ExpiryRule};
 use dynamo_core::wire::frame::{FrameError, Parts, decode_frame, encode_frame};
 use dynamo_core::wire::headers;
 use http::header::HeaderValue;
@@ -84,7 +84,7 @@ pub(super) async fn get(direct: &Direct, operation: &GetOperation) -> Result<Get
 pub(super) async fn put(direct: &Direct, operation: &PutOperation) -> Result<PutResult, Error> {
     let view = direct.view.current().await?;
     let props = view.bucket(operation.object.bucket());
-    let (content, body) = content(&operation.content, props.ttl_s);
+    let (content, body) = content(&operation.content);
     let expiry = match operation.content {
         PutContent::Value { exact_expiry, .. } => ExpiryRule::of_put(exact_expiry),
         _ => ExpiryRule::Replace,
@@ -126,8 +126,7 @@ pub(super) async fn put(direct: &Direct, operation: &PutOperation) -> Result<Put
     })
 }
 
-/// The content of a put to a bucket with the time to live `ttl_s`.
-fn content(content: &PutContent, ttl_s: u64) -> (ContentDto, Option<Bytes>) {
+fn content(content: &PutContent) -> (ContentDto, Option<Bytes>) {
     match content {
         PutContent::Value { bytes, content_type, meta, ttl, kept_expiry, exact_expiry } => {
             let expires_at = ttl.map(|ttl| {
@@ -140,7 +139,7 @@ fn content(content: &PutContent, ttl_s: u64) -> (ContentDto, Option<Bytes>) {
                 len: bytes.len(),
                 content_type: content_type.clone(),
                 meta,
-                expires_at: expiry_to_ask(expires_at, ttl_s, *kept_expiry),
+                expires_at,
                 kept_expires_at: *kept_expiry,
             };
             (dto, Some(bytes.clone()))

@@ -358,7 +358,7 @@ async fn update_sends_the_expiry_of_the_versions_it_read() {
     let ContentDto::Value { expires_at, kept_expires_at, .. } = put.content else {
         panic!("{put:?}")
     };
-    assert_eq!((expires_at, kept_expires_at), (in_2096, in_2096), "earlier nodes skip the second");
+    assert_eq!((expires_at, kept_expires_at), (None, in_2096));
 }
 
 #[tokio::test]

@@ -36,7 +36,7 @@ use dynamo_core::wire::headers::{ACKS, ALL_REPLICAS};
 use futures_util::{StreamExt, stream};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue};
-use service_kit::http::error::{ErrorCode, Outcome, Problem};
+use service_kit::http::error::{ErrorCode, Problem};
 use utoipa::IntoParams;
 
 use super::backup::fetch;
@@ -170,13 +170,6 @@ async fn put_back(call: &Call<'_>, body: Body) -> Result<MergedDocument, Problem
         let detail = format!("the body is not a page of records: {error}");
         Problem::new(ErrorCode::BadFrame, detail)
     })?;
-    if !ring.view.allows_second_crdt()
-        && page.records.iter().any(|(_, r)| r.needs_finalized_upgrade())
-    {
-        let detail = "these records have a newer format; run `atoll upgrade finalize` first, also \
-                      in every linked region";
-        return Err(Problem::new(ErrorCode::NotImplemented, detail).outcome(Outcome::NotApplied));
-    }
     let (count, mut records) = (page.records.len() as u64, Vec::new());
     let mut checked = stream::iter(page.records)
         .map(|entry| unless_outdated(call.app, entry))

@@ -250,9 +250,8 @@ impl<'a> Attempts<'a> {
             }
             Reply::Outranked { report, .. } => {
                 balance.answered(node, now, now.since(sent));
-                let is_stored = report.stored;
                 self.report = Some(Box::new(report));
-                return AttemptEnd::Outranked { is_stored };
+                return AttemptEnd::Outranked { is_stored: false };
             }
             Reply::Failed(error) => {
                 note_failure(balance, node, now, now.since(sent), &error);

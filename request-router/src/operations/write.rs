@@ -8,7 +8,6 @@ use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::apply::delete_wins::SessionHints;
 use dynamo_core::versions::messages::coordinate::{Condition, ContentDto, EditMessage, PutMessage};
 use dynamo_core::versions::messages::operations::OperationMessage;
-use dynamo_core::versions::record::expiry::expiry_to_ask;
 use service_kit::rng::OsEntropy;
 
 use super::pauses::confirm_client;
@@ -168,8 +167,7 @@ impl Router {
             Action::Put(Value { bytes, content_type, meta, expires_at, kept_expires_at }) => {
                 self.metrics.value_bytes_in.observe(bytes.len() as f64);
                 let kept_expires_at = kept_expires_at.filter(|_| write.session.expiry.is_replace());
-                let (len, expires_at) =
-                    (bytes.len(), expiry_to_ask(expires_at, props.ttl_s, kept_expires_at));
+                let len = bytes.len();
                 let value =
                     ContentDto::Value { len, content_type, meta, expires_at, kept_expires_at };
                 (OperationMessage::Put(write.message(value)), bytes)

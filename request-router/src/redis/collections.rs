@@ -123,12 +123,7 @@ fn name(bytes: &[u8]) -> Result<&str, Failure> {
 }
 
 /// The change for an addition to the value `found`, and its reply if nobody else writes.
-/// `has_numbers` is true if a register with a number can be incremented.
-fn plan(
-    addition: &Addition,
-    found: Option<&Found>,
-    has_numbers: bool,
-) -> Result<(Value, Reply), Failure> {
+fn plan(addition: &Addition, found: Option<&Found>) -> Result<(Value, Reply), Failure> {
     match addition {
         Addition::Fields { pairs, replies_number } => {
             let present = fields(found)?;
@@ -168,13 +163,7 @@ fn plan(
             let before = present.as_ref().map_or(Some(0), |field| integer(&field_value(field)));
             let before = before.ok_or_else(|| Failure::refused("hash value is not an integer"))?;
             let after = before.checked_add(*amount).ok_or_else(Failure::overflow)?;
-            let change = match present {
-                Some(Change::Register(_)) if !has_numbers => {
-                    json!({"drop": [field], "update": {field: {"increment": after}}})
-                }
-                _ => json!({"update": {field: {"increment": amount}}}),
-            };
-            Ok((change, Reply::Number(after)))
+            Ok((json!({"update": {field: {"increment": amount}}}), Reply::Number(after)))
         }
     }
 }
@@ -191,7 +180,7 @@ pub fn set_change(members: Vec<Bytes>) -> Option<Bytes> {
 }
 
 fn first_change(addition: &Addition) -> Option<Bytes> {
-    plan(addition, None, false).ok().map(|(change, _)| change.to_string().into())
+    plan(addition, None).ok().map(|(change, _)| change.to_string().into())
 }
 
 impl Run<'_> {
@@ -261,12 +250,11 @@ impl Run<'_> {
     ) -> Result<Reply, Failure> {
         let mut found = self.read(key, true).await?;
         let emptied = found.take_if(|found| found.is_emptied());
-        let has_numbers = self.app().ring().is_ok_and(|ring| ring.view.allows_second_crdt());
-        let (change, reply) = plan(addition, found.as_ref(), has_numbers)?;
+        let (change, reply) = plan(addition, found.as_ref())?;
         let is_plain = found.as_ref().is_some_and(|found| found.view.kind.is_none());
         // `HSET` stores a number as a string.
-        let convert = is_plain
-            || (has_numbers && found.is_some() && matches!(addition, Addition::FieldIncrement(..)));
+        let convert =
+            is_plain || (found.is_some() && matches!(addition, Addition::FieldIncrement(..)));
         let expires_at = expires_at.or_else(|| self.longer_expiry(found.as_ref()?));
         let change = Action::Change { json: self.encoded(&change)?, expires_at, convert };
         if let Some(emptied) = emptied {

@@ -110,13 +110,9 @@ impl<'a> Run<'a> {
         Self { redis, job, caller, trace, expiry_rule: ExpiryRule::Replace }
     }
 
-    /// Makes its writes follow `rule`, if the cluster version allows that.
-    fn with_expiry(self, rule: ExpiryRule) -> Self {
-        if rule.is_replace() {
-            return self;
-        }
-        let version = self.app().ring().map(|ring| ring.view.cluster_version());
-        Self { expiry_rule: rule.allowed_at(version.unwrap_or_default()), ..self }
+    /// Makes its writes follow `expiry_rule`.
+    fn with_expiry(self, expiry_rule: ExpiryRule) -> Self {
+        Self { expiry_rule, ..self }
     }
 
     pub(super) fn app(&self) -> &'a App {

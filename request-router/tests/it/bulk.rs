@@ -12,7 +12,6 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::crdt::CRDT_CONTENT_TYPE;
 use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 use service_kit::http::error::{ErrorCode, Outcome};
 use test_support::wait;
@@ -129,22 +128,6 @@ fn a_page_needs_a_majority_of_the_holders_unless_partial() {
     cluster.nodes[2].set(Mode::Refuse(ErrorCode::Overloaded, Outcome::NotApplied));
     cluster.nodes[1].set(Mode::Refuse(ErrorCode::Overloaded, Outcome::NotApplied));
     assert_eq!(post(&cluster, path, "{}").json()["code"], "overloaded");
-}
-
-/// The hosts of such a cluster may still be downgraded, and would show opaque bytes.
-#[test]
-fn a_newer_format_is_not_restored_before_the_upgrade_is_finalized() {
-    let (cluster, object, plain) = (Cluster::start(3), objects(0, 1).remove(0), record(1, 1));
-    let (bytes, content_type) = (vec![2; 17].into(), Some(CRDT_CONTENT_TYPE.to_owned()));
-    let content = Content::Value(Value { bytes, content_type, ..Value::default() });
-    let newer = plain.siblings().map(|sibling| Sibling { content: content.clone(), ..*sibling });
-    let records = vec![(object.clone(), Record::new(plain.clock().clone(), newer))];
-    let (ring, store) = (RingVersion::default(), StoreId(1));
-    let body =
-        encode_page(&Page { ring, store, records, puts: [].into(), unreadable: 0, next: None })
-            .unwrap();
-    assert_eq!(request(cluster.router, "POST", "/v1/admin/merge", &FRAME, &body).status, 501);
-    assert!(cluster.nodes.iter().all(|node| node.kept(&object).is_none()));
 }
 
 #[test]

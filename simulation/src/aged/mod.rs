@@ -9,7 +9,6 @@
 //! show what its [`reference`](mod@reference) demands, and its record and context must be within
 //! bounds that follow from its content, not from its age.
 
-mod causes;
 mod faults;
 mod following;
 pub mod growth;
@@ -19,12 +18,10 @@ mod shop;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::limits::{CONTEXT_BYTES_MAX, TOMBSTONE_GRACE_MS_DEFAULT};
 use dynamo_core::versions::clock::context::ContextKeys;
-use dynamo_core::versions::crdt::stored::{has_second_format, is_crdt};
 use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::codec::encode_record;
@@ -33,7 +30,6 @@ use self::faults::Faults;
 use self::following::Consumer;
 use self::reference::{Shown, Violation};
 use self::shop::{Kind, Object};
-use crate::checks::known::{Findings, KnownIssue};
 use crate::regions::cluster::Region;
 use crate::regions::node::Node;
 use crate::regions::world::World;
@@ -81,10 +77,9 @@ pub const MUST_COVER: &[&str] = &[
     "write refused",
 ];
 
-/// The result of a run without an unknown violation.
+/// The result of a run without a violation.
 #[derive(Debug, Default)]
 pub struct AgedReport {
-    pub findings: Findings,
     /// The behaviours that the run has reached.
     pub covered: BTreeSet<&'static str>,
     /// The bytes of the largest record and of the longest context.
@@ -100,8 +95,6 @@ pub struct AgedReport {
 pub struct AgedConfig {
     pub seed: u64,
     pub days: usize,
-    /// The day until which its clusters write the formats of the release before.
-    pub finalized_on: usize,
     /// The busy counters in one map.
     pub counters: usize,
     /// True if a consumer follows the buckets of the first region.
@@ -110,7 +103,7 @@ pub struct AgedConfig {
 
 /// Runs one seed to its end.
 pub fn run(config: AgedConfig) -> Result<AgedReport, String> {
-    let AgedConfig { seed, days, finalized_on, counters, has_feeds } = config;
+    let AgedConfig { seed, days, counters, has_feeds } = config;
     let shape = [(1, 5), (2, 3), (1, 3), (2, 5)][(seed % 4) as usize];
     let mut run = Run {
         world: World::new(seed, shape, GRACE),
@@ -137,10 +130,6 @@ pub fn run(config: AgedConfig) -> Result<AgedReport, String> {
     }
     let mut period = 0;
     while period < days * PERIODS_OF_A_DAY || !run.world.is_whole() {
-        let is_finalized = period >= finalized_on * PERIODS_OF_A_DAY;
-        let version = if is_finalized { ClusterVersion::LATEST } else { ClusterVersion::FIRST };
-        let behind = run.world.regions.iter_mut().filter(|r| r.view.cluster_version() != version);
-        behind.for_each(|region| region.set_version(version));
         run.faults.strike(&mut run.world, period);
         period += 1;
         run.period().map_err(|broken| format!("day {}: {broken}", period / PERIODS_OF_A_DAY))?;
@@ -246,15 +235,14 @@ impl Run {
             let (object, now) = (&mut self.objects[index], self.world.now);
             let record = self.world.regions[0].replicas(&object.key).swap_remove(0);
             let shown = object.kind.shown(&record, now);
-            for violation in object.reference.compare(&shown, now) {
+            if let Some(violation) = object.reference.compare(&shown, now).first() {
                 let details = format!("{:?}: {violation:?}", object.key);
-                match (object.causes.of(&violation), &violation) {
-                    (Some(issue), _) => drop(self.report.findings.entry(issue).or_insert(details)),
-                    (None, Violation::Lost(item) | Violation::Back(item)) => {
-                        return Err(details + &object.reference.history_of(item));
+                return Err(match violation {
+                    Violation::Lost(item) | Violation::Back(item) => {
+                        details + &object.reference.history_of(item)
                     }
-                    (None, Violation::Miscounted { .. }) => return Err(details),
-                }
+                    Violation::Miscounted { .. } => details,
+                });
             }
             self.check_size(index, &record, &shown)?;
         }
@@ -295,18 +283,6 @@ impl Run {
         if bytes <= most {
             return Ok(());
         }
-        let details = format!("{key:?} has {bytes} bytes, and its content explains {most}");
-        if !record.siblings().any(is_crdt) || has_second_format(record) {
-            return Err(details);
-        }
-        // The shop moves to a new key, so that the run stays fast.
-        self.report.findings.entry(KnownIssue::CountersGrowDaily).or_insert(details);
-        let (kind, id) = (*kind, self.number());
-        if kind == Kind::Views {
-            self.counting_nodes.clear();
-        }
-        std::mem::replace(&mut self.objects[index], Object::new(kind, id.0))
-            .delete(&mut self.world, id);
-        self.settle()
+        Err(format!("{key:?} has {bytes} bytes, and its content explains {most}"))
     }
 }

@@ -19,7 +19,6 @@ use dynamo_core::versions::record::{Record, Value};
 use serde_json::{Value as Json, json};
 
 use super::DAY;
-use super::causes::{Causes, Circumstances};
 use super::reference::{Items, Operation, Reference, Removal, Response, Shown};
 use crate::regions::cluster::{LOGIN_BUCKET, LWW_BUCKET};
 use crate::regions::node::SKEW;
@@ -125,7 +124,6 @@ pub(super) struct Object {
     pub(super) kind: Kind,
     pub(super) key: ObjectKey,
     pub(super) reference: Reference,
-    pub(super) causes: Causes,
     /// The newest first.
     pages: VecDeque<Page>,
     /// The pieces that were ever added to a cart.
@@ -173,7 +171,6 @@ impl Object {
             kind,
             key: ObjectKey::parse(bucket, &format!("{kind:?}-{number}")).expect("a valid name"),
             reference: Reference::default(),
-            causes: Causes::default(),
             pages: VecDeque::new(),
             pieces: Items::new(),
             is_settled: true,
@@ -201,10 +198,7 @@ impl Object {
         let (put, delete) = (Action::Put(value), Intent::new(Action::Delete, None));
         let intent = match (self.kind, draw, chosen) {
             (Kind::Cart | Kind::Session, 10..15, _) => {
-                // Before finalization no bucket has a touch interval.
-                let is_renewal =
-                    world.regions.iter().all(|it| it.view.cluster_version().is_finalized());
-                let session = SessionHints { is_renewal, ..SessionHints::default() };
+                let session = SessionHints { is_renewal: true, ..SessionHints::default() };
                 Intent { session, ..Intent::new(Action::Touch { expires_at }, None) }
             }
             (Kind::Cart, 0..2, Some(_)) | (Kind::Note, 0..5, Some(_)) => {
@@ -249,8 +243,7 @@ impl Object {
             let (id, host) = (PutId(id.0 | request << 64), world.any_host());
             self.pages.clear();
             self.load_page(world, host);
-            let is_finalized = world.regions[host.0].view.delete_wins(self.key.bucket());
-            let Some(page) = self.pages.pop_front().filter(|_| is_finalized) else { continue };
+            let Some(page) = self.pages.pop_front() else { continue };
             let (alive_at, name) = (Some(world.now), id.0.to_string());
             (0..world.below(12)).for_each(|_| world.work_anywhere());
             let expires_at = self.kind.time_to_live().map(|time| world.now.plus(time));
@@ -292,7 +285,7 @@ impl Object {
     }
 
     /// Deletes the object, whatever it holds.
-    pub(super) fn delete(&mut self, world: &mut World, id: PutId) {
+    fn delete(&mut self, world: &mut World, id: PutId) {
         self.send(world, id, Intent::new(Action::Delete, None).replacing_all(), None);
     }
 
@@ -319,10 +312,7 @@ impl Object {
     fn send(&mut self, world: &mut World, id: PutId, intent: Intent, expires_at: Option<WallMs>) {
         let ((region, router), now) = (intent.host.unwrap_or_else(|| world.any_host()), world.now);
         self.is_settled = false;
-        let is_finalized = world.regions[region].view.allows_second_crdt();
         let Intent { action, context, operation, session, .. } = intent;
-        let is_first = !is_finalized || context.as_ref().is_some_and(|c| c.seen.is_none());
-        let is_truncated = world.truncated.contains(&self.key);
         let attempt = Attempt { has_idempotency_key: id.0.is_multiple_of(2), ..Attempt::default() };
         let mut write = Write { id, action, context, condition: None, attempt, session };
         let mut operation =
@@ -346,9 +336,6 @@ impl Object {
                 Err(failure) if failure.outcome() == Outcome::NotApplied => {}
                 Ok(_) | Err(_) => operation.response = Response::Unknown,
             }
-            let circumstances =
-                Circumstances { before: &request.applied_to, is_truncated, is_first };
-            self.causes.observe(self.kind, &operation, circumstances);
             if result.is_ok_and(|written| written.minted.replayed) {
                 world.covered.insert("retry replayed");
             }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use crate::checks::history::{History, PutEnd, PutEntry};
 use crate::checks::invariants::Promises;
 use crate::checks::known::{Findings, KnownIssue};
-use crate::checks::order::{MadeVersion, cause_of_second_rank};
+use crate::checks::order::cause_of_second_rank;
 use crate::cluster::store::Key;
 use dynamo_core::id::PutId;
 use dynamo_core::params::Reconciliation;
@@ -75,8 +75,6 @@ pub struct Edit {
     pub half_seen: BTreeSet<PutId>,
     /// The shown writes that the only attempt of this removal has found at its coordinator.
     pub found: BTreeSet<PutId>,
-    /// True for a delete whose coordinator found no CRDT, before finalization or with a context from then.
-    pub is_tombstone: bool,
     /// True for a delete that has made a plain tombstone, with a context from before the first change.
     pub predates_crdt: bool,
     /// The place of its last version in the order of last-write-wins; `None` if it has made none.
@@ -88,15 +86,7 @@ impl Edit {
     #[must_use]
     pub fn new(effect: Effect) -> Self {
         let (half_seen, found) = (BTreeSet::new(), BTreeSet::new());
-        Self {
-            effect,
-            recounts: 0,
-            half_seen,
-            found,
-            is_tombstone: false,
-            predates_crdt: false,
-            rank: None,
-        }
+        Self { effect, recounts: 0, half_seen, found, predates_crdt: false, rank: None }
     }
 }
 
@@ -213,27 +203,12 @@ fn check_kept(
             (false, _, true) => return None,
             (true, true, true) => cause_of_second_rank(made, promises.connected),
             (true, true, false) => Some(KnownIssue::RemovedChangeReturns),
-            (true, false, false) if edit.is_tombstone => Some(KnownIssue::CheckoutLeavesCart),
-            (true, false, false) if is_replaced_by_tombstone(put, writes, promises) => {
-                Some(KnownIssue::SecondDeleteUndoesFirst)
-            }
             (true, false, _) => None,
         };
         let what = if role == Role::Session { "deleted session" } else { "removed member" };
         Some((issue, format!("{what} is back: {}, which put {id} took", name.0)))
     };
     writes.iter().filter_map(of_removal).chain(recount).collect()
-}
-
-/// True if a later delete of the first format has put a plain tombstone in the place of `removal`.
-fn is_replaced_by_tombstone(removal: &PutEntry, writes: &[Write<'_>], promises: Promises) -> bool {
-    let covers_removal = |made: &MadeVersion| {
-        let is_in_base = |own: &MadeVersion| made.base.clock().descends(own.delta.clock());
-        removal.versions.iter().any(is_in_base)
-    };
-    let replaces =
-        |(_, put, edit): &Write<'_>| edit.is_tombstone && put.versions.iter().any(covers_removal);
-    promises.rule == Reconciliation::Lww && writes.iter().any(replaces)
 }
 
 fn check_added_stay(
@@ -271,8 +246,6 @@ fn check_added_stay(
                 has_missed_first.then_some(KnownIssue::RetryAppliedTwice)
             }
         };
-        let is_later_tombstone =
-            |(_, put, edit): &Write<'_>| edit.is_tombstone && put.stamps.1 >= add.stamps.0;
         let deletes_absent_key =
             |(_, put, edit): &Write<'_>| edit.predates_crdt && put.stamps.1 >= add.stamps.0;
         // The context of a read that found only expired content covers that content.
@@ -282,8 +255,6 @@ fn check_added_stay(
         };
         let issue = if let Some(issue) = writes.iter().find_map(cause_of_late) {
             Some(issue)
-        } else if promises.rule == Reconciliation::Lww && writes.iter().any(is_later_tombstone) {
-            Some(KnownIssue::LwwCheckoutTakesUnseen)
         } else if promises.rule == Reconciliation::Lww && writes.iter().any(deletes_absent_key) {
             Some(KnownIssue::DeleteOfAbsentKeyWins)
         } else if was_misread && writes.iter().any(follows_empty_read) {

@@ -1,6 +1,6 @@
 //! The known issues: faults of Atoll that are not fixed yet. Each has a section under its name in
-//! `docs/known-issues.md`, or on an upgrade page if an upgrade ends it. The limits that cannot be
-//! fixed are treated alike, and have an anchor in `docs/reliability.md`.
+//! `docs/known-issues.md`. The limits that cannot be fixed are treated alike,
+//! and have an anchor in `docs/reliability.md`.
 //!
 //! A check that finds a violation with the cause of a known issue records it in [`Findings`], and
 //! the run continues. Any other violation fails the run. Each issue has a test that reproduces it,
@@ -32,19 +32,8 @@ macro_rules! known_issues {
 }
 
 known_issues! {
-    /// A CRDT grows with every epoch in which it is changed.
-    CountersGrowDaily = "counters-grow-daily",
-    /// A host that has missed an extension takes a CRDT for expired, and removes its content.
-    MinorityEmptiesCart = "minority-empties-cart",
-    /// A change after the expiry restores the expired content that its host has never received.
-    MissedItemsOutliveExpiry = "missed-items-outlive-expiry",
-    /// A removal is acknowledged by hosts that have not received what it removes.
-    RemoveAfterFailover = "remove-after-failover",
-    /// A removal with a truncated context leaves old items.
-    RemoveFromOldList = "remove-from-old-list",
-    /// The second round of a plain put through a router of 0.8.0 replaces a write that has read its first.
-    PutInFlightReturns = "put-in-flight-returns",
-    /// So does that of any put, if one attempt has stored it while another was outranked.
+    /// The second round of a put replaces a write that has read its first, if one attempt has stored the
+    /// put while another was outranked.
     HedgedPutReturns = "hedged-put-returns",
     /// A second attempt of a write replaces or deletes a later write.
     RetryAppliedTwice = "retry-applied-twice",
@@ -62,13 +51,8 @@ known_issues! {
     RemovedChangeReturns = "removed-change-returns",
     /// A delete or drop leaves increments that it has seen.
     ResetOfBusyCounter = "reset-of-busy-counter",
-    /// A delete at a coordinator without the CRDT leaves all of its content.
-    CheckoutLeavesCart = "checkout-leaves-cart",
-    /// In the first format, the tombstone of a second delete erases the removals of the first.
-    SecondDeleteUndoesFirst = "second-delete-undoes-first",
-    /// In a last-write-wins bucket, such a delete removes changes that it has not seen.
-    LwwCheckoutTakesUnseen = "lww-checkout-takes-unseen",
-    /// So does a delete with the context of a plain tombstone, at any cluster version.
+    /// In a last-write-wins bucket, a delete with the context of a plain tombstone removes changes that
+    /// it has not seen.
     DeleteOfAbsentKeyWins = "delete-of-absent-key-wins",
     /// A put without a context saves a session that was read just before its logout arrived.
     SaveInFlightUndoesLogout = "save-in-flight-undoes-logout",
@@ -96,8 +80,6 @@ known_issues! {
     ProxyHidesEarlierAttempt = "proxy-hides-earlier-attempt",
     /// A write through a fallback replaces a record that no replica can read, so nothing reports it.
     WriteHidesUnreadableRecord = "write-hides-unreadable-record",
-    /// Concurrent writes each count the initial value of a counter.
-    InitialValueCountsTwice = "initial-value-counts-twice",
 }
 
 /// The known issues that a run has shown, each with the details of its first violation.

@@ -25,8 +25,6 @@ pub struct MadeVersion {
     pub proposer: u64,
     /// True for a change or a touch.
     pub is_edit: bool,
-    /// True if a router of 0.8.0 has let it skip the read.
-    pub skips_read: bool,
     /// The record of its coordinator, just before.
     pub base: Record,
     /// The version with its causal past.
@@ -111,8 +109,6 @@ pub(crate) fn cause_of_second_rank(put: &PutEntry, is_connected: bool) -> Option
     let generation = |rank: &Rank| rank.generation;
     if ranks.len() < 2 {
         None
-    } else if put.versions.iter().all(|made| made.skips_read) {
-        Some(KnownIssue::PutInFlightReturns)
     } else if !is_connected && !put.is_made_knowingly {
         // The second round has reached no replica that remembers the first.
         Some(KnownIssue::RetryAppliedTwice)

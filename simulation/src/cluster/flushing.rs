@@ -91,8 +91,8 @@ impl World {
         match then {
             AfterCommit::Wake(key) => self.wake(at, key),
             AfterCommit::LocalDone(op) => self.put_event(at, op, PutEvent::LocalDone),
-            AfterCommit::Acknowledge { to, call, outranked_by } => {
-                self.reply(at, to, call, Reply::Merged { outranked_by });
+            AfterCommit::Acknowledge { to, call } => {
+                self.reply(at, to, call, Reply::Merged);
             }
             AfterCommit::Answer { asker, answer } => self.answer(at, asker, answer),
             AfterCommit::Reply { to, call, answer } => {

@@ -24,7 +24,6 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::Attempt;
 use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::clock::context::CausalContext;
-use dynamo_core::versions::clock::rank::Rank;
 use dynamo_core::versions::idempotency::cache::AppliedPut;
 use dynamo_core::versions::messages::coordinate::Condition;
 use dynamo_core::versions::record::Record;
@@ -119,9 +118,7 @@ pub(crate) enum Reply {
     Read(ReplicaReply),
     /// The node did not carry out the request.
     Failed,
-    Merged {
-        outranked_by: Option<Rank>,
-    },
+    Merged,
     Pong,
     Names(Box<NamesPage>),
     Feed(Box<FeedPage>),

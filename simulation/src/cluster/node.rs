@@ -28,7 +28,6 @@ use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::apply::put::Minted;
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::dot::Dot;
-use dynamo_core::versions::clock::rank::Rank;
 use dynamo_core::versions::idempotency::cache::{DedupCache, JournalEntry};
 use dynamo_core::versions::record::digest::RecordDigest;
 
@@ -116,7 +115,6 @@ pub(crate) enum AfterCommit {
     Acknowledge {
         to: Endpoint,
         call: u64,
-        outranked_by: Option<Rank>,
     },
     Answer {
         asker: Requester,

@@ -132,8 +132,8 @@ impl World {
                 self.note_reply_case(at, op, from, &reply);
                 self.get_event(at, op, GetEvent::Reply { from, reply });
             }
-            (Purpose::Put(op), Reply::Merged { outranked_by }) => {
-                self.put_event(at, op, PutEvent::Acked { from, outranked_by });
+            (Purpose::Put(op), Reply::Merged) => {
+                self.put_event(at, op, PutEvent::Acked { from });
             }
             (Purpose::Hint { owed, key }, Reply::Merged { .. }) => {
                 self.hint_answered(at, owed, key, None)

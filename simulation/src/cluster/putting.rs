@@ -219,15 +219,7 @@ impl World {
             _ => return,
         };
         let proposer = run.terms.proposer;
-        let skips_read = proposal.is_some_and(|it| it.skips_read) && self.config.old_routers > 0;
-        entry.versions.push(MadeVersion {
-            at: self.now,
-            proposer,
-            is_edit,
-            skips_read,
-            base,
-            delta,
-        });
+        entry.versions.push(MadeVersion { at: self.now, proposer, is_edit, base, delta });
     }
 
     /// Applies a put to the local store. Ends the epoch first if that is necessary.

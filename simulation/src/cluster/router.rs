@@ -28,11 +28,10 @@ use dynamo_core::requests::routing::{
     AttemptCause, AttemptEnd, Coordinators, Race, RaceEffect, RaceEvent, RaceFailure, RaceKind,
     is_proposer,
 };
-use dynamo_core::requests::write::{Outranked, Proposer};
+use dynamo_core::requests::write::Proposer;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::versions::apply::command::{Action, Attempt, PutCommand};
-use dynamo_core::versions::apply::proposal::Proposal;
+use dynamo_core::versions::apply::command::{Attempt, PutCommand};
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::messages::coordinate::Condition;
 use dynamo_core::versions::messages::operations::Deadlines;
@@ -73,8 +72,6 @@ struct Forward {
     task: Task,
     began: WallMs,
     proposer: Option<Proposer<Box<CausalContext>>>,
-    /// True for a plain put at a router of 0.8.0.
-    skips_read: bool,
     deadline: Mono,
     /// The attempts that have not ended, by the numbers of their messages.
     running: BTreeMap<u64, Running>,
@@ -146,7 +143,6 @@ impl World {
         let (began, running) = (self.wall(self.clients[client].router.host), BTreeMap::new());
         let number = self.number();
         let proposer = self.proposer(client, key, &task);
-        let skips_read = self.skips_read(client, key, &task);
         let forward = Forward {
             race,
             number,
@@ -154,7 +150,6 @@ impl World {
             task,
             began,
             proposer,
-            skips_read,
             deadline,
             running,
             timer: None,
@@ -179,15 +174,6 @@ impl World {
         let write = write_of(command.clone(), condition.clone(), attempt);
         let subject = write.subject(self.delete_wins(host, key));
         Some(Proposer::start(subject, self.wall(host), self.now))
-    }
-
-    /// Whether the router of `client` runs 0.8.0, and would let the task skip its read.
-    fn skips_read(&self, client: usize, key: Key, task: &Task) -> bool {
-        let Task::Put(command, None) = task else { return false };
-        (client < self.config.old_routers || self.config.is(Mutant::PutSkipsRead))
-            && matches!(command.action, Action::Put(_))
-            && !self.attempt_of(command, None, false).has_idempotency_key
-            && !self.delete_wins(self.clients[client].router.host, key)
     }
 
     pub(crate) fn race_timer(&mut self, client: usize, due: Mono) {
@@ -224,7 +210,7 @@ impl World {
             return;
         };
         let end = match answer {
-            Answer::Outranked(Outranked { is_stored, .. }) => AttemptEnd::Outranked { is_stored },
+            Answer::Outranked(_) => AttemptEnd::Outranked { is_stored: false },
             Answer::Got { .. } | Answer::Stored { .. } => AttemptEnd::Answered,
             Answer::NotOwner(theirs) => AttemptEnd::NotOwner { has_other_ring: theirs != ring },
             Answer::Unable(outcome) => AttemptEnd::Unable { refusal: outcome, outcome },
@@ -338,8 +324,7 @@ impl World {
                 if let Some(found) = proposer.and_then(Proposer::context) {
                     command.context = Some(CausalContext::clone(found));
                 }
-                let skips_read = forward.skips_read;
-                let proposal = proposer.map(|it| Proposal { skips_read, ..it.proposal() });
+                let proposal = proposer.map(Proposer::proposal);
                 let attempt = Attempt {
                     sent: Some(forward.began),
                     proposal: proposal.filter(|_| !self.config.is(Mutant::AttemptsChooseRanks)),

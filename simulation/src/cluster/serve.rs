@@ -23,9 +23,8 @@ use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::replica::accept::{Accepted, Receiver, Refusal, add_to_hint};
 use dynamo_core::replica::read::{reply, with_hints};
 use dynamo_core::requests::quorum::{Outcome, ReplicaReply};
-use dynamo_core::versions::apply::merge::{merge_in, outranking};
+use dynamo_core::versions::apply::merge::merge_in;
 use dynamo_core::versions::clock::dot::Dot;
-use dynamo_core::versions::clock::rank::Rank;
 use dynamo_core::versions::messages::operations::Deadlines;
 use dynamo_core::versions::record::digest::RecordDigest;
 use dynamo_core::versions::record::{Content, Record, Sibling};
@@ -122,23 +121,17 @@ impl World {
         if accepted.is_ok() || merge.hint_for.is_some() || !merge.puts.is_empty() {
             self.remember(at, key, record, &merge.puts);
         }
-        let (ticket, outranked_by) = match accepted {
+        let ticket = match accepted {
             Ok(Accepted::Merge) => self.merge(at, key, record, durability),
-            Ok(Accepted::Known) => {
-                let store = &self.nodes[at].store;
-                let rule = self.config.reconciliation;
-                (store.last_ticket(), outranking(&store.peek(key), record, rule))
-            }
+            Ok(Accepted::Known) => self.nodes[at].store.last_ticket(),
             Ok(Accepted::Empty) => {
-                return self.reply(at, from, call, Reply::Merged { outranked_by: None });
+                return self.reply(at, from, call, Reply::Merged);
             }
             Ok(Accepted::Hint(target)) if self.is_full_of_hints(at, target, key) => {
                 self.covered("hint refused at the cap");
                 return self.reply(at, from, call, Reply::Failed);
             }
-            Ok(Accepted::Hint(target)) => {
-                (self.keep_copy(at, target, key, record, durability), None)
-            }
+            Ok(Accepted::Hint(target)) => self.keep_copy(at, target, key, record, durability),
             Err(_) => return self.reply(at, from, call, Reply::Failed),
         };
         let is_hint = matches!(
@@ -150,9 +143,9 @@ impl World {
             return self.crash(at);
         }
         if self.config.is(Mutant::AckBeforeStore) || durability == Durability::Buffered {
-            return self.reply(at, from, call, Reply::Merged { outranked_by });
+            return self.reply(at, from, call, Reply::Merged);
         }
-        self.when_durable(at, ticket, AfterCommit::Acknowledge { to: from, call, outranked_by });
+        self.when_durable(at, ticket, AfterCommit::Acknowledge { to: from, call });
     }
 
     pub(crate) fn accept_record(&mut self, at: usize, merge: &Merge) -> Result<Accepted, Refusal> {
@@ -263,19 +256,12 @@ impl World {
         key: Key,
         incoming: &Record,
         durability: Durability,
-    ) -> (Ticket, Option<Rank>) {
+    ) -> Ticket {
         let local = self.load(at, key).unwrap_or_default();
         let (node, wall) = (&self.nodes[at], self.wall(at));
         let puts = node.memory.of(object(key).position());
         let rule = self.config.reconciliation;
         let merged = merge_in(&local, incoming, node.actor.id(), rule, puts);
-        let outranked_by = merged.outranked_by.and_then(|rank| match self.config.mutant {
-            Some(Mutant::LossReportedOnce) if local.contains(incoming) => None,
-            Some(Mutant::ReportLacksGeneration) => {
-                Some(Rank { stamp: rank.stamp, ..Rank::default() })
-            }
-            _ => Some(rank),
-        });
         self.remember(at, key, incoming, &[]);
         if let Some(seen) = merged.lost_epoch {
             self.end_epoch(at, seen, "epoch ended: a merge shows a lost dot");
@@ -295,7 +281,7 @@ impl World {
             _ => merged.record,
         };
         if record == local && !local.is_empty() {
-            return (self.nodes[at].store.last_ticket(), outranked_by);
+            return self.nodes[at].store.last_ticket();
         }
         if record.sibling_count() > local.sibling_count().max(incoming.sibling_count()) {
             self.covered("siblings merged");
@@ -316,7 +302,7 @@ impl World {
         }
         self.flush_soon(at, ticket, durability);
         self.wake_later(at, key, ticket, true);
-        (ticket, outranked_by)
+        ticket
     }
 
     /// Checks the number of siblings if clients always present their last response. Each client may

@@ -14,15 +14,14 @@ use dynamo_core::id::NodeId;
 use dynamo_core::id::PutId;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::requests::write::{
-    Now, OwnReplica, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan, Written,
-    quorums_overlap, withdrawal_time,
+    Now, Outranked, OwnReplica, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan,
+    Written, quorums_overlap, withdrawal_time,
 };
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::apply::command::{Action, Attempt};
 use dynamo_core::versions::apply::proposal::Round;
 use dynamo_core::versions::client_view::{version_set_etag, write_context};
-use dynamo_core::versions::crdt::Format;
 use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
 use dynamo_core::versions::messages::coordinate::Condition;
 use dynamo_core::versions::record::{Content, Record};
@@ -47,6 +46,7 @@ pub(crate) struct WriteRun {
     has_condition: bool,
     is_blind_delete: bool,
     is_plain_put: bool,
+    is_first_round: bool,
     was_refused: bool,
     /// The layout with which it began.
     layout: Option<Layout>,
@@ -117,7 +117,6 @@ impl World {
             w: w.max(1),
             pw: if self.config.strict { w } else { 0 },
             bucket_w: w.max(1),
-            format: self.format(),
             touch_interval_s: 0,
             has_fallbacks: !self.sets(at, key).fallbacks.is_empty(),
             delete_wins: self.delete_wins(at, key),
@@ -133,9 +132,9 @@ impl World {
         let withdraw_at =
             withdrawal_time(write.attempt, &put_plan, plan.delete_wins, state, self.now);
         let (put, has_condition) = (write.id, write.condition.is_some());
+        let is_first_round = write.attempt.proposal.is_some_and(|it| it.round == Round::First);
         if let Some(entry) = self.history.puts.get_mut(&put) {
             entry.attempts += 1;
-            let is_first_round = write.attempt.proposal.is_some_and(|it| it.round == Round::First);
             entry.first_round_attempts += u32::from(is_first_round);
         }
         let is_blind_delete = write.action == Action::Delete && write.context.is_none();
@@ -149,6 +148,7 @@ impl World {
             has_condition,
             is_blind_delete,
             is_plain_put,
+            is_first_round,
             was_refused: false,
             layout: self.known_layout(at, key),
             has_found_attempt: false,
@@ -173,16 +173,24 @@ impl World {
                 }
             }
             WriteEvent::Put(Err(_)) => run.was_refused = true,
-            WriteEvent::Put(Ok((outcome, _)))
-                if self.config.is(Mutant::LostLastWriteAcknowledged) =>
-            {
-                outcome.outranked_by = None;
-            }
             _ => {}
         }
         let (key, now) = (run.terms.key, self.now_at(at));
         let effect = run.op.on_event(event, &mut Own { world: self, at, key }, now);
+        let effect = self.outranked_when_stored(&run, &effect).unwrap_or(effect);
         self.perform_write(at, id, run, effect);
+    }
+
+    /// The report that [`Mutant::StoredPutOutranked`] sends instead of an acknowledgement.
+    fn outranked_when_stored(&self, run: &WriteRun, effect: &WriteEffect) -> Option<WriteEffect> {
+        let WriteEffect::Respond(Ok(written)) = effect else { return None };
+        if !(self.config.is(Mutant::StoredPutOutranked) && run.is_plain_put && run.is_first_round) {
+            return None;
+        }
+        let rank = self.nodes.iter().map(|node| node.store.peek(run.terms.key).rank()).max()?;
+        let report = Outranked { rank, hinted: written.outcome.hinted, context: None };
+        let failure = WriteFailure::Outranked(report);
+        (rank > written.minted.delta.rank()).then_some(WriteEffect::Respond(Err(failure)))
     }
 
     /// Ends a write without its state machine.
@@ -193,20 +201,10 @@ impl World {
 
     /// The property `delete_wins` of the key's bucket, as the host `at` knows it.
     pub(crate) fn delete_wins(&self, at: usize, key: Key) -> bool {
-        let is_set = match self.config.workload {
+        match self.config.workload {
             Workload::AllWrites => self.switched_delete_wins(at),
             _ => self.config.delete_wins(key),
-        };
-        is_set && self.format() == Format::Second
-    }
-
-    /// Of seven runs, one is finalized while its clients write, and one never.
-    pub(crate) fn finalized_at(&self) -> u64 {
-        [0, 0, 0, 0, 0, 2_000_000, u64::MAX][(self.config.seed % 7) as usize]
-    }
-
-    fn format(&self) -> Format {
-        Format::allowed(self.now.0 >= self.finalized_at())
+        }
     }
 
     fn now_at(&self, at: usize) -> Now {

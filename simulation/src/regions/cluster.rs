@@ -155,10 +155,6 @@ impl Region {
         far::holder(&self.view, CLASS.n(), position, |node| self.is_behind_link(Self::index(node)))
     }
 
-    pub(crate) fn set_version(&mut self, cluster_version: ClusterVersion) {
-        self.view = viewed(RingSnapshot { cluster_version, ..self.view.to_snapshot() });
-    }
-
     /// Publishes the id, the store and the epoch of a node.
     fn publish(&mut self, index: usize, store: Option<StoreId>) {
         let (mut snapshot, node) = (self.view.to_snapshot(), &self.nodes[index]);

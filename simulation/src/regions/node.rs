@@ -28,7 +28,6 @@ use dynamo_core::versions::apply::minting::{Epochs, apply_put};
 use dynamo_core::versions::apply::put::{Minted, PutRefusal};
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::dvv::Dvv;
-use dynamo_core::versions::clock::rank::Rank;
 use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
@@ -267,13 +266,13 @@ impl Node {
         self.cache(now).learn_at(object.position(), record, told, mono(now), now);
     }
 
-    /// Merges a record. Returns the rank that outranks it here.
+    /// Merges a record.
     pub(super) fn merge(
         &mut self,
         (object, record): (&ObjectKey, &Record),
         rule: Reconciliation,
         now: WallMs,
-    ) -> Option<Rank> {
+    ) {
         self.cache.expire(mono(now));
         let (local, puts) = (self.record(object), self.cache.of(object.position()));
         let merged = merge_in(&local, record, self.actor.id(), rule, puts);
@@ -284,7 +283,6 @@ impl Node {
         if merged.changed {
             self.store(object, merged.record, now);
         }
-        merged.outranked_by
     }
 
     /// Keeps a record for the node `owed`.

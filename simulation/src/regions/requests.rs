@@ -25,7 +25,6 @@ use dynamo_core::ring::ReplicaSets;
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::apply::put::Minted;
-use dynamo_core::versions::crdt::Format;
 use dynamo_core::versions::idempotency::cache::DedupCache;
 use dynamo_core::versions::record::Record;
 
@@ -47,8 +46,6 @@ pub(crate) struct Request<'r> {
     silent: usize,
     /// True if the coordinator knows which nodes it does not reach.
     is_informed: bool,
-    /// The coordinator's record, just before it applied the write.
-    pub(crate) applied_to: Record,
 }
 
 impl Region {
@@ -70,7 +67,6 @@ impl Region {
             silent: random.below(2 * self.nodes.len() as u64) as usize,
             is_informed: random.chance(3, 4),
             props: self.view.bucket(object.bucket()),
-            applied_to: Record::default(),
             region: self,
             object,
             sets,
@@ -132,7 +128,6 @@ impl Request<'_> {
         let BucketProps { reconciliation, n, pr, pw, .. } = self.props;
         let (r, w) = (self.r(), self.w().count());
         let key = self.object.position();
-        let format = Format::allowed(self.region.view.allows_second_crdt());
         let plan = WritePlan {
             key,
             reconciliation,
@@ -142,7 +137,6 @@ impl Request<'_> {
             w,
             pw,
             bucket_w: w,
-            format,
             has_fallbacks: !self.sets.fallbacks.is_empty(),
             delete_wins: self.region.view.delete_wins(self.object.bucket()),
             touch_interval_s: self.region.view.touch_interval_s(self.object.bucket()),
@@ -197,9 +191,8 @@ impl Request<'_> {
 
     fn merge(&mut self, node: NodeId, record: &Record) -> PutEvent {
         let replica = &mut self.region.nodes[Region::index(node)];
-        let outranked_by =
-            replica.merge((self.object, record), self.props.reconciliation, self.now);
-        PutEvent::Acked { from: node, outranked_by }
+        replica.merge((self.object, record), self.props.reconciliation, self.now);
+        PutEvent::Acked { from: node }
     }
 
     pub(crate) fn read(&mut self, needs: ReadNeeds) -> Result<GetOutcome, GetFailure> {
@@ -297,7 +290,6 @@ impl Request<'_> {
     }
 
     fn write_local(&mut self, command: &PutCommand) -> Result<Minted, LocalFailure> {
-        self.applied_to = self.record();
         let (view, node) = (&self.region.view, &mut self.region.nodes[self.at]);
         node.coordinate(view, (self.object, command), self.now).map_err(LocalFailure::Refused)
     }
@@ -325,6 +317,6 @@ impl Request<'_> {
                 return PutEvent::Failed { from, failure };
             }
         }
-        PutEvent::Acked { from, outranked_by: None }
+        PutEvent::Acked { from }
     }
 }

@@ -413,7 +413,6 @@ impl World {
         for (item, result) in items.iter().zip(&results) {
             if item.action != ReapAction::Remove && *result == ReapResult::Done {
                 self.covered.insert("clock truncated");
-                self.truncated.insert(item.object.clone());
             }
         }
         Some(results)

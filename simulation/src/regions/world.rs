@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use dynamo_core::entropy::{Entropy, SplitMix};
-use dynamo_core::key::ObjectKey;
 use dynamo_core::regions::outages::Outages;
 use dynamo_core::time::WallMs;
 
@@ -30,8 +29,6 @@ pub(crate) struct World {
     pub(super) compares: bool,
     /// Records that have been sent from one region to another.
     pub(super) moved: u64,
-    /// The objects whose clocks have been truncated.
-    pub(crate) truncated: BTreeSet<ObjectKey>,
     pub(crate) covered: BTreeSet<&'static str>,
 }
 
@@ -49,7 +46,6 @@ impl World {
             outages: BTreeMap::new(),
             compares: true,
             moved: 0,
-            truncated: BTreeSet::new(),
             covered: BTreeSet::new(),
         }
     }

@@ -17,7 +17,7 @@ fn version(command: PutCommand, stamp_ms: u64) -> MadeVersion {
     let command = PutCommand { reconciliation: Reconciliation::Lww, ..command };
     let (mut actor, base) = (Actor::restarted(node(stamp_ms.into()), 0), Record::default());
     let delta = coordinate_put(&base, &command, &mut actor, WallMs(stamp_ms)).expect("a put").delta;
-    MadeVersion { at: Mono(0), proposer: 0, is_edit: false, skips_read: false, base, delta }
+    MadeVersion { at: Mono(0), proposer: 0, is_edit: false, base, delta }
 }
 
 /// Acknowledged writes from 1 on, each with its start and its stamp. Each takes ten microseconds.

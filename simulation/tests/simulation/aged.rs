@@ -8,7 +8,6 @@ use simulation::aged::reference::{
     Items, Operation, Reference, Removal, Response, Shown, Violation,
 };
 use simulation::aged::{AgedConfig, MUST_COVER, growth, run};
-use simulation::checks::known::{Findings, KnownIssue};
 
 use super::setting;
 
@@ -21,33 +20,23 @@ pub(super) const COUNTERS: u64 = 24;
 /// The length of a run. `just nightly` runs three years.
 pub(super) const DAYS: u64 = 120;
 
-/// The faults of CRDTs in their first format.
-const UNTIL_FINALIZED: &[KnownIssue] = &[
-    KnownIssue::CountersGrowDaily,
-    KnownIssue::MinorityEmptiesCart,
-    KnownIssue::RemoveAfterFailover,
-    KnownIssue::RemoveFromOldList,
-];
-
-/// Runs a batch. Returns the known issues that it has shown; `None` for the replay of one seed.
-fn batch(test: &str, finalized_on: impl Fn(u64) -> u64) -> Option<Vec<KnownIssue>> {
+#[test]
+fn aged_runs_show_no_fault() {
     let (only, days) =
         (setting("ATOLL_SIM_SEED"), setting("ATOLL_SIM_DAYS").unwrap_or(DAYS) as usize);
     let counters = setting("ATOLL_SIM_COUNTERS").unwrap_or(COUNTERS) as usize;
     let count = (setting("ATOLL_SIM_SEEDS").unwrap_or(0) / ONE_OF).max(SEEDS_MIN);
-    let (mut covered, mut findings) = (BTreeSet::new(), Findings::new());
+    let mut covered = BTreeSet::new();
     let base = setting("ATOLL_SIM_BASE").unwrap_or(0);
     for seed in only.map_or(base..base + count, |seed| seed..seed + 1) {
         let replay = format!(
             "ATOLL_SIM_SEED={seed} ATOLL_SIM_DAYS={days} ATOLL_SIM_COUNTERS={counters} cargo test \
-             --workspace --test simulation {test}"
+             --workspace --test simulation aged_runs_show"
         );
-        let finalized_on = finalized_on(seed) as usize;
-        let report = run(AgedConfig { seed, days, finalized_on, counters, has_feeds: false });
+        let report = run(AgedConfig { seed, days, counters, has_feeds: false });
         let report = report.unwrap_or_else(|broken| panic!("{broken}\n{replay}"));
         let (record, context) = (report.record_bytes, report.context_bytes);
         println!("seed {seed}: records up to {record} bytes, contexts up to {context}");
-        report.findings.iter().for_each(|(issue, first)| println!("  {}: {first}", issue.name()));
         let weeks = &report.weekly_bytes;
         let (first, last) = (weeks[0], weeks[weeks.len() - 1]);
         println!(
@@ -56,17 +45,9 @@ fn batch(test: &str, finalized_on: impl Fn(u64) -> u64) -> Option<Vec<KnownIssue
         );
         growth::check(weeks).unwrap_or_else(|grown| panic!("{grown}\n{replay}"));
         covered.extend(report.covered);
-        findings.extend(report.findings);
     }
     let missed: Vec<_> = MUST_COVER.iter().filter(|name| !covered.contains(**name)).collect();
     assert!(only.is_some() || missed.is_empty(), "never reached: {missed:?}");
-    only.is_none().then(|| findings.into_keys().collect())
-}
-
-#[test]
-fn aged_runs_show_no_fault() {
-    let Some(found) = batch("aged_runs_show", |_| 0) else { return };
-    assert_eq!(found, []);
 }
 
 #[test]
@@ -74,8 +55,7 @@ fn consumers_follow_aged_regions() {
     let (only, mut covered) = (setting("ATOLL_SIM_SEED"), BTreeSet::new());
     let count = (setting("ATOLL_SIM_SEEDS").unwrap_or(0) / 100).max(SEEDS_MIN);
     for seed in only.map_or(0..count, |seed| seed..seed + 1) {
-        let report =
-            run(AgedConfig { seed, days: 60, finalized_on: 0, counters: 2, has_feeds: true });
+        let report = run(AgedConfig { seed, days: 60, counters: 2, has_feeds: true });
         covered.extend(
             report.unwrap_or_else(|broken| panic!("ATOLL_SIM_SEED={seed}: {broken}")).covered,
         );
@@ -87,30 +67,12 @@ fn consumers_follow_aged_regions() {
     }
 }
 
-/// After the upgrade, no write may show these faults, and old CRDTs must shrink.
-#[test]
-fn aged_runs_find_the_faults_of_the_first_format_until_the_upgrade() {
-    let Some(found) = batch("aged_runs_find", |seed| 90 + seed % 10) else { return };
-    let missed: Vec<_> = UNTIL_FINALIZED.iter().filter(|issue| !found.contains(issue)).collect();
-    assert!(missed.is_empty(), "no longer found: {missed:?}");
-}
-
-#[test]
-fn the_first_format_restores_expired_items_that_a_coordinator_has_missed() {
-    let (seed, counters) = (199_812_163, COUNTERS as usize);
-    let report = run(AgedConfig { seed, days: 60, finalized_on: 93, counters, has_feeds: false });
-    let findings = report.unwrap_or_else(|broken| panic!("{broken}")).findings;
-    assert!(findings.contains_key(&KnownIssue::MissedItemsOutliveExpiry), "{findings:?}");
-}
-
 /// With this seed, two hosts restart during a network partition, and a removal is due when it heals.
 #[test]
 fn hosts_that_check_their_age_take_no_part_in_removals() {
     let (days, counters) = (DAYS as usize, COUNTERS as usize);
-    let config =
-        AgedConfig { seed: 773_100_010, days, finalized_on: 0, counters, has_feeds: false };
-    let findings = run(config).unwrap_or_else(|broken| panic!("{broken}")).findings;
-    assert!(findings.is_empty(), "{findings:?}");
+    let config = AgedConfig { seed: 773_100_010, days, counters, has_feeds: false };
+    run(config).unwrap_or_else(|broken| panic!("{broken}"));
 }
 
 #[test]

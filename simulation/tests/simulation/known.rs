@@ -4,13 +4,11 @@ use simulation::checks::known::KnownIssue;
 use simulation::{SimConfig, run};
 
 const PAGE: &str = include_str!("../../../docs/known-issues.md");
-const EARLIER: &str = include_str!("../../../docs/upgrade-earlier.md");
 const LIMITS: &str = include_str!("../../../docs/reliability.md");
 
 #[test]
 fn the_page_has_one_section_with_a_test_for_each_known_issue() {
     let mut headings = Vec::new();
-    let (_, earlier) = EARLIER.split_once("\n## Known issues").unwrap();
     for section in PAGE.split("\n## ").skip(1) {
         let (heading, text) = section.split_once('\n').unwrap();
         let line = text.lines().find(|line| line.starts_with("Test: ")).unwrap_or_default();
@@ -21,7 +19,6 @@ fn the_page_has_one_section_with_a_test_for_each_known_issue() {
         assert!(source.is_ok_and(|it| it.contains(&format!(" {test}("))), "{file} lacks {test}");
         headings.push(heading);
     }
-    headings.extend(earlier.lines().filter_map(|line| line.strip_prefix("### ")));
     headings.extend(LIMITS.split("<a id=\"").skip(1).filter_map(|rest| rest.split('"').next()));
     let mut names: Vec<&str> = KnownIssue::ALL.iter().map(|issue| issue.name()).collect();
     headings.sort_unstable();
@@ -52,11 +49,6 @@ fn retry_applied_twice() {
 }
 
 #[test]
-fn put_in_flight_returns() {
-    check_still_occurs(KnownIssue::PutInFlightReturns, SimConfig::stalling, 78);
-}
-
-#[test]
 fn hedged_put_returns() {
     check_still_occurs(KnownIssue::HedgedPutReturns, SimConfig::stalling, 42);
 }
@@ -75,11 +67,6 @@ fn crash_forgets_put() {
 fn move_forgets_put() {
     assert_eq!(simulation::scripted::second_attempt_after_a_move(false), (1, false));
     assert_eq!(simulation::scripted::second_attempt_after_a_move(true), (2, true));
-}
-
-#[test]
-fn second_delete_undoes_first() {
-    check_still_occurs(KnownIssue::SecondDeleteUndoesFirst, SimConfig::starting, 714_000_160);
 }
 
 #[test]

@@ -44,7 +44,6 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
     (Mutant::KeepsEpochOnRemoval, 36),
     (Mutant::LeaverDropsAll, 31),
     (Mutant::LeavesUnreserved, 4),
-    (Mutant::LossReportedOnce, 26),
     (Mutant::NewDiskOldEpoch, 638),
     (Mutant::NewHolderSkipsWalk, 82),
     (Mutant::NewOwnerReadsEarly, 32),
@@ -52,7 +51,6 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
     (Mutant::OwnClockOnly, 146),
     (Mutant::PollReadsOneReplica, 8),
     (Mutant::PositionsIgnoreRuns, 16),
-    (Mutant::PutSkipsRead, 59),
     (Mutant::PutsForgotten, 24),
     (Mutant::RaisedCountsAsHeld, 14),
     (Mutant::LoweredCopiesStay, 10),
@@ -218,7 +216,7 @@ fn each_check_of_a_guarantee_catches_its_mutants() {
     for (check, mutant) in [
         ("strict reads", Mutant::NewOwnerReadsEarly),
         ("fresh reads", Mutant::ReadQuorumTooSmall),
-        ("successor undone", Mutant::PutSkipsRead),
+        ("successor undone", Mutant::StoredPutOutranked),
         ("false refusal", Mutant::WithdrawnWriteApplied),
         ("deleted key listed", Mutant::DoubtfulReadIsSloppy),
     ] {

@@ -29,7 +29,7 @@ fn new_seeds_show_no_violation() {
         // A prime, so that all kinds of cluster occur.
         if seed.is_multiple_of(31) {
             let (days, counters) = (super::aged::DAYS as usize, super::aged::COUNTERS as usize);
-            let config = AgedConfig { seed, days, finalized_on: 0, counters, has_feeds: false };
+            let config = AgedConfig { seed, days, counters, has_feeds: false };
             let report = with_seed("aged_runs_show", seed, || aged::run(config));
             failed.extend(report.err().map(|what| ("aged_runs_show", seed, what)));
         }

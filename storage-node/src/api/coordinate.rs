@@ -1,6 +1,5 @@
-//! One operation as a request of its own: from clients that know the ring, and from routers of
-//! earlier releases. A router has checked the scopes of its client already. For a client that comes
-//! directly they are checked here.
+//! One operation as a request of its own, from a client that knows the ring. Its scopes are checked
+//! here.
 
 use std::sync::Arc;
 

@@ -5,13 +5,12 @@
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
-use dynamo_core::cluster_version::{ClusterVersion, Format};
 use dynamo_core::requests::quorum::reported_owners;
 use dynamo_core::versions::messages::replica::{
     ReplicaOp, decode_request, encode_response_with_owners,
 };
 use dynamo_core::wire::frame::FrameError;
-use dynamo_core::wire::headers::{BACKGROUND, BUCKETS_CHANGED, REPORT_OWNERS, SUPPORTS, number};
+use dynamo_core::wire::headers::{BACKGROUND, BUCKETS_CHANGED, REPORT_OWNERS, number};
 use http::request::Parts;
 use service_kit::auth::scope::Scope;
 use service_kit::header_name;
@@ -61,8 +60,6 @@ pub async fn batch(
         api.node.store.yield_to_requests().await;
     }
     let slice = api.node.slices.admit(&headers, peer.deadline).await?;
-    let supports =
-        headers.get(header_name!(SUPPORTS)).and_then(|version| version.to_str().ok()?.parse().ok());
     let terms = Terms {
         senders_ring: senders_ring(&headers),
         senders_buckets: headers
@@ -70,7 +67,6 @@ pub async fn batch(
             .and_then(|at| number(at.to_str().ok()?)),
         deadline: peer.deadline,
         stored_only: slice.is_some(),
-        reads_second_crdt: supports.is_some_and(|n| ClusterVersion(n).allows(Format::SecondCrdt)),
     };
     let mut reported = Vec::new();
     if headers.contains_key(header_name!(REPORT_OWNERS)) {

@@ -259,7 +259,7 @@ fn local_failure(error: PutError) -> LocalFailure {
 
 fn event_of(from: NodeId, result: Result<ReplicaResult, ReplicaFailure>) -> PutEvent {
     match result {
-        Ok(ReplicaResult::Merged { outranked_by }) => PutEvent::Acked { from, outranked_by },
+        Ok(ReplicaResult::Merged) => PutEvent::Acked { from },
         Ok(ReplicaResult::Refused { code }) => PutEvent::Failed { from, failure: failure_of(code) },
         Ok(_) => {
             let code = ErrorCode::BadFrame.as_str().to_owned();

@@ -174,7 +174,6 @@ fn edit_refused(refusal: &EditRefusal) -> Problem {
         | EditRefusal::PartlySeen
         | EditRefusal::Restored
         | EditRefusal::TooManyRemovals => ErrorCode::Conflict,
-        EditRefusal::NotFinalized => ErrorCode::NotImplemented,
         EditRefusal::TooManyEntries | EditRefusal::TooLarge(_) => ErrorCode::PayloadTooLarge,
     };
     Problem::new(code, refusal.to_string())

@@ -14,7 +14,6 @@ use dynamo_core::requests::write::{
 };
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::PutCommand;
-use dynamo_core::versions::crdt::Format;
 use dynamo_core::versions::idempotency::cache::DedupCache;
 use dynamo_core::versions::record::Record;
 use tokio::time::timeout;
@@ -83,7 +82,6 @@ fn write_plan(node: &Node, request: &Request, put_plan: &PutPlan<'_>) -> WritePl
         quorums_overlap,
         n: put_plan.n,
         has_fallbacks: !request.replicas.fallbacks.is_empty(),
-        format: Format::allowed(request.view.allows_second_crdt()),
     }
 }
 
@@ -173,5 +171,5 @@ async fn merge(
     } else {
         node.store.merge(vec![merge], Durability::Buffered, Some(request.deadline)).await
     };
-    WriteEvent::Merge(merged.map(drop).map_err(|error| store_code(error).as_str().to_owned()))
+    WriteEvent::Merge(merged.map_err(|error| store_code(error).as_str().to_owned()))
 }

@@ -90,10 +90,10 @@ async fn answer(
     };
     match steps::run(node, request, &plan, write).await {
         Ok(written) => response(node, request, (kind, message.return_body), &plan, written),
-        Err(WriteFailure::Outranked(Outranked { rank, is_stored, hinted, context })) => {
+        Err(WriteFailure::Outranked(Outranked { rank, hinted, context })) => {
             // A delete must work even if the clock has outgrown a token.
             let context = context.and_then(|context| node.token(&request.object, &context).ok());
-            let report = RankReport { rank, stored: is_stored, hinted, context };
+            let report = RankReport { rank, hinted, context };
             Ok((OperationResult::Outranked(report), Vec::new()))
         }
         Err(failure) => Err(write_problem(node, request, &failure)),

@@ -9,7 +9,6 @@ use dynamo_core::replica::accept::has_values;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::merge::merge_in;
 use dynamo_core::versions::clock::actor::{Completeness, may_have_vanished};
-use dynamo_core::versions::clock::rank::Rank;
 use dynamo_core::versions::name_state::NameState;
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::codec::encode_record;
@@ -46,12 +45,8 @@ impl MergeRequest {
     }
 }
 
-/// Records of a job that are outranked: their index, and the stored rank
-/// ([`dynamo_core::versions::apply::merge::outranking`]).
-pub type HigherRanks = Vec<(usize, Rank)>;
-
 /// Receives the result of a merge job. It has merged all of its records, or none.
-pub type MergeReply = oneshot::Sender<Result<HigherRanks, StoreError>>;
+pub type MergeReply = oneshot::Sender<Result<(), StoreError>>;
 
 /// Merges on their way through the writer.
 pub(crate) struct MergeJob {
@@ -60,7 +55,6 @@ pub(crate) struct MergeJob {
     durability: Durability,
     deadline: Option<Mono>,
     reply: MergeReply,
-    outdone: HigherRanks,
     /// True if a delete of the merged versions follows, so that a full disk takes them.
     pub(super) precedes_delete: bool,
 }
@@ -73,22 +67,14 @@ impl MergeJob {
         deadline: Option<Mono>,
         reply: MergeReply,
     ) -> Self {
-        Self {
-            shared,
-            merges,
-            durability,
-            deadline,
-            reply,
-            outdone: HigherRanks::new(),
-            precedes_delete: false,
-        }
+        Self { shared, merges, durability, deadline, reply, precedes_delete: false }
     }
 
     fn apply_one(
         shared: &StoreShared,
         request: &MergeRequest,
         tables: &mut dyn Tables,
-    ) -> Result<Option<Rank>, EngineError> {
+    ) -> Result<(), EngineError> {
         let key = request.object.storage_key();
         let stored = tables.get(RECORDS, &key)?;
         // If the stored record is unreadable, `decode` has just ended the epoch. The record of the
@@ -119,7 +105,7 @@ impl MergeJob {
             shared.corrupt.heal(&key);
             shared.metrics.corrupt_keys.set(shared.corrupt.len() as i64);
         }
-        Ok(merged.outranked_by)
+        Ok(())
     }
 }
 
@@ -145,21 +131,16 @@ impl WriteJob for MergeJob {
     }
 
     fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        self.outdone.clear();
-        for (index, request) in self.merges.iter().enumerate() {
-            let stored = Self::apply_one(&self.shared, request, tables)?;
-            self.outdone.extend(stored.map(|rank| (index, rank)));
-        }
-        Ok(())
+        self.merges.iter().try_for_each(|request| Self::apply_one(&self.shared, request, tables))
     }
 
     fn finish(self: Box<Self>, committed: Result<(), StoreError>) {
-        let Self { shared, merges, reply, outdone, .. } = *self;
+        let Self { shared, merges, reply, .. } = *self;
         if committed.is_ok() {
             merges.iter().for_each(|merge| shared.watchers.wake(merge.object.position()));
         }
         // The caller may have given up meanwhile. The merge is still valid.
-        if reply.send(committed.map(|()| outdone)).is_err() {
+        if reply.send(committed).is_err() {
             tracing::trace!("the caller stopped waiting for a merge");
         }
     }

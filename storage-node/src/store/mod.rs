@@ -78,7 +78,7 @@ use service_kit::time::Clock;
 use tokio::sync::{oneshot, watch};
 
 use self::corrupt::CorruptKeys;
-use self::merge::{HigherRanks, MergeJob, MergeRequest};
+use self::merge::{MergeJob, MergeRequest};
 use self::names::{BuildJob, NamesKeeper};
 use self::preload::{Access, Urgency};
 use self::put::{PutJob, PutListener, PutRequest};
@@ -251,7 +251,7 @@ impl Store {
         merges: Vec<MergeRequest>,
         durability: Durability,
         deadline: Option<Mono>,
-    ) -> Result<HigherRanks, StoreError> {
+    ) -> Result<(), StoreError> {
         self.submit_merges(merges, durability, deadline, false).await
     }
 
@@ -269,7 +269,7 @@ impl Store {
         &self,
         merge: MergeRequest,
         deadline: Mono,
-    ) -> Result<HigherRanks, StoreError> {
+    ) -> Result<(), StoreError> {
         self.submit_merges(vec![merge], Durability::Buffered, Some(deadline), true).await
     }
 
@@ -279,7 +279,7 @@ impl Store {
         durability: Durability,
         deadline: Option<Mono>,
         precedes_delete: bool,
-    ) -> Result<HigherRanks, StoreError> {
+    ) -> Result<(), StoreError> {
         self.preload(Urgency::Request, merges.iter().map(MergeRequest::access)).await;
         let (reply, result) = oneshot::channel();
         let shared = Arc::clone(&self.shared);

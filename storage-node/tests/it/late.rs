@@ -40,7 +40,7 @@ fn put(coordinator: usize, put_id: PutId, value: &'static str, seen: &Record) ->
 async fn store(cluster: &Cluster, client: &Client, at: usize, minted: &Minted) {
     let (record, ring) = (minted.record.clone(), cluster.agents.view().version());
     let merged = client.merge_record(cluster.address(at), KEY, record, None, ring).await;
-    assert_eq!(merged, ReplicaResult::Merged { outranked_by: None });
+    assert_eq!(merged, ReplicaResult::Merged);
 }
 
 fn if_match(minted: &Minted, context: Option<CausalContext>) -> Ask {

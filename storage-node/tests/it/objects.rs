@@ -154,7 +154,7 @@ async fn repeated_put_finds_the_version_of_its_first_attempt() {
     for key in ["silent", "said"] {
         let (record, ring) = (first.delta.clone(), ping.ring.unwrap());
         let merged = client.merge_record(cluster.address(1), key, record, None, ring).await;
-        assert_eq!(merged, ReplicaResult::Merged { outranked_by: None });
+        assert_eq!(merged, ReplicaResult::Merged);
     }
     let silent = Ask { put_id: Some(put_id), ..Ask::default() };
     let said = Ask { repeated: true, ..silent.clone() };
@@ -183,7 +183,7 @@ async fn late_put_does_not_bring_back_a_superseded_version() {
     for (key, ask) in attempts {
         let (record, ring) = (first.delta.clone(), ping.ring.unwrap());
         let merged = client.merge_record(cluster.address(1), key, record, None, ring).await;
-        assert_eq!(merged, ReplicaResult::Merged { outranked_by: None });
+        assert_eq!(merged, ReplicaResult::Merged);
         let seen = client.get(cluster.address(1), key, Ask::default()).await.unwrap();
         assert_eq!(seen.texts(), ["v"], "{key}");
         client.put(cluster.address(1), key, "w", with(seen.context())).await.unwrap();
@@ -463,11 +463,8 @@ async fn replica_refuses_merges_for_keys_of_other_nodes() {
     assert_eq!(result, refused(ErrorCode::NotOwner), "our ring, and not ours");
     let newer = RingVersion { number: current.number + 1, ..current };
     let result = client.merge(outsider, &key, None, newer).await;
-    assert_eq!(result, ReplicaResult::Merged { outranked_by: None }, "the sender may know better");
-    assert_eq!(
-        client.merge(cluster.address(1), &key, None, older).await,
-        ReplicaResult::Merged { outranked_by: None }
-    );
+    assert_eq!(result, ReplicaResult::Merged, "the sender may know better");
+    assert_eq!(client.merge(cluster.address(1), &key, None, older).await, ReplicaResult::Merged);
     let nobody = Some(node(99));
     let result = client.merge(outsider, &key, nobody, current).await;
     assert_eq!(result, refused(ErrorCode::Gone), "a hint for a node that is not there");

@@ -18,8 +18,6 @@ use sha2::Sha256;
 
 const SECRET: &[u8] = b"the secret of the fuzzer";
 const MAC_BYTES: usize = 16;
-/// In the second byte of a token: the latest token replaces the others instead of merging with them.
-const FLAG_LATEST: u8 = 4;
 
 static CLUSTER: LazyLock<Cluster> = LazyLock::new(Cluster::new);
 
@@ -36,12 +34,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     assert_eq!(together.is_some(), alone.is_some());
     if let (Some(together), Some(alone)) = (together, alone) {
         assert_eq!(Some(together.stamp), alone.iter().map(|context| context.stamp).max());
-        let merged = merge_backwards(&alone);
-        if parts(data).iter().any(|form| form[1] & FLAG_LATEST != 0) {
-            assert!(merged.clock.descends(&together.clock));
-        } else {
-            assert_eq!(merged, together);
-        }
+        assert_eq!(merge_backwards(&alone), together);
     }
 });
 

@@ -18,7 +18,7 @@ use dynamo_core::versions::crdt::action::ChangeAction;
 use dynamo_core::versions::crdt::change::{Change, Kind};
 use dynamo_core::versions::crdt::stored::{is_crdt, joined};
 use dynamo_core::versions::crdt::visible::read_context;
-use dynamo_core::versions::crdt::{CRDT_CONTENT_TYPE, Crdt, Format, decode, encode};
+use dynamo_core::versions::crdt::{CRDT_CONTENT_TYPE, Crdt, decode, encode};
 use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 use fuzz::{in_proportion, parts};
 use serde_json::value::RawValue;
@@ -54,7 +54,9 @@ fn decoded(bytes: &Bytes) -> Option<Crdt> {
 }
 
 fn check_round_trip(state: &Crdt) {
-    assert_eq!(decode(encode(state, 0)).as_ref(), Ok(state));
+    let mut upgraded = state.clone();
+    upgraded.upgrade();
+    assert_eq!(decode(encode(state, 0)), Ok(upgraded));
 }
 
 /// Two such states may give one dot two amounts, which replicas never do. So their counters may
@@ -122,7 +124,6 @@ impl Replicas {
             context: read_context(&self.records[at], None),
             attempt: Attempt { is_retry, ..Attempt::default() },
             has_read: true,
-            format: Format::allowed(choice / 24 % 2 == 1),
             ..PutCommand::new(PutId((turn - usize::from(is_retry)) as u128), action)
         };
         if let Ok(put) = coordinate_put(&self.records[at], &command, &mut self.actors[at], NOW) {
@@ -142,7 +143,7 @@ impl Replicas {
         assert_eq!((all.to_json(), all.expires_at()), (other.to_json(), other.expires_at()));
         // The first format has no creation time, so each replica estimates it at the upgrade. After
         // that, only what a reader sees is independent of the order.
-        if encode(&all, 0)[0] == initial_format {
+        if initial_format != 1 {
             assert_eq!(all, other, "associative");
         }
         check_round_trip(&all);

@@ -2,16 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::limits::TREE_LEAF_BITS;
 use dynamo_core::repair::merkle::{Leaf, TreeDigest, entry_digest};
-use dynamo_core::repair::survey::restore::is_readable;
 use dynamo_core::versions::apply::merge::reconciled;
 use dynamo_core::versions::record::digest::RecordDigest;
 use futures_util::{StreamExt, TryStreamExt};
 
+use super::Job;
 use super::findings::Findings;
-use super::{Job, too_new};
 use crate::archive::repository::is_damage;
 use crate::archive::source::{Entries, Source};
 use crate::exit;
@@ -50,13 +48,13 @@ impl Checked {
 }
 
 impl Job<'_> {
-    pub(super) async fn check(&self, version: ClusterVersion) -> Result<Checked, Failure> {
+    pub(super) async fn check(&self) -> Result<Checked, Failure> {
         let sums = vec![TreeDigest::default(); 1 << TREE_LEAF_BITS];
         let mut checked = Checked { sums, ..Checked::default() };
         let progress =
             self.output.progress(Some(self.parts.len() as u64), "checking {bar:30} {eta}");
         for part in self.parts.clone() {
-            while let Err(failure) = self.check_part(part, version, &mut checked).await {
+            while let Err(failure) = self.check_part(part, &mut checked).await {
                 if !is_damage(&failure) {
                     return Err(failure);
                 }
@@ -92,12 +90,7 @@ impl Job<'_> {
     }
 
     /// After damage the sums of the part are wrong. That only makes a rollback compare its keys.
-    async fn check_part(
-        &self,
-        part: usize,
-        version: ClusterVersion,
-        checked: &mut Checked,
-    ) -> Result<(), Failure> {
+    async fn check_part(&self, part: usize, checked: &mut Checked) -> Result<(), Failure> {
         let Some(mut entries) = checked.entries(self.source, part) else { return Ok(()) };
         while let Some((object, record)) = entries.try_next().await? {
             let is_selected = self.selects(&object);
@@ -111,10 +104,6 @@ impl Job<'_> {
                 let sum = &mut checked.sums[usize::from(Leaf::of(object.position()).0)];
                 let digest = entry_digest(&object.storage_key(), RecordDigest::of(&record));
                 sum.0 = sum.0.wrapping_add(digest);
-            }
-            // An `atoll` from before 0.4.0 does not record the cluster version in its backups.
-            if is_selected && !is_readable(&record, version) {
-                return Err(too_new());
             }
             if is_selected && !checked.has_values {
                 let rule = self.source.buckets.props(object.bucket().as_str()).reconciliation;

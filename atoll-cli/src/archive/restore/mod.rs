@@ -122,12 +122,6 @@ fn time_to_live(text: &str) -> Result<u64, &'static str> {
     seconds.ok_or("expected seconds, or 5m, 12h, 7d; at least a second, and at most 100 years")
 }
 
-fn too_new() -> Failure {
-    let message = "this backup has formats that the cluster does not allow yet; upgrade it and run \
-                   `atoll upgrade finalize`, or move the data with `atoll export`";
-    Failure::new(exit::CONFLICT, message)
-}
-
 impl Restore {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
         if self.check {
@@ -142,9 +136,6 @@ impl Restore {
 
     async fn restore(&self, source: &Source, client: &Client, output: Output) -> Done {
         let (backup, ring) = (&source.summary, client.cluster().ring().await?);
-        if ring.cluster_version < backup.cluster_version.of_records() {
-            return Err(too_new());
-        }
         if self.deletes() && (backup.partial || backup.unreadable_keys.more) {
             let message = "this backup is partial, and a rollback would delete the objects that \
                            it lacks; add --keep-new";
@@ -186,7 +177,7 @@ impl Restore {
         if let Some(from) = rewritten {
             job.confirm_rewrite(self.into.as_ref().unwrap_or(from), &view).await?;
         }
-        job.checked = job.check(view.cluster_version()).await?;
+        job.checked = job.check().await?;
         let may_revive = rewritten.is_none() && job.confirm_merge(&view).await?;
         if !self.no_buckets && !self.only_revives() {
             job.restore_properties(view.members().count()).await?;

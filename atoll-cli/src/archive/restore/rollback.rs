@@ -15,7 +15,6 @@ use dynamo_core::repair::survey::restore::revival::Fate;
 use dynamo_core::repair::survey::restore::rollback::{Rollback, Step, has_taken_effect};
 use dynamo_core::repair::survey::restore::rollback_quorum;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::crdt::Format;
 use dynamo_core::versions::record::Record;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
@@ -80,8 +79,7 @@ pub(super) async fn run(job: &Job<'_>, from: &Bucket, view: &ClusterView) -> Don
     let rules = Rollback {
         saved_rule: job.source.buckets.props(from.as_str()).reconciliation,
         rule: job.target.props(into.as_str()).reconciliation,
-        delete_wins: job.target.delete_wins.contains(into.as_str()) && view.allows_second_crdt(),
-        format: Format::allowed(view.allows_second_crdt()),
+        delete_wins: job.target.delete_wins.contains(into.as_str()),
         saved_at: job.saved_at(),
         is_in_place: into == from,
         deletes: options.deletes(),

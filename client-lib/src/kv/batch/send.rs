@@ -5,8 +5,6 @@
 //! | the request fails for a while, in all its attempts | its calls fail |
 //! | a call fails for a while, applied or not | a request with only such calls |
 //! | the request is refused for good | each call alone, so that each has its own result |
-//!
-//! The last one also serves routers of earlier releases, which do not support batches.
 
 use std::time::{Duration, Instant};
 

@@ -97,7 +97,7 @@ pub struct PartitionsDocument {
     pub tree: TreeState,
     /// The partitions, ascending.
     pub partitions: Vec<PartitionInfo>,
-    /// The partitions that it holds of each bucket. Absent from older nodes.
+    /// The partitions that it holds of each bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub buckets: Option<ByBucket<PartitionSet>>,
 }

@@ -70,7 +70,7 @@ pub struct HorizonResponse {
     /// The latest deletion or expiry time among the records that the node has reaped.
     pub horizon: Option<WallMs>,
     /// The time on the clock of its host, not that of the cluster
-    /// ([`crate::versions::apply::shed::shed_horizon`]). Absent from older nodes.
+    /// ([`crate::versions::apply::shed::shed_horizon`]).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<WallMs>,
     /// The time at which the node last reaped a record or truncated a clock.
@@ -85,8 +85,7 @@ pub struct HorizonResponse {
     /// True if the store only counts as empty because it cannot be read. That may pass.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_damaged: bool,
-    /// True if its age check awaits no host but damaged ones, and has not found it restored. Absent
-    /// before 0.9.0.
+    /// True if its age check awaits no host but damaged ones, and has not found it restored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_checked: bool,
 }
@@ -125,7 +124,7 @@ pub enum ReapMessageError {
 pub struct ReapCheckRequest {
     /// The objects, at most [`REAP_KEYS_MAX`].
     pub objects: Vec<ObjectDto>,
-    /// The time by which the sender measures the grace period. Absent from older nodes.
+    /// The time by which the sender measures the grace period.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub now: Option<WallMs>,
 }
@@ -154,7 +153,7 @@ pub struct ReapPresence {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hint: bool,
     /// True if it received a version of its record only recently, by its own monotonic clock.
-    /// Another write may still be in flight, however old the stamps are. Absent from older nodes.
+    /// Another write may still be in flight, however old the stamps are.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recent: bool,
     /// True if a change feed retains the record, which is no fault. `recent` is true then too.

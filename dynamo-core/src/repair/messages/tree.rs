@@ -98,7 +98,7 @@ pub enum TreeState {
 pub struct DigestsResponse {
     /// The ring that the responding node works with.
     pub ring: RingVersion,
-    /// The classes of the buckets in its tree ([`Class::hash_of`]). Absent from older nodes.
+    /// The classes of the buckets in its tree ([`Class::hash_of`]). A linked region omits them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub classes: Option<u64>,
     pub store: StoreId,

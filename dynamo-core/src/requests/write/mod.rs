@@ -47,7 +47,7 @@ use crate::versions::apply::put::{Minted, PutRefusal};
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::rank::Rank;
 use crate::versions::conditions::ConditionFailed;
-use crate::versions::crdt::{EditRefusal, Format};
+use crate::versions::crdt::EditRefusal;
 use crate::versions::idempotency::cache::DedupCache;
 use crate::versions::messages::coordinate::Condition;
 use crate::versions::messages::operations::RankReport;
@@ -92,8 +92,6 @@ pub struct WritePlan {
     pub w: u8,
     pub pw: u8,
     pub bucket_w: u8,
-    /// The latest format of CRDTs that all hosts read.
-    pub format: Format,
     /// The bucket's `delete_wins`.
     pub delete_wins: bool,
     /// The bucket's `touch_interval_s`.
@@ -193,8 +191,7 @@ pub struct Written {
     pub is_skipped: bool,
 }
 
-/// The reason why a write is refused. Only after [`Self::Put`] and [`Self::Outranked`] may it have
-/// been applied.
+/// The reason why a write is refused. Only after [`Self::Put`] may it have been applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WriteFailure {
     /// The node is deleting its copy of the partition.
@@ -222,9 +219,6 @@ pub enum WriteFailure {
 pub struct Outranked<C = Box<CausalContext>> {
     /// The highest rank at a write quorum.
     pub rank: Rank,
-    /// True if this attempt has stored the write, as only one that
-    /// [skips its read](crate::versions::apply::proposal::Proposal::skips_read) does.
-    pub is_stored: bool,
     /// The fallbacks in that quorum.
     pub hinted: u8,
     /// For a delete without a context: what it has found. The second round removes no more of a CRDT.
@@ -232,8 +226,8 @@ pub struct Outranked<C = Box<CausalContext>> {
 }
 
 impl From<RankReport> for Outranked<String> {
-    fn from(RankReport { rank, stored, hinted, context }: RankReport) -> Self {
-        Self { rank, is_stored: stored, hinted, context }
+    fn from(RankReport { rank, hinted, context }: RankReport) -> Self {
+        Self { rank, hinted, context }
     }
 }
 
@@ -295,7 +289,6 @@ impl WriteFailure {
     pub fn outcome(&self) -> Outcome {
         match self {
             Self::Put(put) => put.outcome,
-            Self::Outranked(Outranked { is_stored: true, .. }) => Outcome::Unknown,
             _ => Outcome::NotApplied,
         }
     }

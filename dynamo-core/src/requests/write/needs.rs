@@ -41,7 +41,6 @@ impl Need {
         now: WallMs,
     ) -> Self {
         let Attempt { is_retry, has_idempotency_key, .. } = command.attempt;
-        let is_retry = is_retry && !command.skips_read();
         let is_lww = plan.reconciliation == Reconciliation::Lww;
         // A write with `w=1` has chosen not to wait for other replicas.
         let waits = plan.w > 1;
@@ -61,12 +60,9 @@ impl Need {
                     || may_hide_crdt(&local(), context, now)
             }
             (Action::Put(_), _) => {
-                let must_read = (waits && follows_deletes(command)) || !command.skips_read();
                 // One copy of one is a majority, whose writes have a guaranteed order.
                 let is_ordered = waits || plan.n == 1;
-                is_lww
-                    && must_read
-                    && (is_ordered || has_idempotency_key || is_retry || has_condition)
+                is_lww && (is_ordered || has_idempotency_key || is_retry || has_condition)
             }
         };
         if needs_quorum {

@@ -397,11 +397,6 @@ impl WriteOp {
             && self.plan.has_fallbacks
             && self.plan.pw < self.plan.w;
         outcome.hinted = outcome.hinted.max(self.read_fallbacks).max(is_unproven.into());
-        let asks_replicas = self.command.skips_read() && self.is_in_round(Round::First);
-        if let Some(rank) = outcome.outranked_by.filter(|_| asks_replicas) {
-            let report = Outranked { rank, is_stored: true, hinted: outcome.hinted, context: None };
-            return self.fail(WriteFailure::Outranked(report));
-        }
         let (context, checked) = (self.command.context.take(), self.checked.take());
         WriteEffect::Respond(Ok(Written { outcome, minted, context, checked, is_skipped: false }))
     }
@@ -428,7 +423,6 @@ impl WriteOp {
         let rank = context.iter().map(CausalContext::rank).fold(stored, Rank::join);
         self.fail(WriteFailure::Outranked(Outranked {
             rank: rank.join(self.read_rank),
-            is_stored: false,
             hinted: self.read_fallbacks,
             context: context.map(Box::new),
         }))
@@ -478,8 +472,8 @@ fn command_of(write: Write, plan: &WritePlan) -> (PutCommand, Option<Condition>)
     if let Action::Change(change) = &mut action {
         change.is_initial = change.converts && condition == Some(Condition::Absent);
     }
-    let WritePlan { reconciliation, format, delete_wins: wins, .. } = *plan;
+    let WritePlan { reconciliation, delete_wins: wins, .. } = *plan;
     let deletes = DeleteRule { wins, hints, ..DeleteRule::default() };
     let first = PutCommand::new(id, action);
-    (PutCommand { context, attempt, reconciliation, format, deletes, ..first }, condition)
+    (PutCommand { context, attempt, reconciliation, deletes, ..first }, condition)
 }

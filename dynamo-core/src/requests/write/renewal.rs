@@ -56,15 +56,7 @@ pub(super) fn skip_touch(
     };
     let (asked, n, replicas) = (plan.w, read.n, Vec::new());
     Some(Written {
-        outcome: PutOutcome {
-            acks,
-            asked,
-            primaries: acks,
-            n,
-            hinted: 0,
-            outranked_by: None,
-            replicas,
-        },
+        outcome: PutOutcome { acks, asked, primaries: acks, n, hinted: 0, replicas },
         minted: Arc::new(minted),
         context: command.context.clone(),
         checked: None,

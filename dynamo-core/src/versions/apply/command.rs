@@ -7,7 +7,6 @@ use crate::versions::apply::delete_wins::DeleteRule;
 use crate::versions::apply::proposal::Proposal;
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::rank::Rank;
-use crate::versions::crdt::Format;
 use crate::versions::crdt::action::{ChangeAction, hash_edit};
 use crate::versions::record::fingerprint::{Fingerprint, hash_value};
 use crate::versions::record::{Content, Record, Value};
@@ -116,8 +115,6 @@ pub struct PutCommand {
     pub base: Option<Box<Base>>,
     /// The reconciliation of this bucket.
     pub reconciliation: Reconciliation,
-    /// The latest format of CRDTs that all hosts read.
-    pub format: Format,
     pub deletes: DeleteRule,
 }
 
@@ -133,13 +130,7 @@ impl PutCommand {
             read_rank: Rank::default(),
             base: None,
             reconciliation: Reconciliation::Siblings,
-            format: Format::default(),
             deletes: DeleteRule::default(),
         }
-    }
-
-    /// True if its proposer lets it store without a read.
-    pub(crate) fn skips_read(&self) -> bool {
-        self.attempt.proposal.is_some_and(|proposal| proposal.skips_read)
     }
 }

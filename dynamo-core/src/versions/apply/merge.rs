@@ -3,10 +3,9 @@
 use crate::id::{ActorId, NodeId};
 use crate::params::Reconciliation;
 use crate::versions::clock::actor::lost_epoch;
-use crate::versions::clock::rank::Rank;
 use crate::versions::idempotency::cache::PutsOf;
 use crate::versions::idempotency::duplicate;
-use crate::versions::record::{Record, Sibling};
+use crate::versions::record::Record;
 
 /// The result of merging a record of another replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,8 +17,6 @@ pub struct Merged {
     /// The highest epoch of this node of which a dot arrived that the node did not hold. The node
     /// has lost data, and its epoch must end (rule c of [`crate::versions::clock::actor`]).
     pub lost_epoch: Option<u64>,
-    /// For last-write-wins buckets, see [`outranking`].
-    pub outranked_by: Option<Rank>,
 }
 
 /// Merges a record or delta from another replica into the local record of node `me`. Every dot of
@@ -54,24 +51,14 @@ fn merged(
     reconciliation: Reconciliation,
     puts: PutsOf<'_>,
 ) -> Merged {
-    let outranked_by = outranking(local, incoming, reconciliation);
     // A known record may still show that a sibling is the duplicate of a superseded version.
     if local.contains(incoming) && local.sibling_count() < 2 {
-        return Merged { record: local.clone(), changed: false, lost_epoch, outranked_by };
+        return Merged { record: local.clone(), changed: false, lost_epoch };
     }
     let record = reconciled(joined(local, incoming, reconciliation), reconciliation);
     let record = settled(record, reconciliation, puts);
     let changed = record != *local;
-    Merged { record, changed, lost_epoch, outranked_by }
-}
-
-/// The rank of `local`, if it is that of another write and no lower than `incoming`. A replica
-/// reports it with every acknowledgement, for a put that has skipped its read.
-pub fn outranking(local: &Record, incoming: &Record, rule: Reconciliation) -> Option<Rank> {
-    let rank = incoming.rank();
-    let is_other = |own: &Sibling| incoming.siblings().all(|new| new.put_id != own.put_id);
-    let has_higher = || local.siblings().any(|own| own.rank() >= rank && is_other(own));
-    (rule == Reconciliation::Lww && !incoming.is_empty() && has_higher()).then(|| local.rank())
+    Merged { record, changed, lost_epoch }
 }
 
 /// Joins the records of two replicas in a bucket of this kind; [`reconciled`] comes after it.

@@ -60,13 +60,6 @@ pub struct Proposal {
     pub rank: Rank,
     #[serde(default, skip_serializing_if = "Round::is_first")]
     pub round: Round,
-    /// True if an attempt may store without a read. The replicas then report higher ranks, and a
-    /// stored attempt is no evidence that the write has won.
-    ///
-    /// Only routers of 0.8.0 set it. Delete it with their support, together with all code that reads
-    /// it, and with the ranks that replicas report (`outranked_by`), which coordinators of 0.8.0 need.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub skips_read: bool,
     /// True for a delete without a context. In the second round it has the one that was reported.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deletes_all: bool,
@@ -102,7 +95,6 @@ impl Subject {
         Proposal {
             rank: self.above(Rank::default(), now),
             round: Round::First,
-            skips_read: false,
             deletes_all: matches!(self.kind, WriteKind::Delete { .. }) && self.context.is_none(),
         }
     }

@@ -6,7 +6,6 @@ use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::apply::command::{Action, PutCommand};
 use crate::versions::apply::merge::reconciled;
-use crate::versions::apply::proposal::Round;
 use crate::versions::apply::{delete_wins, edit, growth, ranking};
 use crate::versions::clock::actor::{Actor, lost_epoch};
 use crate::versions::clock::dot::Dot;
@@ -178,15 +177,8 @@ pub fn coordinate_put_in(
 }
 
 /// Refuses a put without a context on a CRDT: it would break it as a sibling, or replace it unread.
-/// Routers of earlier releases replace CRDTs in this way for Redis clients, in `lww` buckets. A put
-/// whose first round may have been stored is not refused any more.
 fn check_blind_put(local: &Record, command: &PutCommand, now: WallMs) -> Result<(), EditRefusal> {
-    let is_second = command.attempt.proposal.is_some_and(|it| it.round == Round::Second);
-    let may_be_stored = is_second && command.skips_read() && command.attempt.is_retry;
-    let is_blind = command.context.is_none()
-        && !may_be_stored
-        && matches!(command.action, Action::Put(_))
-        && (command.reconciliation == Reconciliation::Siblings || stored::has_second_format(local));
+    let is_blind = command.context.is_none() && matches!(command.action, Action::Put(_));
     let live = is_blind.then(|| stored::joined(local)).flatten().filter(|s| s.is_live(now));
     live.and_then(|state| state.kind()).map_or(Ok(()), |kind| Err(EditRefusal::BlindPut(kind)))
 }
@@ -253,7 +245,6 @@ fn crdt_write(command: &PutCommand) -> CrdtWrite<'_> {
         },
         context: command.context.as_ref(),
         expiry: command.deletes.hints.expiry,
-        format: command.format,
         is_retry: command.attempt.is_retry,
         has_idempotency_key: command.attempt.has_idempotency_key,
         has_read: command.has_read,

@@ -21,14 +21,12 @@ pub(super) fn answered_by(
     let proposal = command.attempt.proposal.filter(|_| !command.action.is_edit());
     let (Some(minted), Some(proposal)) = (&replay, proposal) else { return Ok(replay) };
     let is_enough = match proposal.round {
-        Round::First => !proposal.skips_read || minted.is_current(),
         Round::Second => minted.record.rank() >= proposal.rank,
-        Round::Only => true,
+        Round::First | Round::Only => true,
     };
     // The first round has read and stored, so the reported delete is concurrent, and may have seen it.
-    let would_undo_delete = follows_deletes(command)
-        && !proposal.skips_read
-        && proposal.rank.generation > shown(command).generation;
+    let would_undo_delete =
+        follows_deletes(command) && proposal.rank.generation > shown(command).generation;
     if !is_enough && would_undo_delete {
         return Err(EditRefusal::Deleted);
     }

@@ -19,7 +19,7 @@ use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::crdt::stored::fingerprint;
-use crate::versions::crdt::stored::{has_second_format, is_crdt, joined};
+use crate::versions::crdt::stored::{has_crdt, is_crdt, joined};
 use crate::versions::crdt::visible::distinct;
 use crate::versions::idempotency::cache::{AppliedPut, PutsOf};
 use crate::versions::messages::coordinate::{SiblingView, VersionsView};
@@ -39,16 +39,13 @@ fn etag_of(visible: &[&Sibling]) -> Option<Etag> {
 /// True if `tag` matches the versions that a reader sees at `now`.
 ///
 /// If two coordinators have taken one put, its client knows the tag of one version and the replicas
-/// may keep the other. So the tag of each version of a put is accepted. The tag of put ids
-/// ([`Etag::of_puts`]) does not depend on the coordinator; the next release writes it.
+/// may keep the other. So the tag of each version of a put is accepted.
 pub fn is_tag_of(tag: Etag, record: &Record, puts: PutsOf<'_>, now: WallMs) -> bool {
     let visible = record.visible(now);
     if visible.is_empty() {
         return false;
     }
-    if tag == Etag::of(visible.iter().map(|sibling| sibling.dot))
-        || tag == Etag::of_puts(visible.iter().map(|sibling| sibling.put_id))
-    {
+    if tag == Etag::of(visible.iter().map(|sibling| sibling.dot)) {
         return true;
     }
     let mut sets = vec![Vec::new()];
@@ -121,7 +118,7 @@ pub fn write_context(
         }
     }
     // The delete of a CRDT has shown nothing, but its clock covers content that may return.
-    let is_of_crdt = own.is_none_or(is_crdt) && has_second_format(&minted.record);
+    let is_of_crdt = own.is_none_or(is_crdt) && has_crdt(&minted.record);
     let generation = own
         .map(|own| own.generation)
         .or(before.map(|context| context.generation))

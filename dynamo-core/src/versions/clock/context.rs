@@ -35,10 +35,8 @@ pub const CONTEXT_FORMAT: u8 = 1;
 
 const MAC_BYTES: usize = 16;
 const FLAG_FASTEST: u8 = 1;
-/// Only the read of a CRDT in the second format sets it, so no earlier release gets such a token.
+/// The token has the dots that the reader of a CRDT was shown.
 const FLAG_SEEN: u8 = 2;
-/// Of several such tokens, the reader was shown only the one with the latest stamp.
-const FLAG_LATEST: u8 = 4;
 /// The generation is not the first.
 const FLAG_GENERATION: u8 = 8;
 
@@ -67,16 +65,16 @@ impl CausalContext {
     /// The length of its token, also beyond [`CONTEXT_BYTES_MAX`].
     pub fn token_len(&self) -> usize {
         // Base64 has four characters for three bytes.
-        ((self.form(0).as_slice().len() + MAC_BYTES) * 4).div_ceil(3)
+        ((self.form().as_slice().len() + MAC_BYTES) * 4).div_ceil(3)
     }
 
     /// The bytes of its token before the MAC.
-    fn form(&self, flags: u8) -> Writer {
+    fn form(&self) -> Writer {
         let mut form = Writer::with_capacity(128);
         form.u8(CONTEXT_FORMAT);
         let fastest = self.fastest.map_or(0, |_| FLAG_FASTEST);
         let generation = if self.generation.is_first() { 0 } else { FLAG_GENERATION };
-        form.u8(flags | fastest | generation | self.seen.as_ref().map_or(0, |_| FLAG_SEEN));
+        form.u8(fastest | generation | self.seen.as_ref().map_or(0, |_| FLAG_SEEN));
         if let Some(node) = self.fastest {
             form.u128(node.0);
         }
@@ -172,27 +170,7 @@ impl ContextKeys {
         object: &ObjectKey,
         context: &CausalContext,
     ) -> Result<String, ContextError> {
-        self.encode_with(object, context, 0)
-    }
-
-    /// As [`Self::encode`], for a client before 0.4.0, which knows neither generations nor the second
-    /// format of CRDTs
-    /// ([`crate::versions::crdt::downgrade`]).
-    pub fn encode_downgraded(
-        &self,
-        object: &ObjectKey,
-        context: &CausalContext,
-    ) -> Result<String, ContextError> {
-        self.encode_with(object, context, FLAG_LATEST)
-    }
-
-    fn encode_with(
-        &self,
-        object: &ObjectKey,
-        context: &CausalContext,
-        flags: u8,
-    ) -> Result<String, ContextError> {
-        let mut form = context.form(flags);
+        let mut form = context.form();
         let key = self.keys.first().expect("a key ring is never empty");
         let tag = mac(key, object, form.as_slice());
         form.raw(&tag);
@@ -206,18 +184,13 @@ impl ContextKeys {
     /// On error, the put must be rejected without storing anything.
     pub fn decode(&self, object: &ObjectKey, header: &str) -> Result<CausalContext, ContextError> {
         let mut merged: Option<CausalContext> = None;
-        let mut ignores_generations = false;
         for (index, token) in header.split('.').enumerate() {
             if index >= CONTEXT_TOKENS_MAX {
                 return Err(ContextError::TooLong);
             }
-            let (context, flags) = self.decode_one(object, token)?;
-            ignores_generations |= flags & FLAG_LATEST != 0 && flags & FLAG_GENERATION != 0;
-            let is_by_stamp = ignores_generations || flags & FLAG_LATEST != 0;
+            let context = self.decode_one(object, token)?;
             merged = Some(match merged {
                 None => context,
-                Some(all) if is_by_stamp && all.stamp >= context.stamp => all,
-                Some(_) if is_by_stamp => context,
                 Some(mut all) => {
                     all.clock.merge(&context.clock);
                     all.stamp = all.stamp.max(context.stamp);
@@ -234,11 +207,7 @@ impl ContextKeys {
         merged.ok_or(ContextError::Invalid)
     }
 
-    fn decode_one(
-        &self,
-        object: &ObjectKey,
-        token: &str,
-    ) -> Result<(CausalContext, u8), ContextError> {
+    fn decode_one(&self, object: &ObjectKey, token: &str) -> Result<CausalContext, ContextError> {
         let (version, form, tag) = open(token)?;
         if version != CONTEXT_FORMAT {
             return Err(ContextError::Version(version));
@@ -282,7 +251,7 @@ fn peek(token: &str) -> Option<Head> {
 fn read_head(input: &mut Reader) -> Result<Head, DecodeError> {
     input.u8()?;
     let flags = input.u8()?;
-    if flags & !(FLAG_FASTEST | FLAG_SEEN | FLAG_LATEST | FLAG_GENERATION) != 0 {
+    if flags & !(FLAG_FASTEST | FLAG_SEEN | FLAG_GENERATION) != 0 {
         return Err(DecodeError::Invalid("flags"));
     }
     let fastest = (flags & FLAG_FASTEST != 0).then(|| input.u128()).transpose()?.map(NodeId);
@@ -304,8 +273,7 @@ fn open(token: &str) -> Result<(u8, Bytes, Bytes), ContextError> {
     Ok((version, form, tag))
 }
 
-/// Reads a context, and the flags of its token.
-fn parse(form: Bytes) -> Result<(CausalContext, u8), DecodeError> {
+fn parse(form: Bytes) -> Result<CausalContext, DecodeError> {
     let mut input = Reader::new(form);
     let Head { flags, fastest, rank: Rank { generation, stamp } } = read_head(&mut input)?;
     let table = NodeTable::read(&mut input)?;
@@ -314,7 +282,7 @@ fn parse(form: Bytes) -> Result<(CausalContext, u8), DecodeError> {
         .then(|| SeenDots::read_beside(&clock, &table, &mut input))
         .transpose()?;
     input.finish()?;
-    Ok((CausalContext { clock, stamp, generation, fastest, seen: seen.map(Box::new) }, flags))
+    Ok(CausalContext { clock, stamp, generation, fastest, seen: seen.map(Box::new) })
 }
 
 fn mac(key: &Hmac<Sha256>, object: &ObjectKey, form: &[u8]) -> [u8; MAC_BYTES] {

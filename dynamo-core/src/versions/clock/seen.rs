@@ -63,7 +63,7 @@ impl SeenDots {
     }
 
     /// The last dot of each run.
-    pub(crate) fn dots(&self) -> impl ExactSizeIterator<Item = Dot> + '_ {
+    fn dots(&self) -> impl ExactSizeIterator<Item = Dot> + '_ {
         self.runs.iter().map(|(first, last)| Dot { actor: first.actor, counter: *last })
     }
 
@@ -82,13 +82,6 @@ impl SeenDots {
         let actors = self.runs.keys().map(|first| first.actor);
         let truncated: Vec<ActorId> = actors.filter(|actor| clock.highest(*actor) == 0).collect();
         self.retire_all(truncated.into_iter());
-    }
-
-    /// The runs whose last dots `clock` lacks, and the retired epochs.
-    pub(crate) fn outside(&self, clock: &Dvv) -> Self {
-        let mut outside = self.clone();
-        outside.runs.retain(|first, last| !clock.covers(&Dot { counter: *last, ..*first }));
-        outside
     }
 
     fn retire_all(&mut self, actors: impl Iterator<Item = ActorId>) {

@@ -138,7 +138,4 @@ fn each_version_of_a_put_has_a_tag_that_matches() {
         let checked = check_condition(&condition, &shown, PutId(99), puts, NOW);
         assert_eq!(checked.is_ok(), passes, "{shown:?} {told:?}");
     }
-    let both = record([one.clone(), duplicate, other.clone()]);
-    let of_puts = Etag::of_puts([other.put_id, one.put_id]).to_string();
-    check(&Condition::Matches(vec![of_puts]), &both, true);
 }

@@ -8,7 +8,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::Format;
 use crate::limits::{CRDT_DEPTH_MAX, CRDT_NAME_BYTES_MAX};
 
 /// The type of a value that merges by itself.
@@ -151,13 +150,6 @@ impl Change {
             Self::Register(_) => Kind::Register,
             Self::Map { .. } => Kind::Map,
         }
-    }
-
-    /// The first format that can store its result.
-    pub(super) fn format(&self) -> Format {
-        let Self::Map { update: Some(fields), .. } = self else { return Format::First };
-        let is_nested = fields.values().any(|field| field.kind() == Kind::Map);
-        if is_nested { Format::Second } else { Format::First }
     }
 
     /// The whole number that it sets.

@@ -15,7 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::receipts::Duplicates;
-use super::{EditRefusal, Event, Format, SeenDots, Side};
+use super::{EditRefusal, Event, SeenDots, Side};
 use crate::id::NodeId;
 use crate::limits::{PUT_ID_MEMORY_S, SHARE_IDLE_S, SHARE_INCREMENTS_MAX};
 use crate::time::WallMs;
@@ -163,10 +163,9 @@ impl Share {
 
     /// Moves all but the `kept` newest increments into the sum. `shared` are the increments of other
     /// shares.
-    fn sum_up(&mut self, kept: usize, shared: &Names, format: Format) {
+    fn sum_up(&mut self, kept: usize, shared: &Names) {
         for oldest in self.recent.drain(..self.recent.len().saturating_sub(kept)) {
-            let first = if format == Format::First { 1 } else { oldest.at };
-            let sum = self.older.get_or_insert_with(|| Sum { first, ..Sum::default() });
+            let sum = self.older.get_or_insert_with(|| Sum { first: oldest.at, ..Sum::default() });
             sum.at = oldest.at;
             sum.amount = sum.amount.saturating_add(oldest.amount.into());
             if oldest.amount != 0 && (oldest.write.is_retry || shared.has_duplicate(&oldest)) {
@@ -273,7 +272,7 @@ impl Counter {
         if i64::try_from(after).is_err() && after.unsigned_abs() > before.unsigned_abs() {
             return Err(EditRefusal::Overflow);
         }
-        let Event { dot, run, at_s, name, is_retry, format, .. } = event;
+        let Event { dot, run, at_s, name, is_retry, has_idempotency_key, .. } = event;
         let (mut lesser, mut greater) = (Names::default(), Names::default());
         if may_have_duplicates(self.shares.values()) {
             lesser = Names::of(self.shares.range(..run));
@@ -281,11 +280,9 @@ impl Counter {
         }
         let share = self.shares.entry(run).or_default();
         share.take_back(&lesser);
-        let at_s = if format == Format::First { 0 } else { at_s };
-        let has_idempotency_key = event.has_idempotency_key && format == Format::Second;
         let write = Write { name, at_s, is_retry, has_idempotency_key };
         share.recent.push(Increment { at: dot.counter, amount, write });
-        share.sum_up(SHARE_INCREMENTS_MAX, &greater, format);
+        share.sum_up(SHARE_INCREMENTS_MAX, &greater);
         Ok(())
     }
 
@@ -342,7 +339,7 @@ impl Counter {
         });
         for run in idle.map(|(run, _)| *run).collect::<Vec<_>>() {
             let others = Names::of(self.shares.iter().filter(|(other, _)| **other != run));
-            self.shares.entry(run).and_modify(|share| share.sum_up(1, &others, Format::Second));
+            self.shares.entry(run).and_modify(|share| share.sum_up(1, &others));
         }
     }
 

@@ -4,7 +4,7 @@
 //! in it, or was removed.
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,14 +15,14 @@ use super::change::Change;
 use super::codec::{self, CRDT_CONTENT_TYPE};
 use super::field::Field;
 use super::life::Life;
-use super::receipts::{Attempt, Receipts};
+use super::receipts::Attempt;
 use super::removal::{Removal, Target};
 use super::stored::{crdts, is_crdt, joined};
-use super::{Crdt, EditRefusal, Event, Format, Mark, RESTORER};
+use super::{Crdt, EditRefusal, Event, Mark, RESTORER};
 use crate::id::{ActorId, NodeId, PutId};
 use crate::limits::{
-    CLOCK_TRUNCATE_AGE_MS, CRDT_PAST_BYTES_MAX, CRDT_PAST_KEPT_S, CRDT_PAST_LIVES_MAX,
-    CRDT_REMOVALS_BYTES_MAX, CRDT_REMOVALS_MAX, RENEWAL_LAG_MS,
+    CRDT_PAST_BYTES_MAX, CRDT_PAST_KEPT_S, CRDT_PAST_LIVES_MAX, CRDT_REMOVALS_BYTES_MAX,
+    CRDT_REMOVALS_MAX, RENEWAL_LAG_MS,
 };
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
@@ -37,14 +37,13 @@ use crate::versions::record::{Content, Record, Sibling, Value};
 const PAST_KEPT: Duration = Duration::from_secs(CRDT_PAST_KEPT_S);
 
 /// The write that creates an object with all its content, and has seen everything.
-pub(super) fn creation(dot: Dot, stamp: Hlc, put: PutId, format: Format) -> Event<'static> {
+pub(super) fn creation(dot: Dot, stamp: Hlc, put: PutId) -> Event<'static> {
     Event {
         dot,
         run: Dot { counter: 1, ..dot },
         stamp,
         at_s: stamp.wall().0 / 1_000,
         name: xxh3_64(&put.0.to_be_bytes()),
-        format,
         is_retry: false,
         has_idempotency_key: false,
         has_read: true,
@@ -60,16 +59,13 @@ pub(super) fn creation(dot: Dot, stamp: Hlc, put: PutId, format: Format) -> Even
 pub fn check_first_change(change: &Change, bytes_max: usize) -> Result<(), EditRefusal> {
     let dot = Dot { actor: ActorId { node: NodeId(0), epoch: u64::MAX }, counter: 1 };
     let stamp = Hlc::at(WallMs(1 << 42));
-    for format in Format::ALL.into_iter().filter(|format| *format >= change.format()) {
-        let mut life = Life { since: stamp.wall(), ..Life::default() };
-        let event = Event { name: u64::MAX, ..creation(dot, stamp, PutId(0), format) };
-        let at_s = stamp.wall().0 / 1_000;
-        life.take(change, event, Attempt { name: u64::MAX, at_s, alias: Some(u64::MAX) })?;
-        life.expiry = [Mark { stamp, dot, value: Some(stamp.wall()) }].into();
-        life.seen.insert_up_to(dot);
-        if codec::encode(&Crdt { format, life, ..Crdt::default() }, u128::MAX).len() > bytes_max {
-            return Err(EditRefusal::TooLarge(bytes_max));
-        }
+    let mut life = Life { since: stamp.wall(), ..Life::default() };
+    let event = Event { name: u64::MAX, ..creation(dot, stamp, PutId(0)) };
+    life.take(change, event, Attempt { name: u64::MAX, at_s: event.at_s, alias: Some(u64::MAX) })?;
+    life.expiry = [Mark { stamp, dot, value: Some(stamp.wall()) }].into();
+    life.seen.insert_up_to(dot);
+    if codec::encode(&Crdt { life, ..Crdt::default() }, u128::MAX).len() > bytes_max {
+        return Err(EditRefusal::TooLarge(bytes_max));
     }
     Ok(())
 }
@@ -100,8 +96,6 @@ pub(crate) struct CrdtWrite<'a> {
     pub(crate) operation: Operation<'a>,
     pub(crate) context: Option<&'a CausalContext>,
     pub(crate) expiry: ExpiryRule,
-    /// The latest format that all hosts read.
-    pub(crate) format: Format,
     /// True if another coordinator may have taken an attempt of it.
     pub(crate) is_retry: bool,
     /// True if the client has chosen its id, and so may use that again for another change.
@@ -133,18 +127,8 @@ impl<'a> Draft<'a> {
         let plain: Vec<&Sibling> =
             local.siblings().filter(|s| is_plain(s) && s.is_live(now)).collect();
         let mut draft = Self { local, command, state: joined.unwrap_or_default(), now };
-        // Only a CRDT in the second format gives such a context, and so every host reads that.
-        let is_shown = command.context.is_some_and(|context| context.seen.is_some());
-        if is_shown || command.format == Format::Second {
-            draft.state.upgrade();
-        }
-        if draft.edit().is_some_and(|edit| edit.change.format() > draft.state.format) {
-            return Err(EditRefusal::NotFinalized);
-        }
-        match draft.state.format {
-            Format::First => draft.clear_if_dead(),
-            Format::Second => draft.renew_if_dead(),
-        }
+        draft.state.upgrade();
+        draft.renew_if_dead();
         match (command.operation, plain.as_slice()) {
             (Operation::Delete, _) | (_, []) => {}
             // Duplicates of one put, and equal values, are one version for a reader.
@@ -175,19 +159,6 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// The first format has one life. After its expiry a write removes all its content.
-    fn clear_if_dead(&mut self) {
-        if !self.state.is_live(self.now) {
-            let life = std::mem::take(&mut self.state.life);
-            // After a delete, the duplicates of what it took may still arrive.
-            let is_deleted = !life.has_expired(self.now);
-            let receipts = if is_deleted { life.receipts } else { Receipts::default() };
-            let adds = self.edit().is_some_and(|edit| edit.change.adds());
-            let expiry = if adds { BTreeSet::new() } else { life.expiry };
-            self.state.life = Life { seen: life.seen, receipts, expiry, ..Life::default() };
-        }
-    }
-
     /// Begins a life if the write needs one. A removal alone needs none.
     fn renew_if_dead(&mut self) {
         let adds = self.edit().is_some_and(|edit| edit.change.adds());
@@ -214,7 +185,7 @@ impl<'a> Draft<'a> {
         };
         let change = Change::of_plain(&value.bytes).ok_or(EditRefusal::Inconvertible)?;
         let life = &mut self.state.life;
-        life.apply(&change, creation(*dot, *stamp, *put_id, self.state.format))?;
+        life.apply(&change, creation(*dot, *stamp, *put_id))?;
         // The mark has no lead: a join would drop two different marks with this dot.
         let is_requested = !self.command.expiry.is_replace() && plain.has_requested_expiry();
         life.set_expiry(Mark { stamp: *stamp, dot: *dot, value: value.expires_at }, is_requested);
@@ -224,24 +195,13 @@ impl<'a> Draft<'a> {
 
     /// Adds the versions that the new one supersedes to `past`. `shown` is the clock of the client.
     pub(crate) fn supersede(&self, past: &mut Dvv, shown: &Dvv) {
-        let clock = self.local.clock();
         // A delete also replaces the versions that its client has seen and this node has not. If
-        // they are CRDTs in the second format, it waits for them instead.
+        // they are CRDTs, it waits for them instead.
         let waits = self.command.context.is_some_and(|context| context.seen.is_some());
         if matches!(self.command.operation, Operation::Delete) && !waits {
             past.merge(shown);
         }
-        if self.state.format == Format::Second {
-            return past.merge(clock);
-        }
-        // Actors that were truncated from the record's clock stay out.
-        for dot in self.state.life.seen.dots().filter(|dot| clock.covers(dot)) {
-            let at = clock.updated_at(dot.actor).unwrap_or(self.now);
-            past.insert_up_to(dot.actor, dot.counter, at);
-        }
-        for sibling in self.local.siblings() {
-            past.insert(sibling.dot, sibling.stamp.wall());
-        }
+        past.merge(self.local.clock());
     }
 
     /// The content of the version with this dot and stamp. `request` is the command's fingerprint.
@@ -253,17 +213,11 @@ impl<'a> Draft<'a> {
         request: Fingerprint,
     ) -> Result<(Content, usize), EditRefusal> {
         let shown = self.command.context.map(|context| self.shown(context));
-        if self.state.format == Format::Second {
-            self.forget_old();
-        }
+        self.forget_old();
         let needs_life =
             self.asked_expiry().is_some() || self.edit().is_some_and(|edit| edit.change.adds());
         let seen = &mut self.state.life.seen;
-        let run = match self.state.format {
-            Format::First => seen.insert_up_to(dot),
-            Format::Second if seen.is_empty() && !needs_life => dot,
-            Format::Second => seen.insert(dot),
-        };
+        let run = if seen.is_empty() && !needs_life { dot } else { seen.insert(dot) };
         let attempt = Attempt::new(self.command.put_id, request, self.now);
         let mut bytes_max = usize::MAX;
         if !self.state.life.receipts.has(attempt) {
@@ -308,10 +262,9 @@ impl<'a> Draft<'a> {
         shown: Option<&SeenDots>,
     ) -> Result<(), EditRefusal> {
         let command = self.command;
-        let format = self.state.format;
-        // A context of the first format does not tell if its reader has seen a retired epoch.
-        let first = command.context.filter(|context| context.seen.is_none());
-        let known = first.map(|context| (&context.clock, self.state.life.seen.clone()));
+        // A context with only a clock does not tell if its reader has seen a retired epoch.
+        let clock_only = command.context.filter(|context| context.seen.is_none());
+        let known = clock_only.map(|context| (&context.clock, self.state.life.seen.clone()));
         let is_unsure = Cell::new(false);
         let has_seen = |dot: Dot| {
             shown.is_none_or(|shown| shown.covers(dot))
@@ -338,14 +291,14 @@ impl<'a> Draft<'a> {
                     is_initial: edit.is_initial,
                     converts: edit.converts,
                     has_seen: &has_seen,
-                    ..creation(dot, stamp, command.put_id, format)
+                    ..creation(dot, stamp, command.put_id)
                 };
                 life.take(&edit.change, event, attempt)?;
             }
             Operation::Touch(_) if life.root.kind().is_none() => return Err(EditRefusal::Absent),
             Operation::Touch(_) => {}
             Operation::Delete => {
-                format.check_removal(life.root.forget(&has_seen))?;
+                EditRefusal::unless_exact(life.root.forget(&has_seen))?;
                 life.after_removal(&has_seen);
                 // A delete without a context also erases the content that has expired.
                 if command.deletes_all {
@@ -353,7 +306,7 @@ impl<'a> Draft<'a> {
                 }
             }
         }
-        format.check_removal(!is_unsure.get())?;
+        EditRefusal::unless_exact(!is_unsure.get())?;
         if self.sets_expiry() {
             let lag = Hlc::at(WallMs(if is_renewal { RENEWAL_LAG_MS } else { 0 }));
             // Stamp 0 marks a request.
@@ -369,11 +322,6 @@ impl<'a> Draft<'a> {
         let Some(edit) = self.edit() else {
             return matches!(self.command.operation, Operation::Touch(_));
         };
-        // An empty CRDT in the first format has no creation time. Its expiry would revive content that
-        // has expired on other replicas.
-        if self.state.format == Format::First && self.state.kind().is_none() {
-            return false;
-        }
         match (self.command.expiry, edit.expires_at) {
             (ExpiryRule::OnlyDefault, Some(default)) => !self.state.life.keeps_expiry(default),
             (ExpiryRule::Requested, None) => edit.change.adds(),
@@ -397,14 +345,10 @@ impl<'a> Draft<'a> {
 
     /// Makes a removal also take what its client has seen and the current life lacks.
     fn remove_later(&mut self, dot: Dot, seen: SeenDots) -> Result<(), EditRefusal> {
-        let targets = match (self.command.operation, self.state.format) {
-            (Operation::Delete, Format::First) => {
-                self.state.life.seen.merge(&seen);
-                return Ok(());
-            }
-            (_, Format::First) | (Operation::Touch(_), _) => return Ok(()),
-            (_, Format::Second) => Target::all_of(self.edit().map(|edit| &edit.change)),
-        };
+        if matches!(self.command.operation, Operation::Touch(_)) {
+            return Ok(());
+        }
+        let targets = Target::all_of(self.edit().map(|edit| &edit.change));
         if targets.is_empty() {
             return Ok(());
         }
@@ -447,20 +391,15 @@ impl<'a> Draft<'a> {
 
     /// The dots that the reader with this context has seen.
     ///
-    /// A context of the first format has only a clock, which lacks truncated actors. Its reader has
-    /// seen these if it was shown a version that has. The first format cannot refuse, so it also assumes
-    /// that of a version from after their last writes.
+    /// A context may have only a clock, which lacks truncated actors. Its reader has seen these if it
+    /// was shown a version that has.
     fn shown(&self, context: &CausalContext) -> SeenDots {
         if let Some(seen) = &context.seen {
             return SeenDots::clone(seen);
         }
-        let (mut shown, clock) = (SeenDots::default(), self.local.clock());
+        let mut shown = SeenDots::default();
         for (actor, entry) in context.clock.vector() {
             shown.insert_up_to(Dot { actor, counter: entry.counter });
-        }
-        let is_recent = context.stamp.wall().0.saturating_add(CLOCK_TRUNCATE_AGE_MS) >= self.now.0;
-        if is_recent && self.state.format == Format::First {
-            shown.merge(&self.state.life.seen.outside(clock));
         }
         for (_, state) in crdts(self.local).iter().filter(|(dot, _)| context.clock.covers(dot)) {
             shown.merge(&state.life.seen);

@@ -8,7 +8,7 @@ use super::change::{Change, Kind, short, whole_number};
 use super::counter::Counter;
 use super::receipts::Duplicates;
 use super::removal::Part;
-use super::{EditRefusal, Event, Format, Mark, RESTORER, SeenDots, Side, join_entries};
+use super::{EditRefusal, Event, Mark, RESTORER, SeenDots, Side, join_entries};
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
@@ -16,8 +16,9 @@ use crate::versions::clock::dvv::Dvv;
 /// The type that a change gave to a field. A register has its JSON here.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Shape {
+    /// A counter of the first format, which has no base.
     Counter,
-    /// A counter of the second format, which has a register with a whole number as its base.
+    /// A counter, which has a register with a whole number as its base.
     Number,
     Set,
     Register(Bytes),
@@ -50,8 +51,8 @@ impl Field {
             (name.clone(), Self::join((ours, we_saw), (theirs, they_saw)))
         });
         let mut marks = join_entries((&ours.marks, we_saw), (&theirs.marks, they_saw), |m| m.dot);
-        // A conversion makes an increment in the first format, and a base in the second. If one
-        // version was converted in both, each side lacks the entry of the other. The base stays.
+        // A conversion made an increment in the first format, and makes a base now. If one
+        // version was converted both ways, each side lacks the entry of the other. The base stays.
         for (this, that) in [(ours, theirs), (theirs, ours)] {
             let is_base = |mark: &&Mark<Shape>| {
                 matches!(mark.value, Shape::Register(_)) && that.counter.lists(mark.dot)
@@ -126,15 +127,14 @@ impl Field {
         subject: Subject<'_>,
     ) -> Result<(), EditRefusal> {
         let (present, asked) = (self.kind(), change.kind());
-        let has_numbers = event.format == Format::Second;
-        let assigns = has_numbers && change.assigned().is_some();
+        let assigns = change.assigned().is_some();
         let is_other_number = match (present, asked) {
             (Some(Kind::Counter), _) => assigns,
-            (Some(Kind::Register), Kind::Counter) => has_numbers && self.takes_increment(event),
+            (Some(Kind::Register), Kind::Counter) => self.takes_increment(event),
             _ => false,
         };
         if let Some(present) = present.filter(|present| *present != asked && !is_other_number) {
-            let hint = self.hint(change, event.format);
+            let hint = self.hint(change);
             return Err(EditRefusal::OtherType { subject: subject(), present, asked, hint });
         }
         // An assignment must replace the increments that were acknowledged before it.
@@ -149,19 +149,18 @@ impl Field {
         }
         let mark = |value| Mark { stamp: event.stamp, dot: event.dot, value };
         let marks = match change {
-            Change::Counter(amount) if has_numbers && event.is_initial => {
+            Change::Counter(amount) if event.is_initial => {
                 vec![mark(Shape::Number), mark(Shape::Register(amount.to_string().into()))]
             }
             Change::Counter(amount) => {
                 let base = self.base().filter(|_| is_other_number || self.is_number());
                 let (base, start) = base.map(|(mark, start)| (mark.clone(), start)).unzip();
                 self.counter.increment(start.unwrap_or(0), *amount, event)?;
-                let shape = if has_numbers { Shape::Number } else { Shape::Counter };
-                base.into_iter().chain([mark(shape)]).collect()
+                base.into_iter().chain([mark(Shape::Number)]).collect()
             }
             Change::Register(json) => {
                 replaced.extend(self.marks.iter().map(|mark| mark.dot));
-                event.format.check_removal(self.counter.forget(event.has_seen))?;
+                EditRefusal::unless_exact(self.counter.forget(event.has_seen))?;
                 let counter = is_other_number.then(|| mark(Shape::Number));
                 counter.into_iter().chain([mark(Shape::Register(json.clone()))]).collect()
             }
@@ -198,22 +197,16 @@ impl Field {
     }
 
     /// Advice for a change that does not fit the type of the field.
-    fn hint(&self, change: &Change, format: Format) -> &'static str {
-        let mixes_numbers = match (self.kind(), change.kind()) {
-            (Some(Kind::Map), Kind::Set) => return ". A map takes 'update' and 'drop'",
-            (Some(Kind::Counter), Kind::Register) if change.assigned().is_none() => {
-                return ". To assign it, send an integer without quotes";
+    fn hint(&self, change: &Change) -> &'static str {
+        match (self.kind(), change.kind()) {
+            (Some(Kind::Map), Kind::Set) => ". A map takes 'update' and 'drop'",
+            (Some(Kind::Counter), Kind::Register) => {
+                ". To assign it, send an integer without quotes"
             }
-            (Some(Kind::Counter), Kind::Register) => true,
-            (Some(Kind::Register), Kind::Counter) => self.base().is_some(),
-            _ => false,
-        };
-        match (mixes_numbers, format) {
-            (false, _) => "",
-            (true, Format::First) => ". A number supports both only after `atoll upgrade finalize`",
-            (true, Format::Second) => {
+            (Some(Kind::Register), Kind::Counter) if self.base().is_some() => {
                 ". To increment a number in quotes, add the parameter convert"
             }
+            _ => "",
         }
     }
 
@@ -242,7 +235,7 @@ impl Field {
             if update.is_some_and(|update| update.contains_key(name)) {
                 replaced.extend(field.marks.iter().map(|mark| mark.dot));
             }
-            event.format.check_removal(field.forget(event.has_seen))?;
+            EditRefusal::unless_exact(field.forget(event.has_seen))?;
         }
         for (name, change) in update.into_iter().flatten() {
             let subject = || format!("the field '{}'", short(&String::from_utf8_lossy(name)));

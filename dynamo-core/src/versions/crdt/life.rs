@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use super::change::Change;
 use super::field::Field;
 use super::receipts::{Attempt, Receipts};
-use super::{EditRefusal, Event, Format, Mark, SeenDots, join_entries};
+use super::{EditRefusal, Event, Mark, SeenDots, join_entries};
 use crate::limits::CRDT_ENTRIES_MAX;
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
@@ -20,7 +20,7 @@ use crate::versions::clock::hlc::Hlc;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Life {
-    /// The time of its creation. [`Format::First`] has [`Self::began`] instead.
+    /// The time of its creation. The first format has [`Self::began`] instead.
     pub(super) since: WallMs,
     pub(super) seen: SeenDots,
     pub(super) root: Field,
@@ -80,7 +80,7 @@ impl Life {
         apart
     }
 
-    /// The time of the oldest mark, which [`Format::First`] keeps.
+    /// The time of the oldest mark, which the first format has kept.
     pub(super) fn began(&self) -> Option<WallMs> {
         self.root.marks.first().map(|mark| mark.stamp.wall())
     }
@@ -116,8 +116,7 @@ impl Life {
     ) -> Result<(), EditRefusal> {
         // An idempotency key reused after its window is a new write. All attempts derive the same
         // new id.
-        let may_be_reused = event.has_idempotency_key && event.format == Format::Second;
-        while may_be_reused && self.root.has_lapsed(change, event.name, event.at_s) {
+        while event.has_idempotency_key && self.root.has_lapsed(change, event.name, event.at_s) {
             event.name = event.name.wrapping_add(1);
         }
         let replaced = self.apply(change, event)?;
@@ -138,9 +137,7 @@ impl Life {
         event: Event<'_>,
     ) -> Result<BTreeSet<Dot>, EditRefusal> {
         let (before, mut replaced) = (self.root.entries(), BTreeSet::new());
-        let oldest = self.root.marks.first().filter(|_| event.format == Format::First).cloned();
         self.root.apply(change, event, &mut replaced, &|| "the object".to_owned())?;
-        self.root.marks.extend(oldest);
         if self.root.entries() > CRDT_ENTRIES_MAX.max(before) {
             return Err(EditRefusal::TooManyEntries);
         }

@@ -21,14 +21,12 @@
 //! | [`visible`] | the values of a record as a reader sees them |
 //! | `draft` | the next version of a CRDT |
 //! | `restore` | the state that returns to a saved value |
-//! | [`downgrade`] | states for clients that read only the first format |
 
 pub mod action;
 mod canonical;
 pub mod change;
 mod codec;
 mod counter;
-pub mod downgrade;
 pub(crate) mod draft;
 mod field;
 mod life;
@@ -142,34 +140,23 @@ pub enum EditRefusal {
          already pending; read again, and use the new context"
     )]
     TooManyRemovals,
-    /// The change needs [`Format::Second`].
-    #[error("nested maps need `atoll upgrade finalize`, also in every linked region")]
-    NotFinalized,
 }
 
-/// The format of a CRDT. It decides the stored bytes, and the rules of a write.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub enum Format {
-    /// The format of release 0ca4924. It is written until all hosts read the second.
-    #[default]
+impl EditRefusal {
+    /// Refuses a removal that was not exact.
+    fn unless_exact(is_exact: bool) -> Result<(), Self> {
+        if is_exact { Ok(()) } else { Err(Self::PartlySeen) }
+    }
+}
+
+/// The format in which a CRDT was stored. Every write stores the second.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum Format {
+    /// Releases before 0.4.0 wrote it. It has one life, and no time of creation.
     First,
-    /// Adds lives, waiting removals, retired epochs, assigned numbers and nested maps. A CRDT that
-    /// has it keeps it.
+    /// Adds lives, waiting removals, retired epochs, assigned numbers and nested maps.
+    #[default]
     Second,
-}
-
-impl Format {
-    const ALL: [Self; 2] = [Self::First, Self::Second];
-
-    /// The latest format that a coordinator may write.
-    pub fn allowed(allows_second: bool) -> Self {
-        if allows_second { Self::Second } else { Self::First }
-    }
-
-    /// Refuses a removal that was not exact. The first format cannot tell, and keeps too much.
-    fn check_removal(self, is_exact: bool) -> Result<(), EditRefusal> {
-        if is_exact || self == Self::First { Ok(()) } else { Err(EditRefusal::PartlySeen) }
-    }
 }
 
 /// One of several settings that were made at the same time. The greatest counts.
@@ -202,7 +189,6 @@ struct Event<'a> {
     stamp: Hlc,
     /// Seconds on the clock of its coordinator. The stamp may be far ahead of that.
     at_s: u64,
-    format: Format,
     /// Equal for all attempts of the write.
     name: u64,
     /// True if another coordinator may have taken the write too.
@@ -241,7 +227,7 @@ impl Crdt {
         if states.iter().all(|state| state.format == Format::First) {
             let lives = states.into_iter().map(|state| state.life);
             let life = lives.reduce(|all, life| all.join(&life)).unwrap_or_default();
-            return Self { life, ..Self::default() };
+            return Self { format: Format::First, life, ..Self::default() };
         }
         let mut waiting = BTreeMap::new();
         for state in &mut states {
@@ -257,10 +243,15 @@ impl Crdt {
         Self { format: Format::Second, life, past: lives, waiting }
     }
 
-    fn upgrade(&mut self) {
-        if std::mem::replace(&mut self.format, Format::Second) == Format::First {
-            self.life.since = self.life.began().unwrap_or_default();
-        }
+    /// Converts a CRDT of the first format to the second.
+    pub fn upgrade(&mut self) {
+        self.life.since = self.since().unwrap_or_default();
+        self.format = Format::Second;
+    }
+
+    /// The time at which its current life began. An empty CRDT of the first format has none.
+    fn since(&self) -> Option<WallMs> {
+        if self.format == Format::First { self.life.began() } else { Some(self.life.since) }
     }
 
     /// All lives, oldest first.

@@ -41,7 +41,7 @@ impl Attempt {
         self.alias.unwrap_or(self.name)
     }
 
-    /// Both ids count, because an earlier release writes no alias.
+    /// Both ids count, because a stored receipt may have no alias.
     pub(super) fn is_same_change(self, other: Self) -> bool {
         self.name == other.name || self.canonical_name() == other.canonical_name()
     }

@@ -13,10 +13,9 @@ use super::codec::{self, CRDT_CONTENT_TYPE};
 use super::counter::Counter;
 use super::draft::creation;
 use super::field::{Field, Shape};
-use super::life::Life;
 use super::removal::{Part, Target};
 use super::stored::fingerprint;
-use super::{Crdt, Event, Format, Mark, RESTORER, SeenDots};
+use super::{Crdt, Event, Mark, RESTORER, SeenDots};
 use crate::id::{ActorId, PutId};
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
@@ -29,8 +28,6 @@ pub(crate) struct Replacement {
     pub(crate) dot: Dot,
     pub(crate) stamp: Hlc,
     pub(crate) put_id: PutId,
-    /// The latest format that all hosts read.
-    pub(crate) format: Format,
     pub(crate) now: WallMs,
 }
 
@@ -44,15 +41,12 @@ impl Crdt {
         write: Replacement,
     ) -> Value {
         let Replacement { dot, stamp, put_id, now, .. } = write;
-        let others = history.into_iter().chain(saved.map(|(state, _)| state));
-        if others.map(|state| state.format).fold(write.format, Format::max) == Format::Second {
-            self.upgrade();
-        }
-        let (format, life) = (self.format, &mut self.life);
+        self.upgrade();
+        let life = &mut self.life;
         let mut present = std::mem::take(&mut life.root);
         if saved.is_some() && (life.seen.is_empty() || life.has_expired(now)) {
             present = Field::default();
-            life.since = if format == Format::First { life.since } else { now };
+            life.since = now;
         } else if let Some(Self { life: old, .. }) = history {
             // A share that is kept must have all increments of its run that the state has seen.
             present = Field::join((&present, &life.seen), (&old.root, &old.seen));
@@ -65,11 +59,7 @@ impl Crdt {
         life.receipts.trim();
         let mut request = fingerprint(&Content::Tombstone).exact;
         if let Some((saved, expiry)) = saved {
-            life.root = saved.life.root.rewritten(&present, creation(dot, stamp, put_id, format));
-            // In the first format, the oldest mark tells when the life began.
-            let oldest = present.marks.first().filter(|_| format == Format::First);
-            let oldest = oldest.filter(|_| present.kind() == saved.kind()).cloned();
-            life.root.marks.extend(oldest);
+            life.root = saved.life.root.rewritten(&present, creation(dot, stamp, put_id));
             life.set_expiry(Mark { stamp, dot, value: expiry }, saved.has_requested_expiry());
             request = put_id.0;
         }
@@ -83,10 +73,8 @@ impl Crdt {
 
     /// True if this is the life of `saved`, extended before its `expiry`.
     pub(crate) fn continues(&self, saved: &Self, expiry: WallMs) -> bool {
-        let Life { since, seen, .. } = &self.life;
-        let began = if self.format == Format::First { self.life.began() } else { Some(*since) };
-        began.is_some_and(|began| began < expiry)
-            && saved.life.root.marks.iter().any(|mark| seen.covers(mark.dot))
+        self.since().is_some_and(|since| since < expiry)
+            && saved.life.root.marks.iter().any(|mark| self.life.seen.covers(mark.dot))
     }
 
     /// The latest epoch in which a restore has changed this state.
@@ -172,7 +160,7 @@ impl Field {
         let (mut new, none) = (Self::default(), Self::default());
         let shapes = match self.kind() {
             None => Vec::new(),
-            Some(Kind::Counter) => new.counter.reach(self.count(), &present.counter, event),
+            Some(Kind::Counter) => new.counter.reach(self.count(), &present.counter),
             Some(Kind::Register) => {
                 self.register().map(|(_, json)| Shape::Register(json.clone())).into_iter().collect()
             }
@@ -209,18 +197,13 @@ impl Counter {
     }
 
     /// Gives an empty counter this value. Returns the shapes of its field.
-    fn reach(&mut self, value: i64, present: &Self, event: Event<'_>) -> Vec<Shape> {
+    fn reach(&mut self, value: i64, present: &Self) -> Vec<Shape> {
         let difference = i64::try_from(i128::from(value) - present.total(0)).ok();
         let difference = difference.filter(|_| present.sums().next().is_some());
         if difference.is_some() {
             self.clone_from(present);
         }
         let amount = difference.unwrap_or(value);
-        if event.format == Format::Second {
-            return vec![Shape::Number, Shape::Register(amount.to_string().into())];
-        }
-        // The result is `value`, so it cannot overflow.
-        self.increment(0, amount, event).ok();
-        vec![Shape::Counter]
+        vec![Shape::Number, Shape::Register(amount.to_string().into())]
     }
 }

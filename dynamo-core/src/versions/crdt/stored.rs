@@ -52,6 +52,11 @@ pub fn is_made_by_delete(sibling: &Sibling) -> bool {
     is_delete(sibling) || request_of(&sibling.content).is_some_and(is_of_delete)
 }
 
+/// True if a sibling is a CRDT.
+pub(crate) fn has_crdt(record: &Record) -> bool {
+    record.siblings().any(is_crdt)
+}
+
 /// True if several siblings are states. Then only their join tells if there is a value.
 pub(crate) fn has_several(record: &Record) -> bool {
     record.sibling_count() > 1 && record.siblings().filter(|s| is_crdt(s)).count() > 1
@@ -65,19 +70,6 @@ pub(super) fn crdts(record: &Record) -> Vec<(Dot, Crdt)> {
     };
     let all: Option<_> = record.siblings().filter(|sibling| is_crdt(sibling)).map(read).collect();
     all.unwrap_or_default()
-}
-
-/// The format of a sibling; `None` if it is no state.
-fn format_of(sibling: &Sibling) -> Option<Format> {
-    match &sibling.content {
-        Content::Value(value) if is_crdt(sibling) => codec::format_of(&value.bytes),
-        _ => None,
-    }
-}
-
-/// True if the record has a CRDT that releases before 0.4.0 cannot read.
-pub fn has_second_format(record: &Record) -> bool {
-    record.siblings().any(|sibling| format_of(sibling) == Some(Format::Second))
 }
 
 /// The join of the CRDTs of a record; `None` if it has none.
@@ -100,11 +92,11 @@ pub fn joined(record: &Record) -> Option<Crdt> {
     Some(joined)
 }
 
-/// The dots that a reader of `record` is shown. `None` unless its value is a CRDT in the second
-/// format: the clock of the record must do for all others.
+/// The dots that a reader of `record` is shown. `None` unless its value is a CRDT: the clock of
+/// the record is enough for plain values.
 pub(crate) fn shown_dots(record: &Record) -> Option<SeenDots> {
     let is_plain = |sibling: &Sibling| sibling.content != Content::Tombstone && !is_crdt(sibling);
-    if !has_second_format(record) || record.siblings().any(is_plain) {
+    if !has_crdt(record) || record.siblings().any(is_plain) {
         return None;
     }
     let mut seen = match record.siblings().next().map(|sibling| &sibling.content) {
@@ -132,7 +124,7 @@ pub(crate) fn is_deleted_as_crdt(
     context: Option<&CausalContext>,
     now: WallMs,
 ) -> bool {
-    let Some(context) = context else { return has_second_format(local) };
+    let Some(context) = context else { return has_crdt(local) };
     let is_unseen = |s: &Sibling| !is_crdt(s) && s.is_live(now) && !context.clock.covers(&s.dot);
     !local.siblings().any(is_unseen) && (context.seen.is_some() || joined(local).is_some())
 }

@@ -1,6 +1,6 @@
 //! The values of a record as a reader sees them. They depend on its CRDTs, which merge.
 
-use super::stored::{has_second_format, has_several, is_crdt, is_delete, joined, shown_dots};
+use super::stored::{has_several, is_crdt, is_delete, joined, shown_dots};
 use crate::id::NodeId;
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
@@ -51,11 +51,6 @@ impl Record {
         let Some(winner) = winner else { return self };
         let (dot, generation, merges) = (winner.dot, winner.generation, is_crdt(winner));
         self.without(|s| s.dot != dot && !(merges && s.generation == generation && is_crdt(s)))
-    }
-
-    /// True if releases before 0.4.0 would misread it.
-    pub fn needs_finalized_upgrade(&self) -> bool {
-        !self.generation().is_first() || has_second_format(self)
     }
 }
 

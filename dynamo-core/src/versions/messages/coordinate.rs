@@ -56,7 +56,7 @@ pub struct GetMessage {
     /// True if the response must list the result of each replica.
     #[serde(default)]
     pub explain: bool,
-    /// True if a CRDT is shown as the change that would make it. Earlier releases have no CRDTs.
+    /// True if a CRDT is shown as the change that would make it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub as_change: bool,
     /// The sender's memory for the values. If they are larger, they are only described. Earlier
@@ -100,8 +100,7 @@ pub enum ContentDto {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         expires_at: Option<WallMs>,
         /// Expiry of the versions that the client has read. The value keeps it if neither
-        /// `expires_at` nor the bucket sets one. Senders do not rely on it
-        /// ([`crate::versions::record::expiry::expiry_to_ask`]).
+        /// `expires_at` nor the bucket sets one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kept_expires_at: Option<WallMs>,
     },

@@ -104,7 +104,7 @@ pub struct OperationLine<'a> {
     /// Time at which the first attempt of a write began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sent: Option<WallMs>,
-    /// The rank of a write in a last-write-wins bucket. Releases before 0.8.0 omit and ignore it.
+    /// The rank of a write in a last-write-wins bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proposal: Option<Proposal>,
 }
@@ -174,9 +174,6 @@ pub enum OperationResult {
 pub struct RankReport {
     /// The rank that the proposal must exceed.
     pub rank: Rank,
-    /// True if this attempt has stored the write.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub stored: bool,
     /// The fallbacks that it has relied on.
     pub hinted: u8,
     /// For a delete without a context: what it has found.

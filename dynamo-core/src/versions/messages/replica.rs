@@ -12,9 +12,6 @@ use crate::key::ObjectKey;
 use crate::limits::{FORWARDED_IDS_MAX, REPLICA_BATCH_MAX};
 use crate::params::Durability;
 use crate::versions::clock::dot::Dot;
-use crate::versions::clock::generation::Generation;
-use crate::versions::clock::hlc::Hlc;
-use crate::versions::clock::rank::Rank;
 use crate::versions::idempotency::cache::AppliedPut;
 use crate::versions::messages::placement::{self, Placement};
 use crate::versions::messages::record::{RecordDto, record_from_wire, record_to_wire};
@@ -84,10 +81,7 @@ impl ReplicaOp {
 #[derive(Debug, Clone, PartialEq)]
 pub enum ReplicaResult {
     /// Merged (or known already), as durably as asked.
-    Merged {
-        /// See [`crate::versions::apply::merge::outranking`].
-        outranked_by: Option<Rank>,
-    },
+    Merged,
     Record {
         record: Record,
         /// Its context token, if asked for.
@@ -95,7 +89,6 @@ pub enum ReplicaResult {
         /// The version that the replica remembers of the put that was asked for.
         applied: Option<AppliedPut>,
         /// For background work, the remembered puts that the record reflects without naming them.
-        /// Releases before 0.7.0 omit and ignore them.
         puts: RecentPuts,
         /// As in [`Self::Absent`].
         holds: bool,
@@ -168,16 +161,11 @@ struct ResultDto {
     /// The canonical fingerprint of `applied`, if it differs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     alias: Option<RecordDigest>,
-    /// With "record" and "same" it is sent only if false. Releases before 0.5.0 omit and ignore it there.
+    /// With "record" and "same" it is sent only if false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     holds: Option<bool>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     code: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    later: Option<Hlc>,
-    /// The generation of `later`. Releases before 0.8.0 omit and ignore it.
-    #[serde(default, skip_serializing_if = "Generation::is_first")]
-    generation: Generation,
     #[serde(default, skip_serializing_if = "RecentPuts::is_empty")]
     puts: RecentPuts,
 }
@@ -202,8 +190,6 @@ impl ResultDto {
             alias: None,
             holds: None,
             code: None,
-            later: None,
-            generation: Generation::default(),
             puts: RecentPuts::default(),
         }
     }
@@ -267,7 +253,7 @@ impl TryFrom<RecentDto> for RecentPuts {
     }
 }
 
-/// It has a field of its own, because earlier releases refuse a longer [`AppliedDto`].
+/// The alias of a put, which has a field of its own beside [`AppliedDto`].
 fn alias_of(put: AppliedPut) -> Option<RecordDigest> {
     put.content.alias().map(RecordDigest)
 }
@@ -277,7 +263,7 @@ struct ResponseDto {
     results: Vec<ResultDto>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     owners: Vec<Vec<NodeId>>,
-    /// Absent unless a key moves. Releases before 0.8.0 ignore it.
+    /// Absent unless a key moves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     holders: Vec<Vec<NodeId>>,
 }
@@ -337,11 +323,7 @@ pub fn encode_response_with_owners<'a>(
     let results = results
         .into_iter()
         .map(|result| match result {
-            ReplicaResult::Merged { outranked_by } => ResultDto {
-                later: outranked_by.map(|rank| rank.stamp),
-                generation: outranked_by.unwrap_or_default().generation,
-                ..ResultDto::of(ResultName::Merged)
-            },
+            ReplicaResult::Merged => ResultDto::of(ResultName::Merged),
             ReplicaResult::Record { record, token, applied, puts, holds } => {
                 let (record, values) = record_to_wire(record);
                 parts.extend(values);
@@ -392,10 +374,7 @@ pub fn decode_response_with_owners(
     for result in results {
         let holds = result.holds.unwrap_or(true);
         decoded.push(match result.result {
-            ResultName::Merged => {
-                let rank = |stamp| Rank { generation: result.generation, stamp };
-                ReplicaResult::Merged { outranked_by: result.later.map(rank) }
-            }
+            ResultName::Merged => ReplicaResult::Merged,
             ResultName::Record => {
                 let record = result.record.ok_or(FrameError::Body)?;
                 let record = record_from_wire(record, &mut parts)?;

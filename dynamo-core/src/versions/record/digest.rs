@@ -9,7 +9,6 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use crate::binary::Writer;
-use crate::id::PutId;
 use crate::text::{self, Hex};
 use crate::versions::clock::dot::Dot;
 use crate::versions::record::Record;
@@ -90,17 +89,6 @@ impl Etag {
         let mut form = Writer::with_capacity(40 * dots.len());
         for dot in &dots {
             write_dot(dot, &mut form);
-        }
-        Self(xxh3_64(form.as_slice()))
-    }
-
-    /// The tag of the versions that these puts made, in any order.
-    pub fn of_puts(puts: impl IntoIterator<Item = PutId>) -> Self {
-        let mut puts: Vec<PutId> = puts.into_iter().collect();
-        puts.sort_unstable();
-        let mut form = Writer::with_capacity(16 * puts.len());
-        for put in &puts {
-            form.u128(put.0);
         }
         Self(xxh3_64(form.as_slice()))
     }

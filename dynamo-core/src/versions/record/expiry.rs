@@ -1,7 +1,7 @@
 //! The expiry that a write sets, and whether a client has requested it.
 //!
-//! A plain value records a request in its put id, and a CRDT in its expiry marks. Earlier releases
-//! read both. Most puts with a time to live have no such mark, so a read infers from the times whether
+//! A plain value records a request in its put id, and a CRDT in its expiry marks.
+//! Most puts with a time to live have no such mark, so a read infers from the times whether
 //! an expiry is the bucket's ([`custom_expiry`]).
 
 use std::time::Duration;
@@ -57,12 +57,6 @@ pub enum ExpiryRule {
 }
 
 impl ExpiryRule {
-    /// The rule that a sender may state in a cluster at `version`.
-    #[must_use]
-    pub fn allowed_at(self, version: ClusterVersion) -> Self {
-        if version.allows(Format::ExpiryRule) { self } else { Self::Replace }
-    }
-
     /// The default TTL of the write in a bucket with `ttl_s`; 0 for none.
     pub fn default_ttl_s(self, ttl_s: u64) -> u64 {
         if matches!(self, Self::Requested | Self::Kept) { 0 } else { ttl_s }
@@ -149,12 +143,6 @@ pub fn expiry_of_put(
     asked.or(of_bucket).or(kept)
 }
 
-/// The expiry that a sender asks a coordinator for; the arguments are those of [`expiry_of_put`]. A
-/// coordinator of the first release skips `kept`, so the sender asks for it wherever it applies.
-pub fn expiry_to_ask(asked: Option<WallMs>, ttl_s: u64, kept: Option<WallMs>) -> Option<WallMs> {
-    asked.or(kept.filter(|_| ttl_s == 0))
-}
-
 /// The expiry that a value keeps if it replaces versions with these expiries: the latest. `None` if
 /// one of them never expires, or if there are none.
 pub fn latest_expiry(versions: impl IntoIterator<Item = Option<WallMs>>) -> Option<WallMs> {
@@ -196,8 +184,6 @@ mod tests {
         ];
         for (asked, ttl_s, kept, expected) in cases {
             assert_eq!(expiry_of_put(asked, ttl_s, kept, now), expected);
-            let sent = expiry_to_ask(asked, ttl_s, kept);
-            assert_eq!(expiry_of_put(sent, ttl_s, None, now), expected, "if `kept` is skipped");
         }
     }
 

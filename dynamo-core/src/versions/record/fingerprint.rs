@@ -1,8 +1,8 @@
 //! Fingerprints tell a retry from another write with the same put id.
 //!
 //! A change can be written in many ways: with other whitespace, escapes or order. So it has two
-//! fingerprints. Hosts of earlier releases store and compare only the one of its exact bytes, which
-//! is therefore always kept. The canonical one travels beside it, in places that they skip.
+//! fingerprints. A stored version has the one of its exact bytes, which is therefore always kept.
+//! The canonical one travels beside it.
 
 use xxhash_rust::xxh3::Xxh3Default;
 

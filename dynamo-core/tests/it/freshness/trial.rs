@@ -193,7 +193,7 @@ impl Trial<'_> {
                     let stored = arrives.plus(self.network.commit.draw(self.entropy));
                     self.stored.insert(node, stored);
                     let back = stored.plus(self.network.back.draw(self.entropy));
-                    self.at(back, Event::Put(PutEvent::Acked { from: node, outranked_by: None }));
+                    self.at(back, Event::Put(PutEvent::Acked { from: node }));
                 }
                 PutEffect::Answer(_) => self.at(self.now.plus(self.after), Event::BeginGet),
                 PutEffect::SetTimer(_) | PutEffect::Done => {}

@@ -87,7 +87,7 @@ fn event_of(text: &str) -> PutEvent {
     if let Some((from, failure)) = failure(text) {
         return PutEvent::Failed { from, failure };
     }
-    PutEvent::Acked { from: node(text.strip_suffix(" ack").expect("an event")), outranked_by: None }
+    PutEvent::Acked { from: node(text.strip_suffix(" ack").expect("an event")) }
 }
 
 /// The text of an effect. It shows the durability only if that differs from the plan's.

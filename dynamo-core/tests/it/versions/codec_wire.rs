@@ -12,9 +12,6 @@ use dynamo_core::params::Durability;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::{Dvv, Run};
-use dynamo_core::versions::clock::generation::Generation;
-use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::rank::Rank;
 use dynamo_core::versions::idempotency::cache::AppliedPut;
 use dynamo_core::versions::messages::coordinate::{
     GetMessage, GetResponse, PutMessage, PutResponse,
@@ -85,13 +82,7 @@ fn replica_ops() -> impl Strategy<Value = ReplicaOp> {
 
 fn replica_results() -> impl Strategy<Value = ReplicaResult> {
     prop_oneof![
-        any::<Option<[u64; 2]>>().prop_map(|stamps| {
-            let rank = |[generation, stamp]: [u64; 2]| Rank {
-                generation: Generation(Hlc(generation)),
-                stamp: Hlc(stamp),
-            };
-            ReplicaResult::Merged { outranked_by: stamps.map(rank) }
-        }),
+        Just(ReplicaResult::Merged),
         any::<bool>().prop_map(|holds| ReplicaResult::Same { holds }),
         any::<bool>().prop_map(|holds| ReplicaResult::Absent { holds }),
         "[a-z_]{1,20}".prop_map(|code| ReplicaResult::Refused { code }),

@@ -16,9 +16,7 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::context::{CausalContext, ContextKeys};
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::{Dvv, Run};
-use dynamo_core::versions::clock::generation::Generation;
 use dynamo_core::versions::clock::hlc::Hlc;
-use dynamo_core::versions::clock::rank::Rank;
 use dynamo_core::versions::idempotency::cache::AppliedPut;
 use dynamo_core::versions::messages::coordinate::{
     Condition, ContentDto, Evidence, GetMessage, GetResponse, PutMessage, PutResponse, ReplicaView,
@@ -181,7 +179,7 @@ fn replica_messages_v1() {
     check_bytes("replica_request_v1.hex", &encode_request(&ops).expect("short"));
     assert_eq!(decode_request(stored("replica_request_v1.hex")).expect("a request"), ops);
     let results = vec![
-        ReplicaResult::Merged { outranked_by: None },
+        ReplicaResult::Merged,
         ReplicaResult::Record {
             record: record(),
             token: Some("token".into()),
@@ -205,15 +203,11 @@ fn replica_messages_v1() {
     assert_eq!(read.expect("a response"), results);
 }
 
+/// A replica of 0.9.0 adds the rank of a later version to its acknowledgement.
 #[test]
-fn reports_of_higher_ranks_v1() {
-    let name = "replica_outranked_response_v1.hex";
-    let results = [0, 5].map(|generation| {
-        let rank = Rank { generation: Generation(Hlc(generation)), stamp: Hlc(7) };
-        ReplicaResult::Merged { outranked_by: Some(rank) }
-    });
-    check_bytes(name, &encode_response(&results).expect("short"));
-    assert_eq!(decode_response(stored(name), results.len()).expect("a response"), results);
+fn acknowledgements_with_ranks_v1() {
+    let results = decode_response(stored("replica_outranked_response_v1.hex"), 2);
+    assert_eq!(results.expect("a response"), [ReplicaResult::Merged, ReplicaResult::Merged]);
 }
 
 #[test]
@@ -256,7 +250,7 @@ fn questions_about_a_put_v1() {
 
 #[test]
 fn replica_response_with_owners_matches_its_file() {
-    let results = vec![ReplicaResult::Merged { outranked_by: None }];
+    let results = vec![ReplicaResult::Merged];
     let encoded = |owners| encode_response_with_owners(&results, owners).expect("short");
     let placed = |owners, holders| Placement { owners, holders };
     for (name, holders) in

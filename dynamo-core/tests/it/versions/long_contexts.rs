@@ -11,7 +11,6 @@ use dynamo_core::versions::apply::command::{Action, PutCommand};
 use dynamo_core::versions::apply::put::{Minted, coordinate_put};
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::context::ContextKeys;
-use dynamo_core::versions::crdt::Format;
 use dynamo_core::versions::crdt::action::ChangeAction;
 use dynamo_core::versions::crdt::change::Change;
 use dynamo_core::versions::crdt::visible::read_context;
@@ -27,12 +26,8 @@ fn time_of(turn: u32) -> WallMs {
 /// Writes at a host that has just started.
 fn write(record: &Record, turn: u32, host: u32, action: Action) -> Minted {
     let context = if action.is_edit() { None } else { read_context(record, None) };
-    let command = PutCommand {
-        context,
-        has_read: true,
-        format: Format::Second,
-        ..PutCommand::new(PutId(turn.into()), action)
-    };
+    let command =
+        PutCommand { context, has_read: true, ..PutCommand::new(PutId(turn.into()), action) };
     let mut actor = Actor::started(node(host.into()), 0, time_of(turn));
     coordinate_put(record, &command, &mut actor, time_of(turn)).unwrap()
 }

@@ -21,11 +21,12 @@ use dynamo_core::versions::apply::put::coordinate_put;
 use dynamo_core::versions::apply::shed::shed;
 use dynamo_core::versions::client_view::read_view;
 use dynamo_core::versions::clock::actor::Actor;
+use dynamo_core::versions::crdt::EditRefusal;
 use dynamo_core::versions::crdt::action::ChangeAction;
 use dynamo_core::versions::crdt::change::Change;
 use dynamo_core::versions::crdt::stored::joined;
 use dynamo_core::versions::crdt::visible::read_context;
-use dynamo_core::versions::crdt::{EditRefusal, Format};
+use dynamo_core::versions::record::codec::decode_record;
 use dynamo_core::versions::record::expiry::ExpiryRule;
 use dynamo_core::versions::record::{Record, Value};
 
@@ -51,13 +52,12 @@ struct Cluster {
 fn idle(_: &mut Cluster) {}
 
 impl Cluster {
-    fn new(seed: u64, rule: Reconciliation, delete_wins: bool, format: Format) -> Self {
+    fn new(seed: u64, rule: Reconciliation, delete_wins: bool) -> Self {
         let now = WallMs(1 << 40);
         let options = Rollback {
             saved_rule: rule,
             rule,
             delete_wins,
-            format,
             saved_at: now,
             is_in_place: true,
             deletes: true,
@@ -68,6 +68,17 @@ impl Cluster {
         let random = SplitMix::new(seed);
         let expiry_rule = ExpiryRule::Replace;
         Self { records: Default::default(), actors, now, random, options, expiry_rule }
+    }
+
+    /// Gives all replicas the golden CRDT of the first format that has this name.
+    fn open_first_format(&mut self, name: &str) {
+        let lines = include_str!("../../../src/versions/crdt/golden/first_format.jsonl").lines();
+        let mut all = lines.map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
+        let saved = all.find(|saved| saved["name"] == name).unwrap();
+        let hex = saved["records"][0].as_str().unwrap();
+        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+        self.spread(&decode_record(b"", (0..hex.len()).step_by(2).map(byte).collect()).unwrap());
+        self.now = WallMs(saved["now"].as_u64().unwrap());
     }
 
     /// Replaces all hosts by empty ones.
@@ -84,7 +95,6 @@ impl Cluster {
             context: read_context(&self.records[at], None).filter(|_| replaces),
             has_read: true,
             reconciliation: self.options.rule,
-            format: self.options.format,
             deletes: DeleteRule { wins: self.options.delete_wins, hints, ..DeleteRule::default() },
             ..PutCommand::new(self.expiry_rule.put_id(PutId(self.now.0.into())), action)
         };
@@ -247,16 +257,20 @@ impl Model {
 #[test]
 fn no_sequence_of_restores_counts_an_increment_twice() {
     let buckets = [
-        (Siblings, false, Format::Second),
-        (Lww, false, Format::Second),
-        (Lww, true, Format::Second),
-        (Siblings, false, Format::First),
+        (Siblings, false, false),
+        (Lww, false, false),
+        (Lww, true, false),
+        (Siblings, false, true),
     ];
     let seeds = 0..u64::from(simulation::strategy::count(SEEDS));
-    for (seed, (rule, delete_wins, format)) in seeds.zip(buckets.into_iter().cycle()) {
+    for (seed, (rule, delete_wins, is_first)) in seeds.zip(buckets.into_iter().cycle()) {
         let run = std::panic::catch_unwind(|| {
-            let cluster = Cluster::new(seed, rule, delete_wins, format);
+            let cluster = Cluster::new(seed, rule, delete_wins);
             let mut model = Model { cluster, increments: 0, seen: 0, backups: Vec::new() };
+            if is_first {
+                model.cluster.open_first_format("map with a sum");
+                model.seen = 1;
+            }
             (0..28).for_each(|_| model.step());
         });
         assert!(run.is_ok(), "seed {seed}");
@@ -265,7 +279,7 @@ fn no_sequence_of_restores_counts_an_increment_twice() {
 
 #[test]
 fn a_busy_counter_is_restored_by_one_write() {
-    let mut cluster = Cluster::new(1, Siblings, false, Format::Second);
+    let mut cluster = Cluster::new(1, Siblings, false);
     let count = |cluster: &mut Cluster| {
         (0..120).for_each(|at| cluster.change(at % 3, r#"{"increment":1}"#, None));
     };
@@ -282,7 +296,7 @@ fn a_busy_counter_is_restored_by_one_write() {
 
 #[test]
 fn a_removal_from_before_a_rollback_leaves_no_difference_behind() {
-    let mut cluster = Cluster::new(1, Siblings, false, Format::Second);
+    let mut cluster = Cluster::new(1, Siblings, false);
     cluster.change(0, r#"{"increment":2}"#, None);
     let saved = cluster.back_up();
     (0..40).for_each(|_| cluster.change(0, r#"{"increment":1}"#, None));
@@ -297,7 +311,7 @@ fn a_removal_from_before_a_rollback_leaves_no_difference_behind() {
 
 #[test]
 fn an_expired_value_becomes_valid_only_on_request() {
-    let mut cluster = Cluster::new(1, Lww, false, Format::Second);
+    let mut cluster = Cluster::new(1, Lww, false);
     cluster.put("old code", Some(1_000));
     let saved = cluster.back_up();
     cluster.put("new code", Some(9_000));
@@ -320,7 +334,7 @@ fn an_expired_value_becomes_valid_only_on_request() {
 #[test]
 fn a_cart_keeps_its_extension_but_not_that_of_the_next_cart() {
     for (pause_ms, is_restored) in [(0, true), (2_000, false)] {
-        let mut cluster = Cluster::new(1, Siblings, false, Format::Second);
+        let mut cluster = Cluster::new(1, Siblings, false);
         cluster.change(0, r#"{"add":["book"]}"#, Some(1_000));
         let saved = cluster.back_up();
         cluster.now.0 += pause_ms;
@@ -333,7 +347,7 @@ fn a_cart_keeps_its_extension_but_not_that_of_the_next_cart() {
 
 #[test]
 fn a_merge_keeps_saved_content_or_reports_it() {
-    let mut cluster = Cluster::new(1, Lww, true, Format::Second);
+    let mut cluster = Cluster::new(1, Lww, true);
     cluster.put("earlier", None);
     cluster.write(0, Action::Delete);
     cluster.change(0, r#"{"update":{"book":{"set":1}}}"#, None);
@@ -363,17 +377,17 @@ fn a_removal_from_before_a_rollback_takes_effect_or_is_refused() {
         (r#"{"update":{"tags":{"remove":["gift"]}}}"#, "gift", true),
         (r#"{"drop":["pen"]}"#, "pen", false),
     ];
-    let buckets = [
-        (Siblings, false, Format::First),
-        (Siblings, false, Format::Second),
-        (Lww, true, Format::Second),
-    ];
-    for (rule, wins, format) in buckets {
+    let buckets = [(Siblings, false, true), (Siblings, false, false), (Lww, true, false)];
+    for (rule, wins, is_first) in buckets {
         for (json, target, is_restored) in removals {
-            let mut cluster = Cluster::new(1, rule, wins, format);
-            cluster.change(0, saved_json, None);
+            let mut cluster = Cluster::new(1, rule, wins);
+            let write = |cluster: &mut Cluster, golden, json| match is_first {
+                true => cluster.open_first_format(golden),
+                false => cluster.change(0, json, None),
+            };
+            write(&mut cluster, "cart", saved_json);
             let saved = cluster.back_up();
-            cluster.change(0, r#"{"update":{"pen":{"increment":1}}}"#, None);
+            write(&mut cluster, "cart with a pen", r#"{"update":{"pen":{"increment":1}}}"#);
             let stale = read_context(&cluster.read(), None);
             cluster.roll_back(&saved, idle);
             let record = cluster.read();
@@ -392,7 +406,7 @@ fn a_removal_from_before_a_rollback_takes_effect_or_is_refused() {
                     assert_eq!(done, Err(EditRefusal::Restored.into()), "{json}");
                 } else {
                     cluster.records.fill(done.unwrap().record);
-                    assert!(!cluster.values()[0].contains(target), "{json}, {format:?}");
+                    assert!(!cluster.values()[0].contains(target), "{json}, {is_first}");
                 }
             }
         }
@@ -417,7 +431,7 @@ fn a_revival_selects_only_objects_that_expired_with_their_saved_content() {
     for (rule, wins) in [(Siblings, false), (Lww, false), (Lww, true)] {
         for (case, (history, expected)) in histories.into_iter().enumerate() {
             for write in [plain, set] {
-                let mut cluster = Cluster::new(1, rule, wins, Format::Second);
+                let mut cluster = Cluster::new(1, rule, wins);
                 write(&mut cluster, "a", 1_000);
                 let (saved, options) = (cluster.back_up().record, cluster.options);
                 history(&mut cluster, write);
@@ -455,7 +469,7 @@ fn a_merge_tells_whether_it_brings_back_a_value() {
     ];
     for (rule, wins) in [(Siblings, false), (Lww, false), (Lww, true)] {
         for (case, (history, expected)) in histories.into_iter().enumerate() {
-            let mut cluster = Cluster::new(1, rule, wins, Format::Second);
+            let mut cluster = Cluster::new(1, rule, wins);
             cluster.change(0, r#"{"add":["a"]}"#, Some(1_000));
             let saved = cluster.back_up().record;
             history(&mut cluster);
@@ -468,7 +482,7 @@ fn a_merge_tells_whether_it_brings_back_a_value() {
 #[test]
 fn a_rollback_keeps_a_requested_expiry_requested() {
     for is_plain in [false, true] {
-        let mut cluster = Cluster::new(0, Lww, true, Format::Second);
+        let mut cluster = Cluster::new(0, Lww, true);
         cluster.expiry_rule = ExpiryRule::Requested;
         if is_plain {
             cluster.put("1", Some(500));

@@ -8,7 +8,7 @@ use dynamo_core::id::{ActorId, PutId};
 use dynamo_core::limits::{FORGOTTEN_EPOCHS_MAX, SIBLINGS_MAX};
 use dynamo_core::params::Reconciliation;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::apply::command::{Action, PutCommand};
+use dynamo_core::versions::apply::command::Action;
 use dynamo_core::versions::apply::merge::merge;
 use dynamo_core::versions::apply::put::{PutRefusal, coordinate_put};
 use dynamo_core::versions::clock::actor::Actor;
@@ -337,38 +337,6 @@ fn clock_that_ran_ahead_refuses_and_loses_no_put() {
                 "follows what it saw"
             );
         }
-    }
-}
-
-#[test]
-fn a_replica_reports_a_higher_rank_however_it_has_learned_of_the_write() {
-    let lww = |id| PutCommand { reconciliation: Reconciliation::Lww, ..put(id, None) };
-    let first = coordinate_put(&Record::default(), &lww(1), &mut actor(0), NOW).expect("a put");
-    let early = WallMs(NOW.0 - 300_000);
-    let second = coordinate_put(&Record::default(), &lww(2), &mut actor(1), early).expect("a put");
-    let merged = merge(&first.record, &second.delta, node(0), Reconciliation::Lww);
-    assert_eq!(merged.outranked_by, Some(first.record.rank()));
-    let again = merge(&merged.record, &second.delta, node(0), Reconciliation::Lww);
-    assert_eq!(
-        again.outranked_by, merged.outranked_by,
-        "the merge was resent, or a repair was faster"
-    );
-    let higher = merge(&second.record, &first.delta, node(1), Reconciliation::Lww);
-    assert_eq!(higher.outranked_by, None);
-}
-
-#[test]
-fn a_last_write_does_not_lose_to_its_other_attempt() {
-    let attempt = |id, by, at| {
-        let command = PutCommand { reconciliation: Reconciliation::Lww, ..put(id, None) };
-        coordinate_put(&Record::default(), &command, &mut actor(by), at).expect("a put").record
-    };
-    for (id, has_lost) in [(1, false), (2, true)] {
-        let (kept, early) = (attempt(1, 0, NOW), attempt(id, 1, WallMs(NOW.0 - 1)));
-        assert_eq!(
-            merge(&kept, &early, node(0), Reconciliation::Lww).outranked_by.is_some(),
-            has_lost
-        );
     }
 }
 

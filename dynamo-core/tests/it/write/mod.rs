@@ -121,14 +121,13 @@ fn nothing_found() -> WriteEvent {
     read(Record::default())
 }
 
-fn acknowledged(outranked_by: Option<Rank>) -> PutOutcome {
+fn acknowledged() -> PutOutcome {
     let replicas = Vec::new();
-    PutOutcome { acks: 2, asked: 2, primaries: 2, n: 3, hinted: 0, outranked_by, replicas }
+    PutOutcome { acks: 2, asked: 2, primaries: 2, n: 3, hinted: 0, replicas }
 }
 
-fn stored(has_lost: bool) -> WriteEvent {
-    let outcome = acknowledged(has_lost.then(|| minted(2).record.rank()));
-    WriteEvent::Put(Ok((outcome, Arc::new(minted(9)))))
+fn stored() -> WriteEvent {
+    WriteEvent::Put(Ok((acknowledged(), Arc::new(minted(9)))))
 }
 
 fn refused(kind: PutFailureKind) -> WriteEvent {
@@ -155,7 +154,6 @@ impl Run {
             quorums_overlap: w == 2,
             n: 3,
             has_fallbacks: true,
-            format: dynamo_core::versions::crdt::Format::Second,
         };
         let (op, effect) = WriteOp::start(write, plan, &mut own, now());
         Self { op, effect, own }
@@ -268,7 +266,7 @@ fn a_touch_needs_a_value_and_has_one_round() {
     touch().then("read 2", read(Record::default())).is("Touch(Absent)");
     let merging = || touch().then("read 2", read(minted(1).record));
     merging().then("merge", WriteEvent::Merge(Err("full".to_owned()))).is(r#"Store("full")"#);
-    merging().then("merge", WriteEvent::Merge(Ok(()))).then("put", stored(true)).is("ok");
+    merging().then("merge", WriteEvent::Merge(Ok(()))).then("put", stored()).is("ok");
 }
 
 #[test]

@@ -20,12 +20,6 @@ fn proposer(write: &Write, ahead_ms: i64, delete_wins: bool) -> Proposer<Box<Cau
     Proposer::start(write.subject(delete_wins), clock, Mono(0))
 }
 
-/// The same plain put through a router of 0.8.0.
-fn skipping_read(mut write: Write) -> Write {
-    write.attempt.proposal = write.attempt.proposal.map(|it| Proposal { skips_read: true, ..it });
-    write
-}
-
 fn numbered(id: u128, action: Action) -> Write {
     Write { id: PutId(id), ..write(action) }
 }
@@ -89,7 +83,7 @@ impl Host {
             Ok(minted) => {
                 own.cache.learn_at(KeyHash(1), &minted.delta, &[], Mono(0), WALL);
                 own.record = minted.record.clone();
-                WriteEvent::Put(Ok((acknowledged(None), Arc::new(minted))))
+                WriteEvent::Put(Ok((acknowledged(), Arc::new(minted))))
             }
         }
     }
@@ -154,12 +148,9 @@ fn a_stalled_delete_of_a_crdt_loses_to_the_next_value() {
 }
 
 #[test]
-fn a_plain_put_reads_first_and_takes_a_later_write_for_its_successor() {
+fn a_plain_put_reads_first() {
     let plain = proposed(write(value()), 0, false);
-    Run::start(plain, Lww)
-        .then("check 2", read(Record::default()))
-        .then("put", stored(true))
-        .is("ok");
+    Run::start(plain, Lww).then("check 2", read(Record::default())).then("put", stored()).is("ok");
 }
 
 #[test]
@@ -173,7 +164,7 @@ fn a_plain_put_that_needs_one_copy_survives_a_failed_read() {
         run.effect = run.op.on_event(WriteEvent::Read(Err(failure)), &mut run.own, now());
         run
     };
-    let run = after_failed_read(1, false).then("put", stored(false));
+    let run = after_failed_read(1, false).then("put", stored());
     let WriteEffect::Respond(Ok(written)) = run.effect else { panic!("{}", run.shown()) };
     assert_eq!(written.outcome.hinted, 1, "its order is not guaranteed");
     for run in [after_failed_read(2, false), after_failed_read(1, true)] {
@@ -208,29 +199,10 @@ fn a_proposer_carries_the_report_into_the_second_round() {
     let found = Host::new(1, false).complete(numbered(5, value())).record;
     let context = read_context(&found, None).map(Box::new);
     let rank = found.rank();
-    proposer.on_outranked(Outranked {
-        rank,
-        is_stored: false,
-        hinted: 1,
-        context: context.clone(),
-    });
+    proposer.on_outranked(Outranked { rank, hinted: 1, context: context.clone() });
     let second = proposer.proposal();
     assert!(second.round == Round::Second && second.deletes_all && second.rank > rank);
     assert_eq!((proposer.context(), proposer.hinted(0)), (context.as_ref(), 1));
-}
-
-#[test]
-fn a_put_of_an_older_router_stores_first_and_reports_the_ranks_of_its_replicas() {
-    let plain = || skipping_read(proposed(write(value()), 0, false));
-    Run::start(plain(), Lww).then("put", stored(false)).is("ok");
-    let run = Run::start(plain(), Lww).then("put", stored(true));
-    let WriteEffect::Respond(Err(failure)) = run.effect else { panic!("{}", run.shown()) };
-    assert!(matches!(failure, WriteFailure::Outranked(_)));
-    assert_eq!(failure.outcome(), Outcome::Unknown);
-    let mut second = plain();
-    second.attempt.proposal =
-        second.attempt.proposal.map(|it| Proposal { round: Round::Second, ..it });
-    Run::start(second, Lww).then("put", stored(true)).is("ok");
 }
 
 #[test]
@@ -251,11 +223,12 @@ fn a_report_covers_a_quorum_and_not_only_the_coordinator() {
     let (own, higher) =
         (minted(1).record.rank(), Host::new(2, true).complete(write(Action::Delete)));
     let outranked = PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Outranked(own)));
-    let run = Run::start(skipping_read(proposed(write(value()), -2_000, false)), Lww)
-        .then("put", refused(outranked))
-        .then("check 2", read(higher.record.clone()));
+    let run = Run::start(proposed(write(value()), -2_000, false), Lww)
+        .then("check 2", read(higher.record.clone()))
+        .then("merge", WriteEvent::Merge(Ok(())))
+        .then("put", refused(outranked));
     let WriteEffect::Respond(Err(WriteFailure::Outranked(report))) = run.effect else { panic!() };
-    assert_eq!((report.rank, report.is_stored), (higher.record.rank(), false));
+    assert_eq!(report.rank, higher.record.rank());
 }
 
 #[test]
@@ -402,7 +375,7 @@ fn replicas_learn_the_id_of_a_touch() {
 fn the_fallbacks_of_a_read_count_as_hinted() {
     let WriteEvent::Read(Ok(nothing)) = nothing_found() else { unreachable!() };
     let sloppy = WriteEvent::Read(Ok(GetOutcome { primaries: 1, fallbacks: 1, ..nothing }));
-    let run = Run::start(write(value()), Lww).then("check 2", sloppy).then("put", stored(false));
+    let run = Run::start(write(value()), Lww).then("check 2", sloppy).then("put", stored());
     let WriteEffect::Respond(Ok(written)) = run.effect else { panic!("{}", run.shown()) };
     assert_eq!(written.outcome.hinted, 1);
 }

@@ -185,7 +185,7 @@ impl Nodes<'_> {
         for (place, spread) in places.into_iter().zip(spreads) {
             results[place] = match spread {
                 Spread::Short => refused(ErrorCode::QuorumUnavailable),
-                Spread::Quorum | Spread::Everywhere => ReplicaResult::Merged { outranked_by: None },
+                Spread::Quorum | Spread::Everywhere => ReplicaResult::Merged,
             };
         }
         for (node, (places, reads)) in reads {

@@ -188,7 +188,7 @@ async fn batch(State(node): State<Arc<Node>>, headers: HeaderMap, body: Bytes) -
         ReplicaOp::Merge { object, record, hint_for: None, .. } => {
             let merged = replicas.get(&object).map_or(record.clone(), |own| own.sync(&record));
             replicas.insert(object, merged);
-            ReplicaResult::Merged { outranked_by: None }
+            ReplicaResult::Merged
         }
         _ => ReplicaResult::Refused { code: "internal".to_owned() },
     };

@@ -27,7 +27,6 @@ pub(crate) struct Version {
     pub(super) known: Dvv,
     pub(super) context: Option<CausalContext>,
     pub(super) is_crdt: bool,
-    pub(super) is_tombstone: bool,
 }
 
 impl Version {
@@ -107,7 +106,6 @@ impl World {
         for version in &all {
             let versions = Versions(all.iter().filter(|other| other.key == version.key).collect());
             let entry = self.history.edits.get_mut(&version.put).expect("its effect is known");
-            entry.is_tombstone |= version.is_tombstone;
             let covers_no_crdt = |context: &CausalContext| {
                 context.seen.is_none()
                     && !versions.iter().any(|it| it.is_crdt && context.clock.covers(&it.dot))

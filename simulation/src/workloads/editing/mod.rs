@@ -24,11 +24,10 @@ use dynamo_core::versions::apply::edit::to_touch;
 use dynamo_core::versions::apply::put::{Minted, coordinate_put};
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::context::CausalContext;
-use dynamo_core::versions::crdt::Format;
 use dynamo_core::versions::crdt::action::ChangeAction;
 use dynamo_core::versions::crdt::change::Change;
 use dynamo_core::versions::crdt::stored::{is_crdt, joined};
-use dynamo_core::versions::record::{Content, Record, Sibling};
+use dynamo_core::versions::record::{Record, Sibling};
 
 /// Ten days: clocks differ by two at most.
 pub(crate) const TTL_MS: u64 = 864_000_000;
@@ -241,8 +240,6 @@ impl World {
         if let Some(entry) = self.history.edits.get_mut(&command.put_id) {
             entry.rank = entry.rank.max(Some((sibling.generation, sibling.stamp)));
         }
-        let has_old_context = self.finalized_at() > 0
-            && command.context.as_ref().is_some_and(|context| context.seen.is_none());
         let at = self.nodes.iter().position(|node| node.id == minted.dot.actor.node);
         self.versions.push(Version {
             key,
@@ -253,8 +250,6 @@ impl World {
             known: local.clock().clone(),
             context: command.context.clone(),
             is_crdt: is_crdt(sibling),
-            is_tombstone: sibling.content == Content::Tombstone
-                && (command.format == Format::First || has_old_context),
         });
     }
 

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use dynamo_core::class::Class;
-use dynamo_core::id::{ActorId, NodeId};
+use dynamo_core::id::ActorId;
 use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::repair::merkle::{Leaf, TreeDigest};
-use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::put::coordinate_put;
 use dynamo_core::versions::clock::actor::{Actor, Completeness};
 use dynamo_core::versions::record::Record;
@@ -212,23 +211,4 @@ fn amnesia_ends_the_epoch_and_the_put_goes_on() {
     };
     block_on(store.merge(vec![merge], Durability::Fsync, None)).unwrap();
     assert_eq!((store.shared.epochs.actor().epoch, metrics.epochs.losses.get()), (6, 2));
-}
-
-#[test]
-fn a_resent_merge_is_told_again_that_it_lost() {
-    let dir = tempfile::tempdir().unwrap();
-    let disk = FaultyDisk::default();
-    let (store, _) = store(disk.open().unwrap(), dir.path(), Actor::resumed(ME, 1));
-    let kept = put(&store, "k", command(1, "kept", None), Durability::Fsync).unwrap();
-    let (mut behind, lost) = (Actor::resumed(NodeId(2), 1), command(2, "lost", None));
-    let lost = coordinate_put(&Record::default(), &lost, &mut behind, WallMs(1)).unwrap();
-    let merge = MergeRequest {
-        object: object("k"),
-        record: lost.delta,
-        reconciliation: Reconciliation::Lww,
-        custody: Completeness::Held,
-    };
-    // One job, so that a stall of the machine cannot come between the two copies.
-    let later = block_on(store.merge(vec![merge.clone(), merge], Durability::Fsync, None)).unwrap();
-    assert_eq!(later, [0, 1].map(|copy| (copy, kept.record.rank())));
 }

@@ -15,7 +15,6 @@ pub mod merge;
 pub mod revival;
 pub mod rollback;
 
-use crate::cluster_version::{ClusterVersion, Format};
 use crate::id::{ActorId, PutId};
 use crate::membership::buckets::quorums::follow;
 use crate::params::{BucketProps, Quorum, WriteQuorum};
@@ -23,7 +22,7 @@ use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::crdt::RESTORER;
-use crate::versions::crdt::stored::{has_second_format, joined};
+use crate::versions::crdt::stored::joined;
 use crate::versions::record::Record;
 
 /// The author of one record.
@@ -59,12 +58,6 @@ fn is_miscounted(record: &Record, later: &Record) -> bool {
     own.is_recounted_in(&later) || own.is_split_in(&later)
 }
 
-/// True if all hosts of a cluster at `version` can read `record`.
-pub fn is_readable(record: &Record, version: ClusterVersion) -> bool {
-    (version.allows(Format::SecondCrdt) || !has_second_format(record))
-        && (version.allows(Format::Generations) || record.generation().is_first())
-}
-
 /// The replicas from which a rollback lists keys. A key that it misses would stay, and a request can
 /// lower its `w`. So it asks all, if the cluster's `settled_hosts` respond and hold their data.
 pub fn rollback_quorum(props: BucketProps, settled_hosts: Option<usize>) -> u8 {
@@ -89,36 +82,11 @@ pub fn fitted(props: BucketProps, hosts: usize) -> BucketProps {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::NodeId;
-    use crate::versions::clock::dvv::Dvv;
-    use crate::versions::clock::generation::Generation;
-    use crate::versions::crdt::CRDT_CONTENT_TYPE;
-    use crate::versions::record::{Content, Sibling, Value};
 
     #[test]
     fn a_rollback_reads_all_replicas_if_it_can() {
         for (hosts, expected) in [(Some(5), 3), (Some(1), 1), (None, 2)] {
             assert_eq!(rollback_quorum(BucketProps::default(), hosts), expected, "{hosts:?}");
-        }
-    }
-
-    #[test]
-    fn new_formats_need_a_finalized_cluster() {
-        let crdt = |format: u8| {
-            let (bytes, content_type) = (vec![format; 32].into(), Some(CRDT_CONTENT_TYPE.into()));
-            Content::Value(Value { bytes, content_type, ..Value::default() })
-        };
-        let dot = Dot { actor: ActorId { node: NodeId(1), epoch: 1 }, counter: 1 };
-        let (stamp, first) = (Hlc::at(WallMs(1)), Generation::default());
-        for (content, generation, is_old) in [
-            (crdt(1), first, true),
-            (crdt(2), first, false),
-            (Content::Tombstone, Generation(stamp), false),
-        ] {
-            let version = Sibling { dot, put_id: PutId(1), stamp, generation, content };
-            let record = Record::new(Dvv::new(), [version]);
-            assert_eq!(is_readable(&record, ClusterVersion::FIRST), is_old);
-            assert!(is_readable(&record, ClusterVersion::V0_4));
         }
     }
 }

@@ -8,10 +8,10 @@ use crate::time::WallMs;
 use crate::versions::apply::merge::reconciled;
 use crate::versions::clock::generation::Generation;
 use crate::versions::clock::hlc::Hlc;
+use crate::versions::crdt::Crdt;
 use crate::versions::crdt::restore::Replacement;
 use crate::versions::crdt::stored::{is_crdt, joined};
 use crate::versions::crdt::visible::distinct;
-use crate::versions::crdt::{Crdt, Format};
 use crate::versions::record::expiry::ExpiryRule;
 use crate::versions::record::{Content, Record, Sibling, Value};
 
@@ -24,8 +24,6 @@ pub struct Rollback {
     pub rule: Reconciliation,
     /// The `delete_wins` of the target.
     pub delete_wins: bool,
-    /// The latest format of CRDTs that all hosts read.
-    pub format: Format,
     /// The time at which the objects of the backup were current.
     pub saved_at: WallMs,
     /// False if the target is another bucket. Its dots then name other writes.
@@ -163,7 +161,7 @@ impl Rollback {
             stamp = Hlc::after(stamp, now);
             let (dot, put_id) = author.version(at);
             let put_id = it.as_ref().map_or(put_id, |shown| shown.expiry.put_id(put_id));
-            let write = Replacement { dot, stamp, put_id, format: self.format, now };
+            let write = Replacement { dot, stamp, put_id, now };
             let replace = |state: Crdt, saved| {
                 Content::Value(state.replaced(saved, joined(history).as_ref(), write))
             };

@@ -8,7 +8,6 @@ use crate::requests::quorum::report::ReplicaFailure;
 use crate::requests::quorum::tally::WriteGoal;
 use crate::ring::ReplicaSets;
 use crate::time::Mono;
-use crate::versions::clock::rank::Rank;
 
 #[derive(Debug, Clone)]
 pub struct PutPlan<'a> {
@@ -45,8 +44,6 @@ pub enum PutEvent {
     Acked {
         /// The replica's node.
         from: NodeId,
-        /// See [`crate::versions::apply::merge::outranking`].
-        outranked_by: Option<Rank>,
     },
     /// A replica failed.
     Failed {

@@ -39,7 +39,6 @@ use crate::requests::quorum::participants::{MayBypass, Participants, Participant
 use crate::requests::quorum::report::{ReplicaFailure, ReplicaReport, Reported};
 use crate::requests::quorum::tally::{FilledBy, Open, Tally, WriteGoal};
 use crate::time::Mono;
-use crate::versions::clock::rank::Rank;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Local {
@@ -68,8 +67,6 @@ pub struct PutOp {
     lacking: Vec<NodeId>,
     /// Places for which a hint by reference is kept.
     kept: Vec<NodeId>,
-    /// The highest rank that a replica has reported.
-    outranked_by: Option<Rank>,
     concluded: bool,
     done: bool,
     timer: Option<Mono>,
@@ -118,7 +115,6 @@ impl PutOp {
             minted: false,
             lacking: Vec::new(),
             kept: Vec::new(),
-            outranked_by: None,
             concluded: false,
             done: false,
             timer: None,
@@ -147,10 +143,7 @@ impl PutOp {
             PutEvent::Minted => self.minted = true,
             PutEvent::LocalDone => self.on_local_done(),
             PutEvent::LocalFailed(failure) => self.on_local_failure(failure, &mut effects),
-            PutEvent::Acked { from, outranked_by } => {
-                self.outranked_by = self.outranked_by.max(outranked_by);
-                self.on_ack(from);
-            }
+            PutEvent::Acked { from } => self.on_ack(from),
             PutEvent::Failed { from, failure } => self.on_failure(from, failure),
             PutEvent::Owners(report) => {
                 if !self.concluded
@@ -410,7 +403,6 @@ impl PutOp {
             primaries: self.tally.primaries(),
             n: self.n,
             hinted: u8::try_from(hinted.count()).unwrap_or(u8::MAX),
-            outranked_by: self.outranked_by,
             replicas: self.reports(),
         }
     }

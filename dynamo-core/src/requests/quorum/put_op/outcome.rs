@@ -2,7 +2,6 @@
 
 use crate::requests::quorum::report::ReplicaReport;
 use crate::versions::apply::put::PutRefusal;
-use crate::versions::clock::rank::Rank;
 
 /// The replicas and hints behind an accepted put.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,9 +16,6 @@ pub struct PutOutcome {
     pub n: u8,
     /// Places for which a fallback, or the coordinator by reference, keeps a hint so far.
     pub hinted: u8,
-    /// The highest rank that a replica has reported
-    /// ([`crate::versions::apply::merge::outranking`]).
-    pub outranked_by: Option<Rank>,
     /// The report of each replica.
     pub replicas: Vec<ReplicaReport>,
 }

@@ -60,7 +60,8 @@ pub enum RaceKind {
 pub enum AttemptEnd<R> {
     Answered,
     /// The node has found a version that outranks the first proposal of the write
-    /// ([`crate::versions::apply::proposal`]). It has stored the write if `is_stored`.
+    /// ([`crate::versions::apply::proposal`]). If `is_stored`, an earlier copy of the
+    /// attempt may have stored the write.
     Outranked {
         is_stored: bool,
     },

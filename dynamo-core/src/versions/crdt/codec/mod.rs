@@ -13,6 +13,7 @@
 //! removal = dot time dots shared list(list(name) part)             folded = dot dot amount
 //! ```
 //!
+//! The first format is only read.
 //! ² Only in the second format. ³ In the first format only the object itself has fields.
 //!
 //! A share has no sum if its counter is 0. An increment has its counter and its amount. In the
@@ -20,9 +21,9 @@
 //! once, in the order of their dots. Its flags are 1 if it is repeated, and 2 if it has an
 //! idempotency key.
 //!
-//! A requested expiry is listed twice, first with stamp 0. Releases before 0.9.0 go by the last mark.
+//! A requested expiry is listed twice, first with stamp 0. The last mark is the expiry.
 //!
-//! Earlier lives are listed oldest first. Releases before 0.6.0 read them all, and keep the last.
+//! Earlier lives are listed oldest first.
 //!
 //! A removal has seen nearly the same dots as its CRDT, including an entry for each former host. So
 //! `shared` has a bit for each run and retired actor of the CRDT, lowest bit first, and its `dots`
@@ -32,7 +33,6 @@
 //! attempts of that write, which produce different CRDT states.
 //!
 //! A receipt with an alias is listed twice: first with the alias as its name, then with its own name.
-//! Earlier releases keep the last receipt of each dot, and so skip the alias.
 
 mod read;
 mod write;
@@ -45,16 +45,15 @@ use super::Format;
 /// The content type of a stored state. No put may use it.
 pub const CRDT_CONTENT_TYPE: &str = "application/vnd.atoll.state";
 
-/// The first byte of a CRDT.
-fn version(format: Format) -> u8 {
-    match format {
-        Format::First => 1,
-        Format::Second => 2,
-    }
-}
+/// The first byte of a CRDT that is written.
+const VERSION: u8 = 2;
 
-pub(super) fn format_of(bytes: &[u8]) -> Option<Format> {
-    Format::ALL.into_iter().find(|format| bytes.first() == Some(&version(*format)))
+fn format_of(bytes: &[u8]) -> Option<Format> {
+    match *bytes.first()? {
+        1 => Some(Format::First),
+        VERSION => Some(Format::Second),
+        _ => None,
+    }
 }
 
 /// The fingerprint in the head of a CRDT; `None` if the bytes have no such head.

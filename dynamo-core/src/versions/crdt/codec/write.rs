@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::version;
+use super::VERSION;
 use crate::binary::Writer;
 use crate::id::ActorId;
+use crate::time::WallMs;
 use crate::versions::clock::codec::NodeTable;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::seen::SeenDots;
@@ -15,36 +16,22 @@ use crate::versions::crdt::field::{Field, Shape};
 use crate::versions::crdt::life::Life;
 use crate::versions::crdt::receipts::{Attempt, Receipt};
 use crate::versions::crdt::removal::{Part, Removal};
-use crate::versions::crdt::{Crdt, Format, Mark};
+use crate::versions::crdt::{Crdt, Mark};
 
+/// Encodes `state` in the second format, as [`Crdt::upgrade`] would leave it.
 pub fn encode(state: &Crdt, request: u128) -> Bytes {
-    let (format, seen) = (state.format, &state.life.seen);
-    let mut form = Encoder {
-        format,
-        out: Writer::with_capacity(256),
-        actors: BTreeMap::new(),
-        writes: Vec::new(),
-    };
-    form.out.u8(version(format));
+    let seen = &state.life.seen;
+    let mut form =
+        Encoder { out: Writer::with_capacity(256), actors: BTreeMap::new(), writes: Vec::new() };
+    form.out.u8(VERSION);
     form.out.u128(request);
-    if format == Format::First {
-        let nodes = NodeTable::of(seen.actors());
-        nodes.write(&mut form.out);
-        form.list(seen.dots(), |form, dot| {
-            form.index(dot.actor);
-            nodes.write_actor(dot.actor, &mut form.out);
-            form.out.varint(dot.counter);
-        });
-        form.content(&state.life);
-        return form.out.finish();
-    }
     form.seen(seen);
     // The tables come before the rest, and are complete only after it.
     let body = form.apart(|form| {
-        form.life(&state.life);
+        form.life(state.since().unwrap_or_default(), &state.life);
         form.list(&state.past, |form, past| {
             form.seen(&past.seen);
-            form.life(past);
+            form.life(past.since, past);
         });
         form.list(&state.waiting, |form, removal| form.removal(removal, seen));
     });
@@ -59,7 +46,6 @@ pub fn encode(state: &Crdt, request: u128) -> Bytes {
 }
 
 struct Encoder {
-    format: Format,
     out: Writer,
     /// The index of each actor.
     actors: BTreeMap<ActorId, usize>,
@@ -98,13 +84,9 @@ impl Encoder {
         self.list(actors, |form, (actor, _)| nodes.write_actor(actor, &mut form.out));
     }
 
-    fn actor(&mut self, actor: ActorId) {
-        let index = self.index(actor);
-        self.out.len(index);
-    }
-
     fn dot(&mut self, dot: Dot) {
-        self.actor(dot.actor);
+        let index = self.index(dot.actor);
+        self.out.len(index);
         self.out.varint(dot.counter);
     }
 
@@ -114,13 +96,9 @@ impl Encoder {
         seen.write(&nodes, &mut self.out);
     }
 
-    fn life(&mut self, life: &Life) {
-        self.out.varint(life.since.0);
-        self.content(life);
-    }
-
-    fn content(&mut self, life: &Life) {
-        self.field(&life.root, true);
+    fn life(&mut self, since: WallMs, life: &Life) {
+        self.out.varint(since.0);
+        self.field(&life.root);
         self.marks(&life.expiry, |out, at| out.varint(at.map_or(0, |at| at.0.saturating_add(1))));
         let receipts = life.receipts.0.iter().flat_map(|(dot, receipt)| {
             let Attempt { name, alias, .. } = receipt.attempt;
@@ -137,7 +115,7 @@ impl Encoder {
         });
     }
 
-    fn field(&mut self, field: &Field, is_root: bool) {
+    fn field(&mut self, field: &Field) {
         self.marks(&field.marks, |out, shape| match shape {
             Shape::Counter => out.u8(0),
             Shape::Number => out.u8(4),
@@ -153,46 +131,32 @@ impl Encoder {
             form.dot(*dot);
         });
         self.counter(&field.counter);
-        if is_root || self.format == Format::Second {
-            self.list(&field.fields, |form, (name, field)| {
-                form.out.bytes(name);
-                form.field(field, false);
-            });
-        }
+        self.list(&field.fields, |form, (name, field)| {
+            form.out.bytes(name);
+            form.field(field);
+        });
     }
 
     fn counter(&mut self, counter: &Counter) {
-        let is_second = self.format == Format::Second;
         self.list(&counter.shares, |form, (run, share)| {
             let increment = |form: &mut Self, increment| form.increment(run.actor, increment);
-            if is_second {
-                form.dot(*run)
-            } else {
-                form.actor(run.actor)
-            }
+            form.dot(*run);
             form.out.varint(share.older.as_ref().map_or(0, |sum| sum.at));
             if let Some(sum) = &share.older {
-                if is_second {
-                    form.out.varint(sum.first);
-                }
+                form.out.varint(sum.first);
                 form.amount(sum.amount);
                 form.list(&sum.doubted, increment);
             }
             form.list(&share.recent, increment);
         });
-        if is_second {
-            self.list(counter.folded.values(), |form, folded| {
-                form.dot(folded.last);
-                form.dot(folded.first);
-                form.amount(folded.amount);
-            });
-        }
+        self.list(counter.folded.values(), |form, folded| {
+            form.dot(folded.last);
+            form.dot(folded.first);
+            form.amount(folded.amount);
+        });
     }
 
     fn amount(&mut self, amount: i128) {
-        if self.format == Format::First {
-            return self.out.u128(amount.cast_unsigned());
-        }
         let zigzag = ((amount << 1) ^ (amount >> 127)).cast_unsigned();
         self.out.varint(zigzag as u64);
         self.out.varint((zigzag >> 64) as u64);
@@ -203,12 +167,7 @@ impl Encoder {
         self.out.varint(at);
         // Small amounts of both signs take one byte.
         self.out.varint(((amount << 1) ^ (amount >> 63)).cast_unsigned());
-        if self.format == Format::First {
-            self.out.varint(write.name);
-            self.out.u8(write.is_retry.into());
-        } else {
-            self.writes.push((Dot { actor, counter: at }, write));
-        }
+        self.writes.push((Dot { actor, counter: at }, write));
     }
 
     fn write(&mut self, (dot, write): (Dot, Write)) {

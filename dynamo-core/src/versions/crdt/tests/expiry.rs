@@ -1,7 +1,6 @@
 //! Expiry rules in a bucket with a TTL.
 
 use super::*;
-use crate::cluster_version::ClusterVersion;
 use crate::limits::RENEWAL_LAG_MS;
 use crate::versions::record::expiry::ExpiryRule::{self, OnlyDefault, Replace, Requested};
 
@@ -93,14 +92,18 @@ fn a_request_ends_with_its_expiry_a_delete_or_a_change_that_replaces_it() {
             assert_eq!(all.state(0).expires_at(), renewed);
         },
     ];
-    for format in Format::ALL {
+    for is_first in [false, true] {
         for end in ends {
-            let mut all = Replicas { format, ..Replicas::new(Lww) };
-            all.ruled(0, Requested, Some(500), increment());
+            let mut all = Replicas::new(Lww);
+            if is_first {
+                all = Replicas::in_first_format("requested expiry");
+            } else {
+                all.ruled(0, Requested, Some(500), increment());
+            }
             end(&mut all);
             all.incr(0);
             let default = all.incr(0);
-            assert_eq!(all.state(0).expires_at(), default, "{format:?}");
+            assert_eq!(all.state(0).expires_at(), default, "{is_first}");
         }
     }
 }
@@ -153,14 +156,6 @@ fn conversions_with_and_without_a_rule_keep_the_expiry_of_their_value() {
     all.ruled(1, Replace, None, increment());
     all.heal();
     assert_eq!(all.state(2).expires_at(), requested);
-}
-
-#[test]
-fn rules_wait_for_the_finalized_upgrade() {
-    for rule in [Requested, OnlyDefault] {
-        assert_eq!(rule.allowed_at(ClusterVersion::V0_8), Replace);
-        assert_eq!(rule.allowed_at(ClusterVersion::V0_9), rule);
-    }
 }
 
 #[test]

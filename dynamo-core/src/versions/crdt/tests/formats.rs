@@ -7,40 +7,24 @@ use crate::key::ObjectKey;
 use crate::limits::SHARE_IDLE_S;
 use crate::versions::clock::context::ContextKeys;
 use crate::versions::clock::dot::Dot;
-use crate::versions::crdt::downgrade::in_first_format;
 use crate::versions::crdt::removal::{Removal, Target};
-use crate::versions::crdt::stored::has_second_format;
 
 #[test]
 fn a_register_and_a_counter_of_the_first_format_are_not_added() {
     for (earlier, later) in [("set", "increment"), ("increment", "set")] {
-        let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
-        all.apply(0, json!({ earlier: 7 }));
-        all.apply(1, json!({ later: 5 }));
+        let mut all = Replicas::in_first_format(&format!("{earlier} 7, {later} 5"));
         all.heal();
         assert_eq!(all.read(2), Some(json!(5)));
-        all.format = Format::Second;
         all.count(2, 1);
         assert_eq!(all.read(2), Some(json!(6)));
     }
 }
 
 #[test]
-fn the_first_format_is_written_until_the_second_is_allowed() {
-    let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
-    all.extend(0, 10_000, book(json!({"increment": 1})));
+fn a_change_of_the_first_format_stores_the_second() {
+    let mut all = Replicas::in_first_format("touched map");
+    all.apply(0, json!({"update": {"pen": {"update": {}}}}));
     all.heal();
-    let nested = json!({"update": {"pen": {"update": {}}}});
-    assert_eq!(all.change(0, &nested), Err(EditRefusal::NotFinalized.into()));
-    assert!(all.change(0, &book(json!({"set": 3}))).is_err());
-    all.apply(1, book(json!({"increment": 2})));
-    all.touch(1, 20_000).unwrap();
-    assert_eq!((all.state(1).format, all.page(1).unwrap().seen), (Format::First, None));
-
-    all.format = Format::Second;
-    all.apply(0, nested);
-    all.heal();
-    all.format = Format::First;
     all.apply(2, book(json!({"increment": 4})));
     assert_eq!(all.read(2), Some(json!({"book": 7, "pen": {}})));
     assert_eq!(
@@ -49,22 +33,11 @@ fn the_first_format_is_written_until_the_second_is_allowed() {
     );
 }
 
-/// A counter in the first format that lists more increments than an idle one may keep.
-fn busy_counter() -> Replicas {
-    let now = WallMs(1_800_000_000_000);
-    let mut all = Replicas { format: Format::First, now, ..Replicas::new(Siblings) };
-    all.count(2, SHARE_INCREMENTS_MAX);
-    all.count(0, 1);
-    all.heal();
-    all
-}
-
 #[test]
-fn a_retry_across_finalization_counts_once() {
-    let mut all = busy_counter();
-    let put = all.change(0, &json!({"increment": 100})).unwrap();
-    all.count(0, 1);
-    all.format = Format::Second;
+fn a_retry_of_an_increment_in_the_first_format_counts_once() {
+    let mut all = Replicas::in_first_format("busy counter");
+    // The last write but one has added 100.
+    let put = PutId((all.now.0 - 1).into());
     all.count(0, 1);
     all.repeats = Some(put);
     all.apply(1, json!({"increment": 100}));
@@ -74,8 +47,7 @@ fn a_retry_across_finalization_counts_once() {
 
 #[test]
 fn a_counter_of_the_first_format_is_compacted_only_when_idle() {
-    let mut all = busy_counter();
-    all.format = Format::Second;
+    let mut all = Replicas::in_first_format("busy counter");
     for (idle_s, listed) in [(1, SHARE_INCREMENTS_MAX), (SHARE_IDLE_S + 1, 1)] {
         all.now.0 += idle_s * 1_000;
         all.count(0, 1);
@@ -85,14 +57,10 @@ fn a_counter_of_the_first_format_is_compacted_only_when_idle() {
 }
 
 #[test]
-fn a_context_of_the_first_format_removes_old_members_or_is_refused() {
-    let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
-    all.apply(1, json!({"add": ["a", "b"]}));
-    all.heal();
-    all.apply(0, json!({"add": ["c", "d"]}));
+fn a_context_with_only_a_clock_removes_old_members_or_is_refused() {
+    let mut all = Replicas::in_first_format("set");
     truncate(&mut all.records[0], &[all.actors[1].id()]);
-    let page = all.page(0);
-    all.format = Format::Second;
+    let page = all.page(0).map(|context| CausalContext { seen: None, ..context });
     let before = all.records[0].clone();
     all.touch(0, 10_000).unwrap();
     all.context = page.clone();
@@ -139,37 +107,11 @@ fn the_token_of_a_crdt_is_the_golden_one() {
 }
 
 #[test]
-fn an_earlier_client_reads_the_latest_replica_and_removes_only_that() {
-    let mut all = Replicas::new(Siblings);
-    let fields = json!({"n": {"increment": 2}, "m": book(json!({"set": 1})), "s": {"add": ["a"]}});
-    all.apply(0, json!({"update": fields}));
-    all.heal();
-    for (at, amount) in [(0, 10), (1, 100)] {
-        all.apply(at, json!({"update": {"n": {"increment": amount}}}));
-    }
-    let [one, other] = [0, 1].map(|at| in_first_format(&all.records[at]));
-    assert!(!has_second_format(&one));
-    let shown = joined(&one.sync(&other)).unwrap().to_json();
-    assert_eq!(shown, r#"{"m":{"book":1},"n":102,"s":["a"]}"#);
-
-    let keys = ContextKeys::derive([&b"secret"[..]]).unwrap();
-    let object = ObjectKey::parse("carts", "alice").unwrap();
-    let token = |at| keys.encode_downgraded(&object, &all.page(at).unwrap()).unwrap();
-    for tokens in [[0, 1], [1, 0]] {
-        assert_eq!(keys.decode(&object, &tokens.map(token).join(".")).ok(), all.page(1));
-    }
-}
-
-#[test]
 fn a_value_that_is_converted_in_both_formats_counts_once() {
     for (first, second) in [(0, 1), (1, 0), (1, 2)] {
-        let mut all = Replicas { converts: true, ..Replicas::new(Siblings) };
-        all.put(0, Some("100"));
-        all.heal();
-        for (at, format) in [(first, Format::First), (second, Format::Second)] {
-            all.format = format;
-            all.count(at, 1);
-        }
+        let mut all = Replicas::in_first_format(&format!("converted at {first}"));
+        all.converts = true;
+        all.count(second, 1);
         all.heal();
         assert_eq!(all.read(2), Some(json!(102)));
         all.count(2, 1);
@@ -204,7 +146,7 @@ fn the_form_is_that_of_version_2() {
 #[test]
 fn a_waiting_removal_does_not_repeat_the_hosts_that_its_state_has_seen() {
     let dot = |node| Dot { actor: ActorId { node: NodeId(node), epoch: 1 }, counter: 1 };
-    let mut state = Crdt { format: Format::Second, ..Crdt::default() };
+    let mut state = Crdt::default();
     for node in 200..300 {
         state.life.seen.insert(dot(node));
     }
@@ -225,20 +167,24 @@ fn a_waiting_removal_does_not_repeat_the_hosts_that_its_state_has_seen() {
 
 #[test]
 fn a_removal_at_a_stale_replica_revives_nothing_that_has_expired() {
-    for format in Format::ALL {
+    for is_first in [false, true] {
         for (has_book, renews) in [(false, false), (false, true), (true, false), (true, true)] {
-            let mut replicas = Replicas { format, ttl_ms: Some(100), ..Replicas::new(Siblings) };
+            let mut replicas = Replicas { ttl_ms: Some(100), ..Replicas::new(Siblings) };
             replicas.change(0, &json!({"add": ["book"]})).unwrap();
             if has_book {
                 replicas.heal();
             }
             replicas.ttl_ms = renews.then_some(100);
             replicas.change(0, &json!({"add": ["pen"]})).unwrap();
+            if is_first {
+                replicas =
+                    Replicas::in_first_format(&format!("expiring set, {has_book}, {renews}"));
+            }
             replicas.now.0 += 200;
             replicas.ttl_ms = Some(100);
             replicas.change(1, &json!({"remove": ["book"]})).unwrap();
             replicas.heal();
-            assert_eq!(replicas.read(2), None, "{format:?}, {has_book}, {renews}");
+            assert_eq!(replicas.read(2), None, "{is_first}, {has_book}, {renews}");
             replicas.change(1, &json!({"add": ["ink"]})).unwrap();
             assert_eq!(replicas.read(1), Some(json!(["ink"])));
         }

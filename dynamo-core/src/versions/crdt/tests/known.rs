@@ -4,7 +4,7 @@
 
 use serde_json::json;
 
-use super::{Action, Format, Replicas};
+use super::{Action, Replicas};
 use crate::limits::{CRDT_PAST_LIVES_MAX, CRDT_RECEIPTS_LASTING_MAX, SHARE_INCREMENTS_MAX};
 use crate::params::Reconciliation::{Lww, Siblings};
 use crate::versions::crdt::visible::read_context;
@@ -98,33 +98,6 @@ fn a_delete_removes_every_increment_that_it_has_seen() {
     assert_eq!(replicas.read(0), Some(json!(40)), "reset-of-busy-counter");
 }
 
-/// A cart of which replica 1 has never heard gets a pen, and is then checked out at replica 1.
-fn check_out_elsewhere(replicas: &mut Replicas) {
-    replicas.format = Format::First;
-    replicas.change(0, &json!({"add": ["book"]})).unwrap();
-    let read = read_context(&replicas.records[0], None);
-    replicas.change(0, &json!({"add": ["pen"]})).unwrap();
-    replicas.context = read;
-    replicas.write(1, Action::Delete).unwrap();
-    replicas.heal();
-}
-
-#[test]
-#[should_panic(expected = "checkout-leaves-cart")]
-fn a_checkout_at_a_host_without_the_cart_removes_what_it_has_seen() {
-    let mut replicas = Replicas::new(Siblings);
-    check_out_elsewhere(&mut replicas);
-    assert_eq!(replicas.read(2), Some(json!(["pen"])), "checkout-leaves-cart");
-}
-
-#[test]
-#[should_panic(expected = "lww-checkout-takes-unseen")]
-fn a_checkout_at_a_host_without_the_cart_keeps_what_it_has_not_seen() {
-    let mut replicas = Replicas::new(Lww);
-    check_out_elsewhere(&mut replicas);
-    assert_eq!(replicas.read(2), Some(json!(["pen"])), "lww-checkout-takes-unseen");
-}
-
 #[test]
 #[should_panic(expected = "delete-of-absent-key-wins")]
 fn a_delete_with_the_context_of_a_404_keeps_a_new_set() {
@@ -149,18 +122,6 @@ fn a_delete_removes_the_value_that_is_being_converted() {
     replicas.change(1, &json!({"add": ["pen"]})).unwrap();
     replicas.heal();
     assert_eq!(replicas.read(2), Some(json!(["pen"])), "conversion-undoes-delete");
-}
-
-#[test]
-#[should_panic(expected = "initial-value-counts-twice")]
-fn concurrent_imports_count_once_in_the_first_format() {
-    let mut replicas =
-        Replicas { is_initial: true, format: Format::First, ..Replicas::new(Siblings) };
-    for at in [0, 1] {
-        replicas.change(at, &json!({"increment": 5})).unwrap();
-    }
-    replicas.heal();
-    assert_eq!(replicas.read(2), Some(json!(5)), "initial-value-counts-twice");
 }
 
 #[test]

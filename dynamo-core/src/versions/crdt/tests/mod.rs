@@ -4,6 +4,7 @@
 mod convert;
 mod duplicates;
 mod expiry;
+mod first;
 mod formats;
 mod generations;
 mod known;
@@ -17,6 +18,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
 
+use self::first::{HISTORIES, Saved};
 use super::change::Change;
 use super::stored::joined;
 use super::{Crdt, EditRefusal, Format, codec};
@@ -49,7 +51,6 @@ struct Replicas {
     converts: bool,
     is_initial: bool,
     has_idempotency_key: bool,
-    format: Format,
     deletes: DeleteRule,
     sent: Option<WallMs>,
 }
@@ -78,7 +79,6 @@ impl Replicas {
             converts: false,
             is_initial: false,
             has_idempotency_key: true,
-            format: Format::Second,
             deletes: DeleteRule::default(),
             sent: None,
         }
@@ -114,7 +114,6 @@ impl Replicas {
             },
             has_read: self.has_read,
             reconciliation: self.rule,
-            format: self.format,
             deletes: self.deletes,
             ..PutCommand::new(put_id, action)
         };
@@ -170,7 +169,7 @@ impl Replicas {
     }
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, serde::Deserialize)]
 enum Op {
     Increment(i64),
     Add(u8),
@@ -238,22 +237,70 @@ fn reference(log: &[(Op, BTreeSet<usize>)], known: &BTreeSet<usize>) -> Option<J
     map.map(|map| json!(map))
 }
 
-/// Does the operations, and compares each result with the reference. The second format is allowed
-/// from the step `upgrade` on.
-fn run(rule: Reconciliation, upgrade: usize, ops: &[(usize, Op)]) -> Replicas {
-    let mut replicas = Replicas::new(rule);
+/// Where a run begins.
+#[derive(Debug, Clone, Copy)]
+enum Start {
+    Empty(Reconciliation),
+    /// With a golden history in the first format. Release 0.9.0 gives the reader of such a CRDT a
+    /// context that has only a clock.
+    History {
+        number: usize,
+        has_clock_only: bool,
+    },
+}
+
+fn starts() -> impl Strategy<Value = Start> {
+    let history = |(number, has_clock_only)| Start::History { number, has_clock_only };
+    prop_oneof![
+        prop::sample::select(&[Siblings, Lww][..]).prop_map(Start::Empty),
+        (0..HISTORIES, any::<bool>()).prop_map(history),
+    ]
+}
+
+impl Start {
+    /// The replicas, and the operations that they have applied.
+    fn replicas(self) -> (Replicas, Vec<(usize, Op)>) {
+        match self {
+            Self::Empty(rule) => (Replicas::new(rule), Vec::new()),
+            Self::History { number, .. } => {
+                let saved = Saved::history(number);
+                (saved.replicas(), saved.ops)
+            }
+        }
+    }
+
+    fn context(self, record: &Record) -> Option<CausalContext> {
+        let mut context = read_context(record, None)?;
+        let is_first = joined(record).is_some_and(|state| state.format == Format::First);
+        if is_first && matches!(self, Self::History { has_clock_only: true, .. }) {
+            context.seen = None;
+        }
+        Some(context)
+    }
+}
+
+/// Does the operations, and compares each result with the reference.
+fn run(start: Start, ops: &[(usize, Op)]) -> Replicas {
+    let (mut replicas, earlier) = start.replicas();
+    let rule = replicas.rule;
     let (mut log, mut known) = (Vec::new(), <[BTreeSet<usize>; 3]>::default());
+    for (at, op) in earlier {
+        if let Op::Send(from) = op {
+            known[at] = &known[at] | &known[from];
+        }
+        log.push((op, known[at].clone()));
+        known[at].insert(log.len() - 1);
+    }
     let mut read: Option<(Record, BTreeSet<usize>)> = None;
     for (at, op) in ops.iter().cloned() {
-        replicas.format = Format::allowed(log.len() >= upgrade);
         let mut seen = known[at].clone();
         let removes = matches!(op, Op::Remove(_) | Op::Drop(_) | Op::Delete);
-        replicas.context = read_context(&replicas.records[at], None).filter(|_| removes);
+        replicas.context = start.context(&replicas.records[at]).filter(|_| removes);
         if let Some((record, shown)) = read.take_if(|(record, _)| removes && !record.is_empty()) {
             // The coordinator fetches what the context has seen.
             replicas.records[at] = merge(&replicas.records[at], &record, NodeId(0), rule).record;
             known[at].extend(&shown);
-            (replicas.context, seen) = (read_context(&record, None), shown);
+            (replicas.context, seen) = (start.context(&record), shown);
         }
         let update = |name: &str, change: Json| json!({"update": {name: change}});
         let written = match op {
@@ -285,8 +332,15 @@ fn run(rule: Reconciliation, upgrade: usize, ops: &[(usize, Op)]) -> Replicas {
     replicas
 }
 
-fn upgrades() -> impl Strategy<Value = usize> {
-    prop_oneof![Just(0), 0..60usize, Just(usize::MAX)]
+fn check_join([a, b, c]: [Crdt; 3]) {
+    assert_eq!(a.join(&b), b.join(&a));
+    assert_eq!(a.join(&b).join(&c), a.join(&b.join(&c)));
+    assert_eq!(a.join(&a), a);
+}
+
+fn unhex(text: &str) -> Bytes {
+    let byte = |at| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
+    (0..text.len()).step_by(2).map(byte).collect()
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -295,8 +349,7 @@ fn hex(bytes: &[u8]) -> String {
 
 /// The golden bytes are those of `state`, except for the hashes that identify its writes.
 fn check_golden(golden: &str, state: &Crdt, value: &str) {
-    let byte = |at| u8::from_str_radix(&golden[at..at + 2], 16).unwrap();
-    let stored = codec::decode((0..golden.len()).step_by(2).map(byte).collect()).unwrap();
+    let stored = codec::decode(unhex(golden)).unwrap();
     assert_eq!(hex(&codec::encode(&stored, 7)), golden);
     assert_eq!(codec::decode(codec::encode(state, 7)).as_ref(), Ok(state));
     let outline =
@@ -307,28 +360,32 @@ fn check_golden(golden: &str, state: &Crdt, value: &str) {
 
 proptest! {
     #[test]
-    fn a_state_is_what_its_changes_give(ops in ops(), is_lww: bool, upgrade in upgrades()) {
-        run(if is_lww { Lww } else { Siblings }, upgrade, &ops);
+    fn a_state_is_what_its_changes_give(ops in ops(), start in starts()) {
+        run(start, &ops);
     }
 
     #[test]
-    fn the_join_is_commutative_associative_and_idempotent(ops in ops(), is_first: bool) {
-        let replicas = run(Siblings, if is_first { usize::MAX } else { 0 }, &ops);
-        let [a, b, c] = [0, 1, 2].map(|at| replicas.state(at));
-        prop_assert_eq!(a.join(&b), b.join(&a));
-        prop_assert_eq!(a.join(&b).join(&c), a.join(&b.join(&c)));
-        prop_assert_eq!(a.join(&a), a);
+    fn the_join_is_commutative_associative_and_idempotent(ops in ops()) {
+        let replicas = run(Start::Empty(Siblings), &ops);
+        check_join([0, 1, 2].map(|at| replicas.state(at)));
     }
 
     #[test]
     fn the_form_keeps_a_state_and_survives_any_bytes(
         ops in ops(),
-        upgrade in upgrades(),
+        start in starts(),
         damage in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 1..4),
     ) {
-        let state = run(Siblings, upgrade, &ops).state(0);
-        let bytes = codec::encode(&state, 7);
-        prop_assert_eq!(codec::decode(bytes.clone()), Ok(state.clone()));
+        let replicas = run(start, &ops);
+        let mut state = replicas.state(0);
+        let written = codec::encode(&state, 7);
+        state.upgrade();
+        prop_assert_eq!(codec::decode(written.clone()), Ok(state.clone()));
+        // A stored version may be in the first format.
+        let bytes = match replicas.records[0].siblings().next().map(|it| &it.content) {
+            Some(Content::Value(value)) => value.bytes.clone(),
+            _ => written,
+        };
         let mut damaged = bytes.to_vec();
         for (place, byte) in &damage {
             *place.get_mut(&mut damaged) = *byte;
@@ -356,21 +413,6 @@ proptest! {
         replicas.heal();
         prop_assert_eq!(replicas.read(0), Some(json!(5 * steps.len())));
     }
-}
-
-#[test]
-fn the_form_is_that_of_version_1() {
-    let mut replicas = Replicas { format: Format::First, ..Replicas::new(Siblings) };
-    let update = json!({"n": {"increment": -2}, "r": {"set": [null]}, "s": {"add": ["a", "b"]}});
-    replicas.ttl_ms = Some(60_000);
-    replicas.change(0, &json!({"update": update})).unwrap();
-    for put in 0..=SHARE_INCREMENTS_MAX {
-        replicas.repeats = Some(PutId(put as u128));
-        replicas.change(1, &json!({"update": {"n": {"increment": 1}}})).unwrap();
-    }
-    replicas.heal();
-    let golden = include_str!("../golden/state_v1.txt").trim();
-    check_golden(golden, &replicas.state(0), r#"{"n":15,"r":[null],"s":["a","b"]}"#);
 }
 
 #[test]

@@ -39,7 +39,6 @@ impl Replicas {
             attempt: Attempt { has_idempotency_key: true, ..Attempt::default() },
             has_read: true,
             reconciliation: self.rule,
-            format: self.format,
             ..PutCommand::new(PUT, change_action(json.into()))
         };
         let (local, actor) = (&self.records[at], &mut self.actors[at]);
@@ -101,11 +100,10 @@ fn attempts_at_two_coordinators_count_once_and_are_removed_together() {
     }
 }
 
-/// Earlier releases compare the fingerprint in the head of a state, and the name of the last receipt
-/// of each dot.
+/// Stored states have the fingerprint in their head, and the name in the last receipt of each dot.
 #[test]
-fn what_earlier_releases_compare_depends_on_the_exact_bytes() {
-    let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
+fn what_a_stored_state_has_of_its_write_depends_on_the_exact_bytes() {
+    let mut all = Replicas::new(Siblings);
     let minted = all.send_text(0, TEXTS[1], &DedupCache::default()).unwrap();
     let stored = &minted.delta.siblings().next().unwrap().content;
     let exact = fingerprint(TEXTS[1]).exact;
@@ -118,7 +116,8 @@ fn what_earlier_releases_compare_depends_on_the_exact_bytes() {
     receipt.attempt = super::super::receipts::Attempt::new(PUT, Fingerprint::exact(exact), all.now);
     let without = codec::encode(&state, exact);
     state.life.receipts.0.clear();
-    let receipt = &without[codec::encode(&state, exact).len()..];
+    // Two empty lists follow the receipts.
+    let receipt = &without[codec::encode(&state, exact).len() - 2..];
     assert!(with_alias.ends_with(receipt) && with_alias.len() > without.len());
 }
 

@@ -77,12 +77,7 @@ fn the_context_after_a_delete_removes_nothing() {
     all.count(0, 1);
     let (record, context) = (&all.records[0], all.page(0));
     let (put_id, content, reconciliation) = (PutId(1), Content::Tombstone, Siblings);
-    let delete = PutCommand {
-        context,
-        reconciliation,
-        format: all.format,
-        ..PutCommand::new(put_id, content)
-    };
+    let delete = PutCommand { context, reconciliation, ..PutCommand::new(put_id, content) };
     let minted = coordinate_put(record, &delete, &mut all.actors[0], all.now).unwrap();
     assert_eq!(write_context(None, &minted, NodeId(1)).seen, Some(Box::default()));
 }
@@ -207,14 +202,17 @@ fn initial_values_and_conversions_of_different_versions_count_once() {
 
 #[test]
 fn a_name_that_is_used_again_loses_no_increment() {
-    let (first, second, long) = (Format::First, Format::Second, PUT_ID_MEMORY_S);
-    for (amount, wait_s, format) in [(7, 0, second), (5, long, second), (5, long, first)] {
-        let mut all = Replicas { format, ..Replicas::new(Siblings) };
+    let long = PUT_ID_MEMORY_S;
+    for (amount, wait_s, is_first) in [(7, 0, false), (5, long, false), (5, long, true)] {
+        let mut all = Replicas::new(Siblings);
         let name = all.change(0, &json!({"increment": 5})).unwrap();
         all.count(0, 1);
+        if is_first {
+            all = Replicas::in_first_format("short counter");
+        }
         all.heal();
         all.now.0 += 1_000 * (wait_s + 1);
-        (all.repeats, all.format) = (Some(name), second);
+        all.repeats = Some(name);
         all.apply(1, json!({"increment": amount}));
         all.count(1, 1);
         assert_eq!(all.read(1), Some(json!(7 + amount)));
@@ -265,10 +263,10 @@ fn nested_maps_merge_field_by_field() {
 
 #[test]
 fn a_counter_does_not_grow_with_epochs() {
-    let mut all = Replicas { format: Format::First, ..Replicas::new(Siblings) };
-    let mut sizes = Vec::new();
-    for day in 0..90 {
-        all.format = Format::allowed(day >= 30);
+    let mut all = Replicas::in_first_format("counter of 30 days");
+    all.heal();
+    let mut sizes = vec![all.bytes(0); 30];
+    for day in 30..90 {
         (0..3).for_each(|at| all.count(at, 20));
         all.now.0 += 2_000 * SHARE_IDLE_S;
         all.retire(day % 3);

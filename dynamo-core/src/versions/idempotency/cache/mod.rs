@@ -46,8 +46,8 @@ const MEMORY: Duration = Duration::from_secs(PUT_ID_MEMORY_S);
 /// new change since, which must count.
 const LAPSED: PutId = PutId(u128::MAX);
 
-/// Stands for the dot of a write that made no version. No clock covers it, so a release that does
-/// not know it ignores the write. It sorts after every real dot.
+/// Stands for the dot of a write that made no version. No clock covers it, and it sorts after
+/// every real dot.
 pub(crate) const NO_VERSION: Dot =
     Dot { actor: ActorId { node: NodeId(u128::MAX), epoch: 0 }, counter: 1 };
 

@@ -120,7 +120,7 @@ impl<'a> PutLog<'a> {
                 if !self.done && self.sent.iter().any(|(node, _)| *node == from) {
                     self.acked.insert(from);
                 }
-                PutEvent::Acked { from, outranked_by: None }
+                PutEvent::Acked { from }
             }
             _ => PutEvent::Timer,
         }
