@@ -31,7 +31,7 @@ def message(text: str) -> str:
 def shop(user: str | None, cart: Cart) -> str:
     shelf = "".join(f"<article>{picture(name)}<h2>{name}</h2><p>${price}</p>{add_button(name)}</article>" for name, price in PRODUCTS.items())
     main = f'<div class="shelf">{shelf}</div><section><h2>{"Your cart" if user else "Guest cart"}</h2>{contents(user, cart)}</section>'
-    name = '<input name="user" required maxlength="32" pattern="[A-Za-z0-9]+" title="Letters and digits" placeholder="Your name" aria-label="Your name">'
+    name = '<input name="user" required maxlength="32" pattern="[A-Za-z0-9]+" title="ASCII letters and digits" placeholder="Your name" aria-label="Your name">'
     account = f"<b>{escape(user)}</b>{button('Log out', 'logout')}" if user else button("Log in", "login", name)
     return FRAME.substitute(account=account, main=main)
 
