@@ -22,8 +22,19 @@ async function assertCalm(pages) {
   await browser.sees('.tile', /Healthy/);
   await browser.sees('#hosts tbody tr', /^host-1● reachable/);
   await browser.sees('#router-requests', /Reads/);
-  await browser.sees('#freshness', /live$/);
+  await browser.sees('#freshness', /live$|slowed by a rate limit$/);
   await cluster.until('without an alarm', async () => await page.locator('#alarms .note, dialog[open]').count() === 0);
+}
+
+const offered = () => page.locator('#key-view :is(button, .button):visible').allTextContents();
+
+async function create(key, type = 'plain') {
+  await browser.openKeys('/carts');
+  await page.getByRole('link', { name: 'New object' }).click();
+  await page.locator('#editor [name=key]').fill(key);
+  await page.locator('#editor [name=type]').selectOption(type);
+  await page.locator('#editor [name=text]').fill('7');
+  await browser.press('Create');
 }
 
 const OF_ALL = ['Overview', 'Keys'];
@@ -39,7 +50,7 @@ const steps = [
     const kinds = [['read', 'cart*'], ['write', '*'], ['read,write,delete,list', '*'], ['replicate'], ['read', '*', '--requests-per-s', '5'], ['admin']];
     for (const [index, [scope, ...more]] of kinds.entries()) {
       await signIn(await cluster.newKey(`kind-${index}`, scope, ...more));
-      await assertCalm(scope === 'admin' ? OF_ADMIN : OF_ALL);
+      await assertCalm({ admin: OF_ADMIN, replicate: ['Overview'] }[scope] ?? OF_ALL);
       if (index === 0) await browser.shoot('key-of-a-reader');
     }
     assert.deepEqual(forbidden, []);
@@ -56,24 +67,71 @@ const steps = [
     await browser.shoot('page-denied');
     await assertCalm(OF_ALL);
   }],
-  ['a refusal names the buckets of the key, or the scope that it lacks', async () => {
+  ['a refusal names the buckets of the key', async () => {
     await browser.goTo('keys');
     await browser.sees('#key-words', /^1 bucket with/);
     await browser.openKeys('/orders');
     await browser.sees('#key-list .note', /limited to the buckets 'cart\*', 'notes'/);
     await browser.openKeys('/orders/alice');
     await browser.sees('#key-message', /limited to the buckets 'cart\*', 'notes'/);
-    await browser.openKeys('/carts');
-    await page.getByRole('link', { name: 'alice' }).click();
-    await browser.press('Edit');
-    await page.locator('#editor [name=text]').fill('{"book":2}');
-    await browser.press('Save');
-    await browser.sees('#editor-trouble', /Nothing is changed: .*'write' here: it lacks this scope.*Use another key/);
     assert.equal(await page.locator('dialog[open]').count(), 0, 'the page says it, and nothing pops up');
     browser.forgive();
   }],
+  ['a reader is offered no changes, and is told what the replicas need', async () => {
+    await browser.openKeys('');
+    await browser.sees('#bucket-table', /carts/);
+    await page.getByRole('link', { name: 'New object' }).waitFor({ state: 'hidden' });
+    await page.getByRole('link', { name: 'carts' }).click();
+    await browser.sees('.names', /alice/);
+    assert.deepEqual(await offered(), ['List keys', 'Open key']);
+    await page.getByRole('link', { name: 'alice' }).click();
+    await browser.sees('#key-answer', /Querying the replicas needs an API key with the scope 'admin'/);
+    assert.deepEqual(await offered(), ['Indented', 'Raw', 'Reload', 'Download']);
+    await browser.shoot('object-of-a-reader');
+    assert.deepEqual(browser.complaints, []);
+  }],
+  ['a key that may only write creates objects, after a warning that they may exist', async () => {
+    await signIn(await cluster.newKey('writer', 'write', 'cart*'));
+    await browser.openKeys('/carts');
+    await browser.sees('#key-list', /Listing keys needs an API key with the scope 'list'/);
+    await cluster.until('offered what works', async () => (await offered()).join() === 'New object');
+    await browser.shoot('bucket-of-a-writer');
+    for (const type of ['plain', 'counter']) {
+      await create(type, type);
+      await browser.sees('#editor-trouble', /^Not saved: without the scope 'read', this API key cannot check whether the key exists/);
+      await browser.shoot('new-object-of-a-writer');
+      await browser.press('Store it anyway');
+      await browser.sees('#key-answer .note.ok', /^Saved\. Showing the value needs an API key with the scope 'read'/);
+      assert.equal((await cluster.atoll('get', 'carts', type)).trim(), '7');
+    }
+    assert.deepEqual(browser.complaints, []);
+  }],
+  ['a key with a rate limit works, without an alarm', async () => {
+    await signIn(await cluster.newKey('slow', 'read,list,write', '*', '--requests-per-s', '2'));
+    await page.evaluate(() => {
+      window.alarms = new Set();
+      const record = () => document.querySelectorAll('.note.bad, .note.warn, .state.bad, #editor-trouble:not(:empty)').forEach((one) => window.alarms.add(one.textContent));
+      new MutationObserver(record).observe(document.body, { childList: true, subtree: true });
+    });
+    await assertCalm(OF_ALL);
+    await browser.sees('#freshness', /slowed by a rate limit/);
+    await browser.shoot('key-with-a-limit', {});
+    for (const key of ['first', 'second', 'third']) {
+      await create(key);
+      await browser.press('Edit');
+      await page.locator('#editor [name=text]').fill('8');
+      await browser.press('Save');
+      await browser.sees('.sibling pre', /^8$/);
+    }
+    assert.deepEqual(await page.evaluate(() => [...window.alarms]), []);
+    browser.forgive();
+  }],
   ['a revoked key is named, and the edit survives the next sign-in', async () => {
-    await cluster.atoll('keys', 'revoke', 'app', '--version', '1');
+    await signIn(await cluster.newKey('editor', 'read,write', 'cart*'));
+    await browser.openKeys('/carts/alice');
+    await browser.press('Edit');
+    await page.locator('#editor [name=text]').fill('{"book":2}');
+    await cluster.atoll('keys', 'revoke', 'editor', '--version', '1');
     await browser.sees('dialog[open]', /This API key has been revoked/);
     await page.keyboard.press('Escape');
     await browser.sees('#alarms', /This API key has been revoked/);
@@ -83,6 +141,13 @@ const steps = [
     await browser.press('Save');
     await browser.sees('.sibling pre', /"book": 2/);
     await assertCalm(OF_ADMIN);
+    browser.forgive();
+  }],
+  ['the banner of a key with some buckets speaks only of those', async () => {
+    await signIn(await cluster.newKey('carts', 'read', 'cart*'));
+    await cluster.dev('stop', '1', '--service', 'storage-node');
+    await browser.sees('#alarms li', /In all buckets of this API key: reads and writes fail/);
+    await browser.shoot('outage-of-a-reader', {});
     browser.forgive();
   }],
 ];

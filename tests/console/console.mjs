@@ -222,7 +222,11 @@ step('everything can be done with the keyboard', async () => {
   }
   await page.keyboard.press('Escape');
   assert.equal((await focused()).text, 'API key');
-  // Through the pages and to a staged change.
+  // Through the pages and to a staged change, in a browser that is too busy to draw before the next key press.
+  await page.evaluate(() => {
+    const request = requestAnimationFrame;
+    window.requestAnimationFrame = (draw) => setTimeout(() => request(draw), 1000);
+  });
   await page.keyboard.press('Shift+Tab');
   await page.keyboard.press('Enter');
   await sees('#stage-title', /Stage/);
@@ -231,6 +235,7 @@ step('everything can be done with the keyboard', async () => {
   await page.keyboard.press('ArrowRight');
   await sees('#stage-form', /A member transfers/);
   assert.equal(await page.evaluate(() => document.activeElement.value), 'leave', 'the focus stays on the choice');
+  await page.reload();
   assert.deepEqual(complaints, []);
 });
 

@@ -33,7 +33,7 @@ class Customer {
     const response = await this.#send('');
     const header = (name) => response.headers.get(name);
     const text = await response.text();
-    return { status: response.status, text, context: header('x-atoll-context'), expiry: header('x-atoll-expires-at'), type: header('content-type'), device: header('x-atoll-meta-device') };
+    return { status: response.status, text, context: header('x-atoll-context'), expiry: header('x-atoll-expires-at'), type: header('content-type'), device: header('x-atoll-meta-device'), custom: header('x-atoll-custom-expiry') };
   }
 
   async write(books, query = 'ttl_s=1h', headers = { ...JSON_TYPE, 'X-Atoll-Meta-Device': 'phone' }) {
@@ -65,9 +65,9 @@ async function edit(subject, name) {
   return customer;
 }
 
-async function save(customer, expiry, button = 'Save') {
+async function save(customer, expiry, button = 'Save', message = /^Saved\.$/) {
   await browser.press(button);
-  await browser.sees('#key-message', /^Saved\.$/);
+  await browser.sees('#key-message', message);
   const stored = await customer.read();
   assert.deepEqual([stored.status, stored.text, stored.expiry], [200, '{"book":5,"pen":1}', expiry], customer.path);
   return stored;
@@ -106,6 +106,24 @@ const steps = [
       await save(customer, await customer.renew(ttl));
     }
   })],
+  ['an expiry that comes from the bucket still slides after an edit, and a custom one stays custom', async () => {
+    for (const bucket of ['carts', 'visits', 'sessions']) {
+      for (const [name, query] of [['sliding', ''], ['custom', 'ttl_s=5m']]) {
+        const customer = await edit({ bucket, isMap: false }, name);
+        await customer.write(1, query);
+        const { expiry } = await customer.read();
+        const stored = await save(customer, expiry);
+        assert.equal(stored.custom, name === 'custom' ? expiry : null, customer.path);
+      }
+    }
+  }],
+  ['the editor counts down to the expiry', async () => {
+    const customer = await edit({ bucket: 'notes', isMap: false }, 'countdown');
+    await customer.renew('10');
+    await browser.press('Cancel');
+    await browser.press('Edit');
+    await browser.sees('#editor [name=expiry]', /unchanged \(expired, unless renewed\)/);
+  }],
   ['a renewal that arrives during the save is kept', forEach(async (subject) => {
     const customer = await edit(subject, 'race');
     let expiry;
@@ -121,13 +139,13 @@ const steps = [
       const customer = await edit(subject, name);
       await end(customer);
       await cluster.until('gone', async () => (await customer.read()).status === 404);
-      await refused(customer, /Nothing is changed: the key has expired or was deleted/);
+      await refused(customer, /Not saved: the key has expired or was deleted/);
     }
   })],
   ['a value that has changed is not overwritten, and gets no sibling', forEach(async (subject) => {
     const customer = await edit(subject, 'changed');
     await customer.write(2);
-    await refused(customer, /Nothing is changed: another client has changed this key/);
+    await refused(customer, /Not saved: another client has changed this key/);
     await browser.shoot(`conflict-${subject.isMap ? 'map' : 'plain'}`);
     await browser.press('Cancel');
     await browser.sees('.sibling pre', /"book": 2/);
@@ -138,7 +156,7 @@ const steps = [
       await customer.write(2, 'ttl_s=90d');
       await refused(customer, /another client has changed this key/);
       if (!isDeleted) {
-        await save(customer, (await customer.read()).expiry, 'Merge my edits with theirs');
+        await save(customer, (await customer.read()).expiry, 'Merge my edits with theirs', /^Saved\. The result includes the changes of the other client/);
         continue;
       }
       await beforeNextWrite(() => customer.delete());
@@ -176,13 +194,13 @@ const steps = [
     await put('first', 'ttl_s=1', { 'X-Atoll-Context': first.headers.get('x-atoll-context') });
     await cluster.until('expired', async () => (await cluster.request('/v1/kv/notes/pair')).status === 200);
     await field('save').click();
-    await browser.sees('#editor-trouble', /Nothing is changed: a sibling has expired, or another client/);
+    await browser.sees('#editor-trouble', /Not saved: a sibling has expired, or another client/);
     browser.forgive();
   }],
   ['a delete does to the writes of others what its dialog says', async () => {
     const rows = [
       ['notes', /Writes made after this page read the key are kept/, /written concurrently, and remains/, 200],
-      ['visits', /If another client has changed the value .* nothing is deleted/, /Nothing is changed: another client/, 200],
+      ['visits', /If another client has changed the value .* nothing is deleted/, /Not deleted: another client/, 200],
       ['sessions', /saves made since this page read the key, and concurrent saves, are deleted too/, /^Deleted\.$/, 404],
     ];
     for (const [bucket, promise, result, status] of rows) {
@@ -194,6 +212,7 @@ const steps = [
       await browser.press('Delete');
       await browser.sees('#key-message', result);
       assert.equal((await customer.read()).status, status, bucket);
+      assert.equal(await page.getByRole('button', { name: 'Reload' }).count(), 1);
     }
     browser.forgive();
   }],

@@ -59,7 +59,7 @@ async function announced(bucket) {
   const lines = await page.locator('#alarms li:has(.state.bad)').allTextContents();
   const line = lines.find((text) => new RegExp(`In the buckets? [^:]*\\b${bucket}[,:]`).test(text)) ?? lines.find((text) => /In all (other )?buckets/.test(text));
   return Object.fromEntries(Object.keys(KINDS).map((kind) => {
-    const [, result, count] = line ? line.match(new RegExp(`(?:${kind}|reads and writes) (succeed|fail)(?: in (\\d+) of ${partitions} partitions)?`)) : [];
+    const [, result, count] = line ? line.match(new RegExp(`(?:${kind}|reads and writes|${kind.split(' ')[0]}) (succeed|fail)(?: in (\\d+) of ${partitions} partitions)?`)) : [];
     return [kind, result === 'fail' ? Number(count ?? partitions) : 0];
   }));
 }
@@ -76,8 +76,11 @@ async function compare(stopped, buckets = Object.keys(BUCKETS)) {
     });
   }
   await browser.shoot(`outage-${stopped}-of-${HOSTS}`, {});
-  await page.setViewportSize(PHONE);
-  await browser.shoot(`phone-outage-${stopped}-of-${HOSTS}`, {});
+  for (const size of [{ width: 1280, height: 850 }, PHONE]) {
+    await page.setViewportSize(size);
+    await browser.shoot(`outage-${stopped}-of-${HOSTS}-at-${size.width}`, {});
+    assert.ok(await page.locator('.tile .value').first().evaluate((value) => value.scrollWidth <= value.clientWidth), 'the status fits its tile');
+  }
   await page.setViewportSize(DESKTOP);
 }
 
@@ -97,20 +100,51 @@ async function editWhileStopping() {
   await browser.press('Save');
   // Unlike a locator, this does not make the browser's operator try again.
   const trouble = await page.waitForFunction(() => document.getElementById('editor-trouble').textContent);
-  assert.match(await trouble.jsonValue(), /^Nothing is changed: .*\(50[34] /);
+  assert.match(await trouble.jsonValue(), /^Not saved: .*\(50[34] /);
   await page.goto(`${browser.origin}/console/#overview`);
+}
+
+// Two of four hosts are stopped: writes succeed, but half of the partitions cannot confirm that a key is new.
+async function createUnconfirmed() {
+  for (const type of ['plain', 'counter']) {
+    const missing = paths('carts', `new-${type}`);
+    const path = missing[(await Promise.all(missing.map((one) => statusOf(one)))).indexOf(503)];
+    await browser.openKeys(`/carts?new=${path.split('/').at(-1)}`);
+    await page.locator('#editor [name=type]').selectOption(type);
+    await page.locator('#editor [name=text]').fill('7');
+    await browser.press('Create');
+    // Unlike a locator, this does not make the browser's operator try again.
+    const trouble = await page.waitForFunction(() => document.getElementById('editor-trouble').textContent);
+    assert.match(await trouble.jsonValue(), /^Not saved: .*The key may be on hosts that are down.*Store it anyway$/);
+    await browser.shoot('store-anyway');
+    await page.evaluate(() => document.querySelector('#editor-trouble button').click());
+    await page.waitForURL(`**/#keys/carts/${path.split('/').at(-1)}`);
+    await browser.sees('#key-message', /^Saved\.$/);
+    assert.equal(await (await cluster.request(path)).text(), '7');
+  }
+  await browser.goTo('overview');
+}
+
+async function stageWhileFailing() {
+  await cluster.json('/v1/cluster/stage', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify({ set: { node: 'host-1', weight: 150 } }) });
+  await browser.tile('Status').filter({ hasText: 'requests fail, 1 change staged' }).waitFor();
+  await browser.shoot('staged-in-outage', {});
+  await cluster.json('/v1/cluster/stage', { method: 'DELETE' });
 }
 
 // The console's own host is the last to stop.
 const stopStep = (stopped) => [`the banner agrees with requests while ${stopped} of ${HOSTS} hosts are stopped`, async () => {
   if (stopped > 1) await cluster.dev('stop', String(HOSTS + 1 - stopped));
   await compare(stopped);
+  if (stopped === 1) await stageWhileFailing();
+  if (stopped === 2 && HOSTS === 4) await createUnconfirmed();
 }];
 
 const steps = [
   ['every partition has a key of each bucket', async () => {
-    for (const [bucket, options] of Object.entries(BUCKETS)) {
-      if (options) await cluster.atoll('bucket', 'set', bucket, ...options);
+    // The banner describes a cluster at rest, in which former replicas have dropped their copies.
+    await Promise.all(Object.entries(BUCKETS).map(([bucket, options]) => options && cluster.atoll('bucket', 'set', bucket, ...options, '--wait')));
+    for (const bucket of Object.keys(BUCKETS)) {
       for (const path of paths(bucket, 'stored')) await cluster.request(`${path}?w=all&pw=all`, { method: 'PUT', body: 'v' });
     }
     await page.goto(`${browser.origin}/console/#overview`);
@@ -122,6 +156,8 @@ const steps = [
     await cluster.dev('stop', '1');
     await assert.rejects(real('carts'));
     await browser.sees('#alarms', /^The router does not respond\. Last updated [^.]* ago\. Retrying\.$/);
+    await browser.tile('Status').filter({ hasText: /Unknownwas unavailable/ }).waitFor();
+    await browser.shoot('router-stopped', {});
     const polling = () => page.evaluate(async () => {
       const { sources } = await import(new URL('cluster.js', location.href).href);
       return { failures: sources.health.failures, pause: Math.max(...Object.values(sources).filter((one) => one.error).map((one) => one.due - Date.now())) };

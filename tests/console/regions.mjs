@@ -30,6 +30,13 @@ async function shoot(name) {
   await page.setViewportSize(DESKTOP);
 }
 
+async function chooseRegions(choice, warning) {
+  await browser.press('Properties …');
+  await page.locator('dialog [name=regions]').selectOption(choice);
+  await browser.sees('#property-notes', warning);
+  await browser.press('Save');
+}
+
 const steps = [
   ['the overview shows the other region', async () => {
     await page.goto(`${browser.origin}/console/#overview`);
@@ -58,8 +65,7 @@ const steps = [
   }],
   ['a bucket is made region-local, and replicated again after a warning', async () => {
     await browser.openKeys('/drafts');
-    await browser.press('Make region-local …');
-    await browser.press('Make region-local');
+    await chooseRegions('none', /no longer replicated to or from other regions/);
     await browser.sees('#key-words', /region-local/);
     assert.equal(await regionsOf('drafts'), 'none');
     await cluster.atoll('bucket', 'set', 'drafts', '--reconciliation', 'lww');
@@ -78,9 +84,7 @@ const steps = [
     await browser.sees('#bucket-table tr', /^drafts.*region-local$/);
     await browser.sees('#bucket-table tr', /^carts.*all$/);
     await page.getByRole('link', { name: 'drafts' }).click();
-    await browser.press('Replicate to all regions …');
-    await browser.sees('dialog[open]', /can bring deleted objects back/);
-    await browser.press('Replicate');
+    await chooseRegions('all', /deleted objects can come back/);
     await browser.sees('#key-words', /replicated to all regions/);
     assert.equal(await regionsOf('drafts'), 'all');
     assert.deepEqual(browser.complaints, []);

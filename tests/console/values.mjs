@@ -49,7 +49,7 @@ export function valueSteps(browser, cluster) {
       const text = await field('text').inputValue();
       await field('text').fill(`${text},`);
       await press('Save');
-      await browser.sees('#editor-trouble', /Nothing is changed: invalid JSON/);
+      await browser.sees('#editor-trouble', /Not saved: invalid JSON/);
       await field('text').fill(text.replace('1.10', '2.50'));
       await browser.shoot('edit');
       await save();

@@ -6,7 +6,7 @@ const KEY = 'atoll.key';
 const ROOT = new URL('../', import.meta.url);
 
 // Request timeout; the router's own deadlines are shorter.
-export const TIMEOUT_MS = 8000;
+const TIMEOUT_MS = 8000;
 
 // The API key that the user entered, kept until the tab is closed.
 export const key = {
@@ -40,8 +40,17 @@ export const clusterNow = () => Date.now() + routerAheadMs;
 // Tells that the router has refused the API key in use, or wants one.
 export const refusals = new EventTarget();
 
+// A rate limit refuses some requests. That is reported only if this many refusals come in a row.
+export const LIMITED_MAX = 5;
+
+// When a rate limit last refused a request, and until when polling leaves it to the user's requests.
+export const limit = { refusedAt: 0, until: 0 };
+
+export const delay = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+
 // The response, whatever 2xx, 3xx or accepted status it has. Everything else throws a Failure.
-export async function ask(path, { method = 'GET', headers = {}, json, body, accept = [] } = {}) {
+export async function ask(path, options = {}) {
+  const { method = 'GET', headers = {}, json, body, accept = [], isPoll = false, attempt = 1 } = options;
   const head = new Headers(headers);
   // Marks the request as same-origin, even behind a proxy that rewrites the host.
   head.set('X-Atoll-Console', 'true');
@@ -68,7 +77,14 @@ export async function ask(path, { method = 'GET', headers = {}, json, body, acce
   if (date) routerAheadMs = Math.max(date - Date.now(), Math.min(routerAheadMs, date + DATE_BEHIND_MS_MAX - sentAt));
   if (response.ok || response.status === 304 || response.status === 300 || accept.includes(response.status)) return response;
   if (response.status === 401 && secret === key.get()) refusals.dispatchEvent(new Event('refused'));
-  throw await failure(response);
+  const error = await failure(response);
+  if (error.code !== 'too_many_requests') throw error;
+  const waitMs = 1000 * Number(response.headers.get('Retry-After') ?? 1);
+  limit.refusedAt = Date.now();
+  limit.until = Math.max(limit.until, Date.now() + (isPoll ? waitMs : 2 * waitMs));
+  if (isPoll || attempt === LIMITED_MAX) throw error;
+  await delay(waitMs);
+  return ask(path, { ...options, attempt: attempt + 1 });
 }
 
 async function failure(response) {

@@ -1,6 +1,6 @@
 // Current problems, one line each. The router says what is wrong with a host, and what requests get.
 
-import { hostProblems, isForgotten, nodes, regions, sources } from './cluster.js';
+import { hostProblems, isForgotten, lacksAdmin, nodes, regions, sources } from './cluster.js';
 import { h, state } from './dom.js';
 import { duration, listed, number, plural } from './format.js';
 
@@ -57,7 +57,9 @@ function causes() {
   const all = [...byId.values()];
   const found = [];
   const add = (key, kind, words) => found.push({ key, kind, words });
-  for (const detail of sources.health.data?.request_failures ?? []) add(detail, 'bad', problemWords({ detail }));
+  // The router tells a key only of its own buckets.
+  const scoped = (detail) => (lacksAdmin() ? detail.replace(/^in all (other )?buckets/, '$& of this API key') : detail);
+  for (const detail of sources.health.data?.request_failures ?? []) add(detail, 'bad', problemWords({ detail: scoped(detail) }));
   const removed = all.find((node) => node.status === 'removed');
   if (removed) add('removed', 'warn', removedWords(removed, byId));
   const problems = hostProblems().filter(({ node }) => node !== removed?.node);

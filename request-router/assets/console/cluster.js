@@ -1,5 +1,6 @@
 // Combines the data sources into a model of the nodes and the ring.
 
+import { askJson, limit } from './api.js';
 import { Source, followVisibility } from './poll.js';
 
 let page = 'overview';
@@ -10,6 +11,23 @@ export const login = { refusal: null };
 const scopes = () => sources.access.data?.scopes;
 export const isAdmin = () => scopes()?.includes('admin') ?? false;
 export const lacksAdmin = () => Boolean(scopes()) && !isAdmin();
+
+// A key of another region sees no buckets.
+export const onlyReplicates = () => scopes()?.join() === 'replicate';
+
+const scopesByBucket = new Map();
+
+// The scopes of the API key in a bucket: none if it is not one of the key's. If that cannot be found out, nothing is
+// withheld, and the requests themselves tell.
+export function scopesIn(bucket) {
+  const asked = scopesByBucket.get(bucket)
+    ?? askJson(`v1/permissions?bucket=${encodeURIComponent(bucket)}`).then((found) => found.scopes, () => ['read', 'write', 'delete', 'list', 'admin']);
+  scopesByBucket.set(bucket, asked);
+  return asked;
+}
+
+// Whether the bucket is one of the key's, but the key lacks this scope.
+export const lacks = (held, scope) => held.length > 0 && !held.includes(scope);
 
 // A source is polled on these pages, or on all, once the API key is known to allow it.
 const on = (...pages) => () => Boolean(scopes()) && (pages.length === 0 || pages.includes(page));
@@ -56,6 +74,8 @@ followVisibility(Object.values(sources));
 // Drops what the previous API key has seen, and begins again.
 export function restart(refusal = null) {
   login.refusal = refusal;
+  scopesByBucket.clear();
+  Object.assign(limit, { refusedAt: 0, until: 0 });
   for (const source of Object.values(sources)) source.forget();
   show();
 }

@@ -13,6 +13,8 @@ const JSON_TYPE = /^application\/([^;]*\+)?json\s*(;|$)/i;
 // What a new object can be, with an example of its value.
 const EXAMPLES = { plain: '{"any": "JSON or text"}', counter: '0', set: '["a", "b"]', register: '{"any": "JSON"}', map: '{"display": {"theme": "dark"}, "visits": 2}' };
 
+const UNCONFIRMED = 'If the key exists, your value counts as a concurrent write: it can replace the other value, merge with it, or become its sibling. ';
+
 const NEW_VERSION = { bytes: new Uint8Array(), text: '', tree: null, type: null, contentType: 'application/json', meta: [] };
 
 // The text to edit, and how it becomes the value again: compact JSON stays compact, and CRLF stays
@@ -46,10 +48,12 @@ function metaOf(text) {
   return entries;
 }
 
-function expiryChoices(found) {
-  const kept = found && expiryOf(found);
-  const now = kept ? `in ${duration(Date.parse(kept) - clusterNow())}` : 'never';
-  return [['keep', found ? `${found.count > 1 ? 'with the last sibling' : 'unchanged'} (${now})` : 'bucket default'], ['never', 'never'], ['after', 'after …']];
+// The choice that keeps the expiry. It counts down, although another client may renew the key meanwhile.
+function keepWords(found) {
+  if (!found) return 'bucket default';
+  const left = Date.parse(expiryOf(found)) - clusterNow();
+  const when = Number.isNaN(left) ? 'never' : left > 0 ? `in ${duration(left)}` : 'expired, unless renewed';
+  return `${found.count > 1 ? 'with the last sibling' : 'unchanged'} (${when})`;
 }
 
 export class Editor {
@@ -57,7 +61,7 @@ export class Editor {
   #assigns = true;
 
   // To edit: `found` is the read, `version` the one to begin with.
-  // To create: `bucket` and `key` are proposals. `ondone(bucket, key)` follows a write.
+  // To create: `bucket` and `key` are proposals. `ondone(writer)` follows a write.
   constructor({ found = null, version = NEW_VERSION, bucket = '', key = '', ondone, oncancel }) {
     Object.assign(this, { found, version, ondone, draft: draftOf(version) });
     if (found) this.#writer = new Writer(found);
@@ -78,6 +82,7 @@ export class Editor {
     // As the field has it, so that an untouched value is recognized.
     this.untouched = this.fields.text.value;
     this.#update();
+    const timer = setInterval(() => (this.form.isConnected ? put(this.fields.expiry.options[0], keepWords(found)) : clearInterval(timer)), 1000);
   }
 
   focus() {
@@ -106,7 +111,7 @@ export class Editor {
     return [
       h('div.line-form', {},
         h('label', { 'data-part': 'plain' }, 'Content type', h('input', { name: 'contentType', value: contentType, pattern: '[ -~]*', ...VERBATIM })),
-        h('label', {}, 'Expires', h('select', { name: 'expiry' }, expiryChoices(this.found).map(([name, words]) => h('option', { value: name }, words)))),
+        h('label', {}, 'Expires', h('select', { name: 'expiry' }, Object.entries({ keep: keepWords(this.found), never: 'never', after: 'after …' }).map(([name, words]) => h('option', { value: name }, words)))),
         h('label', { 'data-part': 'ttl' }, 'Time to live', h('input', { name: 'ttl', placeholder: '90s, 30m, 12h or 7d', pattern: '\\s*\\d.*', ...VERBATIM }))),
       h('label', { 'data-part': 'plain' }, 'Metadata', h('textarea', { name: 'meta', rows: Math.max(2, meta.length + 1), placeholder: 'name: value', ...VERBATIM }, meta.map((entry) => entry.join(': ')).join('\n'))),
     ];
@@ -197,11 +202,12 @@ export class Editor {
   }
 
   #remedy(error) {
-    const merge = () => {
-      this.#writer.merges = true;
+    const again = (option) => () => {
+      this.#writer[option] = true;
       this.form.requestSubmit();
     };
-    if (error.canMerge) return h('button', { type: 'button', onclick: merge }, 'Merge my edits with theirs');
+    if (error.canMerge) return h('button', { type: 'button', onclick: again('merges') }, 'Merge my edits with theirs');
+    if (error.code === 'absence_unconfirmed' && !error.uncertain && !this.found) return [error.problem && 'The key may be on hosts that are down. ', UNCONFIRMED, h('button', { type: 'button', onclick: again('isUnchecked') }, 'Store it anyway')];
     if (error instanceof Conflict && this.found) return 'Copy what you need, then cancel to see the key as it is now.';
     return error.wantsKey && h('button', { type: 'button', 'data-act': 'key' }, 'Use another key');
   }
@@ -213,7 +219,7 @@ export class Editor {
     this.fields.save.disabled = true;
     try {
       await this.#write();
-      if (this.form.isConnected) this.ondone(this.#writer.found.bucket, this.#writer.found.key);
+      if (this.form.isConnected) this.ondone(this.#writer);
     } catch (error) {
       if (!(error instanceof Failure || error instanceof RangeError)) console.error(error);
       put(trouble, refusalWords(error), ' ', this.#remedy(error));

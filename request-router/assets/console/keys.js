@@ -1,15 +1,14 @@
 // The page of buckets and keys. Its address names what is shown: all buckets, the keys of one, a
 // key, or the form for a new one.
 
-import { bucketTable, bucketWords, summaryWords } from './buckets.js';
-import { isAdmin, sources } from './cluster.js';
+import { bucketList, bucketTable, bucketWords, summaryWords } from './buckets.js';
+import { isAdmin, scopesIn, sources } from './cluster.js';
 import { VERBATIM, h, put } from './dom.js';
 import { Editor } from './editor.js';
 import { focusName, leave, list } from './listing.js';
 import { address, folderOf, fromText, placeOf, shortened, textOf } from './names.js';
 import { ObjectView } from './object.js';
 import { propertiesButton, savedNotes } from './properties.js';
-import { homeButton, outcomeNote } from './regions.js';
 
 const part = (name) => document.getElementById(name);
 
@@ -28,9 +27,17 @@ export function build(root) {
 export function render() {
   const { bucket } = placeOf(location.hash);
   put(part('key-words'), bucket ? bucketWords(bucket) : summaryWords());
-  put(part('bucket-home'), part('key-form') && isAdmin() && [homeButton(bucket), propertiesButton(bucket)]);
-  put(part('bucket-outcome'), outcomeNote(), savedNotes());
+  put(part('bucket-home'), part('key-form') && isAdmin() && propertiesButton(bucket));
+  put(part('bucket-outcome'), savedNotes());
   if (part('bucket-table')) put(part('bucket-table'), bucketTable(part('bucket-filter').value.trim().toLowerCase(), render));
+  offer(bucket || bucketList()?.[0]?.bucket);
+}
+
+// Hides the controls that the API key may not use. A key has the same scopes in all its buckets.
+async function offer(bucket) {
+  const controls = part('key-view').querySelectorAll('[data-scope]');
+  const held = await scopesIn(bucket ?? 'any');
+  for (const control of controls) control.hidden = !held.includes(control.dataset.scope) && (Boolean(bucket) || held.length > 0);
 }
 
 // Shows what the address names. Ends when a list is there.
@@ -91,8 +98,8 @@ function open(wanted) {
 }
 
 function newObject(bucket, name) {
-  const ondone = (inBucket, key) => {
-    created = address(inBucket, { key });
+  const ondone = ({ found }) => {
+    created = address(found.bucket, { key: found.key });
     location.replace(created);
   };
   return new Editor({ bucket, key: textOf(name) ?? '', ondone, oncancel: () => location.replace(address(bucket, { prefix: folderOf(name) })) });
@@ -107,7 +114,7 @@ function bucketsCard() {
   return h('section.card', { 'aria-label': 'Buckets' },
     h('form.toolbar', { onsubmit },
       h('input', { id: 'bucket-filter', type: 'search', 'aria-label': 'Find a bucket', placeholder: 'Find a bucket', maxlength: 64, oninput: render, ...VERBATIM }),
-      h('a.button.main', { href: address('', { create: '' }) }, 'New object')),
+      h('a.button.main', { href: address('', { create: '' }), 'data-scope': 'write' }, 'New object')),
     h('div.stack', { id: 'bucket-table' }));
 }
 
@@ -115,14 +122,14 @@ function keysCard(bucket) {
   const onsubmit = (event) => {
     event.preventDefault();
     const name = fromText(event.target.elements.key.value);
-    open(address(bucket, event.submitter?.name === 'open' ? { key: name } : { prefix: name }));
+    open(address(bucket, event.submitter?.name === 'open' || event.submitter?.hidden ? { key: name } : { prefix: name }));
   };
   return h('section.card', { 'aria-label': `Keys of ${bucket}` },
     h('form.toolbar', { id: 'key-form', 'data-bucket': bucket, onsubmit },
       h('input', { name: 'key', 'aria-label': 'Key or prefix', placeholder: 'Key or prefix', ...VERBATIM }),
-      h('button', { type: 'submit' }, 'List keys'),
-      h('button', { type: 'submit', name: 'open' }, 'Open key'),
-      h('a.button.main', { id: 'new-object' }, 'New object')),
+      h('button', { type: 'submit', 'data-scope': 'list' }, 'List keys'),
+      h('button', { type: 'submit', name: 'open', 'data-scope': 'read' }, 'Open key'),
+      h('a.button.main', { id: 'new-object', 'data-scope': 'write' }, 'New object')),
     h('div.stack', { id: 'key-list' }));
 }
 

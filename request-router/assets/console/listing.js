@@ -1,6 +1,7 @@
 // The keys of a bucket, page by page. Names with a '/' are shown as folders.
 
 import { Failure, askJson } from './api.js';
+import { lacks, scopesIn } from './cluster.js';
 import { h, put, table } from './dom.js';
 import { ago, bytes, expiry, number, plural } from './format.js';
 import { address, decode, encode, folderOf, shortened, shown, textOf } from './names.js';
@@ -82,6 +83,7 @@ async function describe(listed, page, wanted) {
 // Reads one page: `names`, and `next` if there is more. Ends early once `wanted()` is false.
 async function read(listed, start, wanted) {
   const page = { names: [], runs: [], next: start, complete: true, failure: null };
+  if (lacks(await scopesIn(listed.bucket), 'list')) return { ...page, next: null, isWithheld: true };
   try {
     for (let request = 0; request < REQUESTS_MAX && page.next && page.names.length < NAMES_MAX; request += 1) {
       await seen();
@@ -125,7 +127,8 @@ function draw(turning = false) {
     names.length > 0 && pager('bottom'));
 }
 
-function words({ names, next, failure }) {
+function words({ names, next, failure, isWithheld }) {
+  if (isWithheld) return "Listing keys needs an API key with the scope 'list'.";
   const folders = names.filter(({ folder }) => folder).length;
   const keys = names.length - folders;
   if (names.length > 0) return [folders > 0 && plural(folders, 'folder'), folders > 0 && keys > 0 && ', ', keys > 0 && plural(keys, 'key'), (next || view.starts.length > 1) && ` on page ${number(view.starts.length)}`];

@@ -1,7 +1,7 @@
 // Puts the page together: which part is in view, and drawing it when something has changed.
 
 import { key, refusals } from './api.js';
-import { lacksAdmin, login, restart, show, sources } from './cluster.js';
+import { lacksAdmin, login, onlyReplicates, restart, show, sources } from './cluster.js';
 import { askForKey, isOpen } from './dialog.js';
 import { h, put } from './dom.js';
 import * as keys from './keys.js';
@@ -49,13 +49,16 @@ function open() {
   PAGES[page].part.build(content, words);
   show(page);
   showPages();
+  // At once: the next key press must find the controls of the page.
+  PAGES[page].part.render();
   draw();
   if (moved) content.focus({ preventScroll: true });
 }
 
 // Links to the pages that the API key may see. Another page can still be opened by its address.
 function showPages() {
-  put(document.getElementById('pages'), Object.entries(PAGES).filter(([, { forAdmin }]) => !forAdmin || !lacksAdmin()).map(([name, { title }]) =>
+  const isOffered = ([name, { forAdmin }]) => !(forAdmin && lacksAdmin()) && !(name === 'keys' && onlyReplicates());
+  put(document.getElementById('pages'), Object.entries(PAGES).filter(isOffered).map(([name, { title }]) =>
     h('li', { 'data-key': name }, h('a', { href: `#${name}`, 'aria-current': name === current ? 'page' : null }, title))));
   const isDenied = Boolean(PAGES[current].forAdmin) && lacksAdmin();
   document.getElementById('denied').hidden = !isDenied;

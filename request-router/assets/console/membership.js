@@ -50,7 +50,7 @@ function stageForm() {
   const { says, node, fields = [] } = KINDS[kind];
   const choices = options(node);
   const has = (field) => fields.includes(field);
-  return h('form.stage', { onsubmit: stage },
+  return h('form.stack', { onsubmit: stage },
     h('fieldset', {}, h('legend', { class: 'visually-hidden' }, 'Kind of change'),
       h('div.choice', {}, Object.entries(KINDS).map(([name, { title }]) => h('label', {}, h('input', { type: 'radio', name: 'kind', value: name, checked: name === kind, onchange: () => { kind = name; render(); } }), h('span', {}, title))))),
     h('p.quiet', {}, says),

@@ -1,6 +1,7 @@
 // The view of one key: its versions, what can be done with them, and its replicas.
 
 import { Failure, askJson, objectPath } from './api.js';
+import { lacks, scopesIn } from './cluster.js';
 import { confirm } from './dialog.js';
 import { h, note, put } from './dom.js';
 import { Editor } from './editor.js';
@@ -37,6 +38,7 @@ const settled = (promise) => promise.catch((error) => {
 function outcomeNote(done, { count }) {
   if (done === 'deleted') return count === 0 ? note('ok', 'Deleted.') : note('warn', 'The version you saw was deleted. This version was written concurrently, and remains.');
   if (count === 0) return note('warn', 'Saved, but it has expired or was deleted since.');
+  if (done === 'merged') return note('ok', 'Saved. The result includes the changes of the other client.');
   return count > 1 ? note('warn', 'Saved. Another client wrote the key concurrently, and its version is kept as a sibling.') : note('ok', 'Saved.');
 }
 
@@ -46,12 +48,13 @@ export class ObjectView {
   #versions = h('section.card', { 'aria-labelledby': 'versions-title' });
   #editor = h('div');
   #raw = false;
+  #scopes = [];
 
   constructor(bucket, key) {
     Object.assign(this, { bucket, key });
   }
 
-  // Reads the key and shows it. `done`: 'saved' or 'deleted', after a write.
+  // Reads the key and shows it. `done`: 'saved', 'merged' or 'deleted', after a write.
   async load(done) {
     const { bucket, key, element } = this;
     if (key === '.' || key === '..') {
@@ -61,10 +64,16 @@ export class ObjectView {
     const hadFocus = element.contains(document.activeElement);
     element.replaceChildren(h('p.quiet', {}, 'Asking …'));
     await seen();
+    this.#scopes = await scopesIn(bucket);
+    if (lacks(this.#scopes, 'read')) {
+      element.replaceChildren(note(done ? 'ok' : '', done && 'Saved. ', "Showing the value needs an API key with the scope 'read'."));
+      return;
+    }
+    const mayExplain = this.#scopes.includes('admin');
     // The explanation comes first: the read would repair the replicas that it is to show.
     const [place, explained] = await Promise.all([
       settled(askJson(`v1/ring/preference?bucket=${encodeURIComponent(bucket)}&key=${encode(key)}`)),
-      settled(askJson(`${objectPath(bucket, key)}?explain=true&${PATIENCE}`)),
+      mayExplain ? settled(askJson(`${objectPath(bucket, key)}?explain=true&${PATIENCE}`)) : null,
     ]);
     const found = await settled(read(bucket, key));
     const failed = found instanceof Error;
@@ -76,15 +85,14 @@ export class ObjectView {
       this.#versions.hidden = false;
       this.#draw();
     }
-    const replicas = place instanceof Error ? '' : placement(place, explained instanceof Error ? null : explained);
+    const replicas = place instanceof Error ? '' : placement(place, explained instanceof Error ? null : explained, mayExplain);
     element.replaceChildren(this.#message, ...(failed ? [] : [this.#versions, this.#editor]), replicas);
     if (done || (failed && hadFocus)) this.#message.focus();
     else if (hadFocus) this.#versions.querySelector('.buttons > button').focus();
   }
 
   #fail(words, error, again) {
-    const remedy = error.wantsKey ? h('button', { type: 'button', 'data-act': 'key' }, 'Use another key')
-      : error instanceof Conflict || error.status === 409 ? button('Reload', () => this.load()) : button('Try again', again);
+    const remedy = error.wantsKey ? h('button', { type: 'button', 'data-act': 'key' }, 'Use another key') : again && button('Try again', again);
     this.#message.replaceChildren(h('div.note.bad', {}, h('p', {}, words), remedy));
   }
 
@@ -112,7 +120,7 @@ export class ObjectView {
   // Not unseen versions, and no counter, set, register or map: a put would make it a plain value.
   get #canMerge() {
     const { count, versions } = this.found;
-    return count === versions.length && count <= SHOWN_SIBLINGS_MAX && versions.every((version) => !version.type);
+    return this.#scopes.includes('write') && count === versions.length && count <= SHOWN_SIBLINGS_MAX && versions.every((version) => !version.type);
   }
 
   #downloadButton(version) {
@@ -122,6 +130,7 @@ export class ObjectView {
   #actions() {
     const { count, versions: [latest] } = this.found;
     const only = count === 1 && latest;
+    const mayWrite = this.#scopes.includes('write');
     const form = (raw, text) => h('button', {
       type: 'button', 'aria-pressed': String(this.#raw === raw),
       onclick: () => {
@@ -134,16 +143,16 @@ export class ObjectView {
       only && isIndented(only) && h('div.choice', { role: 'group', 'aria-label': 'JSON format' }, form(false, 'Indented'), form(true, 'Raw')),
       button('Reload', () => this.load(), 'plain'),
       only && this.#downloadButton(only),
-      count > 0 && button('Delete …', () => this.#delete(), 'plain'),
-      only && button('Edit', () => this.#edit(only), 'main'),
+      count > 0 && this.#scopes.includes('delete') && button('Delete …', () => this.#delete(), 'plain'),
+      only && mayWrite && button('Edit', () => this.#edit(only), 'main'),
       count > 1 && this.#canMerge && button('Merge', () => this.#edit(latest), 'main'),
-      count === 0 && textOf(this.key) !== null && h('a.button.main', { href: address(this.bucket, { create: this.key }) }, 'Create it'),
+      count === 0 && mayWrite && textOf(this.key) !== null && h('a.button.main', { href: address(this.bucket, { create: this.key }) }, 'Create it'),
     ];
   }
 
   #edit(version) {
     const { found } = this;
-    const editor = new Editor({ found, version, ondone: () => this.load('saved'), oncancel: () => this.load() });
+    const editor = new Editor({ found, version, ondone: ({ merges }) => this.load(merges ? 'merged' : 'saved'), oncancel: () => this.load() });
     this.#message.replaceChildren();
     this.#editor.replaceChildren(editor.form);
     // Siblings stay in view, to take from.
@@ -165,7 +174,8 @@ export class ObjectView {
       try {
         await writer.delete(rule);
       } catch (error) {
-        return this.#fail(refusalWords(error), error, attempt);
+        const isOutdated = error instanceof Conflict || error.status === 409;
+        return this.#fail(`${refusalWords(error, 'deleted')}${isOutdated ? ' Reload to see it as it is now.' : ''}`, error, isOutdated ? null : attempt);
       }
       return this.load('deleted');
     };

@@ -1,18 +1,33 @@
 // Polled data sources, each with an interval and a timeout. Polling pauses while the page is hidden, and the
 // last response is kept with its age.
 
-import { Failure, ask, askJson, clusterNow, jsonOf } from './api.js';
+import { Failure, LIMITED_MAX, ask, clusterNow, delay, jsonOf, limit } from './api.js';
 
 // Longest pause after a failure, so that a recovery shows within seconds.
 const RETRY_MS = 2000;
 
-// An API key with a rate limit gets some refusals. They are reported only if this many come in a row.
-const LIMITED_MAX = 5;
+// For this long after a rate limit has refused a request, the sources take turns, with this pause between them.
+const SLOWED_MS = 60_000;
+const TURN_MS = 1000;
 
 // Polling interval of an idle source.
 const IDLE_MS = 60_000;
 
 export const changes = new EventTarget();
+
+export const isSlowed = () => Date.now() - limit.refusedAt < SLOWED_MS;
+
+let queue = Promise.resolve();
+
+// Waits until the rate limit allows a poll. An urgent one does not wait for the other sources.
+async function waitForTurn(isUrgent) {
+  if (!isUrgent) {
+    const before = queue;
+    queue = before.then(() => waitForTurn(true)).then(() => isSlowed() && delay(TURN_MS));
+    await before;
+  }
+  while (Date.now() < limit.until) await delay(limit.until - Date.now());
+}
 
 export class Source {
   // `wanted()`: the current page needs the source. `tagged`: uses ETags to skip unchanged responses. `idle()`: the
@@ -65,7 +80,10 @@ export class Source {
 
   async #ask(turn) {
     try {
-      const data = this.tagged ? await this.#askTagged() : await askJson(this.path);
+      await waitForTurn(this.name === 'health');
+      const response = await ask(this.path, { isPoll: true, headers: this.data?.etag ? { 'If-None-Match': this.data.etag } : {} });
+      const data = response.status === 304 ? this.data : await jsonOf(response);
+      if (this.tagged) data.etag ??= response.headers.get('ETag');
       if (turn !== this.turn) return;
       Object.assign(this, { data, at: clusterNow(), error: null, failures: 0 });
     } catch (error) {
@@ -75,12 +93,6 @@ export class Source {
       this.failures += 1;
       if (error.status !== 429 || this.failures >= LIMITED_MAX) this.error = error;
     }
-  }
-
-  async #askTagged() {
-    const response = await ask(this.path, { headers: this.data?.etag ? { 'If-None-Match': this.data.etag } : {} });
-    if (response.status === 304) return this.data;
-    return { ...await jsonOf(response), etag: response.headers.get('ETag') };
   }
 
   #plan(pause = this.#pause()) {

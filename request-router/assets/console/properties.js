@@ -62,7 +62,7 @@ function consequences(before, { n, conflicts, ttl_s: ttl, touch_interval_s: inte
     interval && interval !== '0' && 'A renewed value can expire early by this time, or by a tenth of its time to live if that is less.',
     feed && before.feed_s !== '0' && 'The cursors of all consumers of the feed expire.',
     durability === 'buffered' && 'A power failure can lose acknowledged writes.',
-    regions === 'none' && 'Objects are no longer replicated to or from other regions.',
+    regions === 'none' && 'Objects are no longer replicated to or from other regions, and what those already have stays there. Deletes do not wait for other regions, so replicating the bucket again can bring deleted objects back.',
     regions === 'all' && 'If this bucket was replicated before, deleted objects can come back.',
   ].filter(Boolean);
 }
@@ -75,8 +75,9 @@ async function save(bucket, { force, ...edited }) {
 function trouble(error) {
   if (!(error instanceof Failure)) console.error(error);
   const isRefused = (error.status >= 400 && error.status < 500) || error.problem?.outcome === 'not_applied';
+  const reason = error.message.replace('force=true (--force in the CLI)', 'select "Save without a majority" below');
   return [
-    note('bad', `${isRefused ? 'Nothing is changed' : 'Not confirmed'}: ${error.message}.`),
+    note('bad', `${isRefused ? 'Not saved' : 'Not confirmed'}: ${reason}.`),
     error.code === 'quorum_unavailable' && h('label.check', {}, h('input', { type: 'checkbox', name: 'force' }), h('span', {}, 'Save without a majority')),
   ];
 }
@@ -103,6 +104,7 @@ async function edit(bucket) {
       return await save(bucket, edits(element));
     } catch (error) {
       put(notes, trouble(error));
+      element.querySelector('.buttons').scrollIntoView({ block: 'nearest' });
       return null;
     }
   };

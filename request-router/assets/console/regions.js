@@ -1,7 +1,7 @@
-// Other regions: replication lag, forgetting a region, and region-local buckets.
+// Other regions: replication lag, and forgetting a region.
 
 import { Failure, ask } from './api.js';
-import { atHome, isAdmin, isForgotten, regions, sources } from './cluster.js';
+import { isAdmin, isForgotten, regions, sources } from './cluster.js';
 import { confirm } from './dialog.js';
 import { h, note, state, table } from './dom.js';
 import { ago, duration, listed, number } from './format.js';
@@ -11,26 +11,11 @@ const COLUMNS = [
   { head: 'Last in sync', num: true }, { head: 'Tombstones kept', num: true }, { head: 'Action', label: '', num: true, shown: isAdmin },
 ];
 
-// How the last action ended, and the address of the page on which it was taken.
+// How the last attempt to forget a region ended, until another address is opened.
 let outcome = null;
 addEventListener('hashchange', () => { outcome = null; });
 
-export const outcomeNote = () => outcome?.place === location.hash && note(outcome.kind, outcome.words);
-
-// Sends a change, shows the result, and refreshes.
-async function act(path, options, done) {
-  const place = location.hash;
-  try {
-    const response = await ask(path, options);
-    const { warnings = [] } = response.status === 200 ? await response.json() : {};
-    outcome = { place, kind: warnings.length > 0 ? 'warn' : 'ok', words: [done, ...warnings.map((warning) => `Warning: ${warning}.`)].join(' ') };
-  } catch (error) {
-    if (!(error instanceof Failure)) console.error(error);
-    const words = error.wantsKey ? `Nothing is changed: ${error.message}. Use another key.` : `Not confirmed: ${error.message}.`;
-    outcome = { place, kind: 'bad', words };
-  }
-  for (const name of ['ring', 'regions', 'buckets']) sources[name].now();
-}
+export const outcomeNote = () => outcome && note(outcome.kind, outcome.words);
 
 // One sentence for each third region that only one end of the link is linked with.
 function mismatchedLinks({ region, mismatched_links: links = {} }) {
@@ -84,31 +69,13 @@ async function forget(region) {
     h('p.quiet.small', {}, 'Forget it in every remaining region.'),
   ];
   if (!(await confirm(`Forget ${region}?`, content, 'Forget', 'danger'))) return;
-  await act(`v1/regions/${encodeURIComponent(region)}`, { method: 'DELETE' }, `${region} is forgotten.`);
-}
-
-// The button that makes a bucket region-local or replicated. Hidden if there are no other regions.
-export function homeButton(bucket) {
-  const home = atHome(bucket);
-  return sources.ring.data && (home || regions().length > 0)
-    && h('button.plain', { type: 'button', 'data-key': bucket, onclick: () => (home ? share(bucket) : keep(bucket)) }, home ? 'Replicate to all regions …' : 'Make region-local …');
-}
-
-const choose = (bucket, choice, done) => act(`v1/buckets/${encodeURIComponent(bucket)}/regions`, { method: 'PUT', json: { regions: choice } }, done);
-
-async function keep(bucket) {
-  const content = [
-    h('p', {}, 'Its objects stay in this region, and writes from other regions are refused. Data already replicated stays in those regions.'),
-    h('p', {}, 'Choose this before the first write. Linked regions adopt the choice once all are finalized.'),
-    note('warn', 'Deletes will not wait for other regions, so replicating the bucket again can bring deleted objects back.'),
-  ];
-  if (await confirm(`Make ${bucket} region-local?`, content, 'Make region-local')) await choose(bucket, 'none', `${bucket} is region-local.`);
-}
-
-async function share(bucket) {
-  const content = [
-    h('p', {}, 'Its objects are replicated to and from all regions.'),
-    note('warn', 'Deletes in this bucket did not wait for other regions. If it was replicated before, this can bring deleted objects back.'),
-  ];
-  if (await confirm(`Replicate ${bucket} to all regions?`, content, 'Replicate', 'danger')) await choose(bucket, 'all', `${bucket} is replicated to all regions.`);
+  try {
+    const response = await ask(`v1/regions/${encodeURIComponent(region)}`, { method: 'DELETE' });
+    const { warnings = [] } = response.status === 200 ? await response.json() : {};
+    outcome = { kind: warnings.length > 0 ? 'warn' : 'ok', words: [`${region} is forgotten.`, ...warnings.map((warning) => `Warning: ${warning}.`)].join(' ') };
+  } catch (error) {
+    if (!(error instanceof Failure)) console.error(error);
+    outcome = { kind: 'bad', words: error.wantsKey ? `Not forgotten: ${error.message}. Use another key.` : `Not confirmed: ${error.message}.` };
+  }
+  for (const name of ['ring', 'regions']) sources[name].now();
 }

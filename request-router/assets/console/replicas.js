@@ -12,7 +12,8 @@ function isReachable(entry, replica, byId) {
   return byId.get(entry.node)?.reachable ?? entry.reachable;
 }
 
-export function placement(place, found) {
+// `found` is the explained read, or null. `mayExplain`: the API key allows one.
+export function placement(place, found, mayExplain) {
   const { byId } = nodes();
   const replicas = new Map((found?.replicas ?? []).map((replica) => [replica.node, replica]));
   // A fallback has only the writes since the outage, and is never repaired.
@@ -34,7 +35,7 @@ export function placement(place, found) {
         isReachable(entry, replica, byId) ? state('ok', 'reachable') : state('warn', 'unreachable'),
         entry.holder ? 'complete' : h('span.quiet', {}, entry.role === 'primary' ? 'pending' : 'no'),
         replica ? state(...(RESULTS[replica.result] ?? ['warn', replica.result])) : h('span.quiet', {}, 'not queried'),
-        h('span.dots', {}, (replica?.siblings ?? []).map((dot) => h('code.dot', { title: `written as ${dot}`, class: `dot-${dots.indexOf(dot) % 6}` }, letter(dots.indexOf(dot))))),
+        h('span.dots', {}, (replica?.siblings ?? []).map((dot) => h('code.dot', { title: `written as ${dot}`, style: { '--hue': 155 + ((45 + 67 * dots.indexOf(dot)) % 160) } }, letter(dots.indexOf(dot))))),
         replica?.digest ? h('code', { title: replica.digest }, replica.digest.slice(0, 8)) : '–',
       ],
     };
@@ -49,6 +50,7 @@ export function placement(place, found) {
       columns: [{ head: '#', label: 'Position', num: true }, { head: 'Node' }, { head: 'Zone', shown: hasZones }, { head: 'Role' }, { head: 'Reachable' }, { head: 'Partition' }, { head: 'Replica' }, { head: 'Versions' }, { head: 'Digest' }],
       rows,
     }),
+    !mayExplain && h('p.quiet.small', {}, "Querying the replicas needs an API key with the scope 'admin'."),
     listed.length < place.list.length && h('p.quiet.small', {}, `and ${plural(place.list.length - listed.length, 'further fallback')}.`),
     found && h('p.quiet.small', {}, `Coordinated by ${nameOf(found.routing.coordinator, byId)} (${found.routing.reason.replaceAll('_', ' ')}); ${plural(found.evidence.acks, 'reply', 'replies')}, ${number(found.evidence.asked)} needed; ${number(found.evidence.primaries)} of ${plural(found.evidence.n, 'primary', 'primaries')}.`));
 }

@@ -6,6 +6,7 @@ import { NAMES, lacksAdmin, login, nodes, sources } from './cluster.js';
 import { h, put, state } from './dom.js';
 import { gone } from './membership.js';
 import { ago, duration, number, plural } from './format.js';
+import { isSlowed } from './poll.js';
 
 const STATES = { healthy: ['ok', 'Healthy'], degraded: ['warn', 'Degraded'], unavailable: ['bad', 'Unavailable'] };
 
@@ -14,16 +15,18 @@ const tile = (label, value, below, kind = '') =>
 
 const of = (part, whole) => [number(part), h('span.of', {}, ` of ${number(whole)}`)];
 
+const isOutdated = () => sources.health.at !== null && (sources.health.error !== null || sources.health.stale);
+
 function tiles() {
   const { health, equal, cluster } = sources;
   const now = health.data;
-  const [kind, word] = STATES[now?.status] ?? ['none', '–'];
-  const brief = !now ? 'not known yet' : now.request_failures ? 'requests fail' : 'enough hosts';
+  const [kind, word] = isOutdated() ? ['none', 'Unknown'] : STATES[now?.status] ?? ['none', '–'];
+  const brief = !now ? 'not known yet' : isOutdated() ? `was ${now.status}` : now.request_failures ? 'requests fail' : 'enough hosts';
   const lag = equal.data?.lag_ms;
   const behind = equal.data?.partitions_behind ?? 0;
   const staged = cluster.data?.staged ?? 0;
   return h('dl', {},
-    tile('Status', state(kind, word), staged ? h('a', { href: '#membership' }, `${plural(staged, 'change')} staged`) : brief, kind),
+    tile('Status', state(kind, word), [brief, staged > 0 && [', ', h('a', { href: '#membership' }, `${plural(staged, 'change')} staged`)]], kind),
     reachable(now),
     tile('Partitions complete', now ? of(now.partitions_all_ok, now.partitions) : '–', now ? `${number(now.partitions_quorum_ok)} with a quorum` : null, now && now.partitions_quorum_ok < now.partitions ? 'bad' : ''),
     tile('Pending transfers', number(now?.pending_moves), now?.pending_moves ? h('a', { href: '#movement' }, 'view transfers') : now && 'nothing to copy'),
@@ -75,8 +78,8 @@ function freshness(failing) {
   if (document.hidden) return state('none', 'paused');
   const { health } = sources;
   if (health.at === null) return failing.length > 0 ? state('bad', 'no response') : state('wait', 'asking');
-  const age = clusterNow() - health.at;
-  if (health.error || health.stale) return state('bad', `stale: ${duration(age)} old`);
+  if (isSlowed() && failing.length === 0) return state('wait', 'slowed by a rate limit');
+  if (isOutdated()) return state('bad', `stale: ${duration(clusterNow() - health.at)} old`);
   const late = failing[0] ?? Object.values(sources).find((source) => source.stale);
   return late ? state('warn', `live, but ${NAMES[late.name]}`) : state('ok', 'live');
 }
@@ -107,9 +110,9 @@ export function showStatus() {
   put(document.getElementById('alarms'), alarms(failing), failing.includes(sources.health) ? [] : [causeList(), upgradeNote()]);
   put(document.getElementById('freshness'), freshness(failing));
   const { health, cluster, ring } = sources;
-  document.body.classList.toggle('stale', Boolean(health.at && (health.error || health.stale)));
+  document.body.classList.toggle('stale', isOutdated());
   const id = cluster.data?.cluster ?? ring.data?.cluster;
   if (id) put(document.getElementById('cluster-name'), h('span', { title: `cluster ${id}` }, `${id.slice(0, 8)}… · ring ${(ring.data ?? cluster.data).version.split('-')[0]}`));
-  const word = STATES[health.data?.status]?.[1];
+  const word = isOutdated() ? 'Unknown' : STATES[health.data?.status]?.[1];
   document.title = word && word !== 'Healthy' ? `${word} – Atoll` : 'Atoll';
 }

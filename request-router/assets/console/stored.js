@@ -2,6 +2,7 @@
 
 import { Failure, ask, askJson, objectPath } from './api.js';
 import { fieldTypesOf } from './changes.js';
+import { lacks, scopesIn } from './cluster.js';
 import { treeOf } from './json.js';
 
 const META = 'x-atoll-meta-';
@@ -51,7 +52,7 @@ export async function read(bucket, key, confirmsAbsence = false) {
   const { headers, status } = response;
   const found = {
     bucket, key, versions: [], count: Number(headers.get('X-Atoll-Siblings')), deleted: headers.has('X-Atoll-Deleted'),
-    context: headers.get('X-Atoll-Context'), etag: headers.get('ETag')?.replace(/^W\//, ''),
+    context: headers.get('X-Atoll-Context'), etag: headers.get('ETag')?.replace(/^W\//, ''), hasCustomExpiry: headers.has('X-Atoll-Custom-Expiry'),
   };
   try {
     if (status === 404 || Number(headers.get('Content-Length')) > READ_BYTES_MAX) await response.body.cancel();
@@ -88,6 +89,8 @@ export class Conflict extends RangeError {
 export class Writer {
   // Whether a change of a CRDT is sent although others have changed it too.
   merges = false;
+  // Whether a new object is stored although its key may exist.
+  isUnchecked = false;
   // The write that may have been applied: its `edit` as text, and its `requests`. A retry repeats them.
   #sent = null;
 
@@ -102,7 +105,7 @@ export class Writer {
       const now = await this.#reread(Object.keys(edited));
       const { contentType, meta } = { ...now.versions[index], ...edited };
       const headers = { ...basedOn(now), ...(contentType && { 'Content-Type': contentType }), ...Object.fromEntries(meta.map(([name, value]) => [META + name, value])) };
-      const kept = now.count > 0 ? { expiry: expiryOf(now) ?? 'never' } : {};
+      const kept = now.count > 0 ? { expiry: expiryOf(now) ?? 'never', ...(expiryOf(now) && !now.hasCustomExpiry && { sliding: true }) } : {};
       const query = ttl === 'keep' ? kept : ttl === 'never' ? { expiry: ttl } : { ttl_s: ttl };
       return [{ method: 'PUT', query, headers, body: bytes }];
     });
@@ -132,6 +135,8 @@ export class Writer {
   // The read that a write builds on. Throws a Conflict if the content, or one of these `fields`, is not what was seen.
   async #reread(fields) {
     const { found } = this;
+    if (this.isUnchecked) return { ...found, isUnchecked: true };
+    if (found.count === 0 && lacks(await scopesIn(found.bucket), 'read')) throw new Failure("without the scope 'read', this API key cannot check whether the key exists", { code: 'absence_unconfirmed' });
     const now = await read(found.bucket, found.key, found.count > 0);
     const content = ({ count, versions }) => JSON.stringify([count, versions.map((one) => [one.type, one.text ?? [...one.bytes], fields.map((name) => one[name])])]);
     const canMerge = now.count === 1 && Boolean(now.versions[0]?.type) && now.versions[0].type === found.versions[0]?.type;
@@ -169,11 +174,11 @@ export class Writer {
 }
 
 // The headers of a write that succeeds only while the key is as in this read.
-const basedOn = ({ count, etag, context }) => ({
-  ...(count > 0 ? { 'If-Match': etag } : { 'If-None-Match': '*' }), ...(context && { 'X-Atoll-Context': context }),
+const basedOn = ({ count, etag, context, isUnchecked }) => ({
+  ...(count > 0 ? { 'If-Match': etag } : !isUnchecked && { 'If-None-Match': '*' }), ...(context && { 'X-Atoll-Context': context }),
 });
 
 // The error message for a failed write.
-export const refusalWords = (error) => (error.uncertain
+export const refusalWords = (error, done = 'saved') => (error.uncertain
   ? `The write may have been applied: ${error.message}. Retry it unchanged: it is applied only once.`
-  : `Nothing is changed: ${error.message}.`);
+  : `Not ${done}: ${error.message}.`);
