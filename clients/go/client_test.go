@@ -172,6 +172,27 @@ func TestUpdateMergesAgainUnlessItsWriteMayHaveBeenApplied(t *testing.T) {
 	equal(t, merges, 2)
 }
 
+func TestUpdateNoticesAWriteThatEqualsWhatItsMergeMadeInPlace(t *testing.T) {
+	b := connect(t, Config{Endpoints: serve(t, func(number int32, w http.ResponseWriter, r *http.Request) {
+		w.Header().Set(headerReconciliation, "lww")
+		if r.Method == http.MethodGet {
+			value := byte(min(number, 2))
+			w.Header().Set("Etag", `"`+string('0'+value)+`"`)
+			w.Write([]byte{value})
+		} else if r.Header.Get("If-Match") != `"2"` {
+			refuse(w, 412, ErrPreconditionFailed)
+		}
+	})}).Bucket("b")
+	var last byte
+	_, err := b.Update(t.Context(), "k", func(siblings []Version) (any, error) {
+		siblings[0].Value[0]++
+		last = siblings[0].Value[0]
+		return siblings[0].Value, nil
+	})
+	equal(t, err, nil)
+	equal(t, last, 3)
+}
+
 func TestLargeBatchStopsAtItsFirstFailedRequest(t *testing.T) {
 	t.Parallel()
 	client, value := connect(t, Config{Endpoints: []string{refusingEndpoint(t)}}), make([]byte, maxBatchBytes*2/5)

@@ -27,6 +27,8 @@ const (
 	maxRounds = 4
 	// Merges per update. A key that still conflicts has too many writers for another to help.
 	maxUpdateRounds = 5
+	// Writes that one update repeats without a new merge, because only the ETag has changed, as it does in a touch.
+	maxUpdateResends = 20
 )
 
 // The retry budget. In the long run, retries add a fifth to the load of an overloaded cluster.

@@ -174,7 +174,7 @@ func checkHeader(header http.Header) *Error {
 		if !headerName.MatchString(name) {
 			return invalid("%q is not a valid header name", name)
 		}
-		if value := values[0]; value != strings.TrimSpace(value) || strings.ContainsFunc(value, func(c rune) bool { return c < ' ' || c > '~' }) {
+		if value := values[0]; value != strings.TrimSpace(value) || strings.ContainsFunc(value, func(c rune) bool { return c < ' ' && c != '\t' || c > '~' }) {
 			return invalid("%s must be printable ASCII, without leading or trailing spaces", name)
 		}
 	}

@@ -1,13 +1,17 @@
 package atoll
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 )
 
 // MergeFunc turns zero or more siblings into a value as for [Bucket.Put], or into an [UpdateAction].
@@ -23,7 +27,7 @@ const (
 )
 
 // Update reads a key, and replaces its siblings with the result of merge. That runs again after a conflict, and in
-// a last-write-wins bucket if the key has changed since the read. An error of merge is returned unchanged.
+// a last-write-wins bucket if the value has changed since the read. An error of merge is returned unchanged.
 //
 // Without [WithTTL] the expiry is kept, and one that came from the bucket's TTL is renewed. Without [WithMeta],
 // the metadata of the newest sibling is kept. Without [WithContentType], so is that sibling's content type,
@@ -37,30 +41,24 @@ func (b *Bucket) Update(ctx context.Context, key string, merge MergeFunc, option
 	if err := newRequest(forUpdate, "", "", options).err; err != nil {
 		return WriteResult{}, err
 	}
-	var basis Object
+	u := updater{bucket: b, key: key, options: options}
 	for round := 1; ; round++ {
-		read, err := b.readForUpdate(ctx, key, optionsFor(forGet, options))
+		read, err := u.read(ctx)
 		if err != nil {
 			return WriteResult{}, err
 		}
 		if slices.ContainsFunc(read.Siblings, func(v Version) bool { return v.Type != "" }) {
 			return WriteResult{}, newError(ErrWrongType, "Update would replace a CRDT with a plain value: use Change")
 		}
-		// If the value was deleted between two rounds, the write keeps the earlier context, so that a session bucket refuses it.
-		if read.Exists() || !basis.Exists() || !read.isLWW {
-			basis = read.Object
-		}
 		value, err := merge(slices.Clone(read.Siblings))
 		if err != nil {
 			return WriteResult{}, err
 		}
-		result, err := b.replace(ctx, key, read, value, slices.Concat(options, []Option{WithCausalContext(basis.Context)}))
-		if failed := new(Error); errors.As(err, &failed) {
-			failed.Retryable, failed.IdempotencyKey = failed.Retryable && failed.Outcome == NotApplied, ""
+		if value == KeepValue || value == DeleteValue && !read.Exists() {
+			return WriteResult{Context: read.Context, ETag: read.ETag, SiblingCount: len(read.Siblings)}, nil
 		}
-		isConflict := errors.Is(err, ErrConflict) || errors.Is(err, ErrTooManySiblings) || errors.Is(err, ErrPreconditionFailed)
-		// After an unknown outcome, another round could apply merge twice.
-		if !isConflict || errors.Is(err, ErrOutcomeUnknown) || round == maxUpdateRounds {
+		result, needsMerge, err := u.store(ctx, read, value)
+		if !needsMerge || round == maxUpdateRounds {
 			return result, err
 		}
 		if err := b.client.sleep(ctx, backoff(round)); err != nil {
@@ -76,29 +74,88 @@ type updateRead struct {
 	customExpiry string
 	// isLWW is true if a write without a condition would replace a newer value.
 	isLWW bool
+	// content is a copy of the siblings, because a merge may alter them in place.
+	content []Version
 }
 
 func parseUpdateRead(reply response) (updateRead, error) {
 	object, err := parseRead(reply)
-	return updateRead{object, reply.header.Get(headerCustomExpiry), reply.header.Get(headerReconciliation) == "lww"}, err
+	content := slices.Clone(object.Siblings)
+	for i, version := range content {
+		content[i].Value = bytes.Clone(version.Value)
+		content[i].Meta = maps.Clone(version.Meta)
+	}
+	return updateRead{object, reply.header.Get(headerCustomExpiry), reply.header.Get(headerReconciliation) == "lww", content}, err
 }
 
-func (b *Bucket) readForUpdate(ctx context.Context, key string, options []Option) (updateRead, error) {
-	read, err := send(ctx, b.client, objectRequest(forGet, http.MethodGet, b.name, key, options), parseUpdateRead)
+// hasSameContent compares all that a touch leaves unchanged.
+func hasSameContent(a, b Version) bool {
+	return bytes.Equal(a.Value, b.Value) && a.Type == b.Type && a.ContentType == b.ContentType && maps.Equal(a.Meta, b.Meta)
+}
+
+// updater makes the reads and writes of one update.
+type updater struct {
+	bucket  *Bucket
+	key     string
+	options []Option
+	// basis is the read whose context a write has.
+	basis   Object
+	resends int
+}
+
+func (u *updater) read(ctx context.Context) (updateRead, error) {
+	get := objectRequest(forGet, http.MethodGet, u.bucket.name, u.key, optionsFor(forGet, u.options))
+	read, err := send(ctx, u.bucket.client, get, parseUpdateRead)
 	return read, err.orNil()
 }
 
-func (b *Bucket) replace(ctx context.Context, key string, read updateRead, value any, options []Option) (WriteResult, error) {
-	if read.isLWW {
+// store writes the result of one merge, and repeats that while the value is unchanged.
+func (u *updater) store(ctx context.Context, merged updateRead, value any) (result WriteResult, needsMerge bool, err error) {
+	read := merged
+	isGuarded := merged.isLWW
+	description := keepDescription(merged.Object, value)
+	for {
+		result, err = u.write(ctx, read, value, description, isGuarded)
+		if failed := new(Error); errors.As(err, &failed) {
+			failed.Retryable, failed.IdempotencyKey = failed.Retryable && failed.Outcome == NotApplied, ""
+		}
+		// After an unknown outcome, another write could apply the merge twice.
+		if errors.Is(err, ErrOutcomeUnknown) {
+			return result, false, err
+		}
+		// The cluster checks a condition with the bucket's quorums, which may be higher than the caller's.
+		isUnchecked := errors.Is(err, ErrQuorumUnavailable) || errors.Is(err, ErrAbsenceUnconfirmed)
+		if !isGuarded || !isUnchecked && !errors.Is(err, ErrPreconditionFailed) {
+			return result, errors.Is(err, ErrConflict) || errors.Is(err, ErrTooManySiblings), err
+		}
+		next, readErr := u.read(ctx)
+		switch {
+		case readErr != nil:
+			return result, false, readErr
+		case isUnchecked && next.ETag == read.ETag:
+			isGuarded = false
+		case u.resends < maxUpdateResends && slices.EqualFunc(next.content, merged.content, hasSameContent):
+			u.resends++
+		default:
+			return result, true, err
+		}
+		read = next
+	}
+}
+
+func (u *updater) write(ctx context.Context, read updateRead, value any, description Option, isGuarded bool) (WriteResult, error) {
+	// If the value was deleted between two rounds, the write keeps the earlier context, so that a session bucket refuses it.
+	if read.Exists() || !u.basis.Exists() || !read.isLWW {
+		u.basis = read.Object
+	}
+	options := slices.Concat(u.options, []Option{WithCausalContext(u.basis.Context)})
+	if isGuarded {
 		options = append(options, IfMatch(read.ETag))
 	}
-	switch {
-	case value == KeepValue, value == DeleteValue && !read.Exists():
-		return WriteResult{Context: read.Context, ETag: read.ETag, SiblingCount: len(read.Siblings)}, nil
-	case value == DeleteValue:
-		return b.Delete(ctx, key, optionsFor(forDelete, options)...)
+	if value == DeleteValue {
+		return u.bucket.Delete(ctx, u.key, optionsFor(forDelete, options)...)
 	}
-	return b.Put(ctx, key, value, append(optionsFor(forPut, options), keepExpiry(read), keepDescription(read.Object, value))...)
+	return u.bucket.Put(ctx, u.key, value, append(optionsFor(forPut, options), keepExpiry(read), description)...)
 }
 
 // keepExpiry makes a put keep the expiry of a read. Unlike the parameter, the header yields to the bucket's TTL,
@@ -123,7 +180,7 @@ func keepDescription(read Object, value any) Option {
 			WithMeta(newest.Meta).apply(r)
 		}
 		if fitsContentType(value, newest.ContentType) {
-			WithContentType(cmp.Or(r.header.Get("Content-Type"), newest.ContentType)).apply(r)
+			WithContentType(cmp.Or(r.header.Get("Content-Type"), withCharsetOf(value, newest.ContentType))).apply(r)
 		}
 	}}
 }
@@ -140,6 +197,24 @@ func fitsContentType(value any, contentType string) bool {
 		return !isJSON || json.Valid([]byte(value))
 	}
 	return isJSON
+}
+
+var charsetParameter = regexp.MustCompile(`(?i);\s*charset=("[^"]*"|[^;"]*)`)
+
+// withCharsetOf corrects the charset of a kept content type, because text and JSON are stored as UTF-8.
+// A string that is not UTF-8 counts as bytes.
+func withCharsetOf(value any, contentType string) string {
+	_, isBytes := value.([]byte)
+	if text, _ := value.(string); isBytes || !utf8.ValidString(text) {
+		return contentType
+	}
+	return charsetParameter.ReplaceAllStringFunc(contentType, func(parameter string) string {
+		name, charset, _ := strings.Cut(parameter, "=")
+		if strings.EqualFold(strings.Trim(charset, `" `), "utf-8") {
+			return parameter
+		}
+		return name + "=utf-8"
+	})
 }
 
 func optionsFor(kind callKind, options []Option) []Option {

@@ -17,7 +17,8 @@ ACTION is `put` (the text `mine`), `delete`, `touch` (a TTL of 60 seconds), or a
 
 The merge function of `update` sorts the texts of the siblings, adds `mine`, and joins them with `+`. RESULT says what it returns: that
 `text`, its `bytes`, or the `json` of `{"text": TEXT}`. With `delete`, it keeps the key if a sibling is `theirs`, and otherwise deletes it.
-OPTION is `meta` (the metadata `editor: me`), `no_meta` (empty metadata) or `type` (the content type `text/csv`).
+OPTION is `meta` (the metadata `editor: me`), `no_meta` (empty metadata), `type` (the content type `text/csv`) or `one` (`r` and `w` are 1,
+and so are `pr` and `pw` if the client's `update` has them).
 
 CALL is `put`, `update`, `set` (a register), or `batch_put` or `batch_set` as the only operation of a batch.
 
@@ -33,8 +34,10 @@ import functools
 import importlib
 import json
 import os
+import re
 import subprocess
 from collections.abc import Callable, Iterable, Iterator
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import NamedTuple
 
@@ -43,7 +46,7 @@ import pytest
 from tests.examples.driver import Driver
 from tests.examples.relay import LostRequest, Relay
 from tests.examples.stories import PATIENT, TIMEOUT_S, unique
-from tests.support.harness import eventually
+from tests.support.harness import Dev, eventually, free_base
 from tests.support.http import Headers, Response, fetch, request
 
 pytestmark = pytest.mark.examples
@@ -102,12 +105,28 @@ Opener = Callable[[str], tuple[Relay, Driver]]
 
 @pytest.fixture(scope="module")
 def cluster(shop_cluster: str, binary: Path) -> str:
-    environment = os.environ | {"ATOLL_ENDPOINT": shop_cluster, "ATOLL_TIMEOUT_MS": "60000"}
+    create_buckets(shop_cluster, binary)
+    return shop_cluster
+
+
+@pytest.fixture(scope="module")
+def last_host(binary: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """The URL of the only host of three that is still running."""
+    port = free_base(3)
+    url = f"http://127.0.0.1:{port}"
+    with Dev(binary, tmp_path_factory.mktemp("last_host") / "data", "--hosts", 3, "--base-port", port) as dev:
+        create_buckets(url, binary)
+        for host in ("2", "3"):
+            subprocess.run([binary, "dev", "stop", host, "--data", dev.data], check=True)
+        yield url
+
+
+def create_buckets(url: str, binary: Path) -> None:
+    environment = os.environ | {"ATOLL_ENDPOINT": url, "ATOLL_TIMEOUT_MS": "60000"}
     for bucket, options in BUCKETS.items():
         subprocess.run([binary, "bucket", "set", bucket, *options], env=environment, check=True)
-    urls = [f"{shop_cluster}/v1/kv/{bucket}/absent" for bucket in BUCKETS]
-    eventually("the router knows the buckets", lambda: all("x-atoll-reconciliation" in request("GET", url).headers for url in urls))
-    return shop_cluster
+    urls = [f"{url}/v1/kv/{bucket}/absent" for bucket in BUCKETS]
+    eventually("the router knows the buckets", lambda: all("x-atoll-reconciliation" in request("GET", absent).headers for absent in urls))
 
 
 @pytest.fixture(scope="module")
@@ -132,6 +151,7 @@ def cases(clients: Iterable[str]) -> list[object]:
 def key_in(request: pytest.FixtureRequest, cluster: str, driver_of: Opener) -> KeyIn:
     relay, driver = driver_of(request.param)
     relay.before_next_write(None)
+    relay.upstream = cluster
     return lambda bucket: Key(cluster, request.param, relay, driver, bucket, unique())
 
 
@@ -247,6 +267,83 @@ def test_update_merges_a_racing_write(key_in: KeyIn, bucket: str) -> None:
     assert key.texts() == []
 
 
+def touch_before_writes(key: Key, count: int) -> None:
+    """Each touch sets another expiry, and the last one sets an hour."""
+
+    def touch() -> None:
+        fetch("PATCH", f"{key.url}&ttl_s={count}h", timeout=TIMEOUT_S)
+        if count > 1:
+            touch_before_writes(key, count - 1)
+
+    key.relay.before_next_write(touch)
+
+
+@pytest.mark.parametrize("bucket", ["profiles", "logins", "codes"])
+def test_update_outlasts_touches(key_in: KeyIn, bucket: str) -> None:
+    for result, texts in [("delete", []), ("text", ["old+mine"])]:
+        key = key_in(bucket)
+        key.put("old", SVG)
+        touch_before_writes(key, 8)
+        assert key.ask("update", result) == "ok", result
+        assert key.texts() == texts
+    assert key.description() == ("image/svg+xml", {"owner": "dana"})
+    expiry = datetime.fromisoformat(key.get().headers["x-atoll-expires-at"])
+    assert expiry <= datetime.now(UTC) + timedelta(hours=1)
+
+
+def test_update_gives_up_after_20_resends_and_5_merges(key_in: KeyIn) -> None:
+    key = key_in("profiles")
+    key.put("old")
+    touch_before_writes(key, 100)
+    key.relay.seen.clear()
+    assert key.ask("update", "text") == "precondition_failed"
+    assert key.texts() == ["old"]
+    assert len(set(re.findall(r"(?im)^idempotency-key: (.*)", "\n".join(key.relay.seen)))) == 25
+
+
+def test_update_notices_a_new_description_of_the_same_bytes(key_in: KeyIn) -> None:
+    for headers, description in [
+        (SVG | {"Content-Type": "text/html"}, ("text/html", {"owner": "dana"})),
+        (SVG | {"X-Atoll-Meta-Owner": "eli"}, ("image/svg+xml", {"owner": "eli"})),
+    ]:
+        key = key_in("profiles")
+        key.put("old", SVG)
+        key.relay.before_next_write(functools.partial(key.put, "old", headers))
+        assert key.ask("update", "text") == "ok"
+        assert key.description() == description
+
+
+@pytest.mark.parametrize("bucket", ["profiles", "logins"])
+@pytest.mark.parametrize("key_in", cases(client for client in CLIENTS if client != "rust"), indirect=True)
+def test_update_needs_only_the_quorums_of_the_caller(key_in: KeyIn, last_host: str, bucket: str) -> None:
+    key = key_in(bucket)._replace(cluster=last_host)
+    key.relay.upstream = last_host
+    put = functools.partial(key.put, query="&w=1&pw=1")
+    read_url = f"{key.url}&r=1&pr=1&notfound_ok=true"
+
+    put("old")
+    if (key.client, bucket) == ("python", "logins"):
+        # Its `update` cannot lower `pr` and `pw`, which are 2 in a session bucket.
+        assert key.ask("update", "text", "one") == "quorum_unavailable"
+        return
+    assert key.ask("update", "text", "one") == "ok"
+    assert request("GET", read_url, timeout=TIMEOUT_S).text == "old+mine"
+
+    key.relay.before_next_write(lambda: put("theirs"))
+    assert key.ask("update", "text", "one") == "ok"
+    assert request("GET", read_url, timeout=TIMEOUT_S).text == "theirs+mine"
+
+    assert key.ask("update", "delete", "one") == "ok"
+    assert request("GET", read_url, timeout=TIMEOUT_S).status == 404
+
+    put("old")
+    context = {"X-Atoll-Context": fetch("GET", read_url, timeout=TIMEOUT_S).headers["x-atoll-context"]}
+    key.relay.before_next_write(lambda: fetch("DELETE", f"{key.url}&w=1&pw=1", None, context, TIMEOUT_S))
+    assert key.ask("update", "text", "one") == ("key_deleted" if bucket == "logins" else "ok")
+    after = request("GET", read_url, timeout=TIMEOUT_S)
+    assert after.status == 404 if bucket == "logins" else after.text == "mine"
+
+
 def test_update_has_no_condition_where_siblings_are_kept(key_in: KeyIn) -> None:
     key = key_in("notes")
     key.put("old")
@@ -304,6 +401,27 @@ def test_update_replaces_metadata_on_request(key_in: KeyIn) -> None:
         key.put("old", SVG)
         assert key.ask("update", "text", option) == "ok"
         assert key.description() == ("image/svg+xml", metadata), option
+
+
+def test_update_keeps_a_tab_in_metadata(key_in: KeyIn) -> None:
+    key = key_in("notes")
+    key.put("old", SVG | {"X-Atoll-Meta-Owner": "dana\teli"})
+    assert key.ask("update", "text") == "ok"
+    assert key.description() == ("image/svg+xml", {"owner": "dana\teli"})
+
+
+def test_update_corrects_the_charset_of_what_it_encodes(key_in: KeyIn) -> None:
+    for result, old_type, new_type in [
+        ("text", "text/plain; charset=iso-8859-1", "text/plain; charset=utf-8"),
+        ("text", 'text/html;Charset="latin1"; level=1', "text/html;Charset=utf-8; level=1"),
+        ("text", "text/html; charset=UTF-8", "text/html; charset=UTF-8"),
+        ("json", "application/ld+json; charset=iso-8859-1", "application/ld+json; charset=utf-8"),
+        ("bytes", "text/html; charset=iso-8859-1", "text/html; charset=iso-8859-1"),
+    ]:
+        key = key_in("notes")
+        key.put("old", {"Content-Type": old_type})
+        assert key.ask("update", result) == "ok"
+        assert key.description() == (new_type, {}), (result, old_type)
 
 
 def test_update_keeps_a_json_type_for_json(key_in: KeyIn) -> None:

@@ -17,7 +17,7 @@ import {
 import { AtollError, invalid } from './error.js';
 import type { Answer } from './exchange.js';
 import { type FeedPage, feedPages } from './feed.js';
-import { UPDATE_ROUNDS } from './limits.js';
+import { UPDATE_RESENDS, UPDATE_ROUNDS } from './limits.js';
 import { listKeys, listValues } from './list.js';
 import type {
   ChangeOptions,
@@ -52,6 +52,11 @@ const MERGE_ACTION = Symbol.for('atoll-client.MergeAction');
 
 /** JSON's own content type, and those that refine it, such as `application/ld+json`. */
 const JSON_TYPE = /^(application\/|[^;]*\+)json\s*(;|$)/i;
+
+const OTHER_CHARSET = /(;\s*charset=)(?!"?utf-8\b)("[^"]*"|[^;"]*)/gi;
+
+/** Too few replicas responded. A condition is checked with the bucket's quorums, which may exceed the caller's. */
+const UNCHECKED = ['quorum_unavailable', 'absence_unconfirmed'];
 
 /** A result of a merge that is not a value. TypeScript would widen a symbol that an async merge returns. */
 class MergeAction {
@@ -173,13 +178,11 @@ export class Bucket {
     checkSpelling.update(options);
     // Unlike the spread below, this also finds a condition that is inherited or a getter of a class.
     const { ifMatch, ifNoneMatch }: DeleteOptions = options;
-    let foundContext: string | undefined;
+    const state: UpdateState = { key, options, condition: { ifMatch, ifNoneMatch }, resends: 0 };
     for (let round = 1; ; round++) {
-      const { read, expiry, isLww } = await this.#get(key, options, readForUpdate);
+      const found = await this.#get(key, options, readForUpdate);
+      const { read } = found;
       const { siblings, etag } = read;
-      if (siblings.length > 0) foundContext = read.context;
-      // The context of a read that has seen a logout would create the session again. An earlier one gets `key_deleted`.
-      const context = foundContext ?? read.context;
       const type = siblings.find((version) => version.type)?.type;
       if (type)
         throw invalid(`the key has a ${type}, and update would turn it into a plain value; use change`, 'wrong_type');
@@ -187,22 +190,49 @@ export class Bucket {
       const action = Object(merged)[MERGE_ACTION];
       // A delete without a context would remove a value that the merge has not seen.
       if (action === 'keep' || (action === 'delete' && siblings.length === 0)) return { context: read.context, etag };
-      // In an `lww` bucket, the later write wins whatever its context.
-      const isGuarded = isLww && (ifMatch === undefined || (ifMatch === '*' && siblings.length > 0));
-      const write = {
-        ...options,
-        ifMatch: isGuarded ? read : ifMatch,
-        ifNoneMatch,
-        context,
-        idempotencyKey: undefined,
-      };
-      try {
-        if (action === 'delete') return await this.#delete(key, write);
-        return await this.#put(key, merged as Value, { ...write, ...description(siblings, merged, options) }, expiry);
-      } catch (error) {
-        if (!needsAnotherMerge(error, isGuarded) || round === UPDATE_ROUNDS) throw error;
-      }
+      const described = description(siblings, merged, options);
+      const result = await this.#store(state, found, (write, expiry) =>
+        action === 'delete'
+          ? this.#delete(key, write)
+          : this.#put(key, merged as Value, { ...write, ...described }, expiry),
+      );
+      if (!(result instanceof AtollError)) return result;
+      if (round === UPDATE_ROUNDS) throw result;
       await pause(backoffMs(round), options.signal);
+    }
+  }
+
+  /** Writes the result of one merge, and repeats that while the value is unchanged. A returned error needs a new merge. */
+  async #store(
+    state: UpdateState,
+    merged: Found,
+    send: (options: DeleteOptions, expiry: Expiry) => Promise<WriteResult>,
+  ): Promise<WriteResult | AtollError> {
+    const { key, options, condition } = state;
+    const hasCondition = condition.ifMatch !== undefined || condition.ifNoneMatch !== undefined;
+    let found = merged;
+    let isGuardWaived = false;
+    for (;;) {
+      const { read, expiry, isLww, content } = found;
+      if (content.length > 0) state.foundContext = read.context;
+      // The context of a read that has seen a logout would create the session again. An earlier one gets `key_deleted`.
+      const context = state.foundContext ?? read.context;
+      // In an `lww` bucket, the later write wins whatever its context.
+      const isGuarded = isLww && !isGuardWaived && guardImplies(condition, read);
+      const sent = isGuarded ? { ifMatch: read.etag, ifNoneMatch: undefined } : condition;
+      try {
+        return await send({ ...options, ...sent, context, idempotencyKey: undefined }, expiry);
+      } catch (error) {
+        // If the write may have been applied, another one could apply the merge twice.
+        if (!(error instanceof AtollError) || error.outcome === 'unknown') throw error;
+        if (['too_many_siblings', 'conflict'].includes(error.code)) return error;
+        const isUnchecked = !hasCondition && UNCHECKED.includes(error.code);
+        if (!isGuarded || !(isUnchecked || error.code === 'precondition_failed')) throw error;
+        found = await this.#get(key, options, readForUpdate);
+        if (isUnchecked && found.read.etag === read.etag) isGuardWaived = true;
+        else if (state.resends < UPDATE_RESENDS && isSameContent(found.content, merged.content)) state.resends++;
+        else return error;
+      }
     }
   }
 
@@ -268,12 +298,50 @@ export class Bucket {
   }
 }
 
+/** What lasts through the rounds of one update. */
+interface UpdateState {
+  key: Key;
+  options: UpdateOptions;
+  /** The caller's own condition. */
+  condition: Pick<DeleteOptions, 'ifMatch' | 'ifNoneMatch'>;
+  /** The context of the last read that found a value. */
+  foundContext?: string | undefined;
+  resends: number;
+}
+
 /** A read, and what a put must know to replace it. */
-function readForUpdate(answer: Answer): { read: ReadResult; expiry: Expiry; isLww: boolean } {
+interface Found {
+  read: ReadResult;
+  expiry: Expiry;
+  isLww: boolean;
+  /** All that a touch leaves unchanged. It is a copy, because a merge may alter the siblings in place. */
+  content: { bytes: Uint8Array; attributes: string }[];
+}
+
+function readForUpdate(answer: Answer): Found {
   const read = readResult(answer);
   const exact = answer.headers.get('x-atoll-custom-expiry') ?? undefined;
   const isLww = answer.headers.get('x-atoll-reconciliation') === 'lww';
-  return { read, expiry: { exact, kept: encodeExpiry(read.expiresAt) }, isLww };
+  const content = read.siblings.map(({ bytes, type, contentType, meta }) => ({
+    bytes: new Uint8Array(bytes),
+    attributes: JSON.stringify([type, contentType, Object.entries(meta).sort()]),
+  }));
+  return { read, expiry: { exact, kept: encodeExpiry(read.expiresAt) }, isLww, content };
+}
+
+function isSameContent(left: Found['content'], right: Found['content']): boolean {
+  if (left.length !== right.length) return false;
+  return left.every(({ bytes, attributes }, index) => {
+    const other = right[index];
+    if (other?.attributes !== attributes || other.bytes.length !== bytes.length) return false;
+    return bytes.every((byte, offset) => byte === other.bytes[offset]);
+  });
+}
+
+/** A write has only one condition, so the ETag of the read can replace the caller's condition only if it implies that. */
+function guardImplies({ ifMatch, ifNoneMatch }: UpdateState['condition'], read: ReadResult): boolean {
+  if (ifNoneMatch === undefined) return ifMatch === undefined || (ifMatch === '*' && read.etag !== '');
+  return ifMatch === undefined && typeof ifNoneMatch === 'string' && !['', '*', read.etag].includes(ifNoneMatch);
 }
 
 /** The metadata and the content type of a merged value. */
@@ -281,7 +349,7 @@ function description(siblings: readonly Version[], merged: Merged, options: Upda
   const timeOf = (version: Version) => version.lastModified?.getTime() ?? 0;
   const newest = [...siblings].sort((a, b) => timeOf(a) - timeOf(b)).at(-1);
   const keptType = suits(newest?.contentType ?? '', merged) ? newest?.contentType : undefined;
-  return { meta: options.meta ?? newest?.meta, contentType: options.contentType ?? keptType };
+  return { meta: options.meta ?? newest?.meta, contentType: options.contentType ?? withCharsetOf(merged, keptType) };
 }
 
 function suits(contentType: string, merged: Merged): boolean {
@@ -294,10 +362,9 @@ function suits(contentType: string, merged: Merged): boolean {
   }
 }
 
-function needsAnotherMerge(error: unknown, isGuarded: boolean): boolean {
-  // If the write may have been applied, another round could apply the merge twice.
-  if (!(error instanceof AtollError) || error.outcome === 'unknown') return false;
-  return error.code === 'precondition_failed' ? isGuarded : ['too_many_siblings', 'conflict'].includes(error.code);
+/** The client encodes text and JSON as UTF-8, whatever the charset of the old value. */
+function withCharsetOf(merged: Merged, contentType: string | undefined): string | undefined {
+  return isBytes(merged) ? contentType : contentType?.replace(OTHER_CHARSET, '$1utf-8');
 }
 
 function changeRequest(change: Change, options: ChangeOptions, returnBody?: true): Write {

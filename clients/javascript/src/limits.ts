@@ -109,6 +109,9 @@ export const ROUNDS = 4;
 /** Merges of an update, as in the other clients. In an `lww` bucket, the concurrent updates of a key take turns. */
 export const UPDATE_ROUNDS = 5;
 
+/** Writes that one update repeats without a new merge, because only the ETag has changed, as it does in a touch. */
+export const UPDATE_RESENDS = 20;
+
 /** Time for a batch, in multiples of that for a call. A router works on 32 lines at once. */
 export const BATCH_TIMEOUT_FACTOR = 10;
 

@@ -162,6 +162,30 @@ test('concurrent updates of a key in an lww bucket take turns', async () => {
   assert.equal([...(await lww.get('turns')).text()].sort().join(''), 'abcde');
 });
 
+test('ifNoneMatch limits an update in every kind of bucket', async () => {
+  const append = ([version]) => `${version?.text() ?? ''}!`;
+  for (const target of [bucket, lww]) {
+    const { etag } = await target.update('none match', append, { ifNoneMatch: '*' });
+    await assert.rejects(target.update('none match', append, { ifNoneMatch: '*' }), FAILED);
+    await assert.rejects(target.update('none match', append, { ifNoneMatch: etag }), FAILED);
+    await assert.rejects(target.update('none match', append, { ifNoneMatch: '' }), REFUSED);
+    await target.update('none match', append, { ifNoneMatch: 'other' });
+    assert.deepEqual(texts(await target.get('none match')), ['!!']);
+  }
+});
+
+test('an update notices a racing write that equals what its merge made of the bytes in place', async () => {
+  for (const options of [{}, { ifNoneMatch: 'other' }, { ifMatch: '*' }]) {
+    await lww.put('in place', Uint8Array.of(1));
+    const increment = async ([{ bytes }]) => {
+      if (++bytes[0] === 2) await lww.put('in place', Uint8Array.of(2));
+      return bytes;
+    };
+    await lww.update('in place', increment, options);
+    assert.deepEqual([...(await lww.get('in place')).siblings[0].bytes], [3]);
+  }
+});
+
 test('undefined is no condition, and the context of another library is none', async () => {
   const { context, etag } = {};
   await lww.put('plain', 'theirs');

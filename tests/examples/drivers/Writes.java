@@ -11,7 +11,8 @@ class Writes {
       Map.of(
           "meta", o -> o.metadata(Map.of("editor", "me")),
           "no_meta", o -> o.metadata(Map.of()),
-          "type", o -> o.contentType("text/csv"));
+          "type", o -> o.contentType("text/csv"),
+          "one", o -> o.readQuorum(Quorum.ONE).writeQuorum(Quorum.ONE).primaryReadQuorum(Quorum.ONE).primaryWriteQuorum(Quorum.ONE));
 
   final AtollClient client = AtollClient.builder().endpoints(System.getenv("ATOLL_ENDPOINT")).timeout(Duration.ofMinutes(1)).build();
   KeyState read;

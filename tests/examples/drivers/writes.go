@@ -22,10 +22,11 @@ var changes = map[string]atoll.Change{
 	"drop":      atoll.Drop("count"),
 }
 
-var updateOptions = map[string]atoll.Option{
-	"meta":    atoll.WithMeta(map[string]string{"editor": "me"}),
-	"no_meta": atoll.WithMeta(nil),
-	"type":    atoll.WithContentType("text/csv"),
+var updateOptions = map[string][]atoll.Option{
+	"meta":    {atoll.WithMeta(map[string]string{"editor": "me"})},
+	"no_meta": {atoll.WithMeta(nil)},
+	"type":    {atoll.WithContentType("text/csv")},
+	"one":     {atoll.WithR(atoll.One), atoll.WithW(atoll.One), atoll.WithPR(atoll.One), atoll.WithPW(atoll.One)},
 }
 
 type driver struct {
@@ -109,7 +110,7 @@ func (d *driver) run(ctx context.Context, request, name, key string, words []str
 		}
 		return d.batch(ctx, atoll.OpChange(name, key, changes[words[0]], seen))
 	case "update":
-		_, err = bucket.Update(ctx, key, merge(words[0]), updateOptions[words[len(words)-1]])
+		_, err = bucket.Update(ctx, key, merge(words[0]), updateOptions[words[len(words)-1]]...)
 		return err
 	case "batch":
 		var once atoll.Option

@@ -9,7 +9,12 @@ const CHANGES = {
   remove: { update: { tags: { remove: ['theirs'] } } },
   drop: { drop: ['count'] },
 };
-const UPDATE_OPTIONS = { meta: { meta: { editor: 'me' } }, no_meta: { meta: {} }, type: { contentType: 'text/csv' } };
+const UPDATE_OPTIONS = {
+  meta: { meta: { editor: 'me' } },
+  no_meta: { meta: {} },
+  type: { contentType: 'text/csv' },
+  one: { r: 1, w: 1, pr: 1, pw: 1 },
+};
 
 const client = new Client({ endpoints: [process.env.ATOLL_ENDPOINT], timeoutMs: 60_000 });
 let read;

@@ -17,7 +17,13 @@ CHANGES = {
     "remove": {"update": {"tags": {"remove": ["theirs"]}}},
     "drop": {"drop": ["count"]},
 }
-UPDATE_OPTIONS: dict[str, dict[str, object]] = {"": {}, "meta": {"meta": {"editor": "me"}}, "no_meta": {"meta": {}}, "type": {"content_type": "text/csv"}}
+UPDATE_OPTIONS: dict[str, dict[str, object]] = {
+    "": {},
+    "meta": {"meta": {"editor": "me"}},
+    "no_meta": {"meta": {}},
+    "type": {"content_type": "text/csv"},
+    "one": {"r": 1, "w": 1},
+}
 
 
 def write(bucket: Any, key: str, action: str, basis: str) -> None:

@@ -132,6 +132,6 @@ def encode_headers(headers: Mapping[str, str | None]) -> dict[str, str]:
             raise ValueError(f"{name!r} is not a valid header name")
         if not isinstance(value, str):
             raise TypeError(f"{name} must be str, not {type(value).__name__}")
-        if not re.fullmatch(r"[ -~]*", value) or value != value.strip():
+        if not re.fullmatch(r"[\t -~]*", value) or value != value.strip():
             raise ValueError(f"{name} must be printable ASCII, without leading or trailing spaces")
     return given

@@ -124,6 +124,8 @@ OFFER_INTERVAL = 1.0
 
 # Reads and merges of one update that meets conflicts.
 UPDATE_ROUNDS = 5
+# Writes that one update repeats without a new merge, because only the ETag has changed, as it does in a touch.
+UPDATE_RESENDS = 20
 
 # A watch waits from half of this time up to it at one router, so that watches do not stay in step. A router that hangs is noticed after it.
 WATCH_POLL = 20.0

@@ -14,6 +14,13 @@ public final class Bucket {
   /** A key that still conflicts after so many merges has too many writers for another to help. */
   private static final int MAX_UPDATE_ROUNDS = 5;
 
+  /** Writes that one update repeats without a new merge, because only the ETag has changed. */
+  private static final int MAX_UPDATE_RESENDS = 20;
+
+  /** A condition is checked with the bucket's quorums, which may be higher than the caller's. */
+  private static final List<String> UNCHECKED =
+      List.of(ErrorCodes.QUORUM_UNAVAILABLE, ErrorCodes.ABSENCE_UNCONFIRMED);
+
   /** The write was refused because of another one, so a new merge can succeed. */
   private static final List<String> CONFLICTS =
       List.of(ErrorCodes.CONFLICT, ErrorCodes.TOO_MANY_SIBLINGS, ErrorCodes.PRECONDITION_FAILED);
@@ -143,7 +150,7 @@ public final class Bucket {
    * could be applied twice.
    *
    * @param merge turns zero or more siblings into a value as for {@link #put}, or into an {@link
-   *     UpdateAction}; it runs again after a conflict, and in a last-write-wins bucket if the key
+   *     UpdateAction}; it runs again after a conflict, and in a last-write-wins bucket if the value
    *     has changed since the read
    */
   public WriteResult update(String key, Function<List<Version>, ?> merge) {
@@ -156,6 +163,7 @@ public final class Bucket {
     var chosen = new UpdateOptions();
     options.accept(chosen);
     KeyState basis = KeyState.of();
+    int resends = 0;
     for (int round = 1; ; round++) {
       UpdateRead read = readForUpdate(key, chosen.get);
       List<Version> siblings = read.state().siblings();
@@ -165,21 +173,41 @@ public final class Bucket {
                 ErrorCodes.WRONG_TYPE,
                 "update() would replace a CRDT with a plain value: use change()"));
       }
-      // If the value was deleted between two rounds, the write keeps the earlier context, so that a
-      // session bucket refuses it.
-      if (read.state().exists() || !basis.exists() || !read.isLww()) {
-        basis = read.state();
-      }
       Object value = merge.apply(siblings);
-      try {
-        return replace(key, read, basis.context(), value, chosen);
-      } catch (AtollException e) {
-        boolean maybeApplied = e.outcome() == Outcome.UNKNOWN;
-        boolean isConflict = CONFLICTS.stream().anyMatch(e::hasCode);
-        if (!isConflict || maybeApplied || round == MAX_UPDATE_ROUNDS) {
-          throw new AtollException(
-              e.problem().withRetryable(e.isRetryable() && !maybeApplied), maybeApplied, null);
+      boolean isGuarded = read.isLww();
+      AtollException refusal;
+      // The result of one merge is sent again while the value is unchanged.
+      while (true) {
+        // If the value was deleted between two rounds, the write keeps the earlier context, so that
+        // a session bucket refuses it.
+        if (read.state().exists() || !basis.exists() || !read.isLww()) {
+          basis = read.state();
         }
+        try {
+          return replace(key, read, basis.context(), value, chosen, isGuarded);
+        } catch (AtollException e) {
+          refusal = failureOfUpdate(e);
+        }
+        boolean isUnchecked = isGuarded && UNCHECKED.stream().anyMatch(refusal::hasCode);
+        boolean isConflict = CONFLICTS.stream().anyMatch(refusal::hasCode);
+        if (refusal.outcome() == Outcome.UNKNOWN || !(isUnchecked || isConflict)) {
+          throw refusal;
+        }
+        if (!isUnchecked && !(isGuarded && refusal.hasCode(ErrorCodes.PRECONDITION_FAILED))) {
+          break;
+        }
+        UpdateRead next = readForUpdate(key, chosen.get);
+        if (isUnchecked && next.state().etag().equals(read.state().etag())) {
+          isGuarded = false;
+        } else if (resends < MAX_UPDATE_RESENDS && next.content().equals(read.content())) {
+          resends++;
+        } else {
+          break;
+        }
+        read = next;
+      }
+      if (round == MAX_UPDATE_ROUNDS) {
+        throw refusal;
       }
       dispatcher.sleep(RetryBudget.backoff(round));
     }
@@ -291,16 +319,26 @@ public final class Bucket {
     return dispatcher.send(request, parser::readForUpdate);
   }
 
+  /** If the write may have been applied, another update could apply the merge twice. */
+  private static AtollException failureOfUpdate(AtollException e) {
+    boolean maybeApplied = e.outcome() == Outcome.UNKNOWN;
+    return new AtollException(
+        e.problem().withRetryable(e.isRetryable() && !maybeApplied), maybeApplied, null);
+  }
+
   private WriteResult replace(
-      String key, UpdateRead found, String context, Object value, UpdateOptions chosen) {
+      String key,
+      UpdateRead found,
+      String context,
+      Object value,
+      UpdateOptions chosen,
+      boolean isGuarded) {
     KeyState read = found.state();
     if (value == UpdateAction.KEEP || (value == UpdateAction.DELETE && !read.exists())) {
       return new WriteResult(read.context(), read.etag(), read.siblings().size());
     }
     Consumer<WriteOptions<?>> write =
-        found.isLww()
-            ? chosen.write.andThen(options -> options.ifMatch(read.etag()))
-            : chosen.write;
+        isGuarded ? chosen.write.andThen(options -> options.ifMatch(read.etag())) : chosen.write;
     if (value == UpdateAction.DELETE) {
       return delete(key, options -> write.accept(options.context(context)));
     }
@@ -317,6 +355,7 @@ public final class Bucket {
               .newest()
               .map(Version::contentType)
               .filter(type -> Content.fits(value, type))
+              .map(type -> Content.withCharsetOf(value, type))
               .ifPresent(options::contentType);
           chosen.put.andThen(write).accept(options);
         });

@@ -10,6 +10,7 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.regex.Pattern;
 
 /** The bytes and the content type with which a value is stored. */
 record Content(byte[] bytes, String type) {
@@ -22,6 +23,9 @@ record Content(byte[] bytes, String type) {
           Path.class,
           Optional.class,
           UpdateAction.class);
+
+  private static final Pattern OTHER_CHARSET =
+      Pattern.compile("(?i)(;\\s*charset=)(?!\"?utf-8\\b)(\"[^\"]*\"|[^;\"]*)");
 
   static Content of(Object value, Json json) {
     Objects.requireNonNull(value, "value");
@@ -36,6 +40,11 @@ record Content(byte[] bytes, String type) {
       return new Content(Arguments.unicode(text).getBytes(UTF_8), "text/plain; charset=utf-8");
     }
     return new Content(json.encode(value), "application/json");
+  }
+
+  /** Corrects the charset of a kept content type, because text and JSON are stored as UTF-8. */
+  static String withCharsetOf(Object value, String type) {
+    return value instanceof byte[] ? type : OTHER_CHARSET.matcher(type).replaceAll("$1utf-8");
   }
 
   /** A JSON type needs JSON, and any other type needs text or bytes. */

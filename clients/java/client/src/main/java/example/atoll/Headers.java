@@ -29,7 +29,8 @@ final class Headers {
   static String checked(String name, String value) {
     Arguments.check(NAME.matcher(name).matches(), name + " is not a valid header name");
     Arguments.check(
-        value.equals(value.strip()) && value.chars().allMatch(c -> c >= ' ' && c <= '~'),
+        value.equals(value.strip())
+            && value.chars().allMatch(c -> c == '\t' || (c >= ' ' && c <= '~')),
         name + " must be printable ASCII, without leading or trailing spaces");
     return value;
   }
