@@ -90,6 +90,14 @@ const steps = [
     await browser.shoot('object-of-a-reader');
     assert.deepEqual(browser.complaints, []);
   }],
+  ['a key that may only read opens a key by its name', async () => {
+    await signIn(await cluster.newKey('getter', 'read', 'cart*'));
+    await browser.openKeys('/carts');
+    await cluster.until('offered what works', async () => (await offered()).join() === 'Open key');
+    await page.getByLabel('Key or prefix').fill('alice');
+    await page.keyboard.press('Enter');
+    await browser.sees('.sibling pre', /"book": 1/);
+  }],
   ['a key that may only write creates objects, after a warning that they may exist', async () => {
     await signIn(await cluster.newKey('writer', 'write', 'cart*'));
     await browser.openKeys('/carts');

@@ -56,7 +56,7 @@ async function real(bucket) {
 
 // The same, by the banner. It says nothing of a bucket in which all requests succeed.
 async function announced(bucket) {
-  const lines = await page.locator('#alarms li:has(.state.bad)').allTextContents();
+  const lines = await page.locator('#alarms li:has(.state.bad, .state.ok)').allTextContents();
   const line = lines.find((text) => new RegExp(`In the buckets? [^:]*\\b${bucket}[,:]`).test(text)) ?? lines.find((text) => /In all (other )?buckets/.test(text));
   return Object.fromEntries(Object.keys(KINDS).map((kind) => {
     const [, result, count] = line ? line.match(new RegExp(`(?:${kind}|reads and writes|${kind.split(' ')[0]}) (succeed|fail)(?: in (\\d+) of ${partitions} partitions)?`)) : [];

@@ -59,7 +59,7 @@ function causes() {
   const add = (key, kind, words) => found.push({ key, kind, words });
   // The router tells a key only of its own buckets.
   const scoped = (detail) => (lacksAdmin() ? detail.replace(/^in all (other )?buckets/, '$& of this API key') : detail);
-  for (const detail of sources.health.data?.request_failures ?? []) add(detail, 'bad', problemWords({ detail: scoped(detail) }));
+  for (const detail of sources.health.data?.request_failures ?? []) add(detail, detail.endsWith(': reads and writes succeed') ? 'ok' : 'bad', problemWords({ detail: scoped(detail) }));
   const removed = all.find((node) => node.status === 'removed');
   if (removed) add('removed', 'warn', removedWords(removed, byId));
   const problems = hostProblems().filter(({ node }) => node !== removed?.node);

@@ -37,7 +37,7 @@ export function render() {
 async function offer(bucket) {
   const controls = part('key-view').querySelectorAll('[data-scope]');
   const held = await scopesIn(bucket ?? 'any');
-  for (const control of controls) control.hidden = !held.includes(control.dataset.scope) && (Boolean(bucket) || held.length > 0);
+  for (const control of controls) control.hidden = !held.some((scope) => control.dataset.scope.includes(scope)) && (Boolean(bucket) || held.length > 0);
 }
 
 // Shows what the address names. Ends when a list is there.
@@ -122,11 +122,12 @@ function keysCard(bucket) {
   const onsubmit = (event) => {
     event.preventDefault();
     const name = fromText(event.target.elements.key.value);
+    // Enter presses the first button, even if that is hidden.
     open(address(bucket, event.submitter?.name === 'open' || event.submitter?.hidden ? { key: name } : { prefix: name }));
   };
   return h('section.card', { 'aria-label': `Keys of ${bucket}` },
     h('form.toolbar', { id: 'key-form', 'data-bucket': bucket, onsubmit },
-      h('input', { name: 'key', 'aria-label': 'Key or prefix', placeholder: 'Key or prefix', ...VERBATIM }),
+      h('input', { name: 'key', 'aria-label': 'Key or prefix', placeholder: 'Key or prefix', 'data-scope': 'list read', ...VERBATIM }),
       h('button', { type: 'submit', 'data-scope': 'list' }, 'List keys'),
       h('button', { type: 'submit', name: 'open', 'data-scope': 'read' }, 'Open key'),
       h('a.button.main', { id: 'new-object', 'data-scope': 'write' }, 'New object')),
