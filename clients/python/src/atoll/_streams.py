@@ -190,7 +190,7 @@ class _Watch:
                 continue
             if changed:
                 return state
-            self._context = state.context or self._context
+            self._context = context_of(state) or self._context
             failures = itertools.count()
 
 
