@@ -86,7 +86,7 @@ function errorsOf(reason: unknown): unknown[] | undefined {
   return name === 'AggregateError' && Array.isArray(errors) ? errors : undefined;
 }
 
-/** True if the request certainly did not leave. Only Node.js, Deno and the client's own connections report this. */
+/** True if the request certainly did not leave. Browsers and Workers do not report this. */
 function neverConnected(reason: unknown): boolean {
   const errors = errorsOf(reason);
   if (errors) return errors.every(neverConnected);

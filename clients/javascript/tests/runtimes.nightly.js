@@ -53,8 +53,7 @@ for (const [runtime, [name, version, program, ...words]] of Object.entries(RUNTI
     }
     assert.equal(proxied, 0);
     await once(proxy.close(), 'close');
-    // The `fetch` of Bun does not say whether it has sent the request.
-    assert.equal(await play('refused', { endpoints: [proxyUrl] }), runtime === 'Bun' ? 'unknown' : 'not_applied');
+    assert.equal(await play('refused', { endpoints: [proxyUrl] }), 'not_applied');
 
     if (name.startsWith('node-')) {
       assert.deepEqual(await play('besideUndici', { endpoints, bypassProxy: false }), STORY_RESULT);
