@@ -138,6 +138,9 @@ pub const RING_REFRESH_PAUSE: Duration = Duration::from_millis(100);
 /// Maximum rounds of one [`update`](crate::Bucket::update). Each reads and merges.
 pub const UPDATE_ROUNDS_MAX: usize = 5;
 
+/// Times that one update sends its result again without a merge, because the key was only touched.
+pub const UPDATE_RESENDS_MAX: usize = 20;
+
 /// Rounds for one page of a listing. Each is a call with attempts of its own. A listing of a
 /// million keys has a thousand pages, and a host that restarts must not end it.
 pub const PAGE_ROUNDS_MAX: usize = 4;
@@ -176,26 +179,6 @@ pub const BATCH_ROUNDS_MAX: usize = 4;
 
 /// Calls of a batch that are made alone at the same time, if no batch can carry them.
 pub const ALONE_MAX: usize = 32;
-
-#[doc(hidden)]
-#[deprecated = "use HEDGE_DELAY_MAX_DIVISOR"]
-pub const PATIENCE_DIVISOR: u32 = HEDGE_DELAY_MAX_DIVISOR;
-
-#[doc(hidden)]
-#[deprecated = "use HEDGE_DELAY_MIN"]
-pub const PATIENCE_MAX: Duration = HEDGE_DELAY_MIN;
-
-#[doc(hidden)]
-#[deprecated = "retries have no budget"]
-pub const BUDGET_WINDOW_S: u64 = 10;
-
-#[doc(hidden)]
-#[deprecated = "retries have no budget"]
-pub const BUDGET_PERCENT: u64 = 20;
-
-#[doc(hidden)]
-#[deprecated = "retries have no budget"]
-pub const BUDGET_FLOOR_PER_S: u64 = 10;
 
 /// Least timeout of a change of bucket properties. In an outage, each attempt waits seconds for other hosts.
 pub(crate) const BUCKET_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);

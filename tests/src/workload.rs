@@ -139,6 +139,9 @@ impl OneClient {
                 // Without a context a delete covers whatever its coordinator sees, which no test
                 // can check.
                 let Some((Some(context), covers)) = self.read(&key).await else { return };
+                if covers.is_empty() {
+                    return;
+                }
                 let done = self.bucket.delete(&key).context(context).await.map(drop);
                 self.note(key, None, covers, done);
             }

@@ -48,7 +48,7 @@ fn coordinators<'a>(
         Some(base) => nodes.endpoints.load(&base),
         None => NodeLoad { state: PeerState::Down, slow: false, in_flight: 0, latency_us: 0 },
     };
-    let preferred = context.and_then(|context| peek_fastest(context.as_str()));
+    let preferred = context.and_then(|context| peek_fastest(context.token()));
     let order = nodes.dice.with(|dice| coordinator_order(&sets, purpose, preferred, load, dice));
     Route {
         prefers_current: true,
@@ -93,7 +93,7 @@ pub(super) async fn put(direct: &Direct, operation: &PutOperation) -> Result<Put
         bucket: operation.object.bucket().as_str().to_owned(),
         key: operation.object.key().clone(),
         put_id: expiry.put_id(operation.put_id),
-        context: operation.context.as_ref().map(ToString::to_string),
+        context: operation.context.as_ref().map(|context| context.token().to_owned()),
         content,
         w: operation.w,
         pw: operation.pw,

@@ -111,24 +111,23 @@ impl Put {
     /// The context of a read, so that the write replaces or removes only what was read. Without this
     /// option a put is concurrent with any present version, and a removal takes whatever it finds.
     ///
-    /// If the key was absent, no write can remove a value that came later. With `None` or an empty
-    /// token, a delete, a touch or a change that removes something fails with [`Error::Parameter`],
-    /// and a change with `set` gets the condition [`Put::if_absent`]. If the key had been deleted, a
-    /// delete gets that condition.
+    /// If the key was absent, no write can remove a value that came later. A delete, a touch or a
+    /// change that removes something fails with [`Error::Parameter`], and a change with `set` gets the
+    /// condition [`Put::if_absent`]. `None` and an empty token stand for such a read.
     ///
     /// In a last-write-wins bucket, the later write wins whatever its context. Use
     /// [`Put::if_unchanged`] there.
     pub fn context(mut self, context: impl Into<Option<Context>>) -> Self {
-        self.context = context.into().filter(|context| !context.as_str().is_empty());
-        match &self.context {
-            None if self.content.may_remove() => self.refuse("context", NOTHING_TO_REMOVE),
-            None if self.content.assigns() => self.if_absent(),
-            // In a last-write-wins bucket, a tombstone's context does not protect a later value.
-            Some(seen) if seen.is_of_deleted && matches!(self.content, PutContent::Delete) => {
-                self.if_absent()
-            }
+        self.context = context.into().filter(|context| !context.token().is_empty());
+        match self.has_seen_a_value() {
+            false if self.content.may_remove() => self.refuse("context", NOTHING_TO_REMOVE),
+            false if self.content.assigns() => self.if_absent(),
             _ => self,
         }
+    }
+
+    fn has_seen_a_value(&self) -> bool {
+        self.context.as_ref().is_some_and(|context| !context.is_of_absence())
     }
 
     /// Sends the [context](Put::context) of `read`. No context limits a touch, which therefore fails
@@ -316,7 +315,7 @@ impl Put {
 
     /// The put as a plain value.
     pub(crate) fn operation(mut self) -> Result<PutOperation, Error> {
-        if self.follows_absence && self.context.is_none() && self.content.may_remove() {
+        if self.follows_absence && !self.has_seen_a_value() && self.content.may_remove() {
             self = self.refuse("condition", NOTHING_TO_REMOVE);
         }
         if let Some(error) = self.invalid {

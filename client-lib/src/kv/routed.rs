@@ -74,7 +74,7 @@ pub(crate) fn put_request(operation: &PutOperation) -> Result<Request, Error> {
     request.deadline = DeadlineHeader::Client;
     request.header(headers::IDEMPOTENCY_KEY, &operation.put_id.to_string())?;
     if let Some(context) = &operation.context {
-        request.header(headers::CONTEXT, context.as_str())?;
+        request.header(headers::CONTEXT, context.token())?;
     }
     if let PutContent::Value { bytes, content_type, meta, kept_expiry, .. } = &operation.content {
         request.body = bytes.clone();

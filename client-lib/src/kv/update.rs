@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::Serialize;
+use serde::de::IgnoredAny;
 
 use crate::error::{Error, Outcome};
 use crate::kv::bucket::Bucket;
 use crate::kv::finite;
 use crate::kv::get::GetResult;
 use crate::kv::put::{Put, PutResult};
-use crate::kv::version::Siblings;
-use crate::limits::UPDATE_ROUNDS_MAX;
+use crate::kv::version::{Siblings, Version};
+use crate::limits::{UPDATE_RESENDS_MAX, UPDATE_ROUNDS_MAX};
 
 const JSON: &str = "application/json";
 
@@ -70,9 +71,11 @@ where
     F: FnMut(&Siblings) -> Result<Update, Error>,
 {
     let mut round = 0;
+    let mut resends = 0;
     let mut context_of_value = None;
+    // The last attempt that a concurrent write has refused, with the versions that it was merged from.
+    let mut refused: Option<(Siblings, Update, Error)> = None;
     loop {
-        round += 1;
         let mut read = bucket.get(key).await?;
         if !read.versions.is_empty() {
             context_of_value.clone_from(&read.context);
@@ -80,48 +83,104 @@ where
             // A write that has seen the delete would undo a logout. This one gets `key_deleted`.
             read.context.clone_from(&context_of_value);
         }
-        if let Some(kind) = (0..read.versions.len()).find_map(|index| read.versions.kind(index)) {
-            // A put would turn it into a plain value.
-            return Err(Error::Merge(format!(
-                "the object is a {kind}: use `change`, not `update`"
-            )));
-        }
-        let put = match merge(&read.versions)? {
-            Update::Keep => return Ok(unchanged(read)),
-            Update::Delete if read.versions.is_empty() => return Ok(unchanged(read)),
-            Update::Put { value, content_type } => {
-                let put = replacing(&read.versions, bucket.put(key, value), content_type);
-                if let Some(ttl) = options.ttl { put.ttl(ttl) } else { put }
+        let update = match refused.take() {
+            // A touch changes the ETag, but not the result of the merge.
+            Some((before, update, _))
+                if resends < UPDATE_RESENDS_MAX && is_only_touched(&before, &read.versions) =>
+            {
+                resends += 1;
+                update
             }
-            Update::Delete => bucket.delete(key),
+            Some((_, _, last)) if round >= UPDATE_ROUNDS_MAX => {
+                return Err(Error::Contention { rounds: round, last: Box::new(last) });
+            }
+            _ => {
+                round += 1;
+                check_plain(&read.versions)?;
+                merge(&read.versions)?
+            }
         };
-        let is_conditional = options.exclusive || read.versions.is_lww;
-        let put = if is_conditional { put.if_unchanged(&read) } else { put.based_on(&read) };
+        let Some(put) = write_of(update.clone(), bucket, key, &read, options) else {
+            return Ok(unchanged(read));
+        };
         match put.await {
             // After an unknown outcome, another round could apply `merge` twice.
             Err(error) if is_conflict(&error) && error.outcome() == Outcome::NotApplied => {
-                if round >= UPDATE_ROUNDS_MAX {
-                    return Err(Error::Contention { rounds: round, last: Box::new(error) });
-                }
                 tracing::debug!(round, %error, "update hit a concurrent write; retrying");
-                bucket.client().pause(round - 1).await;
+                if resends == 0 {
+                    bucket.client().pause(round - 1).await;
+                }
+                refused = Some((read.versions, update, error));
             }
             done => return done,
         }
     }
 }
 
-/// Gives `put` the expiry of the `versions`, and the metadata and content type of the newest.
-fn replacing(versions: &Siblings, put: Put, content_type: Option<String>) -> Put {
-    let newest = versions.iter().max_by_key(|version| version.last_modified);
-    let meta = newest.into_iter().flat_map(|version| &version.meta);
-    let put = meta.fold(put.keep_expiry(versions), |put, (name, value)| put.meta(name, value));
-    let kept = newest.and_then(|version| version.content_type.clone());
-    let content_type = match content_type {
-        Some(given) if given != JSON || !kept.as_deref().is_some_and(is_json) => Some(given),
-        _ => kept,
+/// Refuses a CRDT, which a put would turn into a plain value.
+fn check_plain(versions: &Siblings) -> Result<(), Error> {
+    match (0..versions.len()).find_map(|index| versions.kind(index)) {
+        Some(kind) => {
+            Err(Error::Merge(format!("the object is a {kind}: use `change`, not `update`")))
+        }
+        None => Ok(()),
+    }
+}
+
+/// True if there is a value, and its content, type and metadata are as `before`.
+fn is_only_touched(before: &Siblings, now: &Siblings) -> bool {
+    let is_same = |(a, b): (&Version, &Version)| {
+        (&a.value, &a.content_type, &a.meta) == (&b.value, &b.content_type, &b.meta)
     };
-    if let Some(name) = content_type { put.content_type(name) } else { put }
+    !now.is_empty()
+        && before.len() == now.len()
+        && check_plain(now).is_ok()
+        && before.iter().zip(now.iter()).all(is_same)
+}
+
+/// The write that `update` asks for after `read`, if any.
+fn write_of(
+    update: Update,
+    bucket: &Bucket,
+    key: &[u8],
+    read: &GetResult,
+    options: UpdateOptions,
+) -> Option<Put> {
+    let put = match update {
+        Update::Keep => return None,
+        Update::Delete if read.versions.is_empty() => return None,
+        Update::Put { value, content_type } => {
+            let content_type = content_type_after(&read.versions, &value, content_type);
+            let put = replacing(&read.versions, bucket.put(key, value));
+            let put = content_type.into_iter().fold(put, Put::content_type);
+            if let Some(ttl) = options.ttl { put.ttl(ttl) } else { put }
+        }
+        Update::Delete => bucket.delete(key),
+    };
+    let is_conditional = options.exclusive || read.versions.is_lww;
+    Some(if is_conditional { put.if_unchanged(read) } else { put.based_on(read) })
+}
+
+fn newest(versions: &Siblings) -> Option<&Version> {
+    versions.iter().max_by_key(|version| version.last_modified)
+}
+
+/// Gives `put` the expiry of the `versions`, and the metadata of the newest.
+fn replacing(versions: &Siblings, put: Put) -> Put {
+    let meta = newest(versions).into_iter().flat_map(|version| &version.meta);
+    meta.fold(put.keep_expiry(versions), |put, (name, value)| put.meta(name, value))
+}
+
+/// The type of a `value` that replaces `versions`: the `given` one, or else that of the newest. Only JSON
+/// keeps a JSON type.
+fn content_type_after(versions: &Siblings, value: &[u8], given: Option<String>) -> Option<String> {
+    let kept = newest(versions).and_then(|version| version.content_type.clone());
+    let was_json = kept.as_deref().is_some_and(is_json);
+    match given {
+        Some(given) if given != JSON || !was_json => Some(given),
+        None if was_json && serde_json::from_slice::<IgnoredAny>(value).is_err() => None,
+        _ => kept,
+    }
 }
 
 /// True for JSON's own type and those that refine it, such as `application/ld+json`.

@@ -116,7 +116,7 @@ fn request(
     request.deadline = DeadlineHeader::Client;
     request.pace = if is_watch { Pace::Watch } else { Pace::Single };
     if let Known::State(Some(context)) = known {
-        request.header(headers::CONTEXT, context.as_str())?;
+        request.header(headers::CONTEXT, context.token())?;
     }
     Ok(request)
 }

@@ -88,7 +88,7 @@ pub(super) fn write(operation: &Operation) -> Option<Vec<u8>> {
             }
             line.op = "delete";
             line.idempotency_key = Some(put.put_id.to_string());
-            line.context = put.context.as_ref().map(|context| context.as_str());
+            line.context = put.context.as_ref().map(crate::Context::token);
             if let PutContent::Value { bytes, content_type, meta, ttl, exact_expiry, .. } =
                 &put.content
             {
