@@ -88,15 +88,15 @@ impl Health {
     }
 }
 
-/// The hosts that cannot do their job. Routers of older releases report none.
+/// The hosts that cannot do their job.
 pub(super) fn host_problems(health: &atoll_client::Health) -> Vec<HostProblem> {
     let problems = health.more.get("host_problems").cloned().unwrap_or_default();
     serde_json::from_value(problems).unwrap_or_default()
 }
 
-/// Prints the problems with other regions, and what expires soon.
+/// Prints which requests fail, the problems with other regions, and what expires soon.
 pub(super) fn note_warnings(health: &atoll_client::Health, output: Output) {
-    ["region_warnings", "expiry_warnings"]
+    ["request_failures", "region_warnings", "expiry_warnings"]
         .into_iter()
         .filter_map(|name| health.more.get(name)?.as_array())
         .flatten()

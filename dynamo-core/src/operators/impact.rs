@@ -58,9 +58,13 @@ pub fn request_failures(
     }
     // Beside a failure of the others, a bucket that works is worth a sentence too.
     groups.retain(|(impact, _)| impact.has_failures() || usual.has_failures());
+    groups.sort_by_key(|(impact, _)| !impact.has_failures());
+    let (failing, working) = groups.split_at(groups.partition_point(|it| it.0.has_failures()));
     let rest = if groups.is_empty() { "all buckets" } else { "all other buckets" };
-    let of_groups = groups.iter().map(|(impact, names)| format!("in {}: {impact}", listed(names)));
-    of_groups.chain(usual.has_failures().then(|| format!("in {rest}: {usual}"))).collect()
+    let sentence =
+        |(impact, names): &(Impact, Vec<&str>)| format!("in {}: {impact}", listed(names));
+    let of_rest = usual.has_failures().then(|| format!("in {rest}: {usual}"));
+    failing.iter().map(sentence).chain(of_rest).chain(working.iter().map(sentence)).collect()
 }
 
 fn listed(names: &[&str]) -> String {
@@ -135,6 +139,14 @@ impl fmt::Display for Impact {
         };
         if [self.stored_reads, self.missing_reads] == [self.writes; 2] {
             return write!(f, "reads and writes {}", result(self.writes));
+        }
+        if self.stored_reads == self.missing_reads {
+            return write!(
+                f,
+                "writes {}, and reads {}",
+                result(self.writes),
+                result(self.stored_reads)
+            );
         }
         write!(
             f,

@@ -24,8 +24,7 @@ fn three_hosts_have_no_fallback() {
     let view = view(3, &[]);
     assert_eq!(failures(&view, &[Down]), [""; 0]);
     assert_eq!(failures(&view, &[Down, Down]), ["in all buckets: reads and writes fail"]);
-    let only_reads = "in all buckets: writes fail, reads of stored keys succeed, and reads of \
-                      missing keys succeed";
+    let only_reads = "in all buckets: writes fail, and reads succeed";
     assert_eq!(failures(&view, &[Down, ReadOnly]), [only_reads]);
 }
 
@@ -56,10 +55,9 @@ fn buckets_are_named_if_they_differ_from_the_others() {
     let mut props = vec![("hidden", all), ("loose", one), ("same", usual)];
     props.extend(["a", "b", "c", "d", "e", "f"].map(|name| (name, all)));
     let view = view(3, &props);
-    let of_all = "in the buckets a, b, c, d and 2 more: writes fail, reads of stored keys succeed, \
-                  and reads of missing keys succeed";
+    let of_all = "in the buckets a, b, c, d and 2 more: writes fail, and reads succeed";
     assert_eq!(failures(&view, &[Down]), [of_all]);
     let of_one = "in the bucket loose: reads and writes succeed";
     let of_others = "in all other buckets: reads and writes fail";
-    assert_eq!(failures(&view, &[Down, Down]), [of_one, of_others]);
+    assert_eq!(failures(&view, &[Down, Down]), [of_others, of_one]);
 }
