@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.harness import eventually
 from tests.support.hosts import STORAGE, Hosts, Workload
-from tests.support.http import get_json
+from tests.support.http import get_json, request
 
 pytestmark = [pytest.mark.chaos, pytest.mark.isolated]
 
@@ -134,3 +134,14 @@ def test_join_under_overload(binary, objects=20_000):
                 load.kill()
         eventually("the replicas are equal", lambda: not hosts.unequal(), 180, 1)
         assert len(hosts.atoll("list", "cold").splitlines()) == objects
+
+
+def test_a_former_replica_stands_in(binary):
+    with Hosts(binary, 3) as hosts:
+        hosts.atoll("bucket", "set", "notes", "--n", "1")
+        eventually("the copies begin to move", lambda: health(hosts)["pending_moves"] > 0)
+        eventually("the former replicas have handed over", lambda: health(hosts)["pending_moves"] == 0, 180)
+        hosts.stop(3)
+        statuses = {request("PUT", f"{hosts.url(1)}/v1/kv/notes/{n}?timeout_ms=10000", "a").status for n in range(60)}
+        with pytest.raises(AssertionError, match="former-replica-refuses-write"):
+            assert statuses == {204}, "former-replica-refuses-write"

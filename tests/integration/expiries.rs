@@ -44,6 +44,9 @@ fn check_http(cluster: &Cluster) {
     assert_eq!(expiries("sessions/k"), [LATE, LATE]);
     assert_eq!(write("PUT", "sessions/k?expiry=never"), 204);
     assert_eq!(expiries("sessions/k"), ["", "never"]);
+    assert_eq!(write("PUT", &format!("sessions/k?expiry={LATE}&sliding")), 204);
+    assert_eq!(expiries("sessions/k"), [LATE, ""]);
+    assert_eq!(write("PUT", "sessions/k?expiry=never&sliding"), 400);
     for (method, query, is_custom) in
         [("PUT", "", false), ("PATCH", "?ttl_s=1d", true), ("PATCH", "", false)]
     {

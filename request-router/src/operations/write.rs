@@ -8,6 +8,7 @@ use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::apply::delete_wins::SessionHints;
 use dynamo_core::versions::messages::coordinate::{Condition, ContentDto, EditMessage, PutMessage};
 use dynamo_core::versions::messages::operations::OperationMessage;
+use dynamo_core::versions::record::expiry::sliding_put_id;
 use service_kit::rng::OsEntropy;
 
 use super::pauses::confirm_client;
@@ -30,6 +31,8 @@ pub struct Write {
     pub durability: Option<Durability>,
     /// True if the result shall have the values after the write.
     pub return_body: bool,
+    /// True if its exact expiry counts as the bucket's.
+    pub is_sliding: bool,
     /// The id, if the client has chosen one. Then this may be its retry.
     pub name: Option<PutId>,
     pub context: Option<String>,
@@ -84,6 +87,7 @@ impl Write {
             pw: None,
             durability: None,
             return_body: false,
+            is_sliding: false,
             name: None,
             context: None,
             condition: None,
@@ -96,7 +100,11 @@ impl Write {
         PutMessage {
             bucket: self.object.bucket().as_str().to_owned(),
             key: self.object.key().clone(),
-            put_id: self.session.expiry.put_id(id),
+            put_id: if self.is_sliding {
+                sliding_put_id(id)
+            } else {
+                self.session.expiry.put_id(id)
+            },
             context: self.context.clone(),
             content,
             w: self.w,

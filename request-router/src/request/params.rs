@@ -36,8 +36,8 @@ pub const GET_PARAMETERS: [&str; 10] = [
     "as_change",
 ];
 
-pub const PUT_PARAMETERS: [&str; 8] =
-    ["w", "pw", "dw", "durability", "timeout_ms", "return_body", "ttl_s", "expiry"];
+pub const PUT_PARAMETERS: [&str; 9] =
+    ["w", "pw", "dw", "durability", "timeout_ms", "return_body", "ttl_s", "expiry", "sliding"];
 
 pub const TOUCH_PARAMETERS: [&str; 7] =
     ["w", "pw", "dw", "durability", "timeout_ms", "return_body", "ttl_s"];
@@ -132,6 +132,8 @@ pub struct PutParams {
     pub ttl_s: u64,
     /// The expiry of a put, in the place of any time to live.
     pub expiry: Option<ExactExpiry>,
+    /// True if `expiry` counts as the bucket's.
+    pub is_sliding: bool,
     /// True if a change leaves the expiry alone, whatever the TTL of the bucket.
     pub keep_expiry: bool,
     /// True if a change takes over a plain value.
@@ -179,6 +181,11 @@ impl PutParams {
         if keep_expiry && has_ttl {
             return Err(bad_parameter("keep_expiry", "cannot be combined with ttl_s"));
         }
+        let expiry = exact_expiry(query.text("expiry")?, has_ttl)?;
+        let is_sliding = query.switch("sliding")?.unwrap_or(false);
+        if is_sliding && expiry.and_then(ExactExpiry::time).is_none() {
+            return Err(bad_parameter("sliding", "needs a time in expiry"));
+        }
         Ok(Self {
             w: write_quorum(query, props.n)?,
             pw: quorum(query, "pw", props.n)?,
@@ -186,7 +193,8 @@ impl PutParams {
             timeout: timeout(query, headers)?,
             return_body: query.switch("return_body")?.unwrap_or(false),
             ttl_s: if keep_expiry { 0 } else { ttl_s },
-            expiry: exact_expiry(query.text("expiry")?, has_ttl)?,
+            expiry,
+            is_sliding,
             keep_expiry,
             convert: query.switch("convert")?.unwrap_or(false),
         })
@@ -194,8 +202,15 @@ impl PutParams {
 
     /// The write of `object` with these parameters, for a request that arrived at `started`.
     pub fn write(&self, object: ObjectKey, started: Mono) -> Write {
-        let Self { w, pw, durability, return_body, .. } = *self;
-        Write { w, pw, durability, return_body, ..Write::new(object, started.plus(self.timeout)) }
+        let Self { w, pw, durability, return_body, is_sliding, .. } = *self;
+        Write {
+            w,
+            pw,
+            durability,
+            return_body,
+            is_sliding,
+            ..Write::new(object, started.plus(self.timeout))
+        }
     }
 
     /// The exact expiry, or else the one that the time to live gives.

@@ -80,6 +80,10 @@ known_issues! {
     ProxyHidesEarlierAttempt = "proxy-hides-earlier-attempt",
     /// A write through a fallback replaces a record that no replica can read, so nothing reports it.
     WriteHidesUnreadableRecord = "write-hides-unreadable-record",
+    /// A node that has yet to delete a partition does not coordinate for its unreachable owners.
+    FormerReplicaRefusesWrite = "former-replica-refuses-write",
+    /// An expiry counts as custom, because the timestamp of its write is ahead of the clock.
+    ClockStepEndsSliding = "clock-step-ends-sliding",
 }
 
 /// The known issues that a run has shown, each with the details of its first violation.

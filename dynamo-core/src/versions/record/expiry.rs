@@ -18,6 +18,9 @@ use crate::time::WallMs;
 /// The first bits of the id of a put with a requested expiry.
 const REQUESTED: u128 = u32::from_be_bytes(*b"\0exp") as u128;
 
+/// The first bits of the id of a put that passes on the bucket's expiry of an earlier write.
+const SLIDING: u128 = u32::from_be_bytes(*b"\0sld") as u128;
+
 /// The bits of such an id that stay random.
 const RANDOM_BITS: u32 = 96;
 
@@ -78,12 +81,7 @@ impl ExpiryRule {
 
     /// The id for a write under this rule. All attempts of the write get the same one from `given`.
     pub fn put_id(self, given: PutId) -> PutId {
-        if self != Self::Requested {
-            return given;
-        }
-        // A client's ids can differ in their first bits alone.
-        let hash = xxh3_128(&given.0.to_be_bytes());
-        PutId((REQUESTED << RANDOM_BITS) | (hash % (1 << RANDOM_BITS)))
+        if self == Self::Requested { marked(REQUESTED, given) } else { given }
     }
 
     /// The rule of a write that copies a value with its expiry.
@@ -97,6 +95,17 @@ impl ExpiryRule {
     }
 }
 
+/// The id for a put with an exact expiry that still counts as the bucket's, such as an operator's edit.
+pub fn sliding_put_id(given: PutId) -> PutId {
+    marked(SLIDING, given)
+}
+
+fn marked(mark: u128, given: PutId) -> PutId {
+    // A client's ids can differ in their first bits alone.
+    let hash = xxh3_128(&given.0.to_be_bytes());
+    PutId((mark << RANDOM_BITS) | (hash % (1 << RANDOM_BITS)))
+}
+
 /// True for the id of a put with [`ExpiryRule::Requested`].
 pub(super) fn is_requested_by(put: PutId) -> bool {
     put.0 >> RANDOM_BITS == REQUESTED
@@ -106,7 +115,8 @@ pub(super) fn is_requested_by(put: PutId) -> bool {
 /// `None` if the bucket's TTL may renew them. The version that lives longest decides.
 ///
 /// Invariant: a value whose last put or touch got the bucket's TTL keeps sliding, and a value whose put
-/// had an [`ExactExpiry`] never begins to, even at the moment when the time left equals that TTL.
+/// had an [`ExactExpiry`] never begins to, even at the moment when the time left equals that TTL. A put
+/// with a [`sliding_put_id`] counts as one that got the bucket's TTL.
 pub fn custom_expiry<'a>(
     versions: impl IntoIterator<Item = &'a Sibling>,
     ttl_s: u64,
@@ -117,6 +127,9 @@ pub fn custom_expiry<'a>(
     });
     let (longest, expires_at) = with_expiry.max_by_key(|(_, at)| (at.is_none(), *at))?;
     let Some(expires_at) = expires_at else { return Some(ExactExpiry::Never) };
+    if ttl_s > 0 && longest.put_id.0 >> RANDOM_BITS == SLIDING {
+        return None;
+    }
     let written = longest.stamp.max(longest.touched_at()).wall();
     let ttl_ms = ttl_s.saturating_mul(1000);
     let is_default =
@@ -156,6 +169,29 @@ pub fn latest_expiry(versions: impl IntoIterator<Item = Option<WallMs>>) -> Opti
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::id::NodeId;
+    use crate::versions::apply::command::PutCommand;
+    use crate::versions::apply::put::coordinate_put;
+    use crate::versions::clock::actor::Actor;
+    use crate::versions::record::{Record, Value};
+
+    #[test]
+    #[should_panic(expected = "clock-step-ends-sliding")]
+    fn a_session_slides_after_the_clock_was_set_back() {
+        let (ttl_s, mut actor) = (1800, Actor::resumed(NodeId(1), 1));
+        let mut save = |record: &Record, now: WallMs| {
+            let value =
+                Value { expires_at: expiry_of_put(None, ttl_s, None, now), ..Value::default() };
+            let command = PutCommand {
+                reconciliation: crate::params::Reconciliation::Lww,
+                ..PutCommand::new(PutId(now.0.into()), Content::Value(value))
+            };
+            coordinate_put(record, &command, &mut actor, now).unwrap().record
+        };
+        let first = save(&Record::default(), WallMs(3_600_000));
+        let second = save(&first, WallMs(3_000_000));
+        assert_eq!(custom_expiry(second.siblings(), ttl_s), None, "clock-step-ends-sliding");
+    }
 
     #[test]
     fn before_an_upgrade_is_finalized_only_a_bucket_without_a_ttl_keeps_an_expiry() {

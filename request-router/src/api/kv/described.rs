@@ -102,6 +102,14 @@ pub(super) struct ExpiryQuery {
     expiry: Option<String>,
 }
 
+/// Query parameters of a put to a key.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct SlidingQuery {
+    /// The time in `expiry` came from the bucket's TTL, so a read does not report it as custom.
+    sliding: Option<bool>,
+}
+
 /// Query parameters of a change.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]

@@ -14,7 +14,7 @@ use service_kit::http::error::{ErrorCode, Problem};
 
 use described::{
     BucketPath, ChangeQuery, ExpiryQuery, KeyHeaders, ObjectPath, ReadHeaders, ReadQuery,
-    TouchQuery, ValueHeaders, ValueQuery, WriteHeaders, WriteQuery,
+    SlidingQuery, TouchQuery, ValueHeaders, ValueQuery, WriteHeaders, WriteQuery,
 };
 
 use super::call::Call;
@@ -75,7 +75,7 @@ pub async fn head(state: State<App>, request: Request) -> Response {
 /// Without a context it is a blind write, concurrent with the stored versions. The body is stored
 /// as it is.
 #[utoipa::path(put, operation_id = "put_object", path = "/v1/kv/{bucket}/{key}", tag = "objects",
-    params(ObjectPath, WriteQuery, ValueQuery, ExpiryQuery,
+    params(ObjectPath, WriteQuery, ValueQuery, ExpiryQuery, SlidingQuery,
         ("return_body" = Option<bool>, Query, description = "Return the resulting versions."),
         KeyHeaders, WriteHeaders, TimeoutHeader, ValueHeaders, DigestHeaders, RepeatedHeader),
     request_body(content = Vec<u8>, content_type = "application/octet-stream",
