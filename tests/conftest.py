@@ -119,7 +119,7 @@ def old_binary(pytestconfig: pytest.Config) -> Path:
 
 @pytest.fixture(scope="session")
 def early_binary() -> Path:
-    """The `atoll` of a release that is no peer any more. Its clients, backups, regions and unfinalized clusters must still work."""
+    """The `atoll` of a release that is no peer any more. Its stopped clusters must still be upgraded."""
     return build_release(EARLY_RELEASE)
 
 

@@ -62,7 +62,7 @@ pub enum Command {
     /// Prints one key per line, in byte order. Keys with control characters or non-text bytes are
     /// shell-quoted: $'a\nb'. For xargs, use -0. With --json all keys are exact: text in "keys",
     /// the others in "keys_base64".
-    #[command(visible_alias = "ls", alias = "list-keys", alias = "scan")]
+    #[command(visible_alias = "ls")]
     List(cmd::list::List),
     /// Print an object's value, then watch for changes
     ///
@@ -97,7 +97,6 @@ pub enum Command {
     /// A successful export contains every object that existed throughout the run. It is not a
     /// snapshot: objects written during the run may be missing. For a whole cluster, use `atoll
     /// backup`. `atoll load --key key` also accepts an export, and stores each line verbatim.
-    #[command(alias = "dump")]
     Export(cmd::export::Export),
     /// Import objects from an export, or keys from a running Redis
     ///

@@ -30,8 +30,6 @@ impl Cluster {
     }
 
     /// The scopes that this client's API key has for `bucket`, such as `read` or `admin`.
-    ///
-    /// Fails with 404 from a router before 0.4.0.
     pub async fn permissions(&self, bucket: &str) -> Result<Vec<String>, Error> {
         #[derive(Deserialize)]
         struct Permissions {
@@ -47,8 +45,6 @@ impl Cluster {
     }
 
     /// Creates the API key `id`, or a new version of it.
-    ///
-    /// Fails with 501 until the upgrade to 0.5.0 is finalized.
     pub async fn create_api_key(&self, id: &str, new: &NewApiKey) -> Result<CreatedApiKey, Error> {
         let mut request = Request::new(Method::POST, api_key_path(id), Kind::Write);
         json_body(&mut request, new)?;

@@ -17,7 +17,6 @@ use dynamo_core::membership::messages::ring::{RING_PATH, RingSnapshot};
 use dynamo_core::operators::messages::hosts::{ClusterHosts, HOSTS_PATH};
 use dynamo_core::operators::messages::upgrade::{UPGRADE_PATH, UpgradeStatus};
 use dynamo_core::operators::messages::usage::BucketList;
-use dynamo_core::operators::usage::estimate::Estimate;
 use dynamo_core::params::{BucketProps, Regions};
 use dynamo_core::regions::linking::{
     DEFAULT_REGIONS_PATH, PROFILE_PATH, Profile, Step, StepRequest,
@@ -206,11 +205,7 @@ impl Cluster {
     /// Like [`Self::commit`], but also if the plan leaves too few hosts or too little space, or if
     /// most members do not respond.
     pub async fn force_commit(&self, plan_hash: &str) -> Result<CommitDocument, Error> {
-        match self.commit_at(&format!("{COMMIT_PATH}?force=true"), plan_hash).await {
-            // Releases before 0.5.0 have neither these checks nor the parameter.
-            Err(error) if error.code() == Some("unknown_parameter") => self.commit(plan_hash).await,
-            result => result,
-        }
+        self.commit_at(&format!("{COMMIT_PATH}?force=true"), plan_hash).await
     }
 
     async fn commit_at(&self, target: &str, plan_hash: &str) -> Result<CommitDocument, Error> {
@@ -248,8 +243,7 @@ impl Cluster {
     /// a majority of the hosts, which can undo other changes of the bucket; the result then has a warning.
     ///
     /// # Errors
-    /// As [`Self::set_bucket_with`]; `quorum_unavailable` without a majority; `method_not_allowed` from a
-    /// release before 0.7.0.
+    /// As [`Self::set_bucket_with`]; `quorum_unavailable` without a majority.
     pub async fn patch_bucket(
         &self,
         bucket: &str,
@@ -340,7 +334,7 @@ impl Cluster {
 
     /// Chooses if the objects of a bucket go to other regions.
     ///
-    /// Fails with [`Error::Name`] for an invalid name; 501 if some host runs an earlier release.
+    /// Fails with [`Error::Name`] for an invalid name.
     pub async fn set_bucket_regions(
         &self,
         bucket: &str,
@@ -410,20 +404,12 @@ impl Cluster {
         self.read(BUCKETS_PATH).await
     }
 
-    /// Each bucket that has objects or properties of its own, with its approximate size. A router of
-    /// an earlier release knows only the latter buckets, and no sizes: that list is not `complete`.
+    /// Each bucket that has objects or properties of its own, with its approximate size.
     pub async fn bucket_list(&self) -> Result<BucketList, Error> {
-        let answer: BucketList = self.read(BUCKETS_PATH).await?;
-        if !answer.list.is_empty() || answer.buckets.is_empty() {
-            return Ok(answer);
-        }
-        let props = BucketsDocument { defaults: answer.defaults, buckets: answer.buckets };
-        Ok(BucketList::new(props, &Estimate::default(), |_| true))
+        self.read(BUCKETS_PATH).await
     }
 
     /// The cluster version, the release of each process, and what prevents finalizing an upgrade.
-    ///
-    /// Fails with 404 from a router of a release before 0.4.0.
     pub async fn upgrade_status(&self) -> Result<UpgradeStatus, Error> {
         self.read(UPGRADE_PATH).await
     }
@@ -436,8 +422,6 @@ impl Cluster {
     }
 
     /// Version, capacity, objects and problems of each host.
-    ///
-    /// Fails with 404 from a router of an earlier release.
     pub async fn hosts(&self) -> Result<ClusterHosts, Error> {
         self.read(HOSTS_PATH).await
     }

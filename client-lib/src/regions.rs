@@ -208,9 +208,9 @@ impl Regions {
         match first.status.as_deref() {
             Some("unavailable") => false,
             // A rebuilt cluster has no link yet, so it does not know what it lacks.
-            Some(_) if first.regions.is_some_and(|links| links.is_empty()) => {
+            Some(_) if first.regions.is_empty() => {
                 let fallback = health(self.routers(Role::Fallback), "region").await;
-                fallback.is_some_and(|fallback| fallback.regions.unwrap_or_default().is_empty())
+                fallback.is_some_and(|fallback| fallback.regions.is_empty())
             }
             _ => true,
         }
@@ -277,8 +277,7 @@ impl Regions {
 #[serde(default)]
 struct Health {
     status: Option<String>,
-    /// Releases before 0.4.0 do not report their links.
-    regions: Option<Vec<IgnoredAny>>,
+    regions: Vec<IgnoredAny>,
 }
 
 /// The document is empty if a proxy hides the route, which must not prevent failback.

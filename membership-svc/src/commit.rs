@@ -2,17 +2,13 @@
 //! cluster, otherwise the storage nodes for their disks and the members for a reservation.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use dynamo_core::id::ClusterId;
-use dynamo_core::limits::GOSSIP_TIMEOUT_MS;
 use dynamo_core::membership::plan::{self, CommitError};
 use dynamo_core::membership::reservation::{Ballot, is_needed};
 use dynamo_core::membership::view::{Delta, Membership};
-use dynamo_core::operators::messages::upgrade::VERSION_PATH;
-use dynamo_core::operators::upgrade::{Reply, admit_founders, co_founders};
-use http::Method;
-use service_kit::peer::{PeerClient, PeerRequest};
+use dynamo_core::operators::upgrade::{admit_founders, co_founders};
+use service_kit::peer::PeerClient;
 use service_kit::rng::OsEntropy;
 use tokio::task::JoinSet;
 
@@ -70,18 +66,11 @@ pub(crate) async fn commit<E>(
     let mut asking = JoinSet::new();
     if agent.view().cluster().is_none() {
         let draft = decide(&agent.view()).map_err(ChangeError::Refused)?;
-        asking.extend(co_founders(&draft).map(|address| ask(client.clone(), address.to_owned())));
+        for address in co_founders(&draft).map(str::to_owned) {
+            let client = client.clone();
+            asking.spawn(async move { peers::version(&client, &address, None).await });
+        }
     }
     let replies = asking.join_all().await;
     agent.change(|view| Ok(Some(admit_founders(decide(view)?, &replies)))).await.map(drop)
-}
-
-async fn ask(client: PeerClient, address: String) -> Reply {
-    let timeout = Duration::from_millis(GOSSIP_TIMEOUT_MS);
-    match client.call(PeerRequest::idempotent(Method::GET, &address, VERSION_PATH, timeout)).await {
-        Ok(response) => {
-            serde_json::from_slice(&response.body).map_or(Reply::Unreachable, Reply::Version)
-        }
-        Err(_) => Reply::Unreachable,
-    }
 }

@@ -189,6 +189,7 @@ async fn round(agent: Arc<Agent>, client: PeerClient, mut effects: Vec<GossipEff
                 client.learn_hosts(hosts);
                 agent.publish_hosts().await;
             }
+            GossipEffect::Unsupported(why) => tracing::warn!(%why, "this host cannot join"),
             GossipEffect::Accept(_) => {}
         }
     }

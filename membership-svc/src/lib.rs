@@ -9,6 +9,7 @@
 //! | [`config`] | settings |
 //! | [`agent`] | the only module that changes the view: judge, make durable, apply, publish |
 //! | [`store`] | the file: identity, history, registers, last known states |
+//! | `cold_upgrade` | waits at the start until an old cluster may get the lowest usable version |
 //! | `commit` | commits a plan, at a cluster version that all founders support |
 //! | `gossip` | performs the effects of gossip, once a second |
 //! | [`host_time`] | the clocks of the other hosts, and the time that this host uses |
@@ -32,6 +33,7 @@ pub mod seeds;
 pub mod store;
 
 mod callback;
+mod cold_upgrade;
 mod commit;
 mod gossip;
 mod join;

@@ -5,15 +5,19 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use dynamo_core::id::NodeId;
+use dynamo_core::limits::GOSSIP_TIMEOUT_MS;
 use dynamo_core::membership::auto_join::{SeedResponse, Waiting};
 use dynamo_core::membership::capacity::Disks;
 use dynamo_core::membership::cluster_view::{ClusterView, MemberStatus, NodeInfo};
 use dynamo_core::membership::messages::membership::{NODE_PATH, NodeView};
 use dynamo_core::membership::state::NodeState;
 use dynamo_core::operators::messages::hosts::{HINTS_PATH, HOST_PATH, HintsDocument, HostDocument};
+use dynamo_core::operators::messages::upgrade::VERSION_PATH;
 use dynamo_core::operators::replacement::{Inventories, has_handed_off, witnesses};
+use dynamo_core::operators::upgrade::Reply;
 use dynamo_core::repair::messages::partition::PARTITIONS_PATH;
 use serde::de::DeserializeOwned;
+use service_kit::peer::OF_OLDER_RELEASE;
 use service_kit::peer::{PeerClient, PeerError, PeerRequest};
 use tokio::task::JoinSet;
 
@@ -116,6 +120,23 @@ pub(crate) async fn seeds(client: &PeerClient, listed: &[String], name: &str) ->
     responses.extend(asking.join_all().await);
     responses.sort_by(|a, b| a.address.cmp(&b.address));
     responses
+}
+
+/// The version of the agent at `address`, which must be that of `node` if one is given.
+pub(crate) async fn version(client: &PeerClient, address: &str, node: Option<NodeId>) -> Reply {
+    let mut request =
+        PeerRequest::get(address, VERSION_PATH, Duration::from_millis(GOSSIP_TIMEOUT_MS));
+    if let Some(node) = node {
+        request = request.to(node);
+    }
+    let Ok(response) = client.call(request).await else { return Reply::Unreachable };
+    match response.into_success() {
+        Ok(response) => {
+            serde_json::from_slice(&response.body).map_or(Reply::Unreachable, Reply::Version)
+        }
+        Err(problem) if OF_OLDER_RELEASE.contains(&problem.code()) => Reply::Older,
+        Err(_) => Reply::Unreachable,
+    }
 }
 
 async fn ask_stores<T: DeserializeOwned + Send + 'static>(

@@ -4,11 +4,13 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::state::{NodeState, Stamp};
 use dynamo_core::membership::view::{Delta, Membership};
 use service_kit::config::Override;
+use service_kit::disk::state_file::StateFileError;
 use service_kit::http::server::ServerLimits;
 use service_kit::launch::{self, CommonFlags, Listeners, RunError, Service, ServiceContext};
 use service_kit::peer::{PeerClient, PeerIdentity, ProcessRole};
@@ -16,6 +18,7 @@ use tokio::task::JoinHandle;
 
 use crate::agent::{Agent, Parts};
 use crate::api;
+use crate::cold_upgrade;
 use crate::config::Config;
 use crate::gossip;
 use crate::join::Joiner;
@@ -95,11 +98,41 @@ pub async fn run(context: ServiceContext<Config>, listeners: Listeners) -> Resul
 async fn open_store(
     context: &ServiceContext<Config>,
 ) -> Result<Option<(Store, Identity, Delta)>, RunError> {
-    let directory = context.config.data_dir.clone();
+    let data_dir = &context.config.data_dir;
+    let directory = data_dir.clone();
+    let peek = move || Ok(Store::peek_below_lowest(&directory)?);
+    let Some(old) = context.open_files("store", data_dir, peek).await? else { return Ok(None) };
+    if let Some(stored) = &old
+        && let Some(view) = stored.cluster_view()
+        && !cold_upgrade::wait(context, stored, &view).await?
+    {
+        return Ok(None);
+    }
+    let raises = old.is_some();
+    let directory = data_dir.clone();
     let clock = context.clock.clone();
     let mut entropy = context.entropy;
-    let open = move || Ok(Store::open(&directory, clock.wall(), || NodeId::random(&mut entropy))?);
-    context.open_files("store", &context.config.data_dir, open).await
+    let open = move || {
+        let (store, identity, mut everything) =
+            Store::open(&directory, clock.wall(), || NodeId::random(&mut entropy))?;
+        if raises {
+            raise(&store, &mut everything)?;
+        }
+        Ok((store, identity, everything))
+    };
+    context.open_files("store", data_dir, open).await
+}
+
+/// Gives the cluster the lowest version at which this build works.
+fn raise(store: &Store, everything: &mut Delta) -> Result<(), StateFileError> {
+    let cluster_version = ClusterVersion::LOWEST;
+    tracing::info!(target: "audit", %cluster_version, "the cluster is upgraded");
+    everything.cluster_version = Some(cluster_version);
+    match store.persist(&Delta { cluster_version: Some(cluster_version), ..Delta::default() }) {
+        // The node must serve even so. Its next start learns the version from a member.
+        Err(error) if error.is_full() => Ok(()),
+        persisted => persisted,
+    }
 }
 
 async fn serve(

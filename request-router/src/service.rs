@@ -238,7 +238,7 @@ fn entrances(
     let mut router = fallback_routes(entrance.clone());
     for (pool, admission) in pools {
         let routes = of_pool(routes::table(), pool);
-        // The workers of earlier releases try another router only after a 5xx.
+        // The workers of other regions try another router only after a 5xx.
         let entrance =
             if pool == Pool::Regions { entrance.clone() } else { entrance.for_clients() };
         let (routes, entrance) = if app.audit.is_on() {

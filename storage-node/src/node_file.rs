@@ -12,7 +12,7 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use dynamo_core::cluster_version::{ClusterVersion, Format, Unsupported};
+use dynamo_core::cluster_version::{ClusterVersion, Unsupported};
 use dynamo_core::id::{ClusterId, Incarnation, NodeId, StoreId};
 use serde::{Deserialize, Serialize};
 use service_kit::disk::checked_json;
@@ -22,12 +22,11 @@ use service_kit::disk::datadir::{read_bounded, write_atomic};
 use crate::engine::space::{DirVolume, with_reserve};
 use crate::limits::NODE_FILE_BYTES_MAX;
 
-/// The format that every release reads.
+/// The format without a cluster version: before the first ring, and in the copy that the records have.
 pub const NODE_FILE_FORMAT: u32 = 2;
 
-/// The format with the cluster version. Releases before 0.4.0 refuse the directory because of the
-/// format, later ones because of a version that they do not support. Otherwise they would treat the
-/// new forms in its other files as damage.
+/// The format with the cluster version. A release that does not support that version refuses the
+/// directory, instead of treating the new forms in its other files as damage.
 const VERSIONED_FORMAT: u32 = 3;
 
 /// The format without a checksum. This build still reads it, but does not continue its epoch.
@@ -167,10 +166,9 @@ pub fn write_node_file(data_dir: &Path, file: &NodeFile) -> Result<(), NodeFileE
 }
 
 impl NodeFile {
-    /// The same file at `cluster_version`, in the format which that version allows.
+    /// The same file at `cluster_version`.
     pub fn at_version(self, cluster_version: ClusterVersion) -> Self {
-        let is_versioned = cluster_version.allows(Format::VersionedIdentity);
-        let format = if is_versioned { VERSIONED_FORMAT } else { NODE_FILE_FORMAT };
+        let format = if cluster_version.is_first() { NODE_FILE_FORMAT } else { VERSIONED_FORMAT };
         Self { format, cluster_version, ..self }
     }
 
@@ -256,7 +254,7 @@ mod tests {
         assert_eq!(written, golden(2, ",\n  \"crc32c\": \"385a8e69\""));
         assert_eq!(read_node_file(dir.path()).unwrap(), Some(NodeFile::sample()));
         assert_eq!(NodeFile::decode(written.as_bytes()), Some(NodeFile::sample()));
-        let finalized = NodeFile::sample().at_version(ClusterVersion::V0_4);
+        let finalized = NodeFile::sample().at_version(ClusterVersion(2));
         write_node_file(dir.path(), &finalized).unwrap();
         let written = std::fs::read_to_string(node_file_path(dir.path())).unwrap();
         assert_eq!(written, golden(3, ",\n  \"cluster_version\": 2,\n  \"crc32c\": \"7a4999d1\""));

@@ -15,7 +15,7 @@ use crate::engine::custody::Custody;
 use crate::engine::space::Space;
 use crate::last_copy::start::Start;
 use crate::metrics::Metrics;
-use crate::node_file::examine_node_file;
+use crate::node_file::{NodeFile, examine_node_file};
 use crate::readiness::STORE_READY;
 
 type Context = ServiceContext<StorageConfig>;
@@ -49,7 +49,8 @@ pub(crate) async fn open(
 }
 
 /// The identity of this host's node, from the data directory. If that is new or its node file is
-/// damaged, the local agent is asked.
+/// damaged, the local agent is asked. It is also asked if the cluster must be upgraded as a whole,
+/// because it responds only once the files may be changed.
 async fn identity_of(context: &Context) -> Result<Option<NodeId>, RunError> {
     let dir = context.config.data_dir.clone();
     let read = move || {
@@ -58,11 +59,17 @@ async fn identity_of(context: &Context) -> Result<Option<NodeId>, RunError> {
     };
     match context.open_files(STORE_READY, &context.config.data_dir, read).await? {
         None => return Ok(None),
-        Some(Examined::Intact(Some(file))) => return Ok(Some(file.node_id)),
+        Some(Examined::Intact(Some(file))) if !awaits_upgrade(&file) => {
+            return Ok(Some(file.node_id));
+        }
         Some(_) => context.readiness.clear(STORE_READY, "waiting for the membership agent"),
     }
     let client = context.peer_client(anonymous(context));
     Ok(learn_node(&client, &context.config.membership, &context.shutdown).await)
+}
+
+fn awaits_upgrade(file: &NodeFile) -> bool {
+    file.cluster_id.is_some() && !file.cluster_version.is_current()
 }
 
 pub(crate) fn open_failure(error: &OpenError) -> RunError {

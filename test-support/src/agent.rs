@@ -69,8 +69,6 @@ impl Agents {
             founding_store: None,
             epoch: 0,
             buckets: None,
-            #[expect(deprecated, reason = "the field was released")]
-            reads_states: true,
         };
         let mut ring = RingSnapshot {
             nodes: (1..=nodes as u128).map(info).collect(),

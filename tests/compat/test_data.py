@@ -46,7 +46,7 @@ def check(cluster, want, may_reap=False):
 
 
 def formats(cluster: Cluster) -> list[int]:
-    """The formats of the identity files of all agents and storage nodes. Earlier releases read up to 2."""
+    """The formats of the identity files of all agents and storage nodes."""
     return [json.loads(file.read_bytes())["format"] for file in Path(cluster.data).glob("host-*/*/node.json")]
 
 
@@ -55,7 +55,7 @@ def is_ready_to_finalize(cluster: Cluster) -> bool:
     return not json.loads(cluster.atoll("upgrade", "status", "--json"))["obstacles"]
 
 
-def finalize(cluster: Cluster, identity_format: int) -> None:
+def finalize(cluster: Cluster) -> None:
     """The upgrade is shown, and is finalized only on request and with every process running."""
     assert json.loads(cluster.atoll("status", "--json"))["upgrade_unfinalized"]
     assert json.loads(cluster.atoll("health", "--json"))["upgrade_unfinalized"]
@@ -66,7 +66,7 @@ def finalize(cluster: Cluster, identity_format: int) -> None:
     assert status == 409 and b"host-3 does not respond" in body, (status, body)
     cluster.atoll("dev", "start", *worker)
     eventually("all processes respond", lambda: is_ready_to_finalize(cluster))
-    assert formats(cluster) == [identity_format] * 2 * len(HOSTS)
+    assert json.loads(cluster.atoll("upgrade", "status", "--json"))["cluster_version"] == 7
     # A stalled machine makes a process miss its turn to respond.
     eventually("a confirmation is asked for", lambda: "--yes" in cluster.atoll("upgrade", "finalize", status=2), tolerated=(AssertionError,))
     eventually("the upgrade is finalized", lambda: cluster.atoll("upgrade", "finalize", "--yes"), tolerated=(AssertionError,))
@@ -80,7 +80,6 @@ def stays_finalized(cluster: Cluster) -> None:
     assert formats(cluster) == [3] * 2 * len(HOSTS)
 
 
-FIRST_CLUSTER_VERSION = {"e23218d.tar.xz", "5987fbf.tar.xz", "0ca4924.tar.xz"}
 ARCHIVES = sorted((Path(__file__).parent / "data").glob("*.tar.xz"))
 assert ARCHIVES, "no data of an earlier release"
 
@@ -113,8 +112,7 @@ def test_data_of_a_release(binary, tmp_path, archive, monkeypatch):
     monkeypatch.setenv("FAKETIME", f"{offset_s:+.0f}")
     monkeypatch.setenv("FAKETIME_DONT_FAKE_MONOTONIC", "1")
     monkeypatch.setenv("NO_FAKE_STAT", "1")
-    identity_format = 2 if archive.name in FIRST_CLUSTER_VERSION else 3
-    for upgrade in (lambda cluster: finalize(cluster, identity_format), stays_finalized):
+    for upgrade in (finalize, stays_finalized):
         with Cluster(binary, tmp_path / "data") as cluster:
             check(cluster, want)
             upgrade(cluster)

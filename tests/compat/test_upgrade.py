@@ -1,5 +1,5 @@
 """Hosts change from a released binary to this build, one by one, back, and forth again, while clients work. No request may be
-refused, and nothing that was acknowledged be lost. Earlier releases must be refused as peers."""
+refused, and nothing that was acknowledged be lost."""
 
 import json
 import shutil
@@ -80,20 +80,6 @@ def under_load(hosts: Served, tag: int, what: str) -> Iterator[None]:
         bad = [write for write in workload.history if write[-1] != workloads.OK]
         assert verdict.is_good() and not bad, (what, workload.bucket, verdict, bad[:3], workload.problems())
     print(f"ok   {what}: {sum(workload.acknowledged() for workload in load)} writes, none refused or lost", flush=True)
-
-
-def early_host_is_no_peer(hosts: Served, early: str, new: str) -> None:
-    """Even before finalization, no record passes in either direction, and the host is named."""
-    hosts.stop(3)
-    hosts.binary = early
-    hosts.start(3)
-    eventually("its agent is told why", lambda: "upgrade all hosts to 0.9.0 first" in hosts.log(3, "membership"))
-    hosts.ready(3)
-    for k, quorum in ((1, 3), (3, 2)):
-        assert request("PUT", f"{hosts.url(k)}/v1/kv/carts/{k}?pw={quorum}", "book").status >= 500
-    done = command(hosts, new, "upgrade", "finalize", "--yes")
-    assert done.returncode == EXIT_CONFLICT and "host-3 runs an older release" in done.stderr, done
-    assert command(hosts, new, "health", "--strict").returncode == EXIT_UNAVAILABLE
 
 
 def is_refused(hosts: Served, new: str, reason: str) -> None:
@@ -189,15 +175,10 @@ def test_rolling_upgrade(old_binary, binary):
                 hosts.like(k)
 
 
-def test_finalization(early_binary, old_binary, binary):
-    """A cluster that was never finalized upgrades from the last release, goes back, upgrades again and finalizes."""
-    early, old, new = str(early_binary), str(old_binary), str(binary)
-    with Served(early, 3) as hosts:
-        # These two releases are no peers, so all hosts change at once.
-        hosts.binary = old
-        for step in (hosts.stop, hosts.start, hosts.ready):
-            for k in (1, 2, 3):
-                step(k)
+def test_finalization(old_binary, binary):
+    """A cluster of the last release upgrades, goes back, upgrades again and finalizes."""
+    old, new = str(old_binary), str(binary)
+    with Served(old, 3) as hosts:
         hosts.atoll("bucket", "set", workloads.Registers.bucket, "--reconciliation", "lww")
         time.sleep(PAUSE_S)
         for tag, (program, what) in enumerate([(new, "to this build"), (old, "back to the release")]):
@@ -212,17 +193,10 @@ def test_finalization(early_binary, old_binary, binary):
             hosts.change(3, new, older=("router", old))
             is_refused(hosts, new, "host-3 runs an older release (request-router)")
             hosts.change(3, new)
-        assert "upgrade finalize" in command(hosts, new, "bucket", "set", "web", "--touch-interval-s", "10m").stderr
-        assert "upgrade finalize" in command(hosts, new, "bucket", "set", "web", "--feed-s", "1d").stderr
-        assert "upgrade finalize" in command(hosts, new, "feed", "web", "--once").stderr
-        early_host_is_no_peer(hosts, early, new)
-        hosts.change(3, new)
         with under_load(hosts, 3, "finalized"):
             done = eventually("finalized", lambda: command(hosts, new, "upgrade", "finalize", "--yes", "--json").stdout)
             assert json.loads(done) == {"cluster_version": 8, "changed": True}
-        hosts.atoll("bucket", "set", "web", "--touch-interval-s", "10m", "--feed-s", "1d")
-        for release in (early, old):
-            older_client_works(hosts, release)
+        older_client_works(hosts, old)
         release_is_refused(hosts, old, new)
 
 

@@ -302,11 +302,6 @@ impl Stores {
     }
 }
 
-/// True if the receiver does not have the route.
-pub fn is_of_earlier_release(error: &CallError) -> bool {
-    matches!(error, CallError::Refused(problem) if problem.status() == http::StatusCode::NOT_FOUND)
-}
-
 fn json(request: &impl Serialize) -> Result<Bytes, CallError> {
     serde_json::to_vec(request).map(Bytes::from).map_err(CallError::bad)
 }

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use dynamo_core::cluster_version::Format;
 use dynamo_core::limits::{BUCKET_OFFER_MAX, UNLIKE_BUCKETS_MAX};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::shared_buckets::{Adoption, Offer};
@@ -69,10 +68,8 @@ impl Regions {
         region: &Region,
         hello: &HandshakeResponse,
     ) {
-        let (shared, exchanged) = tokio::join!(
-            self.share_settings(view, region, hello),
-            self.exchange(view, region, hello)
-        );
+        let (shared, exchanged) =
+            tokio::join!(self.share_settings(region, hello), self.exchange(view, region, hello));
         let (mut progress, failure) = (region.progress.lock(), exchanged.and(shared).err());
         if let Some(why) = failure.as_ref().filter(|_| progress.config_failure != failure) {
             tracing::warn!(region.name, why, "properties and keys were not exchanged");
@@ -94,13 +91,11 @@ impl Regions {
     /// different settings would overwrite each other for ever.
     async fn share_settings(
         &self,
-        view: &ClusterView,
         region: &Region,
         hello: &HandshakeResponse,
     ) -> Result<(), String> {
         if let Some(access) = region.routers.access()
             && region.settings.is_some()
-            && view.cluster_version().allows(Format::ManagedLinks)
             && region.progress.lock().shared.as_ref() != Some(&access)
         {
             self.ask_vault(VaultRequest::Share(hello.cluster, access.clone())).await?;
@@ -115,10 +110,6 @@ impl Regions {
         region: &Region,
         hello: &HandshakeResponse,
     ) -> Result<(), String> {
-        // Both the time and the routes below came with 0.4.0.
-        if hello.time_ms.is_none() {
-            return Ok(());
-        }
         let caller = Caller { from: view.cluster(), to: hello.cluster, mesh: mesh(view) };
         let there = region.routers.json(LINK_CONFIG_PATH, Some(caller), &()).await;
         let there: RegionConfig = there.map_err(|error| error.to_string())?;
@@ -129,29 +120,23 @@ impl Regions {
             progress.revoked_only_here = here.api_keys.still_valid_at(&there.api_keys);
             progress.revoked_only_there = there.api_keys.still_valid_at(&here.api_keys);
         }
-        let accepted = self.accept_contexts(view, region, caller, &there).await;
-        let are_finalized =
-            view.cluster_version().min(hello.cluster_version).allows(Format::ManagedLinks);
-        let is_due = are_finalized && here.buckets != there.buckets;
+        let accepted = self.accept_contexts(region, caller, &there).await;
+        let is_due = here.buckets != there.buckets;
         let conflicts =
-            if is_due { self.offer_buckets(region, caller, hello).await? } else { BTreeSet::new() };
+            if is_due { self.offer_buckets(region, caller).await? } else { BTreeSet::new() };
         region.progress.lock().conflicts = conflicts;
         accepted
     }
 
     async fn accept_contexts(
         &self,
-        view: &ClusterView,
         region: &Region,
         caller: Caller,
         there: &RegionConfig,
     ) -> Result<(), String> {
         let signing = there.context_keys.first().ok_or("no storage node responds there")?;
-        let mut stored = Ok(());
-        if view.cluster_version().allows(Format::ManagedLinks) {
-            let accept = VaultRequest::Accept(caller.to, there.context_keys.clone());
-            stored = self.ask_vault(accept).await.map(drop);
-        }
+        let accept = VaultRequest::Accept(caller.to, there.context_keys.clone());
+        let stored = self.ask_vault(accept).await.map(drop);
         let Unsealed { context_keys, links } = self.ask_vault(VaultRequest::Read).await?;
         let mut accepted = links.values().flat_map(|link| &link.context_keys).chain(&context_keys);
         region.progress.lock().secrets_differ = !accepted.any(|key| key == signing);
@@ -163,10 +148,8 @@ impl Regions {
         &self,
         region: &Region,
         caller: Caller,
-        hello: &HandshakeResponse,
     ) -> Result<BTreeSet<String>, String> {
         let offer: Offer = self.ask_agent((Method::GET, LINKS_BUCKETS_PATH), &()).await?;
-        let offer = offer.for_version(hello.cluster_version);
         let mut conflicts = BTreeSet::new();
         for part in Vec::from_iter(offer.buckets).chunks(BUCKET_OFFER_MAX) {
             let part = Offer { buckets: part.iter().cloned().collect(), ..offer };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use dynamo_core::id::{ClusterId, NodeId};
 use dynamo_core::limits::REGION_RETRY;
 use dynamo_core::membership::cluster_view::ClusterView;
-use dynamo_core::membership::links::notes_second_crdt;
+use dynamo_core::membership::links::check_version;
 use dynamo_core::operators::messages::usage::{USAGE_PATH, UsageRequest};
 use dynamo_core::operators::usage::estimate::buckets_in_use;
 use dynamo_core::regions::far::{LinkRefusal, mesh};
@@ -24,7 +24,6 @@ use super::{Far, Region, Regions};
 use crate::limits::{REGION_HANDSHAKE_INTERVAL, REGION_HANDSHAKE_TIMEOUT, REGION_RING_POLL};
 use crate::peers::call::CallError;
 use crate::peers::region::Routers;
-use crate::peers::stores::is_of_earlier_release;
 
 impl Regions {
     pub(super) async fn repeat_handshake(&self, region: &Region) {
@@ -40,7 +39,7 @@ impl Regions {
                 match &link {
                     Ok(far) if before.is_ok_and(|of| Far { rules: far.rules, ..of } == *far) => {}
                     Ok(far) => {
-                        tracing::info!(region.name, %far.cluster, %far.cluster_version, "the link is up");
+                        tracing::info!(region.name, %far.cluster, "the link is up");
                     }
                     Err(why) => tracing::warn!(region.name, why, "the link is down"),
                 }
@@ -78,7 +77,8 @@ impl Regions {
         let hello = hello.map_err(explain)?;
         let call = (sent, self.runner.clock.wall());
         region.progress.lock().clock_skew_ms = hello.time_ms.map(|time| clock_skew_ms(call, time));
-        let cluster_version = hello.cluster_version.min(view.cluster_version());
+        let cluster_version = hello.cluster_version;
+        check_version(cluster_version).map_err(|error| error.to_string())?;
         let request = LinkRequest { cluster: hello.cluster, cluster_version };
         if linked != Some(hello.cluster) {
             let mut known = view.links().chain(view.forgotten_links()).map(|link| link.cluster);
@@ -92,24 +92,17 @@ impl Regions {
             self.link(region, request).await?;
             return Err("it is being linked".to_owned());
         }
-        if notes_second_crdt(view.cluster_version(), hello.cluster_version)
-            && view.links().any(|link| link.cluster == hello.cluster && !link.reads_second_crdt)
-        {
+        if view.links().any(|link| link.cluster == hello.cluster && !link.reads_second_crdt) {
             self.link(region, request).await?;
         }
         if !hello.is_linked {
             return Err(format!("it refuses: {}", LinkRefusal::Unlinked(view.cluster())));
         }
-        let HandshakeResponse { cluster, partitions, cluster_version, .. } = hello;
+        let HandshakeResponse { cluster, partitions, .. } = hello;
         let hello = Arc::new(hello);
         region.hello.store(Some(Arc::clone(&hello)));
         self.configure(&view, region, &hello).await;
-        Ok(Far {
-            cluster,
-            partitions,
-            cluster_version,
-            rules: mismatch::rules_digest(&view, &hello),
-        })
+        Ok(Far { cluster, partitions, rules: mismatch::rules_digest(&view, &hello) })
     }
 
     /// Refuses a new link from the settings between two clusters with data, unless it is confirmed.
@@ -117,10 +110,8 @@ impl Regions {
         if region.settings.as_ref().is_some_and(|settings| settings.merge_data) {
             return Ok(());
         }
-        let there: Option<Profile> = match region.routers.json(LINK_PROFILE_PATH, None, &()).await {
-            Err(error) if is_of_earlier_release(&error) => None,
-            other => other.map_err(|error| error.to_string())?,
-        };
+        let there = region.routers.json(LINK_PROFILE_PATH, None, &()).await;
+        let there: Profile = there.map_err(|error| error.to_string())?;
         let mut calls = JoinSet::new();
         for node in view.nodes().filter(|node| node.status.may_hold()) {
             let (stores, node) = (self.runner.stores.in_foreground(), node.id);
@@ -130,7 +121,7 @@ impl Regions {
         let reports: Vec<_> = calls.join_all().await.into_iter().flatten().flatten().collect();
         let in_use = buckets_in_use(view, &reports);
         let here = Profile::new(view, in_use.as_ref(), self.runner.clock.wall());
-        if !here.needs_confirmation(there.as_ref()) {
+        if !here.needs_confirmation(&there) {
             return Ok(());
         }
         Err(format!(

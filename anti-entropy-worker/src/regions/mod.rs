@@ -20,7 +20,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{ClusterId, NodeId, PartitionId};
 use dynamo_core::limits::REGION_TROUBLE_MAX;
 use dynamo_core::membership::cluster_view::ClusterView;
@@ -49,7 +48,6 @@ use crate::peers::region::Routers;
 struct Far {
     cluster: ClusterId,
     partitions: Partitions,
-    cluster_version: ClusterVersion,
     /// [`dynamo_core::regions::mismatch::rules_digest`].
     rules: u64,
 }

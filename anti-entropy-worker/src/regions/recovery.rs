@@ -19,7 +19,6 @@ use tokio::time::{sleep, timeout};
 use super::{Far, Region, Regions};
 use crate::limits::PROBE_TIMEOUT;
 use crate::peers::call::CallError;
-use crate::peers::stores::is_of_earlier_release;
 
 impl Regions {
     /// Runs until it is dropped. `grace` is the grace period of tombstones.
@@ -50,14 +49,16 @@ impl Regions {
                 // The first comparison of a new region ends before it has received everything.
                 if !inherited.contains(&far.cluster)
                     && !self.is_syncing(&region)
-                    && let Ok(state @ SyncState { is_sent: true, .. }) = self.sync(far, false).await
+                    && let Ok(state @ SyncState { is_sent: true, .. }) =
+                        self.runner.stores.sync(far.cluster, false).await
                     && self.raise_horizon(far, state.inherited()).await.is_ok()
                 {
                     inherited.insert(far.cluster);
                 }
                 // The region may have writes of a lost third one, and may not have noticed the loss.
                 let cause = (process, self.outages.lock().losses(&view, far.cluster));
-                if announced.get(&far.cluster) != Some(&cause) && self.sync(far, true).await.is_ok()
+                if announced.get(&far.cluster) != Some(&cause)
+                    && self.runner.stores.sync(far.cluster, true).await.is_ok()
                 {
                     announced.insert(far.cluster, cause);
                 }
@@ -78,7 +79,7 @@ impl Regions {
         }
         let (mut states, mut ahead, mut stuck) = (Vec::new(), Vec::new(), BucketSet::default());
         for (region, far) in &regions {
-            let state = self.sync(*far, false).await?;
+            let state = self.runner.stores.sync(far.cluster, false).await?;
             if gap.has_missed(state.horizon) {
                 ahead.push((region, *far, state.horizon.unwrap_or_default()));
                 let sent = &region.progress.lock().comparisons.remainder;
@@ -129,7 +130,8 @@ impl Regions {
             let sent = self.remainder(far.cluster);
             let start = !std::mem::replace(&mut is_started, sent.is_some());
             if let Some(sent) = sent
-                && let SyncState { is_sent: true, omitted, .. } = self.sync(far, start).await?
+                && let SyncState { is_sent: true, omitted, .. } =
+                    self.runner.stores.sync(far.cluster, start).await?
             {
                 return Ok(omitted.union(&sent.omitted));
             }
@@ -148,7 +150,7 @@ impl Regions {
         if !self.gaps().await?.iter().any(|gap| gap.exceeds(omitted)) {
             return Ok(None);
         }
-        let horizon = self.sync(far, false).await?.horizon;
+        let horizon = self.runner.stores.sync(far.cluster, false).await?.horizon;
         // The horizon proves something only about a gap that is still open after it was read.
         let has_missed =
             self.gaps().await?.iter().any(|gap| gap.exceeds(omitted) && gap.has_missed(horizon));
@@ -163,7 +165,7 @@ impl Regions {
             let far = self.reachable().map(|(_, far)| far).find(|far| far.cluster == link.cluster);
             let far =
                 far.ok_or_else(|| CallError::Region(format!("the link to {} is down", link.name)))?;
-            let state = self.sync(far, request.start).await?;
+            let state = self.runner.stores.sync(far.cluster, request.start).await?;
             if state.inherited() != Horizon::default() {
                 self.raise_horizon(far, state.inherited()).await?;
             }
@@ -172,23 +174,13 @@ impl Regions {
         Ok(SyncState::of_receiver(&states, &self.gaps().await?))
     }
 
-    async fn sync(&self, far: Far, start: bool) -> Result<SyncState, CallError> {
-        match self.runner.stores.sync(far.cluster, start).await {
-            // From a finalized region, a 404 is the fault of a proxy.
-            Err(error) if far.cluster_version.is_first() && is_of_earlier_release(&error) => {
-                Ok(SyncState::of_earlier_release())
-            }
-            other => other,
-        }
-    }
-
     /// Tells the store that the region has received everything.
     pub(super) async fn note_compared(
         &self,
         far: Far,
         stores: &[StoreReport],
     ) -> Result<(), CallError> {
-        let state = self.sync(far, false).await.unwrap_or_default();
+        let state = self.runner.stores.sync(far.cluster, false).await.unwrap_or_default();
         self.raise_horizon(far, state.horizon_after_comparison(stores, far.cluster)).await
     }
 

@@ -65,17 +65,8 @@ fn id_time(time: &str) -> String {
     seconds(time).replace(['-', ':'], "")
 }
 
-/// True for the response of a router from before 0.4.0 to a newer route.
-fn is_old_router(error: &Error) -> bool {
-    error.code() == Some("unknown_route")
-}
-
-/// Without sums if the router is too old for them.
 async fn leaf_sums(cluster: &Cluster, range: SumsRequest) -> Result<LeafSums, Error> {
-    match with_retries(|| cluster.leaf_sums(&range)).await {
-        Err(error) if is_old_router(&error) => Ok(LeafSums::default()),
-        sums => sums,
-    }
+    with_retries(|| cluster.leaf_sums(&range)).await
 }
 
 /// Fetches the records of a non-empty prefix of `objects`. Also counts unreadable replicas.

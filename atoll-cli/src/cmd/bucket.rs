@@ -298,8 +298,8 @@ impl BucketCommand {
     }
 }
 
-/// The document lacks this warning if it comes from an earlier release, or from a request after the one
-/// that made the change.
+/// The document lacks this warning if it comes from 0.9.0, or from a request after the one that made
+/// the change.
 fn add_strict_warning(bucket: &mut BucketDocument, before: &BucketProps) {
     if let Some(warning) = strict_warning(&bucket.bucket, before, &bucket.props)
         && !bucket.warnings.contains(&warning)
@@ -321,15 +321,10 @@ fn add_session_warning(bucket: &mut BucketDocument, had_delete_wins: bool) {
 /// Says which other regions get a change of properties.
 async fn note_warnings(client: &Client, output: Output) {
     let links = client.cluster().ring().await.map(|ring| ring.links).unwrap_or_default();
-    for Link { name, reads_second_crdt, .. } in links.iter().filter(|link| !link.forgotten) {
-        output.note(match reads_second_crdt {
-            true => {
-                format!("the change is being sent to {name}; `atoll region list` shows conflicts")
-            }
-            false => {
-                format!("set the same in {name}: properties replicate once both are finalized")
-            }
-        });
+    for Link { name, .. } in links.iter().filter(|link| !link.forgotten) {
+        output.note(format!(
+            "the change is being sent to {name}; `atoll region list` shows conflicts"
+        ));
     }
 }
 

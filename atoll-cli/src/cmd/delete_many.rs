@@ -103,17 +103,7 @@ impl DeleteMany {
             return Ok(());
         }
         let (cluster, bucket) = (client.cluster(), &self.bucket);
-        let scopes = match cluster.permissions(bucket).await {
-            Ok(scopes) => scopes,
-            // An earlier release. Any read that needs `admin` shows whether the key has it.
-            Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => {
-                if has_props {
-                    cluster.hints().await?;
-                }
-                return Ok(());
-            }
-            Err(error) => return Err(error.into()),
-        };
+        let scopes = cluster.permissions(bucket).await?;
         for (is_needed, scope, what) in
             [(has_objects, "delete", "objects"), (has_props, "admin", "properties")]
         {

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use atoll_client::{Client, Error, RegionStatus};
 use clap::Args;
-use dynamo_core::cluster_version::Format;
 use dynamo_core::limits::{LINK_ACCESS_BYTES_MAX, REGION_CLOCK_SKEW_MS_MAX};
 use dynamo_core::membership::links::check_name;
+use dynamo_core::membership::links::check_version;
 use dynamo_core::regions::linking::{Access, Profile, Step, clock_skew_ms};
 use dynamo_core::regions::mismatched_links::MismatchedLinks;
 use serde_json::json;
@@ -87,18 +87,10 @@ impl Side {
     async fn open(name: &str, global: &Global, urls: &[String]) -> Result<Self, Failure> {
         let timeout_ms = global.timeout_ms.max(STEP_TIMEOUT_MS);
         let client = client(&Global { timeout_ms, mode: RoutingMode::Routed, ..global.clone() })?;
-        let outdated =
-            |advice| Failure::new(exit::CONFLICT, format!("{name} is not ready: {advice}"));
         let profile =
-            client.cluster().region_profile().await.map_err(|error| match error.problem() {
-                Some(problem) if problem.status == 404 => {
-                    outdated("it needs routers of Atoll 0.4.0 or later")
-                }
-                _ => failed(name, error),
-            })?;
-        if !profile.cluster_version.allows(Format::ManagedLinks) {
-            return Err(outdated("run `atoll upgrade finalize` there"));
-        }
+            client.cluster().region_profile().await.map_err(|error| failed(name, error))?;
+        check_version(profile.cluster_version)
+            .map_err(|error| Failure::new(exit::CONFLICT, format!("{name}: {error}")))?;
         let url =
             |url: &String| if url.contains("://") { url.clone() } else { format!("http://{url}") };
         let ca = global.ca.as_deref().map(read_certificates).transpose();
@@ -309,8 +301,7 @@ impl Link {
                 "buckets have n={mine} by default here and n={theirs} in {name}; bootstrap both clusters with the same n"
             ));
         }
-        let is_merge =
-            mine.needs_confirmation(Some(theirs)) || theirs.needs_confirmation(Some(mine));
+        let is_merge = mine.needs_confirmation(theirs) || theirs.needs_confirmation(mine);
         if !is_merge || self.merge_data {
             return Ok(());
         }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use atoll_client::{Client, Error, ProcessState, UpgradeStatus};
+use atoll_client::{Client, ProcessState, UpgradeStatus};
 use clap::Subcommand;
 use dynamo_core::membership::buckets::quorums::session_warnings;
 use serde_json::json;
@@ -41,7 +41,7 @@ pub enum UpgradeCommand {
 
 impl UpgradeCommand {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
-        let status = client.cluster().upgrade_status().await.map_err(explained)?;
+        let status = client.cluster().upgrade_status().await?;
         match self {
             Self::Status => {
                 let warnings = session_warnings(&client.cluster().ring().await?);
@@ -50,14 +50,6 @@ impl UpgradeCommand {
             Self::Finalize { yes } => finalize(client, &status, yes, output).await,
         }
     }
-}
-
-fn explained(error: Error) -> Failure {
-    if matches!(error.code(), Some("unknown_route" | "not_found")) {
-        let message = "this router runs a release before 0.4.0: upgrade its host first";
-        return Failure::new(exit::CONFLICT, message);
-    }
-    error.into()
 }
 
 fn show(status: &UpgradeStatus, warnings: &[String], output: Output) -> Done {

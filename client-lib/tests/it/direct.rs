@@ -174,8 +174,6 @@ impl Cluster {
             founding_store: None,
             epoch: 1,
             buckets: None,
-            #[expect(deprecated, reason = "the field was released")]
-            reads_states: true,
         });
         let ring = RingSnapshot {
             nodes: nodes.collect(),

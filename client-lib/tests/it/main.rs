@@ -9,8 +9,6 @@ mod direct;
 mod fallback;
 mod many;
 mod readme;
-#[path = "../released.rs"]
-mod released;
 mod retry_cases;
 mod retry_servers;
 mod server;

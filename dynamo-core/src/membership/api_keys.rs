@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::view::{Delta, Membership};
-use crate::cluster_version::Format;
 use crate::limits::{KEY_CREATIONS_BYTES_MAX, KEY_FACTS_BYTES_MAX};
 use crate::time::WallMs;
 
@@ -72,10 +71,6 @@ pub struct KeyFacts(pub BTreeMap<String, KeyFact>);
 pub enum KeyFactsError {
     #[error("this host has not joined a cluster yet")]
     NoCluster,
-    #[error(
-        "API keys belong to the cluster only after `atoll upgrade finalize`; until then, use a key file"
-    )]
-    NotFinalized,
     #[error("the cluster has no room for more API keys; use a key file")]
     Full,
 }
@@ -140,9 +135,6 @@ fn json(value: &impl Serialize) -> Vec<u8> {
 pub fn add(view: &Membership, facts: KeyFacts) -> Result<Option<Delta>, KeyFactsError> {
     if view.fold().is_none() {
         return Err(KeyFactsError::NoCluster);
-    }
-    if !facts.is_empty() && !view.cluster_version().allows(Format::ClusterKeys) {
-        return Err(KeyFactsError::NotFinalized);
     }
     match view.api_keys().news(facts, KEY_CREATIONS_BYTES_MAX) {
         (_, false) => Err(KeyFactsError::Full),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::by_bucket::ByBucket;
 use crate::class::Class;
-use crate::cluster_version::{ClusterVersion, Format, Unsupported};
+use crate::cluster_version::{ClusterVersion, Unsupported};
 use crate::id::{ClusterId, NodeId, PartitionId, StoreId};
 use crate::key::{Bucket, NameError, ObjectKey};
 use crate::limits::{BUCKETS_MAX, NODES_KNOWN_MAX};
@@ -171,7 +171,7 @@ impl ClusterView {
     /// As [`Self::from_snapshot`], for a process of the cluster. Unlike a client, it must support
     /// the cluster version.
     pub fn for_process(snapshot: RingSnapshot) -> Result<Self, SnapshotError> {
-        snapshot.cluster_version.check_supported()?;
+        snapshot.cluster_version.check_usable()?;
         Self::from_snapshot(snapshot)
     }
 
@@ -211,16 +211,9 @@ impl ClusterView {
         self.cluster_version
     }
 
-    /// True if all hosts of this cluster and of its linked regions read CRDTs in their second format.
-    pub fn allows_second_crdt(&self) -> bool {
-        self.cluster_version.allows(Format::SecondCrdt)
-            && self.links().all(|link| link.reads_second_crdt)
-    }
-
-    /// True if a delete in this bucket begins a [generation](crate::versions::apply::delete_wins). Linked
-    /// regions read generations from the same cluster version on as the second format of CRDTs.
+    /// True if a delete in this bucket begins a [generation](crate::versions::apply::delete_wins).
     pub fn delete_wins(&self, bucket: &Bucket) -> bool {
-        self.delete_wins.contains(bucket.as_str()) && self.allows_second_crdt()
+        self.delete_wins.contains(bucket.as_str())
     }
 
     /// The bucket's `touch_interval_s`; 0 if every touch writes.

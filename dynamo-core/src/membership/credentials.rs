@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::links::{self, LinkError};
 use super::registers::{BucketEntry, Registers, WriteStamp};
 use super::view::{Delta, Membership};
-use crate::cluster_version::{ClusterVersion, Format};
+use crate::cluster_version::ClusterVersion;
 use crate::id::ClusterId;
 use crate::limits::{LINK_KEYS_MAX, LINK_SEALED_BYTES_MAX, LINKS_KNOWN_MAX};
 use crate::time::WallMs;
@@ -122,12 +122,9 @@ pub fn update(
     update: Update,
     wall: WallMs,
 ) -> Result<Option<Delta>, LinkError> {
-    if !view.cluster_version().allows(Format::ManagedLinks) {
-        return Err(LinkError::NotFinalized);
-    }
     let registers = view.registers();
     let known = |slot: Slot| registers.buckets.get(&slot.register(cluster));
-    let link = |name: &str| links::link(view, name, cluster, ClusterVersion::V0_4, wall);
+    let link = |name: &str| links::link(view, name, cluster, ClusterVersion::LOWEST, wall);
     let (mut buckets, mut stamp) = (BTreeMap::new(), view.stamp(wall));
     let (slot, credential) = match update {
         Update::Grant { name, digest, exclusive } => {

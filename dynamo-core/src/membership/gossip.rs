@@ -21,7 +21,7 @@ use super::member::MemberStatus;
 use super::reconcile::{compare, digest, give, summary};
 use super::state::Stamp;
 use super::view::Membership;
-use crate::cluster_version::ClusterVersion;
+use crate::cluster_version::{ClusterVersion, Unsupported};
 use crate::entropy::Entropy;
 use crate::id::{ClusterId, NodeId};
 use crate::limits::{
@@ -65,6 +65,8 @@ pub enum GossipEffect {
     Accept(Judged),
     /// Publish [`Gossip::host_addresses`]: a host has responded at another address than before.
     HostFound,
+    /// The round is over, because this build cannot join the peer's cluster. Tell the operator.
+    Unsupported(Unsupported),
     /// The round is over.
     Done {
         /// True if both sides knew the same.
@@ -115,6 +117,9 @@ pub enum GossipRefusal {
     /// This agent belongs to no cluster and does not know the sender.
     #[error("this node has not joined a cluster and accepts gossip only from its seeds")]
     Stranger,
+    /// Neither agent knows a cluster version at which this build works.
+    #[error(transparent)]
+    Unsupported(#[from] Unsupported),
     /// A newer process speaks for the sending node.
     #[error("a newer process of the sending node is running (incarnation {})", newer.incarnation.0)]
     StaleIncarnation { newer: Stamp },
@@ -263,8 +268,10 @@ impl Gossip {
         now: Mono,
     ) -> Vec<GossipEffect> {
         let Some(round) = self.rounds.remove(&id) else { return Vec::new() };
-        if check_sender(view, &message, true).is_err() {
-            return Vec::new();
+        match check_sender(view, &message, true) {
+            Ok(()) => {}
+            Err(GossipRefusal::Unsupported(why)) => return vec![GossipEffect::Unsupported(why)],
+            Err(_) => return Vec::new(),
         }
         let found = self.hosts.answered(&round.peer, message.from, now);
         let mut effects = self.proceed(view, id, round, message, now);
@@ -388,6 +395,7 @@ fn check_sender(
             Err(GossipRefusal::WrongCluster { mine, theirs })
         }
         (None, Some(_)) if !trusted => Err(GossipRefusal::Stranger),
+        (_, Some(_)) => Ok(message.cluster_version.max(view.cluster_version()).check_usable()?),
         _ => Ok(()),
     }
 }

@@ -15,7 +15,7 @@ use super::buckets::DEFAULTS;
 use super::credentials::{self, Slot};
 use super::registers::{BucketEntry, Registers};
 use super::view::{Delta, Membership};
-use crate::cluster_version::{ClusterVersion, Format};
+use crate::cluster_version::{ClusterVersion, OLDEST_PEER_RELEASE};
 use crate::id::{ClusterId, NodeId};
 use crate::limits::{
     LINK_ACCESS_BYTES_MAX, LINKS_KNOWN_MAX, LINKS_MAX, NODES_EVER_MAX, REGION_NAME_BYTES_MAX,
@@ -26,13 +26,14 @@ use crate::versions::clock::hlc::Hlc;
 /// The fact `_linked.CLUSTER.NAME`.
 const LINKED: &str = "_linked.";
 
-/// The fact `_crdt2.CLUSTER`. Earlier releases refuse it, so only a finalized cluster has it.
+/// The fact `_crdt2.CLUSTER`. Without it, a host of 0.9.0 writes the first format of CRDTs, and
+/// ignores `delete_wins`.
 const SECOND_CRDT: &str = "_crdt2.";
 
 /// The fact `_forgotten.CLUSTER`.
 const FORGOTTEN: &str = "_forgotten.";
 
-/// The register `_removed.CLUSTER`, from [`Format::RemovedNodes`] on.
+/// The register `_removed.CLUSTER`.
 const REMOVED: &str = "_removed.";
 
 /// Another region.
@@ -44,7 +45,7 @@ pub struct Link {
     /// True if an operator has given it up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub forgotten: bool,
-    /// True if it is known to allow [`Format::SecondCrdt`].
+    /// False only for a link from before 0.4.0 that has not been up since both regions were finalized.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reads_second_crdt: bool,
     /// True if both clusters were finalized when it was made, so it has always replicated properties.
@@ -68,12 +69,10 @@ pub enum LinkError {
     #[error("the cluster has not been founded")]
     NotFounded,
     #[error(
-        "this cluster writes formats that the other region does not read; upgrade that region, and \
-         run `atoll upgrade finalize` there"
+        "the region has cluster version {0}, so it may not read what this cluster writes; upgrade it \
+         to {OLDEST_PEER_RELEASE} or later, and run `atoll upgrade finalize` there"
     )]
-    RegionNotFinalized,
-    #[error("this needs `atoll upgrade finalize`")]
-    NotFinalized,
+    RegionNotFinalized(ClusterVersion),
     #[error("the URLs, CA and key of a link must not exceed {LINK_ACCESS_BYTES_MAX} bytes")]
     TooLarge,
     #[error("a region name must be 1 to {REGION_NAME_BYTES_MAX} characters from a-z 0-9 - _")]
@@ -161,10 +160,9 @@ pub(super) fn links(registers: &Registers) -> Vec<Link> {
     links
 }
 
-/// True if a cluster at the version `here` notes that a region at the version `there` reads CRDTs in
-/// their second format.
-pub fn notes_second_crdt(here: ClusterVersion, there: ClusterVersion) -> bool {
-    here.min(there).allows(Format::SecondCrdt)
+/// Checks that this cluster can exchange records with a region at `version`.
+pub fn check_version(version: ClusterVersion) -> Result<(), LinkError> {
+    if version.is_current() { Ok(()) } else { Err(LinkError::RegionNotFinalized(version)) }
 }
 
 /// Links `cluster`, which has the cluster version `version`, as the region `name`. `None` if that
@@ -180,13 +178,13 @@ pub fn link(
     if view.cluster() == Some(cluster) {
         return Err(LinkError::Itself);
     }
+    check_version(version)?;
     let known = links(view.registers());
-    let is_noted = notes_second_crdt(view.cluster_version(), version);
-    let format = is_noted.then(|| format!("{SECOND_CRDT}{cluster}"));
+    let format = format!("{SECOND_CRDT}{cluster}");
     match known.iter().find(|link| link.cluster == cluster) {
         Some(link) if link.forgotten => return Err(LinkError::Forgotten(cluster)),
         Some(link) if link.name != name => return Err(LinkError::OtherName(link.name.clone())),
-        Some(link) => return Ok(facts(view, format.filter(|_| !link.reads_second_crdt), wall)),
+        Some(link) => return Ok(facts(view, (!link.reads_second_crdt).then_some(format), wall)),
         None => {}
     }
     let active = || known.iter().filter(|link| !link.forgotten);
@@ -197,10 +195,7 @@ pub fn link(
         return Err(LinkError::TooMany);
     }
     view.cluster().ok_or(LinkError::NotFounded)?;
-    if view.cluster_version().allows(Format::SecondCrdt) && !is_noted {
-        return Err(LinkError::RegionNotFinalized);
-    }
-    Ok(facts(view, format.into_iter().chain([format!("{LINKED}{cluster}.{name}")]), wall))
+    Ok(facts(view, [format, format!("{LINKED}{cluster}.{name}")], wall))
 }
 
 /// Forgets the region `name`, and erases its credentials. `None` if it is forgotten already.
@@ -227,9 +222,7 @@ pub fn set_removed(
     let name = format!("{REMOVED}{cluster}");
     let mut all = links(view.registers()).into_iter();
     let known = all.find(|link| link.cluster == cluster && !link.forgotten)?.force_removed;
-    let is_allowed =
-        view.cluster_version().allows(Format::RemovedNodes) && nodes.len() <= NODES_EVER_MAX;
-    if !is_allowed || known == nodes || known.contains(&sender) {
+    if nodes.len() > NODES_EVER_MAX || known == nodes || known.contains(&sender) {
         return None;
     }
     let mut stamp = view.stamp(wall);

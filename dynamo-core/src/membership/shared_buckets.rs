@@ -17,7 +17,6 @@ use super::buckets::{DEFAULTS, check_props};
 use super::links::{LinkError, is_fact, links};
 use super::registers::{BucketEntry, TouchInterval};
 use super::view::{Delta, Membership};
-use crate::cluster_version::{ClusterVersion, Format};
 use crate::id::ClusterId;
 use crate::key::Bucket;
 use crate::limits::{BUCKETS_MAX, LINKS_KNOWN_MAX};
@@ -50,12 +49,12 @@ impl Shared {
         Self { version, props, regions, delete_wins, touch_interval }
     }
 
-    /// The touch interval after a cluster at this version has adopted `theirs`.
-    fn interval_with(&self, theirs: &Self, here: ClusterVersion) -> TouchInterval {
-        let is_usable = here.allows(Format::TouchInterval) && theirs.touch_interval.at.is_valid();
+    /// The touch interval after this cluster has adopted `theirs`.
+    fn interval_with(&self, theirs: &Self) -> TouchInterval {
+        let is_usable = theirs.touch_interval.at.is_valid();
         let offered = if is_usable { theirs.touch_interval } else { TouchInterval::default() };
         let later = self.touch_interval.max(offered);
-        // An older region resets a bucket without knowing its interval.
+        // A reset that was stored before 0.6.0 has no time for the interval.
         if theirs.props.is_none() { later.set_to(0, WallMs(0)) } else { later }
     }
 
@@ -78,15 +77,6 @@ pub struct Offer {
 }
 
 impl Offer {
-    /// The offer without what a region at this version does not know.
-    #[must_use]
-    pub fn for_version(mut self, there: ClusterVersion) -> Self {
-        if !there.allows(Format::TouchInterval) {
-            self.buckets.values_mut().for_each(|it| it.touch_interval = TouchInterval::default());
-        }
-        self
-    }
-
     /// Equal in two regions if they have nothing to exchange.
     pub fn digest(&self) -> u64 {
         xxh3_64(&serde_json::to_vec(&self.buckets).expect("properties are always JSON"))
@@ -114,7 +104,7 @@ pub(super) fn next_version(view: &Membership, name: &str, at: Hlc) -> Version {
         let finalized = all.filter(|link| !link.forgotten && link.reads_second_crdt);
         finalized.map(|link| (link.cluster, Hlc(0))).collect()
     });
-    // An empty version stands for the stamp, and earlier releases can read it.
+    // An empty version stands for the stamp.
     if let Some(cluster) = view.cluster().filter(|_| !version.is_empty()) {
         let own = version.entry(cluster).or_default();
         *own = at.max(Hlc::after(*own, WallMs(0)));
@@ -138,16 +128,13 @@ pub fn offer(view: &Membership) -> Option<Offer> {
 /// Merges the properties of another region. `in_use` are the buckets that have objects here, or
 /// `None` if that is unknown.
 ///
-/// Fails unless this cluster is finalized and linked with that region.
+/// Fails unless this cluster is linked with that region.
 pub fn adopt(
     view: &Membership,
     offer: &Offer,
     in_use: Option<&BTreeSet<String>>,
 ) -> Result<(Delta, Adoption), LinkError> {
     let (fold, registers) = (view.fold().ok_or(LinkError::NotFounded)?, view.registers());
-    if !view.cluster_version().allows(Format::ManagedLinks) {
-        return Err(LinkError::NotFinalized);
-    }
     let link = links(registers).into_iter().find(|l| l.cluster == offer.from && !l.forgotten);
     let is_new_link = link.ok_or(LinkError::Unknown)?.made_finalized;
     let judge = Judge { view, offer, in_use, is_new_link, me: fold.cluster };
@@ -166,7 +153,7 @@ pub fn adopt(
         }
         let is_equal = mine.content() == theirs.content();
         let is_older = mine.descends_from(theirs) && !theirs.descends_from(&mine);
-        let touch_interval = mine.interval_with(theirs, view.cluster_version());
+        let touch_interval = mine.interval_with(theirs);
         let is_unchanged = is_equal && touch_interval == mine.touch_interval;
         if is_older || (is_unchanged && version == mine.version) {
             continue;

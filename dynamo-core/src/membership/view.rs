@@ -470,8 +470,6 @@ impl Membership {
                     room = room.saturating_sub(bytes);
                     status.may_hold() && room > 0
                 }),
-                #[expect(deprecated, reason = "the field was released")]
-                reads_states: store.is_some_and(|store| store.buckets.is_some()),
                 store_id: store.map(|store| store.store_id),
                 founding_store: member.founding_store,
                 epoch: store.map_or(0, |store| store.epoch),

@@ -215,8 +215,6 @@ mod tests {
                 founding_store: None,
                 epoch: 1,
                 buckets: None,
-                #[expect(deprecated, reason = "the field was released")]
-                reads_states: true,
             }
         };
         let props = |n| BucketProps { n, ..BucketProps::default() };

@@ -61,7 +61,7 @@ pub fn admit_founders(delta: Delta, replies: &[Reply]) -> Delta {
         Reply::Older | Reply::Unreachable => None,
     });
     let lowest = delta.cluster_version.map(|own| supported.fold(own, Ord::min));
-    Delta { cluster_version: lowest.filter(|version| !version.is_first()), ..delta }
+    Delta { cluster_version: lowest.map(|version| version.max(ClusterVersion::LOWEST)), ..delta }
 }
 
 /// The state of the upgrade, from the replies of the processes of [`to_ask`].
@@ -119,9 +119,7 @@ fn obstacle(view: &ClusterView, host: &[ProcessUpgrade]) -> Option<String> {
         (!names.is_empty()).then(|| names.join(", "))
     };
     if let Some(which) = those(ProcessState::Older) {
-        return Some(format!(
-            "{name} runs an older release ({which}): upgrade it to {RELEASE}, one release at a time"
-        ));
+        return Some(format!("{name} runs an older release ({which}): upgrade it to {RELEASE}"));
     }
     if let Some(which) = those(ProcessState::Unreachable) {
         let otherwise = if view.node(*node)?.status == MemberStatus::Candidate {

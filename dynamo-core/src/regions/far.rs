@@ -41,7 +41,7 @@ pub enum LinkRefusal {
     Removed(NodeId),
     #[error(
         "the request has no header {CALLER_NODE_HEADER}, so it may come from a force-removed host; \
-         upgrade the host, and let proxies pass the header"
+         let proxies pass the header"
     )]
     Unnamed,
 }
@@ -86,7 +86,7 @@ pub fn hello(view: &ClusterView, from: ClusterId) -> HandshakeResponse {
         buckets: view.buckets().map(rules).collect(),
         is_linked: view.links().any(|link| link.cluster == from),
         cluster_version: view.cluster_version(),
-        links: Some(view.links().chain(view.forgotten_links()).cloned().collect()),
+        links: view.links().chain(view.forgotten_links()).cloned().collect(),
         force_removed: super::removed::of_cluster(view),
     }
 }

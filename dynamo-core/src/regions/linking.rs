@@ -70,14 +70,11 @@ impl Profile {
         self.links.iter().find(|link| link.cluster == cluster)
     }
 
-    /// True if an operator must confirm that this cluster links `other`; `None` for a release that
-    /// has no profile. Two clusters with a region in common have merged their data already.
-    pub fn needs_confirmation(&self, other: Option<&Self>) -> bool {
-        let is_unrelated = |other: &Self| {
-            let theirs = other.links.iter().map(|link| link.cluster);
-            theirs.chain([other.cluster]).all(|cluster| self.link_to(cluster).is_none())
-        };
-        self.holds_data && other.is_none_or(|other| other.holds_data && is_unrelated(other))
+    /// True if an operator must confirm that this cluster links `other`.
+    /// Two clusters with a region in common have merged their data already.
+    pub fn needs_confirmation(&self, other: &Self) -> bool {
+        let mut theirs = other.links.iter().map(|link| link.cluster).chain([other.cluster]);
+        self.holds_data && other.holds_data && theirs.all(|cluster| self.link_to(cluster).is_none())
     }
 }
 

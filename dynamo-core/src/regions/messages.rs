@@ -49,7 +49,7 @@ pub const OUTBOX_PATH: &str = "/v1/outbox";
 /// The header with the [`Caller`], in every request of a link. It is optional in the handshake.
 pub const CALLER_HEADER: &str = "x-atoll-link";
 
-/// The header with the calling node. Releases before 0.7.0 omit it, and refuse a longer [`Caller`].
+/// The header with the calling node.
 pub const CALLER_NODE_HEADER: &str = "x-atoll-link-node";
 
 /// The route of a region for a route of storage nodes.
@@ -99,7 +99,7 @@ impl FromStr for Caller {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HandshakeRequest {
     pub from: ClusterId,
-    /// The nodes of that cluster to [refuse](super::removed). Only members state them, from 0.7.0 on.
+    /// The nodes of that cluster to [refuse](super::removed). Only members state them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub force_removed: Option<BTreeSet<NodeId>>,
 }
@@ -125,7 +125,7 @@ impl Rules {
 pub struct HandshakeResponse {
     pub cluster: ClusterId,
     pub partitions: Partitions,
-    /// Its clock. Releases before 0.4.0 do not state it.
+    /// Its clock, which the router adds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_ms: Option<WallMs>,
     /// The default bucket properties, and the per-bucket overrides.
@@ -140,9 +140,8 @@ pub struct HandshakeResponse {
     #[serde(default, skip_serializing_if = "ClusterVersion::is_first")]
     pub cluster_version: ClusterVersion,
     /// Its links, including forgotten ones: at most [`LINKS_KNOWN_MAX`](crate::limits::LINKS_KNOWN_MAX).
-    /// Releases before 0.5.0 do not state them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub links: Option<Vec<Link>>,
+    #[serde(default)]
+    pub links: Vec<Link>,
     /// Its nodes that other regions must [refuse](super::removed).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub force_removed: BTreeSet<NodeId>,
@@ -152,7 +151,7 @@ pub struct HandshakeResponse {
 #[serde(deny_unknown_fields)]
 pub struct LinkRequest {
     pub cluster: ClusterId,
-    /// The version of that cluster. Only a finalized cluster states it: earlier agents refuse it.
+    /// The version of that cluster.
     #[serde(default, skip_serializing_if = "ClusterVersion::is_first")]
     pub cluster_version: ClusterVersion,
 }
@@ -204,7 +203,7 @@ impl OutboxRequest {
 pub struct OutboxPage {
     /// As many as [`page_len`](super::outbox::page_len) allows.
     pub rows: Vec<Waiting>,
-    /// For each row, the puts since its first unsent write. Empty from earlier releases.
+    /// For each row, the puts since its first unsent write.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub puts: Vec<RecentPuts>,
     /// The end of this page; `None` at the end of the lane.
@@ -340,8 +339,8 @@ impl RegionStatus {
         }
         if self.secrets_differ {
             all.push(
-                "it has a different cluster secret, so its contexts are refused here; run \
-                 `atoll upgrade finalize`, or use one secret in both regions"
+                "it has a different cluster secret, so its contexts are refused here until the \
+                 regions have exchanged their keys; if that lasts, use one secret in both"
                     .to_owned(),
             );
         }

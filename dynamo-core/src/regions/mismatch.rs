@@ -27,17 +27,14 @@ fn select(
 
 /// The buckets whose records are not sent to the region that said `there`.
 ///
-/// The class decides which tree has a key, so it must always be equal. If properties are replicated,
-/// records also wait for their reconciliation rule, and on a new link for all rules: a bucket that
+/// The class decides which tree has a key, so it must always be equal. Records
+/// also wait for their reconciliation rule, and on a new link for all rules: a bucket that
 /// has objects does not adopt properties from before the link.
 pub fn held_back(view: &ClusterView, there: &HandshakeResponse) -> BucketSet {
     let link = view.links().find(|link| link.cluster == there.cluster);
     select(view, there, |here, there| match link {
         Some(link) if link.made_finalized => here != there,
-        Some(link) if link.reads_second_crdt => {
-            (here.class, here.reconciliation) != (there.class, there.reconciliation)
-        }
-        _ => here.class != there.class,
+        _ => (here.class, here.reconciliation) != (there.class, there.reconciliation),
     })
 }
 

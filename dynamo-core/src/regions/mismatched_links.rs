@@ -27,10 +27,10 @@ pub struct MismatchedLinks {
 }
 
 impl MismatchedLinks {
-    /// Compares by cluster, as names are local. Empty if the other region does not state its links.
+    /// Compares by cluster, as names are local.
     pub fn new(view: &ClusterView, there: &HandshakeResponse) -> Self {
         let mut all = Self::default();
-        let Some(theirs) = &there.links else { return all };
+        let theirs = &there.links;
         for link in view.links().filter(|link| link.cluster != there.cluster) {
             match theirs.iter().find(|their| their.cluster == link.cluster) {
                 None => all.missing_there.insert(link.name.clone()),

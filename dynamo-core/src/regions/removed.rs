@@ -9,7 +9,7 @@
 //! removed node as a member again. A member that has missed a removal can thus lift a refusal. That is
 //! harmless: no tombstone is removed until it has the ring of the others, or is removed itself.
 //!
-//! Invariants, among regions that allow [`Format::RemovedNodes`]:
+//! Invariants:
 //! - a refused node changes nothing, not even the list of refused nodes;
 //! - a worker removes no shared tombstone while its handshakes show a region that lacks a removal.
 
@@ -17,18 +17,12 @@ use std::collections::BTreeSet;
 
 use super::far::{LinkRefusal, hello};
 use super::messages::{HandshakeRequest, HandshakeResponse};
-use crate::cluster_version::Format;
 use crate::id::{ClusterId, NodeId};
 use crate::membership::cluster_view::ClusterView;
 
-/// The nodes that other regions must refuse. There are none until the upgrade is finalized, because
-/// members may run a release that does not name its node.
+/// The nodes that other regions must refuse.
 pub fn of_cluster(view: &ClusterView) -> BTreeSet<NodeId> {
-    let is_finalized = view.cluster_version().allows(Format::RemovedNodes);
-    view.nodes()
-        .map(|node| node.id)
-        .filter(|id| is_finalized && view.is_force_removed(*id))
-        .collect()
+    view.nodes().map(|node| node.id).filter(|id| view.is_force_removed(*id)).collect()
 }
 
 /// The handshake of the node `me`. Only a member speaks for its cluster.
@@ -37,8 +31,7 @@ pub fn handshake(view: &ClusterView, me: NodeId) -> HandshakeRequest {
     HandshakeRequest { from: view.cluster(), force_removed: is_member.then(|| of_cluster(view)) }
 }
 
-/// Checks that `node` of the cluster `from` may use the link. A cluster that has stated a removal is
-/// finalized, so a caller that names no node is none of its members.
+/// Checks that `node` of the cluster `from` may use the link. Members always name their node.
 pub fn admit(view: &ClusterView, from: ClusterId, node: Option<NodeId>) -> Result<(), LinkRefusal> {
     let Some(link) = view.links().find(|link| link.cluster == from) else { return Ok(()) };
     match node {
@@ -50,16 +43,14 @@ pub fn admit(view: &ClusterView, from: ClusterId, node: Option<NodeId>) -> Resul
 
 /// True if the agent should store the `nodes` that the cluster `from` has stated.
 pub fn is_news(view: &ClusterView, from: ClusterId, nodes: &BTreeSet<NodeId>) -> bool {
-    view.cluster_version().allows(Format::RemovedNodes)
-        && view.links().any(|link| link.cluster == from && link.force_removed != *nodes)
+    view.links().any(|link| link.cluster == from && link.force_removed != *nodes)
 }
 
-/// True if this region and the `others` refuse each other's force-removed nodes, as far as they can.
+/// True if this region and the `others` refuse each other's force-removed nodes.
 pub fn are_refused_everywhere(view: &ClusterView, others: &[&HandshakeResponse]) -> bool {
     let own = hello(view, view.cluster());
     let all = || others.iter().copied().chain([&own]);
-    let finalized = all().filter(|region| region.cluster_version.allows(Format::RemovedNodes));
-    let links = finalized.flat_map(|region| region.links.iter().flatten());
+    let links = all().flat_map(|region| &region.links);
     links.filter(|link| !link.forgotten).all(|link| {
         let linked = all().find(|region| region.cluster == link.cluster);
         linked.is_none_or(|region| region.force_removed.is_subset(&link.force_removed))

@@ -15,7 +15,7 @@ use crate::time::Mono;
 pub const LINK_SYNC_PATH: &str = "/v1/link/sync";
 
 /// Like [`LINK_RECORDS_PATH`](super::messages::LINK_RECORDS_PATH), for a region that has missed the
-/// removals up to the parameter `horizon`. It is a route of its own, so that earlier releases refuse it.
+/// removals up to the parameter `horizon`.
 pub const LINK_RESTORED_PATH: &str = "/v1/link/restored";
 
 /// `POST` of a [`SyncRequest`] to a worker, which then compares its node with other regions.
@@ -52,24 +52,14 @@ pub struct SyncState {
     pub omitted: BucketSet,
     /// True if the responding region does not serve some bucket, as it is recovering.
     pub is_fenced: bool,
-    /// True if `is_sent` is [only assumed](Self::of_earlier_release).
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_assumed: bool,
 }
 
 impl SyncState {
-    /// A region before 0.4.0 cannot report its state. Hosts and clients do not wait for it, but
-    /// operators must not be told that it is in sync.
-    pub fn of_earlier_release() -> Self {
-        Self { is_sent: true, is_assumed: true, ..Self::default() }
-    }
-
     /// The state of a region with these `gaps`, from the reports of the `others`.
     pub fn of_receiver(others: &[Self], gaps: &[Gap]) -> Self {
         Self {
             is_sent: others.iter().all(|other| other.is_sent) && !gaps.iter().any(Gap::fences_most),
             is_partial: others.iter().any(Self::lacks_records),
-            is_assumed: others.iter().any(|other| other.is_assumed),
             is_fenced: gaps.iter().any(|gap| gap.is_fenced),
             ..Self::default()
         }

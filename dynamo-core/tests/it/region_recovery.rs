@@ -229,12 +229,6 @@ fn properties_may_be_old_only_if_all_stores_are_fenced_and_cut_off() {
 }
 
 #[test]
-fn an_earlier_release_blocks_no_client_and_confirms_nothing() {
-    let state = SyncState::of_receiver(&[SyncState::of_earlier_release()], &[]);
-    assert!(state.is_caught_up() && state.is_assumed);
-}
-
-#[test]
 fn region_sync_v1() {
     let update = RecoveryUpdate {
         grace_ms: Some(GRACE),

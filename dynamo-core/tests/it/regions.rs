@@ -113,7 +113,7 @@ fn region_messages_v1() {
         format!("routes {LINK_HELLO_PATH} {}\n", of_nodes.map(|p| link_path(p).unwrap()).join(" ")),
         format!("{CALLER_HEADER}: {caller}\n"),
         line("greeting", &HandshakeRequest { from: LINKED, force_removed: None }),
-        line("hello", &HandshakeResponse { links: None, ..far::hello(&view, LINKED) }),
+        line("hello", &HandshakeResponse { links: Vec::new(), ..far::hello(&view, LINKED) }),
         line("check answer", &presence(&view, object("carts"))),
         line("link request", &LinkRequest { cluster: LINKED, cluster_version: Default::default() }),
         line("links of a ring", &links()),
@@ -183,11 +183,9 @@ fn a_mismatch_holds_back_only_its_bucket() {
     there.buckets.extend(changed.map(|(name, rules)| (name.to_owned(), rules)));
     let names = |selected| Vec::from_iter(mismatch::names(&selected)).join(" ");
     assert_eq!(names(mismatch::unlike(&view(), &there)), "lww pairs ttl");
-    for (finalized, held) in
-        [((false, false), "pairs"), ((true, false), "lww pairs"), ((true, true), "lww pairs ttl")]
-    {
+    for (is_new, held) in [(false, "lww pairs"), (true, "lww pairs ttl")] {
         let mut ring = view().to_snapshot();
-        (ring.links[0].reads_second_crdt, ring.links[0].made_finalized) = finalized;
+        ring.links[0].made_finalized = is_new;
         assert_eq!(
             names(mismatch::held_back(&ClusterView::from_snapshot(ring).unwrap(), &there)),
             held

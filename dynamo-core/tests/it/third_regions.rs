@@ -82,12 +82,6 @@ fn mismatched_links_are_reported_with_their_fix() {
 }
 
 #[test]
-fn a_region_that_states_no_links_raises_no_warning() {
-    let hello = HandshakeResponse { links: None, ..far::hello(&view(US, &[]), EU) };
-    assert_eq!(status(&[linked("ap", AP)], &hello).warnings(), [""; 0]);
-}
-
-#[test]
 fn region_links_v1() {
     let hello = far::hello(&view(US, &[forgotten("ap", AP), linked("sa", ClusterId(4))]), EU);
     let status = RegionStatus { forgotten_there: true, ..status(&[linked("ap", AP)], &hello) };

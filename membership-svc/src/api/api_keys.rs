@@ -30,7 +30,6 @@ pub async fn add(
 fn refused(error: KeyFactsError) -> Problem {
     let code = match error {
         KeyFactsError::NoCluster => ErrorCode::NotReady,
-        KeyFactsError::NotFinalized => ErrorCode::NotImplemented,
         KeyFactsError::Full => ErrorCode::Conflict,
     };
     Problem::new(code, error.to_string())

@@ -223,7 +223,7 @@ fn document(
     let props = view.bucket(bucket).ok_or_else(not_founded)?;
     let entry = view.registers().buckets.get(bucket.as_str());
     let delete_wins = entry.is_some_and(|entry| entry.delete_wins);
-    let mut warnings = buckets::warnings(view, &props, delete_wins);
+    let mut warnings = buckets::warnings(view, &props);
     warnings.extend(strict_warning(bucket.as_str(), &before.unwrap_or(props), &props));
     warnings.extend(buckets::replacement_warning(view, &props).filter(|_| state.replaces_itself));
     Ok(BucketDocument {
@@ -258,7 +258,6 @@ fn refused(error: &BucketError) -> Problem {
             let detail = format!("{error}, or this host has lost its history: see `atoll health`");
             return Problem::new(ErrorCode::NotReady, detail);
         }
-        BucketError::NotFinalized(_) => ErrorCode::NotImplemented,
         BucketError::DeleteWinsSiblings
         | BucketError::FeedRange
         | BucketError::FeedHosts

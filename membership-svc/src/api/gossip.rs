@@ -84,7 +84,7 @@ async fn read(state: &ApiState, request: Request) -> Result<GossipMessage, Probl
         let admitted = state.agent.view().cluster_version().admit(supports);
         admitted.map_err(|error| {
             tracing::warn!(node = %message.from, %error, "rejected gossip from an older release");
-            // Earlier releases log the detail of a refusal only if it has this code.
+            // An agent logs the detail of a refusal only if it has this code.
             Problem::new(ErrorCode::WrongCluster, error.to_string())
         })?;
     }
@@ -98,6 +98,7 @@ fn refused(refusal: GossipRefusal) -> Problem {
             tracing::warn!(%mine, %theirs, "rejected gossip from another cluster");
             Problem::new(ErrorCode::WrongCluster, detail)
         }
+        GossipRefusal::Unsupported(_) => Problem::new(ErrorCode::WrongCluster, detail),
         GossipRefusal::StaleIncarnation { newer } => {
             tracing::warn!(newer = newer.incarnation.0, "rejected gossip from an older process");
             Problem::new(ErrorCode::StaleIncarnation, detail)

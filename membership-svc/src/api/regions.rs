@@ -152,7 +152,7 @@ async fn change(
 pub(super) fn refused(error: &LinkError) -> Problem {
     let code = match error {
         LinkError::NotFounded => ErrorCode::NotReady,
-        LinkError::RegionNotFinalized | LinkError::NotFinalized => ErrorCode::NotImplemented,
+        LinkError::RegionNotFinalized(_) => ErrorCode::NotImplemented,
         LinkError::Name | LinkError::Itself | LinkError::TooLarge => ErrorCode::Unprocessable,
         LinkError::Unknown => ErrorCode::NotFound,
         LinkError::Forgotten(_)

@@ -11,13 +11,13 @@ mod node_file;
 
 use std::path::{Path, PathBuf};
 
-use dynamo_core::cluster_version::{ClusterVersion, Format};
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{Incarnation, NodeId};
 use dynamo_core::membership::history::{Event, History, Outline};
 use dynamo_core::membership::registers::{BucketEntry, StagedEntry};
 use dynamo_core::membership::state::NodeState;
-use dynamo_core::membership::view::Delta;
-use dynamo_core::time::WallMs;
+use dynamo_core::membership::view::{Delta, Membership};
+use dynamo_core::time::{Mono, WallMs};
 use parking_lot::{Mutex, MutexGuard};
 use redb::{ReadTransaction, ReadableTable, TableDefinition};
 use serde::{Deserialize, Serialize};
@@ -27,11 +27,8 @@ use service_kit::disk::state_file::{
 
 use self::node_file::NodeFile;
 
-/// The format that every release reads.
-const FORMAT: u32 = 1;
-
-/// The format with the cluster version. Releases before 0.4.0 refuse to start on it.
-const VERSIONED_FORMAT: u32 = 2;
+/// The format of the file. Format 1 lacks the cluster version.
+const FORMAT: u32 = 2;
 
 /// Name of the database in the data directory.
 const DATABASE_FILE: &str = "membership.redb";
@@ -42,8 +39,8 @@ const CACHE_BYTES: usize = 4 * 1024 * 1024;
 const EVENTS: TableDefinition<'_, (u64, u128), &[u8]> = TableDefinition::new("events");
 const BUCKETS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("buckets");
 const STATES: TableDefinition<'_, u128, &[u8]> = TableDefinition::new("states");
-/// The states once more, with the holdings of buckets, which earlier releases refuse. A row counts
-/// only if it agrees with that in [`STATES`]: such a release may have run meanwhile.
+/// The states once more, with the holdings of buckets, which the first releases did not update. A row
+/// therefore counts only if it agrees with that in [`STATES`].
 const WHOLE_STATES: TableDefinition<'_, u128, &[u8]> = TableDefinition::new("whole_states");
 
 /// Exists only from the first API key on.
@@ -162,6 +159,28 @@ impl Store {
         }
     }
 
+    /// What the agent knows, if its cluster is below [`ClusterVersion::LOWEST`]. Changes no file. A lost
+    /// or damaged file gives `None`: such an agent accepts gossip only from an upgraded cluster.
+    ///
+    /// Fails for a foreign or newer directory, and if `node.json` cannot be read.
+    pub fn peek_below_lowest(directory: &Path) -> Result<Option<Membership>, StateFileError> {
+        let noted = NodeFile::read(directory)?.map(|named| named.cluster_version);
+        if noted.is_some_and(ClusterVersion::is_current) {
+            return Ok(None);
+        }
+        let path = directory.join(DATABASE_FILE);
+        let found = state_file::read_aside(&path, CACHE_BYTES, |file| read(file, directory));
+        let Ok(StoredState { identity: Some(identity), everything, .. }) = found else {
+            return Ok(None);
+        };
+        let me = everything.states.iter().find(|state| state.node == identity.node_id);
+        let Some(mut me) = me.cloned() else { return Ok(None) };
+        me.stamp.incarnation = me.stamp.incarnation.max(identity.incarnation);
+        let mut view = Membership::new(me, Mono(0));
+        view.apply(everything, Mono(0)).map_err(|_| StateFileError::Damaged("history"))?;
+        Ok(Some(view).filter(|view| view.fold().is_some() && !view.cluster_version().is_current()))
+    }
+
     /// Summary of the history when it was last known. It has more events than were read back if the
     /// file was lost.
     pub fn outline(&self) -> Option<Outline> {
@@ -277,22 +296,18 @@ impl Store {
     }
 }
 
-/// Writes the identity in the format that `version` allows, and the version with it.
+/// Writes the identity, and the cluster version with it.
 fn insert_identity(
     meta: &mut redb::Table<'_, &'static str, &'static [u8]>,
     identity: &Identity,
     version: ClusterVersion,
 ) -> Result<(), redb::StorageError> {
-    let mut identity = *identity;
-    if version.allows(Format::VersionedIdentity) {
-        identity.format = VERSIONED_FORMAT;
-        meta.insert(CLUSTER_VERSION_KEY, seal_json(&version).as_slice())?;
-    }
-    meta.insert(IDENTITY_KEY, seal_json(&identity).as_slice()).map(drop)
+    meta.insert(CLUSTER_VERSION_KEY, seal_json(&version).as_slice())?;
+    meta.insert(IDENTITY_KEY, seal_json(identity).as_slice()).map(drop)
 }
 
 fn read(file: &StateFile, directory: &Path) -> Result<StoredState, StateFileError> {
-    let identity: Option<Identity> = state_file::identity(file, VERSIONED_FORMAT, directory)?;
+    let identity: Option<Identity> = state_file::identity(file, FORMAT, directory)?;
     let everything =
         if identity.is_some() { file.read(read_everything)? } else { Delta::default() };
     node_file::check_supported(everything.cluster_version.unwrap_or_default(), directory)?;

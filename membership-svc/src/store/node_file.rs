@@ -5,7 +5,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use dynamo_core::cluster_version::{ClusterVersion, Format};
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{Incarnation, NodeId};
 use dynamo_core::membership::history::{Event, Outline};
 use serde::{Deserialize, Serialize};
@@ -14,11 +14,8 @@ use service_kit::disk::damage::{Examined, Symptom, examine};
 use service_kit::disk::datadir::write_atomic;
 use service_kit::disk::state_file::{AnyFormat, StateFileError};
 
-/// The format that every release reads.
-const FORMAT: u32 = 2;
-
-/// The format with the cluster version. Releases before 0.4.0 refuse to start on it.
-const VERSIONED_FORMAT: u32 = 3;
+/// The format of the file. Format 2 lacks the cluster version.
+const FORMAT: u32 = 3;
 
 /// The format without checksum and history. This build still reads it.
 const UNCHECKED_FORMAT: u32 = 1;
@@ -62,12 +59,9 @@ impl NodeFile {
         Self { format: FORMAT, node_id, incarnation, history, cluster_version }
     }
 
-    /// Notes a cluster version, and takes the format that it allows.
+    /// Notes a cluster version.
     pub(super) fn raise(&mut self, version: ClusterVersion) {
         self.cluster_version = self.cluster_version.max(version);
-        if self.cluster_version.allows(Format::VersionedIdentity) {
-            self.format = VERSIONED_FORMAT;
-        }
     }
 
     /// Reads the file of `directory`. `None` if it is missing or damaged. This happens before any
@@ -97,7 +91,7 @@ impl NodeFile {
         let AnyVersion { cluster_version } = serde_json::from_slice(&json).map_err(unreadable)?;
         check_supported(cluster_version, directory)?;
         let format: AnyFormat = serde_json::from_slice(&json).map_err(unreadable)?;
-        format.up_to(VERSIONED_FORMAT, directory)?;
+        format.up_to(FORMAT, directory)?;
         serde_json::from_slice(&json).map(Some).map_err(unreadable)
     }
 

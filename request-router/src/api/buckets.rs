@@ -137,14 +137,10 @@ async fn ask(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
     }
     let method = call.method().clone();
     if method == Method::DELETE
-        && let Some(DatabaseSetup { props, delete_wins }) =
-            DatabaseSetup::after_reset(call.app, &bucket)?
+        && let Some(DatabaseSetup { props }) = DatabaseSetup::after_reset(call.app, &bucket)?
     {
-        let options = BucketOptions {
-            delete_wins: delete_wins.then_some(true),
-            touch_interval_s: Some(0),
-            feed_s: Some(0),
-        };
+        let options =
+            BucketOptions { delete_wins: Some(true), touch_interval_s: Some(0), feed_s: Some(0) };
         call.app.check_properties_current().await?;
         let path = force.agent_path(&path_of(&bucket), options);
         let body = to_json(&props)?.into();

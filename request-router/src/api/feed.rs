@@ -170,7 +170,6 @@ fn problem(error: PollError) -> Problem {
     let code = match error {
         PollError::OtherBucket | PollError::OtherShard(_) => return bad_parameter("cursor", error),
         PollError::Unavailable(refusal) => return unavailable(refusal),
-        PollError::NotFinalized => ErrorCode::NotImplemented,
         PollError::Disabled(_) => ErrorCode::FeedDisabled,
         PollError::TooManyHosts => ErrorCode::Unprocessable,
         PollError::OtherRegion(_) => ErrorCode::Conflict,

@@ -10,6 +10,7 @@ use dynamo_core::operators::messages::upgrade::{UpgradeStatus, VERSION_PATH};
 use dynamo_core::operators::upgrade::{self, Reply};
 use http::Method;
 use service_kit::http::error::{ErrorCode, Problem};
+use service_kit::peer::OF_OLDER_RELEASE;
 
 use super::call::Call;
 use super::fresh_json;
@@ -18,10 +19,6 @@ use crate::fan_out::{HostRequest, Process};
 use crate::node_reply::{NodeReply, NodeResponse};
 use crate::refused::Refused;
 use crate::state::App;
-
-/// The refusals of a release that lacks the route, or the protocol of a finalized cluster.
-const OF_OLDER: [ErrorCode; 3] =
-    [ErrorCode::UnknownRoute, ErrorCode::NotFound, ErrorCode::ProtocolVersion];
 
 /// The state of an upgrade
 ///
@@ -92,7 +89,7 @@ fn reply(said: &NodeResponse) -> Reply {
         NodeResponse::Ok(json) => {
             serde_json::from_value(json.clone()).map_or(Reply::Unreachable, Reply::Version)
         }
-        NodeResponse::Error(problem) if OF_OLDER.contains(&problem.code()) => Reply::Older,
+        NodeResponse::Error(problem) if OF_OLDER_RELEASE.contains(&problem.code()) => Reply::Older,
         NodeResponse::Error(_) | NodeResponse::Unreachable => Reply::Unreachable,
     }
 }

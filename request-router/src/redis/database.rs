@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use dynamo_core::cluster_version::{ClusterVersion, Format};
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::buckets::BucketPatch;
 use dynamo_core::membership::buckets::quorums::Steps;
@@ -25,23 +24,17 @@ use crate::request::path::BUCKETS_PREFIX;
 use crate::ring_view::RingView;
 use crate::state::App;
 
-/// The properties that an unused bucket gets from its first Redis write, or from `atoll import`.
+/// The properties that an unused bucket gets from its first Redis write, together with `delete_wins`.
 #[derive(Debug, Clone, Copy)]
-pub struct DatabaseSetup {
-    pub props: BucketProps,
-    pub delete_wins: bool,
+pub(crate) struct DatabaseSetup {
+    pub(crate) props: BucketProps,
 }
 
 impl DatabaseSetup {
-    pub fn new(defaults: BucketProps, version: ClusterVersion) -> Self {
-        let props = BucketProps { reconciliation: Reconciliation::Lww, ..defaults };
-        let delete_wins = version.allows(Format::Generations);
-        let patch = BucketPatch { delete_wins: Some(delete_wins), ..BucketPatch::default() };
-        Self { props: patch.with_quorums(&props, false).apply(props), delete_wins }
-    }
-
     fn of(ring: &RingView) -> Self {
-        Self::new(ring.view.defaults(), ring.view.cluster_version())
+        let defaults = ring.view.defaults();
+        let patch = BucketPatch { delete_wins: Some(true), ..BucketPatch::default() };
+        Self { props: patch.with_quorums(&defaults, false).apply(defaults) }
     }
 
     /// What a reset gives `bucket`, if Redis clients can write to it. With the cluster's defaults,
@@ -58,7 +51,7 @@ impl DatabaseSetup {
             return Ok(None);
         }
         let setup = Self::of(&ring);
-        if Steps::of(&setup.props.into(), &before, setup.delete_wins).waits_for_move {
+        if Steps::of(&setup.props.into(), &before, true).waits_for_move {
             let detail = format!(
                 "the quorums of a reset Redis database would fail until its data has moved; first \
                  run: atoll bucket set {bucket} --n {}",
@@ -83,11 +76,6 @@ impl DatabaseSetup {
              atoll bucket set {bucket} --delete-wins"
         ))
     }
-
-    /// The option of `atoll bucket set` that does the same.
-    pub fn flag(self) -> &'static str {
-        if self.delete_wins { "--delete-wins" } else { "--reconciliation lww" }
-    }
 }
 
 #[derive(Debug)]
@@ -107,11 +95,11 @@ impl Database {
     }
 
     /// The refusal for a bucket that keeps siblings.
-    pub(super) fn keeps_siblings(&self, ring: &RingView) -> Failure {
-        let (bucket, flag) = (&self.bucket, DatabaseSetup::of(ring).flag());
+    pub(super) fn keeps_siblings(&self) -> Failure {
+        let bucket = &self.bucket;
         Failure::unsupported(format_args!(
             "this database is the bucket '{bucket}', which keeps siblings; if the last write \
-             shall win there, run: atoll bucket set {bucket} {flag}"
+             shall win there, run: atoll bucket set {bucket} --delete-wins"
         ))
     }
 }
@@ -133,7 +121,7 @@ impl Run<'_> {
         if ring.view.buckets().any(|(bucket, _)| *bucket == database.bucket)
             || in_use.is_some_and(|at| app.clock.mono().since(at) < REDIS_REFUSAL_MEMORY)
         {
-            return Err(database.keeps_siblings(&ring));
+            return Err(database.keeps_siblings());
         }
         if !self.is_empty().await? {
             // Another router may just have set it up, and written to it.
@@ -141,7 +129,7 @@ impl Run<'_> {
                 return Ok(());
             }
             *in_use = Some(app.clock.mono());
-            return Err(database.keeps_siblings(&ring));
+            return Err(database.keeps_siblings());
         }
         self.set_props(DatabaseSetup::of(&ring))
             .await
@@ -151,9 +139,8 @@ impl Run<'_> {
 
     async fn set_props(&self, setup: DatabaseSetup) -> Result<(), Problem> {
         let (app, bucket) = (self.app(), &self.job.database.bucket);
-        let delete_wins = if setup.delete_wins { "&delete_wins=true" } else { "" };
         // This host may not have received the properties that an administrator has set.
-        let path = format!("{BUCKETS_PREFIX}{bucket}?unless_set{delete_wins}");
+        let path = format!("{BUCKETS_PREFIX}{bucket}?unless_set&delete_wins=true");
         let event = Event {
             principal: self.origin().api_key.map(ToString::to_string).unwrap_or_default(),
             source: self.job.source.to_string(),

@@ -60,7 +60,7 @@ use service_kit::http::accept::{Endpoint, Protocol, Stream};
 pub use self::collections::{hash_change, set_change};
 use self::cursors::Cursors;
 use self::database::Database;
-pub use self::database::DatabaseSetup;
+pub(crate) use self::database::DatabaseSetup;
 use self::failover::Failover;
 use self::failure::{Cause, Failure};
 pub use self::glob::key_matches;

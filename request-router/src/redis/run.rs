@@ -180,7 +180,7 @@ impl<'a> Run<'a> {
             0 => return Ok(None),
             1 => 0,
             _ if self.job.database.is_lww(&*self.app().ring()?) => found.latest().unwrap_or(0),
-            _ => return Err(self.job.database.keeps_siblings(&*self.app().ring()?)),
+            _ => return Err(self.job.database.keeps_siblings()),
         };
         Ok(Some(Found {
             view: found.versions.siblings.swap_remove(index),

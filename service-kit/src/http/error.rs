@@ -126,7 +126,7 @@ error_table! {
         "Use a shorter key, for example a hash of the long one.";
     BadContext "bad_context" 400 false "Invalid causal context",
         "X-Atoll-Context is not a vector clock that this cluster issued for this bucket and key.",
-        "Read the key again and use the context from that response, unchanged and for this key only. Regions need the same cluster secret until their upgrade to 0.4.0 is finalized.";
+        "Read the key again and use the context from that response, unchanged and for this key only.";
     ContextVersion "context_version" 400 false "Causal context of another version",
         "X-Atoll-Context was issued by a version of Atoll that this node does not understand.",
         "Read the key again and use the context from that response; finish a rolling upgrade.";

@@ -144,7 +144,7 @@ impl PeerGate {
                 let is_router = role == ProcessRole::Router;
                 let code = if is_router { ErrorCode::NotReady } else { ErrorCode::ProtocolVersion };
                 Problem::new(code, error.to_string())
-                    .versions(version.max(ClusterVersion::OLDEST_PEER).0, PROTOCOL_MAX)
+                    .versions(version.max(ClusterVersion::LOWEST).0, PROTOCOL_MAX)
             })?;
         }
         let sender = PeerSender { node: line.node, role, incarnation: line.incarnation, supports };
@@ -419,7 +419,7 @@ mod tests {
         gate.identity.set_cluster(ClusterId(1), ClusterVersion::FIRST);
         let finalized = stamped(&gate.identity);
         assert!(finalized[X_ATOLL_SENDER].as_bytes().starts_with(b"8 ") && finalized.len() == 1);
-        older.insert(X_ATOLL_SUPPORTS, ClusterVersion::OLDEST_PEER.0.into());
+        older.insert(X_ATOLL_SUPPORTS, ClusterVersion::LOWEST.0.into());
         assert!(gate.check_headers(&unfinalized).is_ok());
         assert_eq!(gate.check_headers(&older).unwrap_err().code(), ErrorCode::ProtocolVersion);
         reword(&mut older, 3, "router");

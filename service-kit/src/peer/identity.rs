@@ -13,6 +13,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
 
 use super::auth::PeerAuth;
+use crate::http::error::ErrorCode;
 
 /// The sender of the message, as a [`SenderLine`]. A receiver of another cluster or protocol
 /// refuses it. Of two processes with the same node and role, only the later incarnation is
@@ -30,8 +31,12 @@ pub const X_ATOLL_DEADLINE_MS: HeaderName = HeaderName::from_static(DEADLINE_MS)
 /// Lowest supported protocol version of a message.
 pub const PROTOCOL_MIN: u32 = ClusterVersion::FIRST.0;
 /// Highest supported protocol version of a message. A process sends the cluster version it knows,
-/// but at least [`ClusterVersion::OLDEST_PEER`].
+/// but at least [`ClusterVersion::LOWEST`].
 pub const PROTOCOL_MAX: u32 = ClusterVersion::LATEST.0;
+
+/// The codes with which a release before the oldest peer refuses a request for its version.
+pub const OF_OLDER_RELEASE: [ErrorCode; 3] =
+    [ErrorCode::UnknownRoute, ErrorCode::NotFound, ErrorCode::ProtocolVersion];
 
 /// The processes of a host. Each has incarnations of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -91,7 +96,7 @@ impl Current {
         cluster: Option<ClusterId>,
         version: ClusterVersion,
     ) -> Self {
-        let (protocol, role) = (version.max(ClusterVersion::OLDEST_PEER).0, role.as_str());
+        let (protocol, role) = (version.max(ClusterVersion::LOWEST).0, role.as_str());
         let header = text(&SenderLine { protocol, cluster, node, role, incarnation });
         Self { cluster, version, header }
     }

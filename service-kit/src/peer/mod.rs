@@ -35,6 +35,6 @@ pub use client::PeerClient;
 pub use config::PeerConfig;
 pub use connector::{Connector, PeerStream, TcpConnector};
 pub use identity::{
-    LastHeader, PROTOCOL_MAX, PROTOCOL_MIN, PeerIdentity, ProcessRole, X_ATOLL_DEADLINE_MS,
-    X_ATOLL_INCARNATION, X_ATOLL_RECEIVER, X_ATOLL_SENDER,
+    LastHeader, OF_OLDER_RELEASE, PROTOCOL_MAX, PROTOCOL_MIN, PeerIdentity, ProcessRole,
+    X_ATOLL_DEADLINE_MS, X_ATOLL_INCARNATION, X_ATOLL_RECEIVER, X_ATOLL_SENDER,
 };

@@ -155,6 +155,7 @@ impl World {
                     }
                 }
                 GossipEffect::Accept(judged) => self.accept(at, judged),
+                GossipEffect::Unsupported(why) => panic!("all hosts run this build: {why}"),
                 GossipEffect::Done { .. } => self.nodes[at].status.agent.on_round_done(),
                 GossipEffect::HostFound => {}
             }

@@ -61,8 +61,6 @@ pub(crate) fn info(id: NodeId) -> NodeInfo {
         founding_store: None,
         epoch: 0,
         buckets: None,
-        #[expect(deprecated, reason = "the field was released")]
-        reads_states: true,
     }
 }
 

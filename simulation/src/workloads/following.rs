@@ -305,8 +305,8 @@ impl World {
         let Consumer { bucket, shard, caught_up, .. } = self.consumers[index];
         let is_expected = match error {
             PollError::Behind | PollError::Unavailable(_) => return,
-            PollError::NotFinalized | PollError::Disabled(_) if shard != Shard::WHOLE => return,
-            PollError::NotFinalized | PollError::Disabled(_) => {
+            PollError::Disabled(_) if shard != Shard::WHOLE => return,
+            PollError::Disabled(_) => {
                 return self.enable_feed(index, host);
             }
             PollError::Expired(Expiry::TooOld) => {

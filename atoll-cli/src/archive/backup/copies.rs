@@ -66,8 +66,8 @@ impl<'a> Copies<'a> {
             Err(_) if self.job.counts.partial.get() => Vec::new(),
             listed => listed?,
         };
-        // Hosts before 0.7.0 do not list unreadable records, and no host lists a damaged key. These may be
-        // all replicas of one record, so every key with a copy is a suspect too.
+        // No host lists a damaged key. These may be all replicas of one record, so every
+        // key with a copy is a suspect too.
         self.job.counts.unreadable_keys.borrow_mut().more |=
             suspects.is_empty() && replicas >= self.job.replicas_min.into();
         let mut saved = ShardReader::new(self.job.repository, self.layers);

@@ -58,9 +58,6 @@ pub struct Backup {
     /// This finds damage, and lets a prune remove deleted values. 0 turns it off.
     #[arg(long, value_name = "RUNS", default_value_t = RENEW_WITHIN_DEFAULT)]
     renew_within: u16,
-    /// No effect: an interrupted backup is always resumed.
-    #[arg(long, hide = true)]
-    resume: bool,
     /// Save whatever is reachable, even if most or all replicas of a partition do not respond. Such
     /// a backup may lack data, and is restored only if it is named.
     #[arg(long)]

@@ -25,7 +25,7 @@ use super::copies::Copies;
 use crate::archive::repository::layer::{Layer, LayerWriter, ShardReader, Total, layers_to_keep};
 use crate::archive::repository::{Repository, is_damage};
 use crate::archive::unreadable::{Fetched, UnreadableKeys, fetch_checked};
-use crate::archive::{failed, is_old_router, leaf_sums};
+use crate::archive::{failed, leaf_sums};
 use crate::output::{Failure, Output};
 use crate::retry::with_retries;
 
@@ -83,7 +83,7 @@ impl From<Failure> for Stop {
 
 impl From<Error> for Stop {
     fn from(error: Error) -> Self {
-        if is_old_router(&error) { Self::NoTrees } else { Self::Failed(error.into()) }
+        Self::Failed(error.into())
     }
 }
 
@@ -404,7 +404,7 @@ impl<'a> Diff<'a> {
             let page = with_retries(|| self.job.cluster.leaf_keys(&request)).await?;
             for (name, digest) in page.keys {
                 let object = ObjectKey::try_from(&name).map_err(failed)?;
-                // Hosts before 0.7.0 do not list unreadable records. The fetch finds them.
+                // A damaged key is not listed. The fetch finds it.
                 while let Some((gone, old)) = self.known_until(Some(&object)).await? {
                     self.want(gone, Some(old)).await?;
                 }

@@ -21,7 +21,7 @@ use super::findings::Findings;
 use super::forgotten::Forgotten;
 use super::journal::Journal;
 use super::pages::{Batch, bytes_of, send};
-use crate::archive::{fetch_first, is_old_router};
+use crate::archive::fetch_first;
 use crate::exit;
 use crate::human::counted;
 use crate::output::{Done, Failure, Output, complain};
@@ -71,16 +71,8 @@ struct Merge<'a> {
     counts: RefCell<Counts>,
     /// Where findings are printed.
     output: Option<Output>,
-    /// Why the present records could not be read. They are then not asked for again.
-    unread: Cell<Option<Unread>>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Unread {
-    /// Its release has no route for that. All records are merged, or else a backup could not return
-    /// a cluster to that release.
-    OldRouter,
-    HostsDown,
+    /// True once the present records could not be read. They are then not asked for again.
+    is_unread: Cell<bool>,
 }
 
 /// The number of objects that a merge would bring back, although they may have been deleted.
@@ -148,7 +140,7 @@ impl<'a> Merge<'a> {
             dry_run: true,
             counts: RefCell::default(),
             output: None,
-            unread: Cell::new(None),
+            is_unread: Cell::new(false),
         }
     }
 
@@ -169,7 +161,7 @@ impl<'a> Merge<'a> {
     async fn page(&self, mut saved: Vec<(ObjectKey, Record)>) -> Result<(), Failure> {
         self.counts.borrow_mut().records += saved.len() as u64;
         let mut records = Vec::new();
-        while !saved.is_empty() && self.unread.get().is_none() {
+        while !saved.is_empty() && !self.is_unread.get() {
             let objects: Vec<_> = saved.iter().map(|(object, _)| object.clone()).collect();
             match fetch_first(&self.job.client.cluster(), &objects).await {
                 Ok((found, _)) => {
@@ -189,7 +181,7 @@ impl<'a> Merge<'a> {
         for (object, record) in saved {
             if withholds && !record.is_deleted(self.job.clock.now()) {
                 self.counts.borrow_mut().withheld.add("withheld", &object, self.output)?;
-            } else if self.unread.get() == Some(Unread::OldRouter) || is_safe_unseen(&record) {
+            } else if is_safe_unseen(&record) {
                 records.push((object, record));
             } else {
                 self.counts.borrow_mut().refused.add("refused", &object, self.output)?;
@@ -210,8 +202,7 @@ impl<'a> Merge<'a> {
         if self.dry_run {
             return Err(error);
         }
-        let why = if is_old_router(&error) { Unread::OldRouter } else { Unread::HostsDown };
-        self.unread.set(Some(why));
+        self.is_unread.set(true);
         Ok(())
     }
 

@@ -1,7 +1,6 @@
 //! Restores the properties of buckets.
 
 use atoll_client::{BucketPatch, Regions};
-use dynamo_core::cluster_version::Format;
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::buckets::quorums::{follow, session_warning, strict_warning};
 use dynamo_core::params::BucketProps;
@@ -124,7 +123,6 @@ impl Job<'_> {
     async fn restore_missing(&mut self, hosts: usize) -> Result<(), Failure> {
         let Self { options, output, .. } = *self;
         let (cluster, saved) = (self.client.cluster(), &self.source.buckets);
-        let version = with_retries(|| cluster.ring()).await?.cluster_version;
         for (from, original) in &saved.own {
             let Some(bucket) = options.target_of(from) else { continue };
             if self.target.own.contains_key(bucket) {
@@ -147,9 +145,8 @@ impl Job<'_> {
             if let Some(warning) = strict_warning(bucket, original, &props) {
                 complain(format!("warning: {warning}"));
             }
-            let interval = saved.touch_interval_s.get(from).copied();
-            let touch_interval_s = interval.filter(|_| version.allows(Format::TouchInterval));
-            let feed_s = saved.feed_s.get(from).copied().filter(|_| version.allows(Format::Feed));
+            let touch_interval_s = saved.touch_interval_s.get(from).copied();
+            let feed_s = saved.feed_s.get(from).copied();
             if !options.dry_run {
                 let delete_wins = wins.then_some(true);
                 let all = BucketPatch { delete_wins, touch_interval_s, feed_s, ..props.into() };

@@ -30,7 +30,7 @@ use super::revival::{Revived, unsettled};
 use super::saved_keys::SavedKeys;
 use super::settled::settled_hosts;
 use crate::archive::unreadable::{Fetched, fetch_checked};
-use crate::archive::{failed, fetch_first, is_old_router};
+use crate::archive::{failed, fetch_first};
 use crate::exit;
 use crate::output::{Done, Failure, complain};
 use crate::retry::with_retries;
@@ -94,10 +94,7 @@ pub(super) async fn run(job: &Job<'_>, from: &Bucket, view: &ClusterView) -> Don
     }
     let cluster = job.client.cluster();
     if !options.dry_run {
-        match with_retries(|| cluster.audit_rollback(into.as_str())).await {
-            Err(error) if !is_old_router(&error) => return Err(error.into()),
-            _ => {}
-        }
+        with_retries(|| cluster.audit_rollback(into.as_str())).await?;
     }
     let cluster = if is_settled { cluster.reading_all_replicas() } else { cluster };
     let (partitions, counts) = (view.partitions().get(), RefCell::default());
@@ -272,15 +269,7 @@ impl Run<'_> {
             return Ok(items.drain(..known).collect());
         }
         let objects: Vec<_> = items.iter().map(|item| item.object.clone()).collect();
-        let records = match fetch_checked(&self.cluster, &objects).await {
-            Err(error) if is_old_router(&error) => {
-                return Err(Failure::new(
-                    exit::CONFLICT,
-                    "hosts before 0.4.0 take no --into, and a rollback only while all are healthy",
-                ));
-            }
-            fetched => fetched?.0,
-        };
+        let (records, _) = fetch_checked(&self.cluster, &objects).await?;
         let read = items.drain(..records.len()).zip(records);
         Ok(read.map(|(item, present)| Item { present: Some(present), ..item }).collect())
     }
@@ -300,10 +289,7 @@ impl Run<'_> {
         send(&self.cluster, records).await?;
         while !written.is_empty() {
             let objects: Vec<_> = written.iter().map(|(_, item, _)| item.object.clone()).collect();
-            let found = match fetch_first(&self.cluster, &objects).await {
-                Err(error) if is_old_router(&error) => vec![None; objects.len()],
-                fetched => fetched?.0,
-            };
+            let (found, _) = fetch_first(&self.cluster, &objects).await?;
             for ((record, item, step), later) in written.drain(..found.len()).zip(found) {
                 if later.is_none_or(|later| has_taken_effect(&record, &later)) {
                     self.count(&item.object, &step, item.fate)?;

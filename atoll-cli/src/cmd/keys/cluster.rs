@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use atoll_client::{Client, Error};
+use atoll_client::Client;
 use service_kit::time::Clock;
 
 use super::{Keys, New, Revoke, print_list, print_new, print_revoked};
@@ -27,7 +27,7 @@ impl Keys {
             Self::New(args) => create(args, &client, output).await,
             Self::Revoke(args) => revoke(args, &client, output).await,
             Self::List(_) => {
-                let keys = client.cluster().api_keys().await.map_err(explained)?;
+                let keys = client.cluster().api_keys().await?;
                 if output.is_json() {
                     output.document(&serde_json::json!({ "keys": keys }))?;
                     return Ok(exit::OK);
@@ -50,7 +50,7 @@ async fn create(args: New, client: &Client, output: Output) -> Done {
                 }
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
-            created => break created.map_err(explained)?,
+            created => break created?,
         }
     };
     if !created.unreached.is_empty() {
@@ -63,7 +63,7 @@ async fn create(args: New, client: &Client, output: Output) -> Done {
 async fn revoke(args: Revoke, client: &Client, output: Output) -> Done {
     let cluster = client.cluster();
     let done = cluster.revoke_api_key(args.id.as_str(), args.version, args.force).await;
-    let done = done.map_err(explained)?;
+    let done = done?;
     if output.is_json() {
         output.document(&done)?;
     } else {
@@ -78,12 +78,4 @@ async fn revoke(args: Revoke, client: &Client, output: Output) -> Done {
         done.unreached.join(", ")
     );
     Err(Failure::new(exit::UNAVAILABLE, message))
-}
-
-fn explained(error: Error) -> Failure {
-    if error.code() == Some("unknown_route") {
-        let message = "this router runs a release before 0.5.0: upgrade it, or use --file";
-        return Failure::new(exit::CONFLICT, message);
-    }
-    error.into()
 }

@@ -193,7 +193,7 @@ async fn attempt(
 /// A refusal because the membership has changed meanwhile is worth another attempt.
 fn classify_error(error: atoll_client::Error) -> NotCommitted {
     match error.code() {
-        // A router before 0.5.0 does not pass `--force` on.
+        // Only `--force` ends this refusal.
         Some("conflict") if error.to_string().contains(FORCE_HINT) => {
             NotCommitted::Failed(error.into())
         }

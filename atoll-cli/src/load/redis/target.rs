@@ -12,7 +12,7 @@ use atoll_client::{
 };
 use bytes::Bytes;
 use request_router::limits::TTL_S_MAX;
-use request_router::redis::{DatabaseSetup, key_matches};
+use request_router::redis::key_matches;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -125,19 +125,17 @@ impl<'a> Target<'a> {
         if own.unwrap_or(ring.defaults).reconciliation == Reconciliation::Lww {
             return Ok(());
         }
-        let setup = DatabaseSetup::new(ring.defaults, ring.cluster_version);
         let first_key = || async { self.bucket.keys().page_size(1).next().await };
         if own.is_some() || with_retries(first_key).await?.is_some() {
             let message = format!(
                 "the bucket '{name}' is in use and keeps siblings; choose another, or run: atoll \
-                 bucket set {name} {}",
-                setup.flag()
+                 bucket set {name} --delete-wins"
             );
             return Err(Failure::new(exit::FAILURE, message));
         }
         let patch = BucketPatch {
             reconciliation: Some(Reconciliation::Lww),
-            delete_wins: setup.delete_wins.then_some(true),
+            delete_wins: Some(true),
             ..BucketPatch::default()
         };
         let document = cluster.patch_bucket(name, &patch, false).await.map_err(|error| {

@@ -10,7 +10,6 @@ use super::links::{LinkError, is_fact};
 use super::registers::{BucketEntry, Feed};
 use super::shared_buckets::{next_version, same_version};
 use super::view::{Delta, Membership};
-use crate::cluster_version::Format;
 use crate::key::Bucket;
 use crate::limits::{BUCKETS_MAX, FEED_HOSTS_MAX, FEED_S_MAX, FEED_S_MIN};
 use crate::params::{
@@ -144,8 +143,6 @@ pub enum BucketError {
     FeedRange,
     #[error("feeds work with at most {FEED_HOSTS_MAX} hosts")]
     FeedHosts,
-    #[error("{0} needs `atoll upgrade finalize`")]
-    NotFinalized(&'static str),
 }
 
 /// Sets the properties of a bucket, or with `None` returns it to the defaults. Returns `None` if
@@ -227,9 +224,6 @@ fn replace(
     let is_lww = props.is_some_and(|props| props.reconciliation == Reconciliation::Lww);
     check_props(view, props, options.delete_wins == Some(true))?;
     let touch_interval_s = props.map_or(Some(0), |_| options.touch_interval_s);
-    if touch_interval_s > Some(0) && !view.cluster_version().allows(Format::TouchInterval) {
-        return Err(BucketError::NotFinalized("touch_interval_s"));
-    }
     let known = current(view, bucket.as_str(), wall);
     let keeps_regions = !known.regions.is_all() || !view.registers().default_regions().is_all();
     let interval = known.touch_interval;
@@ -243,7 +237,7 @@ fn replace(
     let feed = match props.map_or(Some(0), |_| options.feed_s) {
         Some(0) => None,
         Some(seconds) if known.feed.is_none_or(|feed| feed.seconds != seconds) => {
-            check_feed(view, seconds, fold.members.len())?;
+            check_feed(seconds, fold.members.len())?;
             Some(Feed { stamp: known.stamp.at, seconds })
         }
         _ => known.feed,
@@ -258,10 +252,7 @@ fn replace(
     }))
 }
 
-fn check_feed(view: &Membership, seconds: u32, members: usize) -> Result<(), BucketError> {
-    if !view.cluster_version().allows(Format::Feed) {
-        return Err(BucketError::NotFinalized("feed_s"));
-    }
+fn check_feed(seconds: u32, members: usize) -> Result<(), BucketError> {
     if !(FEED_S_MIN..=FEED_S_MAX).contains(&seconds) {
         return Err(BucketError::FeedRange);
     }
@@ -277,9 +268,6 @@ pub(super) fn check_props(
     let fold = view.fold().ok_or(BucketError::NotFounded)?;
     if delete_wins && props.is_none_or(|props| props.reconciliation != Reconciliation::Lww) {
         return Err(BucketError::DeleteWinsSiblings);
-    }
-    if delete_wins && !view.cluster_version().allows(Format::Generations) {
-        return Err(BucketError::NotFinalized("delete_wins"));
     }
     if let Some(props) = props {
         props.validated().map_err(|(name, error)| BucketError::Props(name, error))?;
@@ -346,9 +334,6 @@ pub fn set_default_regions(
     wall: WallMs,
 ) -> Result<Option<Delta>, LinkError> {
     view.fold().ok_or(LinkError::NotFounded)?;
-    if !view.cluster_version().allows(Format::ManagedLinks) {
-        return Err(LinkError::NotFinalized);
-    }
     let is_change = view.registers().default_regions() != regions;
     let entry = BucketEntry { regions, ..BucketEntry::empty(view.stamp(wall)) };
     Ok(is_change.then(|| write(view, DEFAULTS, entry)))
@@ -375,12 +360,8 @@ pub fn feed_warning(before: Option<u32>, after: Option<u32>) -> Option<String> {
 }
 
 /// Warnings about properties that are legal but may surprise.
-pub fn warnings(view: &Membership, props: &BucketProps, delete_wins: bool) -> Vec<String> {
+pub fn warnings(view: &Membership, props: &BucketProps) -> Vec<String> {
     let mut warnings = Vec::new();
-    if delete_wins && view.cluster_view().is_some_and(|cluster| !cluster.allows_second_crdt()) {
-        warnings
-            .push("delete_wins has no effect until every linked region is finalized".to_owned());
-    }
     if !props.overlaps() {
         warnings.push("r + w <= n: a read may miss the latest acknowledged write".to_owned());
     }

@@ -20,7 +20,7 @@ use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster_version::{ClusterVersion, Format, Unsupported};
+use crate::cluster_version::{ClusterVersion, Unsupported};
 use crate::id::{ClusterId, Incarnation, NodeId};
 use crate::membership::registers::WriteStamp;
 use crate::membership::state::{STATE_RANGES, Stamp};
@@ -30,23 +30,11 @@ use crate::ring::RingVersion;
 /// `POST` of a [`GossipMessage`], answered by one.
 pub const GOSSIP_PATH: &str = "/v1/gossip";
 
-/// The first version. A cluster that was never finalized writes its probes and digests in it.
-pub const GOSSIP_PROTOCOL: u32 = 1;
+/// The version that this build writes.
+pub const GOSSIP_PROTOCOL: u32 = 5;
 
-/// The version in which deltas are written. It has region-local buckets,
-/// [links](crate::membership::links) and
-/// [`StoreState::buckets`](crate::membership::state::StoreState::buckets).
-pub const GOSSIP_PROTOCOL_BUCKETS: u32 = 3;
-
-/// The version that also has [`GossipMessage::cluster_version`]. An agent writes all its messages in
-/// it once the cluster version allows [`Format::VersionedGossip`].
-pub const GOSSIP_PROTOCOL_VERSIONED: u32 = 4;
-
-/// The version that also has [API keys](crate::membership::api_keys), from [`Format::ClusterKeys`] on.
-pub const GOSSIP_PROTOCOL_KEYS: u32 = 5;
-
-/// The versions that this build reads.
-pub const GOSSIP_PROTOCOLS: RangeInclusive<u32> = GOSSIP_PROTOCOL..=GOSSIP_PROTOCOL_KEYS;
+/// The versions that this build reads. An agent of 0.9.0 writes 1 and 3 until it has a cluster.
+pub const GOSSIP_PROTOCOLS: RangeInclusive<u32> = 1..=GOSSIP_PROTOCOL;
 
 /// Hashes of everything the sender knows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -178,10 +166,7 @@ impl GossipMessage {
     /// Puts a step into the envelope of a sender.
     pub fn seal(cluster: Option<ClusterId>, from: NodeId, stamp: Stamp, body: GossipBody) -> Self {
         let mut message = Self {
-            protocol: match body {
-                GossipBody::Probe(_) | GossipBody::Digest(_) => GOSSIP_PROTOCOL,
-                GossipBody::Push { .. } | GossipBody::Give(_) => GOSSIP_PROTOCOL_BUCKETS,
-            },
+            protocol: GOSSIP_PROTOCOL,
             cluster,
             cluster_version: ClusterVersion::FIRST,
             from,
@@ -196,12 +181,8 @@ impl GossipMessage {
 
     /// The same message from an agent that knows `cluster_version`.
     pub fn at_version(mut self, cluster_version: ClusterVersion) -> Self {
-        if cluster_version.allows(Format::VersionedGossip) {
-            let has_keys = cluster_version.allows(Format::ClusterKeys);
-            self.protocol = if has_keys { GOSSIP_PROTOCOL_KEYS } else { GOSSIP_PROTOCOL_VERSIONED };
-            self.cluster_version = cluster_version;
-            self.checksum = self.sum();
-        }
+        self.cluster_version = cluster_version;
+        self.checksum = self.sum();
         self
     }
 

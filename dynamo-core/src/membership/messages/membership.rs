@@ -222,7 +222,7 @@ pub struct MemberView {
     pub holds: u32,
     /// Partitions of which it is one of the first N nodes and that it does not hold yet.
     pub pending: u32,
-    /// The node whose place it took when it joined. Agents before 0.9.0 do not report it.
+    /// The node whose place it took when it joined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<NodeId>,
 }

@@ -57,10 +57,6 @@ pub struct NodeInfo {
     /// The partitions that it holds of each bucket; absent if it has not reported them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub buckets: Option<ByBucket<PartitionSet>>,
-    /// True once its store has reported. It remains for programs that use the client library.
-    #[deprecated(since = "0.9.0", note = "all supported hosts can read CRDTs")]
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub reads_states: bool,
     /// Its present store; absent while unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store_id: Option<StoreId>,
@@ -87,8 +83,6 @@ impl NodeInfo {
             incarnation: store.map(|store| store.incarnation).unwrap_or_default(),
             holds: None,
             buckets: None,
-            #[expect(deprecated, reason = "the field was released")]
-            reads_states: false,
             store_id: store.map(|store| store.store_id),
             founding_store: None,
             epoch: store.map_or(0, |store| store.epoch),

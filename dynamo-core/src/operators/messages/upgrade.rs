@@ -10,8 +10,7 @@ use crate::ring::RingVersion;
 /// `GET` at a router: an [`UpgradeStatus`].
 pub const UPGRADE_PATH: &str = "/v1/cluster/upgrade";
 
-/// `GET` at an agent, a storage node or a worker: a [`ProcessVersion`]. Releases before 0.4.0
-/// respond with 404.
+/// `GET` at an agent, a storage node or a worker: a [`ProcessVersion`].
 pub const VERSION_PATH: &str = "/v1/version";
 
 /// The versions of one process.

@@ -64,7 +64,7 @@ pub struct BucketEntry {
     pub bytes: u64,
 }
 
-/// The buckets of a cluster. It extends [`BucketsDocument`], which earlier releases return.
+/// The buckets of a cluster. It extends [`BucketsDocument`].
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct BucketList {
     /// Properties of buckets that have none of their own.

@@ -85,8 +85,6 @@ mod tests {
             founding_store: None,
             epoch: 0,
             buckets: None,
-            #[expect(deprecated, reason = "the field was released")]
-            reads_states: true,
         };
         let two = BucketProps { n: 2, ..BucketProps::default() };
         let snapshot = RingSnapshot {

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use super::cursor::{Cursor, bucket_hash, node_hash};
 use super::message::{FeedPage, FeedRequest, INDEX_BITS, Layout, Position, Shard};
 use super::select::select;
-use crate::cluster_version::Format;
 use crate::id::NodeId;
 use crate::key::{Bucket, ObjectKey};
 use crate::limits::FEED_HOSTS_MAX;
@@ -31,8 +30,6 @@ pub struct PollPlan {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PollError {
-    #[error("feeds need `atoll upgrade finalize`")]
-    NotFinalized,
     #[error("the bucket has no feed; turn it on with `atoll bucket set {0} --feed-s 1d`")]
     Disabled(Bucket),
     #[error("feeds work with at most {FEED_HOSTS_MAX} hosts")]
@@ -116,12 +113,7 @@ impl PollPlan {
                 None => {}
             }
         }
-        Layout::of(view, &self.bucket).ok_or_else(|| {
-            match view.cluster_version().allows(Format::Feed) {
-                true => PollError::Disabled(self.bucket.clone()),
-                false => PollError::NotFinalized,
-            }
-        })
+        Layout::of(view, &self.bucket).ok_or_else(|| PollError::Disabled(self.bucket.clone()))
     }
 }
 

@@ -65,8 +65,6 @@ pub(crate) fn view(held: &[u8], members: usize) -> ClusterView {
         founding_store: None,
         epoch: 1,
         buckets: None,
-        #[expect(deprecated, reason = "the field was released")]
-        reads_states: true,
     };
     let snapshot = RingSnapshot {
         owners: (0..PARTITIONS).map(|partition| Some(partition % members as u32)).collect(),

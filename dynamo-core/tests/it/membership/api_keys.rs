@@ -1,11 +1,11 @@
 //! The API keys of a cluster in gossip.
 
 use dynamo_core::id::NodeId;
-use dynamo_core::membership::api_keys::{self, KeyFact, KeyFacts, KeyFactsError, KeyState};
+use dynamo_core::membership::api_keys::{self, KeyFact, KeyFacts, KeyState};
 use dynamo_core::membership::view::Membership;
 use dynamo_core::time::Mono;
 
-use crate::membership::gossip::{cluster, unfinalized_cluster};
+use crate::membership::gossip::cluster;
 use crate::membership::support::{WALL, node, state, view_bound};
 
 pub(crate) fn revocations(digests: std::ops::Range<usize>) -> KeyFacts {
@@ -42,11 +42,4 @@ fn an_emptied_host_has_no_ring_before_it_has_the_revocations() {
         });
         assert!(has_ring && *sim.agents[2].view.api_keys() == all, "seed {seed}");
     }
-}
-
-#[test]
-fn keys_wait_for_the_finalization() {
-    let sim = unfinalized_cluster(3, 3, 1);
-    let refusal = api_keys::add(&sim.agents[0].view, revocations(0..1));
-    assert_eq!(refusal, Err(KeyFactsError::NotFinalized));
 }

@@ -12,8 +12,7 @@ use dynamo_core::id::{ClusterId, Incarnation, NodeId};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::member::Addresses;
 use dynamo_core::membership::messages::gossip::{
-    Digest, GOSSIP_PROTOCOL_BUCKETS, GOSSIP_PROTOCOL_KEYS, GOSSIP_PROTOCOL_VERSIONED,
-    GOSSIP_PROTOCOLS, GossipBody, GossipMessage, Summary, Want,
+    Digest, GOSSIP_PROTOCOL, GOSSIP_PROTOCOLS, GossipBody, GossipMessage, Summary, Want,
 };
 use dynamo_core::membership::messages::membership::{ReservationDocument, ReservationRequest};
 use dynamo_core::membership::messages::ring::RingSnapshot;
@@ -183,17 +182,17 @@ fn messages(protocol: u32) -> Vec<GossipMessage> {
             let want = Want::default();
             vec![GossipBody::Push { delta: delta.clone(), want }, GossipBody::Give(delta)]
         }
-        GOSSIP_PROTOCOL_BUCKETS => {
+        3 => {
             let want = Want { states: vec![node(1)], ..Want::default() };
             let give = Delta::of_state(state_with_buckets(1));
             vec![GossipBody::Push { delta: Delta::default(), want }, GossipBody::Give(give)]
         }
-        GOSSIP_PROTOCOL_KEYS => bodies_with_keys(),
+        GOSSIP_PROTOCOL => bodies_with_keys(),
         _ => bodies.into(),
     };
     let at = match protocol {
-        GOSSIP_PROTOCOL_KEYS => ClusterVersion::V0_5,
-        GOSSIP_PROTOCOL_VERSIONED => ClusterVersion::V0_4,
+        GOSSIP_PROTOCOL => ClusterVersion(3),
+        4 => ClusterVersion(2),
         _ => ClusterVersion::FIRST,
     };
     let seal = |body| GossipMessage::seal(Some(ClusterId(7)), node(0), stamp, body).at_version(at);
@@ -201,13 +200,13 @@ fn messages(protocol: u32) -> Vec<GossipMessage> {
 }
 
 #[test]
-fn gossip_of_every_protocol_is_read_and_deltas_are_written_from_the_third_on() {
+fn gossip_of_every_protocol_is_read_and_the_latest_is_written() {
     for protocol in GOSSIP_PROTOCOLS {
         let messages = messages(protocol);
         let written: Vec<String> =
             messages.iter().map(|one| String::from_utf8(one.encode()).unwrap() + "\n").collect();
         let name = format!("gossip_v{protocol}.ndjson");
-        if protocol >= GOSSIP_PROTOCOL_BUCKETS {
+        if protocol == GOSSIP_PROTOCOL {
             check(&name, &written.concat());
         }
         let read = |line: &str| GossipMessage::decode(line.as_bytes()).unwrap();
@@ -215,8 +214,7 @@ fn gossip_of_every_protocol_is_read_and_deltas_are_written_from_the_third_on() {
         assert!(read.iter().all(|message| message.protocol == protocol));
         assert_eq!(read.len(), messages.len());
         for (read, written) in read.into_iter().zip(messages) {
-            let has_delta = matches!(read.body, GossipBody::Push { .. } | GossipBody::Give(_));
-            let protocol = if has_delta { protocol.max(GOSSIP_PROTOCOL_BUCKETS) } else { protocol };
+            let protocol = GOSSIP_PROTOCOL;
             assert_eq!(GossipMessage { protocol, checksum: written.checksum, ..read }, written);
         }
     }
@@ -242,8 +240,8 @@ fn the_ring_has_its_golden_form_and_readers_skip_what_a_later_release_adds() {
     }
     assert_eq!(serde_json::from_value::<RingSnapshot>(later).unwrap(), snapshot);
 
-    // Finalizing adds one field, which clients of earlier releases skip.
-    let finalized = RingSnapshot { cluster_version: ClusterVersion::V0_4, ..snapshot };
+    // The golden ring is one from before cluster versions.
+    let finalized = RingSnapshot { cluster_version: ClusterVersion(2), ..snapshot };
     let mut golden: serde_json::Value = serde_json::from_str(&golden).unwrap();
     golden["cluster_version"] = 2.into();
     assert_eq!(serde_json::to_value(&finalized).unwrap(), golden);

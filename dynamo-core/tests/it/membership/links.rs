@@ -6,14 +6,11 @@ use dynamo_core::id::ClusterId;
 use dynamo_core::limits::LINKS_MAX;
 use dynamo_core::membership::history::Event;
 use dynamo_core::membership::links::{self, LinkError, forget};
-use dynamo_core::membership::messages::gossip::{
-    GOSSIP_PROTOCOL_BUCKETS, GossipBody, GossipMessage,
-};
 use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::ring::PartitionSet;
 use dynamo_core::time::{Mono, WallMs};
 
-use crate::membership::support::{WALL, founded, node, partitions, state, store};
+use crate::membership::support::{WALL, founded, partitions, state, store};
 
 const NOW: Mono = Mono(1);
 const US: ClusterId = ClusterId(77);
@@ -32,14 +29,14 @@ pub(super) fn agent_of(events: Vec<Event>) -> Membership {
     view
 }
 
-/// Links a cluster of the release before.
+/// Links a cluster of the last release.
 fn link(
     view: &Membership,
     name: &str,
     cluster: ClusterId,
     wall: WallMs,
 ) -> Result<Option<Delta>, LinkError> {
-    links::link(view, name, cluster, ClusterVersion::FIRST, wall)
+    links::link(view, name, cluster, ClusterVersion::LOWEST, wall)
 }
 
 fn linked(view: &mut Membership, name: &str, cluster: ClusterId, wall: WallMs) -> Delta {
@@ -83,29 +80,18 @@ fn links_are_refused_with_their_reason() {
 }
 
 #[test]
-fn the_second_format_of_crdts_waits_for_all_regions() {
-    let allows = |view: &Membership| view.cluster_view().unwrap().allows_second_crdt();
-    let handshake = |view: &Membership| links::link(view, "us", US, ClusterVersion::LATEST, WALL);
+fn a_link_has_the_fact_that_the_last_release_needs_and_no_older_region() {
     let mut view = agent();
-    linked(&mut view, "us", US, WALL);
-    assert_eq!(handshake(&view), Ok(None), "earlier releases would refuse the fact");
+    let old = ClusterVersion(ClusterVersion::LOWEST.0 - 1);
+    assert_eq!(links::link(&view, "us", US, old, WALL), Err(LinkError::RegionNotFinalized(old)));
+    let id = format!("{}4d", "0".repeat(30));
+    let mut delta = link(&view, "us", US, WALL).unwrap().unwrap();
+    let (format, linked) = (format!("_crdt2.{id}"), format!("_linked.{id}.us"));
+    assert_eq!(Vec::from_iter(delta.buckets.keys()), [&format, &linked]);
 
-    let cluster_version = Some(ClusterVersion::LATEST);
-    view.apply(Delta { cluster_version, ..Delta::default() }, NOW).unwrap();
-    assert_eq!(link(&view, "us", US, WALL), Ok(None));
-    assert!(!allows(&view));
-    view.apply(handshake(&view).unwrap().unwrap(), NOW).unwrap();
-    assert!(allows(&view));
-    assert_eq!(link(&view, "eu", ClusterId(8), WALL), Err(LinkError::RegionNotFinalized));
-}
-
-#[test]
-fn a_link_is_gossiped_in_a_version_that_earlier_releases_refuse() {
-    let mut view = agent();
-    let delta = linked(&mut view, "us", US, WALL);
-    let names: Vec<&String> = delta.buckets.keys().collect();
-    assert_eq!(names, [&format!("_linked.{}4d.us", "0".repeat(30))]);
-    let (stamp, give) = (view.my_state().stamp, GossipBody::Give(delta));
-    let message = GossipMessage::seal(view.cluster(), node(0), stamp, give);
-    assert_eq!(message.protocol, GOSSIP_PROTOCOL_BUCKETS);
+    // A link from before 0.4.0 gets that fact from its next handshake.
+    delta.buckets.remove(&format);
+    view.apply(delta, NOW).unwrap();
+    let added = link(&view, "us", US, WALL).unwrap().unwrap();
+    assert_eq!(Vec::from_iter(added.buckets.keys()), [&format]);
 }

@@ -18,7 +18,7 @@ fn agents() -> [Membership; 3] {
     [0, 1, 2].map(|number| {
         let mut view = Membership::new(state(number), NOW);
         let events = founded(4).events().map(|event| (**event).clone()).collect();
-        let cluster_version = Some(ClusterVersion::V0_6);
+        let cluster_version = Some(ClusterVersion::LOWEST);
         view.apply(Delta { events, cluster_version, ..Delta::default() }, NOW).unwrap();
         view
     })
@@ -67,7 +67,7 @@ fn a_member_with_a_later_history_or_version_does_not_count() {
     let leave = event(&founded(4), node(1), vec![Change::Leave { node: node(3), forced: true }]);
     for news in [
         Delta { events: vec![leave], ..Delta::default() },
-        Delta { cluster_version: Some(ClusterVersion::V0_7), ..Delta::default() },
+        Delta { cluster_version: Some(ClusterVersion::LATEST), ..Delta::default() },
     ] {
         let [mut stale, mut current, _] = agents();
         current.apply(news, NOW).unwrap();

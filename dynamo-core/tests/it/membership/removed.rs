@@ -20,24 +20,26 @@ use crate::regions::line;
 const NOW: Mono = Mono(1);
 const EU: ClusterId = ClusterId(77);
 
-fn agent(version: ClusterVersion) -> Membership {
+fn agent() -> Membership {
     let mut view = agent_of(founded(4).events().map(|event| (**event).clone()).collect());
-    view.apply(Delta { cluster_version: Some(version), ..Delta::default() }, NOW).unwrap();
+    view.apply(Delta { cluster_version: Some(ClusterVersion::LOWEST), ..Delta::default() }, NOW)
+        .unwrap();
     view
 }
 
 /// A region that has force-removed its node 3.
-fn eu(version: ClusterVersion) -> ClusterView {
-    let mut view = agent(version);
+fn eu() -> ClusterView {
+    let mut view = agent();
     let leave = event(&founded(4), node(1), vec![Change::Leave { node: node(3), forced: true }]);
     view.apply(Delta { events: vec![leave], ..Delta::default() }, NOW).unwrap();
     ClusterView::from_snapshot(RingSnapshot { cluster: EU, ..view.snapshot().unwrap() }).unwrap()
 }
 
 /// An agent of a region that is linked with it.
-fn us(version: ClusterVersion) -> Membership {
-    let mut view = agent(version);
-    view.apply(links::link(&view, "eu", EU, version, WALL).unwrap().unwrap(), NOW).unwrap();
+fn us() -> Membership {
+    let mut view = agent();
+    view.apply(links::link(&view, "eu", EU, ClusterVersion::LOWEST, WALL).unwrap().unwrap(), NOW)
+        .unwrap();
     view
 }
 
@@ -58,8 +60,8 @@ fn may_reap(eu: &ClusterView, us: &Membership) -> bool {
 
 #[test]
 fn tombstones_stay_until_a_removed_node_is_refused() {
-    let eu = eu(ClusterVersion::V0_7);
-    let mut us = us(ClusterVersion::V0_7);
+    let eu = eu();
+    let mut us = us();
     let admit = |us: &Membership, node| removed::admit(&us.cluster_view().unwrap(), EU, node);
     assert_eq!(removed::handshake(&eu, node(3)).force_removed, None);
     assert_eq!(admit(&us, None), Ok(()));
@@ -78,17 +80,9 @@ fn tombstones_stay_until_a_removed_node_is_refused() {
 }
 
 #[test]
-fn a_region_that_is_not_finalized_keeps_no_tombstones_back() {
-    let mut older = us(ClusterVersion::V0_6);
-    assert_eq!(state(&mut older, node(0), &[node(3)]), None);
-    assert!(may_reap(&eu(ClusterVersion::V0_7), &older));
-    assert!(may_reap(&eu(ClusterVersion::V0_6), &us(ClusterVersion::V0_7)));
-}
-
-#[test]
 fn region_removed_v1() {
-    let eu = eu(ClusterVersion::V0_7);
-    let mut us = us(ClusterVersion::V0_7);
+    let eu = eu();
+    let mut us = us();
     let too_many: Vec<NodeId> = (0..).map(NodeId).take(NODES_EVER_MAX + 1).collect();
     assert_eq!(state(&mut us, node(0), &too_many), None);
     let text = [

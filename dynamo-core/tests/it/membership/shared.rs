@@ -6,7 +6,7 @@ use dynamo_core::limits::LINK_KEYS_MAX;
 use dynamo_core::membership::buckets::{self, BucketError, BucketOptions};
 use dynamo_core::membership::credentials::{self, Credential, Slot, Update};
 use dynamo_core::membership::history::{Change, History};
-use dynamo_core::membership::links::{self, LinkError};
+use dynamo_core::membership::links;
 use dynamo_core::membership::registers::TouchInterval;
 use dynamo_core::membership::shared_buckets::{adopt, offer};
 use dynamo_core::membership::view::{Delta, Membership};
@@ -39,10 +39,7 @@ fn change(view: &mut Membership, decide: impl FnOnce(&Membership) -> Option<Delt
     view.apply(judged.accept, Mono(1)).unwrap();
 }
 
-fn finalize(view: &mut Membership) {
-    let cluster_version = Some(ClusterVersion::V0_4);
-    view.apply(Delta { cluster_version, ..Delta::default() }, Mono(1)).unwrap();
-}
+const LOWEST: ClusterVersion = ClusterVersion::LOWEST;
 
 /// Runs the steps on the bucket `b`. Returns its TTL in both regions, with `L` if it is region-local.
 fn outcome(steps: &str) -> String {
@@ -59,12 +56,15 @@ fn outcome(steps: &str) -> String {
             let site = &mut sites[at];
             match what {
                 "used" => {}
-                "finalize" => finalize(site),
+                // As releases before 0.4.0 stored it.
+                "old-link" => change(site, |v| {
+                    let mut delta = links::link(v, "x", theirs.from, LOWEST, wall).unwrap()?;
+                    delta.buckets.retain(|name, _| name.starts_with("_linked."));
+                    Some(delta)
+                }),
                 "save" => saved[at] = site.clone(),
                 "restore" => *site = saved[at].clone(),
-                "link" => change(site, |v| {
-                    links::link(v, "x", theirs.from, v.cluster_version(), wall).unwrap()
-                }),
+                "link" => change(site, |v| links::link(v, "x", theirs.from, LOWEST, wall).unwrap()),
                 "sync" => change(site, |v| {
                     let (delta, adoption) = adopt(v, &theirs, Some(&in_use)).unwrap();
                     has_conflict = !adoption.conflicts.is_empty() || at == 1 && has_conflict;
@@ -101,26 +101,26 @@ fn outcome(steps: &str) -> String {
 #[test]
 fn regions_adopt_only_properties_that_descend_from_their_own() {
     let cases = [
-        ("finalize link used 0:5", "5 5"),
-        ("finalize link used 0:5 sync 1:7", "7 7"),
-        ("finalize link used 0:5 sync 1:reset", "0 0"),
-        ("finalize link 0:5 1:7", "5 7"),
-        ("finalize link 0:5 1:7 sync 0:7 sync 1:9", "9 9"),
-        ("finalize link 0:5 sync 0:save 1:7 sync 0:restore", "7 7"),
-        ("finalize link 0:5 sync 0:save 0:7 sync 0:restore", "7 7"),
-        ("finalize 0:5 link", "5 5"),
-        ("finalize 0:5 used link", "5 0"),
-        ("link 0:5 finalize link", "5 0"),
-        ("link 0:5 1:5 finalize link sync 1:7", "7 7"),
-        ("link 0:none finalize link 1:7", "0L 7"),
-        ("finalize link used 0:none", "0L 0L"),
-        ("finalize link used 0:none sync 1:all", "0L 0"),
-        ("finalize link used 0:none sync 01:all", "0 0"),
-        ("finalize link 0:none sync 1:all", "0 0"),
-        ("finalize link used 0:*none sync 1:5", "5L 5L"),
-        ("finalize link 0:*none sync 1:all 1:reset", "0 0"),
-        ("finalize link used 0:*none sync 1:*all", "0L 0"),
-        ("finalize 0:*none used link 1:5", "0L 5"),
+        ("link used 0:5", "5 5"),
+        ("link used 0:5 sync 1:7", "7 7"),
+        ("link used 0:5 sync 1:reset", "0 0"),
+        ("link 0:5 1:7", "5 7"),
+        ("link 0:5 1:7 sync 0:7 sync 1:9", "9 9"),
+        ("link 0:5 sync 0:save 1:7 sync 0:restore", "7 7"),
+        ("link 0:5 sync 0:save 0:7 sync 0:restore", "7 7"),
+        ("0:5 link", "5 5"),
+        ("0:5 used link", "5 0"),
+        ("old-link 0:5 link", "5 0"),
+        ("old-link 0:5 1:5 link sync 1:7", "7 7"),
+        ("old-link 0:none link 1:7", "0L 7"),
+        ("link used 0:none", "0L 0L"),
+        ("link used 0:none sync 1:all", "0L 0"),
+        ("link used 0:none sync 01:all", "0 0"),
+        ("link 0:none sync 1:all", "0 0"),
+        ("link used 0:*none sync 1:5", "5L 5L"),
+        ("link 0:*none sync 1:all 1:reset", "0 0"),
+        ("link used 0:*none sync 1:*all", "0L 0"),
+        ("0:*none used link 1:5", "0L 5"),
     ];
     assert_eq!(
         cases.map(|(steps, _)| (steps, outcome(steps))),
@@ -129,12 +129,8 @@ fn regions_adopt_only_properties_that_descend_from_their_own() {
 }
 
 #[test]
-fn the_touch_interval_reaches_a_region_once_that_is_finalized() {
+fn the_touch_interval_reaches_a_region() {
     let (mut sites, bucket) = (IDS.map(region), "b".parse().unwrap());
-    let upgrade = |site: &mut Membership| {
-        let cluster_version = Some(ClusterVersion::V0_6);
-        site.apply(Delta { cluster_version, ..Delta::default() }, Mono(1)).unwrap();
-    };
     let set = |site: &Membership, ttl_s, touch_interval_s| {
         let props = BucketProps { ttl_s, ..Default::default() };
         let options = BucketOptions { touch_interval_s, ..Default::default() };
@@ -142,9 +138,7 @@ fn the_touch_interval_reaches_a_region_once_that_is_finalized() {
     };
     let sync = |sites: &mut [Membership; 2]| {
         for at in [0, 1, 0] {
-            let version = sites[at].cluster_version();
-            let theirs = offer(&sites[1 - at]).unwrap().for_version(version);
-            assert!(version == ClusterVersion::V0_6 || !line("offer", &theirs).contains("touch"));
+            let theirs = offer(&sites[1 - at]).unwrap();
             let (delta, adoption) = adopt(&sites[at], &theirs, None).unwrap();
             assert!(adoption.conflicts.is_empty());
             change(&mut sites[at], |_| Some(delta));
@@ -153,21 +147,16 @@ fn the_touch_interval_reaches_a_region_once_that_is_finalized() {
         views.map(|view| (view.bucket(&bucket).ttl_s, view.touch_interval_s(&bucket)))
     };
     for (at, site) in sites.iter_mut().enumerate() {
-        finalize(site);
-        change(site, |v| links::link(v, "x", IDS[1 - at], v.cluster_version(), WALL).unwrap());
+        change(site, |v| links::link(v, "x", IDS[1 - at], LOWEST, WALL).unwrap());
     }
-    assert_eq!(set(&sites[0], 5, Some(60)), Err(BucketError::NotFinalized("touch_interval_s")));
-    upgrade(&mut sites[0]);
     change(&mut sites[0], |v| set(v, 5, Some(60)).unwrap());
-    assert_eq!(sync(&mut sites), [(5, 60), (5, 0)]);
+    assert_eq!(sync(&mut sites), [(5, 60); 2]);
     change(&mut sites[1], |v| set(v, 7, None).unwrap());
-    assert_eq!(sync(&mut sites), [(7, 60), (7, 0)]);
+    assert_eq!(sync(&mut sites), [(7, 60); 2]);
     change(&mut sites[1], |v| buckets::set(v, &bucket, None, WALL).unwrap());
     assert_eq!(sync(&mut sites), [(0, 0); 2]);
     change(&mut sites[0], |v| set(v, 5, Some(90)).unwrap());
     change(&mut sites[0], |v| set(v, 6, None).unwrap());
-    assert_eq!(sync(&mut sites), [(6, 90), (6, 0)]);
-    upgrade(&mut sites[1]);
     assert_eq!(sync(&mut sites), [(6, 90); 2]);
     change(&mut sites[1], |v| set(v, 6, Some(0)).unwrap());
     assert_eq!(sync(&mut sites), [(6, 0); 2]);
@@ -197,14 +186,7 @@ fn a_feed_stays_in_its_region_and_keeps_its_stamp() {
         sites.each_ref().map(|site| site.cluster_view().unwrap().feed(&bucket))
     };
     for (at, site) in sites.iter_mut().enumerate() {
-        finalize(site);
-        assert_eq!(set(site, 0, Some(600)), Err(BucketError::NotFinalized("feed_s")));
-        site.apply(
-            Delta { cluster_version: Some(ClusterVersion::V0_6), ..Delta::default() },
-            Mono(1),
-        )
-        .unwrap();
-        change(site, |v| links::link(v, "x", IDS[1 - at], v.cluster_version(), WALL).unwrap());
+        change(site, |v| links::link(v, "x", IDS[1 - at], LOWEST, WALL).unwrap());
     }
     assert_eq!(set(&sites[0], 0, Some(119)), Err(BucketError::FeedRange));
     change(&mut sites[0], |v| set(v, 5, None).unwrap());
@@ -243,11 +225,6 @@ fn grant(digest: impl ToString, exclusive: bool) -> Update {
 
 fn linked() -> Membership {
     let mut view = region(IDS[0]);
-    assert_eq!(
-        credentials::update(&view, IDS[1], grant(0, true), WALL),
-        Err(LinkError::NotFinalized)
-    );
-    finalize(&mut view);
     update(&mut view, grant("digest", true));
     update(&mut view, Update::Link { name: "us".to_owned(), access: vec!["sealed".to_owned()] });
     view

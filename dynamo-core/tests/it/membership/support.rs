@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use dynamo_core::by_bucket::ByBucket;
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::id::{ClusterId, Incarnation, NodeId, StoreId};
 use dynamo_core::membership::capacity::Disks;
 use dynamo_core::membership::gossip::{Gossip, GossipEffect, GossipEvent};
 use dynamo_core::membership::history::{Change, Event, History, Joiner};
 use dynamo_core::membership::member::Addresses;
-use dynamo_core::membership::messages::gossip::{GOSSIP_PROTOCOLS, GossipMessage};
+use dynamo_core::membership::messages::gossip::GossipMessage;
 use dynamo_core::membership::plan::{self, FoundingParams};
 use dynamo_core::membership::registers::StagedChange;
 use dynamo_core::membership::stage;
@@ -115,8 +116,6 @@ pub(crate) struct SimAgent {
     pub(crate) view: Membership,
     pub(crate) gossip: Gossip,
     pub(crate) seeds: Vec<String>,
-    /// The latest version of gossip that it reads.
-    pub(crate) reads: u32,
 }
 
 /// Agents that reach each other unless a cut separates them. Messages are encoded and decoded.
@@ -130,7 +129,7 @@ pub(crate) struct Sim {
     /// One message in this many is lost; 0 for none.
     pub(crate) loss_one_in: u64,
     pub(crate) bytes: usize,
-    /// True if a founding is that of a release before cluster versions.
+    /// True if a founding is that of the last release.
     pub(crate) founds_unfinalized: bool,
 }
 
@@ -142,7 +141,6 @@ impl Sim {
             view: Membership::new(state(index), now),
             gossip: Gossip::new(),
             seeds: seeds.clone(),
-            reads: *GOSSIP_PROTOCOLS.end(),
         });
         Self {
             agents: agents.collect(),
@@ -174,7 +172,9 @@ impl Sim {
         let cluster = ClusterId::random(&mut self.entropy);
         let tag = plan.tag();
         let mut delta = plan::commit(view, plan, &tag, cluster, WALL).unwrap();
-        delta.cluster_version.take_if(|_| self.founds_unfinalized);
+        if self.founds_unfinalized {
+            delta.cluster_version = delta.cluster_version.and(Some(ClusterVersion::LOWEST));
+        }
         self.apply(index, delta);
     }
 
@@ -194,13 +194,7 @@ impl Sim {
             match effect {
                 GossipEffect::Send { round, peer, message } => {
                     let event = match self.request(index, &peer.address, message) {
-                        Some(message) => {
-                            assert!(
-                                message.protocol <= self.agents[index].reads,
-                                "agent {index} cannot read the answer"
-                            );
-                            GossipEvent::Answer { round, message: Box::new(message) }
-                        }
+                        Some(message) => GossipEvent::Answer { round, message: Box::new(message) },
                         None => GossipEvent::Failed { round },
                     };
                     self.event(index, event);
@@ -209,7 +203,9 @@ impl Sim {
                     assert_eq!(judged.refused, [], "correct agents send nothing invalid");
                     self.apply(index, judged.accept);
                 }
-                GossipEffect::HostFound | GossipEffect::Done { .. } => {}
+                GossipEffect::HostFound
+                | GossipEffect::Unsupported(_)
+                | GossipEffect::Done { .. } => {}
             }
         }
     }
@@ -228,7 +224,6 @@ impl Sim {
         self.bytes += encoded.len();
         let message = GossipMessage::decode(&encoded).unwrap();
         let agent = &mut self.agents[to];
-        assert!(message.protocol <= agent.reads, "agent {to} cannot read the request");
         let reply = agent.gossip.on_request(&agent.view, message, self.now).ok()?;
         assert_eq!(reply.judged.refused, [], "correct agents send nothing invalid");
         agent.view.apply(reply.judged.accept, self.now).unwrap();

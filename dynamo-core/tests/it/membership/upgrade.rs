@@ -3,10 +3,11 @@
 use dynamo_core::cluster_version::{ClusterVersion, Format, Unsupported};
 use dynamo_core::id::ClusterId;
 use dynamo_core::membership::cluster_view::{ClusterView, RingSnapshot};
+use dynamo_core::membership::cold_upgrade::{self, Awaited};
 use dynamo_core::membership::finalize::{FinalizeError, finalize};
-use dynamo_core::membership::gossip::seal;
+use dynamo_core::membership::gossip::{GossipRefusal, seal};
 use dynamo_core::membership::messages::gossip::{
-    GOSSIP_PROTOCOL_BUCKETS, GossipBody, GossipDecodeError, GossipMessage, Want,
+    GossipBody, GossipDecodeError, GossipMessage, Want,
 };
 use dynamo_core::membership::messages::membership::FinalizeRequest;
 use dynamo_core::membership::registers::StagedChange;
@@ -21,8 +22,9 @@ use dynamo_core::ring::RingVersion;
 use crate::membership::gossip::{cluster, unfinalized_cluster};
 use crate::membership::support::{Sim, node, state};
 
-const FIRST: ClusterVersion = ClusterVersion::FIRST;
+const LOWEST: ClusterVersion = ClusterVersion::LOWEST;
 const LATEST: ClusterVersion = ClusterVersion::LATEST;
+const OLD: ClusterVersion = ClusterVersion(LOWEST.0 - 1);
 const NEXT: ClusterVersion = ClusterVersion(LATEST.0 + 1);
 
 fn versions(sim: &Sim) -> Vec<ClusterVersion> {
@@ -40,20 +42,19 @@ fn push(delta: Delta) -> GossipBody {
 #[test]
 fn a_new_cluster_starts_finalized() {
     assert_eq!(versions(&cluster(4, 3, 1)), [LATEST; 4]);
-    assert!(LATEST.allows(Format::VersionedGossip) && !FIRST.allows(Format::VersionedGossip));
+    assert!(LATEST.allows(Format::KeptExpiry) && !LOWEST.allows(Format::KeptExpiry));
 }
 
 #[test]
-fn an_empty_host_that_joins_finalizes_nothing_and_older_agents_read_its_gossip() {
+fn an_empty_host_that_joins_finalizes_nothing() {
     let mut sim = unfinalized_cluster(4, 3, 2);
-    sim.agents[1].reads = GOSSIP_PROTOCOL_BUCKETS;
     sim.agents[3].view = Membership::new(state(3), sim.now);
     sim.founds_unfinalized = false;
     sim.rounds_to_converge(20).unwrap();
     sim.stage(3, StagedChange::Join { node: node(3), zone: None, weight: None });
     sim.commit(3);
     sim.rounds_to_converge(20).unwrap();
-    assert_eq!(versions(&sim), [FIRST; 4]);
+    assert_eq!(versions(&sim), [LOWEST; 4]);
 }
 
 #[test]
@@ -71,7 +72,7 @@ fn finalizing_needs_every_node_checked_and_reaches_a_host_from_a_snapshot() {
 
     sim.agents[2].view = snapshot;
     sim.rounds_to_converge(20).unwrap();
-    sim.apply(1, Delta { cluster_version: Some(FIRST), ..Delta::default() });
+    sim.apply(1, Delta { cluster_version: Some(LOWEST), ..Delta::default() });
     assert_eq!(versions(&sim), [LATEST; 4]);
     assert_eq!(finalize(&sim.agents[1].view, &request(LATEST, 0)), Ok(None));
 }
@@ -109,7 +110,7 @@ fn a_newer_version_is_refused_by_processes_but_not_by_clients() {
 
 #[test]
 fn a_linked_region_is_told_the_version() {
-    for (sim, stated) in [(cluster(3, 3, 7), Some(8)), (unfinalized_cluster(3, 3, 7), None)] {
+    for (sim, stated) in [(cluster(3, 3, 7), Some(8)), (unfinalized_cluster(3, 3, 7), Some(7))] {
         let view = sim.agents[0].view.cluster_view().unwrap();
         let json = serde_json::to_value(hello(&view, ClusterId(1))).unwrap();
         assert_eq!(json["cluster_version"].as_u64(), stated);
@@ -122,7 +123,7 @@ fn a_linked_region_is_told_the_version() {
 fn each_obstacle_names_its_host() {
     use ProcessName::{MembershipSvc as Agent, StorageNode as Storage};
     let view = unfinalized_cluster(4, 3, 8).agents[0].view.cluster_view().unwrap();
-    let ready = || ProcessVersion::new(FIRST);
+    let ready = || ProcessVersion::new(LOWEST);
     let router = Reply::Version(ProcessVersion { older_router: true, ..ready() });
     let behind = Reply::Version(ProcessVersion { ring: Some(RingVersion::default()), ..ready() });
     let starting = Reply::Version(ProcessVersion { starting: true, ..ready() });
@@ -149,4 +150,62 @@ fn each_obstacle_names_its_host() {
     let done = Reply::Version(ProcessVersion::new(LATEST));
     let late = status(&view, |asked, _| if asked == node(0) { Reply::Older } else { done.clone() });
     assert!(late.finalized && late.obstacles.len() == 1 && late.finalize_request().is_some());
+}
+
+/// The agent `index` as it starts from the files of a cluster at [`OLD`].
+fn old_agent(sim: &Sim, index: usize) -> Membership {
+    let mut view = Membership::new(state(index), sim.now);
+    let everything = sim.agents[index].view.everything();
+    view.apply(Delta { cluster_version: Some(OLD), ..everything }, sim.now).unwrap();
+    view
+}
+
+#[test]
+fn an_old_cluster_is_upgraded_only_by_a_majority_that_sees_no_older_member() {
+    let view = old_agent(&cluster(5, 4, 9), 0).cluster_view().unwrap();
+    let reply = |letter| match letter {
+        b'n' => Reply::Version(ProcessVersion::new(OLD)),
+        b'r' => Reply::Version(ProcessVersion::new(LOWEST)),
+        b'9' => Reply::Version(ProcessVersion { supports: LOWEST, ..ProcessVersion::new(OLD) }),
+        b'8' => Reply::Older,
+        _ => Reply::Unreachable,
+    };
+    // The replies of three other members and a candidate: new, raised, 0.9.0, 0.8.0 or silent.
+    let cases = [
+        ("nnn-", "raises"),
+        ("nn--", "raises"),
+        ("n--n", "awaits n2 n3"),
+        ("----", "awaits n1 n2 n3"),
+        ("nn9-", "older n3"),
+        ("8nn8", "older n1"),
+        ("--r-", "raises"),
+        ("8-r-", "raises"),
+    ];
+    for (replies, expected) in cases {
+        let of = |id| reply(replies.as_bytes()[(1..5).position(|at| node(at) == id).unwrap()]);
+        let found = match cold_upgrade::check(&view, node(0), of) {
+            Ok(()) => "raises".to_owned(),
+            Err(Awaited::Majority { names, .. }) => format!("awaits {}", names.join(" ")),
+            Err(Awaited::Older { names, .. }) => format!("older {}", names.join(" ")),
+        };
+        assert_eq!(found, expected, "{replies}");
+    }
+}
+
+#[test]
+fn nothing_is_taken_from_an_old_cluster_but_its_members_learn_the_new_version() {
+    let sim = unfinalized_cluster(3, 3, 10);
+    let old = old_agent(&sim, 0);
+    assert!(ClusterView::for_process(old.snapshot().unwrap()).is_err());
+    let offer = |from: &Membership, to: &Membership| {
+        let message = seal(from, push(from.everything()));
+        let reply = sim.agents[1].gossip.clone().on_request(to, message, sim.now);
+        reply.map(|reply| reply.judged.accept.cluster_version)
+    };
+    let mut empty = Membership::new(state(5), sim.now);
+    empty.apply(Delta::of_state(state(0)), sim.now).unwrap();
+    let refusal = GossipRefusal::Unsupported(Unsupported::Unfinalized(OLD));
+    assert_eq!(offer(&old, &empty), Err(refusal));
+    assert_eq!(offer(&old, &sim.agents[1].view), Ok(None));
+    assert_eq!(offer(&sim.agents[1].view, &old), Ok(Some(LOWEST)));
 }

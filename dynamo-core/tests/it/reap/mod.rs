@@ -69,8 +69,6 @@ fn view_with_states(holders: &[u128], known: &[u128]) -> Arc<ClusterView> {
         founding_store: None,
         epoch: 1,
         buckets: None,
-        #[expect(deprecated, reason = "the field was released")]
-        reads_states: true,
     };
     let snapshot = RingSnapshot {
         nodes: (0..5).map(info).collect(),

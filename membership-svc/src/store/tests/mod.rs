@@ -190,7 +190,7 @@ fn the_node_file_is_the_golden_one() {
 
 #[test]
 fn the_cluster_version_survives_the_loss_of_either_file() {
-    let finalized = Delta { cluster_version: Some(ClusterVersion::V0_4), ..Delta::default() };
+    let finalized = Delta { cluster_version: Some(ClusterVersion(2)), ..Delta::default() };
     let golden = r#"{
   "format": 3,
   "node_id": "00000000000000000000000000000007",

@@ -30,7 +30,6 @@ pub async fn start(State(app): State<App>, Path(name): Path<String>, request: Re
     params(("name" = String, Path, description = "The name of the region")),
     responses((status = 200, description = "`sent`, `received` and `partial`", body = Object),
               (status = 404, description = "No region has this name"),
-              (status = 409, description = "The region runs a release before 0.4.0"),
               (status = 503, description = "The link is down")))]
 pub async fn progress(
     State(app): State<App>,
@@ -61,16 +60,9 @@ async fn sync(call: &Call<'_>, name: &str, start: bool) -> Result<SyncProgress, 
         let detail = format!("the link to {name} is down: {problem}");
         return Err(Problem::new(ErrorCode::NotReady, detail));
     }
-    if !start && received.is_assumed && survey.is_sent(cluster) {
-        let detail = format!(
-            "{name} runs a release before 0.4.0, which cannot confirm that it has sent its writes; \
-             upgrade it, or see `atoll region list` there"
-        );
-        return Err(Problem::new(ErrorCode::Conflict, detail));
-    }
     Ok(SyncProgress {
         sent: survey.is_sent(cluster),
-        received: received.is_sent && !received.is_assumed,
+        received: received.is_sent,
         partial: received.lacks_records() || survey.is_partial(cluster),
     })
 }

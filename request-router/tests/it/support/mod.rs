@@ -95,8 +95,6 @@ fn info(id: NodeId, address: SocketAddr, partitions: Partitions) -> NodeInfo {
         founding_store: None,
         epoch: 1,
         buckets: None,
-        #[expect(deprecated, reason = "the field was released")]
-        reads_states: true,
     }
 }
 

@@ -44,8 +44,6 @@ pub(super) fn view_of(
             founding_store: None,
             epoch: 1,
             buckets: host.inventory.held(),
-            #[expect(deprecated, reason = "the field was released")]
-            reads_states: true,
         }
     };
     let index = |owner: &usize| Some(u32::try_from(*owner).unwrap());

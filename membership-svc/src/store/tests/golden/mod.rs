@@ -68,8 +68,8 @@ fn rows_have_their_golden_form() {
         row(&golden, "bucket-deleted", &bare),
         row(&golden, "state", &reported),
         row(&golden, "state-without-store", &silent),
-        row(&golden, "identity-versioned", &Identity { format: VERSIONED_FORMAT, ..identity }),
-        row(&golden, "cluster-version", &ClusterVersion::V0_4),
+        row(&golden, "identity-versioned", &Identity { format: FORMAT, ..identity }),
+        row(&golden, "cluster-version", &ClusterVersion(2)),
     ]
     .concat();
     if update {

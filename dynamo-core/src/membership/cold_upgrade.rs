@@ -1,0 +1,65 @@
+//! The upgrade of a cluster whose version is below [`ClusterVersion::LOWEST`]. This build cannot write
+//! the formats of such a cluster, so all its hosts must change at once.
+//!
+//! Invariant: an agent raises the version only after a majority of the members has responded with this
+//! build's version, and none as an older release, or once a member has raised it. Silence proves
+//! nothing: the silent members may be serving with an older release. Until then the agent changes no
+//! file, so the host can still go back.
+
+use super::cluster_view::{ClusterView, NodeInfo};
+use crate::cluster_version::{ClusterVersion, OLDEST_PEER_RELEASE, RELEASE};
+use crate::id::NodeId;
+use crate::operators::upgrade::Reply;
+
+/// Why the version is not raised yet.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Awaited {
+    #[error(
+        "a rolling upgrade needs a finalized {OLDEST_PEER_RELEASE}, but this cluster has version \
+         {version}, and an older release runs on {}. This host has changed no file. Either install its \
+         previous release again, and run `atoll upgrade finalize` once all hosts run \
+         {OLDEST_PEER_RELEASE}, or stop all hosts and start them with {RELEASE}",
+        names.join(", ")
+    )]
+    Older { version: ClusterVersion, names: Vec<String> },
+    #[error(
+        "this cluster has version {version}, so it is upgraded once a majority of its members runs \
+         {RELEASE}; waiting for {}",
+        names.join(", ")
+    )]
+    Majority { version: ClusterVersion, names: Vec<String> },
+}
+
+/// The other nodes that the agent `me` asks for their versions.
+pub fn to_ask(view: &ClusterView, me: NodeId) -> impl Iterator<Item = &NodeInfo> {
+    view.nodes().filter(move |node| node.id != me && node.status.may_hold())
+}
+
+/// Checks that the agent `me` may raise the version, given the latest replies of [`to_ask`].
+pub fn check(
+    view: &ClusterView,
+    me: NodeId,
+    reply: impl Fn(NodeId) -> Reply,
+) -> Result<(), Awaited> {
+    let version = view.cluster_version();
+    let (mut older, mut silent) = (Vec::new(), Vec::new());
+    for node in to_ask(view, me) {
+        match reply(node.id) {
+            Reply::Version(theirs) if theirs.cluster_version.is_current() => return Ok(()),
+            Reply::Version(theirs) if theirs.supports >= ClusterVersion::LATEST => {}
+            Reply::Version(_) | Reply::Older => older.push(node.name.clone()),
+            Reply::Unreachable => silent.push(node.id),
+        }
+    }
+    if !older.is_empty() {
+        older.sort();
+        return Err(Awaited::Older { version, names: older });
+    }
+    let missing = view.members().filter(|member| silent.contains(&member.id));
+    let mut names: Vec<String> = missing.map(|member| member.name.clone()).collect();
+    if 2 * names.len() < view.members().count() {
+        return Ok(());
+    }
+    names.sort();
+    Err(Awaited::Majority { version, names })
+}

@@ -1,0 +1,87 @@
+"""Clusters below the lowest cluster version, which are upgraded as a whole."""
+
+import secrets
+
+import pytest
+
+from tests.compat.test_upgrade import files
+from tests.support.harness import eventually
+from tests.support.hosts import Hosts
+from tests.support.http import get_json, post_json, request
+
+pytestmark = [pytest.mark.upgrade, pytest.mark.isolated]
+
+
+def restart(hosts, binary):
+    hosts.binary = str(binary)
+    for step in (hosts.stop, hosts.start, hosts.ready):
+        for k in hosts.numbers():
+            step(k)
+
+
+def stored(hosts, k):
+    return [files(hosts.data_dir(k, service)) for service in ("membership", "storage-node")]
+
+
+def waits(hosts, k, binary, reason):
+    """The stopped host `k` starts, gives the reason, serves nothing, and changes no file."""
+    before = stored(hosts, k)
+    hosts.binary = str(binary)
+    hosts.start(k)
+    for service in ("membership", "storage-node", "router"):
+        eventually(f"{service} says why it waits", lambda service=service: reason in hosts.log(k, service))
+    assert request("PUT", f"{hosts.url(k)}/v1/kv/carts/refused", "book").status == 503
+    assert stored(hosts, k) == before
+
+
+@pytest.mark.parametrize("is_last_release", [False, True])
+def test_unfinalized_cluster(early_binary, old_binary, binary, is_last_release):
+    with Hosts(early_binary, 3) as hosts:
+        previous = old_binary if is_last_release else early_binary
+        restart(hosts, previous)
+        likes = f"{hosts.url(1)}/v1/kv/likes/a"
+        eventually("a counter is changed", lambda: post_json(f"{likes}?return_body&w=all", {"increment": 1}, {"Idempotency-Key": "first"}))
+
+        hosts.stop(3)
+        waits(hosts, 3, binary, "an older release runs on host-1, host-2")
+        assert post_json(f"{likes}?return_body", {"increment": 1}) == 2
+        hosts.stop(3)
+        hosts.binary = str(previous)
+        hosts.start(3)
+        hosts.ready(3)
+        eventually("the host has gone back", lambda: get_json(f"{hosts.url(3)}/v1/kv/likes/a?r=all") == 2)
+
+        for k in hosts.numbers():
+            hosts.stop(k)
+        waits(hosts, 1, binary, "waiting for host-2, host-3")
+        hosts.start(2)
+        eventually("a majority serves", lambda: get_json(likes) == 2)
+        assert post_json(f"{likes}?return_body", {"increment": 1}) == 3
+        assert get_json(f"{hosts.url(1)}/v1/cluster/upgrade")["cluster_version"] == 7
+
+        hosts.binary = str(early_binary)
+        hosts.start(3)
+        eventually("the early release is refused", lambda: "finalized at cluster version 7" in hosts.log(3, "membership"))
+        hosts.kill(3)
+        hosts.binary = str(binary)
+        hosts.start(3)
+        hosts.ready(3)
+        eventually("the last host has joined them", lambda: get_json(f"{hosts.url(3)}/v1/kv/likes/a?r=all") == 3)
+
+
+def test_region_that_lags(binary, early_binary):
+    """The link is down with its reason, and each region gets the writes of the other once both are upgraded."""
+    shared = {"storage-node": {"cluster_secret": secrets.token_hex(32)}}
+    with Hosts(early_binary, 3, settings=shared) as eu, Hosts(early_binary, 3, settings=shared, beside=eu) as us:
+        links = ((eu, "us", us), (us, "eu", eu))
+        for here, name, there in links:
+            here.settings = shared | {"anti-entropy-worker": {f"regions.{name}.routers": [there.url(1)]}}
+            restart(here, early_binary)
+        eventually("the link is up", lambda: [link["reachable"] for link in get_json(f"{eu.url(1)}/v1/regions")] == [True], 60)
+        restart(eu, binary)
+        eventually("the link says why it is down", lambda: "`atoll upgrade finalize` there" in request("GET", f"{eu.url(1)}/v1/regions").text, 60)
+        for here, name, _ in links:
+            eventually("a cart is written", lambda url=f"{here.url(1)}/v1/kv/carts/{name}": post_json(f"{url}?return_body", {"add": ["book"]}))
+        restart(us, binary)
+        for _, name, there in links:
+            eventually("the cart arrives", lambda url=f"{there.url(1)}/v1/kv/carts/{name}": get_json(url) == ["book"], 120)
