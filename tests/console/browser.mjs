@@ -13,6 +13,8 @@ const PATIENCE_MS = 60_000;
 // A stall of the machine makes requests run out of time.
 const LATE = /status of 50[34]/;
 const LATE_WORDS = /\(50[34] |no response within|could not be read/;
+// For a screenshot in Firefox, Playwright inserts the style sheet `body {}`, which the page's policy blocks by this hash.
+const SCREENSHOT_STYLE = 'sha256-YjaKGiklmzC6wjXA513HAMmzus8VE61XCOT+SmwNZWA=';
 export const DESKTOP = { width: 1360, height: 900 };
 export const PHONE = { width: 360, height: 780 };
 
@@ -28,7 +30,7 @@ export class Browser {
     const page = browser.context.pages()[0] ?? (await browser.context.newPage());
     Object.assign(browser, { page, origin, screenshots, complaints: [], elsewhere: [] });
     page.on('console', (message) => ['error', 'warning'].includes(message.type()) && !LATE.test(message.text()) && browser.complaints.push(`${message.text()} (${message.location().url})`));
-    page.on('pageerror', (error) => browser.complaints.push(`uncaught: ${error.stack}`));
+    page.on('pageerror', (error) => error.stack?.includes(SCREENSHOT_STYLE) || browser.complaints.push(`uncaught: ${error.stack}`));
     page.on('request', (request) => new URL(request.url()).origin === origin || browser.elsewhere.push(request.url()));
     // Then an operator tries again.
     const trouble = page.locator('#key-view :is(.note, #editor)', { hasText: LATE_WORDS });
