@@ -24,16 +24,16 @@ export function typeSteps(browser, cluster) {
   }
 
   // Saves, and returns the change that makes the value then. It shows the types, too.
-  async function saved(key, button = 'Save') {
+  async function saved(key, button = 'Save', message = /^Saved\.$/) {
     await browser.press(button);
-    await browser.sees('#key-message', /^Saved\.$/);
+    await browser.sees('#key-message', message);
     return (await cluster.request(`/v1/kv/typed/${key}?as_change`)).text();
   }
 
   // The same after another client has changed the key.
   async function merged(key) {
     await browser.press('Save');
-    return saved(key, 'Merge my edits with theirs');
+    return saved(key, 'Merge my edits with theirs', /^Saved\. The result includes/);
   }
 
   return [
