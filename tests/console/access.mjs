@@ -136,6 +136,7 @@ const steps = [
   }],
   ['a revoked key is named, and the edit survives the next sign-in', async () => {
     await signIn(await cluster.newKey('editor', 'read,write', 'cart*'));
+    await assertCalm(OF_ALL);
     await browser.openKeys('/carts/alice');
     await browser.press('Edit');
     await page.locator('#editor [name=text]').fill('{"book":2}');

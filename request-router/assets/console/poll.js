@@ -81,6 +81,7 @@ export class Source {
   async #ask(turn) {
     try {
       await waitForTurn(this.name === 'health');
+      if (turn !== this.turn) return;
       const response = await ask(this.path, { isPoll: true, headers: this.data?.etag ? { 'If-None-Match': this.data.etag } : {} });
       const data = response.status === 304 ? this.data : await jsonOf(response);
       if (this.tagged) data.etag ??= response.headers.get('ETag');
