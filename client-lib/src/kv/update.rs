@@ -178,9 +178,24 @@ fn content_type_after(versions: &Siblings, value: &[u8], given: Option<String>) 
     let was_json = kept.as_deref().is_some_and(is_json);
     match given {
         Some(given) if given != JSON || !was_json => Some(given),
+        Some(_) => kept.map(|name| with_utf8(&name)),
         None if was_json && serde_json::from_slice::<IgnoredAny>(value).is_err() => None,
-        _ => kept,
+        None => kept,
     }
+}
+
+/// `content_type` with UTF-8 in the place of any other charset.
+fn with_utf8(content_type: &str) -> String {
+    let parts = content_type.split(';').map(|part| match part.split_once('=') {
+        Some((name, value))
+            if name.trim().eq_ignore_ascii_case("charset")
+                && !value.trim().trim_matches('"').eq_ignore_ascii_case("utf-8") =>
+        {
+            format!("{name}=utf-8")
+        }
+        _ => part.to_owned(),
+    });
+    Vec::from_iter(parts).join(";")
 }
 
 /// True for JSON's own type and those that refine it, such as `application/ld+json`.

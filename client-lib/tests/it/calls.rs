@@ -144,7 +144,7 @@ async fn absence_deletion_and_siblings_are_results() {
 
     let read = bucket.get("k").await.unwrap();
     assert!(read.deleted && read.versions.is_empty());
-    assert_eq!(read.context.unwrap().as_str(), "DEL");
+    assert_eq!(read.context.unwrap().as_str(), "~DEL");
     let read = bucket.get("k").await.unwrap();
     assert!(!read.deleted && read.context.is_none());
     assert!(bucket.get("k").await.is_err(), "another server's 404 is not an absent object");
@@ -205,7 +205,8 @@ async fn update_reads_again_if_its_condition_fails() {
         &[],
         r#"{"status":412,"code":"precondition_failed","outcome":"not_applied"}"#,
     );
-    let server = Server::start([OK, refused, OK, STORED]).await;
+    let other = Reaction::Answer(200, &[("x-atoll-context", "CTX"), ("etag", "\"e0\"")], "other");
+    let server = Server::start([other, refused, OK, STORED]).await;
     let bucket = client(&[server.url()]).bucket("b");
     let mut rounds = 0;
     bucket

@@ -70,7 +70,7 @@ async fn based_on_never_removes_what_the_read_did_not_see() {
     for (response, expected) in [
         (FOUND, ["C - -", "C - -", "C - -", "C - -", NOT_SENT]),
         (SIBLINGS_WITHOUT_ETAG, ["C - -", "C - -", "C - -", "C - -", NOT_SENT]),
-        (DELETED, ["C - -", "C - -", "C - -", "C - *", NOT_SENT]),
+        (DELETED, ["C - -", "C - *", NOT_SENT, NOT_SENT, NOT_SENT]),
         (ABSENT, ["- - -", "- - *", NOT_SENT, NOT_SENT, NOT_SENT]),
     ] {
         let read = scene.read(response).await;
@@ -151,7 +151,7 @@ async fn if_unchanged_always_has_a_condition() {
     for (response, expected) in [
         (FOUND, ["C \"e\" -"; 5]),
         (SIBLINGS_WITHOUT_ETAG, [NOT_SENT; 5]),
-        (DELETED, ["C - *"; 5]),
+        (DELETED, ["C - *", "C - *", NOT_SENT, NOT_SENT, NOT_SENT]),
         (ABSENT, ["- - *", "- - *", NOT_SENT, NOT_SENT, NOT_SENT]),
     ] {
         let read = scene.read(response).await;

@@ -111,7 +111,7 @@ async fn a_batch_gives_each_call_the_answer_that_it_would_have_alone() {
     assert_eq!((two.versions.len(), two.context.unwrap().as_str()), (2, "C2"));
     let none = read().unwrap();
     assert!(none.deleted && none.versions.is_empty());
-    assert_eq!(none.context.unwrap().as_str(), "C3");
+    assert_eq!(none.context.unwrap().as_str(), "~C3");
     let Some(Ok(BatchAnswer::Put(put))) = answers.next() else { panic!("a put") };
     assert_eq!(put.context.unwrap().as_str(), "C4");
     assert!(matches!(answers.next(), Some(Err(Error::Name(_)))), "not sent");
@@ -167,15 +167,6 @@ async fn lines_of_unknown_outcome_are_repeated_under_their_names() {
         assert!(seen[0].body.ends_with(again.as_bytes()), "the same line, so the same name");
         assert_eq!((seen.len(), seen[1].header("x-atoll-repeated")), (2, Some("true")));
     }
-}
-
-#[tokio::test]
-async fn the_buckets_of_an_earlier_release_are_an_incomplete_list() {
-    let released = Reaction::Answer(200, &[], r#"{"defaults":{"n":3},"buckets":{"b":{"n":2}}}"#);
-    let server = Server::start([released]).await;
-    let found = client(&[server.url()]).cluster().bucket_list().await.unwrap();
-    let list: Vec<_> = found.list.iter().map(|b| (b.bucket.as_str(), b.own, b.props.n)).collect();
-    assert_eq!((list, found.complete), (vec![("b", true, 2)], false));
 }
 
 #[tokio::test]

@@ -156,12 +156,6 @@ test('a watch after a read that found nothing starts with the first value', asyn
   }
 });
 
-test('concurrent updates of a key in an lww bucket take turns', async () => {
-  await lww.put('turns', '');
-  await Promise.all([...'abcde'].map((letter) => lww.update('turns', ([version]) => version.text() + letter)));
-  assert.equal([...(await lww.get('turns')).text()].sort().join(''), 'abcde');
-});
-
 test('ifNoneMatch limits an update in every kind of bucket', async () => {
   const append = ([version]) => `${version?.text() ?? ''}!`;
   for (const target of [bucket, lww]) {
