@@ -188,7 +188,21 @@ fn typed<T: DeserializeOwned>(layers: &Config) -> Result<T, Invalid> {
         address.into_iter().for_each(add_brackets);
     }
     serde_path_to_error::deserialize(table)
-        .map_err(|error| Invalid::new(error.path().to_string(), one_line(error.inner().message())))
+        .map_err(|error| Invalid::new(error.path().to_string(), plainly(error.inner().message())))
+}
+
+/// The `message` of serde, with the expected type in the words of the manual.
+fn plainly(message: &str) -> String {
+    let message = one_line(message);
+    let Some((found, expected)) = message.rsplit_once(", expected ") else { return message };
+    let expected = match expected {
+        "u8" | "u16" | "u32" | "u64" | "usize" | "i64" => "an integer in the setting's range",
+        "f64" => "a number",
+        "a boolean" => "true or false",
+        _ if expected.starts_with("struct ") => "a table",
+        _ => expected,
+    };
+    format!("{found}, expected {expected}")
 }
 
 /// Adds the value of the refused setting, unless it is a secret.

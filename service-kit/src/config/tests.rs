@@ -131,14 +131,14 @@ fn refusals_are_one_line_with_key_and_source() {
         ("a = = b", &[], &[], ["atoll.toml: line 1", ""]),
         ("\n\nworkers = 1\nworkers = 2", &[], &[], ["line 4", "duplicate"]),
         ("", &[("ATOLL_LISEN", "x")], &[], ["variable ATOLL_LISEN", "unknown field"]),
-        ("", &[("ATOLL_WORKERS", "many")], &[], ["variable ATOLL_WORKERS", "expected u16"]),
-        ("", &[("ATOLL_ON", "yes")], &[], ["variable ATOLL_ON", "a boolean"]),
-        ("", &[("ATOLL_RATIO", "NaN")], &[], ["variable ATOLL_RATIO", "expected f64"]),
+        ("", &[("ATOLL_WORKERS", "many")], &[], ["variable ATOLL_WORKERS", "an integer"]),
+        ("", &[("ATOLL_ON", "yes")], &[], ["variable ATOLL_ON", "true or false"]),
+        ("", &[("ATOLL_RATIO", "NaN")], &[], ["variable ATOLL_RATIO", "a number"]),
         ("", &[("ATOLL_INNER", "x")], &[], ["variable ATOLL_INNER", "table"]),
         ("", &[], &[("cap", "lots")], ["cap (from flag --cap)", "invalid type"]),
-        ("workers = 1.5", &[], &[], ["workers (from file", "expected u16"]),
+        ("workers = 1.5", &[], &[], ["workers (from file", "an integer"]),
         ("listen = 1.10", &[], &[], ["listen (from file", "expected a string"]),
-        ("", &[("ATOLL_WORKERS", "off")], &[], ["variable ATOLL_WORKERS", "expected u16"]),
+        ("", &[("ATOLL_WORKERS", "off")], &[], ["variable ATOLL_WORKERS", "an integer"]),
         ("", &[("ATOLL_WORKERS", "70000")], &[], ["variable ATOLL_WORKERS", "integer `70000`"]),
         ("", &[("ATOLL_", "x")], &[], ["variable ATOLL_", "not the name"]),
         ("", &[], &[("listen.port", "1")], ["listen.port (from flag", "expected a string"]),
@@ -185,7 +185,10 @@ fn a_table_without_defaults_is_layered_too() {
 fn a_wrong_value_is_shown() {
     let refused = |key, value| load_from("", &[], &[(key, value)]).unwrap_err();
     assert_eq!(refused("workers", "0"), "workers: must be at least 1; it is 0");
-    assert!(refused("workers", "4 # cores").ends_with("\"4 # cores\", expected u16"));
+    assert!(
+        refused("workers", "4 # cores")
+            .ends_with("\"4 # cores\", expected an integer in the setting's range")
+    );
     let secret = load_from("", &[], &[("workers", "9"), ("key", "hunter2")]).unwrap_err();
     assert_eq!(secret, "key: is too short");
 }
