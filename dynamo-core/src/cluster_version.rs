@@ -5,7 +5,7 @@
 //! then on the new formats are allowed, and binaries that do not support the version are refused.
 //!
 //! A process works only in a cluster at [`ClusterVersion::LOWEST`] or above. An older one is
-//! [upgraded as a whole](crate::membership::cold_upgrade).
+//! [upgraded as a whole](crate::operators::cold_upgrade).
 //!
 //! To add a format, add a [`Format`] and ask [`ClusterVersion::allows`] before writing it. The first
 //! new format after a release also needs a new version. Readers never ask: hosts learn of a new

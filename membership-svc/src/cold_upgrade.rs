@@ -1,4 +1,4 @@
-//! The start of an agent whose cluster must be [upgraded as a whole](dynamo_core::membership::cold_upgrade).
+//! The start of an agent whose cluster must be [upgraded as a whole](dynamo_core::operators::cold_upgrade).
 //! Until the version may be raised, the agent tells its own, asks for those of the others, and refuses
 //! all other requests with the reason. The storage node of its host waits for it.
 
@@ -10,8 +10,8 @@ use axum::routing::get;
 use axum::{Json, Router};
 use dynamo_core::id::Incarnation;
 use dynamo_core::membership::cluster_view::ClusterView;
-use dynamo_core::membership::cold_upgrade::{check, to_ask};
 use dynamo_core::membership::view::Membership;
+use dynamo_core::operators::cold_upgrade::{check, to_ask};
 use dynamo_core::operators::messages::upgrade::{ProcessVersion, VERSION_PATH};
 use dynamo_core::operators::upgrade::Reply;
 use parking_lot::Mutex;

@@ -62,7 +62,7 @@ pub(crate) fn anonymous<C>(context: &ServiceContext<C>) -> PeerIdentity {
 /// Asks the local agent for this host's identity until it responds. `None` if the process stops
 /// first.
 pub async fn learn_node(client: &PeerClient, agent: &str, shutdown: &Shutdown) -> Option<NodeId> {
-    let mut told = false;
+    let mut told = String::new();
     loop {
         let answer = shutdown.unless_requested(agent_get(client, agent, NODE_PATH)).await?;
         let node = answer.and_then(|answer| {
@@ -75,8 +75,8 @@ pub async fn learn_node(client: &PeerClient, agent: &str, shutdown: &Shutdown) -
         });
         match node {
             Ok(view) => return Some(view.node),
-            Err(error) if !told => {
-                told = true;
+            Err(error) if error.detail() != told => {
+                error.detail().clone_into(&mut told);
                 tracing::warn!(%error, "waiting for the membership agent of this host");
             }
             Err(error) => tracing::debug!(%error, "still waiting for the membership agent"),

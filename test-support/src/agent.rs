@@ -11,6 +11,7 @@ use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{ClusterId, Incarnation, NodeId, PartitionId, StoreId};
 use dynamo_core::membership::cluster_view::{
     Addresses, ClusterView, MemberStatus, NodeInfo, RingSnapshot,
@@ -72,6 +73,7 @@ impl Agents {
         };
         let mut ring = RingSnapshot {
             nodes: (1..=nodes as u128).map(info).collect(),
+            cluster_version: ClusterVersion::LOWEST,
             ..RingSnapshot::empty(
                 CLUSTER,
                 RingVersion { number: 1, hash: 7 },

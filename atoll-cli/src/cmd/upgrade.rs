@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use atoll_client::{Client, ProcessState, UpgradeStatus};
 use clap::Subcommand;
+use dynamo_core::cluster_version::{RELEASE, Unsupported};
 use dynamo_core::membership::buckets::quorums::session_warnings;
 use serde_json::json;
 
@@ -12,8 +13,8 @@ use crate::exit;
 use crate::output::{Done, Failure, Output, table};
 
 /// The next step while an upgrade is not finalized.
-pub(crate) const UNFINALIZED: &str = "the upgrade is not finalized, so hosts can still be \
-    downgraded; once `atoll upgrade status` shows all hosts upgraded, run `atoll upgrade finalize`";
+pub(crate) const UNFINALIZED: &str = "the upgrade is not finalized, so hosts can still go back to \
+    the last release; once `atoll upgrade status` shows all hosts upgraded, run `atoll upgrade finalize`";
 
 /// Time for the new version to reach every process. Gossip takes a few seconds.
 const SPREAD_TIME_MAX: Duration = Duration::from_secs(30);
@@ -75,6 +76,10 @@ fn show(status: &UpgradeStatus, warnings: &[String], output: Output) -> Done {
     output.table(&rows)?;
     for warning in warnings {
         output.note(format!("warning: {warning}"));
+    }
+    if !cluster_version.is_current() {
+        output.note(Unsupported::Unfinalized(*cluster_version).to_string());
+        output.note(format!("until then, a host that runs {RELEASE} waits, and does not respond"));
     }
     for obstacle in obstacles {
         output.note(obstacle);

@@ -104,7 +104,7 @@ fn valid_lines_for_operators_parse() {
         "verify",
         "verify --bucket carts --concurrency 8",
         "verify --quick",
-        "backup --out d --resume --partial --concurrency 2",
+        "backup --out d --partial --concurrency 2",
         "restore d",
         "backup list d",
         "backup verify d --before 2030-01-31T12:00:00Z",

@@ -16,7 +16,7 @@
 //! | [`stage`](mod@stage), [`plan`](mod@plan) | stage, plan, commit |
 //! | [`capacity`], [`reservation`] | whether a plan fits, also beside a concurrent one |
 //! | [`auto_join`](mod@auto_join) | joining without an administrator, once |
-//! | [`finalize`](mod@finalize), [`cold_upgrade`] | raising the cluster version |
+//! | [`finalize`](mod@finalize) | raising the cluster version |
 //! | [`gossip`] | exchange of knowledge between two agents |
 //! | [`host_status`] | whether a host has the cluster's time and settings |
 //! | [`cluster_view`] | members and ring, as every process works from them |
@@ -38,7 +38,6 @@ pub mod auto_join;
 pub mod buckets;
 pub mod capacity;
 pub mod cluster_view;
-pub mod cold_upgrade;
 pub mod credentials;
 mod documents;
 pub mod finalize;

@@ -10,6 +10,7 @@
 //! | [`replacement`] | whether a host with an empty volume may replace its former self |
 //! | [`last_copy`] | whether a host may give up a damaged store, or delete one that was set aside |
 //! | [`upgrade`] | whether an upgrade can be finalized |
+//! | [`cold_upgrade`] | when a stopped cluster of an older release gets the lowest usable version |
 //! | [`survey`] | the reports of all hosts on other regions |
 //! | [`evenness`] | balance of load over the nodes |
 //! | [`usage`] | objects and bytes of each bucket |
@@ -19,6 +20,7 @@
 //! | [`messages`] | between routers, storage nodes and operators |
 
 pub mod api_keys;
+pub mod cold_upgrade;
 pub mod duration;
 pub mod evenness;
 pub mod health;

@@ -47,8 +47,8 @@ pub(crate) async fn run(app: App, databases: Vec<Bucket>) {
                 publish(&app, Some(Outage::starting()), false);
             }
             None => {
-                let detail = "the cluster is not founded, or the membership agent provides no \
-                              ring that this release can use";
+                let detail = "the membership agent has no ring for this release yet: the cluster is not \
+                              founded, or waits to be upgraded";
                 let (reason, detail) = (Reason::NoRing, detail.to_owned());
                 publish(&app, Some(Outage { reason, detail, allows_redis: false }), false);
             }

@@ -159,7 +159,7 @@ impl<T: Send + Sync + 'static> RingWatch<T> {
             confirmed: Arc::clone(&confirmed),
             etag: None,
             address: 0,
-            healthy: true,
+            failures: Vec::new(),
             cache,
             agents,
             withheld: None,
@@ -214,6 +214,9 @@ impl<T: Send + Sync + 'static> RingWatch<T> {
     }
 }
 
+/// Distinct errors that are logged in one outage.
+const FAILURES_LOGGED_MAX: usize = 16;
+
 type Parse<T> = Box<dyn Fn(&[u8]) -> Result<T, String> + Send + Sync>;
 
 /// A snapshot before it is parsed.
@@ -233,7 +236,8 @@ struct Poller<T, C: Connector> {
     /// ETag of the snapshot that the current publisher gave us.
     etag: Option<HeaderValue>,
     address: usize,
-    healthy: bool,
+    /// The distinct errors of the present outage that were logged.
+    failures: Vec<String>,
     agents: watch::Sender<peers::Agents>,
     cache: Option<watch::Sender<Bytes>>,
     /// The newest snapshot while the host is starting.
@@ -272,16 +276,17 @@ impl<T: Send + Sync + 'static, C: Connector> Poller<T, C> {
             match polled {
                 Ok(next_wait) => {
                     wait = next_wait;
-                    if !std::mem::replace(&mut self.healthy, true) {
+                    if !std::mem::take(&mut self.failures).is_empty() {
                         tracing::info!("the ring is confirmed again");
                     }
                 }
                 Err(error) => {
                     wait = Duration::ZERO;
                     self.deps.metrics.count("failed");
-                    // Log once per outage, not per poll.
-                    if std::mem::replace(&mut self.healthy, false) {
+                    if self.failures.len() < FAILURES_LOGGED_MAX && !self.failures.contains(&error)
+                    {
                         tracing::warn!(%error, "the ring could not be polled");
+                        self.failures.push(error);
                     }
                     self.etag = None;
                     self.address = self.address.wrapping_add(1);

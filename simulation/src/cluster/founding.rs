@@ -10,6 +10,7 @@ use crate::cluster::world::{WALL_START_MS, id_of};
 use crate::config::SimConfig;
 use crate::workloads::copies::first_entries;
 use dynamo_core::by_bucket::ByBucket;
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{ClusterId, Incarnation, NodeId, PartitionId, StoreId};
 use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::membership::fold::Fold;
@@ -181,7 +182,8 @@ impl Founding {
         if index < config.nodes {
             let states = (0..config.nodes).map(state_of).collect();
             let (events, buckets) = (vec![self.event.clone()], first_entries(config));
-            let delta = Delta { events, states, buckets, ..Delta::default() };
+            let cluster_version = Some(ClusterVersion::LATEST);
+            let delta = Delta { events, states, buckets, cluster_version, ..Delta::default() };
             membership.apply(delta, Mono(0)).expect("a founding event fits an empty history");
         }
         membership

@@ -8,7 +8,7 @@ use dynamo_core::membership::history::Change;
 use dynamo_core::membership::links;
 use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::regions::far::{LinkRefusal, hello};
-use dynamo_core::regions::messages::CALLER_NODE_HEADER;
+use dynamo_core::regions::messages::{CALLER_NODE_HEADER, HandshakeResponse};
 use dynamo_core::regions::removed;
 use dynamo_core::time::Mono;
 
@@ -88,7 +88,10 @@ fn region_removed_v1() {
     let text = [
         format!("{CALLER_NODE_HEADER}: {}\n", node(0)),
         line("request", &removed::handshake(&eu, node(0))),
-        line("response", &hello(&eu, EU)),
+        line(
+            "response",
+            &HandshakeResponse { cluster_version: ClusterVersion(5), ..hello(&eu, EU) },
+        ),
         line("register", &state(&mut us, node(0), &[node(3)])),
         line("links of a ring", &us.snapshot().unwrap().links),
     ];

@@ -272,10 +272,11 @@ fn region_linking_v1() {
     let api_keys =
         KeyStates { revoked: [("0f".into(), "shop".into())].into(), ..Default::default() };
     let context_keys = vec![ContextKey::derive(b"secret")];
+    let profile = Profile::new(&view.cluster_view().unwrap(), None, WALL);
     let text = [
         line("registers", &view.registers().buckets),
         line("offer", &offer(&view)),
-        line("profile", &Profile::new(&view.cluster_view().unwrap(), None, WALL)),
+        line("profile", &Profile { cluster_version: ClusterVersion(2), ..profile }),
         line("step", &StepRequest { cluster: IDS[1], step: Step::Link(access) }),
         line("config", &RegionConfig { context_keys, api_keys, buckets: Some(1) }),
     ];

@@ -3,7 +3,6 @@
 use dynamo_core::cluster_version::{ClusterVersion, Format, Unsupported};
 use dynamo_core::id::ClusterId;
 use dynamo_core::membership::cluster_view::{ClusterView, RingSnapshot};
-use dynamo_core::membership::cold_upgrade::{self, Awaited};
 use dynamo_core::membership::finalize::{FinalizeError, finalize};
 use dynamo_core::membership::gossip::{GossipRefusal, seal};
 use dynamo_core::membership::messages::gossip::{
@@ -12,6 +11,7 @@ use dynamo_core::membership::messages::gossip::{
 use dynamo_core::membership::messages::membership::FinalizeRequest;
 use dynamo_core::membership::registers::StagedChange;
 use dynamo_core::membership::view::{Delta, Membership};
+use dynamo_core::operators::cold_upgrade::{self, Awaited};
 use dynamo_core::operators::messages::log_level::ProcessName;
 use dynamo_core::operators::messages::upgrade::ProcessVersion;
 use dynamo_core::operators::upgrade::{Reply, status};

@@ -178,8 +178,11 @@ fn the_node_file_is_the_golden_one() {
   "crc32c": "a3fa2403"
 }
 "#;
-    assert_eq!(std::fs::read_to_string(dir.path().join(NODE_FILE)).unwrap(), golden);
+    let current = golden.replace("\"format\": 2", "\"format\": 3").replace("a3fa2403", "2b706aa5");
+    assert_eq!(std::fs::read_to_string(dir.path().join(NODE_FILE)).unwrap(), current);
     assert_eq!(NodeFile::read(dir.path()).unwrap().as_ref(), Some(&*store.named()));
+    std::fs::write(dir.path().join(NODE_FILE), golden).unwrap();
+    assert_eq!(NodeFile::read(dir.path()).unwrap().unwrap().history, delta_outline());
     let old = r#"{"format":1,"node_id":"00000000000000000000000000000007","incarnation":4}"#;
     std::fs::write(dir.path().join(NODE_FILE), old).unwrap();
     drop(store);
@@ -208,8 +211,8 @@ fn the_cluster_version_survives_the_loss_of_either_file() {
         let (store, _, everything) = open(dir.path(), never).unwrap();
         assert_eq!(everything, finalized, "{lost}");
         assert_eq!(NodeFile::read(dir.path()).unwrap().unwrap().cluster_version.0, 2, "{lost}");
-        // The check that earlier releases make.
-        let refused = state_file::identity::<Identity>(&store.file, FORMAT, dir.path());
+        // The check that releases before 0.4.0 make.
+        let refused = state_file::identity::<Identity>(&store.file, 1, dir.path());
         assert!(matches!(refused, Err(StateFileError::Foreign { .. })), "{lost}");
     }
 }

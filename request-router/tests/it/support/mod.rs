@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{ClusterId, Incarnation, NodeId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::{Addresses, MemberStatus, NodeInfo, RingSnapshot};
@@ -73,6 +74,7 @@ pub(crate) fn snapshot(number: u64, nodes: &[(NodeId, SocketAddr)]) -> RingSnaps
         owners: (0..8u32).map(|partition| partition.checked_rem(count)).collect(),
         nodes: nodes.iter().map(|(id, address)| info(*id, *address, partitions)).collect(),
         buckets: [("pairs".to_owned(), BucketProps { n: 2, ..BucketProps::default() })].into(),
+        cluster_version: ClusterVersion::LOWEST,
         ..RingSnapshot::empty(ClusterId(7), RingVersion { number, hash: number }, partitions)
     }
 }

@@ -61,14 +61,14 @@ fn rows_have_their_golden_form() {
     let reported = NodeState { stamp, addresses, zone, store: Some(store), ..silent.clone() };
     let identity = Identity { format: FORMAT, node_id: NodeId(7), incarnation: Incarnation(2) };
     let written = [
-        row(&golden, "identity", &identity),
+        row(&golden, "identity", &Identity { format: 1, ..identity }),
         row(&golden, "event", &delta.events[0]),
         row(&golden, "staged", delta.staged.as_ref().unwrap()),
         row(&golden, "bucket", &full),
         row(&golden, "bucket-deleted", &bare),
         row(&golden, "state", &reported),
         row(&golden, "state-without-store", &silent),
-        row(&golden, "identity-versioned", &Identity { format: FORMAT, ..identity }),
+        row(&golden, "identity-versioned", &identity),
         row(&golden, "cluster-version", &ClusterVersion(2)),
     ]
     .concat();

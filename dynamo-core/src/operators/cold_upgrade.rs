@@ -6,10 +6,10 @@
 //! nothing: the silent members may be serving with an older release. Until then the agent changes no
 //! file, so the host can still go back.
 
-use super::cluster_view::{ClusterView, NodeInfo};
+use super::upgrade::Reply;
 use crate::cluster_version::{ClusterVersion, OLDEST_PEER_RELEASE, RELEASE};
 use crate::id::NodeId;
-use crate::operators::upgrade::Reply;
+use crate::membership::cluster_view::{ClusterView, NodeInfo};
 
 /// Why the version is not raised yet.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
