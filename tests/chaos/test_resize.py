@@ -76,8 +76,8 @@ def kill_one(hosts, chance, killed):
 
 def change(hosts, chance, killed, requests):
     """Stages, plans and commits `requests`; kills processes until all moves are done."""
-    for request in requests:
-        hosts.atoll("stage", *request)
+    for words in requests:
+        hosts.atoll("stage", *words)
     plan = json.loads(hosts.atoll("plan", "--json"))
     before = copies(hosts)
     ring = json.loads(hosts.atoll("commit", plan["plan"], "--json"))["version"]

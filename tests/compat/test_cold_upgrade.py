@@ -81,7 +81,9 @@ def test_region_that_lags(binary, early_binary):
         restart(eu, binary)
         eventually("the link says why it is down", lambda: "`atoll upgrade finalize` there" in request("GET", f"{eu.url(1)}/v1/regions").text, 60)
         for here, name, _ in links:
-            eventually("a cart is written", lambda url=f"{here.url(1)}/v1/kv/carts/{name}": post_json(f"{url}?return_body", {"add": ["book"]}))
+            url = f"{here.url(1)}/v1/kv/carts/{name}"
+            eventually("a cart is written", lambda url=url: post_json(f"{url}?return_body", {"add": ["book"]}))
         restart(us, binary)
         for _, name, there in links:
-            eventually("the cart arrives", lambda url=f"{there.url(1)}/v1/kv/carts/{name}": get_json(url) == ["book"], 120)
+            url = f"{there.url(1)}/v1/kv/carts/{name}"
+            eventually("the cart arrives", lambda url=url: get_json(url) == ["book"], 120)
