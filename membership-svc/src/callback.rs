@@ -1,18 +1,17 @@
 //! Both sides of a callback, by which a member checks that it can reach a new host.
 //!
-//! Not here: what the responses mean ([`dynamo_core::membership::auto_join::check_callbacks`]).
+//! Not here: what the responses mean ([`dynamo_core::membership::auto_join::check_callback`]).
 
 use std::time::Duration;
 
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::NodeId;
-use dynamo_core::membership::auto_join::Callback;
 use dynamo_core::membership::cluster_view::{ClusterView, NodeInfo};
 use dynamo_core::membership::messages::membership::{
     CALLBACK_PATH, CallbackDocument, CallbackRequest, NODE_PATH,
 };
 use dynamo_core::operators::messages::hosts::HOST_PATH;
-use http::{Method, StatusCode};
+use http::Method;
 use serde::de::IgnoredAny;
 use service_kit::peer::{PeerClient, PeerRequest};
 use service_kit::rng::OsEntropy;
@@ -24,27 +23,27 @@ use crate::peers::{JOIN_TIMEOUT, get};
 const CALLBACK_TIMEOUT: Duration = JOIN_TIMEOUT.saturating_mul(2);
 
 /// Asks the members in random order, until one has tried to call `me`.
-pub(crate) async fn request(view: &ClusterView, client: &PeerClient, me: NodeId) -> Vec<Callback> {
-    let (mut members, mut responses) = (Vec::from_iter(view.members()), Vec::new());
+pub(crate) async fn request(
+    view: &ClusterView,
+    client: &PeerClient,
+    me: NodeId,
+) -> Option<CallbackDocument> {
+    let mut members = Vec::from_iter(view.members());
     members.sort_by_cached_key(|_| OsEntropy.next_u64());
     for member in members {
-        responses.push(ask(member, client, me).await.unwrap_or(Callback::Unavailable));
-        if matches!(responses.last(), Some(Callback::Tried(_))) {
-            break;
+        if let Some(tried) = ask(member, client, me).await {
+            return Some(tried);
         }
     }
-    responses
+    None
 }
 
-async fn ask(member: &NodeInfo, client: &PeerClient, node: NodeId) -> Option<Callback> {
+async fn ask(member: &NodeInfo, client: &PeerClient, node: NodeId) -> Option<CallbackDocument> {
     let address = member.addresses.membership.as_deref()?;
     let body = serde_json::to_vec(&CallbackRequest { node }).ok()?;
     let request = PeerRequest::idempotent(Method::POST, address, CALLBACK_PATH, CALLBACK_TIMEOUT);
     let response = client.call(request.to(member.id).json(body.into())).await.ok()?;
-    if response.status == StatusCode::NOT_FOUND {
-        return Some(Callback::Unsupported);
-    }
-    serde_json::from_slice(&response.into_success().ok()?.body).ok().map(Callback::Tried)
+    serde_json::from_slice(&response.into_success().ok()?.body).ok()
 }
 
 /// Calls `node` over new connections and by a new look-up of its name, as any other process would.

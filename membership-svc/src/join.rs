@@ -140,10 +140,8 @@ impl Joiner {
         if !self.config.join.check_address {
             return Ok(());
         }
-        match auto_join::check_callbacks(&callback::request(cluster, &self.client, me).await) {
-            Some(verdict) => verdict.map_err(waiting),
-            None => self.check_addresses(&[]).await,
-        }
+        auto_join::check_callback(callback::request(cluster, &self.client, me).await)
+            .map_err(waiting)
     }
 
     async fn check_addresses(&self, others: &[String]) -> Attempt {

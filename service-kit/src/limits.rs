@@ -217,7 +217,7 @@ pub const PIPE_PAYS_FROM: u32 = 10;
 /// Time until a pipe is opened again to a host that ended it.
 pub const PIPE_RETRY: Duration = Duration::from_secs(1);
 
-/// Time until a host is asked again that does not know pipes, as it runs an earlier release.
+/// Time until a host is asked again that has refused a pipe, as it does behind some proxies.
 pub const PIPE_UNKNOWN_RETRY: Duration = Duration::from_secs(60);
 
 /// Number of addresses with a pool; beyond it pools without connections are dropped, and the rest

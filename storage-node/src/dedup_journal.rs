@@ -3,7 +3,7 @@
 //! The journal has one file for each minute, named after its first millisecond. It
 //! is written behind the commits and never synced, so no request waits for it. A crash loses the last
 //! [`DEDUP_JOURNAL_INTERVAL`], and a power failure what the kernel has not written back. That is safe:
-//! an entry counts only if the record covers it. Earlier releases ignore the files.
+//! an entry counts only if the record covers it.
 //!
 //! ```text
 //! block: version (1) │ time (8) │ count (4) │ entry* │ XXH3 of the rest (8)

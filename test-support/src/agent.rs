@@ -108,7 +108,7 @@ impl Agents {
     pub fn recording_routes(&self) -> Router {
         Router::new()
             .route(RING_PATH, get(poll))
-            // It knows no pipes, like a host of an earlier release.
+            // It refuses pipes.
             .route("/v1/pipe", get(|| async { StatusCode::NOT_FOUND }))
             .fallback(other)
             .with_state(self.clone())

@@ -119,6 +119,6 @@ mod tests {
         let silent = BucketList { silent: vec!["a".into(), "b".into()], ..BucketList::default() };
         assert_eq!(doubt(&silent).unwrap(), "no response from a, b");
         assert_eq!(doubt(&BucketList { complete: true, ..silent }), None);
-        assert!(doubt(&BucketList::default()).is_some(), "a router of an earlier release");
+        assert!(doubt(&BucketList::default()).is_some());
     }
 }

@@ -10,8 +10,7 @@ use crate::{exit, human};
 pub(crate) async fn run(client: &Client, output: Output) -> Done {
     let asked = client.cluster();
     let cluster = asked.status().await?;
-    // Reachability is the router's own view. The members are listed even without it, and without
-    // their disks, which earlier releases do not report.
+    // Reachability is the router's own view. The members are listed even without it.
     let (health, hosts) = tokio::join!(asked.health(), asked.hosts());
     let (hosts, problems) = hosts.map(|hosts| (hosts.nodes, hosts.problems)).unwrap_or_default();
     let problems_of = |member: &MemberView| -> Vec<&str> {

@@ -491,14 +491,3 @@ pub const NAMES_LIVING_MAX: usize = 1_000;
 /// Names that a node looks at for one page of a listing. So a run of deleted keys gives short pages,
 /// each in the same time.
 pub const NAMES_EXAMINED_MAX: usize = 4_096;
-
-/// An expiry counts as the bucket's if it is near the time of the last write plus the TTL. The two
-/// times come from different clocks, so at least this difference is allowed.
-pub const EXPIRY_TOLERANCE_MS_MIN: u64 = 500;
-
-/// The difference that covers a write that has waited in a queue. It is allowed if it is at most a
-/// quarter of the TTL.
-pub const EXPIRY_TOLERANCE_MS_QUEUED: u64 = 10_000;
-
-/// A tenth of the TTL is allowed, up to this. It covers a clock that has been stepped back.
-pub const EXPIRY_TOLERANCE_MS_MAX: u64 = 6 * 60 * 1000;

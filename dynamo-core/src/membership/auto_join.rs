@@ -185,32 +185,15 @@ pub fn check_seeds(seeds: &[SeedResponse]) -> Result<(), Waiting> {
     silent.map_or(Ok(()), |seed| Err(Waiting::SeedSilent(seed.address.clone())))
 }
 
-/// The response of a member that was asked for a *callback*: a call to the new host's storage and
-/// membership ports.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Callback {
-    Tried(CallbackDocument),
-    /// Its release makes no callbacks.
-    Unsupported,
-    /// It did not respond.
-    Unavailable,
-}
-
-/// Checks that a member has reached the new host. `None` if only older members have responded: the
-/// host must then check its own address.
-pub fn check_callbacks(responses: &[Callback]) -> Option<Result<(), Waiting>> {
-    let tried = responses.iter().find_map(|response| match response {
-        Callback::Tried(document) => Some(document.clone()),
-        Callback::Unsupported | Callback::Unavailable => None,
-    });
+/// Checks the result of a *callback*: a member's call to the new host's storage and membership ports.
+/// `tried` is `None` if no member has responded.
+pub fn check_callback(tried: Option<CallbackDocument>) -> Result<(), Waiting> {
     match tried {
-        Some(CallbackDocument::Reached) => Some(Ok(())),
+        Some(CallbackDocument::Reached) => Ok(()),
         Some(CallbackDocument::Failed { address, error }) => {
-            Some(Err(Waiting::Unreachable { address, error }))
+            Err(Waiting::Unreachable { address, error })
         }
-        Some(CallbackDocument::UnknownNode) => Some(Err(Waiting::NoCallback)),
-        None if responses.contains(&Callback::Unsupported) => None,
-        None => Some(Err(Waiting::NoCallback)),
+        Some(CallbackDocument::UnknownNode) | None => Err(Waiting::NoCallback),
     }
 }
 

@@ -41,7 +41,7 @@ pub struct TouchInterval {
 }
 
 impl TouchInterval {
-    /// True if it was never set. It is then not written, because earlier releases would refuse it.
+    /// True if it was never set. It is then not written, so that the hashes of stored registers stay.
     pub fn is_unset(&self) -> bool {
         *self == Self::default()
     }

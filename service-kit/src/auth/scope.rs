@@ -23,7 +23,7 @@ pub enum Scope {
     /// everything.
     Admin,
     /// Act as another region: compare, read, merge and remove the records of all buckets that take
-    /// part. It is not bound to buckets, and earlier releases refuse a key file that has it.
+    /// part. It is not bound to buckets.
     Replicate,
 }
 

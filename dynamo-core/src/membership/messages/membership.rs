@@ -172,8 +172,7 @@ pub struct StorageReport {
     /// See [`StoreState::holds`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub holds: Option<PartitionSet>,
-    /// See [`StoreState::buckets`]. An agent that does not know it refuses the report, and gets it
-    /// again without.
+    /// See [`StoreState::buckets`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub buckets: Option<ByBucket<PartitionSet>>,
     /// True if the node has other data that must go to other nodes before it may be switched off:

@@ -12,7 +12,6 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::{Content, Sibling};
 use crate::cluster_version::{ClusterVersion, Format};
 use crate::id::PutId;
-use crate::limits::{EXPIRY_TOLERANCE_MS_MAX, EXPIRY_TOLERANCE_MS_MIN, EXPIRY_TOLERANCE_MS_QUEUED};
 use crate::time::WallMs;
 
 /// The first bits of the id of a put with a requested expiry.
@@ -23,6 +22,17 @@ const SLIDING: u128 = u32::from_be_bytes(*b"\0sld") as u128;
 
 /// The bits of such an id that stay random.
 const RANDOM_BITS: u32 = 96;
+
+/// An expiry counts as the bucket's if it is near the time of the last write plus the TTL. The two
+/// times come from different clocks, so at least this difference is allowed.
+const EXPIRY_TOLERANCE_MS_MIN: u64 = 500;
+
+/// The difference that covers a write that has waited in a queue. It is allowed if it is at most a
+/// quarter of the TTL.
+const EXPIRY_TOLERANCE_MS_QUEUED: u64 = 10_000;
+
+/// A tenth of the TTL is allowed, up to this. It covers a clock that has been stepped back.
+const EXPIRY_TOLERANCE_MS_MAX: u64 = 6 * 60 * 1000;
 
 /// An expiry that a put asks for, whatever the TTL of its bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 
 use dynamo_core::id::ClusterId;
 use dynamo_core::membership::auto_join::{
-    AutoJoin, Callback, SeedResponse, Waiting, auto_join, check_callbacks, check_seeds,
+    AutoJoin, SeedResponse, Waiting, auto_join, check_callback, check_seeds,
 };
 use dynamo_core::membership::capacity::Disks;
 use dynamo_core::membership::member::MemberStatus;
@@ -167,17 +167,15 @@ fn no_cluster_is_bootstrapped_beside_a_host_that_may_have_one() {
 
 #[test]
 fn a_host_checks_itself_only_if_no_upgraded_member_responds() {
-    use Callback::{Tried, Unavailable, Unsupported};
     let (address, error) = ("a:1".to_owned(), "timeout".to_owned());
-    let failed = Tried(CallbackDocument::Failed { address: address.clone(), error: error.clone() });
-    for (responses, expected) in [
-        ([Unavailable, Tried(CallbackDocument::Reached)], Some(Ok(()))),
-        ([Unsupported, failed], Some(Err(Waiting::Unreachable { address, error }))),
-        ([Unsupported, Tried(CallbackDocument::UnknownNode)], Some(Err(Waiting::NoCallback))),
-        ([Unavailable, Unavailable], Some(Err(Waiting::NoCallback))),
-        ([Unsupported, Unavailable], None),
+    let failed = CallbackDocument::Failed { address: address.clone(), error: error.clone() };
+    for (tried, expected) in [
+        (Some(CallbackDocument::Reached), Ok(())),
+        (Some(failed), Err(Waiting::Unreachable { address, error })),
+        (Some(CallbackDocument::UnknownNode), Err(Waiting::NoCallback)),
+        (None, Err(Waiting::NoCallback)),
     ] {
-        assert_eq!(check_callbacks(&responses), expected, "{responses:?}");
+        assert_eq!(check_callback(tried), expected);
     }
 }
 
