@@ -152,7 +152,7 @@ async fn merge_at(
             Ok(results) => {
                 for (place, result) in batch.iter().zip(results) {
                     match result {
-                        ReplicaResult::Merged { .. } => {
+                        ReplicaResult::Merged => {
                             taken.merged.insert(*place);
                         }
                         ReplicaResult::Refused { code } => {

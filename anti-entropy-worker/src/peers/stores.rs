@@ -138,7 +138,7 @@ impl Stores {
             ReplicaResult::Record { record, puts, .. } => ReadResponse::Record(record, puts),
             ReplicaResult::Same { .. } => ReadResponse::Same,
             ReplicaResult::Absent { .. } => ReadResponse::Absent,
-            ReplicaResult::Merged { .. } | ReplicaResult::Refused { .. } => ReadResponse::Refused,
+            ReplicaResult::Merged | ReplicaResult::Refused { .. } => ReadResponse::Refused,
         };
         Ok(results.into_iter().map(answer).collect())
     }
@@ -164,7 +164,7 @@ impl Stores {
         let op = |(object, record)| ReplicaOp::copy_with(durability, object, record, puts);
         let results = self.batch(node, records.into_iter().map(op).collect()).await?;
         let answer = |result| match result {
-            ReplicaResult::Merged { .. } => MergeResponse::Merged,
+            ReplicaResult::Merged => MergeResponse::Merged,
             _ => MergeResponse::Refused,
         };
         Ok(results.into_iter().map(answer).collect())

@@ -92,7 +92,7 @@ pub(super) fn ensure(root: &Path) -> Result<(), Failure> {
     if keys_file(root).exists() {
         return Ok(());
     }
-    // Without `replicate`, which earlier releases refuse.
+    // Only the keys of links need `replicate`.
     let scopes = Scope::ALL.into_iter().filter(|scope| *scope != Scope::Replicate);
     let (entry, text) = new_key(ADMIN, scopes.collect());
     let file = KeyFile { format: KEY_FILE_FORMAT, keys: vec![entry] };

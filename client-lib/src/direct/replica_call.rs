@@ -69,7 +69,7 @@ impl Replicas {
             ReplicaResult::Same { holds } => Ok((ReplicaReply::Same { holds }, None)),
             ReplicaResult::Absent { holds } => Ok((ReplicaReply::Absent { holds }, None)),
             ReplicaResult::Refused { code } => Err(refused(code)),
-            ReplicaResult::Merged { .. } => Err(ReplicaFailure::Refused("bad_frame".to_owned())),
+            ReplicaResult::Merged => Err(ReplicaFailure::Refused("bad_frame".to_owned())),
         }?;
         let owners = owners.pop().map(|owners| OwnersReport::new(node, owners, &self.view));
         Ok(ReplicaRead { reply, token, owners })

@@ -125,7 +125,7 @@ fn refusals_are_one_line_with_key_and_source() {
     let cases: [Case<'_>; 21] = [
         ("lisen = 'x'", &[], &[], ["lisen (from file", "unknown field"]),
         ("workers = 'x'", &[], &[], ["workers (from file", "invalid type"]),
-        ("workers = 70000", &[], &[], ["workers (from file", "u16"]),
+        ("workers = 70000", &[], &[], ["workers (from file", "range"]),
         ("[inner]\nlevl = 'x'", &[], &[], ["inner.levl (from file", "unknown field"]),
         ("inner = 3", &[], &[], ["inner (from file", "invalid type"]),
         ("a = = b", &[], &[], ["atoll.toml: line 1", ""]),

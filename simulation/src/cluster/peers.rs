@@ -135,12 +135,8 @@ impl World {
             (Purpose::Put(op), Reply::Merged) => {
                 self.put_event(at, op, PutEvent::Acked { from });
             }
-            (Purpose::Hint { owed, key }, Reply::Merged { .. }) => {
-                self.hint_answered(at, owed, key, None)
-            }
-            (Purpose::Heir { owed, key }, Reply::Merged { .. }) => {
-                self.heir_answered(at, owed, key, true)
-            }
+            (Purpose::Hint { owed, key }, Reply::Merged) => self.hint_answered(at, owed, key, None),
+            (Purpose::Heir { owed, key }, Reply::Merged) => self.heir_answered(at, owed, key, true),
             (Purpose::Work(job), Reply::Work(answer)) => self.worked(at, job, answer),
             (Purpose::Probe, _) => {
                 let (now, rng) = (self.now, &mut self.rng);

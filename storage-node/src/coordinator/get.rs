@@ -290,7 +290,7 @@ fn event_of(from: NodeId, result: Result<ReplicaResult, ReplicaFailure>) -> GetE
             GetEvent::Reply { from, reply: ReplicaReply::Absent { holds } }
         }
         Ok(ReplicaResult::Refused { code }) => failed(failure_of(code)),
-        Ok(ReplicaResult::Merged { .. }) => {
+        Ok(ReplicaResult::Merged) => {
             failed(ReplicaFailure::Refused(ErrorCode::BadFrame.as_str().to_owned()))
         }
         Err(failure) => failed(failure),

@@ -201,7 +201,7 @@ fn send(
     let deadline = node.clock.deadline(HINT_DELIVERY_TIMEOUT);
     let reply = Box::new(move |result| {
         // The receiver is gone if the process stops. The hint stays and is delivered later.
-        acked.send(matches!(result, Ok(ReplicaResult::Merged { .. }))).ok();
+        acked.send(matches!(result, Ok(ReplicaResult::Merged))).ok();
     });
     node.peers.send(target, op, deadline, None, reply);
     answer

@@ -166,7 +166,7 @@ fn no_cluster_is_bootstrapped_beside_a_host_that_may_have_one() {
 }
 
 #[test]
-fn a_host_checks_itself_only_if_no_upgraded_member_responds() {
+fn a_host_joins_only_after_a_member_has_reached_it() {
     let (address, error) = ("a:1".to_owned(), "timeout".to_owned());
     let failed = CallbackDocument::Failed { address: address.clone(), error: error.clone() };
     for (tried, expected) in [
