@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use axum::routing::get;
 use axum::{Json, Router};
-use dynamo_core::id::Incarnation;
-use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::id::{Incarnation, NodeId};
+use dynamo_core::membership::cluster_view::{ClusterView, NodeInfo};
 use dynamo_core::membership::view::Membership;
 use dynamo_core::operators::cold_upgrade::{check, to_ask};
 use dynamo_core::operators::messages::upgrade::{ProcessVersion, VERSION_PATH};
@@ -21,11 +21,13 @@ use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::launch::{RunError, ServiceContext};
 use service_kit::metrics::HttpMetrics;
 use service_kit::peer::gate::PeerGate;
-use service_kit::peer::{PeerIdentity, ProcessRole};
+use service_kit::peer::{PeerClient, PeerIdentity, ProcessRole};
 use tokio::task::JoinSet;
 
+use crate::agent::Agent;
 use crate::config::Config;
 use crate::peers;
+use crate::seeds::look_up;
 
 /// The readiness condition.
 const UPGRADE: &str = "upgrade";
@@ -63,14 +65,9 @@ async fn ask_until_raised(
 ) {
     let me = identity.node();
     let client = context.peer_client(identity);
+    let mut errors = BTreeMap::new();
     loop {
-        let mut asking = JoinSet::new();
-        for node in to_ask(view, me) {
-            let Some(address) = node.addresses.membership.clone() else { continue };
-            let (client, id) = (client.clone(), node.id);
-            asking.spawn(async move { (id, peers::version(&client, &address, Some(id)).await) });
-        }
-        let replies = BTreeMap::from_iter(asking.join_all().await);
+        let replies = ask(&client, addresses(&context.config, view, me).await, &mut errors).await;
         let reply = |node| replies.get(&node).cloned().unwrap_or(Reply::Unreachable);
         let Err(awaited) = check(view, me, reply) else { break };
         let text = awaited.to_string();
@@ -83,6 +80,60 @@ async fn ask_until_raised(
     context.readiness.set(UPGRADE);
 }
 
+/// The stored address of each node, and the seeds, at which a host that has moved may respond.
+async fn addresses(
+    config: &Config,
+    view: &ClusterView,
+    me: NodeId,
+) -> Vec<(String, Option<NodeId>)> {
+    let mut seeds = config.seeds.clone();
+    if !config.seed_dns.is_empty() {
+        seeds.extend(look_up(&config.seed_dns).await.unwrap_or_default());
+    }
+    let stored = |node: &NodeInfo| Some((node.addresses.membership.clone()?, Some(node.id)));
+    to_ask(view, me).filter_map(stored).chain(seeds.into_iter().map(|seed| (seed, None))).collect()
+}
+
+/// The replies by node. `errors` has the last one that was logged for each stored address.
+async fn ask(
+    client: &PeerClient,
+    addresses: Vec<(String, Option<NodeId>)>,
+    errors: &mut BTreeMap<String, String>,
+) -> BTreeMap<NodeId, Reply> {
+    let mut asking = JoinSet::new();
+    for (address, node) in addresses {
+        let client = client.clone();
+        asking.spawn(async move { (peers::version(&client, &address, node).await, address, node) });
+    }
+    let mut replies = BTreeMap::new();
+    for (result, address, node) in asking.join_all().await {
+        match result {
+            Ok(reply) => {
+                let stated = if let Reply::Version(version) = &reply { version.node } else { None };
+                replies.extend(node.or(stated).map(|node| (node, reply)));
+            }
+            Err(error) if node.is_some() && errors.get(&address) != Some(&error) => {
+                tracing::warn!(address, error, "a member does not tell its release");
+                errors.insert(address, error);
+            }
+            Err(_) => {}
+        }
+    }
+    replies
+}
+
+/// Ends once the running `agent` has the history of a cluster that is not upgraded, as after it has
+/// recovered a file that was set aside. Only its next start can upgrade that cluster.
+pub(crate) async fn until_needed(agent: &Agent) {
+    while !agent.view().cluster_version().is_current() {
+        if agent.view().snapshot().is_some() {
+            return;
+        }
+        tokio::time::sleep(RETRY).await;
+    }
+    std::future::pending().await
+}
+
 fn routes(
     context: &Context,
     identity: PeerIdentity,
@@ -91,9 +142,11 @@ fn routes(
 ) -> Result<Router, RunError> {
     // The agent registers the same metrics afterwards.
     let registry = Registry::new();
+    let node = Some(identity.node());
     let gate = PeerGate::register(identity, &context.tls, context.clock.clone(), &registry)?;
     let http = HttpMetrics::register(&registry, "api", context.clock.clone())?;
-    let version = ProcessVersion { starting: true, ..ProcessVersion::new(view.cluster_version()) };
+    let version =
+        ProcessVersion { node, starting: true, ..ProcessVersion::new(view.cluster_version()) };
     let refuse = async move || {
         Problem::new(ErrorCode::NotReady, reason.lock().clone()).outcome(Outcome::NotApplied)
     };

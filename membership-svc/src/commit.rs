@@ -71,6 +71,6 @@ pub(crate) async fn commit<E>(
             asking.spawn(async move { peers::version(&client, &address, None).await });
         }
     }
-    let replies = asking.join_all().await;
+    let replies = Vec::from_iter(asking.join_all().await.into_iter().flatten());
     agent.change(|view| Ok(Some(admit_founders(decide(view)?, &replies)))).await.map(drop)
 }

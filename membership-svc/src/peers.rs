@@ -123,19 +123,25 @@ pub(crate) async fn seeds(client: &PeerClient, listed: &[String], name: &str) ->
 }
 
 /// The version of the agent at `address`, which must be that of `node` if one is given.
-pub(crate) async fn version(client: &PeerClient, address: &str, node: Option<NodeId>) -> Reply {
-    let mut request =
-        PeerRequest::get(address, VERSION_PATH, Duration::from_millis(GOSSIP_TIMEOUT_MS));
+///
+/// Fails with the reason why it is unknown.
+pub(crate) async fn version(
+    client: &PeerClient,
+    address: &str,
+    node: Option<NodeId>,
+) -> Result<Reply, String> {
+    let timeout = Duration::from_millis(GOSSIP_TIMEOUT_MS);
+    let mut request = PeerRequest::get(address, VERSION_PATH, timeout);
     if let Some(node) = node {
         request = request.to(node);
     }
-    let Ok(response) = client.call(request).await else { return Reply::Unreachable };
+    let response = client.call(request).await.map_err(|error| error.to_string())?;
     match response.into_success() {
-        Ok(response) => {
-            serde_json::from_slice(&response.body).map_or(Reply::Unreachable, Reply::Version)
-        }
-        Err(problem) if OF_OLDER_RELEASE.contains(&problem.code()) => Reply::Older,
-        Err(_) => Reply::Unreachable,
+        Ok(response) => serde_json::from_slice(&response.body)
+            .map(Reply::Version)
+            .map_err(|error| error.to_string()),
+        Err(problem) if OF_OLDER_RELEASE.contains(&problem.code()) => Ok(Reply::Older),
+        Err(problem) => Err(problem.to_string()),
     }
 }
 

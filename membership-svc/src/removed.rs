@@ -31,8 +31,9 @@ pub fn stored_node(data_dir: &Path) -> Result<Option<StoredNode>, StateFileError
     if is_new {
         return Ok(None);
     }
+    // Nothing is changed or set aside before the cluster is upgraded.
     if let Some(view) = Store::peek_below_lowest(data_dir)? {
-        return Ok(Some(StoredNode { id: view.me(), is_removed: view.is_removed() }));
+        return Ok(Some(StoredNode { id: view.me(), is_removed: false }));
     }
     let (_store, identity, everything) =
         Store::open(data_dir, Clock::system().wall(), || NodeId::random(&mut OsEntropy))?;

@@ -102,13 +102,15 @@ async fn open_store(
     let directory = data_dir.clone();
     let peek = move || Ok(Store::peek_below_lowest(&directory)?);
     let Some(old) = context.open_files("store", data_dir, peek).await? else { return Ok(None) };
+    let mut raises = false;
     if let Some(stored) = &old
         && let Some(view) = stored.cluster_view()
-        && !cold_upgrade::wait(context, stored, &view).await?
     {
-        return Ok(None);
+        raises = cold_upgrade::wait(context, stored, &view).await?;
+        if !raises {
+            return Ok(None);
+        }
     }
-    let raises = old.is_some();
     let directory = data_dir.clone();
     let clock = context.clock.clone();
     let mut entropy = context.entropy;
@@ -180,7 +182,12 @@ async fn serve(
     });
     let tasks = spawn_tasks(&context, &agent, &client);
     let routes = api::router(Arc::clone(&agent), client, &gate, &context)?;
-    let served = context.serve_pair(listeners, routes, ServerLimits::peer()).await;
+    let served = tokio::select! {
+        served = context.serve_pair(listeners, routes, ServerLimits::peer()) => served,
+        () = cold_upgrade::until_needed(&agent) => {
+            Err(RunError::Failed("the agent must restart to upgrade its cluster".to_owned()))
+        }
+    };
     context.shutdown.request();
     for (name, task) in tasks {
         if let Err(error) = task.await {

@@ -11,6 +11,7 @@ use dynamo_core::membership::messages::membership::{
     LOCAL_STORAGE_PATH, NODE_PATH, NodeView, StorageReport,
 };
 use dynamo_core::membership::messages::ring::RingSnapshot;
+use dynamo_core::operators::messages::upgrade::{ProcessVersion, VERSION_PATH};
 use dynamo_core::repair::transfer::Inventory;
 use http::Method;
 use service_kit::http::error::{ErrorCode, Problem};
@@ -82,6 +83,19 @@ pub async fn learn_node(client: &PeerClient, agent: &str, shutdown: &Shutdown) -
             Err(error) => tracing::debug!(%error, "still waiting for the membership agent"),
         }
         shutdown.unless_requested(tokio::time::sleep(AGENT_RETRY)).await?;
+    }
+}
+
+/// Waits until the local agent knows a cluster version at which this build works.
+pub(crate) async fn until_upgraded(client: &PeerClient, agent: &str) {
+    loop {
+        let response = agent_get(client, agent, VERSION_PATH).await.ok();
+        let version =
+            response.and_then(|it| serde_json::from_slice::<ProcessVersion>(&it.body).ok());
+        if version.is_some_and(|version| version.cluster_version.is_current()) {
+            return;
+        }
+        tokio::time::sleep(AGENT_RETRY).await;
     }
 }
 

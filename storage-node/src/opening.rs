@@ -8,7 +8,7 @@ use service_kit::disk::damage::Examined;
 use service_kit::disk::datadir::create_private_dir;
 use service_kit::launch::{RunError, ServiceContext};
 
-use crate::cluster::{anonymous, learn_node};
+use crate::cluster::{anonymous, learn_node, until_upgraded};
 use crate::config::StorageConfig;
 use crate::data_dir::{OpenError, OpenedDir, open_data_dir};
 use crate::engine::custody::Custody;
@@ -49,23 +49,29 @@ pub(crate) async fn open(
 }
 
 /// The identity of this host's node, from the data directory. If that is new or its node file is
-/// damaged, the local agent is asked. It is also asked if the cluster must be upgraded as a whole,
-/// because it responds only once the files may be changed.
+/// damaged, the local agent is asked. If the cluster must be upgraded as a whole, this waits until the
+/// agent has done that, so that no file is changed before.
 async fn identity_of(context: &Context) -> Result<Option<NodeId>, RunError> {
     let dir = context.config.data_dir.clone();
     let read = move || {
         create_private_dir(&dir).map_err(|error| RunError::io(dir.display().to_string(), error))?;
         examine_node_file(&dir).map_err(|error| open_failure(&error.into()))
     };
-    match context.open_files(STORE_READY, &context.config.data_dir, read).await? {
+    let known = match context.open_files(STORE_READY, &context.config.data_dir, read).await? {
         None => return Ok(None),
-        Some(Examined::Intact(Some(file))) if !awaits_upgrade(&file) => {
-            return Ok(Some(file.node_id));
-        }
-        Some(_) => context.readiness.clear(STORE_READY, "waiting for the membership agent"),
+        Some(Examined::Intact(file)) => file,
+        Some(Examined::Damaged(_)) => None,
+    };
+    if let Some(file) = known.filter(|file| !awaits_upgrade(file)) {
+        return Ok(Some(file.node_id));
     }
+    context.readiness.clear(STORE_READY, "waiting for the membership agent");
     let client = context.peer_client(anonymous(context));
-    Ok(learn_node(&client, &context.config.membership, &context.shutdown).await)
+    let agent = &context.config.membership;
+    let of_agent = learn_node(&client, agent, &context.shutdown).await;
+    let Some(file) = known else { return Ok(of_agent) };
+    let upgraded = context.shutdown.unless_requested(until_upgraded(&client, agent)).await;
+    Ok(upgraded.map(|()| file.node_id))
 }
 
 fn awaits_upgrade(file: &NodeFile) -> bool {

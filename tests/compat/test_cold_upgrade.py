@@ -1,6 +1,7 @@
 """Clusters below the lowest cluster version, which are upgraded as a whole."""
 
 import secrets
+import shutil
 
 import pytest
 
@@ -67,6 +68,26 @@ def test_unfinalized_cluster(early_binary, old_binary, binary, is_last_release):
         hosts.start(3)
         hosts.ready(3)
         eventually("the last host has joined them", lambda: get_json(f"{hosts.url(3)}/v1/kv/likes/a?r=all") == 3)
+
+
+def test_lost_and_recovered_membership_files(early_binary, binary):
+    """Host 3 has lost its agent's directory, and the other agents find their files only after their start."""
+    with Hosts(early_binary, 3) as hosts:
+        assert request("PUT", f"{hosts.url(1)}/v1/kv/carts/a?w=all", "book").status == 204
+        for k in hosts.numbers():
+            hosts.stop(k)
+        shutil.rmtree(hosts.data_dir(3, "membership"))
+        for k in (1, 2):
+            file = hosts.data_dir(k, "membership") / "membership.redb"
+            file.rename(file.with_suffix(".redb.damaged-needed"))
+        hosts.binary = str(binary)
+
+        def is_served():
+            for k in hosts.numbers():
+                hosts.start(k)
+            return request("GET", f"{hosts.url(1)}/v1/kv/carts/a?r=all").text == "book"
+
+        eventually("all replicas serve", is_served, 120, 1)
 
 
 def test_region_that_lags(binary, early_binary):

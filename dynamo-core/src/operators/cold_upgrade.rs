@@ -16,9 +16,9 @@ use crate::membership::cluster_view::{ClusterView, NodeInfo};
 pub enum Awaited {
     #[error(
         "a rolling upgrade needs a finalized {OLDEST_PEER_RELEASE}, but this cluster has version \
-         {version}, and an older release runs on {}. This host has changed no file. Either install its \
-         previous release again, and run `atoll upgrade finalize` once all hosts run \
-         {OLDEST_PEER_RELEASE}, or stop all hosts and start them with {RELEASE}",
+         {version}, and an older release runs on {}. The data of this host is unchanged. Either \
+         stop all hosts and start them with {RELEASE}, or install this host's previous release again, \
+         and run `atoll upgrade finalize` once all hosts run {OLDEST_PEER_RELEASE}",
         names.join(", ")
     )]
     Older { version: ClusterVersion, names: Vec<String> },

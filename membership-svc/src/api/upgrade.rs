@@ -77,7 +77,8 @@ pub async fn version(
     let older_router = state.older_routers.any(now);
     let starting = now.since(state.started) < RECONNECT;
     let view = state.agent.view();
-    let own = ProcessVersion::new(view.cluster_version());
+    let own =
+        ProcessVersion { node: Some(view.me()), ..ProcessVersion::new(view.cluster_version()) };
     Ok(Json(ProcessVersion { ring: Some(view.version()), older_router, starting, ..own }))
 }
 

@@ -13,9 +13,11 @@ use std::path::{Path, PathBuf};
 
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::{Incarnation, NodeId};
+use dynamo_core::limits::WEIGHT_DEFAULT;
 use dynamo_core::membership::history::{Event, History, Outline};
+use dynamo_core::membership::member::Addresses;
 use dynamo_core::membership::registers::{BucketEntry, StagedEntry};
-use dynamo_core::membership::state::NodeState;
+use dynamo_core::membership::state::{NodeState, Stamp};
 use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::time::{Mono, WallMs};
 use parking_lot::{Mutex, MutexGuard};
@@ -173,9 +175,16 @@ impl Store {
         let Ok(StoredState { identity: Some(identity), everything, .. }) = found else {
             return Ok(None);
         };
-        let me = everything.states.iter().find(|state| state.node == identity.node_id);
-        let Some(mut me) = me.cloned() else { return Ok(None) };
-        me.stamp.incarnation = me.stamp.incarnation.max(identity.incarnation);
+        // The file may lack this node's state, and only the history matters here.
+        let me = NodeState {
+            node: identity.node_id,
+            stamp: Stamp { incarnation: identity.incarnation, life: 0, version: 0 },
+            name: identity.node_id.to_string(),
+            zone: None,
+            weight: WEIGHT_DEFAULT,
+            addresses: Addresses::default(),
+            store: None,
+        };
         let mut view = Membership::new(me, Mono(0));
         view.apply(everything, Mono(0)).map_err(|_| StateFileError::Damaged("history"))?;
         Ok(Some(view).filter(|view| view.fold().is_some() && !view.cluster_version().is_current()))

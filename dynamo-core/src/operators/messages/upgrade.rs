@@ -21,6 +21,9 @@ pub struct ProcessVersion {
     pub supports: ClusterVersion,
     /// The cluster version that it knows.
     pub cluster_version: ClusterVersion,
+    /// The node of an agent. Those of 0.9.0 do not state it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<NodeId>,
     /// The membership history that an agent knows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ring: Option<RingVersion>,
@@ -40,6 +43,7 @@ impl ProcessVersion {
             release,
             supports,
             cluster_version,
+            node: None,
             ring: None,
             older_router: false,
             starting: false,
