@@ -4,7 +4,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use atoll_client::{Client, RegionStatus};
 use clap::Subcommand;
-use dynamo_core::limits::REGION_TROUBLE_MAX;
+use dynamo_core::limits::{OUTBOX_REFUSED_RETRY, REGION_TROUBLE_MAX};
 use serde_json::json;
 
 use super::confirm::{can_ask, is_agreed};
@@ -136,16 +136,19 @@ pub(super) async fn wait_for_sync(
         (sent, received) = (sent || progress.sent, received || progress.received);
         partial = progress.partial;
     }
-    // A region that is recovering refuses some records at first.
-    let end = Instant::now() + REGION_TROUBLE_MAX;
-    while partial && Instant::now() < end {
-        tokio::time::sleep(SYNC_POLL).await;
-        partial = with_retries(|| cluster.sync_region(name, false)).await?.partial;
-    }
-    bar.finish_and_clear();
     let is_held_back =
         |of: &RegionStatus| of.region == name && (of.is_partial() || !of.unlike.is_empty());
-    match cluster.regions().await?.into_iter().find(is_held_back) {
+    let mut held_back = cluster.regions().await?.into_iter().find(is_held_back);
+    // Records are refused for a while after a recovery, or a change of their bucket's properties. One
+    // retry then sends them, and the next finds that none is left.
+    let end = Instant::now() + REGION_TROUBLE_MAX + 2 * OUTBOX_REFUSED_RETRY;
+    while (partial || held_back.is_some()) && Instant::now() < end {
+        tokio::time::sleep(SYNC_POLL).await;
+        partial = with_retries(|| cluster.sync_region(name, false)).await?.partial;
+        held_back = cluster.regions().await?.into_iter().find(is_held_back);
+    }
+    bar.finish_and_clear();
+    match held_back {
         Some(status) => Err(Failure::new(exit::UNAVAILABLE, status.warnings().join("; "))),
         None if partial => {
             let message = format!(
