@@ -118,7 +118,9 @@ const steps = [
     await signIn(await cluster.newKey('slow', 'read,list,write', '*', '--requests-per-s', '2'));
     await page.evaluate(() => {
       window.alarms = new Set();
-      const record = () => document.querySelectorAll('.note.bad, .note.warn, .state.bad, #editor-trouble:not(:empty)').forEach((one) => window.alarms.add(one.textContent));
+      const record = () => {
+        for (const one of document.querySelectorAll('.note.bad, .note.warn, .state.bad, #editor-trouble:not(:empty)')) window.alarms.add(one.textContent);
+      };
       new MutationObserver(record).observe(document.body, { childList: true, subtree: true });
     });
     await assertCalm(OF_ALL);

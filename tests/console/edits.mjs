@@ -232,7 +232,8 @@ const steps = [
     for (const hours of [3, -3]) {
       const customer = await edit({ bucket: 'carts', isMap: false }, `clock${hours}`);
       await page.evaluate((offsetMs) => {
-        Date.now = () => new Date().getTime() + offsetMs;
+        const realNow = Date.now;
+        Date.now = () => realNow() + offsetMs;
       }, hours * 3_600_000);
       await save(customer, (await customer.read()).expiry);
       await browser.sees('.facts', /Written(\d+ min ?)?(\d+ s)? agoExpiresin (1 h|5\d min( \d+ s)?)ETag/);
