@@ -56,7 +56,7 @@ def test_lowered_n_forms_no_second_quorum(binary):
         keys = (key for key in range(100) if get_json(f"{hosts.url(1)}/v1/ring/preference?bucket=carts&key={key}")["list"][0]["name"] == "host-1")
         url = f"{hosts.url(1)}/v1/kv/carts/{next(keys)}"
         hosts.cut([1], [2, 3])
-        hosts.atoll("bucket", "set", "carts", "--n", "1", "--r", "1", "--w", "1")
+        hosts.atoll("bucket", "set", "carts", "--n", "1", "--r", "1", "--w", "1", "--force")
         eventually("host 1 uses the new n", lambda: fetch("PUT", url, "book").headers["x-atoll-primaries"] == "1/1")
         assert request("PUT", f"{url}?pw=1{BRIEFLY}", "pen").status in (503, 504)
         hosts.heal()
