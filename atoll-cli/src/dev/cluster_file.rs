@@ -86,8 +86,15 @@ pub struct DataDir {
     pub cluster: ClusterFile,
     /// True if the cluster is new.
     pub is_new: bool,
-    _lock: fs::File,
+    lock: fs::File,
     _ports: Option<Reservation>,
+}
+
+impl Drop for DataDir {
+    /// A child that another thread is starting shares the file until its `exec`, and so would keep the lock.
+    fn drop(&mut self) {
+        self.lock.unlock().ok();
+    }
 }
 
 impl DataDir {
@@ -136,7 +143,7 @@ impl DataDir {
                 "{shown} has a cluster without --secure; use --fresh to start over"
             )));
         }
-        let dir = Self { path, cluster, is_new: !existing, _lock: lock, _ports: ports };
+        let dir = Self { path, cluster, is_new: !existing, lock, _ports: ports };
         if dir.is_new {
             dir.save().map_err(broken)?;
             // Otherwise its keys could be committed to a repository by accident.
