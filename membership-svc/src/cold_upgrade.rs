@@ -67,9 +67,10 @@ async fn ask_until_raised(
     let client = context.peer_client(identity);
     let mut errors = BTreeMap::new();
     loop {
-        let replies = ask(&client, addresses(&context.config, view, me).await, &mut errors).await;
+        let addresses = addresses(&context.config, view, me).await;
+        let (replies, of_seeds) = ask(&client, addresses, &mut errors).await;
         let reply = |node| replies.get(&node).cloned().unwrap_or(Reply::Unreachable);
-        let Err(awaited) = check(view, me, reply) else { break };
+        let Err(awaited) = check(view, me, reply, of_seeds) else { break };
         let text = awaited.to_string();
         if std::mem::replace(&mut *reason.lock(), text.clone()) != text {
             tracing::warn!("{text}");
@@ -94,23 +95,31 @@ async fn addresses(
     to_ask(view, me).filter_map(stored).chain(seeds.into_iter().map(|seed| (seed, None))).collect()
 }
 
-/// The replies by node. `errors` has the last one that was logged for each stored address.
+/// The replies by node, and those that name none by address. `errors` has the last one that was logged
+/// for each stored address.
 async fn ask(
     client: &PeerClient,
     addresses: Vec<(String, Option<NodeId>)>,
     errors: &mut BTreeMap<String, String>,
-) -> BTreeMap<NodeId, Reply> {
+) -> (BTreeMap<NodeId, Reply>, Vec<(String, Reply)>) {
+    let known: Vec<String> =
+        addresses.iter().filter(|it| it.1.is_some()).map(|it| it.0.clone()).collect();
     let mut asking = JoinSet::new();
     for (address, node) in addresses {
         let client = client.clone();
         asking.spawn(async move { (peers::version(&client, &address, node).await, address, node) });
     }
     let mut replies = BTreeMap::new();
+    let mut unnamed = Vec::new();
     for (result, address, node) in asking.join_all().await {
         match result {
             Ok(reply) => {
                 let stated = if let Reply::Version(version) = &reply { version.node } else { None };
-                replies.extend(node.or(stated).map(|node| (node, reply)));
+                match node.or(stated) {
+                    Some(node) => drop(replies.insert(node, reply)),
+                    None if known.contains(&address) => {}
+                    None => unnamed.push((address, reply)),
+                }
             }
             Err(error) if node.is_some() && errors.get(&address) != Some(&error) => {
                 tracing::warn!(address, error, "a member does not tell its release");
@@ -119,7 +128,7 @@ async fn ask(
             Err(_) => {}
         }
     }
-    replies
+    (replies, unnamed)
 }
 
 /// Ends once the running `agent` has the history of a cluster that is not upgraded, as after it has

@@ -35,27 +35,31 @@ pub fn to_ask(view: &ClusterView, me: NodeId) -> impl Iterator<Item = &NodeInfo>
     view.nodes().filter(move |node| node.id != me && node.status.may_hold())
 }
 
-/// Checks that the agent `me` may raise the version, given the latest replies of [`to_ask`].
+/// Checks that the agent `me` may raise the version, given the latest replies of [`to_ask`]. `of_seeds`
+/// are those that name no node, by their addresses: an older release may have moved.
 pub fn check(
     view: &ClusterView,
     me: NodeId,
     reply: impl Fn(NodeId) -> Reply,
+    of_seeds: Vec<(String, Reply)>,
 ) -> Result<(), Awaited> {
     let version = view.cluster_version();
-    let (mut older, mut silent) = (Vec::new(), Vec::new());
-    for node in to_ask(view, me) {
-        match reply(node.id) {
+    let mut older = Vec::new();
+    let of_nodes = to_ask(view, me).map(|node| (node.name.clone(), reply(node.id)));
+    for (name, reply) in of_nodes.chain(of_seeds) {
+        match reply {
             Reply::Version(theirs) if theirs.cluster_version.is_current() => return Ok(()),
             Reply::Version(theirs) if theirs.supports >= ClusterVersion::LATEST => {}
-            Reply::Version(_) | Reply::Older => older.push(node.name.clone()),
-            Reply::Unreachable => silent.push(node.id),
+            Reply::Version(_) | Reply::Older => older.push(name),
+            Reply::Unreachable => {}
         }
     }
     if !older.is_empty() {
         older.sort();
         return Err(Awaited::Older { version, names: older });
     }
-    let missing = view.members().filter(|member| silent.contains(&member.id));
+    let missing =
+        view.members().filter(|member| member.id != me && reply(member.id) == Reply::Unreachable);
     let mut names: Vec<String> = missing.map(|member| member.name.clone()).collect();
     if 2 * names.len() < view.members().count() {
         return Ok(());

@@ -183,13 +183,16 @@ fn an_old_cluster_is_upgraded_only_by_a_majority_that_sees_no_older_member() {
     ];
     for (replies, expected) in cases {
         let of = |id| reply(replies.as_bytes()[(1..5).position(|at| node(at) == id).unwrap()]);
-        let found = match cold_upgrade::check(&view, node(0), of) {
+        let found = match cold_upgrade::check(&view, node(0), of, Vec::new()) {
             Ok(()) => "raises".to_owned(),
             Err(Awaited::Majority { names, .. }) => format!("awaits {}", names.join(" ")),
             Err(Awaited::Older { names, .. }) => format!("older {}", names.join(" ")),
         };
         assert_eq!(found, expected, "{replies}");
     }
+    let moved = vec![("seed:7720".to_owned(), Reply::Older)];
+    let older = Awaited::Older { version: OLD, names: vec!["seed:7720".to_owned()] };
+    assert_eq!(cold_upgrade::check(&view, node(0), |_| reply(b'n'), moved), Err(older));
 }
 
 #[test]
