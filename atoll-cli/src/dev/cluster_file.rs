@@ -388,7 +388,7 @@ mod tests {
     fn fresh_deletes_a_cluster_and_nothing_else() {
         let root = tempfile::tempdir().unwrap();
         let fresh = ClusterArgs { fresh: true, ..args(root.path()) };
-        let secret = DataDir::open(&args(root.path())).unwrap().cluster.secret;
+        let secret = DataDir::open(&args(root.path())).unwrap().cluster.secret.clone();
         fs::create_dir(root.path().join("host-1")).unwrap();
         fs::write(root.path().join("host-1/data"), "x").unwrap();
         let dir = DataDir::open(&fresh).unwrap();
