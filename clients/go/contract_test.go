@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"os"
 	"reflect"
@@ -74,8 +75,12 @@ func (c retryCase) play(t *testing.T, s *scene) error {
 	s.t, s.ctx = t, t.Context()
 	s.forgotten = c.Forgotten
 	client := connect(t, Config{Endpoints: s.start(c.Endpoints), FallbackEndpoints: s.start(c.Fallback), Timeout: time.Duration(c.TimeoutMs) * time.Millisecond})
+	transport := client.http.Transport.(*http.Transport)
 	if s.inMemory != nil {
-		client.http.Transport.(*http.Transport).DialContext = s.dial
+		transport.DialContext = s.dial
+	} else {
+		// No case is about the time limit of a connection, which a stall of the machine can exceed.
+		transport.DialContext = dialSilentLast(net.Dialer{Timeout: patience})
 	}
 	defer client.Close()
 	if c.Forgotten != "" {
