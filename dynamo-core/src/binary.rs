@@ -63,6 +63,13 @@ impl Writer {
         self.out.push(value as u8);
     }
 
+    /// A signed integer as two varints, of which small values of both signs need one byte each.
+    pub fn signed(&mut self, value: i128) {
+        let zigzag = ((value << 1) ^ (value >> 127)).cast_unsigned();
+        self.varint(zigzag as u64);
+        self.varint((zigzag >> 64) as u64);
+    }
+
     /// A count or length as a varint.
     pub fn len(&mut self, length: usize) {
         self.varint(length as u64);
@@ -158,6 +165,12 @@ impl Reader {
             }
         }
         Err(DecodeError::Truncated)
+    }
+
+    /// An integer that [`Writer::signed`] has written.
+    pub fn signed(&mut self) -> Result<i128, DecodeError> {
+        let zigzag = u128::from(self.varint()?) | u128::from(self.varint()?) << 64;
+        Ok((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed())
     }
 
     /// A number of items that follow, each of at least one byte.

@@ -36,13 +36,15 @@ pub struct ClusterVersion(pub u32);
 pub enum Format {
     /// The expiry rule of a change that keeps the expiry.
     KeptExpiry,
+    /// The records, CRDTs and contexts of [`MergeRules::Version8`](crate::versions::rules::MergeRules).
+    SettledMerges,
 }
 
 impl Format {
     /// The first cluster version that allows the format.
     pub fn since(self) -> ClusterVersion {
         match self {
-            Self::KeptExpiry => ClusterVersion::V0_10,
+            Self::KeptExpiry | Self::SettledMerges => ClusterVersion::V0_10,
         }
     }
 }

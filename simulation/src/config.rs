@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::mutant::Mutant;
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::params::{Durability, Reconciliation};
+use dynamo_core::versions::rules::MergeRules;
 
 /// The grace period of reaping runs.
 const REAP_GRACE: Duration = Duration::from_secs(7);
@@ -50,6 +51,8 @@ pub struct SimConfig {
     pub seed: u64,
     /// The bug to simulate, if any.
     pub mutant: Option<Mutant>,
+    /// The cluster has version 8, and not 7.
+    pub is_finalized: bool,
     /// Founders of the cluster.
     pub nodes: usize,
     /// Further nodes, which look for the cluster and may join it.
@@ -158,6 +161,11 @@ fn index(rng: &mut SplitMix, below: usize) -> usize {
 }
 
 impl SimConfig {
+    /// The rules of all writes in this run.
+    pub(crate) fn merge_rules(&self) -> MergeRules {
+        if self.is_finalized { MergeRules::UNSETTLED } else { MergeRules::Version7 }
+    }
+
     /// The run of a seed.
     #[must_use]
     pub fn of(seed: u64) -> Self {
@@ -173,6 +181,7 @@ impl SimConfig {
         Self {
             seed,
             mutant: None,
+            is_finalized: seed % 13 > 2,
             nodes,
             candidates,
             changes,

@@ -132,6 +132,7 @@ pub fn contexts() -> impl Strategy<Value = CausalContext> {
             stamp: Hlc(stamp),
             fastest,
             seen: None,
+            totals: None,
             generation: Default::default(),
         }
     })

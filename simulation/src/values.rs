@@ -63,5 +63,6 @@ pub fn context_of(record: &Record) -> CausalContext {
         generation: record.generation(),
         fastest: None,
         seen: None,
+        totals: None,
     }
 }

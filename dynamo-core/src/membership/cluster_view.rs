@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::by_bucket::ByBucket;
 use crate::class::Class;
-use crate::cluster_version::{ClusterVersion, Unsupported};
+use crate::cluster_version::{ClusterVersion, Format, Unsupported};
 use crate::id::{ClusterId, NodeId, PartitionId, StoreId};
 use crate::key::{Bucket, NameError, ObjectKey};
 use crate::limits::{BUCKETS_MAX, NODES_KNOWN_MAX};
@@ -22,6 +22,7 @@ use crate::ring::{
     Holdings, PartitionSet, Partitions, Placement, ReplicaSets, Replication, Ring, RingError,
 };
 use crate::ring::{RingVersion, token::PartitionsError};
+use crate::versions::rules::MergeRules;
 
 pub use crate::membership::member::{Addresses, MemberStatus, check_address, check_name};
 pub use crate::membership::messages::ring::{NodeInfo, RingSnapshot};
@@ -209,6 +210,16 @@ impl ClusterView {
     /// Decides which formats may be written: see [`ClusterVersion::allows`].
     pub fn cluster_version(&self) -> ClusterVersion {
         self.cluster_version
+    }
+
+    /// The rules for writes to `bucket`.
+    pub fn merge_rules(&self, bucket: &Bucket) -> MergeRules {
+        let is_alone = self.links().next().is_none() || self.class(bucket).is_local();
+        if is_alone && self.cluster_version.allows(Format::SettledMerges) {
+            MergeRules::UNSETTLED
+        } else {
+            MergeRules::Version7
+        }
     }
 
     /// True if a delete in this bucket begins a [generation](crate::versions::apply::delete_wins).

@@ -137,6 +137,7 @@ impl Request<'_> {
             w,
             pw,
             bucket_w: w,
+            rules: self.region.view.merge_rules(self.object.bucket()),
             has_fallbacks: !self.sets.fallbacks.is_empty(),
             delete_wins: self.region.view.delete_wins(self.object.bucket()),
             touch_interval_s: self.region.view.touch_interval_s(self.object.bucket()),

@@ -82,6 +82,7 @@ fn write_plan(node: &Node, request: &Request, put_plan: &PutPlan<'_>) -> WritePl
         quorums_overlap,
         n: put_plan.n,
         has_fallbacks: !request.replicas.fallbacks.is_empty(),
+        rules: request.view.merge_rules(request.object.bucket()),
     }
 }
 

@@ -52,6 +52,7 @@ use crate::versions::idempotency::cache::DedupCache;
 use crate::versions::messages::coordinate::Condition;
 use crate::versions::messages::operations::RankReport;
 use crate::versions::record::Record;
+use crate::versions::rules::MergeRules;
 
 /// One attempt of a client's write.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -100,6 +101,7 @@ pub struct WritePlan {
     pub quorums_overlap: bool,
     /// True if the object has fallbacks.
     pub has_fallbacks: bool,
+    pub rules: MergeRules,
 }
 
 /// True if the `w` replicas that respond to the node `me` can be expected to include one of the

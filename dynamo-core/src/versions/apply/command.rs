@@ -10,6 +10,7 @@ use crate::versions::clock::rank::Rank;
 use crate::versions::crdt::action::{ChangeAction, hash_edit};
 use crate::versions::record::fingerprint::{Fingerprint, hash_value};
 use crate::versions::record::{Content, Record, Value};
+use crate::versions::rules::MergeRules;
 
 /// What a write does.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -116,6 +117,7 @@ pub struct PutCommand {
     /// The reconciliation of this bucket.
     pub reconciliation: Reconciliation,
     pub deletes: DeleteRule,
+    pub rules: MergeRules,
 }
 
 impl PutCommand {
@@ -131,6 +133,7 @@ impl PutCommand {
             base: None,
             reconciliation: Reconciliation::Siblings,
             deletes: DeleteRule::default(),
+            rules: MergeRules::default(),
         }
     }
 }

@@ -129,6 +129,7 @@ pub fn write_context(
         generation,
         fastest: Some(coordinator),
         seen: is_of_crdt.then(Box::default),
+        totals: None,
     }
 }
 

@@ -29,6 +29,7 @@ use crate::versions::clock::generation::Generation;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::rank::Rank;
 use crate::versions::clock::seen::SeenDots;
+use crate::versions::clock::totals::Totals;
 
 /// The version of the form that this build writes.
 pub const CONTEXT_FORMAT: u8 = 1;
@@ -39,6 +40,8 @@ const FLAG_FASTEST: u8 = 1;
 const FLAG_SEEN: u8 = 2;
 /// The generation is not the first.
 const FLAG_GENERATION: u8 = 8;
+/// The token has the totals of counters. It needs cluster version 8.
+const FLAG_TOTALS: u8 = 16;
 
 /// The versions of one key that a client has seen.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -55,6 +58,8 @@ pub struct CausalContext {
     /// The changes of a CRDT that it was shown. `clock` cannot tell them: it lacks truncated actors,
     /// and also covers content that has expired.
     pub seen: Option<Box<SeenDots>>,
+    /// The totals of the counters that it was shown, if their CRDT has any.
+    pub totals: Option<Box<Totals>>,
 }
 
 impl CausalContext {
@@ -74,7 +79,8 @@ impl CausalContext {
         form.u8(CONTEXT_FORMAT);
         let fastest = self.fastest.map_or(0, |_| FLAG_FASTEST);
         let generation = if self.generation.is_first() { 0 } else { FLAG_GENERATION };
-        form.u8(fastest | generation | self.seen.as_ref().map_or(0, |_| FLAG_SEEN));
+        let totals = self.totals.as_ref().map_or(0, |_| FLAG_TOTALS);
+        form.u8(fastest | generation | totals | self.seen.as_ref().map_or(0, |_| FLAG_SEEN));
         if let Some(node) = self.fastest {
             form.u128(node.0);
         }
@@ -83,10 +89,12 @@ impl CausalContext {
             form.varint(self.generation.0.0);
         }
         let seen = self.seen.iter().flat_map(|seen| seen.actors());
-        let table = NodeTable::of(actors(&self.clock).chain(seen));
+        let counted = self.totals.iter().flat_map(|totals| totals.actors());
+        let table = NodeTable::of(actors(&self.clock).chain(seen).chain(counted));
         table.write(&mut form);
         write_clock(&self.clock, &table, false, &mut form);
         self.seen.iter().for_each(|seen| seen.write_beside(&self.clock, &table, &mut form));
+        self.totals.iter().for_each(|totals| totals.write(&table, &mut form));
         form
     }
 }
@@ -200,6 +208,8 @@ impl ContextKeys {
                         all.merge(&seen);
                         all
                     });
+                    let totals = all.totals.zip(context.totals);
+                    all.totals = totals.map(|(all, totals)| Box::new(all.join(&totals)));
                     all
                 }
             });
@@ -251,7 +261,7 @@ fn peek(token: &str) -> Option<Head> {
 fn read_head(input: &mut Reader) -> Result<Head, DecodeError> {
     input.u8()?;
     let flags = input.u8()?;
-    if flags & !(FLAG_FASTEST | FLAG_SEEN | FLAG_GENERATION) != 0 {
+    if flags & !(FLAG_FASTEST | FLAG_SEEN | FLAG_GENERATION | FLAG_TOTALS) != 0 {
         return Err(DecodeError::Invalid("flags"));
     }
     let fastest = (flags & FLAG_FASTEST != 0).then(|| input.u128()).transpose()?.map(NodeId);
@@ -281,8 +291,11 @@ fn parse(form: Bytes) -> Result<CausalContext, DecodeError> {
     let seen = (flags & FLAG_SEEN != 0)
         .then(|| SeenDots::read_beside(&clock, &table, &mut input))
         .transpose()?;
+    let totals =
+        (flags & FLAG_TOTALS != 0).then(|| Totals::read(&table, &mut input)).transpose()?;
     input.finish()?;
-    Ok(CausalContext { clock, stamp, generation, fastest, seen: seen.map(Box::new) })
+    let seen = seen.map(Box::new);
+    Ok(CausalContext { clock, stamp, generation, fastest, seen, totals: totals.map(Box::new) })
 }
 
 fn mac(key: &Hmac<Sha256>, object: &ObjectKey, form: &[u8]) -> [u8; MAC_BYTES] {

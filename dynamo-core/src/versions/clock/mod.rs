@@ -6,6 +6,7 @@
 //! | [`dvv`] | a set of write events: version vector plus loose dots |
 //! | [`actor`] | the name under which a replica mints dots |
 //! | [`seen`] | the dots that a CRDT has seen |
+//! | [`totals`] | the running totals of the counters that a reader was shown |
 //! | [`hlc`] | hybrid timestamps for last-write-wins |
 //! | [`generation`] | the latest winning delete that a version has seen |
 //! | [`rank`] | the order of last-write-wins versions |
@@ -21,3 +22,4 @@ pub mod generation;
 pub mod hlc;
 pub mod rank;
 pub mod seen;
+pub mod totals;

@@ -80,6 +80,7 @@ pub fn read_context(record: &Record, fastest: Option<NodeId>) -> Option<CausalCo
         generation: record.generation(),
         fastest,
         seen: shown_dots(record).map(Box::new),
+        totals: None,
     })
 }
 

@@ -176,6 +176,7 @@ impl Cluster {
                 stamp: seen.stamp,
                 fastest: None,
                 seen: None,
+                totals: None,
                 generation: Default::default(),
             });
             let command = put(id, context);

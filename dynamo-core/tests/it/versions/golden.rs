@@ -81,6 +81,7 @@ fn context() -> CausalContext {
         stamp: record.latest_stamp(),
         fastest: Some(B),
         seen: None,
+        totals: None,
         generation: Default::default(),
     }
 }

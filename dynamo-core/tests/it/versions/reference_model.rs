@@ -154,6 +154,7 @@ impl Run {
             stamp: sibling.stamp,
             fastest: None,
             seen: None,
+            totals: None,
             generation: Default::default(),
         };
         self.contexts.push(Seen { context, events: delta.clone() });
@@ -176,6 +177,7 @@ impl Run {
             stamp: replica.record.latest_stamp(),
             fastest: None,
             seen: None,
+            totals: None,
             generation: Default::default(),
         };
         self.contexts.push(Seen { context, events: replica.known.clone() });

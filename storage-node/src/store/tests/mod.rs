@@ -58,6 +58,7 @@ pub(super) fn context(record: &Record) -> CausalContext {
         stamp: record.latest_stamp(),
         fastest: None,
         seen: None,
+        totals: None,
         generation: Default::default(),
     }
 }
