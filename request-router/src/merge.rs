@@ -234,6 +234,7 @@ mod tests {
             stamp: Hlc::default(),
             content,
             generation: Default::default(),
+            provenance: None,
         };
         let record = Record::new(Dvv::new(), [sibling]);
         let object = |index| ObjectKey::parse("b", &format!("{index}")).unwrap();

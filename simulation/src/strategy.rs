@@ -119,6 +119,7 @@ pub fn records() -> impl Strategy<Value = Record> {
             stamp: Hlc(stamp),
             content,
             generation: Default::default(),
+            provenance: None,
         });
         Record::new(clock, siblings)
     })

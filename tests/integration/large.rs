@@ -45,6 +45,7 @@ pub(crate) fn store_siblings(cluster: &Cluster, name: &str, siblings: usize, byt
             ..Value::default()
         }),
         generation: Default::default(),
+        provenance: None,
     };
     let record = Record::new(Dvv::new(), (1..=siblings).map(sibling));
     let (bucket, key) = name.split_once('/').expect("a bucket and a key");

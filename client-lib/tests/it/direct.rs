@@ -214,6 +214,7 @@ fn record_until(expires_at: Option<WallMs>, writes: &[(u128, &'static str)]) -> 
             ..Value::default()
         }),
         generation: Default::default(),
+        provenance: None,
     });
     Record::new(Dvv::new(), siblings)
 }

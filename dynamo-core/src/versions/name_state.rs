@@ -52,6 +52,7 @@ mod tests {
             stamp: Hlc::default(),
             content: content.clone(),
             generation: Default::default(),
+            provenance: None,
         };
         Record::new(Dvv::default(), (1..).zip(contents).map(sibling))
     }

@@ -32,6 +32,7 @@ fn version(node: u128, at: u64) -> Sibling {
         put_id: PutId(node),
         stamp: Hlc::after(Hlc::default(), WallMs(at)),
         generation: Generation::default(),
+        provenance: None,
         content: Content::Value(Value::default()),
     }
 }

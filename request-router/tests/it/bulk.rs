@@ -43,6 +43,7 @@ fn record(node: u128, counter: u64) -> Record {
             stamp: Hlc::default(),
             content: Content::Value(value),
             generation: Default::default(),
+            provenance: None,
         }],
     )
 }

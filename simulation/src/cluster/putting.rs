@@ -214,7 +214,10 @@ impl World {
             {
                 let (Rank { generation, stamp }, content) = (rank, Content::Tombstone);
                 let (dot, put_id) = (minted.dot, run.command.put_id);
-                Record::new(Dvv::new(), [Sibling { dot, put_id, stamp, generation, content }])
+                Record::new(
+                    Dvv::new(),
+                    [Sibling { dot, put_id, stamp, generation, provenance: None, content }],
+                )
             }
             _ => return,
         };

@@ -47,7 +47,9 @@ fn if_match(minted: &Minted, context: Option<CausalContext>) -> Ask {
     let object = ObjectKey::parse("b", KEY).unwrap();
     let keys = ContextKeys::derive([SECRET]).unwrap();
     Ask {
-        condition: Some(Condition::Matches(vec![Etag::of([minted.dot]).to_string()])),
+        condition: Some(Condition::Matches(vec![
+            Etag::of(minted.record.sibling(&minted.dot)).to_string(),
+        ])),
         context: context.map(|context| keys.encode(&object, &context).unwrap()),
         ..Ask::default()
     }

@@ -102,6 +102,7 @@ impl Replicas {
                 ..Value::default()
             }),
             generation: Default::default(),
+            provenance: None,
         };
         let record = Record::new(Dvv::new(), [sibling]);
         Self { actors, records: [record.clone(), record.clone(), record] }

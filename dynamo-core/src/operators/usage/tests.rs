@@ -43,6 +43,7 @@ fn footprint(expiries: &[Option<u64>]) -> Option<Footprint> {
             ..Value::default()
         }),
         generation: Default::default(),
+        provenance: None,
     };
     Footprint::of(&Record::new(Dvv::default(), (1..).zip(expiries).map(sibling)))
 }

@@ -99,6 +99,7 @@ mod tests {
             stamp: Hlc::default(),
             content: Content::Value(value),
             generation: Default::default(),
+            provenance: None,
         };
         Record::new(clock, [sibling])
     }

@@ -472,8 +472,8 @@ fn command_of(write: Write, plan: &WritePlan) -> (PutCommand, Option<Condition>)
     if let Action::Change(change) = &mut action {
         change.is_initial = change.converts && condition == Some(Condition::Absent);
     }
-    let WritePlan { reconciliation, delete_wins: wins, rules, .. } = *plan;
+    let WritePlan { key, reconciliation, delete_wins: wins, rules, .. } = *plan;
     let deletes = DeleteRule { wins, hints, ..DeleteRule::default() };
     let first = PutCommand::new(id, action);
-    (PutCommand { context, attempt, reconciliation, deletes, rules, ..first }, condition)
+    (PutCommand { key, context, attempt, reconciliation, deletes, rules, ..first }, condition)
 }

@@ -1,6 +1,6 @@
 //! A client's write, as its coordinator applies it.
 
-use crate::id::PutId;
+use crate::id::{KeyHash, PutId};
 use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::apply::delete_wins::DeleteRule;
@@ -9,6 +9,7 @@ use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::rank::Rank;
 use crate::versions::crdt::action::{ChangeAction, hash_edit};
 use crate::versions::record::fingerprint::{Fingerprint, hash_value};
+use crate::versions::record::provenance::Provenance;
 use crate::versions::record::{Content, Record, Value};
 use crate::versions::rules::MergeRules;
 
@@ -101,6 +102,7 @@ pub struct Base {
 /// One attempt of a write, with all that its coordinator has found out.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutCommand {
+    pub key: KeyHash,
     /// Identifies the put across retries.
     pub put_id: PutId,
     pub action: Action,
@@ -124,6 +126,7 @@ impl PutCommand {
     /// The first attempt of a write without a context, in a bucket with default properties.
     pub fn new(put_id: PutId, action: impl Into<Action>) -> Self {
         Self {
+            key: KeyHash::default(),
             put_id,
             action: action.into(),
             context: None,
@@ -135,5 +138,10 @@ impl PutCommand {
             deletes: DeleteRule::default(),
             rules: MergeRules::default(),
         }
+    }
+
+    /// The provenance of the version that it makes.
+    pub(crate) fn provenance(&self) -> Option<Provenance> {
+        Provenance::under(self.rules, self.key)
     }
 }

@@ -148,6 +148,7 @@ pub fn retired(record: &Record, now: WallMs) -> Option<Record> {
         put_id: PutId(0),
         stamp,
         generation: Generation::default(),
+        provenance: None,
         content: Content::Tombstone,
     };
     (!record.generation().is_first()).then(|| Record::new(record.clock().clone(), [tombstone]))

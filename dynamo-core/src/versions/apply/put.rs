@@ -162,8 +162,11 @@ pub fn coordinate_put_in(
         past.merge(local.clock());
     }
     let Rank { generation, stamp } = ranking::of_plain(local, command, now);
-    let mut delta =
-        Record::new(past, [Sibling { dot, put_id: command.put_id, stamp, generation, content }]);
+    let provenance = command.provenance();
+    let mut delta = Record::new(
+        past,
+        [Sibling { dot, put_id: command.put_id, stamp, generation, provenance, content }],
+    );
     let mut record = reconciled(local.sync(&delta), command.reconciliation);
     if record.sibling_count() > 1 && growth::is_full(&record) {
         growth::absorb_dead(local, delta.clock_mut(), now);
@@ -193,10 +196,12 @@ fn edited(
 ) -> Result<(Record, Dot, usize), PutRefusal> {
     let shown = causal_past(local, command, now);
     let dot = next_dot(local, &shown, actor)?;
+    let provenance = command.provenance();
     let touch = |record: &Record| -> Result<Option<Record>, EditRefusal> {
         let Action::Touch { expires_at } = command.action else { return Ok(None) };
         let value = edit::to_touch(record, command.reconciliation, now)?;
         let copy = value.map(|it| it.touched(expires_at, dot, ranking::time_of(command, now)));
+        let copy = copy.map(|copy| Sibling { provenance, ..copy });
         Ok(copy.map(|copy| Record::new(past_of_touch(record, local, dot, now), [copy])))
     };
     // The copy of the value that was read loses to every write that has arrived since.
@@ -219,7 +224,10 @@ fn edited(
         && command.reconciliation == Reconciliation::Lww;
     let Rank { generation, stamp } = if is_copy { next } else { derived };
     Ok((
-        Record::new(past, [Sibling { dot, put_id: command.put_id, stamp, generation, content }]),
+        Record::new(
+            past,
+            [Sibling { dot, put_id: command.put_id, stamp, generation, provenance, content }],
+        ),
         dot,
         entries,
     ))

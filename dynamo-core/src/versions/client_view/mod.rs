@@ -25,6 +25,7 @@ use crate::versions::idempotency::cache::{AppliedPut, PutsOf};
 use crate::versions::messages::coordinate::{SiblingView, VersionsView};
 use crate::versions::record::digest::Etag;
 use crate::versions::record::expiry::custom_expiry;
+use crate::versions::record::provenance::Provenance;
 use crate::versions::record::{Content, Record, Sibling};
 
 /// The entity tag of the versions that a reader at `now` is shown; `None` if there are none.
@@ -33,7 +34,7 @@ pub fn version_set_etag(record: &Record, now: WallMs) -> Option<Etag> {
 }
 
 fn etag_of(visible: &[&Sibling]) -> Option<Etag> {
-    (!visible.is_empty()).then(|| Etag::of(visible.iter().map(|sibling| sibling.dot)))
+    (!visible.is_empty()).then(|| Etag::of(visible.iter().copied()))
 }
 
 /// True if `tag` matches the versions that a reader sees at `now`.
@@ -45,7 +46,7 @@ pub fn is_tag_of(tag: Etag, record: &Record, puts: PutsOf<'_>, now: WallMs) -> b
     if visible.is_empty() {
         return false;
     }
-    if tag == Etag::of(visible.iter().map(|sibling| sibling.dot)) {
+    if Some(tag) == etag_of(&visible) {
         return true;
     }
     let mut sets = vec![Vec::new()];
@@ -54,26 +55,30 @@ pub fn is_tag_of(tag: Etag, record: &Record, puts: PutsOf<'_>, now: WallMs) -> b
         if sets.len() * dots.len() > TAG_CHOICES_MAX {
             return false;
         }
-        let with = |set: &Vec<Dot>| {
+        let with = |set: &Vec<TaggedDot>| {
             let set = set.clone();
             dots.iter().map(move |dot| [&set[..], &[*dot]].concat()).collect::<Vec<_>>()
         };
         sets = sets.iter().flat_map(with).collect();
     }
-    sets.into_iter().any(|dots| Etag::of(dots) == tag)
+    sets.into_iter().any(|dots| Etag::of_dots(dots) == tag)
 }
 
+/// What an entity tag takes from a version.
+type TaggedDot = (Dot, Option<Provenance>);
+
 /// The versions that coordinators have made of the put behind `sibling`.
-fn dots_of(sibling: &Sibling, record: &Record, puts: PutsOf<'_>) -> Vec<Dot> {
+fn dots_of(sibling: &Sibling, record: &Record, puts: PutsOf<'_>) -> Vec<TaggedDot> {
     let is_duplicate = |other: &&Sibling| other.is_same_put(sibling);
-    let mut dots: Vec<Dot> =
-        record.siblings().filter(is_duplicate).map(|duplicate| duplicate.dot).collect();
-    let remembered = puts.versions(sibling.put_id).filter(|applied| !dots.contains(&applied.dot));
+    let duplicates = record.siblings().filter(is_duplicate);
+    let mut dots: Vec<TaggedDot> = duplicates.map(|it| (it.dot, it.provenance)).collect();
+    let is_gone = |applied: &AppliedPut| dots.iter().all(|(dot, _)| *dot != applied.dot);
+    let remembered = puts.versions(sibling.put_id).filter(is_gone);
     let remembered: Vec<AppliedPut> = remembered.collect();
     if !remembered.is_empty() {
         let content = fingerprint(&sibling.content);
         let same = remembered.iter().filter(|applied| applied.content.matches(content));
-        dots.extend(same.map(|applied| applied.dot));
+        dots.extend(same.map(|applied| (applied.dot, sibling.provenance)));
     }
     dots
 }
@@ -225,8 +230,7 @@ pub fn tag_after(seen: &Record, minted: &Minted, now: WallMs) -> Option<Etag> {
         sibling.dot == minted.dot || seen.siblings().any(|known| known.put_id == sibling.put_id)
     };
     let visible = minted.record.visible(now).into_iter();
-    let dots: Vec<Dot> = visible.filter(is_known).map(|sibling| sibling.dot).collect();
-    (!dots.is_empty()).then(|| Etag::of(dots))
+    etag_of(&Vec::from_iter(visible.filter(is_known)))
 }
 
 struct Shown {
@@ -245,7 +249,7 @@ fn view(record: &Record, now: WallMs, shown: Shown) -> (VersionsView, Vec<Bytes>
         // A single value has one tag, even if it stands for several equal siblings.
         let tag = match (&etag, distinct.len()) {
             (Some(etag), 1) => etag.clone(),
-            _ => Etag::of([sibling.dot]).to_string(),
+            _ => Etag::of([*sibling]).to_string(),
         };
         let Some((mut view, bytes)) = sibling_view(sibling, tag, record) else { continue };
         if view.kind.is_some() && !shown.values {

@@ -121,7 +121,10 @@ fn the_tag_after_a_condition_names_the_checked_versions_and_the_own_one() {
     let unseen = put(&checked, 2, None, text("unseen")).record;
     let minted = put(&unseen, 3, None, text("new"));
     let kept = checked.siblings().next().unwrap().dot;
-    assert_eq!(tag_after(&checked, &minted, NOW), Some(Etag::of([kept, minted.dot])));
+    assert_eq!(
+        tag_after(&checked, &minted, NOW),
+        Some(Etag::of_dots([(kept, None), (minted.dot, None)]))
+    );
     assert_eq!(tag_after(&unseen, &minted, NOW), version_set_etag(&minted.record, NOW));
     let context = CausalContext { clock: checked.clock().clone(), ..CausalContext::default() };
     let delete = put(&unseen, 3, Some(&context), Content::Tombstone);

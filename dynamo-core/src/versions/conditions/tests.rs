@@ -21,6 +21,7 @@ fn sibling(node: u128, content: Content) -> Sibling {
         stamp: Hlc::at(NOW),
         content,
         generation: Default::default(),
+        provenance: None,
     }
 }
 
@@ -120,7 +121,7 @@ fn remembered(sibling: &Sibling) -> AppliedPut {
 fn each_version_of_a_put_has_a_tag_that_matches() {
     let version = |node: u128, put: u128| Sibling { put_id: PutId(put), ..value(node) };
     let (one, duplicate, other) = (version(1, 7), version(2, 7), version(3, 8));
-    let tag_of = |siblings: &[&Sibling]| Etag::of(siblings.iter().map(|s| s.dot)).to_string();
+    let tag_of = |siblings: &[&Sibling]| Etag::of(siblings.iter().copied()).to_string();
     let mut memory = DedupCache::default();
     memory.insert(duplicate.put_id, KEY, remembered(&duplicate), Mono(0));
     let nobody = PutsOf::default();

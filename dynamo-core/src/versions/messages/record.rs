@@ -11,6 +11,7 @@ use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::{Dvv, Run};
 use crate::versions::clock::generation::Generation;
 use crate::versions::clock::hlc::Hlc;
+use crate::versions::record::provenance::Provenance;
 use crate::versions::record::{Content, Record, Sibling, Value};
 use crate::wire::frame::{FrameError, Parts};
 
@@ -38,6 +39,9 @@ pub struct SiblingDto {
     pub stamp: Hlc,
     #[serde(default, skip_serializing_if = "Generation::is_first")]
     pub generation: Generation,
+    /// Absent if it was written before cluster version 8.
+    #[serde(rename = "p", default, skip_serializing_if = "Option::is_none")]
+    pub provenance: Option<Provenance>,
     /// Bytes of the value in the frame's body; absent for a tombstone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub len: Option<usize>,
@@ -75,6 +79,7 @@ pub fn record_to_wire(record: &Record) -> (RecordDto, Vec<Bytes>) {
                 put: sibling.put_id,
                 stamp: sibling.stamp,
                 generation: sibling.generation,
+                provenance: sibling.provenance,
                 len: None,
                 content_type: None,
                 meta: Vec::new(),
@@ -122,8 +127,8 @@ pub fn record_from_wire(dto: RecordDto, parts: &mut Parts) -> Result<Record, Fra
                 Content::Value(value)
             }
         };
-        let SiblingDto { put: put_id, stamp, generation, .. } = sibling;
-        siblings.push(Sibling { dot, put_id, stamp, generation, content });
+        let SiblingDto { put: put_id, stamp, generation, provenance, .. } = sibling;
+        siblings.push(Sibling { dot, put_id, stamp, generation, provenance, content });
     }
     let count = siblings.len();
     let record = Record::new(clock, siblings);

@@ -3,10 +3,12 @@
 //! ```text
 //! version u8 │ CRC32C u32 big-endian │ payload
 //! payload: node table │ clock with times │ sibling count │ siblings
-//! sibling: actor │ counter │ put id u128 │ stamp │ generation? │ kind u8 (0 tombstone, 1 value) │ value?
+//! sibling: actor │ counter │ put id u128 │ stamp │ generation? │ kind u8 │ generation? │ key tag u64? │ value?
 //! value:   content type │ metadata count │ (name, text)* │ expires_at + 1, or 0 │ bytes
 //! ```
-//! Version 2 has the generations. It is used only if one of them is not the first.
+//! A record has the lowest version that can hold it. In version 1, the kind is 0 for a tombstone and 1
+//! for a value. Version 2 has a generation before each kind. Version 3 has provenances: its kind is a set
+//! of flags, which say what follows. A key tag is left out if the storage key contains it.
 //!
 //! The checksum covers the key under which the record is stored as well as the payload: a record
 //! that turns up under another key is corrupt too. The storage engine does not verify its pages on
@@ -25,11 +27,20 @@ use crate::versions::clock::codec::{NodeTable, actors, read_clock, write_clock};
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::generation::Generation;
 use crate::versions::clock::hlc::Hlc;
+use crate::versions::record::provenance::{KeyTag, Provenance};
 use crate::versions::record::{Content, Record, Sibling, Value};
 
-/// The versions of the form: without generations, and with them.
+/// The versions of the form: the first, the one with generations, and that of cluster version 8.
 pub const RECORD_FORMAT: u8 = 1;
 const WITH_GENERATIONS: u8 = 2;
+const WITH_FLAGS: u8 = 3;
+
+/// The flags in the kind of a sibling.
+const IS_VALUE: u8 = 1;
+const HAS_GENERATION: u8 = 1 << 1;
+const HAS_PROVENANCE: u8 = 1 << 2;
+const HAS_KEY_TAG: u8 = 1 << 3;
+const ALL_FLAGS: u8 = IS_VALUE | HAS_GENERATION | HAS_PROVENANCE | HAS_KEY_TAG;
 
 /// Room for an entry of a clock, or for a sibling without its value, before the buffer has to grow.
 const ITEM_BYTES_USUAL: usize = 48;
@@ -38,7 +49,7 @@ const ITEM_BYTES_USUAL: usize = 48;
 pub fn encode_record(key: &[u8], record: &Record) -> Bytes {
     let items = record.clock().len() + record.sibling_count();
     let mut out = Writer::with_capacity(ITEM_BYTES_USUAL * items + record.payload_bytes());
-    let format = if record.generation().is_first() { RECORD_FORMAT } else { WITH_GENERATIONS };
+    let format = format_of(record);
     out.u8(format);
     out.raw(&[0; size_of::<u32>()]);
     let start = out.as_slice().len();
@@ -48,7 +59,7 @@ pub fn encode_record(key: &[u8], record: &Record) -> Bytes {
     write_clock(record.clock(), &table, true, &mut out);
     out.len(record.sibling_count());
     for sibling in record.siblings() {
-        write_sibling(sibling, format, &table, &mut out);
+        write_sibling(sibling, format, key, &table, &mut out);
     }
     let (_, payload) = out.as_slice().split_at(start);
     out.fill_in(size_of_val(&RECORD_FORMAT), &checksum(format, key, payload).to_be_bytes());
@@ -61,7 +72,7 @@ pub fn encode_record(key: &[u8], record: &Record) -> Bytes {
 pub fn decode_record(key: &[u8], stored: Bytes) -> Result<Record, DecodeError> {
     let mut head = Reader::new(stored);
     let format = head.u8()?;
-    if !matches!(format, RECORD_FORMAT | WITH_GENERATIONS) {
+    if !matches!(format, RECORD_FORMAT | WITH_GENERATIONS | WITH_FLAGS) {
         return Err(DecodeError::Version(format));
     }
     let crc = head.u32()?;
@@ -76,7 +87,7 @@ pub fn decode_record(key: &[u8], stored: Bytes) -> Result<Record, DecodeError> {
     // There is nearly always one.
     let mut siblings = Vec::with_capacity(1);
     for _ in 0..count {
-        let sibling = read_sibling(format, &table, &mut input)?;
+        let sibling = read_sibling(format, key, &table, &mut input)?;
         if !clock.covers(&sibling.dot) {
             return Err(DecodeError::Invalid("sibling outside its clock"));
         }
@@ -87,12 +98,22 @@ pub fn decode_record(key: &[u8], stored: Bytes) -> Result<Record, DecodeError> {
     if record.sibling_count() == count { Ok(record) } else { Err(DecodeError::Invalid("dot")) }
 }
 
-/// A damaged version must not pass as the other one.
+fn format_of(record: &Record) -> u8 {
+    if record.has_provenance() {
+        WITH_FLAGS
+    } else if record.generation().is_first() {
+        RECORD_FORMAT
+    } else {
+        WITH_GENERATIONS
+    }
+}
+
+/// A damaged version must not pass as another one.
 fn checksum(format: u8, key: &[u8], payload: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(key), payload) ^ u32::from(format - RECORD_FORMAT)
 }
 
-fn write_sibling(sibling: &Sibling, format: u8, table: &NodeTable, out: &mut Writer) {
+fn write_sibling(sibling: &Sibling, format: u8, key: &[u8], table: &NodeTable, out: &mut Writer) {
     table.write_actor(sibling.dot.actor, out);
     out.varint(sibling.dot.counter);
     out.u128(sibling.put_id.0);
@@ -100,34 +121,80 @@ fn write_sibling(sibling: &Sibling, format: u8, table: &NodeTable, out: &mut Wri
     if format == WITH_GENERATIONS {
         out.varint(sibling.generation.0.0);
     }
-    match &sibling.content {
-        Content::Tombstone => out.u8(0),
-        Content::Value(value) => {
-            out.u8(1);
-            out.bytes(value.content_type.as_deref().unwrap_or_default().as_bytes());
-            out.len(value.meta.len());
-            for (name, text) in &value.meta {
-                out.bytes(name.as_bytes());
-                out.bytes(text.as_bytes());
-            }
-            out.varint(value.expires_at.map_or(0, |at| at.0.saturating_add(1)));
-            out.bytes(&value.bytes);
-        }
+    let has_generation = format == WITH_FLAGS && !sibling.generation.is_first();
+    let tag = sibling.provenance.map(|provenance| provenance.key);
+    let written_tag = tag.filter(|_| tag != KeyTag::in_storage_key(key));
+    let flags = [
+        (IS_VALUE, sibling.content != Content::Tombstone),
+        (HAS_GENERATION, has_generation),
+        (HAS_PROVENANCE, sibling.provenance.is_some()),
+        (HAS_KEY_TAG, written_tag.is_some()),
+    ];
+    out.u8(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum());
+    if has_generation {
+        out.varint(sibling.generation.0.0);
+    }
+    if let Some(tag) = written_tag {
+        out.u64(tag.0);
+    }
+    if let Content::Value(value) = &sibling.content {
+        write_value(value, out);
     }
 }
 
-fn read_sibling(format: u8, table: &NodeTable, input: &mut Reader) -> Result<Sibling, DecodeError> {
+fn write_value(value: &Value, out: &mut Writer) {
+    out.bytes(value.content_type.as_deref().unwrap_or_default().as_bytes());
+    out.len(value.meta.len());
+    for (name, text) in &value.meta {
+        out.bytes(name.as_bytes());
+        out.bytes(text.as_bytes());
+    }
+    out.varint(value.expires_at.map_or(0, |at| at.0.saturating_add(1)));
+    out.bytes(&value.bytes);
+}
+
+fn read_sibling(
+    format: u8,
+    key: &[u8],
+    table: &NodeTable,
+    input: &mut Reader,
+) -> Result<Sibling, DecodeError> {
     let actor = table.read_actor(input)?;
     let counter = input.varint()?;
     let put_id = PutId(input.u128()?);
     let stamp = Hlc(input.varint()?);
-    let generation = Generation(Hlc(if format == WITH_GENERATIONS { input.varint()? } else { 0 }));
-    let content = match input.u8()? {
-        0 => Content::Tombstone,
-        1 => Content::Value(read_value(input)?),
-        _ => return Err(DecodeError::Invalid("sibling kind")),
+    let mut generation = Generation::default();
+    if format == WITH_GENERATIONS {
+        generation = Generation(Hlc(input.varint()?));
+    }
+    let flags = input.u8()?;
+    let allowed = if format == WITH_FLAGS { ALL_FLAGS } else { IS_VALUE };
+    if flags & !allowed != 0 {
+        return Err(DecodeError::Invalid("sibling kind"));
+    }
+    if flags & HAS_GENERATION != 0 {
+        generation = Generation(Hlc(input.varint()?));
+    }
+    let provenance = read_provenance(flags, key, input)?;
+    let content =
+        if flags & IS_VALUE == 0 { Content::Tombstone } else { Content::Value(read_value(input)?) };
+    Ok(Sibling { dot: Dot { actor, counter }, put_id, stamp, generation, provenance, content })
+}
+
+fn read_provenance(
+    flags: u8,
+    key: &[u8],
+    input: &mut Reader,
+) -> Result<Option<Provenance>, DecodeError> {
+    if flags & HAS_PROVENANCE == 0 {
+        return Ok(None);
+    }
+    let key = if flags & HAS_KEY_TAG == 0 {
+        KeyTag::in_storage_key(key).ok_or(DecodeError::Invalid("key tag"))?
+    } else {
+        KeyTag(input.u64()?)
     };
-    Ok(Sibling { dot: Dot { actor, counter }, put_id, stamp, generation, content })
+    Ok(Some(Provenance { key }))
 }
 
 fn read_value(input: &mut Reader) -> Result<Value, DecodeError> {

@@ -11,7 +11,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 use crate::binary::Writer;
 use crate::text::{self, Hex};
 use crate::versions::clock::dot::Dot;
-use crate::versions::record::Record;
+use crate::versions::record::provenance::Provenance;
+use crate::versions::record::{Record, Sibling};
 
 /// Text that is not a digest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -82,15 +83,26 @@ impl<'de> Deserialize<'de> for RecordDigest {
 pub struct Etag(pub u64);
 
 impl Etag {
-    /// The tag of the versions that `dots` name, in any order.
-    pub fn of(dots: impl IntoIterator<Item = Dot>) -> Self {
-        let mut dots: Vec<Dot> = dots.into_iter().collect();
+    /// The tag of these versions of one key, in any order.
+    pub fn of<'a>(versions: impl IntoIterator<Item = &'a Sibling>) -> Self {
+        Self::of_dots(versions.into_iter().map(|version| (version.dot, version.provenance)))
+    }
+
+    /// The tag of the versions with these dots. Dots repeat across keys, so the tag includes the key if
+    /// a version records it. Earlier versions keep the tag that clients know.
+    pub(crate) fn of_dots(versions: impl IntoIterator<Item = (Dot, Option<Provenance>)>) -> Self {
+        let mut dots = Vec::new();
+        let mut key = 0;
+        for (dot, provenance) in versions {
+            dots.push(dot);
+            key = provenance.map_or(key, |provenance| provenance.key.0.max(key));
+        }
         dots.sort_unstable();
         let mut form = Writer::with_capacity(40 * dots.len());
         for dot in &dots {
             write_dot(dot, &mut form);
         }
-        Self(xxh3_64(form.as_slice()))
+        Self(xxh3_64(form.as_slice()) ^ key)
     }
 }
 

@@ -12,6 +12,7 @@
 //! | [`codec`] | the stored form; golden files make sure that later builds read it |
 //! | [`digest`] | canonical digests of records and version sets |
 //! | [`fingerprint`] | the identity of a write's content |
+//! | [`provenance`] | the mark of a version that was written under cluster version 8 |
 //! | [`expiry`] | the time at which a written value expires |
 //! | [`expired`] | the marker that is left of an expired value |
 //! | [`truncate`] | keeping clocks short without losing causality |
@@ -24,11 +25,13 @@ pub mod digest;
 pub mod expired;
 pub mod expiry;
 pub mod fingerprint;
+pub mod provenance;
 pub mod truncate;
 
 use bytes::Bytes;
 
 use self::fingerprint::Fingerprint;
+use self::provenance::Provenance;
 use crate::id::PutId;
 use crate::limits::{CONTENT_TYPE_BYTES_MAX, META_BYTES_MAX, META_ENTRIES_MAX};
 use crate::time::WallMs;
@@ -117,6 +120,8 @@ pub struct Sibling {
     pub stamp: Hlc,
     /// Outranks the stamp in a last-write-wins bucket.
     pub generation: Generation,
+    /// `None` if it was written before cluster version 8.
+    pub provenance: Option<Provenance>,
     /// The value, or the delete.
     pub content: Content,
 }

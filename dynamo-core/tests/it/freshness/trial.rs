@@ -252,6 +252,7 @@ fn record(after: bool) -> Record {
         stamp: stamp(counter),
         content,
         generation: Default::default(),
+        provenance: None,
     };
     Record::new(clock, [sibling])
 }

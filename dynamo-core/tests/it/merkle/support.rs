@@ -231,6 +231,7 @@ impl World {
                 stamp,
                 content,
                 generation: Default::default(),
+                provenance: None,
             }],
         )
     }

@@ -36,6 +36,7 @@ pub(crate) fn parse(text: &str) -> Record {
             Content::Value(Value { bytes: Bytes::from(letter.to_string()), ..Value::default() })
         },
         generation: Default::default(),
+        provenance: None,
     });
     Record::new(clock, siblings)
 }

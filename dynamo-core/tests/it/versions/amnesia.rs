@@ -301,6 +301,7 @@ fn mint_unchecked(local: &Record, actor: ActorId, id: u128, seen: Option<&Seen>)
         stamp: Hlc::at(NOW),
         content: text(&id.to_string()),
         generation: Default::default(),
+        provenance: None,
     };
     let delta = Record::new(past, [sibling]);
     Minted {

@@ -148,7 +148,7 @@ proptest! {
                 && x.siblings().map(|s| s.dot).eq(y.siblings().map(|s| s.dot))
         };
         prop_assert_eq!(RecordDigest::of(&a) == RecordDigest::of(&b), same(&a, &b));
-        let etag = |r: &Record| Etag::of(r.siblings().map(|s| s.dot));
+        let etag = |r: &Record| Etag::of(r.siblings());
         let dots = |r: &Record| r.siblings().map(|s| s.dot).collect::<Vec<_>>();
         prop_assert_eq!(etag(&a) == etag(&b), dots(&a) == dots(&b));
         prop_assert_eq!(etag(&a).to_string().parse(), Ok(etag(&a)));
@@ -288,8 +288,8 @@ fn every_flipped_bit_and_every_cut_of_a_record_is_refused() {
     let mut trailing = stored[5..].to_vec();
     trailing.push(0);
     assert_eq!(decode_record(key, sealed(key, &trailing)), Err(DecodeError::Trailing));
-    let newer = [&[3], &stored[1..]].concat();
-    assert_eq!(decode_record(key, Bytes::from(newer)), Err(DecodeError::Version(3)));
+    let newer = [&[4], &stored[1..]].concat();
+    assert_eq!(decode_record(key, Bytes::from(newer)), Err(DecodeError::Version(4)));
 }
 
 fn sample() -> Record {
@@ -311,6 +311,7 @@ fn sample() -> Record {
         stamp: dynamo_core::versions::clock::hlc::Hlc(77),
         content,
         generation: Default::default(),
+        provenance: None,
     };
     Record::new(clock, [sibling(299, value), sibling(300, Content::Tombstone)])
 }
@@ -400,6 +401,7 @@ fn stored_records_are_read_back_at_any_size() {
         stamp: dynamo_core::versions::clock::hlc::Hlc(0),
         content: Content::Value(value),
         generation: Default::default(),
+        provenance: None,
     };
     let record = Record::new(clock, [sibling]);
     let read = decode_record(b"k", encode_record(b"k", &record)).expect("read back");

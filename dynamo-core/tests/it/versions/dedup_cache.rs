@@ -41,6 +41,7 @@ fn deleted(put_id: PutId, dot: Dot, at: WallMs) -> Record {
         stamp: Hlc::at(at),
         content: Content::Tombstone,
         generation: Default::default(),
+        provenance: None,
     };
     Record::new(Dvv::new(), [sibling])
 }

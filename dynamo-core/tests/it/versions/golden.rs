@@ -9,13 +9,14 @@ use std::fmt::Write;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use dynamo_core::id::{ActorId, NodeId, PutId};
+use dynamo_core::id::{ActorId, KeyHash, NodeId, PutId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::{Durability, Quorum, WriteQuorum};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::context::{CausalContext, ContextKeys};
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::{Dvv, Run};
+use dynamo_core::versions::clock::generation::Generation;
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::idempotency::cache::AppliedPut;
 use dynamo_core::versions::messages::coordinate::{
@@ -23,6 +24,7 @@ use dynamo_core::versions::messages::coordinate::{
     SiblingView, VersionsView,
 };
 use dynamo_core::versions::messages::placement::Placement;
+use dynamo_core::versions::messages::record::record_to_wire;
 use dynamo_core::versions::messages::replica::{
     RecentPuts, ReplicaOp, ReplicaResult, decode_request, decode_response,
     decode_response_with_owners, encode_request, encode_response, encode_response_with_owners,
@@ -30,7 +32,9 @@ use dynamo_core::versions::messages::replica::{
 use dynamo_core::versions::record::codec::{decode_record, encode_record};
 use dynamo_core::versions::record::digest::{Etag, RecordDigest};
 use dynamo_core::versions::record::fingerprint::Fingerprint;
+use dynamo_core::versions::record::provenance::Provenance;
 use dynamo_core::versions::record::{Content, Record, Sibling, Value};
+use dynamo_core::versions::rules::MergeRules;
 use dynamo_core::wire::frame::{decode_frame, encode_frame};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -63,6 +67,7 @@ fn record() -> Record {
         stamp: Hlc::after(Hlc::at(WallMs(NOW.0 - counter)), WallMs(0)),
         content,
         generation: Default::default(),
+        provenance: None,
     };
     Record::new(
         clock,
@@ -138,11 +143,36 @@ fn disk_record_v1() {
     assert_eq!(decode_record(&key, stored("record_empty_v1.hex")), Ok(Record::default()));
 }
 
+/// Versions of both cluster versions. One has the tag of another key, as in a hint.
+fn record_of_version_8() -> Record {
+    let record = record();
+    let own = Provenance::under(MergeRules::UNSETTLED, object().position());
+    let other = Provenance::under(MergeRules::UNSETTLED, KeyHash(7));
+    let marks = [(own, Generation(Hlc(9))), (other, Generation::default()), Default::default()];
+    let marked = |(sibling, (provenance, generation)): (&Sibling, _)| Sibling {
+        provenance,
+        generation,
+        ..sibling.clone()
+    };
+    Record::new(record.clock().clone(), record.siblings().zip(marks).map(marked))
+}
+
+#[test]
+fn record_v3() {
+    let key = object().storage_key();
+    let record = record_of_version_8();
+    check_bytes("record_v3.hex", &encode_record(&key, &record));
+    assert_eq!(decode_record(&key, stored("record_v3.hex")), Ok(record.clone()));
+    let (dto, _) = record_to_wire(&record);
+    let json = serde_json::to_string(&dto).expect("a message");
+    check("record_v3.txt", &format!("{json}\netag {}\n", Etag::of(record.siblings())));
+}
+
 /// Nodes of different versions compare digests, and clients keep entity tags.
 #[test]
 fn digests_v1() {
     let (digest, empty) = (RecordDigest::of(&record()), RecordDigest::of(&Record::default()));
-    let etag = Etag::of(record().siblings().map(|sibling| sibling.dot));
+    let etag = Etag::of(record().siblings());
     check("digests_v1.txt", &format!("record {digest}\nempty {empty}\netag {etag}\n"));
 }
 

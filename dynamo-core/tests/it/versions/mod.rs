@@ -6,6 +6,7 @@ mod codec_wire;
 mod context_tokens;
 mod dedup_cache;
 mod duplicates;
+mod etags;
 mod golden;
 mod growth;
 mod long_contexts;

@@ -193,6 +193,7 @@ fn the_forms_are_the_golden_ones() {
         stamp: Hlc::at(WallMs(1)),
         content,
         generation: Default::default(),
+        provenance: None,
     };
     let hint = Hint {
         record: Some(Record::new(Dvv::new(), [sibling])),

@@ -175,7 +175,7 @@ impl Rollback {
             };
             let generation =
                 if begins_generation { Generation(stamp) } else { present.generation() };
-            Sibling { dot, put_id, stamp, generation, content }
+            Sibling { dot, put_id, stamp, generation, provenance: None, content }
         });
         Record::new(clock, siblings)
     }
@@ -190,6 +190,7 @@ pub fn blind_delete(now: WallMs, random: u64) -> Record {
         put_id,
         stamp: Hlc::at(now),
         generation: none.generation(),
+        provenance: None,
         content: Content::Tombstone,
     };
     Record::new(none.clock().clone(), [delete])

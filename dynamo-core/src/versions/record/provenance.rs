@@ -1,0 +1,48 @@
+//! What a version records about its write since cluster version 8.
+//!
+//! Invariant: a version gets its provenance when it is written, or never. Every copy keeps it, so it
+//! has the same entity tag at every replica, in every region and after a restore. A merge tells the
+//! writes of version 8 by it, and needs no [`MergeRules`].
+
+use serde::{Deserialize, Serialize};
+
+use super::Record;
+use crate::id::KeyHash;
+use crate::versions::rules::MergeRules;
+
+/// Stands for a bucket and key in entity tags: the last bytes of the key's position.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct KeyTag(pub u64);
+
+impl KeyTag {
+    pub fn of(position: KeyHash) -> Self {
+        Self(position.0 as u64)
+    }
+
+    /// The tag of the object with this [storage key](crate::key::ObjectKey::storage_key).
+    pub(super) fn in_storage_key(key: &[u8]) -> Option<Self> {
+        key.first_chunk().map(|position| Self::of(KeyHash(u128::from_be_bytes(*position))))
+    }
+}
+
+/// The mark of a version that was written under [`MergeRules::Version8`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Provenance {
+    /// The key under which it was written.
+    pub key: KeyTag,
+}
+
+impl Provenance {
+    /// The provenance of a write to `key`; `None` if `rules` allow none.
+    pub fn under(rules: MergeRules, key: KeyHash) -> Option<Self> {
+        rules.allows_new_formats().then(|| Self { key: KeyTag::of(key) })
+    }
+}
+
+impl Record {
+    /// True if a version was written under version 8.
+    pub fn has_provenance(&self) -> bool {
+        self.siblings().any(|sibling| sibling.provenance.is_some())
+    }
+}
