@@ -30,7 +30,7 @@ async fn check_out(carts: &Bucket, user: &str, shown: &GetResult) -> Result<bool
     let Some(lines) = cart["lines"].as_object().filter(|lines| !lines.is_empty()) else {
         return Ok(false);
     };
-    // ETags repeat across keys, so an order's ID is a hash of the cart's key and its ETag.
+    // An order's ID is a hash of the cart's key and its ETag.
     let etag = shown.etag.as_ref().ok_or("the cart has no ETag")?;
     let id = u128::from_be_bytes(Sha256::digest(format!("{user} {etag}"))[..16].try_into()?);
     let order = lines.iter().map(|(line, quantity)| format!("{id:032x} {quantity} {line}"));

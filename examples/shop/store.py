@@ -40,7 +40,7 @@ class Cart:
 
     @property
     def order_id(self) -> str:
-        """The ID that a checkout of this version of the cart gets. It includes the owner, because ETags repeat across keys."""
+        """The ID that a checkout of this version of the cart gets. It includes the owner, because carts from before Atoll 0.10.0 can share an ETag."""
         return digest(f"{self.owner} {self.read.etag}")[:32]
 
 

@@ -165,7 +165,7 @@ def empty_cart(shop: Shop) -> None:
 
 
 def two_customers(shop: Shop) -> None:
-    """New carts on one host have the same ETag."""
+    """Equal carts on one host make different orders."""
     users = [new_customer(), new_customer()]
     for user in users:
         shop.add(user, BOOK, 2)

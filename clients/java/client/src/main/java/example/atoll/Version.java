@@ -143,7 +143,7 @@ public final class Version implements Serializable {
     return Collections.unmodifiableMap(attributes.metadata);
   }
 
-  /** Returns the ETag, without quotes. ETags repeat across keys. */
+  /** Returns the ETag, without quotes. */
   public String etag() {
     return attributes.etag;
   }
