@@ -5,11 +5,13 @@ mod feed;
 mod hosts;
 mod regions;
 mod repair;
+mod settling;
 
 pub use self::feed::*;
 pub use self::hosts::*;
 pub use self::regions::*;
 pub use self::repair::*;
+pub use self::settling::*;
 
 /// Bytes of a bucket name. Names are typed by people and appear in every log line; longer: 400.
 pub const BUCKET_BYTES_MAX: usize = 64;

@@ -15,7 +15,7 @@ use super::buckets::DEFAULTS;
 use super::credentials::{self, Slot};
 use super::registers::{BucketEntry, Registers};
 use super::view::{Delta, Membership};
-use crate::cluster_version::{ClusterVersion, OLDEST_PEER_RELEASE};
+use crate::cluster_version::{ClusterVersion, Format, OLDEST_PEER_RELEASE};
 use crate::id::{ClusterId, NodeId};
 use crate::limits::{
     LINK_ACCESS_BYTES_MAX, LINKS_KNOWN_MAX, LINKS_MAX, NODES_EVER_MAX, REGION_NAME_BYTES_MAX,
@@ -35,6 +35,10 @@ const FORGOTTEN: &str = "_forgotten.";
 
 /// The register `_removed.CLUSTER`.
 const REMOVED: &str = "_removed.";
+
+/// The fact that all regions have cluster version 8. Agents of 0.9.0 refuse it, so a cluster at version 7
+/// never has it.
+const FINALIZED: &str = "_regions.8";
 
 /// Another region.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +66,10 @@ impl Link {
         NodeId(self.cluster.0)
     }
 }
+
+/// Why a region-local bucket cannot be shared yet.
+pub(super) const AWAITS_REGIONS: &str = "region-local objects have the formats of cluster version 8, \
+    which a linked region may not read yet; run `atoll upgrade finalize` in all regions first";
 
 /// Why a link is not made or forgotten.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -93,6 +101,8 @@ pub enum LinkError {
     OtherName(String),
     #[error("a cluster has at most {LINKS_MAX} links, and remembers {LINKS_KNOWN_MAX}")]
     TooMany,
+    #[error("{AWAITS_REGIONS}")]
+    AwaitsRegions,
     #[error("no region has this name")]
     Unknown,
 }
@@ -128,6 +138,27 @@ pub(super) fn is_fact(register: &str) -> bool {
         || forgotten(register).or(second_crdt(register)).or(removed(register)).is_some()
         || Slot::parse(register).is_some()
         || register == DEFAULTS
+        || register == FINALIZED
+}
+
+pub(super) fn are_finalized(registers: &Registers) -> bool {
+    registers.buckets.contains_key(FINALIZED)
+}
+
+/// Notes that the regions `seen` [have version 8](crate::regions::version7). `None` if that is known, or
+/// if this cluster has another link by now.
+pub fn finalize(view: &Membership, seen: &BTreeSet<ClusterId>, wall: WallMs) -> Option<Delta> {
+    let known = links(view.registers());
+    let has_seen_all = known.iter().all(|link| link.forgotten || seen.contains(&link.cluster));
+    let is_due = has_seen_all && awaits_regions(view);
+    facts(view, is_due.then(|| FINALIZED.to_owned()), wall)
+}
+
+/// True if region-local buckets have the records of version 8, and shared ones must not.
+pub(super) fn awaits_regions(view: &Membership) -> bool {
+    view.cluster_version().allows(Format::SettledMerges)
+        && !are_finalized(view.registers())
+        && links(view.registers()).iter().any(|link| !link.forgotten)
 }
 
 pub(super) fn is_forgotten(registers: &Registers, cluster: ClusterId) -> bool {
@@ -195,7 +226,11 @@ pub fn link(
         return Err(LinkError::TooMany);
     }
     view.cluster().ok_or(LinkError::NotFounded)?;
-    Ok(facts(view, [format, format!("{LINKED}{cluster}.{name}")], wall))
+    // A cluster without links writes version 8 already, and must not go back.
+    let is_finalized =
+        view.cluster_version().allows(Format::SettledMerges) && active().count() == 0;
+    let names = [format, format!("{LINKED}{cluster}.{name}")].into_iter();
+    Ok(facts(view, names.chain(is_finalized.then(|| FINALIZED.to_owned())), wall))
 }
 
 /// Forgets the region `name`, and erases its credentials. `None` if it is forgotten already.

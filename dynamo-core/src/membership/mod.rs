@@ -20,6 +20,7 @@
 //! | [`gossip`] | exchange of knowledge between two agents |
 //! | [`host_status`] | whether a host has the cluster's time and settings |
 //! | [`cluster_view`] | members and ring, as every process works from them |
+//! | [`settled_times`] | the settled times in such a view |
 //! | [`messages`] | between agents, and between an agent and its callers |
 //! | `host_addresses` | the IP addresses at which other hosts respond |
 //!
@@ -56,6 +57,7 @@ pub mod plan;
 mod reconcile;
 pub mod registers;
 pub mod reservation;
+pub mod settled_times;
 pub mod shared_buckets;
 pub mod stage;
 pub mod state;

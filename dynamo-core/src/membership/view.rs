@@ -438,6 +438,7 @@ impl Membership {
             local_by_default: !self.registers.default_regions().is_all(),
             links_revision: credentials::revision(&self.registers),
             links: super::links::links(&self.registers),
+            regions_finalized: super::links::are_finalized(&self.registers),
         })
     }
 

@@ -86,6 +86,7 @@ pub fn hello(view: &ClusterView, from: ClusterId) -> HandshakeResponse {
         buckets: view.buckets().map(rules).collect(),
         is_linked: view.links().any(|link| link.cluster == from),
         cluster_version: view.cluster_version(),
+        regions_finalized: super::version7::is_finalized_beside(view, from),
         links: view.links().chain(view.forgotten_links()).cloned().collect(),
         force_removed: super::removed::of_cluster(view),
     }

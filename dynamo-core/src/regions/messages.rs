@@ -139,6 +139,9 @@ pub struct HandshakeResponse {
     /// Decides which formats the region reads.
     #[serde(default, skip_serializing_if = "ClusterVersion::is_first")]
     pub cluster_version: ClusterVersion,
+    /// True if it and its other links [have version 8](super::version7).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub regions_finalized: bool,
     /// Its links, including forgotten ones: at most [`LINKS_KNOWN_MAX`](crate::limits::LINKS_KNOWN_MAX).
     #[serde(default)]
     pub links: Vec<Link>,

@@ -22,6 +22,7 @@
 //! | [`linking`] | making a link, and keeping it configured |
 //! | [`mismatch`] | buckets whose properties differ |
 //! | [`mismatched_links`] | third regions that only one end of a link is linked with |
+//! | [`version7`] | links with regions whose upgrade is not finalized |
 //!
 //! Not here: which regions are linked ([`crate::membership::links`]).
 
@@ -38,3 +39,4 @@ pub mod removed;
 pub mod restore;
 pub mod sending;
 pub mod sync;
+pub mod version7;

@@ -7,6 +7,7 @@
 //! | [`merkle`] | finding and repairing differences between replicas |
 //! | [`transfer`] | moves of partitions between nodes |
 //! | [`reap`] | when the tombstone of a deleted object may be removed |
+//! | [`settling`] | the time before which every replica has every write |
 //! | [`survey`] | every record once: backup, restore, verification |
 //! | [`messages`] | between workers and storage nodes |
 
@@ -15,5 +16,6 @@ pub mod handoff;
 pub mod merkle;
 pub mod messages;
 pub mod reap;
+pub mod settling;
 pub mod survey;
 pub mod transfer;

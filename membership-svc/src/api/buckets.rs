@@ -264,7 +264,7 @@ fn refused(error: &BucketError) -> Problem {
         | BucketError::Props(..)
         | BucketError::QuorumBeforeMove { .. }
         | BucketError::Members { .. } => ErrorCode::Unprocessable,
-        BucketError::TooMany => ErrorCode::Conflict,
+        BucketError::TooMany | BucketError::AwaitsRegions => ErrorCode::Conflict,
     };
     Problem::new(code, error.to_string())
 }

@@ -158,6 +158,7 @@ pub(super) fn refused(error: &LinkError) -> Problem {
         LinkError::Forgotten(_)
         | LinkError::NameTaken { .. }
         | LinkError::OtherName(_)
+        | LinkError::AwaitsRegions
         | LinkError::TooMany => ErrorCode::Conflict,
     };
     Problem::new(code, error.to_string())

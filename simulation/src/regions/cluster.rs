@@ -19,6 +19,7 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::record::Record;
 
 use super::node::{Disk, Node, mono};
+use super::settling::LoggedWrite;
 
 /// The touch interval of the last-write-wins bucket.
 pub(crate) const TOUCH_INTERVAL_S: u32 = 2 * 3_600;
@@ -40,6 +41,8 @@ const INDEX_SHIFT: u32 = 32;
 pub(crate) struct Region {
     pub(crate) view: Arc<ClusterView>,
     pub(crate) nodes: Vec<Node>,
+    /// The writes that it has coordinated, if the run checks the settled time.
+    pub(super) log: Option<Vec<LoggedWrite>>,
 }
 
 fn cluster_id(region: usize) -> ClusterId {
@@ -93,6 +96,7 @@ impl Region {
         let lww = BucketProps { reconciliation: Reconciliation::Lww, ..BucketProps::default() };
         let mut snapshot = RingSnapshot {
             cluster_version: ClusterVersion::LATEST,
+            regions_finalized: true,
             nodes: nodes.iter().map(Node::id).map(info).collect(),
             owners: partitions.iter().map(|p| Some(p.0 % hosts as u32)).collect(),
             buckets: [LWW_BUCKET, LOGIN_BUCKET].map(|name| (name.to_owned(), lww)).into(),
@@ -112,7 +116,16 @@ impl Region {
                 holds.insert(partition);
             }
         }
-        Self { view: viewed(snapshot), nodes }
+        Self { view: viewed(snapshot), nodes, log: None }
+    }
+
+    /// Gives the cluster version 8, or version 7.
+    pub(super) fn set_finalized(&mut self, is_finalized: bool) {
+        let mut snapshot = self.view.to_snapshot();
+        snapshot.cluster_version =
+            if is_finalized { ClusterVersion::V0_10 } else { ClusterVersion::V0_9 };
+        snapshot.regions_finalized = is_finalized;
+        self.view = viewed(snapshot);
     }
 
     /// The index of a node of this region.
@@ -160,7 +173,7 @@ impl Region {
         let info = place.expect("every place has a node");
         (info.id, info.epoch) = (node.id(), node.actor.id().epoch);
         info.store_id = store.or(info.store_id);
-        self.view = viewed(snapshot);
+        self.view = Arc::new(viewed(snapshot).with_settled(self.view.settled()));
     }
 }
 
@@ -195,24 +208,24 @@ impl Region {
         for node in 0..self.nodes.len() {
             self.deliver_hints(node, now);
         }
+        let mut refused = BTreeSet::new();
         let all = self.nodes.iter().flat_map(|node| node.disk.records.keys().cloned());
         for object in all.collect::<BTreeSet<ObjectKey>>() {
             let (owners, rule) = (self.owners(&object), self.rule(&object));
             for (from, to) in owners.iter().flat_map(|from| owners.iter().map(|to| (*from, *to))) {
                 let digest = |at: usize| self.nodes[at].disk.records.get(&object).map(|s| s.digest);
                 let may_send = self.nodes[from].status != DataStatus::Unverified;
-                if may_send
-                    && self.reaches(from, to)
-                    && digest(from).is_some()
-                    && digest(from) != digest(to)
-                {
+                if self.reaches(from, to) && digest(from).is_some() && digest(from) != digest(to) {
                     let record = self.nodes[from].record(&object);
-                    if self.accepts(to, (&object, &record)) {
+                    if may_send && self.accepts(to, (&object, &record)) {
                         self.nodes[to].merge((&object, &record), rule, now);
+                    } else {
+                        refused.insert((from, to));
                     }
                 }
             }
         }
+        self.note_repair(&refused);
     }
 
     fn deliver_hints(&mut self, at: usize, now: WallMs) {

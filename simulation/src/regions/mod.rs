@@ -7,6 +7,7 @@
 //!
 //! After the last fault the run must end like this: all replicas in all regions are equal, counters
 //! are exact, no write is lost, nothing deleted is back, the dead are gone, and nothing moves.
+//! At cluster version 8, the settled time must keep its invariant throughout, and pass the last write.
 //! Then one of three regions is lost, and the survivors must share the writes that reached either.
 
 mod clients;
@@ -14,6 +15,7 @@ pub(crate) mod cluster;
 pub(crate) mod node;
 mod recovery;
 mod requests;
+pub(crate) mod settling;
 mod workers;
 pub(crate) mod world;
 
@@ -43,6 +45,9 @@ const BUSY_EVENTS: usize = 4_000;
 const QUIET_EVENTS: usize = 2_000;
 const CHECKS_MAX: usize = 10;
 
+/// Events in which only sweeps carry writes to other regions. They take about ten intervals.
+const SWEPT_EVENTS: usize = 2_000;
+
 /// A bug that the checks must notice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RegionMutant {
@@ -54,6 +59,10 @@ pub enum RegionMutant {
     LostDiskUnnoticed,
     /// No comparison follows the loss of a third region.
     LostRegionUnnoticed,
+    /// A time is settled as soon as one sweep has reached it.
+    SettlesAfterOneSweep,
+    /// A sweep assumes that the outboxes have delivered everything.
+    SettlesWithoutComparingRegions,
 }
 
 /// Behaviours that every batch of runs must reach.
@@ -65,7 +74,9 @@ pub const MUST_COVER: &[&str] = &[
     "removal put off",
     "retry made a duplicate in another region",
     "retry replayed",
+    "settled time advanced amid writes",
     "three regions",
+    "version 7",
     "write came after its row was read",
 ];
 
@@ -77,12 +88,22 @@ pub fn run(seed: u64, mutant: Option<RegionMutant>) -> Result<BTreeSet<&'static 
     let mut world = World::new(seed, (count, NODES), GRACE);
     (world.mutant, world.compares) = (mutant, loses_disks);
     world.covered.extend((count == 3).then_some("three regions"));
-    let mut run = Run { world, loses_disks, ledger: Ledger::default() };
+    // Sweeps compare the regions often. Only version 7 shows that writes arrive without them.
+    let is_finalized = seed % 5 > 1;
+    world.set_finalized(is_finalized);
+    world.covered.extend((!is_finalized).then_some("version 7"));
+    world.regions.iter_mut().for_each(|region| region.log = Some(Vec::new()));
+    let mut run = Run { world, loses_disks, ledger: Ledger::default(), settled: WallMs(0) };
     for _ in 0..BUSY_EVENTS {
         run.step(true);
+        run.check_settled()?;
     }
     run.end_with_long_cut();
+    run.check_settled()?;
     run.settle()?;
+    if is_finalized {
+        run.write_without_outboxes()?;
+    }
     if count == 3 {
         run.lose_region()?;
     }
@@ -93,6 +114,8 @@ struct Run {
     world: World,
     loses_disks: bool,
     ledger: Ledger,
+    /// The latest settled time that has been checked.
+    settled: WallMs,
 }
 
 impl Run {
@@ -107,6 +130,45 @@ impl Run {
             81..=100 => world.regions[region].repair(world.now),
             _ => world.work_anywhere(),
         }
+    }
+
+    /// Checks the invariant of the settled time, if that has advanced in some region.
+    fn check_settled(&mut self) -> Result<(), String> {
+        let latest = self.world.settled_times().max().unwrap_or_default();
+        if latest <= self.settled {
+            return Ok(());
+        }
+        self.settled = latest;
+        self.world.check_settled(latest)
+    }
+
+    /// Clients go on while no outbox is sent, so the regions are never equal. The settled time must
+    /// advance all the same, and pass the last write afterwards.
+    fn write_without_outboxes(&mut self) -> Result<(), String> {
+        let began = self.world.now;
+        self.world.sends = false;
+        for _ in 0..SWEPT_EVENTS {
+            if self.world.below(12) == 0 {
+                let (region, _) = self.world.any_host();
+                self.ledger.client_writes(&mut self.world, region, true);
+            }
+            self.step(false);
+            self.check_settled()?;
+        }
+        let has_advanced = self.check_settled_past(began).is_ok();
+        self.world.covered.extend(has_advanced.then_some("settled time advanced amid writes"));
+        self.world.sends = true;
+        let ended = self.world.now;
+        self.until(|run| run.check_settled_past(ended))?;
+        self.check_settled()?;
+        self.check_values()
+    }
+
+    fn check_settled_past(&self, time: WallMs) -> Result<(), String> {
+        if self.world.settled_times().any(|settled| settled <= time) {
+            return Err("the settled time stands still after the last fault".to_owned());
+        }
+        Ok(())
     }
 
     fn cut(&mut self, one: usize) {

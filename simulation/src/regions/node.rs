@@ -32,6 +32,7 @@ use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
 
+use super::settling::Settling;
 use crate::cluster::store::Hint;
 use crate::feed_table::{FeedTable, INTACT};
 
@@ -83,6 +84,7 @@ pub(crate) struct Node {
     pub(super) status: DataStatus,
     /// During a network partition, nodes reach only the nodes on their side.
     pub(crate) side: bool,
+    pub(super) settling: Settling,
 }
 
 /// The process.
@@ -92,7 +94,8 @@ impl Node {
         let actor = Actor::started(id, 0, now);
         let disk = Disk { in_use: now, ..Disk::default() };
         let (cache, status) = (DedupCache::default(), DataStatus::Verified);
-        Self { actor, disk, cache, is_up: true, check: None, status, side: false }
+        let settling = Settling::new(now);
+        Self { actor, disk, cache, is_up: true, check: None, status, side: false, settling }
     }
 
     pub(crate) fn id(&self) -> NodeId {
@@ -165,6 +168,7 @@ impl Node {
         self.actor = Actor::started(self.id(), self.disk.epoch, now);
         self.cache = DedupCache::default();
         self.cache.expire(mono(now));
+        self.settling = Settling::new(now);
         self.is_up = true;
     }
 

@@ -30,6 +30,7 @@ use dynamo_core::versions::record::Record;
 
 use super::cluster::Region;
 use super::node::mono;
+use super::settling::LoggedWrite;
 
 const HEDGE_DELAY: Duration = Duration::from_millis(HEDGE_DELAY_MS_MIN);
 
@@ -292,7 +293,15 @@ impl Request<'_> {
 
     fn write_local(&mut self, command: &PutCommand) -> Result<Minted, LocalFailure> {
         let (view, node) = (&self.region.view, &mut self.region.nodes[self.at]);
-        node.coordinate(view, (self.object, command), self.now).map_err(LocalFailure::Refused)
+        let minted = node.coordinate(view, (self.object, command), self.now);
+        let minted = minted.map_err(LocalFailure::Refused)?;
+        if let Some(log) = self.region.log.as_mut().filter(|_| !minted.replayed) {
+            let known =
+                self.sets.owners.contains(&node.id()).then(|| minted.record.clock().clone());
+            let at = node.wall(self.now);
+            log.push(LoggedWrite { object: self.object.clone(), dot: minted.dot, at, known });
+        }
+        Ok(minted)
     }
 
     fn send(

@@ -109,12 +109,14 @@ impl Worker {
 impl World {
     /// Lets a random task take one step.
     pub(crate) fn work_anywhere(&mut self) {
+        self.sweep();
         let index = self.below(self.workers.len());
         self.work(index);
     }
 
     /// Runs every task until it has nothing to do, or cannot go on.
     pub(crate) fn finish_work(&mut self) {
+        self.sweep();
         for index in 0..self.workers.len() {
             // What is under way, and then one more page or comparison.
             for _ in 0..2 {
@@ -195,7 +197,7 @@ impl World {
                 let records = rows.iter().map(|(object, _)| self.node(at).record(object)).collect();
                 Page::Records(rows, records)
             }
-            Page::Records(..) if self.is_cut(at.0, to) => Page::None,
+            Page::Records(..) if !self.sends || self.is_cut(at.0, to) => Page::None,
             Page::Records(rows, records) => {
                 let objects = rows.iter().map(|(object, _)| object);
                 if self
@@ -384,7 +386,7 @@ impl World {
         if let Some(peer) = self.peer_as(at, node) {
             return self.node((at.0, peer)).check(&self.regions[at.0].view, objects, self.now);
         }
-        let Region { view, nodes } = &self.regions[self.region_as(at, node)?];
+        let Region { view, nodes, .. } = &self.regions[self.region_as(at, node)?];
         let answers =
             nodes.iter().map(|node| Some((node.id(), node.check(view, objects, self.now)?)));
         far::presence(view, objects, &answers.collect::<Option<_>>()?)
@@ -398,12 +400,12 @@ impl World {
     ) -> Option<Vec<ReapResult>> {
         let results = match self.peer_as(at, node) {
             Some(peer) => {
-                let Region { view, nodes } = &mut self.regions[at.0];
+                let Region { view, nodes, .. } = &mut self.regions[at.0];
                 nodes[peer].reap(view, items, self.now)
             }
             None => {
                 let other = self.region_as(at, node)?;
-                let Region { view, nodes } = &mut self.regions[other];
+                let Region { view, nodes, .. } = &mut self.regions[other];
                 far::reaped(
                     items.len(),
                     &nodes.iter_mut().map(|n| n.reap(view, items, self.now)).collect::<Vec<_>>(),

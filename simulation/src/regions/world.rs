@@ -27,13 +27,17 @@ pub(crate) struct World {
     pub(super) outages: BTreeMap<(usize, usize), Outages>,
     /// True if workers compare their nodes with the other regions.
     pub(super) compares: bool,
+    /// True if workers send their outboxes.
+    pub(super) sends: bool,
+    /// The time of the last tick of the sweeps.
+    pub(super) swept: WallMs,
     /// Records that have been sent from one region to another.
     pub(super) moved: u64,
     pub(crate) covered: BTreeSet<&'static str>,
 }
 
 impl World {
-    /// `count` regions of `hosts` nodes.
+    /// `count` regions of `hosts` nodes, at cluster version 8.
     pub(crate) fn new(seed: u64, (count, hosts): (usize, usize), grace: Duration) -> Self {
         Self {
             random: SplitMix::new(seed),
@@ -45,9 +49,16 @@ impl World {
             cuts: BTreeMap::new(),
             outages: BTreeMap::new(),
             compares: true,
+            sends: true,
+            swept: START,
             moved: 0,
             covered: BTreeSet::new(),
         }
+    }
+
+    /// Gives all regions cluster version 8, or version 7, which has no settled time.
+    pub(crate) fn set_finalized(&mut self, is_finalized: bool) {
+        self.regions.iter_mut().for_each(|region| region.set_finalized(is_finalized));
     }
 
     pub(crate) fn below(&mut self, bound: usize) -> usize {

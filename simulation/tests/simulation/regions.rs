@@ -33,9 +33,16 @@ fn a_retry_in_another_region_may_win_within_the_clock_skew() {
 fn bugs_of_regions_are_noticed() {
     use RegionMutant::{
         LostDiskUnnoticed, LostRegionUnnoticed, ReapWithoutAsking, RowRemovedAfterWrite,
+        SettlesAfterOneSweep, SettlesWithoutComparingRegions,
     };
-    for mutant in [ReapWithoutAsking, RowRemovedAfterWrite, LostDiskUnnoticed, LostRegionUnnoticed]
-    {
+    for mutant in [
+        ReapWithoutAsking,
+        RowRemovedAfterWrite,
+        LostDiskUnnoticed,
+        LostRegionUnnoticed,
+        SettlesAfterOneSweep,
+        SettlesWithoutComparingRegions,
+    ] {
         let noticed =
             (0..SEEDS / ONE_OF).find_map(|seed| Some((seed, run(seed, Some(mutant)).err()?)));
         let (seed, broken) = noticed.unwrap_or_else(|| panic!("{mutant:?} was not noticed"));

@@ -6,7 +6,7 @@ pub mod quorums;
 
 use serde::{Deserialize, Serialize};
 
-use super::links::{LinkError, is_fact};
+use super::links::{AWAITS_REGIONS, LinkError, awaits_regions, is_fact};
 use super::registers::{BucketEntry, Feed};
 use super::shared_buckets::{next_version, same_version};
 use super::view::{Delta, Membership};
@@ -143,6 +143,8 @@ pub enum BucketError {
     FeedRange,
     #[error("feeds work with at most {FEED_HOSTS_MAX} hosts")]
     FeedHosts,
+    #[error("{AWAITS_REGIONS}")]
+    AwaitsRegions,
 }
 
 /// Sets the properties of a bucket, or with `None` returns it to the defaults. Returns `None` if
@@ -242,6 +244,9 @@ fn replace(
         }
         _ => known.feed,
     };
+    if is_shared_too_early(view, known.regions, entry.regions) {
+        return Err(BucketError::AwaitsRegions);
+    }
     if entry != known {
         check_room(view, bucket)?;
         return Ok(Some(write(view, bucket.as_str(), BucketEntry { feed, ..entry })));
@@ -322,6 +327,9 @@ pub fn set_regions(
     if is_set && view.registers().regions(bucket.as_str()) == regions {
         return Ok(None);
     }
+    if is_shared_too_early(view, view.registers().regions(bucket.as_str()), regions) {
+        return Err(BucketError::AwaitsRegions);
+    }
     check_room(view, bucket)?;
     let entry = BucketEntry { props, regions, ..current(view, bucket.as_str(), wall) };
     Ok(Some(write(view, bucket.as_str(), entry)))
@@ -334,9 +342,17 @@ pub fn set_default_regions(
     wall: WallMs,
 ) -> Result<Option<Delta>, LinkError> {
     view.fold().ok_or(LinkError::NotFounded)?;
+    if is_shared_too_early(view, view.registers().default_regions(), regions) {
+        return Err(LinkError::AwaitsRegions);
+    }
     let is_change = view.registers().default_regions() != regions;
     let entry = BucketEntry { regions, ..BucketEntry::empty(view.stamp(wall)) };
     Ok(is_change.then(|| write(view, DEFAULTS, entry)))
+}
+
+/// True if the change would send records of version 8 to a region that may have version 7.
+fn is_shared_too_early(view: &Membership, before: Regions, after: Regions) -> bool {
+    !before.is_all() && after.is_all() && awaits_regions(view)
 }
 
 fn check_room(view: &Membership, bucket: &Bucket) -> Result<(), BucketError> {

@@ -138,6 +138,9 @@ pub struct RingSnapshot {
     /// The other regions, forgotten ones included.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub links: Vec<Link>,
+    /// True once all linked regions were seen at cluster version 8.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub regions_finalized: bool,
     /// Hybrid time of the latest change of any bucket's properties.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub buckets_changed: Option<u64>,
@@ -165,6 +168,7 @@ impl RingSnapshot {
             feeds: BTreeMap::new(),
             force_removed: BTreeSet::new(),
             links: Vec::new(),
+            regions_finalized: false,
             buckets_changed: None,
         }
     }

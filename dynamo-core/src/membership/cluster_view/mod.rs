@@ -4,12 +4,14 @@
 //!
 //! Not here: which nodes are reachable. Each process judges that for itself.
 
+mod rules;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::by_bucket::ByBucket;
 use crate::class::Class;
-use crate::cluster_version::{ClusterVersion, Format, Unsupported};
+use crate::cluster_version::{ClusterVersion, Unsupported};
 use crate::id::{ClusterId, NodeId, PartitionId, StoreId};
 use crate::key::{Bucket, NameError, ObjectKey};
 use crate::limits::{BUCKETS_MAX, NODES_KNOWN_MAX};
@@ -17,12 +19,12 @@ use crate::membership::links::Link;
 use crate::membership::member::MemberError;
 use crate::membership::messages::ring::RING_FORMAT;
 use crate::membership::registers::Feed;
+use crate::membership::settled_times::SettledTimes;
 use crate::params::{BucketProps, ParamError};
 use crate::ring::{
     Holdings, PartitionSet, Partitions, Placement, ReplicaSets, Replication, Ring, RingError,
 };
 use crate::ring::{RingVersion, token::PartitionsError};
-use crate::versions::rules::MergeRules;
 
 pub use crate::membership::member::{Addresses, MemberStatus, check_address, check_name};
 pub use crate::membership::messages::ring::{NodeInfo, RingSnapshot};
@@ -86,6 +88,8 @@ pub struct ClusterView {
     feeds: BTreeMap<String, Feed>,
     /// The other regions, forgotten ones included.
     links: Vec<Link>,
+    regions_finalized: bool,
+    settled: SettledTimes,
     /// Every N in use, including the default, in ascending order.
     copies: Vec<u8>,
     /// Every class in use, ascending.
@@ -164,6 +168,8 @@ impl ClusterView {
             touch_interval_s: snapshot.touch_interval_s,
             feeds: snapshot.feeds,
             links: snapshot.links,
+            regions_finalized: snapshot.regions_finalized,
+            settled: SettledTimes::default(),
             copies: copies.into_iter().collect(),
             classes: classes.into_iter().collect(),
         })
@@ -198,6 +204,7 @@ impl ClusterView {
             touch_interval_s: self.touch_interval_s.clone(),
             feeds: self.feeds.clone(),
             links: self.links.clone(),
+            regions_finalized: self.regions_finalized,
             local_by_default: self.default_class.is_local(),
             links_revision: self.links_revision,
         }
@@ -210,16 +217,6 @@ impl ClusterView {
     /// Decides which formats may be written: see [`ClusterVersion::allows`].
     pub fn cluster_version(&self) -> ClusterVersion {
         self.cluster_version
-    }
-
-    /// The rules for writes to `bucket`.
-    pub fn merge_rules(&self, bucket: &Bucket) -> MergeRules {
-        let is_alone = self.links().next().is_none() || self.class(bucket).is_local();
-        if is_alone && self.cluster_version.allows(Format::SettledMerges) {
-            MergeRules::UNSETTLED
-        } else {
-            MergeRules::Version7
-        }
     }
 
     /// True if a delete in this bucket begins a [generation](crate::versions::apply::delete_wins).
