@@ -1,12 +1,14 @@
 //! Every bound of the system, with its reason and the effect of reaching it. A bound that is
 //! tunable has its default here and its setting in the service's configuration.
 
+mod crdt;
 mod feed;
 mod hosts;
 mod regions;
 mod repair;
 mod settling;
 
+pub use self::crdt::*;
 pub use self::feed::*;
 pub use self::hosts::*;
 pub use self::regions::*;
@@ -39,61 +41,6 @@ pub const SIBLINGS_WARN: usize = 25;
 /// Share of a size limit from which writes of an object are counted and logged. The rest leaves
 /// time to act before they are refused.
 pub const SIZE_WARN_PERCENT: usize = 80;
-
-/// Fields and members of one CRDT. Every change rewrites all of them, on the thread that all
-/// commits wait for. More: 413.
-pub const CRDT_ENTRIES_MAX: usize = 10_000;
-
-/// Levels of a register's JSON in which order and whitespace do not count when a retry is compared.
-/// Routers accept no deeper JSON. It bounds the recursion for changes that come another way.
-pub const CANONICAL_DEPTH_MAX: usize = 64;
-
-/// Bytes of a member of a set, or of the name of a field. As for a key.
-pub const CRDT_NAME_BYTES_MAX: usize = KEY_BYTES_MAX;
-
-/// Increments that one actor's share of a counter lists one by one. A removal is exact, and a write
-/// that two coordinators took counts once, while no more than these are made unaware of it.
-pub const SHARE_INCREMENTS_MAX: usize = 16;
-
-/// Seconds without an increment after which a share of a busy counter keeps only its sum. A retry
-/// that another coordinator took has been merged long before, unless the network is partitioned.
-pub const SHARE_IDLE_S: u64 = 12 * 60 * 60;
-
-/// Maps inside each other, including the object itself. A cart with lines and their options has
-/// three. Every level takes stack space in each join.
-pub const CRDT_DEPTH_MAX: usize = 4;
-
-/// Removals that wait in one CRDT for writes that it has not received. Each takes some hundred
-/// bytes, and time in every join. More: 409.
-pub const CRDT_REMOVALS_MAX: usize = 64;
-
-/// Bytes of the names in these removals. They count against the size of the CRDT. More: 409.
-pub const CRDT_REMOVALS_BYTES_MAX: usize = 32 * 1024;
-
-/// Seconds for which a CRDT keeps its expired content after a new life has begun. If the expiry was
-/// extended behind a network partition, the removals from that content still count at the heal.
-pub const CRDT_PAST_KEPT_S: u64 = 7 * 24 * 60 * 60;
-
-/// Milliseconds by which the renewal of a bucket's TTL counts as earlier than it is, so that it loses to
-/// a requested expiry that it has raced with. It covers a write and the tolerated difference of clocks.
-pub const RENEWAL_LAG_MS: u64 = 2_000;
-
-/// Expired lives that a CRDT keeps. They cover that time for a TTL of two days or more. Every write
-/// copies them, and a key with a short TTL would have thousands. More: the oldest is dropped.
-pub const CRDT_PAST_LIVES_MAX: usize = 4;
-
-/// Bytes up to which a CRDT keeps more than one expired life, for the same reason.
-pub const CRDT_PAST_BYTES_MAX: usize = 32 * 1024;
-
-/// Changes that a CRDT tracks by write id, so that a removal also cancels a duplicate applied by
-/// another coordinator. Beyond the limit, the duplicate stays. This covers increments and register
-/// assignments. It is small because each adds about 20 bytes to every read and write of a small
-/// object.
-pub const CRDT_RECEIPTS_BRIEF_MAX: usize = SHARE_INCREMENTS_MAX;
-
-/// As [`CRDT_RECEIPTS_BRIEF_MAX`], for changes that add members, came as a repetition, or were seen
-/// by a removal. They take about 1.3 kB.
-pub const CRDT_RECEIPTS_LASTING_MAX: usize = 64;
 
 /// Siblings of one key. A put that would leave more is refused with 409 `too_many_siblings` and
 /// the context that resolves them: without a cap, blind writers grow one record without bound.

@@ -85,6 +85,7 @@ pub(super) async fn run(job: &Job<'_>, from: &Bucket, view: &ClusterView) -> Don
         deletes: options.deletes(),
         keeps_new: options.keep_new,
         revival: options.revive_expired.map(Duration::from_secs),
+        rules: view.merge_rules(into),
     };
     let needs_all = options.rollback || options.only_revives();
     let hosts = if needs_all { settled_hosts(job, view, into.as_str()).await } else { None };

@@ -262,6 +262,9 @@ impl WriteOp {
             return WriteEffect::Respond(Ok(skipped));
         }
         self.command.has_read = true;
+        if self.command.action.is_edit() || self.is_delete() {
+            self.command.replicated = read.replicated.clone().map(Box::new);
+        }
         self.note_ranks(&read);
         if self.plan.reconciliation == Reconciliation::Lww && self.command.action.is_edit() {
             self.command.base = Some(Box::new(Base { record: seen.clone(), rank: self.read_rank }));

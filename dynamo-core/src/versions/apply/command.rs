@@ -6,6 +6,7 @@ use crate::time::WallMs;
 use crate::versions::apply::delete_wins::DeleteRule;
 use crate::versions::apply::proposal::Proposal;
 use crate::versions::clock::context::CausalContext;
+use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::rank::Rank;
 use crate::versions::crdt::action::{ChangeAction, hash_edit};
 use crate::versions::record::fingerprint::{Fingerprint, hash_value};
@@ -114,6 +115,8 @@ pub struct PutCommand {
     /// The highest rank that this read has found. The store may have lost it since: a coordinator
     /// that is no replica removes its record when it has delivered a hint.
     pub read_rank: Rank,
+    /// The writes that this read has found at other replicas, if the key may be a CRDT.
+    pub replicated: Option<Box<Dvv>>,
     /// What the read of a change or a touch has found, in a last-write-wins bucket.
     pub base: Option<Box<Base>>,
     /// The reconciliation of this bucket.
@@ -133,6 +136,7 @@ impl PutCommand {
             attempt: Attempt::default(),
             has_read: false,
             read_rank: Rank::default(),
+            replicated: None,
             base: None,
             reconciliation: Reconciliation::Siblings,
             deletes: DeleteRule::default(),

@@ -37,6 +37,13 @@ pub struct Minted {
 }
 
 impl Minted {
+    /// The result of a put that has the version `dot` already.
+    fn of_replay(local: &Record, dot: Dot, request: Fingerprint) -> Self {
+        // The past of the first attempt is not stored by itself; the whole record is a safe delta.
+        let delta = local.clone();
+        Self { record: local.clone(), delta, dot, replayed: true, request, entries: 0 }
+    }
+
     /// True for a delete that found nothing, and so has no version.
     pub fn found_nothing(&self) -> bool {
         self.dot == NO_VERSION
@@ -139,10 +146,11 @@ pub fn coordinate_put_in(
         && (!is_outranked || local.siblings().all(is_crdt));
     ranking::check(local, command, is_crdt_delete, now)?;
     let Some(mut content) = command.action.content().filter(|_| !is_crdt_delete) else {
-        let (delta, dot, entries) = edited(local, command, request, actor, now)?;
-        actor.mark_used();
-        let record = reconciled(local.sync(&delta), command.reconciliation);
-        return Ok(Minted { record, delta, dot, replayed: false, request, entries });
+        let minted = edited(local, command, request, (actor, puts), now)?;
+        if !minted.replayed {
+            actor.mark_used();
+        }
+        return Ok(minted);
     };
     let mut past = causal_past(local, command, now);
     // An outranked version loses, so it must supersede nothing by its clock either.
@@ -186,17 +194,21 @@ fn check_blind_put(local: &Record, command: &PutCommand, now: WallMs) -> Result<
     live.and_then(|state| state.kind()).map_or(Ok(()), |kind| Err(EditRefusal::BlindPut(kind)))
 }
 
-/// The delta, dot and entry count of a change, a touch, or the delete of a CRDT.
+/// The result of a change, a touch, or the delete of a CRDT.
 fn edited(
     local: &Record,
     command: &PutCommand,
     request: Fingerprint,
-    actor: &Actor,
+    (actor, puts): (&Actor, PutsOf<'_>),
     now: WallMs,
-) -> Result<(Record, Dot, usize), PutRefusal> {
+) -> Result<Minted, PutRefusal> {
     let shown = causal_past(local, command, now);
     let dot = next_dot(local, &shown, actor)?;
     let provenance = command.provenance();
+    let minted = |delta: Record, entries| {
+        let record = reconciled(local.sync(&delta), command.reconciliation);
+        Minted { record, delta, dot, replayed: false, request, entries }
+    };
     let touch = |record: &Record| -> Result<Option<Record>, EditRefusal> {
         let Action::Touch { expires_at } = command.action else { return Ok(None) };
         let value = edit::to_touch(record, command.reconciliation, now)?;
@@ -210,27 +222,26 @@ fn edited(
         ranking::check_base(local, command)?;
     }
     if let Some(delta) = of_base.map_or_else(|| touch(local), |delta| Ok(Some(delta)))? {
-        return Ok((delta, dot, 0));
+        return Ok(minted(delta, 0));
     }
     let mut past = Dvv::new();
     past.insert_up_to(dot.actor, dot.counter, now);
     let draft = Draft::of(local, crdt_write(command), now)?;
+    // An attempt without an effect must get no dot, or else it would be taken for a duplicate.
+    if let Some(earlier) = draft.earlier_attempt(request) {
+        return Ok(Minted::of_replay(local, earlier, request));
+    }
     draft.supersede(&mut past, &shown);
     let next = ranking::just_above(local, command);
     let derived = ranking::of_derived(local, command, now);
-    let (content, entries) = draft.finish(dot, derived.stamp, request)?;
+    let remembered = |put| puts.versions(put).map(|it| (it.dot, it.content)).collect();
+    let (content, entries) = draft.finish(dot, derived.stamp, request, &remembered)?;
     // A touch only just outranks the CRDT that it copies, so that it loses against a later put.
     let is_copy = matches!(command.action, Action::Touch { .. })
         && command.reconciliation == Reconciliation::Lww;
     let Rank { generation, stamp } = if is_copy { next } else { derived };
-    Ok((
-        Record::new(
-            past,
-            [Sibling { dot, put_id: command.put_id, stamp, generation, provenance, content }],
-        ),
-        dot,
-        entries,
-    ))
+    let version = Sibling { dot, put_id: command.put_id, stamp, generation, provenance, content };
+    Ok(minted(Record::new(past, [version]), entries))
 }
 
 /// The clock of `touched`, and the counters that `dot` skips, which name only reaped versions. It must
@@ -265,6 +276,8 @@ fn crdt_write(command: &PutCommand) -> CrdtWrite<'_> {
             rule if rule.wins => OnRestored::Remove,
             _ => OnRestored::Refuse,
         },
+        rules: command.rules,
+        replicated: command.replicated.as_deref(),
     }
 }
 
@@ -322,15 +335,7 @@ fn replayed(
     if dot != NO_VERSION && !local.clock().covers(&dot) {
         return Ok(None);
     }
-    // The past of the first attempt is not stored by itself; the whole record is a safe delta.
-    Ok(Some(Minted {
-        record: local.clone(),
-        delta: local.clone(),
-        dot,
-        replayed: true,
-        request,
-        entries: 0,
-    }))
+    Ok(Some(Minted::of_replay(local, dot, request)))
 }
 
 /// True if the version `dot` was made by the change of `command`, in whatever JSON. The memory

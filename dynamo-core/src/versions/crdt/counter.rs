@@ -1,76 +1,28 @@
-//! A counter has one share for each run of an actor ([`SeenDots`]), which only that actor adds to.
+//! A counter has one [`Share`] for each run of an actor.
 //!
-//! A share lists its latest increments with their dots, and sums the older ones. A removal cancels
-//! a prefix of a share. It is exact unless the sum contains both observed and unobserved
-//! increments. In that case the removal is rejected or, in a join, the sum is kept, so no
-//! unobserved increment is lost.
+//! A removal cancels a prefix of each share, and leaves a [floor](super::floors). If the prefix ends
+//! inside a sum, the total at that point comes from the client's context. Without it the removal is
+//! rejected or, in a join, the sum is kept, so no unobserved increment is lost.
 //!
 //! If two coordinators applied the same write, two shares have an increment with its id. It is
-//! counted once, and the greater actor retracts its copy with its next increment. If either copy is
-//! removed, any node sets the other to 0, and joins preserve that.
+//! counted once, and the greater actor voids its copy with its next increment. If either copy is
+//! removed, any node voids the other, and joins preserve that.
 //!
-//! The shares of a node's retired epochs are folded into one amount. These shares are equal on
-//! every replica, so the result is too.
+//! The shares of a node's retired epochs are folded into one amount, which no removal can split. So a
+//! host that knows of the retirement refuses to split them, and they are folded once that has settled.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::floors::{Floor, Floors, Observed};
 use super::receipts::Duplicates;
+use super::retention::{Retention, seconds};
+use super::share::{Increment, Names, Point, Share, Write};
 use super::{EditRefusal, Event, SeenDots, Side};
 use crate::id::NodeId;
-use crate::limits::{PUT_ID_MEMORY_S, SHARE_IDLE_S, SHARE_INCREMENTS_MAX};
-use crate::time::WallMs;
+use crate::limits::{PUT_ID_MEMORY_S, SHARE_INCREMENTS_MAX};
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Increment {
-    /// The counter of its dot.
-    pub(super) at: u64,
-    pub(super) amount: i64,
-    pub(super) write: Write,
-}
-
-/// The write that has made an increment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Write {
-    /// See [`Event::name`].
-    pub(super) name: u64,
-    /// Seconds on the clock of its coordinator; 0 in the first format.
-    pub(super) at_s: u64,
-    pub(super) is_retry: bool,
-    /// See [`Event::has_idempotency_key`]; false in the first format.
-    pub(super) has_idempotency_key: bool,
-}
-
-/// Increments by write id and amount, with their time if the client supplied an idempotency key.
-#[derive(Default)]
-struct Names(BTreeSet<(u64, i64, Option<u64>)>);
-
-impl Names {
-    fn add(&mut self, share: &Share) {
-        let counted = share.named().filter(|increment| increment.amount != 0);
-        self.0.extend(counted.map(|Increment { write, amount, .. }| {
-            (write.name, *amount, write.has_idempotency_key.then_some(write.at_s))
-        }));
-    }
-
-    fn of<'s>(shares: impl Iterator<Item = (&'s Dot, &'s Share)>) -> Self {
-        let mut names = Self::default();
-        shares.for_each(|(_, share)| names.add(share));
-        names
-    }
-
-    /// True if one of them is another attempt of `increment`. Only clients reuse idempotency keys,
-    /// so no other write depends on the clocks of its coordinators.
-    fn has_duplicate(&self, increment: &Increment) -> bool {
-        let Increment { amount, write: Write { name, at_s, .. }, .. } = *increment;
-        let is_near = |other: u64| {
-            !increment.write.has_idempotency_key || at_s.abs_diff(other) < PUT_ID_MEMORY_S
-        };
-        let equal = (name, amount, None)..=(name, amount, Some(u64::MAX));
-        !self.0.is_empty() && self.0.range(equal).any(|(.., other)| other.is_none_or(is_near))
-    }
-}
+use crate::versions::clock::totals::Place;
 
 /// True if two increments have the same write id. That is rare, and far cheaper to check than
 /// finding the duplicates.
@@ -79,108 +31,6 @@ fn may_have_duplicates<'s>(shares: impl Iterator<Item = &'s Share>) -> bool {
     shares.for_each(|share| names.extend(share.named().map(|own| own.write.name)));
     names.sort_unstable();
     !names.is_sorted_by(|one, next| one < next)
-}
-
-/// The older increments of a share.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Sum {
-    /// The counter of the oldest one's dot. The first format has 1 instead.
-    pub(super) first: u64,
-    /// The counter of the newest one's dot.
-    pub(super) at: u64,
-    pub(super) amount: i128,
-    /// Those of them that another share has too, or may have.
-    pub(super) doubted: Vec<Increment>,
-}
-
-/// The increments of one run. Invariant: `recent` is not empty, and ascends after `older`.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Share {
-    pub(super) older: Option<Sum>,
-    pub(super) recent: Vec<Increment>,
-}
-
-impl Share {
-    pub(super) fn first(&self) -> u64 {
-        let recent = || self.recent.first().map_or(0, |increment| increment.at);
-        self.older.as_ref().map_or_else(recent, |sum| sum.first)
-    }
-
-    fn last(&self) -> u64 {
-        self.recent.last().map_or(0, |increment| increment.at)
-    }
-
-    /// Orders the versions of a share by what they know: later increments, then removals, then
-    /// listed increments.
-    fn rank(&self) -> (u64, u64, usize) {
-        (self.last(), self.first(), self.recent.len())
-    }
-
-    /// The increments whose write ids are known.
-    fn named(&self) -> impl Iterator<Item = &Increment> {
-        self.older.iter().flat_map(|sum| &sum.doubted).chain(&self.recent)
-    }
-
-    /// The sum of its increments, without the duplicates of `counted`.
-    fn amount(&self, counted: &Names) -> i128 {
-        let sum = |all: &mut dyn Iterator<Item = &Increment>| -> i128 {
-            all.map(|increment| i128::from(increment.amount)).sum()
-        };
-        let duplicates =
-            sum(&mut self.named().filter(|increment| counted.has_duplicate(increment)));
-        let older = self.older.as_ref().map_or(0, |sum| sum.amount);
-        older.saturating_add(sum(&mut self.recent.iter()) - duplicates)
-    }
-
-    /// Removes entries from the beginning while `is_over`. False if none is left.
-    fn cut(&mut self, is_over: impl Fn(u64) -> bool) -> bool {
-        self.older.take_if(|sum| is_over(sum.at));
-        if self.older.is_none() {
-            let over = self.recent.iter().take_while(|increment| is_over(increment.at)).count();
-            self.recent.drain(..over);
-        }
-        !self.recent.is_empty()
-    }
-
-    /// Sets the increments to 0 that are so in an earlier or equal version of this share.
-    fn follow(&mut self, other: &Self) {
-        for void in other.recent.iter().filter(|increment| increment.amount == 0) {
-            self.recent.iter_mut().filter(|own| own.at == void.at).for_each(|own| own.amount = 0);
-        }
-    }
-
-    /// Sets the duplicates of `counted` to 0. Their places stay.
-    fn take_back(&mut self, counted: &Names) {
-        if let Some(sum) = &mut self.older {
-            let taken = sum.doubted.extract_if(.., |increment| counted.has_duplicate(increment));
-            let taken: i128 = taken.map(|increment| i128::from(increment.amount)).sum();
-            sum.amount = sum.amount.saturating_sub(taken);
-        }
-        for increment in self.recent.iter_mut().filter(|own| counted.has_duplicate(own)) {
-            increment.amount = 0;
-        }
-    }
-
-    /// Moves all but the `kept` newest increments into the sum. `shared` are the increments of other
-    /// shares.
-    fn sum_up(&mut self, kept: usize, shared: &Names) {
-        for oldest in self.recent.drain(..self.recent.len().saturating_sub(kept)) {
-            let sum = self.older.get_or_insert_with(|| Sum { first: oldest.at, ..Sum::default() });
-            sum.at = oldest.at;
-            sum.amount = sum.amount.saturating_add(oldest.amount.into());
-            if oldest.amount != 0 && (oldest.write.is_retry || shared.has_duplicate(&oldest)) {
-                sum.doubted.push(oldest);
-            }
-        }
-        let Some(sum) = &mut self.older else { return };
-        let alone = sum.doubted.iter().filter(|increment| !shared.has_duplicate(increment)).count();
-        let mut excess = alone.saturating_sub(SHARE_INCREMENTS_MAX);
-        sum.doubted.retain(|increment| {
-            let goes = excess > 0 && !shared.has_duplicate(increment);
-            excess -= usize::from(goes);
-            !goes
-        });
-    }
 }
 
 /// The increments of a node's retired epochs.
@@ -206,16 +56,12 @@ impl Counter {
         let mut joined = Self::default();
         for ((this, _), (that, that_saw)) in [(ours, theirs), (theirs, ours)] {
             for (run, share) in &this.shares {
+                if let Some(other) = that.shares.get(run) {
+                    joined.shares.entry(*run).or_insert_with(|| share.join(other));
+                    continue;
+                }
                 let mut share = share.clone();
-                let is_left = match that.shares.get(run) {
-                    Some(other) if other.rank() > share.rank() => false,
-                    Some(other) => {
-                        share.follow(other);
-                        share.cut(|at| at < other.first())
-                    }
-                    None => share.cut(|counter| that_saw.covers(Dot { counter, ..*run })),
-                };
-                if is_left {
+                if share.cut(|counter| that_saw.covers(Dot { counter, ..*run })) {
                     joined.shares.insert(*run, share);
                 }
             }
@@ -227,6 +73,13 @@ impl Counter {
             }
         }
         joined
+    }
+
+    /// Removes the increments under the floors of the counter at `place`.
+    pub(super) fn cut_at_floors(&mut self, place: Place, floors: &Floors) {
+        self.shares.retain(|run, share| {
+            floors.0.get(&(place, *run)).is_none_or(|floor| share.cut_at(floor.point))
+        });
     }
 
     /// True if it has an increment with this write id that is too far from `at_s` to be the same
@@ -273,54 +126,118 @@ impl Counter {
             return Err(EditRefusal::Overflow);
         }
         let Event { dot, run, at_s, name, is_retry, has_idempotency_key, .. } = event;
-        let (mut lesser, mut greater) = (Names::default(), Names::default());
+        let mut lesser = Names::default();
+        let mut greater = Names::default();
         if may_have_duplicates(self.shares.values()) {
-            lesser = Names::of(self.shares.range(..run));
-            greater = Names::of(self.shares.range(run..).filter(|(other, _)| **other != run));
+            lesser.add(self.shares.range(..run).flat_map(|(_, share)| share.counted()));
+            let later = self.shares.range(run..).filter(|(other, _)| **other != run);
+            greater.add(later.flat_map(|(_, share)| share.named()));
         }
         let share = self.shares.entry(run).or_default();
-        share.take_back(&lesser);
+        share.named_mut().for_each(|own| own.is_void |= lesser.has_duplicate(own));
         let write = Write { name, at_s, is_retry, has_idempotency_key };
-        share.recent.push(Increment { at: dot.counter, amount, write });
-        share.sum_up(SHARE_INCREMENTS_MAX, &greater);
+        let increment = Increment { at: dot.counter, amount, write, is_void: false };
+        share.push(dot.actor, increment, &greater, event.retention);
+        self.trim_doubted(event.retention);
         Ok(())
     }
 
-    /// Removes the listed increments whose duplicates are gone. Behind one that stays they become 0.
-    pub(super) fn settle(&mut self, duplicates: &Duplicates) {
-        let dots = self.shares.iter().flat_map(|(run, share)| {
-            share.recent.iter().map(|increment| Dot { counter: increment.at, ..*run })
+    /// The named increments of all shares but one.
+    fn names_beside(&self, run: Dot) -> Names {
+        let others = self.shares.iter().filter(|(other, _)| **other != run);
+        Names::of(others.flat_map(|(_, share)| share.named()))
+    }
+
+    /// Forgets the oldest doubted increments of every share, because a join lists those of both sides.
+    fn trim_doubted(&mut self, retention: Retention<'_>) {
+        let none = Names::default();
+        let long = self.shares.iter().filter(|(_, it)| !it.excess(&none, retention).is_empty());
+        let excess = |(run, share): (&Dot, &Share)| {
+            (*run, share.excess(&self.names_beside(*run), retention))
+        };
+        for (run, counters) in long.map(excess).collect::<Vec<_>>() {
+            if let Some(sum) = self.shares.get_mut(&run).and_then(|share| share.older.as_mut()) {
+                sum.doubted.retain(|own| counters.binary_search(&own.at).is_err());
+            }
+        }
+    }
+
+    /// Lists the duplicates of named increments, and voids the increments whose duplicates are gone.
+    /// Those at the beginning of a share are removed, at the time `removed_s`.
+    pub(super) fn settle(
+        &mut self,
+        duplicates: &Duplicates,
+        (place, removed_s): (Place, u64),
+        floors: &mut Floors,
+    ) {
+        let named = self.shares.iter().flat_map(|(run, share)| {
+            share.named().map(|own| (Dot { counter: own.at, ..*run }, *own))
         });
+        let named = named.filter(|(dot, _)| duplicates.of(*dot).next().is_some());
+        let removed = duplicates.retried_at(place).filter(|(dot, _)| !self.may_have(*dot));
+        let named: Vec<_> = named.chain(removed).collect();
+        for (dot, own) in named.iter().filter(|(_, own)| own.amount != 0) {
+            for duplicate in duplicates.of(*dot) {
+                let mut runs = self.shares.range_mut(Dot { counter: 0, ..duplicate }..=duplicate);
+                if let Some((_, share)) = runs.next_back() {
+                    share.note(Increment { at: duplicate.counter, is_void: false, ..*own });
+                }
+            }
+        }
+        let dots = named.iter().flat_map(|(dot, _)| duplicates.of(*dot).chain([*dot]));
         let outdone: BTreeSet<Dot> = dots
             .filter(|dot| duplicates.is_outdone(*dot, |duplicate| self.may_have(duplicate)))
             .collect();
         self.shares.retain(|run, share| {
             let is_outdone = |counter| outdone.contains(&Dot { counter, ..*run });
-            share.recent.iter_mut().filter(|own| is_outdone(own.at)).for_each(|own| own.amount = 0);
-            share.cut(is_outdone)
+            share.named_mut().for_each(|own| own.is_void |= own.amount != 0 && is_outdone(own.at));
+            let point = share.point(is_outdone).filter(|_| share.older.is_none());
+            point.is_none_or(|point| {
+                floors.raise((place, *run), Floor { point, removed_s });
+                share.cut_at(point)
+            })
         });
     }
 
-    /// Removes the increments that `has_seen` matches. Returns false if some of them stay in a sum.
-    pub(super) fn forget(&mut self, has_seen: &dyn Fn(Dot) -> bool) -> bool {
-        let mut is_exact = true;
+    /// Removes the observed increments. Returns false if some of them stay, or may stay elsewhere.
+    pub(super) fn forget(&mut self, observed: Observed<'_>, floors: &mut Floors) -> bool {
+        let mut is_exact = !self.splits_retired(observed);
         self.shares.retain(|run, share| {
-            let has_seen = |counter| has_seen(Dot { counter, ..*run });
-            let is_left = share.cut(has_seen);
-            is_exact &= share.older.as_ref().is_none_or(|sum| !has_seen(sum.first));
-            is_left
+            let end = observed_end(*run, share, observed);
+            is_exact &= end.is_ok();
+            let Ok(Some(point)) = end else { return true };
+            if !(observed.is_retired)(run.actor) {
+                floors.raise((observed.place, *run), Floor { point, removed_s: observed.at_s });
+            }
+            share.cut_at(point)
         });
-        self.folded.retain(|_, folded| {
-            let ends = [folded.first, folded.last].map(has_seen);
-            is_exact &= ends[0] == ends[1];
-            ends != [true; 2]
-        });
+        self.folded
+            .retain(|_, folded| ![folded.first, folded.last].into_iter().all(observed.has_seen));
         is_exact
     }
 
-    /// Folds the shares of retired epochs, and sums up the idle shares of a busy counter.
-    pub(super) fn compact(&mut self, seen: &SeenDots, clock: &Dvv, now: WallMs) {
-        if self.shares.keys().any(|run| seen.is_retired(run.actor)) {
+    /// True if the removal has seen only a part of what some node's retired epochs have added.
+    fn splits_retired(&self, observed: Observed<'_>) -> bool {
+        let retired = self.shares.iter().filter(|(run, _)| (observed.is_retired)(run.actor));
+        let shares = retired.flat_map(|(run, share)| {
+            [share.first(), share.last()].map(|counter| Dot { counter, ..*run })
+        });
+        let ends = shares.chain(self.folded.values().flat_map(|it| [it.first, it.last]));
+        let seen: BTreeSet<_> =
+            ends.map(|dot| (dot.actor.node, (observed.has_seen)(dot))).collect();
+        seen.iter().any(|(node, is_seen)| *is_seen && seen.contains(&(*node, false)))
+    }
+
+    /// Folds the shares of the `retired` epochs, and sums up the idle shares of a busy counter.
+    pub(super) fn compact(
+        &mut self,
+        retired: Option<&SeenDots>,
+        clock: &Dvv,
+        retention: Retention<'_>,
+    ) {
+        if let Some(seen) =
+            retired.filter(|it| self.shares.keys().any(|run| it.is_retired(run.actor)))
+        {
             self.fold(seen);
         }
         if self.shares.values().map(|share| share.recent.len()).sum::<usize>()
@@ -330,25 +247,26 @@ impl Counter {
         }
         // The first format stores no times, but the vector clock has the actor's last update.
         let written_s = |run: &Dot, increment: &Increment| match increment.write.at_s {
-            0 => clock.updated_at(run.actor).map_or(0, |at| at.0 / 1_000),
+            0 => clock.updated_at(run.actor).map_or(0, seconds),
             at_s => at_s,
         };
         let idle = self.shares.iter().filter(|(run, share)| match share.recent.as_slice() {
-            [_, .., newest] => written_s(run, newest).saturating_add(SHARE_IDLE_S) < now.0 / 1_000,
+            [_, .., newest] => written_s(run, newest) < retention.idle_s,
             _ => false,
         });
         for run in idle.map(|(run, _)| *run).collect::<Vec<_>>() {
-            let others = Names::of(self.shares.iter().filter(|(other, _)| **other != run));
+            let others = self.names_beside(run);
             self.shares.entry(run).and_modify(|share| share.sum_up(1, &others));
         }
     }
 
     fn fold(&mut self, seen: &SeenDots) {
         let is_retired = |run: &Dot| seen.is_retired(run.actor);
-        let others = Names::of(self.shares.iter().filter(|(run, _)| !is_retired(run)));
+        let current = self.shares.iter().filter(|(run, _)| !is_retired(run));
+        let others = Names::of(current.flat_map(|(_, share)| share.counted()));
         let retired = self.shares.iter().filter(|(run, _)| is_retired(run));
         // Duplicates are folded together, or else both would count.
-        if retired.flat_map(|(_, share)| share.named()).any(|own| others.has_duplicate(own)) {
+        if retired.flat_map(|(_, share)| share.counted()).any(|own| others.has_duplicate(own)) {
             return;
         }
         let retired: Vec<(Dot, Share)> =
@@ -364,12 +282,38 @@ impl Counter {
     }
 }
 
+/// The last increment of a share that a removal has seen, if it has seen any.
+///
+/// Fails if that is inside the sum, and its total is unknown.
+fn observed_end(
+    run: Dot,
+    share: &Share,
+    observed: Observed<'_>,
+) -> Result<Option<Point>, EditRefusal> {
+    let has_seen = |counter| (observed.has_seen)(Dot { counter, ..run });
+    let listed = share.point(has_seen);
+    if listed.is_some() || !has_seen(share.first()) {
+        return Ok(listed);
+    }
+    let totals = observed.totals.ok_or(EditRefusal::PartlySeen)?;
+    let known = totals.at(observed.place, Dot { counter: share.last(), ..run });
+    match known.filter(|(at, _)| *at >= run.counter).map(|(at, total)| Point { at, total }) {
+        Some(point) if point.at < share.first() => Ok(None),
+        Some(point) if share.may_split(point) && has_seen(point.at) => Ok(Some(point)),
+        // The reader was shown nothing of this share.
+        None if totals.omitted.is_empty() => Ok(None),
+        _ => Err(EditRefusal::PartlySeen),
+    }
+}
+
 /// The amount of each share. Of duplicates the first counts.
 fn amounts<'s>(shares: impl Iterator<Item = &'s Share> + Clone) -> impl Iterator<Item = i128> {
-    let (mut counted, mut before) = (Names::default(), None);
+    let (mut counted, mut before) = (Names::default(), None::<&Share>);
     let has_duplicates = shares.clone().nth(1).is_some() && may_have_duplicates(shares.clone());
     shares.map(move |share| {
-        before.replace(share).filter(|_| has_duplicates).inspect(|before| counted.add(before));
+        if let Some(before) = before.replace(share).filter(|_| has_duplicates) {
+            counted.add(before.counted());
+        }
         share.amount(&counted)
     })
 }

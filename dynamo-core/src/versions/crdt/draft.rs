@@ -5,36 +5,33 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::action::ChangeAction;
 use super::change::Change;
 use super::codec::{self, CRDT_CONTENT_TYPE};
 use super::field::Field;
-use super::life::Life;
-use super::receipts::Attempt;
+use super::floors::Observed;
+use super::life::{Expiry, Life};
+use super::receipts::{Attempt, Remembered};
 use super::removal::{Removal, Target};
+use super::retention::{Retention, seconds};
 use super::stored::{crdts, is_crdt, joined};
-use super::{Crdt, EditRefusal, Event, Mark, RESTORER};
+use super::{Crdt, EditRefusal, Event, Format, Mark, RESTORER, version7};
 use crate::id::{ActorId, NodeId, PutId};
-use crate::limits::{
-    CRDT_PAST_BYTES_MAX, CRDT_PAST_KEPT_S, CRDT_PAST_LIVES_MAX, CRDT_REMOVALS_BYTES_MAX,
-    CRDT_REMOVALS_MAX, RENEWAL_LAG_MS,
-};
+use crate::limits::{CRDT_REMOVALS_BYTES_MAX, CRDT_REMOVALS_MAX, RENEWAL_LAG_MS};
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::seen::SeenDots;
+use crate::versions::clock::totals::Totals;
 use crate::versions::record::expiry::ExpiryRule;
 use crate::versions::record::fingerprint::Fingerprint;
 use crate::versions::record::{Content, Record, Sibling, Value};
-
-const PAST_KEPT: Duration = Duration::from_secs(CRDT_PAST_KEPT_S);
+use crate::versions::rules::MergeRules;
 
 /// The write that creates an object with all its content, and has seen everything.
 pub(super) fn creation(dot: Dot, stamp: Hlc, put: PutId) -> Event<'static> {
@@ -42,14 +39,15 @@ pub(super) fn creation(dot: Dot, stamp: Hlc, put: PutId) -> Event<'static> {
         dot,
         run: Dot { counter: 1, ..dot },
         stamp,
-        at_s: stamp.wall().0 / 1_000,
+        at_s: seconds(stamp.wall()),
         name: xxh3_64(&put.0.to_be_bytes()),
         is_retry: false,
         has_idempotency_key: false,
         has_read: true,
         is_initial: true,
         converts: false,
-        has_seen: &|_| true,
+        observed: Observed::everything(seconds(stamp.wall())),
+        retention: Retention::new(WallMs::default(), None),
     }
 }
 
@@ -61,10 +59,14 @@ pub fn check_first_change(change: &Change, bytes_max: usize) -> Result<(), EditR
     let stamp = Hlc::at(WallMs(1 << 42));
     let mut life = Life { since: stamp.wall(), ..Life::default() };
     let event = Event { name: u64::MAX, ..creation(dot, stamp, PutId(0)) };
-    life.take(change, event, Attempt { name: u64::MAX, at_s: event.at_s, alias: Some(u64::MAX) })?;
-    life.expiry = [Mark { stamp, dot, value: Some(stamp.wall()) }].into();
+    let attempt = Attempt { name: u64::MAX, at_s: event.at_s, alias: Some(u64::MAX) };
+    life.take(change, event, (PutId(0), attempt))?;
+    let value = Expiry { at: Some(stamp.wall()), written: stamp.wall() };
+    life.expiry = [Mark { stamp, dot, value }].into();
     life.seen.insert_up_to(dot);
-    if codec::encode(&Crdt { life, ..Crdt::default() }, u128::MAX).len() > bytes_max {
+    if codec::encode(&Crdt { format: Format::Third, life, ..Crdt::default() }, u128::MAX).len()
+        > bytes_max
+    {
         return Err(EditRefusal::TooLarge(bytes_max));
     }
     Ok(())
@@ -105,6 +107,9 @@ pub(crate) struct CrdtWrite<'a> {
     /// True for a delete whose client has sent no context.
     pub(crate) deletes_all: bool,
     pub(crate) on_restored: OnRestored,
+    pub(crate) rules: MergeRules,
+    /// The writes that the coordinator's read has found at other replicas.
+    pub(crate) replicated: Option<&'a Dvv>,
 }
 
 /// The next version of a key, before it has a dot.
@@ -112,6 +117,9 @@ pub(crate) struct Draft<'a> {
     local: &'a Record,
     command: CrdtWrite<'a>,
     state: Crdt,
+    retention: Retention<'a>,
+    /// The stamp of an expiry that only outranks those of deleted content.
+    least_stamp: Hlc,
     now: WallMs,
 }
 
@@ -126,8 +134,9 @@ impl<'a> Draft<'a> {
         let is_plain = |sibling: &Sibling| joined.is_none() || !is_crdt(sibling);
         let plain: Vec<&Sibling> =
             local.siblings().filter(|s| is_plain(s) && s.is_live(now)).collect();
-        let mut draft = Self { local, command, state: joined.unwrap_or_default(), now };
-        draft.state.upgrade();
+        let mut state = joined.unwrap_or_default();
+        let retention = state.prepare(command.rules, command.replicated, now);
+        let mut draft = Self { local, command, state, retention, least_stamp: Hlc(1), now };
         draft.renew_if_dead();
         match (command.operation, plain.as_slice()) {
             (Operation::Delete, _) | (_, []) => {}
@@ -173,7 +182,8 @@ impl<'a> Draft<'a> {
             let past = std::mem::replace(&mut state.life, new);
             state.past.extend(Some(past).filter(|past| !past.seen.is_empty()));
         } else if state.kind().is_none() && adds {
-            state.life.expiry.clear();
+            let last = std::mem::take(&mut state.life.expiry).pop_last();
+            self.least_stamp = last.map_or(self.least_stamp, |mark| mark.stamp.next());
         }
     }
 
@@ -188,9 +198,15 @@ impl<'a> Draft<'a> {
         life.apply(&change, creation(*dot, *stamp, *put_id))?;
         // The mark has no lead: a join would drop two different marks with this dot.
         let is_requested = !self.command.expiry.is_replace() && plain.has_requested_expiry();
-        life.set_expiry(Mark { stamp: *stamp, dot: *dot, value: value.expires_at }, is_requested);
+        let value = Expiry { at: value.expires_at, ..Expiry::default() };
+        life.set_expiry(Mark { stamp: *stamp, dot: *dot, value }, is_requested);
         life.seen.insert_up_to(*dot);
         Ok(())
+    }
+
+    /// The dot of an earlier attempt of the write, if the CRDT has its receipt.
+    pub(crate) fn earlier_attempt(&self, request: Fingerprint) -> Option<Dot> {
+        self.state.life.receipts.find(Attempt::new(self.command.put_id, request, self.now))
     }
 
     /// Adds the versions that the new one supersedes to `past`. `shown` is the clock of the client.
@@ -211,26 +227,28 @@ impl<'a> Draft<'a> {
         dot: Dot,
         stamp: Hlc,
         request: Fingerprint,
+        remembered: Remembered<'_>,
     ) -> Result<(Content, usize), EditRefusal> {
         let shown = self.command.context.map(|context| self.shown(context));
-        self.forget_old();
-        let needs_life =
-            self.asked_expiry().is_some() || self.edit().is_some_and(|edit| edit.change.adds());
+        let life = &mut self.state.life;
+        if life.receipts.look_up(remembered, &life.seen, self.now) {
+            life.settle();
+        }
+        self.state.forget_old(self.local.clock(), self.retention, self.now);
+        let growing = self.edit().filter(|edit| edit.change.adds());
+        let needs_life = self.asked_expiry().is_some() || growing.is_some();
         let seen = &mut self.state.life.seen;
         let run = if seen.is_empty() && !needs_life { dot } else { seen.insert(dot) };
-        let attempt = Attempt::new(self.command.put_id, request, self.now);
-        let mut bytes_max = usize::MAX;
-        if !self.state.life.receipts.has(attempt) {
-            self.apply(dot, run, stamp, attempt, shown.as_ref())?;
-            if let Some(shown) = shown {
-                self.remove_later(dot, shown)?;
-            }
-            let growing = self.edit().filter(|edit| edit.change.adds());
-            bytes_max = growing.map_or(bytes_max, |edit| edit.bytes_max);
+        let event = Event { run, ..creation(dot, stamp, self.command.put_id) };
+        let had_value = self.state.kind().is_some();
+        self.apply(event, request, shown.as_ref())?;
+        self.set_expiry(dot, stamp, had_value);
+        if let Some(shown) = shown {
+            self.remove_later(dot, shown)?;
         }
-        self.state.life.receipts.trim();
+        let bytes_max = growing.map_or(usize::MAX, |edit| edit.bytes_max);
         let value = Value {
-            bytes: self.encode(request, bytes_max)?,
+            bytes: self.state.encode_within(request.exact, bytes_max, self.retention)?,
             content_type: Some(CRDT_CONTENT_TYPE.to_owned()),
             meta: Vec::new(),
             expires_at: self.state.version_expiry(),
@@ -238,33 +256,18 @@ impl<'a> Draft<'a> {
         Ok((Content::Value(value), self.state.life.root.entries()))
     }
 
-    /// Encodes the state, without the oldest lives if they do not fit.
-    fn encode(&mut self, request: Fingerprint, bytes_max: usize) -> Result<Bytes, EditRefusal> {
-        loop {
-            let (bytes, past) = (codec::encode(&self.state, request.exact), &mut self.state.past);
-            if bytes.len() <= bytes_max && (past.len() <= 1 || bytes.len() <= CRDT_PAST_BYTES_MAX) {
-                return Ok(bytes);
-            }
-            if past.is_empty() {
-                return Err(EditRefusal::TooLarge(bytes_max));
-            }
-            past.remove(0);
-        }
-    }
-
     /// Applies the command to the current life.
     fn apply(
         &mut self,
-        dot: Dot,
-        run: Dot,
-        stamp: Hlc,
-        attempt: Attempt,
+        event: Event<'_>,
+        request: Fingerprint,
         shown: Option<&SeenDots>,
     ) -> Result<(), EditRefusal> {
         let command = self.command;
         // A context with only a clock does not tell if its reader has seen a retired epoch.
         let clock_only = command.context.filter(|context| context.seen.is_none());
-        let known = clock_only.map(|context| (&context.clock, self.state.life.seen.clone()));
+        let all = shown.map(|_| self.state.life.seen.clone());
+        let known = clock_only.map(|context| &context.clock).zip(all.as_ref());
         let is_unsure = Cell::new(false);
         let has_seen = |dot: Dot| {
             shown.is_none_or(|shown| shown.covers(dot))
@@ -278,43 +281,59 @@ impl<'a> Draft<'a> {
         if command.on_restored == OnRestored::Refuse && shown.is_some() {
             self.check_restored(&has_seen)?;
         }
-        let is_renewal = command.expiry == ExpiryRule::OnlyDefault && self.state.kind().is_some();
+        let is_retired = |actor| all.as_ref().is_some_and(|all| all.is_retired(actor));
+        let observed = Observed {
+            has_seen: &has_seen,
+            is_retired: &is_retired,
+            totals: command.context.and_then(|context| context.totals.as_deref()),
+            ..Observed::everything(seconds(self.now))
+        };
         let life = &mut self.state.life;
         match command.operation {
             Operation::Change(edit) => {
                 let event = Event {
-                    run,
                     is_retry: command.is_retry,
                     has_idempotency_key: command.has_idempotency_key,
-                    at_s: attempt.at_s,
+                    at_s: observed.at_s,
                     has_read: command.has_read,
                     is_initial: edit.is_initial,
                     converts: edit.converts,
-                    has_seen: &has_seen,
-                    ..creation(dot, stamp, command.put_id)
+                    observed,
+                    retention: self.retention,
+                    ..event
                 };
-                life.take(&edit.change, event, attempt)?;
+                let attempt = Attempt::new(command.put_id, request, self.now);
+                life.take(&edit.change, event, (command.put_id, attempt))?;
             }
             Operation::Touch(_) if life.root.kind().is_none() => return Err(EditRefusal::Absent),
             Operation::Touch(_) => {}
             Operation::Delete => {
-                EditRefusal::unless_exact(life.root.forget(&has_seen))?;
+                EditRefusal::unless_exact(life.remove(observed, Field::forget))?;
                 life.after_removal(&has_seen);
                 // A delete without a context also erases the content that has expired.
                 if command.deletes_all {
-                    self.state.past.iter_mut().for_each(|past| past.root = Field::default());
+                    self.state.past.iter_mut().for_each(|past| past.clear(observed.at_s));
                 }
             }
         }
-        EditRefusal::unless_exact(!is_unsure.get())?;
+        EditRefusal::unless_exact(!is_unsure.get())
+    }
+
+    /// Marks the expiry that the current life has after the write.
+    fn set_expiry(&mut self, dot: Dot, stamp: Hlc, had_value: bool) {
+        let rule = self.command.expiry;
+        let is_renewal = rule == ExpiryRule::OnlyDefault && had_value;
         if self.sets_expiry() {
             let lag = Hlc::at(WallMs(if is_renewal { RENEWAL_LAG_MS } else { 0 }));
             // Stamp 0 marks a request.
             let stamp = Hlc(stamp.0.saturating_sub(lag.0).max(1));
-            let mark = Mark { stamp, dot, value: self.asked_expiry() };
-            self.state.life.set_expiry(mark, command.expiry == ExpiryRule::Requested);
+            let value = Expiry { at: self.asked_expiry(), written: self.now };
+            self.state.life.set_expiry(Mark { stamp, dot, value }, rule == ExpiryRule::Requested);
+        } else if self.state.format == Format::Third
+            && self.edit().is_some_and(|it| it.change.adds())
+        {
+            self.state.life.confirm_expiry(dot, self.now, self.least_stamp);
         }
-        Ok(())
     }
 
     /// True if the write, which has been applied, replaces the expiry of the current life.
@@ -352,41 +371,33 @@ impl<'a> Draft<'a> {
         if targets.is_empty() {
             return Ok(());
         }
-        let (state, removal) = (&mut self.state, Removal { at: self.now, seen, targets });
+        let context = self.command.context;
+        let totals = context.and_then(|context| context.totals.as_deref());
+        let state = &mut self.state;
+        let mut removal = Removal { at: self.now, seen, totals: Totals::default(), targets };
+        let totals = totals.filter(|_| removal.may_take_counters());
+        removal.totals.known = totals.map(|totals| totals.known.clone()).unwrap_or_default();
         state.past.iter_mut().for_each(|past| removal.apply(past));
-        if state.has_arrived(&removal) {
+        let is_third = state.format == Format::Third;
+        let read_s = context.map_or(u64::MAX, |context| seconds(context.stamp.wall()));
+        if state.has_arrived(&removal) || (is_third && self.retention.is_settled(read_s)) {
             return Ok(());
         }
+        let has_arrived = |dot: &Dot| state.lives().any(|life| life.seen.covers(*dot));
+        EditRefusal::unless_exact(totals.iter().flat_map(|it| &it.omitted).all(has_arrived))?;
+        removal.totals.known.retain(|(_, dot), _| !has_arrived(dot));
         let is_full = |waiting: &BTreeMap<Dot, Removal>| {
             let bytes: usize = waiting.values().chain([&removal]).map(Removal::bytes).sum();
             waiting.len() >= CRDT_REMOVALS_MAX || bytes > CRDT_REMOVALS_BYTES_MAX
         };
-        if is_full(&state.waiting) {
-            state.waiting.retain(|_, removal| self.now.since(removal.at) < PAST_KEPT);
+        if !is_third && is_full(&state.waiting) {
+            version7::forget_old_removals(state, self.now);
         }
         if is_full(&state.waiting) {
             return Err(EditRefusal::TooManyRemovals);
         }
         state.waiting.insert(dot, removal);
         Ok(())
-    }
-
-    /// Drops what only grows with age: retired epochs, old lives, and finished removals.
-    fn forget_old(&mut self) {
-        let (state, clock) = (&mut self.state, self.local.clock());
-        let successors = state.lives().skip(1);
-        let old = successors.take_while(|next| self.now.since(next.since) > PAST_KEPT).count();
-        state.past.drain(..old.max(state.past.len().saturating_sub(CRDT_PAST_LIVES_MAX)));
-        // An actor is truncated only when all replicas are equal. Nothing is left to arrive then.
-        let is_open = |(dot, removal): &(Dot, Removal)| {
-            clock.highest(dot.actor) > 0 && !state.has_arrived(removal)
-        };
-        let waiting = state.waiting.clone().into_iter().filter(is_open).collect();
-        state.waiting = waiting;
-        let Life { seen, root, receipts, .. } = &mut state.life;
-        seen.retire(clock);
-        root.compact(seen, clock, self.now);
-        receipts.0.retain(|dot, _| !seen.is_retired(dot.actor));
     }
 
     /// The dots that the reader with this context has seen.

@@ -6,12 +6,14 @@ use bytes::Bytes;
 
 use super::change::{Change, Kind, short, whole_number};
 use super::counter::Counter;
+use super::floors::{Floors, Observed};
 use super::receipts::Duplicates;
 use super::removal::Part;
+use super::retention::Retention;
 use super::{EditRefusal, Event, Mark, RESTORER, SeenDots, Side, join_entries};
-use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
+use crate::versions::clock::totals::Place;
 
 /// The type that a change gave to a field. A register has its JSON here.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +39,13 @@ pub(super) struct Field {
     pub(super) members: BTreeSet<(Bytes, Dot)>,
     pub(super) counter: Counter,
     pub(super) fields: BTreeMap<Bytes, Field>,
+}
+
+/// What a change leaves beside its field.
+pub(super) struct Traces<'a> {
+    /// The dots of the members, registers and fields that it has replaced.
+    pub(super) replaced: BTreeSet<Dot>,
+    pub(super) floors: &'a mut Floors,
 }
 
 /// Names a field in a refusal.
@@ -67,6 +76,15 @@ impl Field {
             counter: Counter::join((&ours.counter, we_saw), (&theirs.counter, they_saw)),
             fields: fields.filter(|(_, field)| *field != none).collect(),
         }
+    }
+
+    /// Removes the increments under `floors` from the field at `place`.
+    pub(super) fn cut_at_floors(&mut self, place: Place, floors: &Floors) {
+        self.counter.cut_at_floors(place, floors);
+        self.fields.retain(|name, field| {
+            field.cut_at_floors(place.of_field(name), floors);
+            *field != Self::default()
+        });
     }
 
     pub(super) fn kind(&self) -> Option<Kind> {
@@ -117,13 +135,12 @@ impl Field {
         self.counter.value(self.base().filter(|_| self.is_number()).map_or(0, |(_, base)| base))
     }
 
-    /// Applies a change. `replaced` gets the dots of the members, registers and fields that it
-    /// replaces.
+    /// Applies a change.
     pub(super) fn apply(
         &mut self,
         change: &Change,
         event: Event<'_>,
-        replaced: &mut BTreeSet<Dot>,
+        traces: &mut Traces<'_>,
         subject: Subject<'_>,
     ) -> Result<(), EditRefusal> {
         let (present, asked) = (self.kind(), change.kind());
@@ -145,7 +162,8 @@ impl Field {
         if change.adds() {
             let keeps_counter =
                 present.map_or(asked == Kind::Counter, |kind| kind == Kind::Counter);
-            self.clear_other_types(asked, keeps_counter);
+            let all = Observed { place: event.observed.place, ..Observed::everything(event.at_s) };
+            self.clear_other_types(asked, keeps_counter, all, traces.floors);
         }
         let mark = |value| Mark { stamp: event.stamp, dot: event.dot, value };
         let marks = match change {
@@ -159,23 +177,26 @@ impl Field {
                 base.into_iter().chain([mark(Shape::Number)]).collect()
             }
             Change::Register(json) => {
-                replaced.extend(self.marks.iter().map(|mark| mark.dot));
-                EditRefusal::unless_exact(self.counter.forget(event.has_seen))?;
+                traces.replaced.extend(self.marks.iter().map(|mark| mark.dot));
+                EditRefusal::unless_exact(self.counter.forget(event.observed, traces.floors))?;
                 let counter = is_other_number.then(|| mark(Shape::Number));
                 counter.into_iter().chain([mark(Shape::Register(json.clone()))]).collect()
             }
             Change::Set { add, remove } => {
                 let is_added = |member| add.as_ref().is_some_and(|add| add.contains(member));
-                let is_removed = |member, dot| remove.contains(member) && (event.has_seen)(dot);
+                let is_removed =
+                    |member, dot| remove.contains(member) && (event.observed.has_seen)(dot);
                 let old = std::mem::take(&mut self.members);
-                replaced.extend(old.iter().filter(|(m, _)| is_added(m)).map(|(_, dot)| *dot));
+                traces
+                    .replaced
+                    .extend(old.iter().filter(|(m, _)| is_added(m)).map(|(_, dot)| *dot));
                 let kept = old.iter().filter(|(m, dot)| !is_added(m) && !is_removed(m, *dot));
                 let added = add.iter().flatten().map(|member| (member.clone(), event.dot));
                 self.members = kept.cloned().chain(added).collect();
                 vec![mark(Shape::Set)]
             }
             Change::Map { update, drop } => {
-                self.apply_to_fields(update.as_ref(), drop, event, replaced)?;
+                self.apply_to_fields(update.as_ref(), drop, event, traces)?;
                 vec![mark(Shape::Map)]
             }
         };
@@ -211,15 +232,23 @@ impl Field {
     }
 
     /// Removes the content of types that other coordinators gave to the field at the same time.
-    fn clear_other_types(&mut self, kind: Kind, keeps_counter: bool) {
+    fn clear_other_types(
+        &mut self,
+        kind: Kind,
+        keeps_counter: bool,
+        all: Observed<'_>,
+        floors: &mut Floors,
+    ) {
         if kind != Kind::Set {
             self.members.clear();
         }
         if !keeps_counter {
-            self.counter = Counter::default();
+            self.counter.forget(all, floors);
         }
         if kind != Kind::Map {
-            self.fields.clear();
+            for (name, mut field) in std::mem::take(&mut self.fields) {
+                field.forget(all.in_field(&name), floors);
+            }
         }
     }
 
@@ -228,48 +257,54 @@ impl Field {
         update: Option<&BTreeMap<Bytes, Change>>,
         drop: &BTreeSet<Bytes>,
         event: Event<'_>,
-        replaced: &mut BTreeSet<Dot>,
+        traces: &mut Traces<'_>,
     ) -> Result<(), EditRefusal> {
         for name in drop {
             let field = self.fields.entry(name.clone()).or_default();
             if update.is_some_and(|update| update.contains_key(name)) {
-                replaced.extend(field.marks.iter().map(|mark| mark.dot));
+                traces.replaced.extend(field.marks.iter().map(|mark| mark.dot));
             }
-            EditRefusal::unless_exact(field.forget(event.has_seen))?;
+            EditRefusal::unless_exact(field.forget(event.observed.in_field(name), traces.floors))?;
         }
         for (name, change) in update.into_iter().flatten() {
             let subject = || format!("the field '{}'", short(&String::from_utf8_lossy(name)));
-            self.fields
-                .entry(name.clone())
-                .or_default()
-                .apply(change, event, replaced, &subject)?;
+            let event = Event { observed: event.observed.in_field(name), ..event };
+            self.fields.entry(name.clone()).or_default().apply(change, event, traces, &subject)?;
         }
         self.fields.retain(|_, field| *field != Self::default());
         Ok(())
     }
 
-    /// Removes the entries that `has_seen` matches. Returns false if some of them stay in a sum.
-    pub(super) fn forget(&mut self, has_seen: &dyn Fn(Dot) -> bool) -> bool {
+    /// Removes the observed entries. Returns false if some of them stay in a sum.
+    pub(super) fn forget(&mut self, observed: Observed<'_>, floors: &mut Floors) -> bool {
+        let has_seen = observed.has_seen;
         self.marks.retain(|mark| !has_seen(mark.dot));
         self.members.retain(|(_, dot)| !has_seen(*dot));
-        // The base that a rollback has set is a difference to the increments before it.
+        // Before cluster version 8, the base that a rollback set was a difference to earlier increments.
         let is_restored = self.base().is_some_and(|(mark, _)| mark.dot.actor.node == RESTORER);
         let before = is_restored.then(|| self.counter.total(0));
-        let mut is_exact = self.counter.forget(has_seen);
+        let mut is_exact = self.counter.forget(observed, floors);
         is_exact &= before.is_none_or(|total| total == self.counter.total(0));
-        self.fields.retain(|_, field| {
-            is_exact &= field.forget(has_seen);
+        self.fields.retain(|name, field| {
+            is_exact &= field.forget(observed.in_field(name), floors);
             *field != Self::default()
         });
         is_exact
     }
 
-    /// Removes the entries that `has_seen` matches from a part of the field at `path`.
-    pub(super) fn remove(&mut self, path: &[Bytes], part: &Part, has_seen: &dyn Fn(Dot) -> bool) {
+    /// Removes the observed entries from a part of the field at `path`.
+    pub(super) fn remove(
+        &mut self,
+        path: &[Bytes],
+        part: &Part,
+        observed: Observed<'_>,
+        floors: &mut Floors,
+    ) {
+        let has_seen = observed.has_seen;
         match (path.split_first(), part) {
             (Some((name, rest)), _) => {
                 let Some(field) = self.fields.get_mut(name) else { return };
-                field.remove(rest, part, has_seen);
+                field.remove(rest, part, observed.in_field(name), floors);
                 if *field == Self::default() {
                     self.fields.remove(name);
                 }
@@ -278,7 +313,7 @@ impl Field {
                     self.marks.retain(|mark| !has_seen(mark.dot));
                 }
             }
-            (None, Part::All | Part::Number) => drop(self.forget(has_seen)),
+            (None, Part::All | Part::Number) => drop(self.forget(observed, floors)),
             (None, Part::Member(name)) => {
                 self.members.retain(|(member, dot)| member != name || !has_seen(*dot));
             }
@@ -287,9 +322,14 @@ impl Field {
 
     /// Removes the entries whose duplicates are gone. The mark of a counter, set or map stands for all
     /// that is in it, so it goes only if nothing is left.
-    pub(super) fn settle(&mut self, duplicates: &Duplicates) {
-        self.fields.retain(|_, field| {
-            field.settle(duplicates);
+    pub(super) fn settle(
+        &mut self,
+        duplicates: &Duplicates,
+        (place, removed_s): (Place, u64),
+        floors: &mut Floors,
+    ) {
+        self.fields.retain(|name, field| {
+            field.settle(duplicates, (place.of_field(name), removed_s), floors);
             *field != Self::default()
         });
         let is_outdone = |(member, dot): &&(Bytes, Dot)| {
@@ -299,7 +339,7 @@ impl Field {
         for entry in self.members.iter().filter(is_outdone).cloned().collect::<Vec<_>>() {
             self.members.remove(&entry);
         }
-        self.counter.settle(duplicates);
+        self.counter.settle(duplicates, (place, removed_s), floors);
         let is_empty =
             self.fields.is_empty() && self.members.is_empty() && self.counter == Counter::default();
         let dots: Vec<Dot> = self.marks.iter().map(|mark| mark.dot).collect();
@@ -310,9 +350,14 @@ impl Field {
     }
 
     /// Makes all counters as small as their history allows.
-    pub(super) fn compact(&mut self, seen: &SeenDots, clock: &Dvv, now: WallMs) {
-        self.counter.compact(seen, clock, now);
-        self.fields.values_mut().for_each(|field| field.compact(seen, clock, now));
+    pub(super) fn compact(
+        &mut self,
+        retired: Option<&SeenDots>,
+        clock: &Dvv,
+        retention: Retention<'_>,
+    ) {
+        self.counter.compact(retired, clock, retention);
+        self.fields.values_mut().for_each(|field| field.compact(retired, clock, retention));
     }
 
     /// The number of members and fields in it.

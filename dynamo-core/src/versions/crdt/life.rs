@@ -5,18 +5,25 @@
 //! are merged.
 //!
 //! Invariant: an expired life is the only record of the removals from it, so a new life does not
-//! replace it. It is dropped only at a limit: see [`CRDT_PAST_KEPT_S`](crate::limits::CRDT_PAST_KEPT_S).
+//! replace it. It is dropped when its end has settled, or at a [limit](super::forgetting).
+//!
+//! Invariant: a life has expired only if no host has accepted a write to it after the deadline. So every
+//! change that adds writes the expiry again, with the time at which its host still took the life for valid.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use super::change::Change;
-use super::field::Field;
-use super::receipts::{Attempt, Receipts};
+use super::field::{Field, Traces};
+use super::floors::{Floors, Observed};
+use super::receipts::{Attempt, Receipts, Retry};
 use super::{EditRefusal, Event, Mark, SeenDots, join_entries};
+use crate::id::PutId;
 use crate::limits::CRDT_ENTRIES_MAX;
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::totals::Place;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Life {
@@ -25,11 +32,22 @@ pub(super) struct Life {
     pub(super) seen: SeenDots,
     pub(super) root: Field,
     /// A requested expiry has a second mark with the same dot and stamp 0.
-    pub(super) expiry: BTreeSet<Mark<Option<WallMs>>>,
+    pub(super) expiry: BTreeSet<Mark<Expiry>>,
     pub(super) receipts: Receipts,
+    pub(super) floors: Floors,
+    /// The times of the last removal from it, and of the last retirement of an epoch.
+    pub(super) removed_s: u64,
+    pub(super) retired_s: u64,
 }
 
-impl Mark<Option<WallMs>> {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(super) struct Expiry {
+    pub(super) at: Option<WallMs>,
+    /// The time of the write of the mark. Only the third format has it.
+    pub(super) written: WallMs,
+}
+
+impl Mark<Expiry> {
     /// The second mark, which says that this expiry was requested.
     fn request(&self) -> Self {
         Self { stamp: Hlc::default(), ..*self }
@@ -46,17 +64,33 @@ impl Life {
         if self.since != other.since {
             // An expiry that was set for one life must not end the other early.
             let is_endless = self.adds_without_expiry(other) || other.adds_without_expiry(self);
-            let longest = expiry.iter().max_by_key(|mark| mark.value.unwrap_or(WallMs(u64::MAX)));
-            let kept = if is_endless { None } else { longest.map(|mark| mark.dot) };
-            expiry.retain(|mark| Some(mark.dot) == kept);
+            let is_needed = |mark: &&Mark<Expiry>| !self.is_idle(mark) && !other.is_idle(mark);
+            let end = |at: &Option<WallMs>| at.unwrap_or(WallMs(u64::MAX));
+            let longest = expiry.iter().filter(is_needed).map(|mark| mark.value.at).max_by_key(end);
+            let kept = longest.flatten().filter(|_| !is_endless);
+            expiry.retain(|mark| mark.value.at == kept);
+        }
+        let mut root = Field::join((&self.root, &self.seen), (&other.root, &other.seen));
+        let mut floors = self.floors.clone();
+        if floors != other.floors {
+            floors.merge(&other.floors);
+            root.cut_at_floors(Place::default(), &floors);
         }
         Self {
             since: self.since.min(other.since),
             seen,
-            root: Field::join((&self.root, &self.seen), (&other.root, &other.seen)),
+            root,
             expiry,
             receipts: self.receipts.join(&other.receipts),
+            floors,
+            removed_s: self.removed_s.max(other.removed_s),
+            retired_s: self.retired_s.max(other.retired_s),
         }
+    }
+
+    /// True if `mark` says that this life never expires, although it is empty.
+    fn is_idle(&self, mark: &Mark<Expiry>) -> bool {
+        mark.value.at.is_none() && self.root.marks.is_empty() && self.expiry.contains(mark)
     }
 
     /// True if it was never given an expiry, and has content that `other` has not seen.
@@ -85,16 +119,39 @@ impl Life {
         self.root.marks.first().map(|mark| mark.stamp.wall())
     }
 
+    /// The latest mark after whose deadline no other was written.
+    fn expiry_mark(&self) -> Option<&Mark<Expiry>> {
+        let is_overruled = |mark: &Mark<Expiry>| {
+            let mut others = self.expiry.iter().filter(|other| other.dot != mark.dot);
+            mark.value.at.is_some_and(|at| others.any(|other| other.value.written > at))
+        };
+        self.expiry.iter().rev().find(|mark| !is_overruled(mark)).or(self.expiry.last())
+    }
+
     pub(super) fn expires_at(&self) -> Option<WallMs> {
-        self.expiry.last().and_then(|mark| mark.value)
+        self.expiry_mark().and_then(|mark| mark.value.at)
+    }
+
+    /// The time from which a host that knows all its marks takes it for expired.
+    pub(super) fn ends_at(&self) -> Option<WallMs> {
+        let written = self.expiry.iter().map(|mark| mark.value.written);
+        self.expires_at().map(|at| written.fold(at, WallMs::max))
     }
 
     pub(super) fn has_requested_expiry(&self) -> bool {
-        self.expiry.last().is_some_and(|mark| self.expiry.contains(&mark.request()))
+        self.expiry_mark().is_some_and(|mark| self.expiry.contains(&mark.request()))
+    }
+
+    /// Writes the expiry again, as the write `dot` has found it. It keeps its stamp, so it loses to any
+    /// that is set meanwhile. A life that has none gets a mark with the stamp `least`.
+    pub(super) fn confirm_expiry(&mut self, dot: Dot, written: WallMs, least: Hlc) {
+        let stamp = self.expiry_mark().map_or(least, |mark| mark.stamp);
+        let value = Expiry { at: self.expires_at(), written };
+        self.set_expiry(Mark { stamp, dot, value }, self.has_requested_expiry());
     }
 
     /// Replaces all expiries.
-    pub(super) fn set_expiry(&mut self, mark: Mark<Option<WallMs>>, is_requested: bool) {
+    pub(super) fn set_expiry(&mut self, mark: Mark<Expiry>, is_requested: bool) {
         self.expiry = is_requested.then(|| mark.request()).into_iter().chain([mark]).collect();
     }
 
@@ -112,7 +169,7 @@ impl Life {
         &mut self,
         change: &Change,
         mut event: Event<'_>,
-        attempt: Attempt,
+        (put, attempt): (PutId, Attempt),
     ) -> Result<(), EditRefusal> {
         // An idempotency key reused after its window is a new write. All attempts derive the same
         // new id.
@@ -121,11 +178,13 @@ impl Life {
         }
         let replaced = self.apply(change, event)?;
         if change.removes() {
-            self.after_removal(event.has_seen);
+            self.after_removal(event.observed.has_seen);
         }
         if change.adds() {
             let is_lasting = event.is_retry || change.adds_members();
-            self.receipts.insert(event.dot, attempt, &replaced, is_lasting);
+            let retry =
+                event.is_retry.then(|| Retry::new(put, Some(change).filter(|_| !event.is_initial)));
+            self.receipts.insert(event.dot, attempt, &replaced, is_lasting, retry);
         }
         Ok(())
     }
@@ -136,12 +195,42 @@ impl Life {
         change: &Change,
         event: Event<'_>,
     ) -> Result<BTreeSet<Dot>, EditRefusal> {
-        let (before, mut replaced) = (self.root.entries(), BTreeSet::new());
-        self.root.apply(change, event, &mut replaced, &|| "the object".to_owned())?;
+        let before = self.root.entries();
+        let replaced = self.remove(event.observed, |root, observed, floors| {
+            let mut traces = Traces { replaced: BTreeSet::new(), floors };
+            let subject = || "the object".to_owned();
+            root.apply(change, Event { observed, ..event }, &mut traces, &subject)?;
+            Ok::<_, EditRefusal>(traces.replaced)
+        })?;
         if self.root.entries() > CRDT_ENTRIES_MAX.max(before) {
             return Err(EditRefusal::TooManyEntries);
         }
         Ok(replaced)
+    }
+
+    /// Lets `work` remove observed entries, and notes the time if it finds any.
+    pub(super) fn remove<T>(
+        &mut self,
+        observed: Observed<'_>,
+        work: impl FnOnce(&mut Field, Observed<'_>, &mut Floors) -> T,
+    ) -> T {
+        let has_found = Cell::new(false);
+        let has_seen = |dot| {
+            let is_seen = (observed.has_seen)(dot);
+            has_found.set(has_found.get() || is_seen);
+            is_seen
+        };
+        let noting = Observed { has_seen: &has_seen, ..observed };
+        let result = work(&mut self.root, noting, &mut self.floors);
+        if has_found.get() {
+            self.removed_s = self.removed_s.max(observed.at_s);
+        }
+        result
+    }
+
+    /// Removes all content.
+    pub(super) fn clear(&mut self, at_s: u64) {
+        self.remove(Observed::everything(at_s), Field::forget);
     }
 
     /// Completes a removal of entries that `has_seen` matches.
@@ -154,7 +243,8 @@ impl Life {
     pub(super) fn settle(&mut self) {
         let duplicates = self.receipts.duplicates();
         if !duplicates.is_empty() {
-            self.root.settle(&duplicates);
+            let removed_s = self.floors.latest_s();
+            self.root.settle(&duplicates, (Place::default(), removed_s), &mut self.floors);
         }
     }
 }

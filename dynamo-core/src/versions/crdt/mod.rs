@@ -13,9 +13,13 @@
 //! | `canonical` | one text for all ways to write a change |
 //! | `life` | the content of a CRDT until its expiry |
 //! | `field` | one value of a type |
-//! | `counter` | the shares of a counter |
+//! | `counter`, `share` | a counter, and the increments of one actor in it |
+//! | `floors` | how much a removal has taken from a counter |
 //! | `receipts` | writes that several coordinators took |
 //! | `removal` | removals that wait for what they have seen |
+//! | `retention`, `forgetting` | what a write may forget, and how it does |
+//! | `version7` | the same before the upgrade is finalized |
+//! | `shown` | what a context says about a CRDT |
 //! | `codec` | the stored bytes |
 //! | [`stored`] | CRDTs among the siblings of a record |
 //! | [`visible`] | the values of a record as a reader sees them |
@@ -29,13 +33,19 @@ mod codec;
 mod counter;
 pub(crate) mod draft;
 mod field;
+mod floors;
+mod forgetting;
 mod life;
 mod receipts;
 mod removal;
 pub(crate) mod restore;
+mod retention;
+mod share;
+mod shown;
 pub mod stored;
 #[cfg(test)]
 mod tests;
+mod version7;
 pub mod visible;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,10 +58,12 @@ pub use self::draft::check_first_change;
 // For tests/fuzz.
 #[doc(hidden)]
 pub use self::codec::{decode, encode};
+use self::floors::Observed;
 use self::life::Life;
 use self::removal::Removal;
+use self::retention::Retention;
 use crate::id::NodeId;
-use crate::limits::{CRDT_ENTRIES_MAX, SHARE_INCREMENTS_MAX};
+use crate::limits::CRDT_ENTRIES_MAX;
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
@@ -124,11 +136,11 @@ pub enum EditRefusal {
         "the key has a {0}; change it with POST, or replace it by a PUT with the context of a read"
     )]
     BlindPut(Kind),
-    /// A sum has increments that the removal has seen, and others. Or its context cannot tell, or is
-    /// from before a rollback that has kept the sum.
+    /// A sum has increments that the removal has seen, and others, and the context lacks its total. Or
+    /// the context cannot tell, or is from before a rollback that has kept the sum.
     #[error(
-        "this context is too old to remove exactly what it has seen; read again. If a counter gets \
-         more than {SHARE_INCREMENTS_MAX} increments after each read, subtract the amount instead"
+        "this context does not tell exactly what to remove from a counter; read again. If the counter \
+         is always too busy, subtract the amount instead"
     )]
     PartlySeen,
     /// A restore that the context has not seen has written what the removal is for.
@@ -149,14 +161,16 @@ impl EditRefusal {
     }
 }
 
-/// The format in which a CRDT was stored. Every write stores the second.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+/// The format in which a CRDT was stored. No write stores the first, or goes back to an earlier one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 enum Format {
     /// Releases before 0.4.0 wrote it. It has one life, and no time of creation.
     First,
     /// Adds lives, waiting removals, retired epochs, assigned numbers and nested maps.
     #[default]
     Second,
+    /// Adds running totals, floors, the ids of retries and more times. It needs cluster version 8.
+    Third,
 }
 
 /// One of several settings that were made at the same time. The greatest counts.
@@ -201,8 +215,9 @@ struct Event<'a> {
     is_initial: bool,
     /// True if it may increment a whole number that is stored as a string.
     converts: bool,
-    /// True for the entries that its client has seen.
-    has_seen: &'a dyn Fn(Dot) -> bool,
+    /// What its client has seen of the field that it is applied to.
+    observed: Observed<'a>,
+    retention: Retention<'a>,
 }
 
 /// A counter, set, register or map, with all that is needed to join it with another.
@@ -234,19 +249,20 @@ impl Crdt {
             state.upgrade();
             waiting.append(&mut state.waiting);
         }
+        let format = states.iter().map(|state| state.format).max().unwrap_or_default();
         let lives = states.into_iter().flat_map(|state| state.past.into_iter().chain([state.life]));
         let mut lives = Life::join_overlapping(lives.collect());
         for life in &mut lives {
             waiting.values().for_each(|removal| removal.apply(life));
         }
         let life = lives.pop().unwrap_or_default();
-        Self { format: Format::Second, life, past: lives, waiting }
+        Self { format, life, past: lives, waiting }
     }
 
     /// Converts a CRDT of the first format to the second.
     pub fn upgrade(&mut self) {
         self.life.since = self.since().unwrap_or_default();
-        self.format = Format::Second;
+        self.format = self.format.max(Format::Second);
     }
 
     /// The time at which its current life began. An empty CRDT of the first format has none.

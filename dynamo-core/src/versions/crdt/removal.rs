@@ -7,8 +7,11 @@ use bytes::Bytes;
 
 use super::SeenDots;
 use super::change::Change;
+use super::floors::Observed;
 use super::life::Life;
+use super::retention::seconds;
 use crate::time::WallMs;
+use crate::versions::clock::totals::Totals;
 
 /// The part of a field that is removed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,6 +60,8 @@ pub(super) struct Removal {
     pub(super) at: WallMs,
     /// What its client has seen.
     pub(super) seen: SeenDots,
+    /// Its totals of the shares that had not arrived.
+    pub(super) totals: Totals,
     pub(super) targets: Vec<Target>,
 }
 
@@ -69,12 +74,21 @@ impl Removal {
         names.map(|name| 1 + name.len()).sum()
     }
 
-    /// Removes what has arrived. It is too late to refuse, so a sum with unseen increments stays.
+    /// True if it may take increments.
+    pub(super) fn may_take_counters(&self) -> bool {
+        self.targets.iter().any(|target| !matches!(target.part, Part::Member(_)))
+    }
+
+    /// Removes what has arrived. It is too late to refuse, so a sum whose total it lacks stays.
     pub(super) fn apply(&self, life: &mut Life) {
         let has_seen = |dot| self.seen.covers(dot);
-        for Target { path, part } in &self.targets {
-            life.root.remove(path, part, &has_seen);
-        }
+        let all = Observed::everything(seconds(self.at));
+        let observed = Observed { has_seen: &has_seen, totals: Some(&self.totals), ..all };
+        life.remove(observed, |root, observed, floors| {
+            for Target { path, part } in &self.targets {
+                root.remove(path, part, observed, floors);
+            }
+        });
         life.after_removal(&has_seen);
     }
 }

@@ -1,9 +1,9 @@
 //! Gives a CRDT the value that it has in a backup, beside changes that are made at the same time.
 //!
-//! The new state has seen all of the present one, and has the saved value under one new dot. But a
-//! join cannot take a part of a sum away ([`super::counter`]). So a counter that has a sum keeps its
-//! shares, and gets the difference to the saved value. A removal that would take the shares and leave the
-//! difference is refused ([`Field::forget`]).
+//! The new state has seen all of the present one, and has the saved value under one new dot. Before
+//! cluster version 8, a counter may [keep its shares](super::version7::rolled_back), and get the
+//! difference to the saved value. A removal that would take the shares and leave the difference is
+//! refused ([`Field::forget`]).
 //!
 //! An older context does not cover the new dot, so a removal with it would leave its target in
 //! place. It must not succeed like that ([`Field::has_entry`]).
@@ -13,14 +13,17 @@ use super::codec::{self, CRDT_CONTENT_TYPE};
 use super::counter::Counter;
 use super::draft::creation;
 use super::field::{Field, Shape};
+use super::life::Expiry;
 use super::removal::{Part, Target};
+use super::retention::seconds;
 use super::stored::fingerprint;
-use super::{Crdt, Event, Mark, RESTORER, SeenDots};
+use super::{Crdt, Event, Format, Mark, RESTORER, SeenDots, version7};
 use crate::id::{ActorId, PutId};
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::record::{Content, Value};
+use crate::versions::rules::MergeRules;
 
 /// The write that replaces a state.
 #[derive(Debug, Clone, Copy)]
@@ -29,6 +32,7 @@ pub(crate) struct Replacement {
     pub(crate) stamp: Hlc,
     pub(crate) put_id: PutId,
     pub(crate) now: WallMs,
+    pub(crate) rules: MergeRules,
 }
 
 impl Crdt {
@@ -40,27 +44,35 @@ impl Crdt {
         history: Option<&Self>,
         write: Replacement,
     ) -> Value {
-        let Replacement { dot, stamp, put_id, now, .. } = write;
-        self.upgrade();
+        let Replacement { dot, stamp, put_id, now, rules } = write;
+        let retention = self.prepare(rules, None, now);
         let life = &mut self.life;
-        let mut present = std::mem::take(&mut life.root);
-        if saved.is_some() && (life.seen.is_empty() || life.has_expired(now)) {
-            present = Field::default();
-            life.since = now;
-        } else if let Some(Self { life: old, .. }) = history {
-            // A share that is kept must have all increments of its run that the state has seen.
-            present = Field::join((&present, &life.seen), (&old.root, &old.seen));
+        let begins_life = saved.is_some() && (life.seen.is_empty() || life.has_expired(now));
+        if let Some(Self { life: old, .. }) = history {
+            // A share that is kept or cut must have all increments of its run that the state has seen.
+            life.root = Field::join((&life.root, &life.seen), (&old.root, &old.seen));
         }
-        let earlier = self.past.iter().chain(history.map(|state| &state.life));
-        earlier.for_each(|earlier| life.seen.merge(&earlier.seen));
-        self.past.clear();
+        let keeps_shares = self.format != Format::Third && !begins_life;
+        let present = if keeps_shares { life.root.clone() } else { Field::default() };
+        life.clear(seconds(now));
+        if begins_life {
+            life.since = now;
+        }
+        for mut earlier in self.past.drain(..) {
+            earlier.clear(seconds(now));
+            life.seen.merge(&earlier.seen);
+            life.floors.merge(&earlier.floors);
+        }
+        history.inspect(|state| life.seen.merge(&state.life.seen));
         life.seen.insert_up_to(dot);
         life.receipts.keep(&|_| true);
-        life.receipts.trim();
+        life.receipts.trim(retention);
+        life.floors.trim(retention);
         let mut request = fingerprint(&Content::Tombstone).exact;
         if let Some((saved, expiry)) = saved {
             life.root = saved.life.root.rewritten(&present, creation(dot, stamp, put_id));
-            life.set_expiry(Mark { stamp, dot, value: expiry }, saved.has_requested_expiry());
+            let value = Expiry { at: expiry, written: now };
+            life.set_expiry(Mark { stamp, dot, value }, saved.has_requested_expiry());
             request = put_id.0;
         }
         Value {
@@ -160,7 +172,11 @@ impl Field {
         let (mut new, none) = (Self::default(), Self::default());
         let shapes = match self.kind() {
             None => Vec::new(),
-            Some(Kind::Counter) => new.counter.reach(self.count(), &present.counter),
+            Some(Kind::Counter) => {
+                let (shares, base) = version7::rolled_back(self.count(), &present.counter);
+                new.counter = shares;
+                vec![Shape::Number, Shape::Register(base.to_string().into())]
+            }
             Some(Kind::Register) => {
                 self.register().map(|(_, json)| Shape::Register(json.clone())).into_iter().collect()
             }
@@ -183,7 +199,7 @@ impl Field {
 
 impl Counter {
     /// The first dot of each sum.
-    fn sums(&self) -> impl Iterator<Item = Dot> + '_ {
+    pub(super) fn sums(&self) -> impl Iterator<Item = Dot> + '_ {
         let shares = self.shares.iter().filter_map(|(run, share)| {
             share.older.as_ref().map(|sum| Dot { counter: sum.first, ..*run })
         });
@@ -194,16 +210,5 @@ impl Counter {
     fn beginnings(&self) -> impl Iterator<Item = Dot> + '_ {
         let shares = self.shares.iter().map(|(run, share)| Dot { counter: share.first(), ..*run });
         shares.chain(self.folded.values().map(|folded| folded.first))
-    }
-
-    /// Gives an empty counter this value. Returns the shapes of its field.
-    fn reach(&mut self, value: i64, present: &Self) -> Vec<Shape> {
-        let difference = i64::try_from(i128::from(value) - present.total(0)).ok();
-        let difference = difference.filter(|_| present.sums().next().is_some());
-        if difference.is_some() {
-            self.clone_from(present);
-        }
-        let amount = difference.unwrap_or(value);
-        vec![Shape::Number, Shape::Register(amount.to_string().into())]
     }
 }

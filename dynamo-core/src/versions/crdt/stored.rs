@@ -9,7 +9,6 @@ use crate::id::PutId;
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::dot::Dot;
-use crate::versions::clock::seen::SeenDots;
 use crate::versions::record::fingerprint::Fingerprint;
 use crate::versions::record::{Content, Record, Sibling};
 
@@ -90,23 +89,6 @@ pub fn joined(record: &Record) -> Option<Crdt> {
     joined.life.settle();
     over.iter().for_each(|state| joined.life.seen.merge(&state.life.seen));
     Some(joined)
-}
-
-/// The dots that a reader of `record` is shown. `None` unless its value is a CRDT: the clock of
-/// the record is enough for plain values.
-pub(crate) fn shown_dots(record: &Record) -> Option<SeenDots> {
-    let is_plain = |sibling: &Sibling| sibling.content != Content::Tombstone && !is_crdt(sibling);
-    if !has_crdt(record) || record.siblings().any(is_plain) {
-        return None;
-    }
-    let mut seen = match record.siblings().next().map(|sibling| &sibling.content) {
-        Some(Content::Value(only)) if record.sibling_count() == 1 => {
-            codec::decode_seen(only.bytes.clone()).ok()?
-        }
-        _ => joined(record)?.life.seen,
-    };
-    seen.retire(record.clock());
-    Some(seen)
 }
 
 /// True if a CRDT of `record` has a receipt that this write made the version `dot`.

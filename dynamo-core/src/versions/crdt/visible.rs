@@ -1,6 +1,8 @@
 //! The values of a record as a reader sees them. They depend on its CRDTs, which merge.
 
-use super::stored::{has_several, is_crdt, is_delete, joined, shown_dots};
+use super::Crdt;
+use super::shown::shows_crdt;
+use super::stored::{has_several, is_crdt, is_delete, joined};
 use crate::id::NodeId;
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
@@ -74,13 +76,24 @@ pub(crate) fn has_requested_expiry(record: &Record, version: &Sibling) -> bool {
 
 /// The context of a reader who is shown all of `record`; `None` if nothing was ever written.
 pub fn read_context(record: &Record, fastest: Option<NodeId>) -> Option<CausalContext> {
+    context_with(record, joined(record).as_ref(), fastest)
+}
+
+/// As [`read_context`], for a caller that has the join of the record's CRDTs.
+pub(crate) fn context_with(
+    record: &Record,
+    state: Option<&Crdt>,
+    fastest: Option<NodeId>,
+) -> Option<CausalContext> {
+    let shown = state.filter(|_| shows_crdt(record)).map(|state| state.shown(record));
+    let (seen, totals) = shown.unzip();
     (!record.is_empty()).then(|| CausalContext {
         clock: record.clock().clone(),
         stamp: record.latest_stamp(),
         generation: record.generation(),
         fastest,
-        seen: shown_dots(record).map(Box::new),
-        totals: None,
+        seen: seen.map(Box::new),
+        totals: totals.flatten().map(Box::new),
     })
 }
 

@@ -29,8 +29,10 @@ use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::record::codec::decode_record;
 use dynamo_core::versions::record::expiry::ExpiryRule;
 use dynamo_core::versions::record::{Record, Value};
+use dynamo_core::versions::rules::MergeRules;
 
 const SEEDS: u32 = 1_500;
+const BOTH_RULES: [MergeRules; 2] = [MergeRules::Version7, MergeRules::UNSETTLED];
 
 /// A backup of the key.
 #[derive(Clone)]
@@ -63,6 +65,7 @@ impl Cluster {
             deletes: true,
             keeps_new: false,
             revival: None,
+            rules: MergeRules::UNSETTLED,
         };
         let actors = [1, 2, 3].map(|node| Actor::resumed(NodeId(node), 1));
         let random = SplitMix::new(seed);
@@ -95,6 +98,7 @@ impl Cluster {
             context: read_context(&self.records[at], None).filter(|_| replaces),
             has_read: true,
             reconciliation: self.options.rule,
+            rules: self.options.rules,
             deletes: DeleteRule { wins: self.options.delete_wins, hints, ..DeleteRule::default() },
             ..PutCommand::new(self.expiry_rule.put_id(PutId(self.now.0.into())), action)
         };
@@ -271,7 +275,12 @@ fn no_sequence_of_restores_counts_an_increment_twice() {
                 model.cluster.open_first_format("map with a sum");
                 model.seen = 1;
             }
-            (0..28).for_each(|_| model.step());
+            // The upgrade is finalized before the run, during it, or never.
+            let finalized = [0, 14, 28][usize::try_from(seed % 3).unwrap()];
+            for step in 0..28 {
+                model.cluster.options.rules = BOTH_RULES[usize::from(step >= finalized)];
+                model.step();
+            }
         });
         assert!(run.is_ok(), "seed {seed}");
     }
@@ -279,19 +288,23 @@ fn no_sequence_of_restores_counts_an_increment_twice() {
 
 #[test]
 fn a_busy_counter_is_restored_by_one_write() {
-    let mut cluster = Cluster::new(1, Siblings, false);
-    let count = |cluster: &mut Cluster| {
-        (0..120).for_each(|at| cluster.change(at % 3, r#"{"increment":1}"#, None));
-    };
-    cluster.change(0, r#"{"increment":1000000}"#, None);
-    let saved = cluster.back_up();
-    count(&mut cluster);
-    assert!(cluster.roll_back(&saved, count));
-    assert_eq!(cluster.values(), ["1000120"]);
-    // The difference alone would be negative.
-    assert!(!cluster.roll_back(&saved, |cluster| cluster.write(1, Action::Delete)));
-    assert_eq!(cluster.values(), ["1000000"]);
-    assert_eq!(cluster.step(&saved), Step::Identical);
+    for rules in BOTH_RULES {
+        let mut cluster = Cluster::new(1, Siblings, false);
+        cluster.options.rules = rules;
+        let count = |cluster: &mut Cluster| {
+            (0..120).for_each(|at| cluster.change(at % 3, r#"{"increment":1}"#, None));
+        };
+        cluster.change(0, r#"{"increment":1000000}"#, None);
+        let saved = cluster.back_up();
+        count(&mut cluster);
+        assert!(cluster.roll_back(&saved, count));
+        assert_eq!(cluster.values(), ["1000120"]);
+        // Version 7 writes a difference, which alone would be negative.
+        let is_done = cluster.roll_back(&saved, |cluster| cluster.write(1, Action::Delete));
+        assert_eq!(is_done, rules.allows_new_formats());
+        assert_eq!(cluster.values(), ["1000000"]);
+        assert_eq!(cluster.step(&saved), Step::Identical);
+    }
 }
 
 #[test]

@@ -106,6 +106,7 @@ fn minted(id: u128) -> Minted {
 fn read(record: Record) -> WriteEvent {
     let (fastest, replicas) = (None, Vec::new());
     WriteEvent::Read(Ok(GetOutcome {
+        replicated: None,
         record,
         acks: 2,
         asked: 2,

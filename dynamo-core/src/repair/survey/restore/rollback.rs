@@ -14,6 +14,7 @@ use crate::versions::crdt::stored::{is_crdt, joined};
 use crate::versions::crdt::visible::distinct;
 use crate::versions::record::expiry::ExpiryRule;
 use crate::versions::record::{Content, Record, Sibling, Value};
+use crate::versions::rules::MergeRules;
 
 /// What is equal for all objects of a rollback.
 #[derive(Debug, Clone, Copy)]
@@ -34,6 +35,8 @@ pub struct Rollback {
     pub keeps_new: bool,
     /// The time to live of values that have expired since the backup, if they are restored.
     pub revival: Option<Duration>,
+    /// The rules for writes to the target.
+    pub rules: MergeRules,
 }
 
 /// What a rollback does with an object.
@@ -161,7 +164,7 @@ impl Rollback {
             stamp = Hlc::after(stamp, now);
             let (dot, put_id) = author.version(at);
             let put_id = it.as_ref().map_or(put_id, |shown| shown.expiry.put_id(put_id));
-            let write = Replacement { dot, stamp, put_id, now };
+            let write = Replacement { dot, stamp, put_id, now, rules: self.rules };
             let replace = |state: Crdt, saved| {
                 Content::Value(state.replaced(saved, joined(history).as_ref(), write))
             };

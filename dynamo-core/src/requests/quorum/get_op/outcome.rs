@@ -7,6 +7,8 @@ use crate::requests::quorum::report::{ReplicaReport, Reported};
 use crate::requests::quorum::tally::Open;
 use crate::time::WallMs;
 use crate::versions::apply::merge::{reconciled, settled};
+use crate::versions::clock::dvv::Dvv;
+use crate::versions::crdt::stored::is_crdt;
 use crate::versions::idempotency::cache::{AppliedPut, PutsOf};
 use crate::versions::record::Record;
 
@@ -33,6 +35,8 @@ pub struct GetOutcome {
     pub replicas: Vec<ReplicaReport>,
     /// The versions that the replicas remember of the put of the lookup.
     pub applied: Vec<AppliedPut>,
+    /// The writes that other replicas have, if any has responded to the lookup of a possible CRDT.
+    pub replicated: Option<Dvv>,
 }
 
 impl GetOutcome {
@@ -103,7 +107,20 @@ impl GetOp {
             fastest: self.fastest,
             replicas: if self.explain { self.reports() } else { Vec::new() },
             applied: self.applied.clone(),
+            replicated: self.replicated(),
         }
+    }
+
+    fn replicated(&self) -> Option<Dvv> {
+        if !self.is_for_write || !self.merged.siblings().all(is_crdt) {
+            return None;
+        }
+        let mut all = None;
+        for (.., answer) in self.participants.answers().filter(|(node, ..)| *node != self.me) {
+            let clock: &mut Dvv = all.get_or_insert_default();
+            self.record_of(answer).inspect(|record| clock.merge(record.clock()));
+        }
+        all
     }
 
     pub(super) fn failure(&self, kind: GetFailureKind) -> GetFailure {

@@ -4,24 +4,34 @@
 //! first   = 1:u8 request:u128 nodes list(actor counter) content
 //! second  = 2:u8 request:u128 dots actors list(dot write) since content list(dots since content)
 //!           list(removal)
+//! third   = as the second, with 3:u8
 //! dots    = nodes list(actor first last) list(retired-actor)       actors = nodes list(actor)
-//! content = field list(mark expiry) list(receipt)
+//! content = field list(mark expiry [written]⁴) list(receipt) [removed retired list(floor)]⁴
 //! field   = list(mark shape) list(member dot) list(share) [list(folded)]² [list(name field)]³
 //! mark    = stamp dot                                              dot = actor-index counter
-//! share   = actor-index [run]² sum-counter [[first]² amount list(increment)] list(increment)
-//! receipt = dot turn name seconds replaced is-lasting:u8           write = name seconds flags:u8
-//! removal = dot time dots shared list(list(name) part)             folded = dot dot amount
+//! share   = actor-index [run]² sum-counter [[first]² amount list(increment)] list(increment) [totals]⁴
+//! totals  = flags:u8 [origin amount] [sealed seconds first last amount]
+//! floor   = place run counter origin amount seconds
+//! receipt = dot turn name seconds replaced flags:u8 [put:u128 list(place amount)]⁴
+//! write   = name seconds flags:u8
+//! removal = dot time dots shared list(list(name) part) [nodes context-totals]⁴
+//! folded = dot dot amount
 //! ```
 //!
 //! The first format is only read.
-//! ² Only in the second format. ³ In the first format only the object itself has fields.
+//! ² Not in the first format. ³ In the first format only the object itself has fields. ⁴ Only in the third.
 //!
 //! A share has no sum if its counter is 0. An increment has its counter and its amount. In the
 //! first format the name of its write and `is-repeated` follow. The second format lists each write
 //! once, in the order of their dots. Its flags are 1 if it is repeated, and 2 if it has an
 //! idempotency key.
 //!
-//! A requested expiry is listed twice, first with stamp 0. The last mark is the expiry.
+//! The third format doubles the counter of an increment, and adds 1 if it is void. The second stores
+//! the amount 0 instead. The flags of `totals` are 1 if the running total is not simply that of the
+//! share's content, and 2 if void increments were sealed. The time of a floor is the difference to the
+//! floor before it. The flags of a receipt are 1 if it is lasting, and 2 if it has the id of a retry.
+//!
+//! A requested expiry is listed twice, first with stamp 0.
 //!
 //! Earlier lives are listed oldest first.
 //!
@@ -38,20 +48,25 @@ mod read;
 mod write;
 
 pub use self::read::decode;
-pub(super) use self::read::decode_seen;
 pub use self::write::encode;
 use super::Format;
 
 /// The content type of a stored state. No put may use it.
 pub const CRDT_CONTENT_TYPE: &str = "application/vnd.atoll.state";
 
-/// The first byte of a CRDT that is written.
-const VERSION: u8 = 2;
+/// The flags of a share.
+const HAS_TOTAL: u8 = 1;
+const HAS_VOIDED: u8 = 2;
+
+/// The flags of a receipt.
+const IS_LASTING: u8 = 1;
+const IS_RETRY: u8 = 2;
 
 fn format_of(bytes: &[u8]) -> Option<Format> {
     match *bytes.first()? {
         1 => Some(Format::First),
-        VERSION => Some(Format::Second),
+        2 => Some(Format::Second),
+        3 => Some(Format::Third),
         _ => None,
     }
 }

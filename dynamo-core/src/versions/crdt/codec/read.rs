@@ -4,19 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::format_of;
+use super::{HAS_TOTAL, HAS_VOIDED, IS_LASTING, IS_RETRY, format_of};
 use crate::binary::{DecodeError, Reader};
+use crate::id::PutId;
 use crate::limits::{CRDT_DEPTH_MAX, CRDT_NAME_BYTES_MAX};
 use crate::time::WallMs;
 use crate::versions::clock::codec::NodeTable;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::seen::SeenDots;
-use crate::versions::crdt::counter::{Counter, Folded, Increment, Share, Sum, Write};
+use crate::versions::clock::totals::{Place, Total, Totals};
+use crate::versions::crdt::counter::{Counter, Folded};
 use crate::versions::crdt::field::{Field, Shape};
-use crate::versions::crdt::life::Life;
-use crate::versions::crdt::receipts::{Attempt, Receipt, Receipts};
+use crate::versions::crdt::floors::{Floor, Floors};
+use crate::versions::crdt::life::{Expiry, Life};
+use crate::versions::crdt::receipts::{Attempt, Receipt, Receipts, Retry};
 use crate::versions::crdt::removal::{Part, Removal, Target};
+use crate::versions::crdt::share::{Increment, Point, Share, Sum, Voided, Write};
 use crate::versions::crdt::{Crdt, Format, Mark};
 
 type Decoded<T> = Result<T, DecodeError>;
@@ -44,11 +48,6 @@ pub fn decode(bytes: Bytes) -> Result<Crdt, DecodeError> {
     form.input.finish().map(|()| state)
 }
 
-/// Decodes only the dots that the current life has seen.
-pub(in crate::versions::crdt) fn decode_seen(bytes: Bytes) -> Decoded<SeenDots> {
-    Decoder::start(bytes).map(|(_, seen)| seen)
-}
-
 struct Decoder {
     format: Format,
     input: Reader,
@@ -68,7 +67,7 @@ impl Decoder {
         input.u128()?;
         let mut form =
             Self { format, input, actors: Vec::new(), writes: Vec::new(), next_write: 0 };
-        if format == Format::Second {
+        if format != Format::First {
             return form.seen().map(|seen| (form, seen));
         }
         let nodes = NodeTable::read(&mut form.input)?;
@@ -124,8 +123,36 @@ impl Decoder {
 
     fn content(&mut self, since: WallMs, seen: SeenDots) -> Decoded<Life> {
         let root = self.field(0)?;
-        let expiry = self.marks(|input| Ok(input.varint()?.checked_sub(1).map(WallMs)))?;
-        Ok(Life { since, seen, root, expiry, receipts: self.receipts()? })
+        let is_third = self.format == Format::Third;
+        let expiry = self.marks(|input| {
+            let at = input.varint()?.checked_sub(1).map(WallMs);
+            Ok(Expiry { at, written: WallMs(if is_third { input.varint()? } else { 0 }) })
+        })?;
+        let receipts = self.receipts()?;
+        let mut life = Life { since, seen, root, expiry, receipts, ..Life::default() };
+        if is_third {
+            life.removed_s = self.input.varint()?;
+            life.retired_s = self.input.varint()?;
+            life.floors = self.floors()?;
+        }
+        Ok(life)
+    }
+
+    fn floors(&mut self) -> Decoded<Floors> {
+        let mut floors = Floors::default();
+        let mut time: i128 = 0;
+        for _ in 0..self.input.items("length of a list")? {
+            let share = (Place(self.input.varint()?), self.dot()?);
+            let point = Point { at: self.input.varint()?, total: self.total()? };
+            time = time.wrapping_add(self.input.signed()?);
+            let removed_s = u64::try_from(time).map_err(|_| DecodeError::Invalid("time"))?;
+            floors.0.insert(share, Floor { point, removed_s });
+        }
+        Ok(floors)
+    }
+
+    fn total(&mut self) -> Decoded<Total> {
+        Ok(Total { origin: self.input.varint()?, amount: self.input.signed()? })
     }
 
     fn marks<T: Ord>(
@@ -143,18 +170,18 @@ impl Decoder {
         if depth > CRDT_DEPTH_MAX {
             return Err(DecodeError::Invalid("depth"));
         }
-        let is_second = self.format == Format::Second;
+        let is_later = self.format != Format::First;
         let marks = self.marks(|input| match input.u8()? {
             0 => Ok(Shape::Counter),
             1 => Ok(Shape::Set),
             2 => Ok(Shape::Map),
             3 => input.bytes(usize::MAX, "register").map(Shape::Register),
-            4 if is_second => Ok(Shape::Number),
+            4 if is_later => Ok(Shape::Number),
             _ => Err(DecodeError::Invalid("type")),
         })?;
         let members = self.list(|form| Ok((form.name()?, form.dot()?)))?;
         let mut counter = Counter { shares: self.list(Self::share)?, folded: BTreeMap::new() };
-        if is_second {
+        if is_later {
             counter.folded = self.list(|form| {
                 let folded =
                     Folded { last: form.dot()?, first: form.dot()?, amount: form.amount()? };
@@ -162,7 +189,7 @@ impl Decoder {
             })?;
         }
         let mut fields = BTreeMap::new();
-        if depth == 0 || is_second {
+        if depth == 0 || is_later {
             fields = self.list(|form| Ok((form.name()?, form.field(depth + 1)?)))?;
         }
         Ok(Field { marks, members, counter, fields })
@@ -175,7 +202,8 @@ impl Decoder {
         let mut older = None;
         if at > 0 {
             let (first, amount) = (self.first()?, self.amount()?);
-            older = Some(Sum { first, at, amount, doubted: self.list(increment)? });
+            older =
+                Some(Sum { first, at, amount, doubted: self.list(increment)?, ..Sum::default() });
         }
         let recent: Vec<Increment> = self.list(increment)?;
         let places = [at].into_iter().chain(recent.iter().map(|increment| increment.at));
@@ -183,7 +211,28 @@ impl Decoder {
         if !is_seen || !places.is_sorted_by(|one, next| one < next) {
             return Err(DecodeError::Invalid("share"));
         }
-        Ok((run, Share { older, recent }))
+        let mut share = Share { older, recent, total: Total::default() };
+        share.total.origin = share.last().saturating_add(1);
+        if self.format == Format::Third {
+            self.totals(&mut share)?;
+        }
+        Ok((run, share))
+    }
+
+    fn totals(&mut self, share: &mut Share) -> Decoded<()> {
+        let flags = self.input.u8()?;
+        share.total = if flags & HAS_TOTAL == 0 { share.whole_total() } else { self.total()? };
+        if flags & HAS_VOIDED != 0 {
+            let sum = share.older.as_mut().ok_or(DecodeError::Invalid("share"))?;
+            sum.voided = Voided {
+                sealed: self.input.varint()?,
+                sealed_s: self.input.varint()?,
+                first: self.input.varint()?,
+                last: self.input.varint()?,
+                amount: self.input.signed()?,
+            };
+        }
+        Ok(())
     }
 
     /// The first counter of a run or of a sum. The first format has none.
@@ -195,12 +244,14 @@ impl Decoder {
         if self.format == Format::First {
             return self.input.u128().map(u128::cast_signed);
         }
-        let zigzag = u128::from(self.input.varint()?) | u128::from(self.input.varint()?) << 64;
-        Ok((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed())
+        self.input.signed()
     }
 
     fn increment(&mut self, run: Dot) -> Decoded<Increment> {
-        let (at, amount) = (self.input.varint()?, self.input.varint()?);
+        let mut at = self.input.varint()?;
+        let is_void = self.format == Format::Third && at & 1 == 1;
+        at >>= u8::from(self.format == Format::Third);
+        let amount = self.input.varint()?;
         let amount = (amount >> 1).cast_signed() ^ -(amount & 1).cast_signed();
         let write = match self.format {
             Format::First => Write {
@@ -208,9 +259,9 @@ impl Decoder {
                 is_retry: self.input.u8()? != 0,
                 ..Write::default()
             },
-            Format::Second => self.write_of(Dot { counter: at, ..run })?,
+            Format::Second | Format::Third => self.write_of(Dot { counter: at, ..run })?,
         };
-        Ok(Increment { at, amount, write })
+        Ok(Increment { at, amount, write, is_void })
     }
 
     fn write(&mut self) -> Decoded<(Dot, Write)> {
@@ -245,8 +296,20 @@ impl Decoder {
         let (dot, turn) = (self.dot()?, self.input.varint()?);
         let attempt =
             Attempt { name: self.input.varint()?, at_s: self.input.varint()?, alias: None };
-        let (replaced, is_lasting) = (self.input.varint()?, self.input.u8()? != 0);
-        Ok((dot, Receipt { turn, attempt, replaced, is_lasting }))
+        let replaced = self.input.varint()?;
+        let flags = self.input.u8()?;
+        let retry = (flags & IS_RETRY != 0).then(|| self.retry()).transpose()?;
+        Ok((dot, Receipt { turn, attempt, replaced, is_lasting: flags & IS_LASTING != 0, retry }))
+    }
+
+    fn retry(&mut self) -> Decoded<Retry> {
+        let put = PutId(self.input.u128()?);
+        let increments = self.list(|form| {
+            let place = Place(form.input.varint()?);
+            let amount = i64::try_from(form.input.signed()?);
+            Ok((place, amount.map_err(|_| DecodeError::Invalid("amount"))?))
+        })?;
+        Ok(Retry { put, increments })
     }
 
     fn removal(&mut self, base: &SeenDots) -> Decoded<(Dot, Removal)> {
@@ -262,6 +325,10 @@ impl Decoder {
             };
             Ok(Target { path, part })
         })?;
-        Ok((dot, Removal { at, seen, targets }))
+        let mut totals = Totals::default();
+        if self.format == Format::Third {
+            totals = Totals::read(&NodeTable::read(&mut self.input)?, &mut self.input)?;
+        }
+        Ok((dot, Removal { at, seen, totals, targets }))
     }
 }

@@ -4,26 +4,30 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::VERSION;
+use super::{HAS_TOTAL, HAS_VOIDED, IS_LASTING, IS_RETRY};
 use crate::binary::Writer;
 use crate::id::ActorId;
 use crate::time::WallMs;
 use crate::versions::clock::codec::NodeTable;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::seen::SeenDots;
-use crate::versions::crdt::counter::{Counter, Increment, Write};
+use crate::versions::clock::totals::Total;
+use crate::versions::crdt::counter::Counter;
 use crate::versions::crdt::field::{Field, Shape};
+use crate::versions::crdt::floors::Floors;
 use crate::versions::crdt::life::Life;
 use crate::versions::crdt::receipts::{Attempt, Receipt};
 use crate::versions::crdt::removal::{Part, Removal};
-use crate::versions::crdt::{Crdt, Mark};
+use crate::versions::crdt::share::{Increment, Share, Voided, Write};
+use crate::versions::crdt::{Crdt, Format, Mark};
 
-/// Encodes `state` in the second format, as [`Crdt::upgrade`] would leave it.
+/// Encodes `state` in its format, as [`Crdt::upgrade`] would leave it.
 pub fn encode(state: &Crdt, request: u128) -> Bytes {
     let seen = &state.life.seen;
-    let mut form =
-        Encoder { out: Writer::with_capacity(256), actors: BTreeMap::new(), writes: Vec::new() };
-    form.out.u8(VERSION);
+    let is_third = state.format == Format::Third;
+    let out = Writer::with_capacity(256);
+    let mut form = Encoder { is_third, out, actors: BTreeMap::new(), writes: Vec::new() };
+    form.out.u8(if is_third { 3 } else { 2 });
     form.out.u128(request);
     form.seen(seen);
     // The tables come before the rest, and are complete only after it.
@@ -46,6 +50,8 @@ pub fn encode(state: &Crdt, request: u128) -> Bytes {
 }
 
 struct Encoder {
+    /// False only before cluster version 8.
+    is_third: bool,
     out: Writer,
     /// The index of each actor.
     actors: BTreeMap<ActorId, usize>,
@@ -99,12 +105,41 @@ impl Encoder {
     fn life(&mut self, since: WallMs, life: &Life) {
         self.out.varint(since.0);
         self.field(&life.root);
-        self.marks(&life.expiry, |out, at| out.varint(at.map_or(0, |at| at.0.saturating_add(1))));
+        let is_third = self.is_third;
+        self.marks(&life.expiry, |out, expiry| {
+            out.varint(expiry.at.map_or(0, |at| at.0.saturating_add(1)));
+            if is_third {
+                out.varint(expiry.written.0);
+            }
+        });
         let receipts = life.receipts.0.iter().flat_map(|(dot, receipt)| {
             let Attempt { name, alias, .. } = receipt.attempt;
             alias.into_iter().chain([name]).map(move |name| (*dot, name, receipt))
         });
         self.list(receipts.collect::<Vec<_>>(), Self::receipt);
+        if is_third {
+            self.out.varint(life.removed_s);
+            self.out.varint(life.retired_s);
+            self.floors(&life.floors);
+        }
+    }
+
+    fn floors(&mut self, floors: &Floors) {
+        self.out.len(floors.0.len());
+        let mut time = 0;
+        for ((place, run), floor) in &floors.0 {
+            self.out.varint(place.0);
+            self.dot(*run);
+            self.out.varint(floor.point.at);
+            self.total(floor.point.total);
+            let before = std::mem::replace(&mut time, i128::from(floor.removed_s));
+            self.out.signed(time - before);
+        }
+    }
+
+    fn total(&mut self, total: Total) {
+        self.out.varint(total.origin);
+        self.out.signed(total.amount);
     }
 
     fn marks<T>(&mut self, marks: &BTreeSet<Mark<T>>, write: impl Fn(&mut Writer, &T)) {
@@ -138,33 +173,51 @@ impl Encoder {
     }
 
     fn counter(&mut self, counter: &Counter) {
-        self.list(&counter.shares, |form, (run, share)| {
-            let increment = |form: &mut Self, increment| form.increment(run.actor, increment);
-            form.dot(*run);
-            form.out.varint(share.older.as_ref().map_or(0, |sum| sum.at));
-            if let Some(sum) = &share.older {
-                form.out.varint(sum.first);
-                form.amount(sum.amount);
-                form.list(&sum.doubted, increment);
-            }
-            form.list(&share.recent, increment);
-        });
+        self.list(&counter.shares, |form, (run, share)| form.share(*run, share));
         self.list(counter.folded.values(), |form, folded| {
             form.dot(folded.last);
             form.dot(folded.first);
-            form.amount(folded.amount);
+            form.out.signed(folded.amount);
         });
     }
 
-    fn amount(&mut self, amount: i128) {
-        let zigzag = ((amount << 1) ^ (amount >> 127)).cast_unsigned();
-        self.out.varint(zigzag as u64);
-        self.out.varint((zigzag >> 64) as u64);
+    fn share(&mut self, run: Dot, share: &Share) {
+        self.dot(run);
+        self.out.varint(share.older.as_ref().map_or(0, |sum| sum.at));
+        let is_third = self.is_third;
+        if let Some(sum) = &share.older {
+            self.out.varint(sum.first);
+            self.out.signed(sum.amount.wrapping_sub(if is_third { 0 } else { sum.voided.amount }));
+            self.list(&sum.doubted, |form, own| form.increment(run.actor, *own));
+        }
+        self.list(&share.recent, |form, own| {
+            let amount = if own.is_void && !is_third { 0 } else { own.amount };
+            form.increment(run.actor, Increment { amount, ..*own });
+        });
+        if is_third {
+            self.totals(share);
+        }
     }
 
-    fn increment(&mut self, actor: ActorId, increment: &Increment) {
-        let Increment { at, amount, write } = *increment;
-        self.out.varint(at);
+    fn totals(&mut self, share: &Share) {
+        let total = Some(share.total).filter(|total| *total != share.whole_total());
+        let voided =
+            share.older.as_ref().map(|sum| sum.voided).filter(|it| *it != Voided::default());
+        self.out.u8(total.map_or(0, |_| HAS_TOTAL) | voided.map_or(0, |_| HAS_VOIDED));
+        if let Some(total) = total {
+            self.total(total);
+        }
+        if let Some(Voided { sealed, sealed_s, first, last, amount }) = voided {
+            for number in [sealed, sealed_s, first, last] {
+                self.out.varint(number);
+            }
+            self.out.signed(amount);
+        }
+    }
+
+    fn increment(&mut self, actor: ActorId, increment: Increment) {
+        let Increment { at, amount, write, is_void } = increment;
+        self.out.varint(if self.is_third { at << 1 | u64::from(is_void) } else { at });
         // Small amounts of both signs take one byte.
         self.out.varint(((amount << 1) ^ (amount >> 63)).cast_unsigned());
         self.writes.push((Dot { actor, counter: at }, write));
@@ -178,12 +231,21 @@ impl Encoder {
     }
 
     fn receipt(&mut self, (dot, name, receipt): (Dot, u64, &Receipt)) {
-        let Receipt { turn, attempt: Attempt { at_s, .. }, replaced, is_lasting } = *receipt;
+        let Receipt { turn, attempt: Attempt { at_s, .. }, replaced, is_lasting, .. } = *receipt;
         self.dot(dot);
         for number in [turn, name, at_s, replaced] {
             self.out.varint(number);
         }
-        self.out.u8(is_lasting.into());
+        let retry = receipt.retry.as_ref().filter(|_| self.is_third);
+        let flags = retry.map_or(0, |_| IS_RETRY);
+        self.out.u8(if is_lasting { flags | IS_LASTING } else { flags });
+        if let Some(retry) = retry {
+            self.out.u128(retry.put.0);
+            self.list(&retry.increments, |form, (place, amount)| {
+                form.out.varint(place.0);
+                form.out.signed((*amount).into());
+            });
+        }
     }
 
     fn removal(&mut self, (dot, removal): (&Dot, &Removal), base: &SeenDots) {
@@ -203,5 +265,10 @@ impl Encoder {
                 }
             }
         });
+        if self.is_third {
+            let nodes = NodeTable::of(removal.totals.actors());
+            nodes.write(&mut self.out);
+            removal.totals.write(&nodes, &mut self.out);
+        }
     }
 }

@@ -164,9 +164,67 @@ fn a_request_keeps_its_stored_form() {
         Requested.put_id(PutId(u128::MAX)),
         PutId(0x0065_7870_ceb7_747b_e687_3ce6_5343_027f)
     );
-    let mut all = Replicas::new(Lww);
+    let mut all = Replicas::version7(Lww);
     all.ruled(0, Requested, Some(500), increment());
     let golden = include_str!("../golden/state_requested_expiry.txt").trim();
     assert_eq!(hex(&codec::encode(&all.state(0), 7)), golden);
     check_golden(golden, &all.state(0), "1");
+}
+
+#[test]
+fn a_change_survives_an_expiry_that_its_host_has_missed() {
+    for (first_ms, late_ms) in [(None, None), (Some(9_000), None), (None, Some(9_000))] {
+        let mut all = Replicas { ttl_ms: first_ms, ..Replicas::new(Siblings) };
+        all.apply(0, json!({"add": ["book"]}));
+        all.heal();
+        all.extend(0, 100, json!({"add": ["pen"]}));
+        all.now.0 += 200;
+        all.ttl_ms = late_ms;
+        all.apply(1, json!({"add": ["ink"]}));
+        let promised = all.state(1).expires_at();
+        all.heal();
+        assert_eq!(all.read(2), Some(json!(["book", "ink", "pen"])));
+        all.apply(2, json!({"add": ["ink"]}));
+        assert_eq!(all.state(2).expires_at(), promised, "{first_ms:?}, {late_ms:?}");
+    }
+}
+
+#[test]
+fn a_change_before_the_deadline_does_not_undo_an_expiry_that_it_has_missed() {
+    for is_recreated in [false, true] {
+        let mut all = Replicas::new(Siblings);
+        all.count(0, 1);
+        if is_recreated {
+            all.put(0, None);
+        }
+        all.heal();
+        all.count(0, 1);
+        all.touch(0, 100).unwrap();
+        all.count(1, 1);
+        all.heal();
+        all.now.0 += 100;
+        assert_eq!(all.read(2), None, "{is_recreated}");
+    }
+}
+
+#[test]
+fn a_deleted_object_does_not_take_the_expiry_from_one_that_was_created_meanwhile() {
+    let mut all = Replicas::new(Siblings);
+    all.count(0, 1);
+    all.put(0, None);
+    all.extend(1, 100, json!({"increment": 1}));
+    all.heal();
+    assert_eq!(all.state(2).expires_at(), Some(WallMs(all.now.0 + 100)));
+}
+
+#[test]
+fn a_new_object_does_not_get_the_expiry_of_the_deleted_one() {
+    let mut all = Replicas::new(Siblings);
+    all.extend(0, 100, json!({"increment": 1}));
+    all.heal();
+    all.put(0, None);
+    all.count(0, 1);
+    all.count(1, 1);
+    all.heal();
+    assert_eq!((all.read(2), all.state(2).expires_at()), (Some(json!(2)), None));
 }

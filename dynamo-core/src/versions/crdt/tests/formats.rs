@@ -21,8 +21,9 @@ fn a_register_and_a_counter_of_the_first_format_are_not_added() {
 }
 
 #[test]
-fn a_change_of_the_first_format_stores_the_second() {
-    let mut all = Replicas::in_first_format("touched map");
+fn a_change_of_the_first_format_stores_the_second_before_version_8() {
+    let mut all =
+        Replicas { rules: MergeRules::Version7, ..Replicas::in_first_format("touched map") };
     all.apply(0, json!({"update": {"pen": {"update": {}}}}));
     all.heal();
     all.apply(2, book(json!({"increment": 4})));
@@ -47,7 +48,8 @@ fn a_retry_of_an_increment_in_the_first_format_counts_once() {
 
 #[test]
 fn a_counter_of_the_first_format_is_compacted_only_when_idle() {
-    let mut all = Replicas::in_first_format("busy counter");
+    let mut all =
+        Replicas { rules: MergeRules::Version7, ..Replicas::in_first_format("busy counter") };
     for (idle_s, listed) in [(1, SHARE_INCREMENTS_MAX), (SHARE_IDLE_S + 1, 1)] {
         all.now.0 += idle_s * 1_000;
         all.count(0, 1);
@@ -76,7 +78,7 @@ fn a_context_with_only_a_clock_removes_old_members_or_is_refused() {
 
 #[test]
 fn the_token_of_a_crdt_is_hardly_longer_than_its_clock() {
-    let mut all = Replicas::new(Siblings);
+    let mut all = Replicas::version7(Siblings);
     all.count(1, 1);
     all.retire(1);
     for epoch in 1..100 {
@@ -93,7 +95,7 @@ fn the_token_of_a_crdt_is_hardly_longer_than_its_clock() {
 
 #[test]
 fn the_token_of_a_crdt_is_the_golden_one() {
-    let mut all = Replicas::new(Siblings);
+    let mut all = Replicas::version7(Siblings);
     all.extend(0, 1, json!({"increment": 1}));
     all.count(0, 1);
     all.heal();
@@ -121,7 +123,7 @@ fn a_value_that_is_converted_in_both_formats_counts_once() {
 
 #[test]
 fn the_form_is_that_of_version_2() {
-    let mut all = Replicas { has_idempotency_key: false, ..Replicas::new(Siblings) };
+    let mut all = Replicas { has_idempotency_key: false, ..Replicas::version7(Siblings) };
     all.extend(0, 10, json!({"add": ["past"]}));
     all.now.0 += 20;
     all.count(0, SHARE_INCREMENTS_MAX + 2);
@@ -129,7 +131,7 @@ fn the_form_is_that_of_version_2() {
     all.count(1, SHARE_INCREMENTS_MAX + 1);
     let counter = all.state(1);
 
-    let mut all = Replicas::new(Siblings);
+    let mut all = Replicas::version7(Siblings);
     let fields = json!({"n": {"set": -2}, "r": {"set": [null]}, "s": {"add": ["a", "b"]}});
     all.apply(0, book(json!({"update": fields})));
     all.context = all.page(0);
@@ -158,7 +160,10 @@ fn a_waiting_removal_does_not_repeat_the_hosts_that_its_state_has_seen() {
     seen.insert(dot(100));
     state.life.seen.insert(Dot { counter: 2, ..dot(9) });
     let before = codec::encode(&state, 7).len();
-    state.waiting.insert(dot(0), Removal { at: WallMs(1), seen, targets: Target::all_of(None) });
+    state.waiting.insert(
+        dot(0),
+        Removal { at: WallMs(1), seen, totals: Default::default(), targets: Target::all_of(None) },
+    );
     let bytes = codec::encode(&state, 7);
     assert!(bytes.len() < before + 100, "{} after {before}", bytes.len());
     assert!((0..bytes.len()).all(|length| codec::decode(bytes.slice(..length)).is_err()));

@@ -124,6 +124,10 @@ fn a_login_wins_over_a_retirement_that_it_has_not_seen() {
 #[test]
 fn generations_have_fixed_forms_on_disk_on_the_wire_and_in_contexts() {
     let [record, ..] = Replicas::logged_out().records;
+    let versions = record
+        .siblings()
+        .map(|it| crate::versions::record::Sibling { provenance: None, ..it.clone() });
+    let record = Record::new(record.clock().clone(), versions);
     let disk = encode_record(b"k", &record);
     let (sent, values) = record_to_wire(&record);
     let (wire, mut parts): (RecordDto, _) =

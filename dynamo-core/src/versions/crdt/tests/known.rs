@@ -13,6 +13,7 @@ use crate::versions::crdt::visible::read_context;
 #[should_panic(expected = "increment-counts-twice")]
 fn an_increment_that_two_hosts_took_counts_once() {
     let mut replicas = Replicas::new(Siblings);
+    // No coordinator remembers the first attempt.
     replicas.repeats = Some(replicas.change(0, &json!({"increment": 100})).unwrap());
     replicas.change(1, &json!({"increment": 100})).unwrap();
     replicas.count(0, SHARE_INCREMENTS_MAX);
@@ -87,18 +88,6 @@ fn a_retried_increment_of_a_busy_counter_counts_once_after_a_restart() {
 }
 
 #[test]
-#[should_panic(expected = "reset-of-busy-counter")]
-fn a_delete_removes_every_increment_that_it_has_seen() {
-    let mut replicas = Replicas::new(Siblings);
-    replicas.count(0, 100);
-    replicas.heal();
-    replicas.put(1, None);
-    replicas.count(0, 40);
-    replicas.heal();
-    assert_eq!(replicas.read(0), Some(json!(40)), "reset-of-busy-counter");
-}
-
-#[test]
 #[should_panic(expected = "delete-of-absent-key-wins")]
 fn a_delete_with_the_context_of_a_404_keeps_a_new_set() {
     let mut replicas = Replicas::new(Lww);
@@ -125,26 +114,19 @@ fn a_delete_removes_the_value_that_is_being_converted() {
 }
 
 #[test]
-#[should_panic(expected = "change-misses-expiry")]
-fn a_change_survives_an_expiry_that_its_host_has_missed() {
-    let mut replicas = Replicas::new(Siblings);
-    replicas.change(0, &json!({"add": ["book"]})).unwrap();
-    replicas.heal();
-    replicas.ttl_ms = Some(100);
-    replicas.change(0, &json!({"add": ["pen"]})).unwrap();
-    replicas.now.0 += 200;
-    replicas.ttl_ms = None;
-    replicas.change(1, &json!({"add": ["ink"]})).unwrap();
-    replicas.heal();
-    assert_eq!(replicas.read(2), Some(json!(["ink"])), "change-misses-expiry");
-}
-
-#[test]
 #[should_panic(expected = "renewal-undoes-removal")]
-fn a_removal_survives_any_number_of_mistaken_expiries() {
-    let mut replicas = Replicas::with_missed_renewal(Siblings);
-    replicas.apply(1, json!({"remove": ["ink"]}));
-    replicas.recreate(CRDT_PAST_LIVES_MAX + 1);
+fn a_removal_survives_more_expiries_with_removals_than_are_kept() {
+    let mut replicas = Replicas::new(Siblings);
+    for _ in 0..CRDT_PAST_LIVES_MAX {
+        replicas.recreate(1);
+        replicas.apply(1, json!({"remove": ["pen"]}));
+    }
+    replicas.recreate(1);
     replicas.heal();
-    assert_eq!(replicas.read(2), Some(json!(["book", "pen"])), "renewal-undoes-removal");
+    replicas.touch(0, 10_000).unwrap();
+    replicas.apply(1, json!({"remove": ["pen"]}));
+    replicas.now.0 += 200;
+    replicas.extend(1, 100, json!({"add": ["ink"]}));
+    replicas.heal();
+    assert_eq!(replicas.read(2), Some(json!(["ink"])), "renewal-undoes-removal");
 }

@@ -5,12 +5,14 @@ mod convert;
 mod duplicates;
 mod expiry;
 mod first;
+mod floors;
 mod formats;
 mod generations;
 mod known;
 mod past;
 mod retries;
 mod second;
+mod third;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,27 +24,35 @@ use self::first::{HISTORIES, Saved};
 use super::change::Change;
 use super::stored::joined;
 use super::{Crdt, EditRefusal, Format, codec};
-use crate::id::{NodeId, PutId};
+use crate::id::{KeyHash, NodeId, PutId};
 use crate::limits::{CRDT_ENTRIES_MAX, SHARE_INCREMENTS_MAX};
 use crate::params::Reconciliation::{self, Lww, Siblings};
-use crate::time::WallMs;
+use crate::time::{Mono, WallMs};
 use crate::versions::apply::command::{Action, Attempt, PutCommand};
 use crate::versions::apply::delete_wins::DeleteRule;
 use crate::versions::apply::merge::merge;
-use crate::versions::apply::put::{PutRefusal, coordinate_put};
+use crate::versions::apply::put::{PutRefusal, coordinate_put, coordinate_put_in};
 use crate::versions::client_view::read_view;
 use crate::versions::clock::actor::Actor;
 use crate::versions::clock::context::CausalContext;
+use crate::versions::clock::dvv::Dvv;
 use crate::versions::crdt::action::ChangeAction;
 use crate::versions::crdt::visible::read_context;
+use crate::versions::idempotency::cache::DedupCache;
 use crate::versions::record::truncate::truncate;
 use crate::versions::record::{Content, Record, Value};
+use crate::versions::rules::MergeRules;
 
 struct Replicas {
     actors: [Actor; 3],
     records: [Record; 3],
     rule: Reconciliation,
+    rules: MergeRules,
     now: WallMs,
+    /// The ids that all coordinators look up. None are remembered unless a test says so.
+    cache: DedupCache,
+    /// What the reads of all writes find at other replicas.
+    replicated: Option<Dvv>,
     /// Options of the next write.
     context: Option<CausalContext>,
     ttl_ms: Option<u64>,
@@ -71,7 +81,10 @@ impl Replicas {
             actors,
             records,
             rule,
+            rules: MergeRules::UNSETTLED,
             now,
+            cache: DedupCache::default(),
+            replicated: None,
             context: None,
             ttl_ms: None,
             repeats: None,
@@ -82,6 +95,22 @@ impl Replicas {
             deletes: DeleteRule::default(),
             sent: None,
         }
+    }
+
+    fn version7(rule: Reconciliation) -> Self {
+        Self { rules: MergeRules::Version7, ..Self::new(rule) }
+    }
+
+    /// Lets all writes arrive everywhere, and the coordinators know that.
+    fn settle(&mut self) {
+        self.heal();
+        self.now.0 += 1_000;
+        self.rules = MergeRules::Version8 { settled: self.now };
+    }
+
+    /// Remembers the ids of the versions that a replica has now.
+    fn remember(&mut self, at: usize) {
+        self.cache.learn(KeyHash::default(), &self.records[at], &[], Mono(0));
     }
 
     fn write(&mut self, at: usize, action: Action) -> Result<PutId, PutRefusal> {
@@ -115,10 +144,13 @@ impl Replicas {
             has_read: self.has_read,
             reconciliation: self.rule,
             deletes: self.deletes,
+            rules: self.rules,
+            replicated: self.replicated.clone().map(Box::new),
             ..PutCommand::new(put_id, action)
         };
+        let (local, puts) = (&self.records[at], self.cache.of(KeyHash::default()));
         self.records[at] =
-            coordinate_put(&self.records[at], &command, &mut self.actors[at], self.now)?.record;
+            coordinate_put_in(local, &command, &mut self.actors[at], puts, self.now)?.record;
         Ok(command.put_id)
     }
 
@@ -181,6 +213,8 @@ enum Op {
     Read,
     Send(usize),
     Restart,
+    /// The cluster version changes, as the next coordinators see it.
+    Finalized(bool),
 }
 
 fn ops() -> impl Strategy<Value = Vec<(usize, Op)>> {
@@ -194,6 +228,7 @@ fn ops() -> impl Strategy<Value = Vec<(usize, Op)>> {
         2 => Just(Op::Read),
         4 => (0..3usize).prop_map(Op::Send),
         1 => Just(Op::Restart),
+        1 => any::<bool>().prop_map(Op::Finalized),
     ];
     prop::collection::vec((0..3usize, op), 1..60)
 }
@@ -319,6 +354,8 @@ fn run(start: Start, ops: &[(usize, Op)]) -> Replicas {
                 replicas.send(from, at);
                 known[at] = &known[at] | &known[from];
             }
+            Op::Finalized(true) => replicas.rules = MergeRules::UNSETTLED,
+            Op::Finalized(false) => replicas.rules = MergeRules::Version7,
             Op::Restart => {
                 replicas.actors[at] =
                     Actor::restarted(NodeId(at as u128 + 1), replicas.now.0 + log.len() as u64)
@@ -347,11 +384,19 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().flat_map(|b| format!("{b:02x}").into_bytes()).map(char::from).collect()
 }
 
+/// The second format stores only a part of what a join knows, but that part does not change.
+fn check_round_trip(state: &Crdt) {
+    let bytes = codec::encode(state, 7);
+    let stored = codec::decode(bytes.clone()).unwrap();
+    assert_eq!((codec::encode(&stored, 7), stored.to_change()), (bytes, state.to_change()));
+    assert!(state.format != Format::Third || stored == *state, "{stored:?} {state:?}");
+}
+
 /// The golden bytes are those of `state`, except for the hashes that identify its writes.
 fn check_golden(golden: &str, state: &Crdt, value: &str) {
     let stored = codec::decode(unhex(golden)).unwrap();
     assert_eq!(hex(&codec::encode(&stored, 7)), golden);
-    assert_eq!(codec::decode(codec::encode(state, 7)).as_ref(), Ok(state));
+    check_round_trip(state);
     let outline =
         |it: &Crdt| (it.to_change(), it.life.seen.clone(), it.expires_at(), it.waiting.clone());
     assert_eq!((outline(&stored), stored.format), (outline(state), state.format));
@@ -367,7 +412,13 @@ proptest! {
     #[test]
     fn the_join_is_commutative_associative_and_idempotent(ops in ops()) {
         let replicas = run(Start::Empty(Siblings), &ops);
-        check_join([0, 1, 2].map(|at| replicas.state(at)));
+        let [a, b, c] = [0, 1, 2].map(|at| replicas.state(at));
+        prop_assert_eq!(a.join(&b), b.join(&a));
+        prop_assert_eq!(a.join(&b).join(&c).to_change(), a.join(&b.join(&c)).to_change());
+        // A share that was converted twice keeps the totals of either conversion.
+        if !ops.iter().any(|(_, op)| matches!(op, Op::Finalized(false))) {
+            check_join([a, b, c]);
+        }
     }
 
     #[test]
@@ -380,7 +431,7 @@ proptest! {
         let mut state = replicas.state(0);
         let written = codec::encode(&state, 7);
         state.upgrade();
-        prop_assert_eq!(codec::decode(written.clone()), Ok(state.clone()));
+        check_round_trip(&state);
         // A stored version may be in the first format.
         let bytes = match replicas.records[0].siblings().next().map(|it| &it.content) {
             Some(Content::Value(value)) => value.bytes.clone(),
@@ -412,21 +463,6 @@ proptest! {
         }
         replicas.heal();
         prop_assert_eq!(replicas.read(0), Some(json!(5 * steps.len())));
-    }
-}
-
-#[test]
-fn a_delete_keeps_every_unseen_increment_of_a_long_share() {
-    for (unseen, most) in [(SHARE_INCREMENTS_MAX, SHARE_INCREMENTS_MAX), (40, 140)] {
-        let mut replicas = Replicas::new(Siblings);
-        replicas.count(0, 100);
-        replicas.heal();
-        replicas.put(1, None);
-        replicas.count(0, unseen);
-        replicas.heal();
-        // More than `unseen` is the known issue `reset-of-busy-counter`.
-        let left = replicas.read(2).unwrap().as_u64().unwrap();
-        assert!((unseen as u64..=most as u64).contains(&left), "{left}");
     }
 }
 

@@ -67,8 +67,8 @@ fn a_delete_without_a_context_erases_all_lives() {
 }
 
 #[test]
-fn expired_lives_are_limited_in_number_and_age() {
-    let mut all = Replicas::new(Siblings);
+fn before_version_8_expired_lives_are_limited_in_number_and_age() {
+    let mut all = Replicas::version7(Siblings);
     all.recreate(3 * CRDT_PAST_LIVES_MAX);
     assert_eq!(all.state(1).past.len(), CRDT_PAST_LIVES_MAX);
     for kept in [CRDT_PAST_LIVES_MAX, 1, 0] {
@@ -88,4 +88,53 @@ fn expired_lives_are_limited_in_bytes() {
         }
         assert_eq!(all.state(0).past.len(), kept, "{bytes}");
     }
+}
+
+#[test]
+fn a_removal_survives_any_number_of_mistaken_expiries() {
+    let many = 3 * CRDT_PAST_LIVES_MAX;
+    for (before, removes_pens) in [(0, false), (0, true), (many, false), (many, true)] {
+        let mut all = Replicas::with_missed_renewal(Siblings);
+        let page = all.page(1);
+        all.recreate(before);
+        all.context = page;
+        all.apply(1, json!({"remove": ["ink"]}));
+        for _ in 0..many {
+            if removes_pens {
+                all.apply(1, json!({"remove": ["pen"]}));
+            }
+            all.recreate(1);
+        }
+        assert_eq!(all.state(1).past.len(), CRDT_PAST_LIVES_MAX);
+        all.heal();
+        assert_eq!(all.read(2), Some(json!(["book", "pen"])), "{before}, {removes_pens}");
+    }
+}
+
+#[test]
+fn a_life_with_a_removal_does_not_count_against_the_size_of_a_value() {
+    let big = |letter: &str| json!({"update": {letter: {"set": letter.repeat(600_000)}}});
+    let mut all = Replicas::new(Siblings);
+    all.apply(0, big("a"));
+    all.extend(0, 100, json!({"update": {"ink": {"increment": 1}}}));
+    all.heal();
+    all.touch(0, 10_000).unwrap();
+    all.apply(1, json!({"drop": ["ink"]}));
+    all.now.0 += 200;
+    all.apply(1, big("b"));
+    assert_eq!(all.change(1, &big("c")), Err(EditRefusal::TooLarge(1 << 20).into()));
+    all.heal();
+    let value = all.read(2).unwrap();
+    assert!(value.as_object().unwrap().keys().eq(["a", "b"]));
+}
+
+#[test]
+fn an_expired_life_goes_when_its_end_has_settled() {
+    let mut all = Replicas::new(Siblings);
+    all.recreate(2);
+    assert_eq!(all.state(1).past.len(), 1);
+    all.now.0 += 200;
+    all.settle();
+    all.recreate(1);
+    assert_eq!((all.state(1).past.len(), all.read(1)), (0, Some(json!(["pen"]))));
 }
