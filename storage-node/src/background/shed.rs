@@ -1,13 +1,14 @@
 //! Builds the expiry index and handles its due timers, holding a background permit for each step.
-//! While nothing has expired, it only polls one row.
+//! While nothing has expired, it only polls one row, and one more for each bucket whose values wait.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use dynamo_core::entropy::Entropy;
+use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::apply::shed::shed_horizon;
+use dynamo_core::versions::apply::shed::{settled_for_shedding, shed_horizon};
 use service_kit::peer::PeerClient;
 use service_kit::rng::OsEntropy;
 use service_kit::shutdown::Shutdown;
@@ -16,6 +17,7 @@ use tokio::task::spawn_blocking;
 use crate::background::age::horizon_of;
 use crate::limits::SLICE_WAIT_MAX;
 use crate::node::Node;
+use crate::store::SettledTimes;
 
 /// Pause between two passes. A pass that finds something asks for clocks.
 const PAUSE_MS: u64 = 2_000;
@@ -68,25 +70,36 @@ async fn pass(
     is_aligned: bool,
 ) -> Result<(), Box<dyn std::error::Error>> {
     node.status.require_cluster_time()?;
+    let view = node.view.load_full().ok_or("the ring is not known yet")?;
     let (reading, now) = (Arc::clone(node), node.clock.wall());
-    if !spawn_blocking(move || reading.store.has_expired(now)).await?? {
-        return Ok(());
-    }
+    let look = spawn_blocking(move || {
+        let settled = settled_times(view, reading.space.is_half_full());
+        reading.store.has_expired(now, &settled).map(|is_due| is_due.then_some(settled))
+    });
+    let Some(settled) = look.await?? else { return Ok(()) };
     let until = horizon(node, client).await.ok_or("no other host has reported its clock")?;
     let until = if is_aligned { WallMs(until.0 - until.0 % PAUSE_MS) } else { until };
     let mut cursor = None;
     loop {
         let permit = node.slices.take(Kind::Scrub, SLICE_WAIT_MAX).await?;
         let shedding = Arc::clone(node);
+        let settled = Arc::clone(&settled);
         let step = spawn_blocking(move || {
             let _permit = permit;
-            shedding.store.shed(until, cursor.as_ref())
+            shedding.store.shed(until, &settled, cursor.as_ref())
         });
         cursor = step.await??;
         if cursor.is_none() {
             return Ok(());
         }
     }
+}
+
+fn settled_times(view: Arc<ClusterView>, is_disk_half_full: bool) -> SettledTimes {
+    Arc::new(move |bucket| {
+        let reconciliation = view.bucket(bucket).reconciliation;
+        settled_for_shedding(view.merge_rules(bucket), reconciliation, is_disk_half_full)
+    })
 }
 
 /// Asks other hosts for their clocks. Each pass picks them at random, as some may be down.

@@ -98,6 +98,7 @@ use crate::limits::{BACKGROUND_CHECKPOINT_TICK, BACKGROUND_CHECKPOINT_WAIT};
 use crate::limits::{SCAN_BYTES_MAX, SCAN_ROWS_MAX, SIZE_SAMPLE_BYTES_MAX, SIZE_SAMPLE_ROWS};
 use crate::metrics::{FileMetrics, StoreMetrics};
 
+pub use self::expiries::SettledTimes;
 pub use crate::engine::error::{EngineError, StoreError};
 pub(crate) use crate::engine::files::open_engine;
 pub use crate::engine::files::{EngineKind, RECORDS_FILE, open_records};

@@ -57,7 +57,8 @@ impl Footprint {
             // Equal siblings are one value for readers.
             let mut earlier = record.siblings().take(index);
             let is_retry = earlier.any(|other| other.content.is_same_object(&sibling.content));
-            Some(Self { bytes: if is_retry { 0 } else { value.bytes.len() as u64 }, end_s })
+            let is_hidden = is_retry || record.is_stale_touch(sibling);
+            Some(Self { bytes: if is_hidden { 0 } else { value.bytes.len() as u64 }, end_s })
         });
         each.reduce(|a, b| Self {
             bytes: a.bytes + b.bytes,

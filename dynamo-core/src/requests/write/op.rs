@@ -53,6 +53,8 @@ pub struct WriteOp {
     to_propose: Option<(Subject, WallMs)>,
     /// The highest rank that a read has found.
     read_rank: Rank,
+    /// The same with the times of touches, which a proposal must exceed too.
+    rank_to_exceed: Rank,
     /// The fallbacks that a read has relied on.
     read_fallbacks: u8,
 }
@@ -97,6 +99,7 @@ impl WriteOp {
             is_refusal_final: false,
             to_propose,
             read_rank: Rank::default(),
+            rank_to_exceed: Rank::default(),
             read_fallbacks: 0,
         };
         let effect = if own.is_dropping_partition() {
@@ -193,6 +196,7 @@ impl WriteOp {
 
     fn note_ranks(&mut self, read: &GetOutcome) {
         self.read_rank = self.read_rank.max(read.record.rank());
+        self.rank_to_exceed = self.rank_to_exceed.max(read.record.rank_to_exceed());
         self.read_fallbacks = self.read_fallbacks.max(read.fallbacks);
     }
 
@@ -275,7 +279,7 @@ impl WriteOp {
         let needs_no_copy = self.is_delete()
             && !is_replay
             && !seen.siblings().any(is_crdt)
-            && self.follows(seen.rank())
+            && self.follows(seen.rank_to_exceed())
             && (self.command.context.is_none() || seen.generation() <= local.generation());
         if needs_no_copy || local.contains(seen) {
             return self.apply(seen, own, now);
@@ -377,9 +381,9 @@ impl WriteOp {
             return self.on_refused(failure, own);
         }
         self.step = Step::Put;
-        let mut command = PutCommand { read_rank: self.read_rank, ..self.command.clone() };
+        let mut command = PutCommand { read_rank: self.rank_to_exceed, ..self.command.clone() };
         if let Some((subject, arrived)) = self.to_propose {
-            let found = self.read_rank.join(own.record().rank());
+            let found = self.rank_to_exceed.join(own.record().rank_to_exceed());
             command.attempt.proposal = Some(subject.only_proposal(found, arrived));
         }
         if let Some(found) = &self.found {
@@ -425,7 +429,7 @@ impl WriteOp {
         let context = deletes_all.then(|| read_context(&own.record(), None)).flatten();
         let rank = context.iter().map(CausalContext::rank).fold(stored, Rank::join);
         self.fail(WriteFailure::Outranked(Outranked {
-            rank: rank.join(self.read_rank),
+            rank: rank.join(self.rank_to_exceed),
             hinted: self.read_fallbacks,
             context: context.map(Box::new),
         }))
@@ -447,6 +451,7 @@ impl WriteOp {
             // If another attempt was acknowledged before that write, the next read finds it.
             PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Replaced(rank))) => {
                 self.read_rank = rank;
+                self.rank_to_exceed = self.rank_to_exceed.max(rank);
                 self.read(self.needs())
             }
             // A busy counter has outrun the context. Unless the next read finds another attempt, the

@@ -112,7 +112,7 @@ pub struct PutCommand {
     pub attempt: Attempt,
     /// True if the coordinator has merged the records of the replicas that respond.
     pub has_read: bool,
-    /// The highest rank that this read has found. The store may have lost it since: a coordinator
+    /// The rank to exceed that this read has found. The store may have lost it since: a coordinator
     /// that is no replica removes its record when it has delivered a hint.
     pub read_rank: Rank,
     /// The writes that this read has found at other replicas, if the key may be a CRDT.

@@ -2,7 +2,8 @@
 //!
 //! A touch sets the expiry. It copies a plain value with the *same* timestamp, so that it loses to
 //! every later write or delete on any node. Touches of one value are ordered by their own time,
-//! which is encoded in the copy's put id.
+//! which is encoded in the copy's put id. A touch that loses can still extend the winner
+//! ([`Record::expiry_source`]).
 
 use crate::params::Reconciliation;
 use crate::time::WallMs;

@@ -171,10 +171,8 @@ pub fn coordinate_put_in(
     }
     let Rank { generation, stamp } = ranking::of_plain(local, command, now);
     let provenance = command.provenance();
-    let mut delta = Record::new(
-        past,
-        [Sibling { dot, put_id: command.put_id, stamp, generation, provenance, content }],
-    );
+    let version = Sibling { dot, put_id: command.put_id, stamp, generation, provenance, content };
+    let mut delta = Record::new(past, [version.with_clock(now)]);
     let mut record = reconciled(local.sync(&delta), command.reconciliation);
     if record.sibling_count() > 1 && growth::is_full(&record) {
         growth::absorb_dead(local, delta.clock_mut(), now);
@@ -212,8 +210,9 @@ fn edited(
     let touch = |record: &Record| -> Result<Option<Record>, EditRefusal> {
         let Action::Touch { expires_at } = command.action else { return Ok(None) };
         let value = edit::to_touch(record, command.reconciliation, now)?;
-        let copy = value.map(|it| it.touched(expires_at, dot, ranking::time_of(command, now)));
-        let copy = copy.map(|copy| Sibling { provenance, ..copy });
+        let at = ranking::time_of(command, now).max(record.renewed_at().next());
+        let copy = value.map(|it| it.touched(expires_at, dot, at));
+        let copy = copy.map(|copy| Sibling { provenance, ..copy }.with_clock(now));
         Ok(copy.map(|copy| Record::new(past_of_touch(record, local, dot, now), [copy])))
     };
     // The copy of the value that was read loses to every write that has arrived since.

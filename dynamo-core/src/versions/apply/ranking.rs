@@ -48,11 +48,11 @@ pub(super) fn check(
     let Some(proposal) = command.attempt.proposal else { return Ok(()) };
     if proposal.is_too_old(now) {
         let present = Rank { stamp: Hlc::at(now), ..Rank::default() };
-        return Err(PutRefusal::Outranked(local.rank().join(present)));
+        return Err(PutRefusal::Outranked(local.rank_to_exceed().join(present)));
     }
     // These leave concurrent writes in place. A delete without a context would take later ones.
     let merges = command.action.is_edit() || (is_crdt_delete && !proposal.deletes_all);
-    let found = local.rank().max(command.read_rank);
+    let found = local.rank_to_exceed().max(command.read_rank);
     if proposal.round == Round::First && !merges && !proposal.follows(found) {
         return Err(PutRefusal::Outranked(found));
     }
@@ -106,5 +106,6 @@ fn stamp_floor(local: &Record, command: &PutCommand) -> Hlc {
         command.reconciliation == Reconciliation::Lww
             || command.context.as_ref().is_some_and(|context| context.clock.covers(&sibling.dot))
     });
-    superseded.map(|sibling| sibling.stamp).fold(shown(command).stamp, Hlc::max)
+    let times = superseded.map(|sibling| sibling.stamp.max(sibling.renewed_at()));
+    times.fold(shown(command).stamp, Hlc::max)
 }

@@ -5,15 +5,21 @@
 //! whichever is local. The record is reaped after the grace period, like a tombstone.
 //!
 //! CRDTs keep their bytes. A concurrent change may extend their life, and its join needs them.
+//!
+//! Invariant: while its disk is less than half full, a replica keeps the bytes of a value as long as a
+//! stale touch may arrive and extend it. Such a touch was made without knowing the value, so none is
+//! under way once the write of the value has settled.
 
 use std::time::Duration;
 
 use crate::limits::CLOCK_TOLERANCE_MS;
+use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::crdt::stored::fingerprint;
 use crate::versions::crdt::stored::is_crdt;
 use crate::versions::record::expired::ExpiredMark;
 use crate::versions::record::{Content, Record, Sibling};
+use crate::versions::rules::MergeRules;
 
 /// Values of up to this many bytes, with metadata, stay as they are. A mark would save less than
 /// its row in the expiry index and the additional write cost.
@@ -24,19 +30,41 @@ pub const KEPT_BYTES_MAX: usize = 128;
 pub const SHED_DELAY: Duration = Duration::from_millis(2 * CLOCK_TOLERANCE_MS);
 
 /// The expiry of a version that gives up its bytes afterwards.
-fn shed_time(sibling: &Sibling) -> Option<WallMs> {
+fn shed_time(record: &Record, sibling: &Sibling) -> Option<WallMs> {
     let Content::Value(value) = &sibling.content else { return None };
-    value.expires_at.filter(|_| value.payload_bytes() > KEPT_BYTES_MAX && !is_crdt(sibling))
+    let is_worth_it = value.payload_bytes() > KEPT_BYTES_MAX && !is_crdt(sibling);
+    is_worth_it.then(|| record.expiry_of(sibling))?
 }
 
 /// The earliest `until` at which [`shed`] changes `record`.
 pub fn next_shed(record: &Record) -> Option<WallMs> {
-    record.siblings().filter_map(shed_time).min()
+    record.siblings().filter_map(|sibling| shed_time(record, sibling)).min()
+}
+
+/// The time from which the writes to a bucket must wait with [`shed`]; `None` if none must.
+pub fn settled_for_shedding(
+    rules: MergeRules,
+    reconciliation: Reconciliation,
+    is_disk_half_full: bool,
+) -> Option<WallMs> {
+    rules.settled().filter(|_| reconciliation == Reconciliation::Lww && !is_disk_half_full)
+}
+
+/// The time of the write that must settle before `record` is shed at `until`; `None` if it need not
+/// wait. `settled` is from [`settled_for_shedding`].
+pub fn unsettled_write(record: &Record, until: WallMs, settled: Option<WallMs>) -> Option<WallMs> {
+    let settled = settled?;
+    let last = record.siblings().max_by_key(|sibling| sibling.rank())?;
+    let written = last.stamp.wall();
+    let is_due = shed_time(record, last).is_some_and(|at| at <= until);
+    // The store lists a waiting record as dead, which it is not before its stamp.
+    let is_dead = written <= until && record.is_deleted(until);
+    (is_due && is_dead && written >= settled).then_some(written)
 }
 
 /// Replaces the values that have expired at `until` with markers. `until` is a [`shed_horizon`].
 pub fn shed(record: &Record, until: WallMs) -> Record {
-    let marked = |sibling: &Sibling| match shed_time(sibling).filter(|at| *at <= until) {
+    let marked = |sibling: &Sibling| match shed_time(record, sibling).filter(|at| *at <= until) {
         Some(expired_at) => {
             let mark = ExpiredMark { expired_at, fingerprint: fingerprint(&sibling.content).exact };
             Sibling { content: mark.to_content(), ..*sibling }

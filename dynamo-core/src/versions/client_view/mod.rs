@@ -154,7 +154,8 @@ pub fn read_view<E>(
 /// Adds the [`custom_expiry`] to the view of a read at `now`, in a bucket with `ttl_s`.
 pub fn show_custom_expiry(record: &Record, now: WallMs, ttl_s: u64, view: &mut VersionsView) {
     if ttl_s > 0 && view.siblings.iter().all(|sibling| sibling.kind.is_none()) {
-        view.custom_expiry = custom_expiry(record.visible(now), ttl_s);
+        let sources = record.visible(now).into_iter().map(|it| record.expiry_source(it));
+        view.custom_expiry = custom_expiry(sources, ttl_s);
     }
 }
 
@@ -163,7 +164,8 @@ pub fn show_custom_expiry(record: &Record, now: WallMs, ttl_s: u64, view: &mut V
 pub fn show_as_change(record: &Record, view: &mut VersionsView, values: &mut [Bytes]) {
     for (sibling, value) in view.siblings.iter_mut().zip(values) {
         if sibling.kind.is_none() {
-            sibling.is_expiry_requested = record.siblings().all(Sibling::has_requested_expiry);
+            let mut sources = record.siblings().map(|it| record.expiry_source(it));
+            sibling.is_expiry_requested = sources.all(Sibling::has_requested_expiry);
         } else if let Some(state) = joined(record) {
             *value = state.to_change();
             sibling.len = value.len();
@@ -284,7 +286,7 @@ fn sibling_view(sibling: &Sibling, etag: String, record: &Record) -> Option<(Sib
         len: value.bytes.len(),
         content_type: value.content_type.clone(),
         meta: value.meta.clone(),
-        expires_at: value.expires_at,
+        expires_at: record.expiry_of(sibling),
         is_expiry_requested: false,
         kind: None,
         stored_len: None,

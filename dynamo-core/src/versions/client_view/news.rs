@@ -91,7 +91,8 @@ fn expiries(record: &Record) -> impl Iterator<Item = WallMs> {
     // Several CRDTs expire together, at a time that only their join tells.
     let together = has_several(record).then(|| joined(record)?.expires_at());
     let alone = record.siblings().filter(move |sibling| together.is_none() || !is_crdt(sibling));
-    let alone = alone.filter_map(|sibling| match &sibling.content {
+    let alone = alone.filter(|sibling| !record.is_stale_touch(sibling));
+    let alone = alone.filter_map(|sibling| match &record.expiry_source(sibling).content {
         Content::Value(value) => value.expires_at,
         Content::Tombstone => None,
     });

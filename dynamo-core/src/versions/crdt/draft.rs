@@ -133,7 +133,7 @@ impl<'a> Draft<'a> {
         let joined = joined(local);
         let is_plain = |sibling: &Sibling| joined.is_none() || !is_crdt(sibling);
         let plain: Vec<&Sibling> =
-            local.siblings().filter(|s| is_plain(s) && s.is_live(now)).collect();
+            local.siblings().filter(|s| is_plain(s) && local.has_live(s, now)).collect();
         let mut state = joined.unwrap_or_default();
         let retention = state.prepare(command.rules, command.replicated, now);
         let mut draft = Self { local, command, state, retention, least_stamp: Hlc(1), now };
@@ -197,10 +197,13 @@ impl<'a> Draft<'a> {
         let life = &mut self.state.life;
         life.apply(&change, creation(*dot, *stamp, *put_id))?;
         // The mark has no lead: a join would drop two different marks with this dot.
-        let is_requested = !self.command.expiry.is_replace() && plain.has_requested_expiry();
-        let value = Expiry { at: value.expires_at, ..Expiry::default() };
-        life.set_expiry(Mark { stamp: *stamp, dot: *dot, value }, is_requested);
+        let source = self.local.expiry_source(plain);
+        let is_requested = !self.command.expiry.is_replace() && source.has_requested_expiry();
+        let stamp = if source.dot == *dot { *stamp } else { source.renewed_at() };
+        let value = Expiry { at: self.local.expiry_of(plain), ..Expiry::default() };
+        life.set_expiry(Mark { stamp, dot: source.dot, value }, is_requested);
         life.seen.insert_up_to(*dot);
+        life.seen.insert_up_to(source.dot);
         Ok(())
     }
 

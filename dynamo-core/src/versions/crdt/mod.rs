@@ -23,6 +23,7 @@
 //! | `codec` | the stored bytes |
 //! | [`stored`] | CRDTs among the siblings of a record |
 //! | [`visible`] | the values of a record as a reader sees them |
+//! | `touches` | touches that renew a later value than they have read |
 //! | `draft` | the next version of a CRDT |
 //! | `restore` | the state that returns to a saved value |
 
@@ -45,6 +46,7 @@ mod shown;
 pub mod stored;
 #[cfg(test)]
 mod tests;
+mod touches;
 mod version7;
 pub mod visible;
 

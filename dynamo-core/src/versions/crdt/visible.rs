@@ -6,7 +6,6 @@ use super::stored::{has_several, is_crdt, is_delete, joined};
 use crate::id::NodeId;
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
-use crate::versions::record::expired::written_expiry;
 use crate::versions::record::{Content, Record, Sibling, Value};
 
 impl Record {
@@ -38,7 +37,7 @@ impl Record {
         let joined = has_several(self).then(|| joined(self)).flatten();
         let together = joined.map(|state| state.is_live(now));
         self.siblings().filter(move |sibling| {
-            together.filter(|_| is_crdt(sibling)).unwrap_or_else(|| sibling.is_live(now))
+            together.filter(|_| is_crdt(sibling)).unwrap_or_else(|| self.has_live(sibling, now))
         })
     }
 
@@ -47,12 +46,15 @@ impl Record {
     /// the outcome does not depend on the order of merges.
     ///
     /// A touch comes after the value whose stamp it has. If the winner is a CRDT, the other CRDTs
-    /// of its generation stay: they merge.
+    /// of its generation stay: they merge. If it is a plain value, a later touch of an earlier one
+    /// stays, and may extend it.
     pub fn last_write(self) -> Self {
         let winner = self.siblings().max_by_key(|s| (s.generation, s.stamp, s.touched_at(), s.dot));
         let Some(winner) = winner else { return self };
         let (dot, generation, merges) = (winner.dot, winner.generation, is_crdt(winner));
-        self.without(|s| s.dot != dot && !(merges && s.generation == generation && is_crdt(s)))
+        let renewal = self.renewal_of(winner).map(|touch| touch.dot);
+        let joins = |s: &Sibling| merges && s.generation == generation && is_crdt(s);
+        self.without(|s| s.dot != dot && Some(s.dot) != renewal && !joins(s))
     }
 }
 
@@ -60,8 +62,9 @@ impl Record {
 pub fn expiries(record: &Record) -> impl Iterator<Item = WallMs> + '_ {
     let together = has_several(record).then(|| joined(record)).flatten();
     let together = together.map(|state| state.kind().and(state.expires_at()));
-    record.siblings().filter(|sibling| !is_delete(sibling)).filter_map(move |sibling| {
-        together.filter(|_| is_crdt(sibling)).unwrap_or_else(|| written_expiry(&sibling.content))
+    let values = record.siblings().filter(|it| !is_delete(it) && !record.is_stale_touch(it));
+    values.filter_map(move |sibling| {
+        together.filter(|_| is_crdt(sibling)).unwrap_or_else(|| record.expiry_of(sibling))
     })
 }
 
@@ -70,7 +73,7 @@ pub(crate) fn has_requested_expiry(record: &Record, version: &Sibling) -> bool {
     if is_crdt(version) {
         joined(record).is_some_and(|state| state.has_requested_expiry())
     } else {
-        version.has_requested_expiry()
+        record.expiry_source(version).has_requested_expiry()
     }
 }
 

@@ -3,7 +3,7 @@
 //! ```text
 //! version u8 │ CRC32C u32 big-endian │ payload
 //! payload: node table │ clock with times │ sibling count │ siblings
-//! sibling: actor │ counter │ put id u128 │ stamp │ generation? │ kind u8 │ generation? │ key tag u64? │ value?
+//! sibling: actor │ counter │ put id u128 │ stamp │ generation? │ kind u8 │ generation? │ key tag u64? │ clock? │ value?
 //! value:   content type │ metadata count │ (name, text)* │ expires_at + 1, or 0 │ bytes
 //! ```
 //! A record has the lowest version that can hold it. In version 1, the kind is 0 for a tombstone and 1
@@ -40,7 +40,8 @@ const IS_VALUE: u8 = 1;
 const HAS_GENERATION: u8 = 1 << 1;
 const HAS_PROVENANCE: u8 = 1 << 2;
 const HAS_KEY_TAG: u8 = 1 << 3;
-const ALL_FLAGS: u8 = IS_VALUE | HAS_GENERATION | HAS_PROVENANCE | HAS_KEY_TAG;
+const HAS_CLOCK: u8 = 1 << 4;
+const ALL_FLAGS: u8 = IS_VALUE | HAS_GENERATION | HAS_PROVENANCE | HAS_KEY_TAG | HAS_CLOCK;
 
 /// Room for an entry of a clock, or for a sibling without its value, before the buffer has to grow.
 const ITEM_BYTES_USUAL: usize = 48;
@@ -124,11 +125,13 @@ fn write_sibling(sibling: &Sibling, format: u8, key: &[u8], table: &NodeTable, o
     let has_generation = format == WITH_FLAGS && !sibling.generation.is_first();
     let tag = sibling.provenance.map(|provenance| provenance.key);
     let written_tag = tag.filter(|_| tag != KeyTag::in_storage_key(key));
+    let clock = sibling.provenance.and_then(|provenance| provenance.clock);
     let flags = [
         (IS_VALUE, sibling.content != Content::Tombstone),
         (HAS_GENERATION, has_generation),
         (HAS_PROVENANCE, sibling.provenance.is_some()),
         (HAS_KEY_TAG, written_tag.is_some()),
+        (HAS_CLOCK, clock.is_some()),
     ];
     out.u8(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum());
     if has_generation {
@@ -136,6 +139,9 @@ fn write_sibling(sibling: &Sibling, format: u8, key: &[u8], table: &NodeTable, o
     }
     if let Some(tag) = written_tag {
         out.u64(tag.0);
+    }
+    if let Some(clock) = clock {
+        out.varint(clock.0);
     }
     if let Content::Value(value) = &sibling.content {
         write_value(value, out);
@@ -194,7 +200,8 @@ fn read_provenance(
     } else {
         KeyTag(input.u64()?)
     };
-    Ok(Some(Provenance { key }))
+    let clock = if flags & HAS_CLOCK == 0 { None } else { Some(WallMs(input.varint()?)) };
+    Ok(Some(Provenance { key, clock }))
 }
 
 fn read_value(input: &mut Reader) -> Result<Value, DecodeError> {

@@ -2,13 +2,15 @@
 //!
 //! A plain value records a request in its put id, and a CRDT in its expiry marks.
 //! Most puts with a time to live have no such mark, so a read infers from the times whether
-//! an expiry is the bucket's ([`custom_expiry`]).
+//! an expiry is the bucket's ([`custom_expiry`]). If the stamp of a write is ahead of the clock that gave
+//! it its expiry, its provenance records that clock.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::expired::written_expiry;
 use super::{Content, Sibling};
 use crate::cluster_version::{ClusterVersion, Format};
 use crate::id::PutId;
@@ -33,6 +35,30 @@ const EXPIRY_TOLERANCE_MS_QUEUED: u64 = 10_000;
 
 /// A tenth of the TTL is allowed, up to this. It covers a clock that has been stepped back.
 const EXPIRY_TOLERANCE_MS_MAX: u64 = 6 * 60 * 1000;
+
+/// A stamp that is ahead of the clock by more than this is no measure of an expiry.
+const STAMP_LEAD_MS_MAX: u64 = EXPIRY_TOLERANCE_MS_MIN / 2;
+
+impl Sibling {
+    /// The time of its put or last touch, by their stamps.
+    fn stamped_at(&self) -> WallMs {
+        self.stamp.max(self.touched_at()).wall()
+    }
+
+    /// The time at which a plain value got its expiry.
+    pub(crate) fn written_at(&self) -> WallMs {
+        self.provenance.and_then(|it| it.clock).unwrap_or_else(|| self.stamped_at())
+    }
+
+    /// Records in a new plain version that its coordinator's clock shows `now`, if that is necessary.
+    pub(crate) fn with_clock(mut self, now: WallMs) -> Self {
+        let is_ahead = self.stamped_at().0.saturating_sub(now.0) > STAMP_LEAD_MS_MAX;
+        if let Some(provenance) = &mut self.provenance {
+            provenance.clock = written_expiry(&self.content).and(is_ahead.then_some(now));
+        }
+        self
+    }
+}
 
 /// An expiry that a put asks for, whatever the TTL of its bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -140,10 +166,11 @@ pub fn custom_expiry<'a>(
     if ttl_s > 0 && longest.put_id.0 >> RANDOM_BITS == SLIDING {
         return None;
     }
-    let written = longest.stamp.max(longest.touched_at()).wall();
     let ttl_ms = ttl_s.saturating_mul(1000);
-    let is_default =
-        expires_at.0.abs_diff(written.0.saturating_add(ttl_ms)) <= tolerance_ms(ttl_ms);
+    // A router whose clock is ahead may have chosen both the stamp and the expiry.
+    let is_default = [longest.written_at(), longest.stamped_at()].into_iter().any(|written| {
+        expires_at.0.abs_diff(written.0.saturating_add(ttl_ms)) <= tolerance_ms(ttl_ms)
+    });
     (!is_default || is_requested_by(longest.put_id)).then_some(ExactExpiry::At(expires_at))
 }
 
@@ -186,7 +213,6 @@ mod tests {
     use crate::versions::record::{Record, Value};
 
     #[test]
-    #[should_panic(expected = "clock-step-ends-sliding")]
     fn a_session_slides_after_the_clock_was_set_back() {
         let (ttl_s, mut actor) = (1800, Actor::resumed(NodeId(1), 1));
         let mut save = |record: &Record, now: WallMs| {
@@ -194,13 +220,15 @@ mod tests {
                 Value { expires_at: expiry_of_put(None, ttl_s, None, now), ..Value::default() };
             let command = PutCommand {
                 reconciliation: crate::params::Reconciliation::Lww,
+                rules: crate::versions::rules::MergeRules::UNSETTLED,
                 ..PutCommand::new(PutId(now.0.into()), Content::Value(value))
             };
             coordinate_put(record, &command, &mut actor, now).unwrap().record
         };
         let first = save(&Record::default(), WallMs(3_600_000));
         let second = save(&first, WallMs(3_000_000));
-        assert_eq!(custom_expiry(second.siblings(), ttl_s), None, "clock-step-ends-sliding");
+        assert_eq!(custom_expiry(second.siblings(), ttl_s), None);
+        assert!(custom_expiry(second.siblings(), 2 * ttl_s).is_some(), "the TTL has changed");
     }
 
     #[test]

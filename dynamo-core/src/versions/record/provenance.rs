@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Record;
 use crate::id::KeyHash;
+use crate::time::WallMs;
 use crate::versions::rules::MergeRules;
 
 /// Stands for a bucket and key in entity tags: the last bytes of the key's position.
@@ -31,12 +32,16 @@ impl KeyTag {
 pub struct Provenance {
     /// The key under which it was written.
     pub key: KeyTag,
+    /// The time from which its expiry was counted, if its stamp is too far ahead to tell. A stamp never
+    /// goes back, but a clock can.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock: Option<WallMs>,
 }
 
 impl Provenance {
     /// The provenance of a write to `key`; `None` if `rules` allow none.
     pub fn under(rules: MergeRules, key: KeyHash) -> Option<Self> {
-        rules.allows_new_formats().then(|| Self { key: KeyTag::of(key) })
+        rules.allows_new_formats().then(|| Self { key: KeyTag::of(key), clock: None })
     }
 }
 

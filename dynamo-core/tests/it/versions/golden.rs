@@ -9,7 +9,7 @@ use std::fmt::Write;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use dynamo_core::id::{ActorId, KeyHash, NodeId, PutId};
+use dynamo_core::id::{ActorId, NodeId, PutId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::{Durability, Quorum, WriteQuorum};
 use dynamo_core::time::WallMs;
@@ -32,7 +32,7 @@ use dynamo_core::versions::messages::replica::{
 use dynamo_core::versions::record::codec::{decode_record, encode_record};
 use dynamo_core::versions::record::digest::{Etag, RecordDigest};
 use dynamo_core::versions::record::fingerprint::Fingerprint;
-use dynamo_core::versions::record::provenance::Provenance;
+use dynamo_core::versions::record::provenance::{KeyTag, Provenance};
 use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 use dynamo_core::versions::rules::MergeRules;
 use dynamo_core::wire::frame::{decode_frame, encode_frame};
@@ -147,7 +147,7 @@ fn disk_record_v1() {
 fn record_of_version_8() -> Record {
     let record = record();
     let own = Provenance::under(MergeRules::UNSETTLED, object().position());
-    let other = Provenance::under(MergeRules::UNSETTLED, KeyHash(7));
+    let other = Some(Provenance { key: KeyTag(7), clock: Some(NOW) });
     let marks = [(own, Generation(Hlc(9))), (other, Generation::default()), Default::default()];
     let marked = |(sibling, (provenance, generation)): (&Sibling, _)| Sibling {
         provenance,

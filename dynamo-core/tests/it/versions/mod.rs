@@ -17,4 +17,5 @@ mod reference_model;
 mod repetition;
 mod restores;
 mod siblings;
+mod stale_touches;
 mod truncation;

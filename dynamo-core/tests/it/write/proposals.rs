@@ -108,7 +108,9 @@ impl Host {
     }
 
     fn winner(&self) -> Vec<u128> {
-        self.own.record.siblings().map(|version| version.put_id.0).collect()
+        let record = &self.own.record;
+        let written = record.siblings().filter(|version| !record.is_stale_touch(version));
+        written.map(|version| version.put_id.0).collect()
     }
 
     fn members(&self) -> String {

@@ -243,6 +243,11 @@ impl Space {
         Ok(Balance { free, total, reserve, claimed: self.claimed.load(Ordering::Relaxed), marks })
     }
 
+    /// True if at most half of the disk is free, or if that is unknown. Blocks.
+    pub(crate) fn is_half_full(&self) -> bool {
+        !self.headroom().is_ok_and(|room| room.free > room.total / 2)
+    }
+
     /// The free space now.
     pub(crate) fn headroom(&self) -> io::Result<Headroom> {
         // A check allocates space for a moment, to prove that it is there.

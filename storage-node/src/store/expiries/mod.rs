@@ -6,14 +6,16 @@
 //! | timer | the time at which to look at the record |
 //! | dead record | `0xF0`, the first byte of its position, the time of its death |
 //! | long clock | `0xF1`, the first byte of its position, the time 0 |
+//! | expired value that waits | `0xF2`, its bucket, the time of its write |
 //!
 //! Times are milliseconds as a big-endian `u64`, and the value is the version of this form. New rows
-//! therefore gather in few pages. Earlier releases take the last two kinds, the *candidates*, for
+//! therefore gather in few pages. Earlier releases take dead records and long clocks, the *candidates*, for
 //! timers that are never due.
 //!
 //! | module | subject |
 //! |---|---|
 //! | `timers` | a due timer reclaims the space of expired values, lists a dead record, and tells the feed |
+//! | `waiting` | expired values that a stale touch may still extend |
 //! | `candidates` | the rows of a partition, for the reaper |
 //! | `build` | the walk after an earlier release has written |
 //!
@@ -27,6 +29,7 @@
 mod build;
 mod candidates;
 mod timers;
+mod waiting;
 
 use std::time::Duration;
 
@@ -39,6 +42,7 @@ use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::codec::decode_record;
 
 pub(super) use self::build::{is_complete, keep_progress, write_complete};
+pub use self::waiting::SettledTimes;
 use super::Store;
 use super::tables::{EXPIRIES, RECORDS};
 use crate::engine::error::{EngineError, StoreError};
@@ -50,6 +54,9 @@ const FORMAT: u8 = 1;
 /// The first bytes of candidates.
 const DEAD: u8 = 0xF0;
 const LONG_CLOCK: u8 = 0xF1;
+
+/// The first byte of the row that replaces the timer of a dead record until its write has settled.
+const WAITING: u8 = 0xF2;
 
 /// Records of one step. Requests wait in the writer's queue for about a millisecond behind it.
 const STEP_ROWS: usize = 128;
@@ -75,6 +82,9 @@ fn is_timer(row: &[u8]) -> bool {
 }
 
 fn record_key(row: &[u8]) -> &[u8] {
+    if row.first() == Some(&WAITING) {
+        return waiting::parts(row).map_or(&[], |(_, _, key)| key);
+    }
     row.get(size_of::<u64>() + if is_timer(row) { 0 } else { 2 }..).unwrap_or_default()
 }
 
@@ -150,9 +160,11 @@ pub(super) fn change(
     };
     let is_dead = after.is_dead(now);
     let (old, new) = (before.timer(listed.is_some()), after.timer(is_dead));
+    // A dead record may be waiting, without a timer.
+    let keeps_timer = listed.is_none() && old.zip(new).is_some_and(|(old, new)| old <= new);
     replace(listed, is_dead.then(|| after.dead_row(key)).flatten(), tables)?;
     replace(before.clock_row(key), after.clock_row(key), tables)?;
-    if old.zip(new).is_some_and(|(old, new)| old <= new) {
+    if keeps_timer {
         return Ok(());
     }
     replace(old.map(|at| timer_key(at, key)), new.map(|at| timer_key(at, key)), tables)

@@ -7,10 +7,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::apply::shed::shed;
+use dynamo_core::versions::apply::shed::{shed, unsettled_write};
 use dynamo_core::versions::record::codec::encode_record;
 
-use super::{STEP_BYTES, STEP_ROWS, add_missing, record_key, timer_key};
+use super::{
+    FORMAT, STEP_BYTES, STEP_ROWS, Schedule, SettledTimes, add_missing, is_timer, record_key,
+    timer_key, waiting,
+};
 use crate::engine::error::{EngineError, StoreError};
 use crate::engine::readers::read_ahead;
 use crate::engine::writer::JobOptions;
@@ -27,6 +30,7 @@ impl StoreShared {
         &self,
         row: &[u8],
         until: WallMs,
+        settled: &SettledTimes,
         tables: &mut dyn Tables,
     ) -> Result<usize, EngineError> {
         tables.remove(EXPIRIES, row)?;
@@ -34,6 +38,13 @@ impl StoreShared {
         let Ok(object) = ObjectKey::from_storage_key(key) else { return Ok(0) };
         let Some(stored) = tables.get(RECORDS, key)? else { return Ok(0) };
         let Ok(record) = self.decode(key, stored) else { return Ok(0) };
+        let now = until.max(self.clock.wall());
+        if let Some(written) = unsettled_write(&record, until, settled(object.bucket())) {
+            tables.put(EXPIRIES, &waiting::row(&object, written), &[FORMAT])?;
+            add_missing(key, Schedule { shed_at: None, ..Schedule::of(&record) }, now, tables)?;
+            self.note_expiry_in_feed((&object, &record), until, tables)?;
+            return Ok(0);
+        }
         let marked = shed(&record, until);
         let (before, after) = (Derived::of(&record), Derived::of(&marked));
         let freed = record.payload_bytes().saturating_sub(marked.payload_bytes());
@@ -41,7 +52,7 @@ impl StoreShared {
             tables.put_owned(RECORDS, key, encode_record(key, &marked))?;
             self.record_changed(&object, key, Some(before), Some(after), tables)?;
         }
-        add_missing(key, after.schedule, until.max(self.clock.wall()), tables)?;
+        add_missing(key, after.schedule, now, tables)?;
         self.note_expiry_in_feed((&object, &marked), until, tables)?;
         Ok(freed)
     }
@@ -52,26 +63,37 @@ impl Store {
         &self,
         after: Option<&Bytes>,
         until: WallMs,
-        rows: usize,
+        settled: &SettledTimes,
+        count: usize,
     ) -> Result<Rows, StoreError> {
+        if after.is_some_and(|row| !is_timer(row)) {
+            return self.settled_rows(after, settled, count);
+        }
         let from = after.map_or(Bound::Unbounded, |row| Bound::Excluded(row.to_vec()));
         let to = Bound::Excluded(timer_key(WallMs(until.0.saturating_add(1)), &[]));
-        let rows = self.engine.page(EXPIRIES, (from, to), rows, STEP_BYTES);
-        rows.map_err(|error| self.read_failed(&error))
+        let rows = self.engine.page(EXPIRIES, (from, to), count, STEP_BYTES);
+        let rows = rows.map_err(|error| self.read_failed(&error))?;
+        if rows.is_empty() { self.settled_rows(None, settled, count) } else { Ok(rows) }
     }
 
-    /// True if a timer is due at `until`. Blocks.
-    pub fn has_expired(&self, until: WallMs) -> Result<bool, StoreError> {
-        Ok(!self.due_rows(None, until, 1)?.is_empty())
+    /// True if a timer is due at `until`, or a value waits no longer. Blocks.
+    pub fn has_expired(&self, until: WallMs, settled: &SettledTimes) -> Result<bool, StoreError> {
+        Ok(!self.due_rows(None, until, settled, 1)?.is_empty())
     }
 
-    /// Handles some of the timers that are due at `until`. Returns the `cursor` of the
-    /// next step; `None` at the end. Blocks; not for the async runtime.
+    /// Handles some of the timers that are due at `until`, and then of the values that wait no
+    /// longer. Returns the `cursor` of the next step; `None` at the end. Blocks; not for the async
+    /// runtime.
     ///
     /// May be retried after an error.
-    pub fn shed(&self, until: WallMs, cursor: Option<&Bytes>) -> Result<Option<Bytes>, StoreError> {
+    pub fn shed(
+        &self,
+        until: WallMs,
+        settled: &SettledTimes,
+        cursor: Option<&Bytes>,
+    ) -> Result<Option<Bytes>, StoreError> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
-        let due = self.due_rows(cursor, until, STEP_ROWS)?;
+        let due = self.due_rows(cursor, until, settled, STEP_ROWS)?;
         if self.is_cold() {
             let records: Vec<_> = due.iter().map(|(row, _)| (RECORDS, record_key(row))).collect();
             read_ahead(self.engine.as_ref(), &records, BACKGROUND_READERS_MAX);
@@ -90,10 +112,11 @@ impl Store {
         }
         let Some(last) = rows.last().cloned() else { return Ok(None) };
         let shared = Arc::clone(&self.shared);
+        let settled = Arc::clone(settled);
         let options =
             JobOptions { bytes: rows.iter().map(Bytes::len).sum(), ..JobOptions::BUFFERED };
         let reclaimed = self.writer.run(options, move |tables| {
-            rows.iter().map(|row| shared.reclaim(row, until, tables)).sum()
+            rows.iter().map(|row| shared.reclaim(row, until, &settled, tables)).sum()
         });
         let freed: usize = reclaimed.wait()?;
         self.shared.metrics.shed_bytes.inc_by(freed as u64);

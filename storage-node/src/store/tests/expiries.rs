@@ -7,7 +7,7 @@ use dynamo_core::versions::record::digest::RecordDigest;
 
 use super::*;
 use crate::engine::memory::MemoryEngine;
-use crate::store::expiries::timer_key;
+use crate::store::expiries::{SettledTimes, timer_key};
 use crate::store::tables::EXPIRIES;
 
 const LARGE: usize = 200;
@@ -22,12 +22,21 @@ fn write(store: &Store, key: &str, id: u128, at: Option<u64>) {
     put(store, key, command, Durability::Fsync).unwrap();
 }
 
+/// The times under which no value waits.
+pub(super) fn never_waiting() -> SettledTimes {
+    Arc::new(|_| None)
+}
+
 pub(super) fn shed_all(store: &Store, until: u64) {
+    shed_settled(store, until, &never_waiting());
+}
+
+fn shed_settled(store: &Store, until: u64, settled: &SettledTimes) {
     let mut cursor = None;
-    while let Some(next) = store.shed(WallMs(until), cursor.as_ref()).unwrap() {
+    while let Some(next) = store.shed(WallMs(until), settled, cursor.as_ref()).unwrap() {
         cursor = Some(next);
     }
-    assert!(!store.has_expired(WallMs(until)).unwrap());
+    assert!(!store.has_expired(WallMs(until), settled).unwrap());
 }
 
 fn timers(engine: &MemoryEngine) -> u64 {
@@ -77,4 +86,67 @@ fn a_pass_takes_many_steps_and_drops_rows_without_a_record() {
     shed_all(&store, 100);
     assert_eq!(metrics.store.shed_bytes.get(), 300 * (LARGE - MARK) as u64);
     assert_eq!(timers(&engine), 0);
+}
+
+const HOUR: u64 = 3_600_000;
+
+/// Writes a value that expires in an hour, and returns the time of the write.
+fn write_for_an_hour(store: &Store, key: &str, id: u128) -> u64 {
+    write(store, key, id, Some(store.shared.clock.wall().0 + HOUR));
+    store.read(&object(key)).unwrap().unwrap().latest_stamp().wall().0
+}
+
+fn settled_at(time: u64) -> SettledTimes {
+    Arc::new(move |_| Some(WallMs(time)))
+}
+
+#[test]
+fn an_expired_value_keeps_its_bytes_until_its_write_has_settled_or_the_disk_fills() {
+    for is_disk_filling in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = Arc::new(MemoryEngine::new(MAIN_TABLES.len()));
+        let (store, metrics) = store(engine.clone(), dir.path(), Actor::resumed(ME, 1));
+        let written: Vec<u64> =
+            (0..300).map(|id| write_for_an_hour(&store, &id.to_string(), id)).collect();
+        let later = written[299] + 2 * HOUR;
+        shed_settled(&store, later, &settled_at(written[0]));
+        assert_eq!((metrics.store.shed_bytes.get(), timers(&engine)), (0, 0));
+        assert_eq!(engine.rows(EXPIRIES).unwrap(), 600, "each is dead, and waits");
+
+        let settled = if is_disk_filling { never_waiting() } else { settled_at(written[299] + 1) };
+        shed_settled(&store, later, &settled);
+        assert_eq!(metrics.store.shed_bytes.get(), 300 * (LARGE - MARK) as u64);
+        assert_eq!(engine.rows(EXPIRIES).unwrap(), 300);
+    }
+}
+
+#[test]
+fn a_value_that_replaces_a_waiting_one_gets_a_timer() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = Arc::new(MemoryEngine::new(MAIN_TABLES.len()));
+    let (store, _) = store(engine.clone(), dir.path(), Actor::resumed(ME, 1));
+    let written = write_for_an_hour(&store, "k", 1);
+    shed_settled(&store, written + 2 * HOUR, &settled_at(0));
+    write(&store, "k", 2, Some(written + 3 * HOUR));
+    let bytes = [2, 3].map(|hours| {
+        shed_all(&store, written + hours * HOUR);
+        store.read(&object("k")).unwrap().unwrap().payload_bytes()
+    });
+    assert_eq!(bytes, [LARGE, MARK]);
+}
+
+#[test]
+fn a_bucket_that_waits_does_not_hold_up_the_next() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = Arc::new(MemoryEngine::new(MAIN_TABLES.len()));
+    let (store, _) = store(engine.clone(), dir.path(), Actor::resumed(ME, 1));
+    let later = write_for_an_hour(&store, "k", 1) + 2 * HOUR;
+    shed_settled(&store, later, &settled_at(0));
+    let earlier_bucket = [&[0xF2, b'a', 0][..], &later.to_be_bytes()].concat();
+    let mut add =
+        |tables: &mut dyn crate::engine::Tables| tables.put(EXPIRIES, &earlier_bucket, &[1]);
+    engine.transact(crate::engine::Commit::Durable, &mut add).unwrap();
+    shed_settled(&store, later, &settled_at(later));
+    assert_eq!(store.read(&object("k")).unwrap().unwrap().payload_bytes(), MARK);
+    assert!(engine.get(EXPIRIES, &earlier_bucket).unwrap().is_some());
 }

@@ -9,7 +9,7 @@ use dynamo_core::ring::{PartitionSet, Partitions};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::hlc::Hlc;
 
-use super::expiries::shed_all;
+use super::expiries::{never_waiting, shed_all};
 use super::*;
 use crate::engine::Commit;
 use crate::engine::memory::MemoryEngine;
@@ -166,7 +166,7 @@ fn an_upgrade_reports_the_expiries_that_a_feed_had_no_timers_for() {
         let expiry = (1..100).find_map(|id| {
             let expiry = Clock::system().wall().0;
             it.write("cart", id, Some(expiry));
-            it.store.has_expired(WallMs(expiry)).unwrap().then_some(expiry)
+            it.store.has_expired(WallMs(expiry), &never_waiting()).unwrap().then_some(expiry)
         });
         assert_eq!(it.changes(), Ok(1));
         if is_index_complete {

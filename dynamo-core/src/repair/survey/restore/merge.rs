@@ -52,7 +52,8 @@ pub fn plan_merge(
     let merge = |record| reconciled(joined(present, record, rule), rule);
     let result = record.as_ref().map_or_else(|| present.clone(), merge);
     let shown = |record: &Record| -> Vec<_> {
-        record.visible(now).iter().map(|sibling| (sibling.dot, sibling.stamp)).collect()
+        let values = record.visible(now).into_iter();
+        values.map(|it| (it.dot, it.stamp, record.expiry_source(it).dot)).collect()
     };
     let saved = &reconciled(saved.clone(), rule);
     let effect = if shown(&result) != shown(present) {

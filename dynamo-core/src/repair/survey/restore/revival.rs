@@ -4,7 +4,6 @@ use crate::time::WallMs;
 use crate::versions::apply::delete_wins::REAPER;
 use crate::versions::apply::merge::reconciled;
 use crate::versions::crdt::stored::{is_crdt, joined};
-use crate::versions::record::expired::written_expiry;
 use crate::versions::record::{Record, Sibling};
 
 use super::rollback::Rollback;
@@ -65,12 +64,11 @@ fn has_same_crdt(present: &Record, saved: &Record) -> bool {
 /// True if the plain versions are the saved ones, or renewals of them.
 fn has_same_values(present: &Record, saved: &Record, saved_at: WallMs) -> bool {
     let renews = |new: &Sibling, old: &Sibling| {
-        new.content.is_same_object(&old.content)
-            && written_expiry(&new.content) >= written_expiry(&old.content)
+        new.content.is_same_object(&old.content) && present.expiry_of(new) >= saved.expiry_of(old)
     };
     let values = Vec::from_iter(saved.visible(saved_at).into_iter().filter(|it| !is_crdt(it)));
-    let mut later =
-        present.siblings().filter(|it| !is_crdt(it) && saved.sibling(&it.dot).is_none());
+    let shown = || present.siblings().filter(|it| !is_crdt(it) && !present.is_stale_touch(it));
+    let mut later = shown().filter(|it| saved.sibling(&it.dot).is_none());
     later.all(|new| values.iter().any(|old| renews(new, old)))
-        && values.iter().all(|old| present.siblings().any(|new| renews(new, old)))
+        && values.iter().all(|old| shown().any(|new| renews(new, old)))
 }

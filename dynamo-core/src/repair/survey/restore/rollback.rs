@@ -66,11 +66,12 @@ impl Shown {
     fn all_of(record: &Record, at: WallMs) -> Vec<Self> {
         let show = |sibling: &Sibling| {
             let Content::Value(mut value) = sibling.content.clone() else { return None };
+            value.expires_at = record.expiry_of(sibling);
             let state = is_crdt(sibling).then(|| joined(record)).flatten();
             if let Some(state) = &state {
                 (value.bytes, value.expires_at) = (state.to_change(), state.expires_at());
             }
-            let expiry = ExpiryRule::of_copy(sibling.has_requested_expiry());
+            let expiry = ExpiryRule::of_copy(record.expiry_source(sibling).has_requested_expiry());
             Some(Self { value, state, expiry })
         };
         distinct(record.visible(at)).into_iter().filter_map(show).collect()
@@ -119,7 +120,8 @@ impl Rollback {
         let mut record = reconciled(saved.clone(), self.saved_rule);
         if self.saved_rule != self.rule {
             // A concurrent delete did not hide the value, and must not do so in the target.
-            let live: Vec<_> = record.visible(self.saved_at).into_iter().cloned().collect();
+            let values = record.visible(self.saved_at).into_iter();
+            let live = values.flat_map(|it| [it, record.expiry_source(it)]).cloned();
             record = reconciled(Record::new(record.clock().clone(), live), self.rule);
         }
         Shown::all_of(&record, self.saved_at)

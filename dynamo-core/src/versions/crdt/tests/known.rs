@@ -22,23 +22,6 @@ fn an_increment_that_two_hosts_took_counts_once() {
 }
 
 #[test]
-#[should_panic(expected = "save-undoes-renewal")]
-fn a_renewal_survives_an_earlier_save_that_its_host_has_missed() {
-    let mut replicas = Replicas::new(Lww);
-    for value in ["1", "2"] {
-        replicas.heal();
-        replicas.ttl_ms = Some(100);
-        replicas.put(0, Some(value));
-    }
-    replicas.now.0 += 50;
-    replicas.touch(1, 100).unwrap();
-    replicas.heal();
-    assert_eq!(replicas.read(2), Some(json!(2)));
-    replicas.now.0 += 70;
-    assert_eq!(replicas.read(2), Some(json!(2)), "save-undoes-renewal");
-}
-
-#[test]
 #[should_panic(expected = "removed-change-returns")]
 fn a_remove_cancels_both_attempts_of_an_add() {
     let mut replicas = Replicas::new(Siblings);
