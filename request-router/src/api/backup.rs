@@ -170,7 +170,7 @@ pub async fn records(State(app): State<App>, request: Request) -> Response {
         }
         let objects: Vec<_> = request.objects.iter().map(object).collect::<Result<_, _>>()?;
         let _room = app.budget.reserve(PEER_MESSAGE_BYTES_MAX)?;
-        page_response(fetch(&app, &objects, needs_all(&call)).await?)
+        page_response(&call, fetch(&app, &objects, needs_all(&call)).await?)
     };
     let result = result.await;
     call.conclude(result)

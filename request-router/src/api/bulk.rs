@@ -26,17 +26,19 @@ use dynamo_core::repair::messages::tree::{
     TREE_KEYS_PATH, TreeMessageError,
 };
 use dynamo_core::repair::survey::page::{halve, join_pages};
+use dynamo_core::repair::survey::restore::check_format;
 use dynamo_core::repair::survey::restore::merge::is_outdated;
 use dynamo_core::repair::survey::sources::Sources;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::versions::apply::delete_wins::would_undo;
+use dynamo_core::versions::messages::version7::check_reader;
 use dynamo_core::versions::record::Record;
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError};
 use dynamo_core::wire::headers::{ACKS, ALL_REPLICAS};
 use futures_util::{StreamExt, stream};
-use http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, USER_AGENT};
 use http::{HeaderName, HeaderValue};
-use service_kit::http::error::{ErrorCode, Problem};
+use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use utoipa::IntoParams;
 
 use super::backup::fetch;
@@ -103,7 +105,7 @@ async fn page(call: &Call<'_>, partition: &str, body: Body) -> Result<Response, 
     let joined = if short.is_some() { None } else { join_pages(pages) };
     let (has, needs) = short.unwrap_or((got, 1));
     let joined = joined.ok_or_else(|| too_few(has, needs, problem))?;
-    let mut response = page_response(joined)?;
+    let mut response = page_response(call, joined)?;
     if let Ok(acks) = HeaderValue::try_from(format!("{got}/{asked}")) {
         response.headers_mut().insert(HeaderName::from_static(ACKS), acks);
     }
@@ -118,7 +120,11 @@ pub(super) fn to_ask(app: &App, sources: &Sources) -> Vec<NodeId> {
     sources.reachable(|node| app.balance.state(node) != PeerState::Down)
 }
 
-pub(super) fn page_response(page: Page) -> Result<Response, Problem> {
+pub(super) fn page_response(call: &Call<'_>, page: Page) -> Result<Response, Problem> {
+    if let Some(agent) = call.headers().get(USER_AGENT) {
+        check_reader(agent.as_bytes(), page.records.iter().map(|(_, record)| record))
+            .map_err(|older| Problem::new(ErrorCode::ProtocolVersion, older.to_string()))?;
+    }
     let frame = encoded(page)?;
     let mut response = Response::new(Body::from(frame));
     let headers = response.headers_mut();
@@ -170,6 +176,11 @@ async fn put_back(call: &Call<'_>, body: Body) -> Result<MergedDocument, Problem
         let detail = format!("the body is not a page of records: {error}");
         Problem::new(ErrorCode::BadFrame, detail)
     })?;
+    for (object, record) in &page.records {
+        check_format(record, ring.view.merge_rules(object.bucket())).map_err(|error| {
+            Problem::new(ErrorCode::NotImplemented, error.to_string()).outcome(Outcome::NotApplied)
+        })?;
+    }
     let (count, mut records) = (page.records.len() as u64, Vec::new());
     let mut checked = stream::iter(page.records)
         .map(|entry| unless_outdated(call.app, entry))

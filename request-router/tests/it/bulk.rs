@@ -13,6 +13,7 @@ use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::record::{Content, Record, Sibling, Value};
+use dynamo_core::versions::rules::MergeRules;
 use service_kit::http::error::{ErrorCode, Outcome};
 use test_support::wait;
 
@@ -172,6 +173,30 @@ fn records_are_merged_at_every_replica() {
     }
     for body in [&b"nonsense"[..], &body[..body.len() - 1], b""] {
         assert_eq!(merge(body).status, 400);
+    }
+}
+
+#[test]
+fn records_of_version_8_reach_neither_an_older_client_nor_an_unfinalized_cluster() {
+    let cluster = Cluster::start(3);
+    let object = objects(5, 1).remove(0);
+    let new = record(1, 2).written_under(MergeRules::UNSETTLED, object.position());
+    let (ring, store) = (RingVersion::default(), StoreId(1));
+    let records = vec![(object.clone(), new.clone())];
+    let page = Page { ring, store, records, puts: [].into(), unreadable: 0, next: None };
+    let body = encode_page(&page).unwrap();
+    let merged = request(cluster.router, "POST", "/v1/admin/merge", &FRAME, &body);
+    assert_eq!(merged.status, 501, "{}", merged.text());
+    assert!(cluster.nodes.iter().all(|node| node.kept(&object).is_none()));
+
+    let status = |agent| {
+        let headers = [("content-type", "application/json"), ("user-agent", agent)];
+        request(cluster.router, "POST", "/v1/admin/partitions/5/records", &headers, b"{}").status
+    };
+    let agents = ["atoll-client/0.9.0", "atoll-client/0.10.0", "atoll-client/1.0.0", "curl/0.1"];
+    for (stored, expected) in [(record(1, 1), [200; 4]), (new, [426, 200, 200, 200])] {
+        cluster.nodes.iter().for_each(|node| node.keep(&object, &stored));
+        assert_eq!(agents.map(status), expected);
     }
 }
 

@@ -7,10 +7,13 @@ use axum::extract::State;
 use axum::response::Response;
 use dynamo_core::requests::quorum::reported_owners;
 use dynamo_core::versions::messages::replica::{
-    ReplicaOp, decode_request, encode_response_with_owners,
+    ReplicaOp, ReplicaResult, decode_request, encode_response_with_owners,
 };
+use dynamo_core::versions::messages::version7::check_reader;
 use dynamo_core::wire::frame::FrameError;
 use dynamo_core::wire::headers::{BACKGROUND, BUCKETS_CHANGED, REPORT_OWNERS, number};
+use http::HeaderMap;
+use http::header::USER_AGENT;
 use http::request::Parts;
 use service_kit::auth::scope::Scope;
 use service_kit::header_name;
@@ -75,6 +78,7 @@ pub async fn batch(
         }
     }
     let results = api.node.apply(ops, terms).await;
+    check_records(&headers, &results)?;
     // Loaded last: a transfer under any later ring finds these writes.
     let view = api.node.view.load();
     let owners = reported.iter().map(|object| reported_owners(view.as_deref(), object)).collect();
@@ -86,6 +90,17 @@ pub async fn batch(
         Problem::new(ErrorCode::Internal, "failed to encode the response").outcome(Outcome::Unknown)
     })?;
     Ok(frame_response(frame))
+}
+
+/// Refuses the direct read of a client that would misread its result.
+fn check_records(headers: &HeaderMap, results: &[ReplicaResult]) -> Result<(), Problem> {
+    let Some(agent) = headers.get(USER_AGENT) else { return Ok(()) };
+    let records = results.iter().filter_map(|result| match result {
+        ReplicaResult::Record { record, .. } => Some(record),
+        _ => None,
+    });
+    check_reader(agent.as_bytes(), records)
+        .map_err(|older| Problem::new(ErrorCode::ProtocolVersion, older.to_string()))
 }
 
 /// A router is exempt: it only forwards records from backups and other regions.

@@ -9,7 +9,6 @@ use std::time::SystemTime;
 
 use atoll_client::{Client, Cluster};
 use clap::{Args, Subcommand};
-use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::operators::messages::backup::BackupReport;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -31,9 +30,7 @@ use super::{
 use crate::exit;
 use crate::human::{self, rfc3339};
 use crate::output::{Done, Failure, Output, complain, table};
-
-/// The lowest cluster version that reads all of today's records.
-const RECORDS_VERSION: ClusterVersion = ClusterVersion(2);
+use crate::retry::with_retries;
 
 /// Backups within which each file is renewed. Each then uploads a twelfth of the data.
 const RENEW_WITHIN_DEFAULT: u16 = 12;
@@ -197,7 +194,8 @@ impl Backup {
         let summary = Summary {
             id: format!("{time}-{:08x}", getrandom::u32().map_err(failed)?),
             cluster: job.id,
-            cluster_version: RECORDS_VERSION,
+            // The upgrade may have been finalized meanwhile.
+            cluster_version: with_retries(|| job.cluster.ring()).await?.cluster_version,
             began_at,
             ended_at: rfc3339(ended),
             written_by: env!("CARGO_PKG_VERSION").to_owned(),

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::time::{Duration, SystemTime};
 
+use bytes::Bytes;
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::ClusterId;
 use dynamo_core::membership::messages::ring::RingSnapshot;
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::layer::{LAYERS_MAX, Layer};
 use super::lock::Lock;
 use super::{Repository, damage, is_damage};
+use crate::archive::failed;
 use crate::archive::unreadable::UnreadableKeys;
 use crate::exit;
 use crate::human::parse_rfc3339;
@@ -171,8 +173,11 @@ impl Repository {
     /// Returns the size of its files.
     pub(crate) async fn save_snapshot(&self, it: &Snapshot, lock: &Lock) -> Result<u64, Failure> {
         let mut bytes = 0;
+        let json = Bytes::from(serde_json::to_vec(it).map_err(failed)?);
         for folder in FOLDERS {
-            bytes += lock.guard(self.save(&format!("{folder}/{}", it.summary.id), it)).await?;
+            let name = format!("{folder}/{}", it.summary.id);
+            let saving = self.write_for(it.summary.cluster_version, &name, json.clone());
+            bytes += lock.guard(saving).await?;
         }
         Ok(bytes)
     }

@@ -177,7 +177,7 @@ impl Restore {
         if let Some(from) = rewritten {
             job.confirm_rewrite(self.into.as_ref().unwrap_or(from), &view).await?;
         }
-        job.checked = job.check().await?;
+        job.checked = job.check(&view).await?;
         let may_revive = rewritten.is_none() && job.confirm_merge(&view).await?;
         if !self.no_buckets && !self.only_revives() {
             job.restore_properties(view.members().count()).await?;

@@ -260,6 +260,7 @@ impl Run<'_> {
             }
             _ => rules.step(&present, &item.saved, read_at, OsEntropy.next_u64()),
         };
+        let step = step.written_under(rules.rules, item.object.position());
         (item, step)
     }
 

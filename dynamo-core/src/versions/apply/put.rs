@@ -235,6 +235,9 @@ fn edited(
     let derived = ranking::of_derived(local, command, now);
     let remembered = |put| puts.versions(put).map(|it| (it.dot, it.content)).collect();
     let (content, entries) = draft.finish(dot, derived.stamp, request, &remembered)?;
+    // A host that has yet to learn of version 8 keeps the format of the stored CRDT.
+    let stored = || local.siblings().filter(|it| is_crdt(it)).find_map(|it| it.provenance);
+    let provenance = provenance.or_else(stored);
     // A touch only just outranks the CRDT that it copies, so that it loses against a later put.
     let is_copy = matches!(command.action, Action::Touch { .. })
         && command.reconciliation == Reconciliation::Lww;

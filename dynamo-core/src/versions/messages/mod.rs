@@ -6,10 +6,12 @@
 //! | [`operations`] | a router and a coordinator: many of those in one message |
 //! | [`watch`] | as the first, for a get that waits |
 //! | [`replica`], [`record`], [`placement`] | a coordinator and the replicas |
+//! | [`version7`] | the cluster and a client that cannot read its records |
 
 pub mod coordinate;
 pub mod operations;
 pub mod placement;
 pub mod record;
 pub mod replica;
+pub mod version7;
 pub mod watch;

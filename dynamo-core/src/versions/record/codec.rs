@@ -100,7 +100,7 @@ pub fn decode_record(key: &[u8], stored: Bytes) -> Result<Record, DecodeError> {
 }
 
 fn format_of(record: &Record) -> u8 {
-    if record.has_provenance() {
+    if record.needs_version8() {
         WITH_FLAGS
     } else if record.generation().is_first() {
         RECORD_FORMAT

@@ -46,8 +46,17 @@ impl Provenance {
 }
 
 impl Record {
-    /// True if a version was written under version 8.
-    pub fn has_provenance(&self) -> bool {
+    /// True if release 0.9.0 would misread it. Its stored form, backups and restores all ask this.
+    pub fn needs_version8(&self) -> bool {
         self.siblings().any(|sibling| sibling.provenance.is_some())
+    }
+
+    /// Gives its provenance to a record whose versions are all new, as those of a rollback are.
+    #[must_use]
+    pub fn written_under(mut self, rules: MergeRules, key: KeyHash) -> Self {
+        for sibling in &mut self.siblings {
+            sibling.provenance = Provenance::under(rules, key);
+        }
+        self
     }
 }

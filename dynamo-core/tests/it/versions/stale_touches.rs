@@ -221,6 +221,7 @@ fn a_restore_keeps_the_renewal() {
             saved_rule: Lww,
             rule,
             delete_wins: false,
+            rules: MergeRules::UNSETTLED,
             saved_at: second(80),
             is_in_place: false,
             deletes: true,

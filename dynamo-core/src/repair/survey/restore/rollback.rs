@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{Author, is_miscounted};
+use crate::id::KeyHash;
 use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::apply::merge::reconciled;
@@ -52,6 +53,18 @@ pub enum Step {
     Restore(Record),
     /// Merges this record, which has a delete.
     Delete(Record),
+}
+
+impl Step {
+    /// Marks its new versions as writes to `key` under `rules`.
+    #[must_use]
+    pub fn written_under(self, rules: MergeRules, key: KeyHash) -> Self {
+        match self {
+            Self::Restore(record) => Self::Restore(record.written_under(rules, key)),
+            Self::Delete(record) => Self::Delete(record.written_under(rules, key)),
+            Self::Absent | Self::Identical | Self::Expired => self,
+        }
+    }
 }
 
 /// A version as a reader sees it. The bytes of a CRDT are the change that makes its value.
