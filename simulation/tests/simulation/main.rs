@@ -16,6 +16,7 @@ mod overload;
 mod regions;
 mod regressions;
 mod search;
+mod sessions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
