@@ -269,8 +269,6 @@ REPLICATION = {
               ("{{pod}}", "max by (pod) (atoll_reap_overdue_seconds{@})"), alerts=("AtollRepairBehind",)),
         Panel("Tombstones retained by feeds", "short", "Deleted or expired keys that change feeds keep beyond the grace period.",
               ("keys", "sum(atoll_feed_retained_tombstones{@})")),
-        Panel("Vector clocks waiting for truncation", "short", "By host: keys whose truncation met a concurrent write or a failure, and will be retried.",
-              ("{{pod}}", "max by (pod) (atoll_reap_retry_keys{@})")),
     ]],
 }
 

@@ -86,15 +86,8 @@ pub const REAP_TICK: Duration = Duration::from_secs(5);
 pub const DEAD_INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// Pause between two scans of a partition for long clocks. A clock grows by about one entry per
-/// restart of a node, and no entry may be removed before it is a day old.
+/// restart of a node, and no entry is retired before it is a day old.
 pub const CLOCKS_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
-
-/// Keys that wait for another attempt to truncate their clocks, with up to 1 KiB each. Further keys
-/// wait for the next scan.
-pub const POSTPONED_KEYS_MAX: usize = 4_096;
-
-/// Such attempts per [`REAP_TICK`]. Each sends a request to every node.
-pub const TRUNCATION_RETRIES_MAX: usize = 16;
 
 /// Pause before a partition is scanned again if not every node responded.
 pub const REAP_RETRY: Duration = Duration::from_secs(30);

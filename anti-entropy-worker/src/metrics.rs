@@ -151,11 +151,9 @@ metrics! {
         pub removed: IntCounter = "atoll_reap_removed_keys_total",
             "Deleted or expired keys purged on all replicas.";
         pub truncated: IntCounter = "atoll_reap_truncated_keys_total",
-            "Keys whose vector clock was truncated.";
+            "Keys whose vector clock was shortened.";
         pub postponed: IntCounter = "atoll_reap_postponed_keys_total",
             "Keys not confirmed safe to purge.";
-        pub retries: IntGauge = "atoll_reap_retry_keys",
-            "Keys waiting for another attempt to truncate their vector clocks.";
         pub retained: IntGauge = "atoll_feed_retained_tombstones",
             "Deleted or expired keys that change feeds keep beyond the grace period, as of the last \
              scans. Each key counts at one host.";

@@ -1,12 +1,11 @@
-//! Removes tombstones, expired objects and old clock entries from all nodes at once. It performs
+//! Removes tombstones and expired objects from all nodes at once, and shortens clocks. It performs
 //! [`dynamo_core::repair::reap`] for the partitions of which this node is the first owner. It takes
 //! one partition at a time, after comparisons have found its owners equal.
 //!
 //! A partition is scanned regularly. A scan asks the index of the local store, so it reads only the
-//! records that are due. An interrupted scan starts again from the beginning. Clocks that a scan
-//! could not truncate are retried one by one.
+//! records that are due. An interrupted scan starts again from the beginning.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -20,7 +19,6 @@ use dynamo_core::repair::merkle::led;
 use dynamo_core::repair::messages::reap::{CandidateKind, CandidatesRequest};
 use dynamo_core::repair::reap::{Candidate, NotNow, ReapEffect, ReapEvent, ReapRound};
 use dynamo_core::time::{Mono, WallMs};
-use parking_lot::Mutex;
 use service_kit::ring_watch::OwnStatus;
 use service_kit::rng::{OsEntropy, jittered};
 use service_kit::shutdown::Shutdown;
@@ -29,8 +27,7 @@ use tokio::task::JoinSet;
 use crate::exchange::rounds::Rounds;
 use crate::exchange::run::Runner;
 use crate::limits::{
-    CLOCKS_INTERVAL, DEAD_INTERVAL_MAX, POSTPONED_KEYS_MAX, REAP_RETRY, REAP_TICK,
-    TRUNCATION_RETRIES_MAX, VISIT_JITTER_PERCENT,
+    CLOCKS_INTERVAL, DEAD_INTERVAL_MAX, REAP_RETRY, REAP_TICK, VISIT_JITTER_PERCENT,
 };
 use crate::metrics::ReapMetrics;
 use crate::peers::call::CallError;
@@ -79,9 +76,6 @@ pub struct Reaper {
     fresh: Duration,
     metrics: ReapMetrics,
     visits: BTreeMap<PartitionId, Visit>,
-    /// See [`ReapRound::postponed`].
-    postponed: Mutex<VecDeque<ObjectKey>>,
-    next_retry: Mono,
 }
 
 impl Reaper {
@@ -97,8 +91,6 @@ impl Reaper {
         metrics: ReapMetrics,
     ) -> Self {
         Self {
-            postponed: Mutex::default(),
-            next_retry: runner.clock.mono(),
             runner,
             status,
             rounds,
@@ -132,52 +124,7 @@ impl Reaper {
                     None => return,
                 }
             }
-            if shutdown.unless_requested(self.retry_truncations()).await.is_none() {
-                return;
-            }
         }
-    }
-
-    fn postpone<'k>(&self, objects: impl IntoIterator<Item = &'k ObjectKey>) {
-        let mut queue = self.postponed.lock();
-        for object in objects {
-            if queue.len() < POSTPONED_KEYS_MAX && !queue.contains(object) {
-                queue.push_back(object.clone());
-            }
-        }
-    }
-
-    async fn retry_truncations(&mut self) {
-        let now = self.runner.clock.mono();
-        let Some(view) = self.rounds.view.load_full() else { return };
-        if now < self.next_retry || !self.may_reap(&view) {
-            return;
-        }
-        self.next_retry = now.plus(REAP_TICK);
-        for _ in 0..self.postponed.get_mut().len().min(TRUNCATION_RETRIES_MAX) {
-            let Some(object) = self.postponed.get_mut().pop_front() else { return };
-            match self.retry_truncation(&view, &object).await {
-                Ok(0) | Err(Interrupted::NotNow(NotNow::NotFirstOwner)) => {}
-                // Check it once more: a write in flight can bring the entries back.
-                Ok(_) => self.postpone([&object]),
-                Err(_) => return self.postpone([&object]),
-            }
-        }
-    }
-
-    /// Runs a round for one key, right after reading it, so that a short pause in its writes is
-    /// enough. Returns the number of truncated clocks.
-    async fn retry_truncation(
-        &self,
-        view: &Arc<ClusterView>,
-        object: &ObjectKey,
-    ) -> Result<usize, Interrupted> {
-        let now = self.runner.clock.wall();
-        let due = self
-            .read_candidate(object)
-            .await?
-            .filter(|candidate| candidate.is_truncatable(&BTreeSet::new(), now));
-        self.reap(view, view.partitions().of(object.position()), due.into_iter().collect()).await
     }
 
     async fn read_candidate(&self, object: &ObjectKey) -> Result<Option<Candidate>, CallError> {
@@ -208,7 +155,6 @@ impl Reaper {
         self.metrics.overdue.set(i64::try_from(overdue.as_secs()).unwrap_or(i64::MAX));
         let retained: u64 = self.visits.values().map(|visit| visit.retained).sum();
         self.metrics.retained.set(i64::try_from(retained).unwrap_or(i64::MAX));
-        self.metrics.retries.set(i64::try_from(self.postponed.lock().len()).unwrap_or(i64::MAX));
     }
 
     /// The next partition to scan, if there is one.
@@ -337,7 +283,9 @@ impl Reaper {
                         Candidate::of_entry(&entry, self.runner.clock.wall(), self.grace)
                     }
                     CandidateKind::LongClock => {
-                        self.read_candidate(&entry.object).await?.filter(|it| !it.is_dead())
+                        let now = self.runner.clock.wall();
+                        let candidate = self.read_candidate(&entry.object).await?;
+                        candidate.filter(|it| !it.is_dead() && it.order(view, now).is_some())
                     }
                 });
                 if found.len() == REAP_KEYS_MAX {
@@ -345,38 +293,34 @@ impl Reaper {
                 }
             }
             if page.cursor.is_none() {
-                return self.reap(view, partition, found).await.map(drop);
+                return self.reap(view, partition, found).await;
             }
             request.cursor = page.cursor;
         }
     }
 
-    /// Runs one round for region-local candidates, and one for replicated candidates. Returns the
-    /// number of truncated clocks.
+    /// Runs one round for region-local candidates, and one for replicated candidates.
     async fn reap(
         &self,
         view: &Arc<ClusterView>,
         partition: PartitionId,
         candidates: Vec<Candidate>,
-    ) -> Result<usize, Interrupted> {
+    ) -> Result<(), Interrupted> {
         let (shared, own): (Vec<_>, Vec<_>) =
             candidates.into_iter().partition(|candidate| candidate.is_in_other_regions(view));
-        let truncated = self.round(view, partition, own).await?;
+        self.round(view, partition, own).await?;
         if self.regions.are_up(view) {
             match self.round(view, partition, shared.clone()).await {
                 Err(Interrupted::NotNow(NotNow::Unanswered(node))) if view.node(node).is_none() => {
                 }
-                other => return Ok(truncated + other?),
+                other => return other,
             }
         }
-        let now = self.runner.clock.wall();
-        let due = shared.iter().filter(|candidate| candidate.is_truncatable(&BTreeSet::new(), now));
-        self.postpone(due.map(Candidate::object));
         // The scan goes on, to count them.
         let dead = shared.iter().filter(|candidate| candidate.is_dead()).count();
         self.kept.fetch_add(dead as u64, Ordering::Relaxed);
         self.has_left_dead.fetch_or(dead > 0, Ordering::Relaxed);
-        Ok(truncated)
+        Ok(())
     }
 
     async fn round(
@@ -384,9 +328,9 @@ impl Reaper {
         view: &Arc<ClusterView>,
         partition: PartitionId,
         candidates: Vec<Candidate>,
-    ) -> Result<usize, Interrupted> {
+    ) -> Result<(), Interrupted> {
         if candidates.is_empty() {
-            return Ok(0);
+            return Ok(());
         }
         let me = self.runner.stores.caller().me();
         let count = candidates.len() as u64;
@@ -403,14 +347,13 @@ impl Reaper {
                     self.has_left_dead
                         .fetch_or(allowed + round.retained() < dead, Ordering::Relaxed);
                     self.retained.fetch_add(round.retained() as u64, Ordering::Relaxed);
-                    self.postpone(round.postponed());
                     return self.conclude(partition, count, result);
                 }
                 let stores = self.runner.stores.clone();
                 performing.spawn(async move {
                     match effect {
-                        ReapEffect::Check { node, objects } => {
-                            let answer = stores.reap_check(node, &objects, now).await;
+                        ReapEffect::Check { node, queries } => {
+                            let answer = stores.reap_check(node, &queries, now).await;
                             Some(ReapEvent::Checked { node, answer: answer.ok() })
                         }
                         ReapEffect::Reap { node, ring, items } => {
@@ -433,25 +376,25 @@ impl Reaper {
         partition: PartitionId,
         count: u64,
         result: Result<dynamo_core::repair::reap::ReapCounts, NotNow>,
-    ) -> Result<usize, Interrupted> {
+    ) -> Result<(), Interrupted> {
         match result {
             Ok(counts) => {
                 self.metrics.removed.inc_by(counts.removed as u64);
-                self.metrics.truncated.inc_by(counts.truncated as u64);
+                self.metrics.truncated.inc_by(counts.shortened as u64);
                 let left = counts.candidates.saturating_sub(counts.allowed);
                 self.metrics.postponed.inc_by(left as u64);
                 tracing::debug!(
                     partition = partition.0,
                     removed = counts.removed,
-                    truncated = counts.truncated,
+                    shortened = counts.shortened,
                     "tombstones and expired objects were removed"
                 );
-                Ok(counts.truncated)
+                Ok(())
             }
             Err(reason) => {
                 self.metrics.postponed.inc_by(count);
                 match reason {
-                    NotNow::NothingAllowed => Ok(0),
+                    NotNow::NothingAllowed => Ok(()),
                     reason => Err(reason.into()),
                 }
             }

@@ -135,6 +135,13 @@ pub struct ActorId {
     pub epoch: u64,
 }
 
+impl ActorId {
+    /// True if it is `last`, or an earlier epoch of the same node.
+    pub fn is_up_to(self, last: Self) -> bool {
+        self.node == last.node && self.epoch <= last.epoch
+    }
+}
+
 impl fmt::Debug for ActorId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use dynamo_core::id::{NodeId, PutId};
-use dynamo_core::limits::{CLOCK_ACTORS_THRESHOLD, CLOCK_TRUNCATE_AGE_MS, TIMEOUT_MS_DEFAULT};
+use dynamo_core::limits::{CLOCK_ACTORS_THRESHOLD, CLOCK_RETIRE_AGE_MS, TIMEOUT_MS_DEFAULT};
 use dynamo_core::membership::registers::StagedChange;
 use dynamo_core::params::Durability;
 use dynamo_core::time::Mono;
@@ -212,17 +212,17 @@ pub fn read_of_superseded_duplicate() {
     world.run_until_covered("superseded duplicate on a fallback confirmed no absence");
 }
 
-/// A key is written in many epochs, and all clocks jump ahead. Its vector clock must be truncated.
-pub fn truncation_after_clock_jump() {
+/// A key is written in many epochs, and all clocks jump ahead. Its vector clock must be shortened.
+pub fn retirement_after_clock_jump() {
     let mut world = World::started(SimConfig { nodes: 3, reap: REAP_GRACE, ..SimConfig::calm(0) });
     for id in 0..=CLOCK_ACTORS_THRESHOLD {
         world.put_alone(0, id as u128);
         world.end_epoch(0, 0, "epoch ended: unclean start");
     }
     for node in &mut world.nodes {
-        node.clock.advance(2 * CLOCK_TRUNCATE_AGE_MS);
+        node.clock.advance(2 * CLOCK_RETIRE_AGE_MS);
     }
-    world.run_until_covered("clock truncated");
+    world.run_until_covered("clock shortened");
 }
 
 /// A drained member gets its partition back while another member is leaving. A write from in between is

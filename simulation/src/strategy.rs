@@ -134,6 +134,7 @@ pub fn contexts() -> impl Strategy<Value = CausalContext> {
             fastest,
             seen: None,
             totals: None,
+            omitted: Vec::new(),
             generation: Default::default(),
         }
     })

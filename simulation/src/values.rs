@@ -43,7 +43,7 @@ pub fn put(id: u128, context: Option<CausalContext>) -> PutCommand {
 }
 
 /// The change that a client has sent as `json`.
-pub(crate) fn change_action(json: &str, expires_at: Option<WallMs>) -> Action {
+pub fn change_action(json: &str, expires_at: Option<WallMs>) -> Action {
     Action::Change(Box::new(ChangeAction {
         change: Change::parse(json.as_bytes()).expect("clients send well-formed changes"),
         json: Bytes::copy_from_slice(json.as_bytes()),
@@ -64,5 +64,6 @@ pub fn context_of(record: &Record) -> CausalContext {
         fastest: None,
         seen: None,
         totals: None,
+        omitted: Vec::new(),
     }
 }

@@ -1,7 +1,7 @@
 """Two linked regions with default settings, whose time the scenario moves, and what happens to their hosts over the months.
 
 libfaketime moves the wall clock and the monotonic clock of all processes at once. To them it is as if the machine had been suspended:
-every timer that is due fires. So tombstones are removed and clocks are truncated on their real schedule.
+every timer that is due fires. So tombstones are removed and clocks are shortened on their real schedule.
 """
 
 import contextlib

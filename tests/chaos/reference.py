@@ -15,7 +15,7 @@ LOST, BACK, INVENTED, COUNTED, LARGE = "lost", "removed or expired, and back", "
 # What is written on one day is still there so many days later, and has expired the day after.
 LIFE_DAYS = 2
 
-# A clock of ten actors takes 300 characters. It is not truncated during a network partition, and eight hosts add an actor a day each.
+# A clock of ten actors takes 300 characters. It is not shortened during a network partition, and eight hosts add an actor a day each.
 CONTEXT_CHARS_MAX = 1_500
 # The receipts of a CRDT take up to 4 kB.
 RECORD_BYTES_BASE, RECORD_BYTES_PER_TOKEN = 4_096, 100

@@ -1,4 +1,4 @@
-"""Clock truncation and tombstone removal over days, in the two regions of `aging.py`."""
+"""The shortening of clocks and tombstone removal over days, in the two regions of `aging.py`."""
 
 import contextlib
 import itertools
@@ -19,7 +19,7 @@ ACTORS_MAX = 10
 KEYS = [f"notes/{number}" for number in range(40)]
 
 
-def test_a_key_that_was_busy_during_the_daily_scan_is_truncated(binary, tmp_path):
+def test_a_key_that_is_never_idle_gets_a_short_clock(binary, tmp_path):
     with Regions.started(binary, tmp_path) as regions, ThreadPoolExecutor() as pool:
         name, stop, us = "views/home", threading.Event(), regions.clusters["us"]
 
@@ -44,13 +44,11 @@ def test_a_key_that_was_busy_during_the_daily_scan_is_truncated(binary, tmp_path
             # The first scan is due within two days of a worker's start.
             regions.calendar.next_day()
             regions.calendar.next_day()
-            regions.calendar.until("both regions have scanned the key", lambda: regions.total("atoll_reap_examined_keys_total") >= 2)
-            let_minutes_pass(regions)
+            regions.calendar.until("the clock is shortened", lambda: len(regions.record(name)[0]) <= ACTORS_MAX)
         finally:
             stop.set()
         for writer in writers:
             writer.result()
-        regions.calendar.until("the clock is truncated on the same day", lambda: len(regions.record(name)[0]) == ACTORS_MAX)
 
 
 def let_minutes_pass(regions):

@@ -1251,7 +1251,7 @@ tests:
           - exp_labels: {namespace: shop, limit: entries, severity: warning}
             exp_annotations:
               summary: "Objects are near their size limit"
-              description: "A write in the last hour left an object at 80% or more of the limit `entries`. Beyond the limit, writes are refused, or for `context_bytes` reads fail. The log of storage-node names the bucket."
+              description: "A write in the last hour left an object at 80% or more of the limit `entries`. Beyond the limit, writes are refused, or for `clock_entries` no longer replicated. The log of storage-node names the bucket."
               runbook_url: docs/runbooks/AtollObjectsNearLimit.md
   - name: AtollObjectsNearLimit rests
     interval: 1m

@@ -21,7 +21,8 @@ use dynamo_core::repair::messages::partition::{
 };
 use dynamo_core::repair::messages::reap::{
     CandidatesRequest, CandidatesResponse, REAP_CANDIDATES_PATH, REAP_CHECK_PATH, REAP_PATH,
-    ReapCheckRequest, ReapCheckResponse, ReapItem, ReapRequest, ReapResponse, ReapResult,
+    ReapCheckRequest, ReapCheckResponse, ReapItem, ReapQuery, ReapRequest, ReapResponse,
+    ReapResult,
 };
 use dynamo_core::repair::messages::tree::{
     DigestsRequest, DigestsResponse, KeysRequest, KeysResponse, TREE_DIGESTS_PATH, TREE_KEYS_PATH,
@@ -248,16 +249,16 @@ impl Stores {
     pub async fn reap_check(
         &self,
         node: NodeId,
-        objects: &[ObjectKey],
+        queries: &[ReapQuery],
         now: WallMs,
     ) -> Result<ReapCheckResponse, CallError> {
-        let request = ReapCheckRequest { now: Some(now), ..ReapCheckRequest::new(objects) };
+        let request = ReapCheckRequest::of_queries(queries, now);
         let answer: ReapCheckResponse = self.post(node, REAP_CHECK_PATH, &request).await?;
-        answer.check(objects.len()).map_err(CallError::bad)?;
+        answer.check(queries.len()).map_err(CallError::bad)?;
         Ok(answer)
     }
 
-    /// Removes records or truncates their clocks, if they still have the given digests.
+    /// Removes records or shortens their clocks, if they still have the given digests.
     pub async fn reap(
         &self,
         node: NodeId,

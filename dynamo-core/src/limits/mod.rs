@@ -51,24 +51,35 @@ pub const SIBLINGS_MAX: usize = 100;
 /// writes can exceed it, see [`RECORD_MESSAGE_BYTES_MAX`].
 pub const RECORD_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Bytes of an encoded causal context token. Larger ones are 400 `bad_context`, and the reads of a
-/// key that needs a larger one fail.
+/// Bytes of an encoded causal context token. Larger ones are 400 `bad_context`.
 pub const CONTEXT_BYTES_MAX: usize = 4 * 1024;
+
+/// Bytes of a token beyond which it is shortened. They have room for about 40 hosts, so few keys
+/// ever need more.
+pub const CONTEXT_WHOLE_BYTES_MAX: usize = CONTEXT_BYTES_MAX / 2;
+
+/// Actors that a shortened token lists beside those of its live versions: more than the replicas
+/// that write one key in all regions.
+pub const CONTEXT_ACTORS_LISTED: usize = 32;
 
 /// Tokens that one context header may join (a client-driven read holds one per replica).
 pub const CONTEXT_TOKENS_MAX: usize = 8;
 
-/// Actors in one clock before the oldest removable ones are dropped (paper section 4.4).
+/// Entries of one clock, apart from markers, before its old epochs are retired (paper section 4.4).
 pub const CLOCK_ACTORS_THRESHOLD: usize = 10;
 
-/// Actors and runs of loose dots accepted in one clock of a message. A clock beyond it is hostile:
-/// truncation keeps real ones near [`CLOCK_ACTORS_THRESHOLD`]. What a node has stored itself is
-/// read back at any size.
+/// Actors and runs of loose dots accepted in one clock of a message. A real clock has one or two
+/// for each host that has ever written its key. What a node has stored itself is read back at any
+/// size.
 pub const CLOCK_ENTRIES_MAX: usize = 4096;
 
-/// Age in milliseconds below which a clock entry is never truncated: older than any request or hint
+/// Age in milliseconds below which a clock entry is never retired: older than any request or hint
 /// retry still in flight.
-pub const CLOCK_TRUNCATE_AGE_MS: u64 = 24 * 60 * 60 * 1000;
+pub const CLOCK_RETIRE_AGE_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// Nodes whose epochs one round retires in one clock. It bounds the messages of the round; further
+/// nodes wait for the next.
+pub const RETIRED_NODES_MAX: usize = 32;
 
 /// Epochs that a node skips if it has forgotten its last one and its clock was set back. More than
 /// can end in one incarnation, since each takes a synced write. Few enough that the clock is soon

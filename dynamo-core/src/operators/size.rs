@@ -1,13 +1,12 @@
-//! Finds objects that are close to a size limit, before their writes or reads fail.
+//! Finds objects that are close to a size limit, before their writes fail.
 
-use crate::limits::{CONTEXT_BYTES_MAX, CRDT_ENTRIES_MAX, RECORD_BYTES_MAX, SIZE_WARN_PERCENT};
+use crate::limits::{CLOCK_ENTRIES_MAX, CRDT_ENTRIES_MAX, RECORD_BYTES_MAX, SIZE_WARN_PERCENT};
 use crate::versions::apply::put::Minted;
 use crate::versions::crdt::stored::is_delete;
-use crate::versions::crdt::visible::read_context;
 
-/// The names of the limits, in metrics and logs. The context is first, so that no other limit hides
-/// it: only it makes a key unreadable.
-pub const SIZE_LIMITS: [&str; 4] = ["context_bytes", "value_bytes", "sibling_bytes", "entries"];
+/// The names of the limits, in metrics and logs. The clock is first, so that no other limit hides it:
+/// only it keeps a record from being replicated.
+pub const SIZE_LIMITS: [&str; 4] = ["clock_entries", "value_bytes", "sibling_bytes", "entries"];
 
 /// An object's size, measured against one limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,9 +22,8 @@ pub fn near_limit(write: &Minted, value_bytes_max: usize) -> Option<NearLimit> {
     let record = &write.record;
     let written = record.sibling(&write.dot).filter(|new| !write.replayed && !is_delete(new))?;
     let sibling_bytes = if record.sibling_count() > 1 { record.payload_bytes() } else { 0 };
-    let context = read_context(record, Some(write.dot.actor.node))?;
     let sizes = [
-        (context.token_len(), CONTEXT_BYTES_MAX),
+        (record.clock().len(), CLOCK_ENTRIES_MAX),
         (written.content.length(), value_bytes_max),
         (sibling_bytes, RECORD_BYTES_MAX),
         (write.entries, CRDT_ENTRIES_MAX),

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | [`read`] | its reply to a read, with the hints that it keeps |
 //! | [`accept`] | whether it stores a record, keeps it as a hint, or refuses it |
-//! | [`reap`] | whether it removes a record, or truncates its clock |
+//! | [`reap`] | whether it removes a record, or shortens its clock |
 //! | [`feed`] | its index of the changes of a bucket |
 //!
 //! Not here: how two records are merged ([`crate::versions::apply::merge`]).

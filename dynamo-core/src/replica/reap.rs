@@ -8,16 +8,16 @@ use crate::repair::reap::candidate::dead_since;
 use crate::time::WallMs;
 use crate::versions::apply::delete_wins::retired;
 use crate::versions::record::Record;
-use crate::versions::record::digest::RecordDigest;
-use crate::versions::record::truncate::{may_truncate, superseded_at, truncate};
+use crate::versions::record::version7::{may_truncate, superseded_at, truncate};
 
 /// The change of a store that reaps a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reaped {
     /// The record that replaces it. `None` if it is removed, of which the node's actor must learn.
     pub left: Option<Record>,
-    /// The time at which the forgotten versions died. The store's horizon must reach it.
-    pub died: WallMs,
+    /// The time at which the forgotten versions died. The store's horizon must reach it. `None` if
+    /// nothing is forgotten.
+    pub died: Option<WallMs>,
 }
 
 /// Applies `item` to the `stored` record, which may be empty. `has_hint` is true if the node keeps a
@@ -30,18 +30,23 @@ pub fn reap(
     now: WallMs,
 ) -> Result<Reaped, ReapResult> {
     match &item.action {
-        _ if has_hint => Err(ReapResult::Changed),
+        ReapAction::Remove | ReapAction::Truncate(_) if has_hint => Err(ReapResult::Changed),
         _ if stored.is_empty() => Err(ReapResult::Absent),
-        _ if RecordDigest::of(stored) != item.digest => Err(ReapResult::Changed),
+        _ if item.query().digest(stored) != Some(item.digest) => Err(ReapResult::Changed),
         ReapAction::Remove => {
             let died = dead_since(stored, now).ok_or(ReapResult::Changed)?;
-            Ok(Reaped { left: retired(stored, now), died })
+            Ok(Reaped { left: retired(stored, now), died: Some(died) })
+        }
+        ReapAction::Retire(epochs) => {
+            let mut shorter = stored.clone();
+            epochs.iter().for_each(|last| shorter.clock_mut().retire(*last, now));
+            Ok(Reaped { left: Some(shorter), died: None })
         }
         ReapAction::Truncate(actors) if may_truncate(stored, actors, me) => {
             let mut shorter = stored.clone();
             truncate(&mut shorter, actors);
             let died = superseded_at(stored, actors).unwrap_or_default();
-            Ok(Reaped { left: Some(shorter), died })
+            Ok(Reaped { left: Some(shorter), died: Some(died) })
         }
         ReapAction::Truncate(_) => Err(ReapResult::Changed),
     }

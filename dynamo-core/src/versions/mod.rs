@@ -21,7 +21,7 @@
 //! - A dot identifies one value forever. Expiry replaces its bytes without changing any digest.
 //! - A start uses the time in milliseconds as its epoch, which exceeds all earlier epochs even after
 //!   a lost disk or a restored snapshot.
-//! - A clock entry is truncated only a grace period after its last version was superseded.
+//! - A clock never covers less than before: a marker replaces the entries of old epochs.
 //! - A join of CRDTs is never stored under an old dot. A deleted CRDT is an expired state that
 //!   records what the delete observed.
 //! - A put also supersedes equal values. Only merges can grow a record beyond the sibling limits.

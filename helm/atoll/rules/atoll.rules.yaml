@@ -298,7 +298,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Objects are near their size limit
-          description: "A write in the last hour left an object at 80% or more of the limit `{{ $labels.limit }}`. Beyond the limit, writes are refused, or for `context_bytes` reads fail. The log of storage-node names the bucket."
+          description: "A write in the last hour left an object at 80% or more of the limit `{{ $labels.limit }}`. Beyond the limit, writes are refused, or for `clock_entries` no longer replicated. The log of storage-node names the bucket."
           runbook_url: docs/runbooks/AtollObjectsNearLimit.md
       - alert: AtollSiblingsMany
         expr: sum by (namespace) (increase(atoll_siblings_warned_total[15m])) > 0

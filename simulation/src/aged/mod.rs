@@ -3,7 +3,7 @@
 //!
 //! Time passes in periods of six hours. In each, faults begin and end, customers send some requests,
 //! and the background work runs: hints, repair, replication between regions, the removal of
-//! tombstones, and the truncation of clocks.
+//! tombstones, and the retirement of old epochs.
 //!
 //! At the end of each period without a fault, all replicas must be equal. Every object must then
 //! show what its [`reference`](mod@reference) demands, and its record and context must be within
@@ -12,6 +12,7 @@
 mod faults;
 mod following;
 pub mod growth;
+pub mod hot;
 pub mod reference;
 mod shop;
 
@@ -20,7 +21,7 @@ use std::time::Duration;
 
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::{NodeId, PutId};
-use dynamo_core::limits::{CONTEXT_BYTES_MAX, TOMBSTONE_GRACE_MS_DEFAULT};
+use dynamo_core::limits::{CONTEXT_WHOLE_BYTES_MAX, TOMBSTONE_GRACE_MS_DEFAULT};
 use dynamo_core::versions::clock::context::ContextKeys;
 use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::record::Record;
@@ -39,6 +40,9 @@ const PERIODS_OF_A_DAY: usize = 4;
 const PERIOD: Duration = Duration::from_secs(DAY.as_secs() / PERIODS_OF_A_DAY as u64);
 const GRACE: Duration = Duration::from_millis(TOMBSTONE_GRACE_MS_DEFAULT);
 
+/// Half of the runs begin with so many days at cluster version 7, in which no clock is shortened.
+const UNFINALIZED_DAYS: usize = 14;
+
 /// Visits of customers in one period.
 const VISITS: usize = 18;
 
@@ -51,12 +55,12 @@ const RECORD_BYTES: usize = 6 * 1024;
 const ITEM_BYTES: usize = 100;
 const SHARE_BYTES: usize = 500;
 
-/// The bound of a context. It leaves room for weeks in which no clock can be truncated.
-const CONTEXT_BYTES: usize = CONTEXT_BYTES_MAX / 2;
+/// The bound of a context. A longer one is shortened.
+const CONTEXT_BYTES: usize = CONTEXT_WHOLE_BYTES_MAX;
 
 /// Behaviours that every batch of runs must reach.
 pub const MUST_COVER: &[&str] = &[
-    "clock truncated",
+    "clock shortened",
     "crash",
     "dead record removed in all regions",
     "disk lost",
@@ -128,8 +132,12 @@ pub fn run(config: AgedConfig) -> Result<AgedReport, String> {
         // Each rebuilt replica retains it anew.
         run.kept_for += 12 * following::FEED.retention();
     }
+    let finalized_from = if seed % 4 < 2 { 0 } else { UNFINALIZED_DAYS * PERIODS_OF_A_DAY };
     let mut period = 0;
     while period < days * PERIODS_OF_A_DAY || !run.world.is_whole() {
+        if period == 0 || period == finalized_from {
+            run.world.set_finalized(period == finalized_from);
+        }
         run.faults.strike(&mut run.world, period);
         period += 1;
         run.period().map_err(|broken| format!("day {}: {broken}", period / PERIODS_OF_A_DAY))?;

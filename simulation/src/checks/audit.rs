@@ -140,7 +140,8 @@ impl Audit {
     /// Checks a record that was stored or is about to be sent.
     pub fn record(&self, key: Key, record: &Record) -> Result<(), String> {
         let known = |actor: ActorId| self.highest.get(&(key, actor)).copied().unwrap_or(0);
-        let vector = record.clock().vector().map(|(actor, entry)| (actor, entry.counter));
+        let vector = record.clock().vector().filter(|(_, entry)| !entry.is_marker());
+        let vector = vector.map(|(actor, entry)| (actor, entry.counter));
         let loose = record.clock().loose().map(|run| (run.actor, run.last));
         for (actor, counter) in vector.chain(loose) {
             if counter > known(actor) {

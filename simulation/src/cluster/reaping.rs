@@ -12,11 +12,13 @@ use crate::cluster::world::World;
 use crate::config::SimConfig;
 use crate::mutant::Mutant;
 use dynamo_core::id::{NodeId, PartitionId};
-use dynamo_core::key::ObjectKey;
 use dynamo_core::params::Durability;
-use dynamo_core::repair::messages::reap::{ReapCheckResponse, ReapItem, ReapPresence, ReapResult};
+use dynamo_core::repair::messages::reap::{
+    ReapCheckResponse, ReapItem, ReapPresence, ReapQuery, ReapResult,
+};
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::repair::reap::{Candidate, ReapEffect, ReapEvent, ReapRound, stray};
+use dynamo_core::replica::read::with_hints;
 use dynamo_core::replica::reap::{Reaped, reap};
 use dynamo_core::ring::RingVersion;
 use dynamo_core::versions::record::Record;
@@ -104,7 +106,7 @@ impl World {
     fn drive_reap(&mut self, at: usize, id: u64, effects: Vec<ReapEffect>) {
         for effect in effects {
             let (node, work) = match effect {
-                ReapEffect::Check { node, objects } => (node, Work::ReapCheck(objects)),
+                ReapEffect::Check { node, queries } => (node, Work::ReapCheck(queries)),
                 ReapEffect::Reap { node, ring, items } => (node, Work::Reap { ring, items }),
                 ReapEffect::Over(result) => {
                     let over = self.nodes[at].worker.reaping.take();
@@ -162,14 +164,17 @@ impl World {
         self.nodes[at].store.hints().any(|(_, other)| other == key)
     }
 
-    pub(crate) fn reap_check(&mut self, at: usize, objects: &[ObjectKey]) -> WorkResponse {
-        let mut presence = Vec::with_capacity(objects.len());
-        for object in objects {
-            let Some(key) = key_of(object) else { return WorkResponse::Refused };
+    pub(crate) fn reap_check(&mut self, at: usize, queries: &[ReapQuery]) -> WorkResponse {
+        let mut presence = Vec::with_capacity(queries.len());
+        for query in queries {
+            let Some(key) = key_of(&query.object) else { return WorkResponse::Refused };
             let record = self.load(at, key);
             let digest = match &record {
-                Ok(record) if record.is_empty() => None,
-                Ok(record) => Some(RecordDigest::of(record)),
+                Ok(record) if query.is_about_epochs() => {
+                    let copies = self.nodes[at].store.copies(key);
+                    query.digest(&with_hints(record.clone(), copies, self.config.reconciliation))
+                }
+                Ok(record) => query.digest(record),
                 Err(()) => Some(RecordDigest(0)),
             };
             let retained = self.feed_retains(at, key);
@@ -231,9 +236,9 @@ impl World {
         let Ok(record) = self.load(at, key) else { return ReapResult::Changed };
         match reap(item, &record, self.owes(at, key), self.nodes[at].actor.id(), self.wall(at)) {
             Ok(Reaped { left: None, .. }) => self.reap_record(at, key),
-            // Clock skew can make an entry look old enough for truncation, even in a short run.
+            // Clock skew can make an entry look old enough to be retired, even in a short run.
             Ok(Reaped { left: Some(shorter), .. }) => {
-                self.covered("clock truncated");
+                self.covered("clock shortened");
                 self.demand(self.audit.record(key, &shorter));
                 let ticket = self.nodes[at].store.put(key, shorter);
                 self.flush_soon(at, ticket, Durability::Fsync);

@@ -13,7 +13,7 @@ use dynamo_core::params::Durability;
 use dynamo_core::repair::merkle::exchange::{MergeResponse, ReadResponse, RecordRead, Side};
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix, TreeDigest, scan_order};
 use dynamo_core::repair::messages::partition::{Page, PartitionsDocument};
-use dynamo_core::repair::messages::reap::{ReapCheckResponse, ReapItem, ReapResult};
+use dynamo_core::repair::messages::reap::{ReapCheckResponse, ReapItem, ReapQuery, ReapResult};
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::repair::transfer::{Inventory, Ticket as MoveTicket};
@@ -38,7 +38,7 @@ pub(crate) enum Work {
     Keys { class: Class, leaves: Vec<Leaf>, after: Option<ObjectKey> },
     Records(Vec<RecordRead>),
     Merge { records: Vec<(ObjectKey, Record)>, puts: PutsByKey, ring: RingVersion },
-    ReapCheck(Vec<ObjectKey>),
+    ReapCheck(Vec<ReapQuery>),
     Reap { ring: RingVersion, items: Vec<ReapItem> },
 }
 
@@ -168,7 +168,7 @@ impl World {
                 let answers = reads.iter().map(|read| self.read_stored(at, read)).collect();
                 WorkResponse::Records(answers)
             }
-            Work::ReapCheck(objects) => self.reap_check(at, &objects),
+            Work::ReapCheck(queries) => self.reap_check(at, &queries),
             Work::Reap { ring, items } => {
                 let answer = self.reap_items(at, ring, &items);
                 return (answer, Some(self.nodes[at].store.last_ticket()));

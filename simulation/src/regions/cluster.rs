@@ -169,9 +169,9 @@ impl Region {
     /// Publishes the id, the store and the epoch of a node.
     fn publish(&mut self, index: usize, store: Option<StoreId>) {
         let (mut snapshot, node) = (self.view.to_snapshot(), &self.nodes[index]);
-        let place = snapshot.nodes.iter_mut().find(|info| Self::index(info.id) == index);
-        let info = place.expect("every place has a node");
-        (info.id, info.epoch) = (node.id(), node.actor.id().epoch);
+        let place = snapshot.nodes.iter_mut().find(|info| info.id == node.id());
+        let info = place.expect("every node is a member");
+        info.epoch = node.actor.id().epoch;
         info.store_id = store.or(info.store_id);
         self.view = Arc::new(viewed(snapshot).with_settled(self.view.settled()));
     }
@@ -228,7 +228,7 @@ impl Region {
         self.note_repair(&refused);
     }
 
-    fn deliver_hints(&mut self, at: usize, now: WallMs) {
+    pub(crate) fn deliver_hints(&mut self, at: usize, now: WallMs) {
         let hints = self.nodes[at].disk.hints.keys().filter(|(owed, _)| self.reaches(at, *owed));
         for key in hints.cloned().collect::<Vec<_>>() {
             let (record, (owed, object)) = (self.nodes[at].hinted(&key), &key);
@@ -297,7 +297,16 @@ impl Region {
 
     /// Replaces a host that is lost by a host with another id.
     pub(crate) fn replace(&mut self, index: usize, now: WallMs) {
-        self.nodes[index] = Node::new(NodeId(self.nodes[index].id().0 + 1), now);
+        let old = self.nodes[index].id();
+        self.nodes[index] = Node::new(NodeId(old.0 + 1), now);
+        let mut snapshot = self.view.to_snapshot();
+        let place = snapshot.nodes.partition_point(|info| info.id < old);
+        snapshot.nodes[place].id = self.nodes[index].id();
+        snapshot.nodes.insert(place, NodeInfo { status: MemberStatus::Removed, ..info(old) });
+        for owner in snapshot.owners.iter_mut().flatten() {
+            *owner += u32::from(*owner as usize >= place);
+        }
+        self.view = viewed(snapshot);
         self.refill(index, now);
     }
 

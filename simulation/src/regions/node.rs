@@ -13,7 +13,7 @@ use dynamo_core::regions::recovery::{Horizon, Recovery};
 use dynamo_core::regions::restore::{DataStatus, RestoreCheck};
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix, TreeDigest, entry_digest, scan_order};
 use dynamo_core::repair::messages::reap::{
-    HorizonResponse, ReapCheckResponse, ReapItem, ReapPresence, ReapResult,
+    HorizonResponse, ReapCheckResponse, ReapItem, ReapPresence, ReapQuery, ReapResult,
 };
 use dynamo_core::repair::reap::must_end_epoch;
 use dynamo_core::replica::accept::{Accepted, Receiver, Refusal, add_to_hint};
@@ -349,14 +349,20 @@ impl Node {
     pub(super) fn check(
         &self,
         view: &ClusterView,
-        objects: &[ObjectKey],
+        queries: &[ReapQuery],
         now: WallMs,
     ) -> Option<ReapCheckResponse> {
         // Its last-use time cannot advance yet, so the removal would make it look like a snapshot.
         if !self.status.is_checked() {
             return None;
         }
-        let of = |object: &ObjectKey| {
+        let of = |query: &ReapQuery| {
+            let object = &query.object;
+            let digest = if query.is_about_epochs() {
+                query.digest(&self.read(object, view.bucket(object.bucket()).reconciliation))
+            } else {
+                self.disk.records.get(object).map(|stored| stored.digest)
+            };
             let stored = self.disk.records.get(object);
             let retained =
                 stored.zip(Layout::of(view, object.bucket())).is_some_and(|(it, layout)| {
@@ -367,18 +373,18 @@ impl Node {
                         .expect(INTACT)
                 });
             ReapPresence {
-                digest: stored.map(|stored| stored.digest),
+                digest,
                 hint: self.owes(object),
                 retained,
                 recent: retained || stored.is_some_and(|stored| now.since(stored.changed) < RECENT),
             }
         };
-        let allows = |object: &ObjectKey| self.disk.recovery.allows_removal(view, object.bucket());
-        objects.iter().all(allows).then(|| ReapCheckResponse {
+        let allows = |it: &ReapQuery| self.disk.recovery.allows_removal(view, it.object.bucket());
+        queries.iter().all(allows).then(|| ReapCheckResponse {
             ring: view.version(),
             store: StoreId(0),
             epoch: self.actor.id().epoch,
-            presence: objects.iter().map(of).collect(),
+            presence: queries.iter().map(of).collect(),
             actors: Vec::new(),
         })
     }
@@ -399,9 +405,11 @@ impl Node {
                 Ok(reaped) => reaped,
                 Err(result) => return result,
             };
-        self.disk.horizon = self.disk.horizon.max(Some(died));
-        self.disk.reaped_at = Some(now);
-        self.disk.recovery.note_removal(view, object.bucket(), Horizon { died, removed: now });
+        if let Some(died) = died {
+            self.disk.horizon = self.disk.horizon.max(Some(died));
+            self.disk.reaped_at = Some(now);
+            self.disk.recovery.note_removal(view, object.bucket(), Horizon { died, removed: now });
+        }
         if let Some(left) = left {
             self.rewrite(object, left, now);
         } else {

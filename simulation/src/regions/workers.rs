@@ -13,7 +13,9 @@ use dynamo_core::repair::merkle::exchange::{
     Exchange, ExchangeEffect, ExchangeEnd, ExchangeEvent, MergeResponse, ReadResponse, RecordRead,
     Side,
 };
-use dynamo_core::repair::messages::reap::{ReapAction, ReapCheckResponse, ReapItem, ReapResult};
+use dynamo_core::repair::messages::reap::{
+    ReapAction, ReapCheckResponse, ReapItem, ReapQuery, ReapResult,
+};
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::repair::reap::{Candidate, ReapEffect, ReapEvent, ReapRound};
 use dynamo_core::time::WallMs;
@@ -116,8 +118,20 @@ impl World {
 
     /// Runs every task until it has nothing to do, or cannot go on.
     pub(crate) fn finish_work(&mut self) {
+        self.finish_tasks(|_| true);
+    }
+
+    /// As [`Self::finish_work`], for a caller that runs the rounds of removals itself.
+    pub(crate) fn finish_work_except_reaping(&mut self) {
+        self.finish_tasks(|task| !matches!(task, Task::Reap(_)));
+    }
+
+    fn finish_tasks(&mut self, is_chosen: fn(&Task) -> bool) {
         self.sweep();
         for index in 0..self.workers.len() {
+            if !is_chosen(&self.workers[index].task) {
+                continue;
+            }
             // What is under way, and then one more page or comparison.
             for _ in 0..2 {
                 self.work(index);
@@ -352,8 +366,8 @@ impl World {
                     self.covered.insert(if has_removed { done } else { not });
                     return None;
                 }
-                ReapEffect::Check { node, objects } => {
-                    ReapEvent::Checked { node, answer: self.check(at, node, &objects) }
+                ReapEffect::Check { node, queries } => {
+                    ReapEvent::Checked { node, answer: self.check(at, node, &queries) }
                 }
                 ReapEffect::Reap { node, items, .. } => {
                     ReapEvent::Reaped { node, results: self.order(at, node, &items) }
@@ -377,22 +391,23 @@ impl World {
         region.reaches(at.1, index).then_some(index)
     }
 
-    fn check(
+    pub(crate) fn check(
         &self,
         at: (usize, usize),
         node: NodeId,
-        objects: &[ObjectKey],
+        queries: &[ReapQuery],
     ) -> Option<ReapCheckResponse> {
         if let Some(peer) = self.peer_as(at, node) {
-            return self.node((at.0, peer)).check(&self.regions[at.0].view, objects, self.now);
+            return self.node((at.0, peer)).check(&self.regions[at.0].view, queries, self.now);
         }
         let Region { view, nodes, .. } = &self.regions[self.region_as(at, node)?];
         let answers =
-            nodes.iter().map(|node| Some((node.id(), node.check(view, objects, self.now)?)));
-        far::presence(view, objects, &answers.collect::<Option<_>>()?)
+            nodes.iter().map(|node| Some((node.id(), node.check(view, queries, self.now)?)));
+        let objects: Vec<ObjectKey> = queries.iter().map(|query| query.object.clone()).collect();
+        far::presence(view, &objects, &answers.collect::<Option<_>>()?)
     }
 
-    fn order(
+    pub(crate) fn order(
         &mut self,
         at: (usize, usize),
         node: NodeId,
@@ -414,13 +429,13 @@ impl World {
         };
         for (item, result) in items.iter().zip(&results) {
             if item.action != ReapAction::Remove && *result == ReapResult::Done {
-                self.covered.insert("clock truncated");
+                self.covered.insert("clock shortened");
             }
         }
         Some(results)
     }
 
-    /// The records that a node may remove or truncate, in the partitions whose rounds it leads.
+    /// The records that a node may remove or shorten, in the partitions whose rounds it leads.
     fn candidates(&self, at: (usize, usize)) -> BTreeMap<PartitionId, Vec<Candidate>> {
         let (view, node) = (&self.regions[at.0].view, self.node(at));
         let mut found = BTreeMap::<_, Vec<Candidate>>::new();
@@ -443,7 +458,7 @@ impl World {
         self.begin_round(at, partition, candidates)
     }
 
-    fn begin_round(
+    pub(crate) fn begin_round(
         &self,
         at: (usize, usize),
         partition: PartitionId,

@@ -10,6 +10,7 @@
 
 mod aged;
 mod bounds;
+mod hot;
 mod known;
 mod last_copy;
 mod overload;

@@ -143,8 +143,8 @@ fn a_strict_put_counts_no_replica_that_knows_other_owners() {
 }
 
 #[test]
-fn the_checks_accept_a_truncated_clock() {
-    scripted::truncation_after_clock_jump();
+fn the_checks_accept_a_shortened_clock() {
+    scripted::retirement_after_clock_jump();
 }
 
 #[test]

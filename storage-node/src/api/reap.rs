@@ -7,16 +7,16 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
-use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Durability;
 use dynamo_core::repair::messages::reap::{
     CandidatesRequest, CandidatesResponse, HorizonResponse, ReapCheckRequest, ReapCheckResponse,
-    ReapMessageError, ReapPresence, ReapRequest, ReapResponse,
+    ReapMessageError, ReapPresence, ReapQuery, ReapRequest, ReapResponse,
 };
 use dynamo_core::repair::messages::tree::KeysResponse;
 use dynamo_core::repair::reap::stray;
 use dynamo_core::requests::feed::message::Layout;
+use dynamo_core::versions::record::digest::RecordDigest;
 use http::HeaderMap;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::json::{JsonResponse, parse_strict, require_json};
@@ -71,10 +71,10 @@ pub async fn check(
     let held = api.bodies.read(&headers, body).await?;
     let request: ReapCheckRequest = parse_strict(held.bytes())?;
     api.node.status.require_cluster_time()?;
-    let objects = request.objects().map_err(bad_message)?;
+    let queries = request.queries().map_err(bad_message)?;
     let node = Arc::clone(&api.node);
     let (view, recovery) = (node.ring()?, node.store.recovery().map_err(store_problem)?);
-    if !objects.iter().all(|object| recovery.allows_removal(&view, object.bucket())) {
+    if !queries.iter().all(|query| recovery.allows_removal(&view, query.object.bucket())) {
         let detail = "this node is not in sync with the other regions";
         return Err(Problem::new(ErrorCode::NotReady, detail));
     }
@@ -83,32 +83,48 @@ pub async fn check(
     node.note_in_use(now).await.map_err(store_problem)?;
     let slice = node.slices.admit(&headers, peer.deadline).await?;
     let feeds = Arc::clone(&view);
-    let (objects, presence) = blocking(move || {
+    let (queries, presence) = blocking(move || {
         let _slice = slice;
-        let of = |object: &ObjectKey| {
-            let stored = node.store.presence(object, Layout::of(&feeds, object.bucket()))?;
-            Ok(ReapPresence { hint: node.hints.owes(object)?, ..stored })
-        };
-        let presence = objects.iter().map(of).collect::<Result<Vec<_>, StoreError>>();
-        presence.map(|presence| (objects, presence))
+        let of = |query| presence_at(&node, &feeds, query);
+        let presence = queries.iter().map(of).collect::<Result<Vec<_>, StoreError>>();
+        presence.map(|presence| (queries, presence))
     })
     .await?
     .map_err(store_problem)?;
-    hand_over_strays(&api.node, &view, &objects, &presence).await;
+    hand_over_strays(&api.node, &view, &queries, &presence).await;
     let (store, epoch) = (api.node.epochs.file().store_id, api.node.epochs.actor().epoch);
     Ok(JsonResponse(ReapCheckResponse { ring, store, epoch, presence, actors: Vec::new() }))
+}
+
+/// The response of `node` to one query. Blocks.
+fn presence_at(
+    node: &Node,
+    view: &ClusterView,
+    query: &ReapQuery,
+) -> Result<ReapPresence, StoreError> {
+    let object = &query.object;
+    let found = if query.is_about_epochs() {
+        let digest = match node.read_replica(object, node.reconciliation(object.bucket())) {
+            Err(StoreError::Corrupt) => Some(RecordDigest::UNREADABLE),
+            read => query.digest(&read?),
+        };
+        ReapPresence { digest, ..ReapPresence::default() }
+    } else {
+        node.store.presence(object, Layout::of(view, object.bucket()))?
+    };
+    Ok(ReapPresence { hint: node.hints.owes(object)?, ..found })
 }
 
 /// Stores hints for [`stray`] copies. If that fails, the next round tries again.
 async fn hand_over_strays(
     node: &Node,
     view: &ClusterView,
-    objects: &[ObjectKey],
+    queries: &[ReapQuery],
     presence: &[ReapPresence],
 ) {
     let Some(inventory) = node.possession.inventory() else { return };
     let mut hints = Vec::new();
-    for (object, presence) in objects.iter().zip(presence) {
+    for (ReapQuery { object, .. }, presence) in queries.iter().zip(presence) {
         for target in stray::hint_targets(node.me, view, &inventory, object, *presence) {
             let (what, reconciliation) =
                 (KeepWhat::Reference, node.reconciliation(object.bucket()));

@@ -188,8 +188,8 @@ pub fn context_problem(error: ContextError) -> Problem {
     Problem::new(code, error.to_string())
 }
 
-/// The refusal if a context does not fit into a token. The clock has then outgrown the limits of
-/// truncation, so it is logged for the operator.
+/// The refusal if a context does not fit into a token. Long contexts are shortened, so that is a
+/// bug, and is logged.
 pub fn context_too_long(error: &ContextError) -> Problem {
     tracing::error!(%error, "an object's vector clock is too long for a context");
     Problem::new(ErrorCode::Internal, "the object's vector clock is too long for a context")

@@ -167,7 +167,7 @@ metrics! {
         pub dropped: IntCounter = "atoll_records_dropped_total",
             "Records deleted from handed-off partitions.";
         let orders: IntCounterVec = "atoll_reap_orders_total",
-            "Requests to purge a tombstone or truncate its vector clock.", by(&["result"]);
+            "Requests to purge a tombstone or shorten its vector clock.", by(&["result"]);
         pub reaped: IntCounter = orders["removed"];
         pub truncated: IntCounter = orders["truncated"];
         /// Orders refused because the record had changed.

@@ -39,7 +39,9 @@ fn reap_one(
         Ok(reaped) => reaped,
         Err(result) => return Ok(result),
     };
-    shared.note_removal(tables, item.object.bucket(), died)?;
+    if let Some(died) = died {
+        shared.note_removal(tables, item.object.bucket(), died)?;
+    }
     let before = Some(Derived::of(&record));
     let Some(left) = left else {
         shared.epochs.on_reaped(&record);

@@ -9,8 +9,8 @@ use dynamo_core::limits::TIMEOUT_MS_MAX;
 use dynamo_core::params::BucketProps;
 use dynamo_core::repair::merkle::{Leaf, Prefix, TreeDigest};
 use dynamo_core::repair::messages::reap::{
-    REAP_CHECK_PATH, REAP_PATH, ReapAction, ReapCheckRequest, ReapCheckResponse, ReapItem,
-    ReapRequest, ReapResponse, ReapResult,
+    HorizonResponse, REAP_CHECK_PATH, REAP_HORIZON_PATH, REAP_PATH, ReapAction, ReapCheckRequest,
+    ReapCheckResponse, ReapItem, ReapRequest, ReapResponse, ReapResult,
 };
 use dynamo_core::repair::messages::tree::{
     DigestsRequest, DigestsResponse, KeysRequest, KeysResponse, TREE_DIGESTS_PATH, TREE_KEYS_PATH,
@@ -21,6 +21,7 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::put::coordinate_put;
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::digest::RecordDigest;
 use service_kit::http::error::ErrorCode;
 use service_kit::peer::ProcessRole;
 use storage_node::api::status::StoreDocument;
@@ -234,6 +235,37 @@ async fn dead_record_is_reaped_only_if_it_has_not_changed() {
     let refused = client.ask::<ReapResponse>(cluster.address(1), REAP_PATH, &request).await;
     assert_eq!(refused.unwrap_err().code(), ErrorCode::Conflict);
     assert!(cluster.metric(1, "atoll_reap_orders_total") >= 1.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_marker_replaces_old_epochs_and_no_value() {
+    let cluster = Cluster::start(3).await;
+    let (client, address) = (Client::new(77), cluster.address(1));
+    let ring = cluster.agents.view().version();
+    let written = |record: &Record, epoch: u64| {
+        let command = simulation::values::put(epoch.into(), None);
+        let mut actor = Actor::resumed(node(9), epoch);
+        coordinate_put(record, &command, &mut actor, WallMs(1)).unwrap().record
+    };
+    let old = written(&written(&Record::default(), 1), 2);
+    client.merge_record(address, "k", written(&old, 3), None, ring).await;
+    let epochs = vec![ActorId { node: node(9), epoch: 2 }];
+    let digest = RecordDigest::of_epochs(old.clock(), &epochs).unwrap();
+    let object = ObjectKey::parse("b", "k").unwrap();
+    let item = ReapItem { object, digest, action: ReapAction::Retire(epochs) };
+    let check = ReapCheckRequest::of_queries(&[item.query()], WallMs(1));
+    let answer: ReapCheckResponse = client.ask(address, REAP_CHECK_PATH, &check).await.unwrap();
+    assert_eq!(answer.presence[0].digest, Some(digest), "the later epoch does not count");
+
+    let order = ReapRequest::new(ring, [&item]);
+    for expected in [ReapResult::Done, ReapResult::Changed] {
+        let answer: ReapResponse = client.ask(address, REAP_PATH, &order).await.unwrap();
+        assert_eq!(answer.results, [expected]);
+    }
+    let horizon: HorizonResponse = client.json(address, REAP_HORIZON_PATH).await.unwrap();
+    assert_eq!((horizon.horizon, horizon.reaped_at), (None, None));
+    let read = client.get(address, "k", r(3)).await.unwrap();
+    assert_eq!(read.answer.versions.sibling_count, 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]

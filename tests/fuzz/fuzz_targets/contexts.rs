@@ -50,6 +50,11 @@ fn merge_backwards(contexts: &[CausalContext]) -> CausalContext {
             _ => all.seen = None,
         }
     }
+    for omitted in contexts[1..].iter().flat_map(|context| &context.omitted) {
+        if !all.omitted.contains(omitted) {
+            all.omitted.push(omitted.clone());
+        }
+    }
     all
 }
 
@@ -87,9 +92,10 @@ impl Cluster {
         let (fastest, context) = (peek_fastest(token), self.decode(token)?);
         assert_eq!(fastest, context.fastest);
         assert!(self.keys.decode(&self.other, token).is_err());
-        // The order of its nodes may change, and make it too long.
-        if let Ok(again) = self.keys.encode(&self.object, &context) {
-            assert_eq!(self.decode(&again).as_ref(), Some(&context));
+        let again = self.decode(&self.keys.encode(&self.object, &context).unwrap()).unwrap();
+        // A long context may be shortened this time.
+        if again.omitted == context.omitted {
+            assert_eq!(again, context);
         }
         Some(context)
     }

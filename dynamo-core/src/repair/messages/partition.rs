@@ -91,7 +91,7 @@ pub struct PartitionsDocument {
     /// The ring that the node works with.
     pub ring: RingVersion,
     pub store: StoreId,
-    /// Its present actor epoch: an actor that no clock may lose ([`crate::versions::record::truncate`]).
+    /// Its present actor epoch.
     pub epoch: u64,
     /// State of its Merkle tree.
     pub tree: TreeState,

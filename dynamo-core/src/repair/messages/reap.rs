@@ -1,4 +1,4 @@
-//! Messages for reaping tombstones and expired records, and for truncating long vector clocks. The
+//! Messages for reaping tombstones and expired records, and for shortening long vector clocks. The
 //! worker queries every node for each key, and requests only the removals that all responses allow
 //! ([`crate::repair::reap`]).
 
@@ -7,10 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{ActorId, NodeId, PartitionId, StoreId};
 use crate::key::{NameError, ObjectKey};
-use crate::limits::{CLOCK_ENTRIES_MAX, REAP_KEYS_MAX};
+use crate::limits::{CLOCK_ENTRIES_MAX, REAP_KEYS_MAX, RETIRED_NODES_MAX};
 use crate::repair::messages::tree::{KeysResponse, ObjectDto};
 use crate::ring::RingVersion;
 use crate::time::WallMs;
+use crate::versions::record::Record;
 use crate::versions::record::digest::RecordDigest;
 
 /// `POST` of a [`CandidatesRequest`]; returns a [`CandidatesResponse`].
@@ -73,7 +74,7 @@ pub struct HorizonResponse {
     /// ([`crate::versions::apply::shed::shed_horizon`]).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<WallMs>,
-    /// The time at which the node last reaped a record or truncated a clock.
+    /// The time at which the node last reaped a record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reaped_at: Option<WallMs>,
     /// True if the node has all its partitions, and has verified that it was not just restored.
@@ -103,8 +104,8 @@ pub enum ReapMessageError {
     /// Too many elements of one list.
     #[error("too many {0}")]
     TooMany(&'static str),
-    /// A truncation of nothing.
-    #[error("a truncation must list the actors to drop")]
+    /// An order to shorten a clock by nothing.
+    #[error("an order to shorten a clock must list actors")]
     NoActors,
     /// Not a name of an object.
     #[error(transparent)]
@@ -119,6 +120,30 @@ pub enum ReapMessageError {
     },
 }
 
+/// The question of a round about one object.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReapQuery {
+    pub object: ObjectKey,
+    /// The last epochs to retire. Without any, the question is about the whole record.
+    pub epochs: Vec<ActorId>,
+}
+
+impl ReapQuery {
+    /// True if it asks for a part of the clock. The node must then include the hints that it keeps.
+    pub fn is_about_epochs(&self) -> bool {
+        !self.epochs.is_empty()
+    }
+
+    /// The digest with which a node that has `record` responds; `None` if it has nothing of that.
+    pub fn digest(&self, record: &Record) -> Option<RecordDigest> {
+        if self.is_about_epochs() {
+            RecordDigest::of_epochs(record.clock(), &self.epochs)
+        } else {
+            (!record.is_empty()).then(|| RecordDigest::of(record))
+        }
+    }
+}
+
 /// Asks a node for its state of each object, anywhere on its disks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReapCheckRequest {
@@ -127,12 +152,39 @@ pub struct ReapCheckRequest {
     /// The time by which the sender measures the grace period.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub now: Option<WallMs>,
+    /// The [`ReapQuery::epochs`] of each object, or of none. It needs cluster version 8.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    epochs: Vec<Vec<(NodeId, u64)>>,
 }
 
 impl ReapCheckRequest {
     /// The message for these objects.
     pub fn new<'a>(objects: impl IntoIterator<Item = &'a ObjectKey>) -> Self {
-        Self { objects: objects.into_iter().map(ObjectDto::from).collect(), now: None }
+        let objects = objects.into_iter().map(ObjectDto::from).collect();
+        Self { objects, now: None, epochs: Vec::new() }
+    }
+
+    /// The message for these queries, of a sender whose time is `now`.
+    pub fn of_queries(queries: &[ReapQuery], now: WallMs) -> Self {
+        let mut request = Self::new(queries.iter().map(|query| &query.object));
+        request.now = Some(now);
+        if queries.iter().any(ReapQuery::is_about_epochs) {
+            request.epochs = queries.iter().map(|query| pairs(&query.epochs)).collect();
+        }
+        request
+    }
+
+    /// The questions, in their order.
+    pub fn queries(&self) -> Result<Vec<ReapQuery>, ReapMessageError> {
+        let whole = |object| ReapQuery { object, epochs: Vec::new() };
+        let mut queries: Vec<ReapQuery> = self.objects()?.into_iter().map(whole).collect();
+        if !self.epochs.is_empty() {
+            one_each(self.epochs.len(), queries.len())?;
+        }
+        for (query, epochs) in queries.iter_mut().zip(&self.epochs) {
+            query.epochs = actors(epochs, RETIRED_NODES_MAX)?;
+        }
+        Ok(queries)
     }
 
     /// The objects that are asked about.
@@ -145,7 +197,7 @@ impl ReapCheckRequest {
 /// The state of one object at a node; nothing by default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ReapPresence {
-    /// Digest of its record. Records that are left over, or that the node should not have, count
+    /// The [`ReapQuery::digest`] of its record. Records that are left over, or that the node should not have, count
     /// too. Absent if there is none. An unreadable record has the digest 0, which no record has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<RecordDigest>,
@@ -188,7 +240,9 @@ impl ReapCheckResponse {
 pub enum ReapAction {
     /// Delete it.
     Remove,
-    /// Drop these actors from its clock.
+    /// Add markers for these last epochs to its clock. It needs cluster version 8.
+    Retire(Vec<ActorId>),
+    /// Drop these actors from its clock ([`crate::versions::record::version7`]).
     Truncate(Vec<ActorId>),
 }
 
@@ -201,10 +255,22 @@ pub struct ReapItem {
     pub action: ReapAction,
 }
 
+impl ReapItem {
+    /// The question to which `digest` is the response.
+    pub fn query(&self) -> ReapQuery {
+        let epochs = match &self.action {
+            ReapAction::Retire(epochs) => epochs.clone(),
+            ReapAction::Remove | ReapAction::Truncate(_) => Vec::new(),
+        };
+        ReapQuery { object: self.object.clone(), epochs }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum ActionDto {
     Remove,
+    Retire(Vec<(NodeId, u64)>),
     Truncate(Vec<(NodeId, u64)>),
 }
 
@@ -217,7 +283,7 @@ struct ItemDto {
     action: ActionDto,
 }
 
-/// Orders removals and truncations. The node refuses it with 409 under another ring.
+/// Orders removals and shorter clocks. The node refuses it with 409 under another ring.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReapRequest {
     /// The ring under which it was decided.
@@ -234,9 +300,8 @@ impl ReapRequest {
             digest: item.digest,
             action: match &item.action {
                 ReapAction::Remove => ActionDto::Remove,
-                ReapAction::Truncate(actors) => ActionDto::Truncate(
-                    actors.iter().map(|actor| (actor.node, actor.epoch)).collect(),
-                ),
+                ReapAction::Retire(epochs) => ActionDto::Retire(pairs(epochs)),
+                ReapAction::Truncate(actors) => ActionDto::Truncate(pairs(actors)),
             },
         };
         Self { ring, items: items.into_iter().map(dto).collect() }
@@ -252,16 +317,22 @@ fn item(dto: ItemDto) -> Result<ReapItem, ReapMessageError> {
     let object = ObjectKey::new(dto.bucket.parse()?, dto.key)?;
     let action = match dto.action {
         ActionDto::Remove => ReapAction::Remove,
-        ActionDto::Truncate(actors) => {
-            at_most(actors.len(), CLOCK_ENTRIES_MAX, "actors")?;
-            if actors.is_empty() {
-                return Err(ReapMessageError::NoActors);
-            }
-            let actor = |(node, epoch)| ActorId { node, epoch };
-            ReapAction::Truncate(actors.into_iter().map(actor).collect())
+        ActionDto::Retire(list) | ActionDto::Truncate(list) if list.is_empty() => {
+            return Err(ReapMessageError::NoActors);
         }
+        ActionDto::Retire(list) => ReapAction::Retire(actors(&list, RETIRED_NODES_MAX)?),
+        ActionDto::Truncate(list) => ReapAction::Truncate(actors(&list, CLOCK_ENTRIES_MAX)?),
     };
     Ok(ReapItem { object, digest: dto.digest, action })
+}
+
+fn pairs(actors: &[ActorId]) -> Vec<(NodeId, u64)> {
+    actors.iter().map(|actor| (actor.node, actor.epoch)).collect()
+}
+
+fn actors(pairs: &[(NodeId, u64)], limit: usize) -> Result<Vec<ActorId>, ReapMessageError> {
+    at_most(pairs.len(), limit, "actors")?;
+    Ok(pairs.iter().map(|&(node, epoch)| ActorId { node, epoch }).collect())
 }
 
 /// Result of one item.

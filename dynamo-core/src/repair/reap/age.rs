@@ -5,8 +5,7 @@
 //! reaped, and would resurrect it. Two persisted timestamps distinguish these cases:
 //!
 //! - *in use*: the store notes the time now and then, and before it answers for a removal;
-//! - *horizon*: the latest time at which a reaped record was deleted or expired, or at which a
-//!   version was superseded whose entry the store has truncated from a clock.
+//! - *horizon*: the latest time at which a reaped record was deleted or expired.
 //!
 //! A reaped record was deleted or expired at least one grace period before the round. No horizon is
 //! therefore later than the last-use time of a store that took part. If a horizon is later, that

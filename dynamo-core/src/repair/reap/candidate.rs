@@ -1,6 +1,5 @@
-//! Records that may be removed or truncated if all nodes agree.
+//! Records that may be removed or shortened if all nodes agree.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::id::ActorId;
@@ -8,27 +7,26 @@ use crate::key::ObjectKey;
 use crate::limits::CLOCK_ACTORS_THRESHOLD;
 use crate::membership::cluster_view::ClusterView;
 use crate::repair::merkle::KeyEntry;
-use crate::repair::messages::reap::ReapAction;
+use crate::repair::messages::reap::{ReapAction, ReapItem};
+use crate::repair::reap::retirement::proposal;
 use crate::time::WallMs;
 use crate::versions::apply::delete_wins::written_at;
+use crate::versions::clock::dvv::Dvv;
 use crate::versions::record::Record;
 use crate::versions::record::digest::RecordDigest;
 use crate::versions::record::expired::written_expiry;
-use crate::versions::record::truncate::truncatable;
 
 /// The reason why a record is a candidate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Reason {
-    Dead,
-    /// With the grace period.
-    LongClock(Box<Record>, Duration),
+    Dead(RecordDigest),
+    LongClock(Dvv),
 }
 
-/// One record that may be removed or truncated.
+/// One record that may be removed or shortened.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
     object: ObjectKey,
-    digest: RecordDigest,
     reason: Reason,
 }
 
@@ -36,15 +34,12 @@ impl Candidate {
     /// The listed key, if it has been deleted or expired for longer than `grace` at `now`.
     pub fn of_entry(entry: &KeyEntry, now: WallMs, grace: Duration) -> Option<Self> {
         let since = entry.dead_since?;
-        (now.since(since) > grace).then(|| Self {
-            object: entry.object.clone(),
-            digest: entry.digest,
-            reason: Reason::Dead,
-        })
+        (now.since(since) > grace)
+            .then(|| Self { object: entry.object.clone(), reason: Reason::Dead(entry.digest) })
     }
 
-    /// The record, if it has been deleted or expired for longer than `grace` at `now`, or its clock
-    /// has more than [`CLOCK_ACTORS_THRESHOLD`] actors.
+    /// The record, if it has been deleted or expired for longer than `grace` at `now`, or if it
+    /// [has a long clock](has_long_clock).
     pub fn of_record(
         object: &ObjectKey,
         record: &Record,
@@ -52,20 +47,15 @@ impl Candidate {
         grace: Duration,
     ) -> Option<Self> {
         let reason = match dead_since(record, now) {
-            Some(since) if now.since(since) > grace => Reason::Dead,
-            _ if has_long_clock(record) => Reason::LongClock(Box::new(record.clone()), grace),
+            Some(since) if now.since(since) > grace => Reason::Dead(RecordDigest::of(record)),
+            _ if has_long_clock(record) => Reason::LongClock(record.clock().clone()),
             _ => return None,
         };
-        Some(Self { object: object.clone(), digest: RecordDigest::of(record), reason })
+        Some(Self { object: object.clone(), reason })
     }
 
     pub fn object(&self) -> &ObjectKey {
         &self.object
-    }
-
-    /// Digest of the record that all owners must have.
-    pub fn digest(&self) -> RecordDigest {
-        self.digest
     }
 
     /// True if another region may have the key.
@@ -73,35 +63,29 @@ impl Candidate {
         view.links().next().is_some() && !view.class(self.object.bucket()).is_local()
     }
 
-    /// True if it is to be removed, not truncated.
+    /// True if it is to be removed, not shortened.
     pub fn is_dead(&self) -> bool {
-        self.reason == Reason::Dead
+        matches!(self.reason, Reason::Dead(_))
     }
 
-    /// True if its clock has entries to drop, other than those of the `current` actors.
-    pub fn is_truncatable(&self, current: &BTreeSet<ActorId>, now: WallMs) -> bool {
-        matches!(self.action(current, now), Some(ReapAction::Truncate(_)))
-    }
-
-    /// The removal that is allowed if all nodes agree; `None` for nothing. `current`: the current
-    /// actors of all nodes.
-    pub fn action(&self, current: &BTreeSet<ActorId>, now: WallMs) -> Option<ReapAction> {
-        match &self.reason {
-            Reason::Dead => Some(ReapAction::Remove),
-            Reason::LongClock(record, grace) => {
-                let mut actors = truncatable(record, current, now);
-                // The grace period may be longer than the minimum age.
-                let is_old = |at| now.since(at) > *grace;
-                actors.retain(|actor| record.clock().updated_at(*actor).is_some_and(is_old));
-                (!actors.is_empty()).then_some(ReapAction::Truncate(actors))
+    /// The order to give if all nodes agree; `None` if there is nothing to do yet.
+    pub fn order(&self, view: &ClusterView, now: WallMs) -> Option<ReapItem> {
+        let (digest, action) = match &self.reason {
+            Reason::Dead(digest) => (*digest, ReapAction::Remove),
+            Reason::LongClock(clock) => {
+                let has_markers = view.merge_rules(self.object.bucket()).allows_new_formats();
+                let epochs = has_markers.then(|| proposal(clock, view, now))?;
+                (RecordDigest::of_epochs(clock, &epochs)?, ReapAction::Retire(epochs))
             }
-        }
+        };
+        Some(ReapItem { object: self.object.clone(), digest, action })
     }
 }
 
-/// True if the clock of `record` has more than [`CLOCK_ACTORS_THRESHOLD`] actors.
+/// True if the clock of `record` has more than [`CLOCK_ACTORS_THRESHOLD`] entries that are no markers.
 pub fn has_long_clock(record: &Record) -> bool {
-    record.clock().vector().count() > CLOCK_ACTORS_THRESHOLD
+    let entries = record.clock().vector().filter(|(_, entry)| !entry.is_marker());
+    entries.count() > CLOCK_ACTORS_THRESHOLD
 }
 
 /// The [`dead_since`] that `record` has or will have; `None` if a value in it never expires.

@@ -1,4 +1,4 @@
-//! Cluster-wide reaping of tombstones and expired records, and truncation of long vector clocks.
+//! Cluster-wide reaping of tombstones and expired records, and the shortening of long vector clocks.
 //!
 //! A tombstone protects against older values that may still exist somewhere. It may be removed if
 //! there is no such value. Then every owner has exactly the same record, there is no other copy on
@@ -15,14 +15,13 @@
 //! [`TOMBSTONE_GRACE_MS_MIN`](crate::limits::TOMBSTONE_GRACE_MS_MIN)
 //! ([`crate::versions::idempotency::cache`]).
 //!
-//! The same evidence allows truncating a clock: no node can show the dropped entries again.
-//!
 //! A node that removes a record forgets the counters that it minted for the key. So its new records
 //! begin above them ([`crate::versions::clock::actor::Actor::on_reaped`]).
 //!
 //! | module | subject |
 //! |---|---|
-//! | [`candidate`] | records that may be removed or truncated if all nodes agree |
+//! | [`candidate`] | records that may be removed or shortened if all nodes agree |
+//! | [`retirement`] | the old epochs that a marker replaces in a long clock |
 //! | [`age`] | stores from old snapshots, which have not taken part in a removal |
 //! | [`stray`] | copies outside the replicas, which would block a removal forever |
 //! | [`round`] | the nodes to ask, the removals that the responses allow, and their order |
@@ -31,6 +30,7 @@
 
 pub mod age;
 pub mod candidate;
+pub mod retirement;
 pub mod round;
 pub mod stray;
 

@@ -7,17 +7,21 @@
 //! Another region acts as one more owner, and removes its copies first. Any region may start a
 //! round. Concurrent rounds are safe: each removes only copies of the exact record that all
 //! participants have.
+//!
+//! For a long clock, every node is queried twice, and only this node gets an order
+//! ([`super::retirement`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::candidate::Candidate;
 use crate::id::{ActorId, NodeId, PartitionId};
-use crate::key::ObjectKey;
 use crate::limits::REAP_KEYS_MAX;
 use crate::membership::cluster_view::{ClusterView, MemberStatus};
 use crate::membership::links::Link;
-use crate::repair::messages::reap::{ReapCheckResponse, ReapItem, ReapResult};
+use crate::repair::messages::reap::{
+    ReapAction, ReapCheckResponse, ReapItem, ReapQuery, ReapResult,
+};
 use crate::ring::RingVersion;
 use crate::time::WallMs;
 
@@ -57,11 +61,11 @@ pub fn may_miss_leaving_node(view: &ClusterView) -> bool {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReapEffect {
     /// Ask the node for its state of the objects; the result is [`ReapEvent::Checked`]. The
-    /// requests of one round go out together.
+    /// requests of one pass go out together.
     Check {
         /// The node; may be this one.
         node: NodeId,
-        objects: Vec<ObjectKey>,
+        queries: Vec<ReapQuery>,
     },
     /// Order these removals at the node; the result is [`ReapEvent::Reaped`]. One order at a time.
     Reap {
@@ -93,13 +97,13 @@ pub struct ReapCounts {
     pub allowed: usize,
     /// Records gone from every node.
     pub removed: usize,
-    /// Clocks truncated on every node.
-    pub truncated: usize,
+    /// Clocks that have got markers.
+    pub shortened: usize,
 }
 
 #[derive(Debug)]
 enum RoundPhase {
-    Asking(BTreeSet<NodeId>),
+    Asking { open: BTreeSet<NodeId>, is_repeated: bool },
     Ordering { current: NodeId, left: Vec<NodeId> },
     Over,
 }
@@ -110,12 +114,12 @@ pub struct ReapRound {
     me: NodeId,
     view: Arc<ClusterView>,
     partition: PartitionId,
-    now: WallMs,
-    candidates: Vec<Candidate>,
     answers: BTreeMap<NodeId, ReapCheckResponse>,
+    /// The orders that are still possible.
     items: Vec<ReapItem>,
-    /// For each item, the nodes that have the record.
+    /// For each item, the nodes that get the order.
     having: Vec<BTreeSet<NodeId>>,
+    retained: usize,
     step: RoundPhase,
     counts: ReapCounts,
 }
@@ -125,7 +129,7 @@ impl ReapRound {
     /// left to the next round.
     ///
     /// Returns [`NotNow::NotFirstOwner`], [`NotNow::StatesMissing`], [`NotNow::Unsettled`], or
-    /// [`NotNow::NothingAllowed`] if there are no candidates.
+    /// [`NotNow::NothingAllowed`] if no candidate is due.
     pub fn start(
         me: NodeId,
         view: Arc<ClusterView>,
@@ -146,36 +150,45 @@ impl ReapRound {
         let here = |candidate: &Candidate| {
             view.partitions().of(candidate.object().position()) == partition
         };
-        let (mut candidates, moving): (Vec<_>, Vec<_>) =
+        let (candidates, moving): (Vec<_>, Vec<_>) =
             candidates.into_iter().filter(here).partition(is_settled);
+        let ordered = candidates.iter().filter_map(|it| Some((it, it.order(&view, now)?)));
+        let ordered: Vec<(&Candidate, ReapItem)> = ordered.collect();
         // Region-local keys are never sent to other regions. They get a separate round.
         let is_shared = |candidate: &Candidate| candidate.is_in_other_regions(&view);
-        let asks_regions = candidates.iter().any(is_shared);
-        candidates.retain(|candidate| is_shared(candidate) == asks_regions);
-        candidates.truncate(REAP_KEYS_MAX);
-        if candidates.is_empty() {
+        let asks_regions = ordered.iter().any(|(candidate, _)| is_shared(candidate));
+        let together = ordered.into_iter().filter(|(it, _)| is_shared(it) == asks_regions);
+        let items: Vec<ReapItem> = together.map(|(_, item)| item).take(REAP_KEYS_MAX).collect();
+        if items.is_empty() {
             return Err(if moving.is_empty() { NotNow::NothingAllowed } else { NotNow::Unsettled });
         }
         let nodes = view.nodes().filter(|node| node.status.may_hold()).map(|node| node.id);
         let nodes: BTreeSet<NodeId> =
             nodes.chain(view.links().filter(|_| asks_regions).map(Link::as_node)).collect();
-        let objects: Vec<_> = candidates.iter().map(|c| c.object().clone()).collect();
-        let check = |node: &NodeId| ReapEffect::Check { node: *node, objects: objects.clone() };
-        let effects = nodes.iter().map(check).collect();
-        let counts = ReapCounts { candidates: candidates.len(), ..ReapCounts::default() };
-        let round = Self {
+        let counts = ReapCounts { candidates: items.len(), ..ReapCounts::default() };
+        let mut round = Self {
             me,
             view,
             partition,
-            now,
-            candidates,
             answers: BTreeMap::new(),
-            items: Vec::new(),
+            items,
             having: Vec::new(),
-            step: RoundPhase::Asking(nodes),
+            retained: 0,
+            step: RoundPhase::Over,
             counts,
         };
+        let effects = round.ask(nodes, false);
         Ok((round, effects))
+    }
+
+    /// Begins a pass over `nodes`.
+    fn ask(&mut self, nodes: BTreeSet<NodeId>, is_repeated: bool) -> Vec<ReapEffect> {
+        let queries: Vec<ReapQuery> = self.items.iter().map(ReapItem::query).collect();
+        let check = |node: &NodeId| ReapEffect::Check { node: *node, queries: queries.clone() };
+        let effects = nodes.iter().map(check).collect();
+        self.answers.clear();
+        self.step = RoundPhase::Asking { open: nodes, is_repeated };
+        effects
     }
 
     pub fn partition(&self) -> PartitionId {
@@ -185,19 +198,20 @@ impl ReapRound {
     /// Takes a response. An unexpected response is ignored.
     pub fn on_event(&mut self, event: ReapEvent) -> Vec<ReapEffect> {
         match (event, &mut self.step) {
-            (ReapEvent::Checked { node, answer }, RoundPhase::Asking(open)) => {
+            (ReapEvent::Checked { node, answer }, RoundPhase::Asking { open, is_repeated }) => {
                 if !open.remove(&node) {
                     return Vec::new();
                 }
                 let open_is_empty = open.is_empty();
-                match answer.filter(|answer| answer.check(self.candidates.len()).is_ok()) {
+                let is_repeated = *is_repeated;
+                match answer.filter(|answer| answer.check(self.items.len()).is_ok()) {
                     None => self.over(Err(NotNow::Unanswered(node))),
                     Some(answer) if answer.ring != self.view.version() && !self.is_region(node) => {
                         self.over(Err(NotNow::OtherRing(node)))
                     }
                     Some(answer) => {
                         self.answers.insert(node, answer);
-                        if open_is_empty { self.decide() } else { Vec::new() }
+                        if open_is_empty { self.decide(is_repeated) } else { Vec::new() }
                     }
                 }
             }
@@ -210,39 +224,29 @@ impl ReapRound {
         }
     }
 
-    /// The keys whose clocks the finished round could not truncate everywhere. A single concurrent
-    /// write is enough for that, so the driver must retry them soon, or a busy key grows forever.
-    pub fn postponed(&self) -> impl Iterator<Item = &ObjectKey> {
-        let current = self.current_actors();
-        let done = self.items.iter().filter(|_| self.counts.truncated > 0);
-        let done: BTreeSet<&ObjectKey> = done.map(|item| &item.object).collect();
-        let due = self.candidates.iter().filter(move |own| own.is_truncatable(&current, self.now));
-        due.map(Candidate::object).filter(move |object| !done.contains(object))
-    }
-
     /// The number of dead candidates that a change feed retains.
     pub fn retained(&self) -> usize {
-        let is_retained = |index: usize| {
-            self.answers.values().filter_map(|it| it.presence.get(index)).any(|it| it.retained)
-        };
-        (0..).zip(&self.candidates).filter(|(at, it)| it.is_dead() && is_retained(*at)).count()
+        self.retained
     }
 
-    fn current_actors(&self) -> BTreeSet<ActorId> {
-        let here = self.answers.iter().map(|(node, answer)| (*node, answer.epoch));
-        let there = self.answers.values().flat_map(|answer| answer.actors.iter().copied());
-        here.chain(there).map(|(node, epoch)| ActorId { node, epoch }).collect()
-    }
-
-    /// All nodes have responded: decides the removals, and the order of the nodes.
-    fn decide(&mut self) -> Vec<ReapEffect> {
-        let current = self.current_actors();
-        for (index, candidate) in self.candidates.iter().enumerate() {
-            let Some(having) = self.evidence(index, candidate) else { continue };
-            let Some(action) = candidate.action(&current, self.now) else { continue };
-            let (object, digest) = (candidate.object().clone(), candidate.digest());
-            self.items.push(ReapItem { object, digest, action });
-            self.having.push(having);
+    /// All nodes have responded: asks them again, or decides the orders and their sequence.
+    fn decide(&mut self, is_repeated: bool) -> Vec<ReapEffect> {
+        self.having.clear();
+        for (index, item) in std::mem::take(&mut self.items).into_iter().enumerate() {
+            let mut found = self.answers.values().filter_map(|it| it.presence.get(index));
+            if item.action == ReapAction::Remove && found.any(|it| it.retained) {
+                self.retained += 1;
+            }
+            let Some(having) = self.evidence(index, &item) else { continue };
+            self.having.push(match &item.action {
+                ReapAction::Retire(epochs) if !self.are_over(epochs) => continue,
+                ReapAction::Retire(_) => BTreeSet::from([self.me]),
+                ReapAction::Remove | ReapAction::Truncate(_) => having,
+            });
+            self.items.push(item);
+        }
+        if !is_repeated && self.items.iter().any(|item| item.action != ReapAction::Remove) {
+            return self.ask(self.answers.keys().copied().collect(), true);
         }
         self.counts.allowed = self.items.len();
         let all: BTreeSet<NodeId> = self.having.iter().flatten().copied().collect();
@@ -255,20 +259,27 @@ impl ReapRound {
         self.order_next(order)
     }
 
-    /// The nodes that have the candidate's record. `None` unless every owner has it, no node has
-    /// another record, and no node has a hint. If the record is to be removed, no node may have
-    /// received it only recently.
-    fn evidence(&self, index: usize, candidate: &Candidate) -> Option<BTreeSet<NodeId>> {
-        let n = self.view.bucket(candidate.object().bucket()).n;
+    /// False if a node still mints in one of the epochs. It may have forgotten its later ones.
+    fn are_over(&self, epochs: &[ActorId]) -> bool {
+        epochs
+            .iter()
+            .all(|last| self.answers.get(&last.node).is_none_or(|it| it.epoch > last.epoch))
+    }
+
+    /// The nodes that have the item's digest. `None` unless every owner has it, and no node has
+    /// another. If the record is to be removed, no node may have a hint, or have received it only
+    /// recently.
+    fn evidence(&self, index: usize, item: &ReapItem) -> Option<BTreeSet<NodeId>> {
+        let n = self.view.bucket(item.object.bucket()).n;
         let owners = self.view.ring().preference_list(self.partition).primaries(n);
         let mut having = BTreeSet::new();
         for (node, answer) in &self.answers {
             let presence = answer.presence.get(index)?;
-            if presence.hint || presence.recent && candidate.is_dead() {
+            if item.action == ReapAction::Remove && (presence.hint || presence.recent) {
                 return None;
             }
             match presence.digest {
-                Some(digest) if digest == candidate.digest() => {
+                Some(digest) if digest == item.digest => {
                     having.insert(*node);
                 }
                 Some(_) => return None,
@@ -307,7 +318,7 @@ impl ReapRound {
         });
         let left = match &mut self.step {
             RoundPhase::Ordering { left, .. } => std::mem::take(left),
-            RoundPhase::Asking(_) | RoundPhase::Over => Vec::new(),
+            RoundPhase::Asking { .. } | RoundPhase::Over => Vec::new(),
         };
         self.order_next(left)
     }
@@ -329,11 +340,9 @@ impl ReapRound {
             self.step = RoundPhase::Ordering { current: node, left };
             return vec![ReapEffect::Reap { node, ring: self.view.version(), items }];
         }
-        let removes = |item: &&ReapItem| {
-            matches!(item.action, crate::repair::messages::reap::ReapAction::Remove)
-        };
+        let removes = |item: &&ReapItem| item.action == ReapAction::Remove;
         self.counts.removed = self.items.iter().filter(removes).count();
-        self.counts.truncated = self.items.len() - self.counts.removed;
+        self.counts.shortened = self.items.len() - self.counts.removed;
         let none = self.counts.allowed == 0;
         self.over(if none { Err(NotNow::NothingAllowed) } else { Ok(self.counts) })
     }

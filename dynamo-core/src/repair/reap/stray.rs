@@ -2,7 +2,7 @@
 //!
 //! A node that coordinates a write in place of the replicas stores a copy, and deletes it when it
 //! delivers a hint for the key. If no hint was needed, the copy stays and becomes outdated. It would
-//! then block the removal of the key's tombstone and the truncation of its clock. So a node that a
+//! then block the removal of the key's tombstone and the retirement of its epochs. So a node that a
 //! reaping round asks about such a copy stores hints for it.
 
 use crate::id::NodeId;

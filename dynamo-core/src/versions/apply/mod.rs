@@ -9,6 +9,7 @@
 //! | [`put`] | its new version, at the coordinator |
 //! | [`minting`] | the same with the node's epoch and deduplication cache |
 //! | [`edit`] | changes and touches |
+//! | `expansion` | a write with a shortened context |
 //! | [`blind_delete`] | a delete without a context |
 //! | [`delete_wins`] | deletes that win over concurrent writes |
 //! | [`growth`] | equal siblings, and the limits of a record |
@@ -19,6 +20,7 @@ pub mod blind_delete;
 pub mod command;
 pub mod delete_wins;
 pub mod edit;
+mod expansion;
 pub mod growth;
 pub mod merge;
 pub mod minting;

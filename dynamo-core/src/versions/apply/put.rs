@@ -6,7 +6,7 @@ use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::apply::command::{Action, PutCommand};
 use crate::versions::apply::merge::reconciled;
-use crate::versions::apply::{delete_wins, edit, growth, ranking};
+use crate::versions::apply::{delete_wins, edit, expansion, growth, ranking};
 use crate::versions::clock::actor::{Actor, lost_epoch};
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::{Dvv, Run};
@@ -132,6 +132,8 @@ pub fn coordinate_put_in(
     puts: PutsOf<'_>,
     now: WallMs,
 ) -> Result<Minted, PutRefusal> {
+    let expanded = expansion::expanded(local, command);
+    let command = expanded.as_ref().unwrap_or(command);
     let request = command.action.fingerprint();
     let replay = replayed(local, command, request, puts, now)?;
     if let Some(minted) = ranking::answered_by(replay, command)? {
@@ -200,6 +202,7 @@ fn edited(
     (actor, puts): (&Actor, PutsOf<'_>),
     now: WallMs,
 ) -> Result<Minted, PutRefusal> {
+    expansion::check_removal(command)?;
     let shown = causal_past(local, command, now);
     let dot = next_dot(local, &shown, actor)?;
     let provenance = command.provenance();
@@ -288,10 +291,11 @@ fn next_dot(local: &Record, past: &Dvv, actor: &Actor) -> Result<Dot, PutRefusal
     if let Some(seen) = lost_epoch(actor.id(), past, local.clock()) {
         return Err(PutRefusal::LostCounter { seen });
     }
-    let counter = actor
-        .last_counter(local.clock())
-        .checked_add(1)
-        .ok_or(PutRefusal::LostCounter { seen: actor.id().epoch })?;
+    // A marker for the present epoch leaves no counter.
+    let counter = actor.last_counter(local.clock()).checked_add(1).ok_or_else(|| {
+        let marker = local.clock().markers().find(|last| actor.id().is_up_to(*last));
+        PutRefusal::LostCounter { seen: marker.unwrap_or(actor.id()).epoch }
+    })?;
     Ok(Dot { actor: actor.id(), counter })
 }
 

@@ -135,6 +135,7 @@ pub fn write_context(
         fastest: Some(coordinator),
         seen: is_of_crdt.then(Box::default),
         totals: None,
+        omitted: Vec::new(),
     }
 }
 

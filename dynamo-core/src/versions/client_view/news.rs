@@ -40,7 +40,7 @@ pub enum NextStep {
 
 /// Compares what replicas have with what a client has seen.
 pub fn next_step(seen: &KnownVersions, record: &Record, now: WallMs) -> NextStep {
-    let context = seen.context.as_ref().filter(|context| !context.clock.is_empty());
+    let context = seen.context.as_ref().filter(|it| !it.clock.is_empty() || !it.has_whole_clock());
     let knows_any = context.is_some() || !seen.etags.is_empty();
     if record.is_empty() {
         return if knows_any { NextStep::AskAll } else { NextStep::Wait };
@@ -53,7 +53,8 @@ pub fn next_step(seen: &KnownVersions, record: &Record, now: WallMs) -> NextStep
         let is_known = !knows_any && record.is_deleted(now);
         return if is_known { NextStep::Wait } else { NextStep::Answer };
     };
-    if !context.clock.descends(record.clock()) {
+    let context = &context.expanded(record.clock(), None);
+    if has_news(context, record) {
         NextStep::Answer
     } else if !record.clock().descends(&context.clock) {
         NextStep::AskAll
@@ -62,6 +63,15 @@ pub fn next_step(seen: &KnownVersions, record: &Record, now: WallMs) -> NextStep
     } else {
         NextStep::Wait
     }
+}
+
+/// True if `record` has a write that the client has not seen. A new marker is no write. A shortened
+/// context may lack old entries, and then only the siblings tell.
+fn has_news(context: &CausalContext, record: &Record) -> bool {
+    let clock = record.clock();
+    let writes = || clock.part(|actor| !clock.is_retired(actor));
+    record.siblings().any(|sibling| !context.clock.covers(&sibling.dot))
+        || (context.has_whole_clock() && !context.clock.descends(&writes()))
 }
 
 /// The context of a reader who is shown `record` at `now`, with the expiries up to then. `None` if

@@ -8,14 +8,14 @@
 //! - (c) if a record or a context has a dot of the current epoch, or of a later one, that the local
 //!   record lacks ([`lost_epoch`]).
 //!
-//! Rule (c) has few false alarms. The current epoch is never truncated, and it ends before a live
+//! Rule (c) has few false alarms. The current epoch is never retired, and it ends before a live
 //! record that it minted for is removed. A dead record is reaped every few seconds, so that would
 //! lengthen the clocks of all busy keys. Instead, a key's first dot of the epoch is above all reaped
 //! counters ([`Actor::on_reaped`]).
 //!
 //! A missing dot of an *earlier* epoch proves nothing. Epochs end because records may lack their
-//! dots from then on: after a crash, a reaped record or a partition move. Clock truncation drops
-//! such dots too, and a client may send a context that has them at any time. They cannot collide
+//! dots from then on: after a crash, a reaped record or a partition move. A client may send a
+//! context that has them at any time, and a marker covers more than was ever minted. They cannot collide
 //! with new dots. But a record that vanished unnoticed may come back with an older clock first, so
 //! a merge that brings such a dot makes the store look for missing records ([`may_have_vanished`]).
 //!

@@ -6,9 +6,11 @@
 //! a dot: a client that reads from several replicas itself (paper section 6.4) presents them all.
 //!
 //! ```text
-//! token = base64url( version u8 = 1 │ flags u8 │ fastest node u128? │ stamp │ generation? │ node table │ clock │ MAC 16 bytes )
+//! token = base64url( version u8 = 1 │ flags u8 │ fastest node u128? │ stamp │ generation? │ node table │ clock │ seen? │ totals? │ omitted? │ MAC 16 bytes )
 //! MAC   = first 16 bytes of HMAC-SHA256( key, length ‖ bucket ‖ length ‖ object key ‖ form )
 //! ```
+
+use std::iter::successors;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -22,13 +24,16 @@ use subtle::ConstantTimeEq;
 use crate::binary::{DecodeError, Reader, Writer};
 use crate::id::NodeId;
 use crate::key::ObjectKey;
-use crate::limits::{CONTEXT_BYTES_MAX, CONTEXT_TOKENS_MAX};
+use crate::limits::{
+    CONTEXT_ACTORS_LISTED, CONTEXT_BYTES_MAX, CONTEXT_TOKENS_MAX, CONTEXT_WHOLE_BYTES_MAX,
+};
 use crate::versions::clock::codec::{NodeTable, actors, read_clock, write_clock};
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::generation::Generation;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::rank::Rank;
 use crate::versions::clock::seen::SeenDots;
+use crate::versions::clock::shortened::{Omitted, ranked};
 use crate::versions::clock::totals::Totals;
 
 /// The version of the form that this build writes.
@@ -42,6 +47,8 @@ const FLAG_SEEN: u8 = 2;
 const FLAG_GENERATION: u8 = 8;
 /// The token has the totals of counters. It needs cluster version 8.
 const FLAG_TOTALS: u8 = 16;
+/// The token is [shortened](super::shortened).
+const FLAG_OMITTED: u8 = 32;
 
 /// The versions of one key that a client has seen.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -60,6 +67,8 @@ pub struct CausalContext {
     pub seen: Option<Box<SeenDots>>,
     /// The totals of the counters that it was shown, if their CRDT has any.
     pub totals: Option<Box<Totals>>,
+    /// What its tokens have left out of `clock` and `seen`, until it is [expanded](Self::expanded).
+    pub omitted: Vec<Omitted>,
 }
 
 impl CausalContext {
@@ -67,20 +76,37 @@ impl CausalContext {
         Rank { generation: self.generation, stamp: self.stamp }
     }
 
-    /// The length of its token, also beyond [`CONTEXT_BYTES_MAX`].
-    pub fn token_len(&self) -> usize {
-        // Base64 has four characters for three bytes.
-        ((self.form().as_slice().len() + MAC_BYTES) * 4).div_ceil(3)
+    /// The bytes of its token before the MAC, shortened if necessary.
+    fn fitting_form(&self) -> Writer {
+        let whole = self.form();
+        // Release 0.9.0 cannot read a shortened token. A marker shows that no host runs it. Without
+        // one, only a context that would have no token at all is shortened.
+        let may_stay = || self.clock.markers().next().is_none() || !self.omitted.is_empty();
+        if fits(&whole, CONTEXT_WHOLE_BYTES_MAX) || (fits(&whole, CONTEXT_BYTES_MAX) && may_stay())
+        {
+            return whole;
+        }
+        let (actors, needed) = ranked(&self.clock);
+        let most = needed + CONTEXT_ACTORS_LISTED;
+        let counts = successors(Some(most), |count| (*count > 0).then(|| count * 7 / 8));
+        let mut forms = counts.map(|count| self.shortened(&actors, count).form());
+        // Only the totals of many joined tokens can be too long by themselves.
+        let least = || Self { totals: None, ..self.shortened(&actors, 0) }.form();
+        forms.find(|form| fits(form, CONTEXT_BYTES_MAX)).unwrap_or_else(least)
     }
 
-    /// The bytes of its token before the MAC.
     fn form(&self) -> Writer {
         let mut form = Writer::with_capacity(128);
         form.u8(CONTEXT_FORMAT);
         let fastest = self.fastest.map_or(0, |_| FLAG_FASTEST);
         let generation = if self.generation.is_first() { 0 } else { FLAG_GENERATION };
         let totals = self.totals.as_ref().map_or(0, |_| FLAG_TOTALS);
-        form.u8(fastest | generation | totals | self.seen.as_ref().map_or(0, |_| FLAG_SEEN));
+        let omitted = if self.omitted.is_empty() { 0 } else { FLAG_OMITTED };
+        form.u8(fastest
+            | generation
+            | totals
+            | omitted
+            | self.seen.as_ref().map_or(0, |_| FLAG_SEEN));
         if let Some(node) = self.fastest {
             form.u128(node.0);
         }
@@ -95,8 +121,16 @@ impl CausalContext {
         write_clock(&self.clock, &table, false, &mut form);
         self.seen.iter().for_each(|seen| seen.write_beside(&self.clock, &table, &mut form));
         self.totals.iter().for_each(|totals| totals.write(&table, &mut form));
+        if omitted != 0 {
+            Omitted::write(&self.omitted, &mut form);
+        }
         form
     }
+}
+
+/// True if the token of `form` has at most `bytes`. Base64 has four characters for three bytes.
+fn fits(form: &Writer, bytes: usize) -> bool {
+    ((form.as_slice().len() + MAC_BYTES) * 4).div_ceil(3) <= bytes
 }
 
 /// Why a context header is refused.
@@ -170,15 +204,13 @@ impl ContextKeys {
         (!keys.is_empty()).then_some(Self { keys })
     }
 
-    /// The token of `context` for `object`.
-    ///
-    /// Returns [`ContextError::TooLong`] if the clock has grown beyond what a token may carry.
+    /// The token of `context` for `object`. It has at most [`CONTEXT_BYTES_MAX`].
     pub fn encode(
         &self,
         object: &ObjectKey,
         context: &CausalContext,
     ) -> Result<String, ContextError> {
-        let mut form = context.form();
+        let mut form = context.fitting_form();
         let key = self.keys.first().expect("a key ring is never empty");
         let tag = mac(key, object, form.as_slice());
         form.raw(&tag);
@@ -210,6 +242,11 @@ impl ContextKeys {
                     });
                     let totals = all.totals.zip(context.totals);
                     all.totals = totals.map(|(all, totals)| Box::new(all.join(&totals)));
+                    for omitted in context.omitted {
+                        if !all.omitted.contains(&omitted) {
+                            all.omitted.push(omitted);
+                        }
+                    }
                     all
                 }
             });
@@ -261,7 +298,7 @@ fn peek(token: &str) -> Option<Head> {
 fn read_head(input: &mut Reader) -> Result<Head, DecodeError> {
     input.u8()?;
     let flags = input.u8()?;
-    if flags & !(FLAG_FASTEST | FLAG_SEEN | FLAG_GENERATION | FLAG_TOTALS) != 0 {
+    if flags & !(FLAG_FASTEST | FLAG_SEEN | FLAG_GENERATION | FLAG_TOTALS | FLAG_OMITTED) != 0 {
         return Err(DecodeError::Invalid("flags"));
     }
     let fastest = (flags & FLAG_FASTEST != 0).then(|| input.u128()).transpose()?.map(NodeId);
@@ -293,9 +330,13 @@ fn parse(form: Bytes) -> Result<CausalContext, DecodeError> {
         .transpose()?;
     let totals =
         (flags & FLAG_TOTALS != 0).then(|| Totals::read(&table, &mut input)).transpose()?;
+    let omitted =
+        (flags & FLAG_OMITTED != 0).then(|| Omitted::read(&clock, &mut input)).transpose()?;
     input.finish()?;
     let seen = seen.map(Box::new);
-    Ok(CausalContext { clock, stamp, generation, fastest, seen, totals: totals.map(Box::new) })
+    let totals = totals.map(Box::new);
+    let omitted = Vec::from_iter(omitted);
+    Ok(CausalContext { clock, stamp, generation, fastest, seen, totals, omitted })
 }
 
 fn mac(key: &Hmac<Sha256>, object: &ObjectKey, form: &[u8]) -> [u8; MAC_BYTES] {

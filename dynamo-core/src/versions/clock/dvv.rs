@@ -9,13 +9,17 @@
 //! never reads, sees one more dot of its coordinator each time: as single dots its context would
 //! outgrow its token after a thousand puts, as a run it stays as short as it began.
 //!
-//! Invariants: a vector entry is at least 1; a run starts more than one above its actor's entry
-//! and above the run before it; two clocks are equal when they cover the same dots, whatever the
-//! times beside them.
+//! A node begins a new epoch at every start, so its entries would add up. A *marker* replaces them:
+//! it is a vector entry with the highest counter, and covers every dot of its node up to its own
+//! epoch. These epochs are *retired* ([`crate::repair::reap::retirement`]). Markers need cluster
+//! version 8.
+//!
+//! Invariants: a clock never covers less than before; a vector entry is at least 1; a run starts
+//! more than one above its actor's entry and above the run before it; a marker is the first entry of
+//! its node; two clocks are equal when they cover the same dots, whatever the times beside them.
 //!
 //! Each entry also has the time at which its actor last updated the key (paper section 4.4), or at
-//! which its last version was superseded. Truncation and counter compaction use it; no comparison
-//! does.
+//! which its last version was superseded. No comparison uses these times.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,6 +28,9 @@ use crate::id::{ActorId, NodeId};
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 
+/// The counter of a marker.
+const MARKER: u64 = u64::MAX;
+
 /// One actor's part of a clock: every dot from 1 to `counter` is covered.
 #[derive(Debug, Clone, Copy)]
 pub struct Entry {
@@ -31,6 +38,13 @@ pub struct Entry {
     pub counter: u64,
     /// Time at which the actor last updated the key, as far as known.
     pub at: WallMs,
+}
+
+impl Entry {
+    /// True if it also covers all earlier epochs of its node.
+    pub fn is_marker(&self) -> bool {
+        self.counter == MARKER
+    }
 }
 
 /// Consecutive loose dots of one actor: every dot from `first` to `last` is covered.
@@ -80,7 +94,7 @@ impl Dvv {
         self.vector.is_empty() && self.loose.is_empty()
     }
 
-    /// Number of vector entries and loose runs. Truncation keeps it small.
+    /// Number of vector entries and loose runs.
     pub fn len(&self) -> usize {
         self.vector.len() + self.loose.len()
     }
@@ -105,6 +119,40 @@ impl Dvv {
     /// Covers all dots of `actor` up to `counter`, seen at `at`.
     pub fn insert_up_to(&mut self, actor: ActorId, counter: u64, at: WallMs) {
         self.insert_run(Run { actor, first: 1, last: counter, at });
+    }
+
+    /// Covers all dots of the node of `last` up to that epoch, seen at `at`.
+    pub fn retire(&mut self, last: ActorId, at: WallMs) {
+        self.insert_up_to(last, MARKER, at);
+    }
+
+    /// True if a marker covers the epoch of `actor`.
+    pub fn is_retired(&self, actor: ActorId) -> bool {
+        self.contiguous(actor) == MARKER
+    }
+
+    /// The last retired epoch of each node that has one.
+    pub fn markers(&self) -> impl Iterator<Item = ActorId> + '_ {
+        self.vector().filter(|(_, entry)| entry.is_marker()).map(|(actor, _)| actor)
+    }
+
+    /// The entries and runs of the actors that `keeps` accepts.
+    pub fn part(&self, keeps: impl Fn(ActorId) -> bool) -> Self {
+        let mut part = self.clone();
+        part.vector.retain(|(actor, _)| keeps(*actor));
+        part.loose.retain(|start, _| keeps(start.actor));
+        part
+    }
+
+    /// Makes the entry or run that covers `dot` the newest. A shortened token lists these first.
+    pub(crate) fn prefer(&mut self, dot: Dot) {
+        let newest = WallMs(u64::MAX);
+        let (Ok(index) | Err(index)) = self.index(dot.actor);
+        if self.contiguous(dot.actor) < dot.counter {
+            self.insert(dot, newest);
+        } else if let Some((_, entry)) = self.vector.get_mut(index) {
+            entry.at = newest;
+        }
     }
 
     /// Covers a run of dots. Counters start at 1; an empty run adds nothing.
@@ -188,8 +236,7 @@ impl Dvv {
         self.entry(actor).map(|entry| entry.at)
     }
 
-    /// Forgets an actor's vector entry. Only truncation may: see
-    /// [`crate::versions::record::truncate`].
+    /// Forgets an actor's vector entry. Only [`crate::versions::record::version7`] may.
     pub(crate) fn forget(&mut self, actor: ActorId) {
         self.vector.retain(|(known, _)| *known != actor);
     }
@@ -206,9 +253,12 @@ impl Dvv {
         self.entry(actor).map_or(0, |entry| entry.counter)
     }
 
+    /// The entry of `actor`, or the marker that covers it.
     fn entry(&self, actor: ActorId) -> Option<Entry> {
-        let index = self.index(actor).ok()?;
-        self.vector.get(index).map(|(_, entry)| *entry)
+        let (Ok(index) | Err(index)) = self.index(actor);
+        let (known, entry) = self.vector.get(index)?;
+        (known.node == actor.node && (known.epoch == actor.epoch || entry.is_marker()))
+            .then_some(*entry)
     }
 
     /// Index of the entry of `actor`, or the index at which to insert it.
@@ -218,13 +268,18 @@ impl Dvv {
 
     /// Raises the entry of `actor` to `entry` if it is lower.
     fn raise(&mut self, actor: ActorId, entry: Entry) {
-        let index = self.index(actor).unwrap_or_else(|free| {
-            self.vector.insert(free, (actor, entry));
-            free
-        });
-        if let Some((_, known)) = self.vector.get_mut(index) {
-            known.counter = known.counter.max(entry.counter);
-            known.at = known.at.max(entry.at);
+        let (Ok(index) | Err(index)) = self.index(actor);
+        match self.vector.get_mut(index).filter(|(known, _)| known.node == actor.node) {
+            Some((known, old)) if *known == actor && (entry.is_marker() || !old.is_marker()) => {
+                old.counter = old.counter.max(entry.counter);
+                old.at = old.at.max(entry.at);
+            }
+            Some((_, old)) if old.is_marker() => return,
+            _ => self.vector.insert(index, (actor, entry)),
+        }
+        if entry.is_marker() {
+            self.vector.retain(|(known, _)| *known == actor || !known.is_up_to(actor));
+            self.loose.retain(|start, _| !start.actor.is_up_to(actor));
         }
     }
 

@@ -12,6 +12,7 @@
 //! | [`rank`] | the order of last-write-wins versions |
 //! | [`codec`] | the binary form of a clock |
 //! | [`context`] | the opaque, authenticated token that clients carry |
+//! | [`shortened`] | the token of a context that is too long to be listed |
 
 pub mod actor;
 pub mod codec;
@@ -22,4 +23,5 @@ pub mod generation;
 pub mod hlc;
 pub mod rank;
 pub mod seen;
+pub mod shortened;
 pub mod totals;

@@ -13,9 +13,8 @@ use crate::versions::clock::dvv::Dvv;
 /// An actor's changes of one life of a CRDT are a *run* of consecutive dots. Runs are never joined
 /// with each other, so the first dot of a run is the same at every replica.
 ///
-/// Old epochs are *retired*. A clock loses an actor only when all replicas are equal, and then each
-/// of them has all changes of that epoch and of the earlier epochs of its node. One number stands
-/// for all of these.
+/// Old epochs are *retired*. A clock gets a marker only when every replica has all changes of that
+/// epoch and of the earlier epochs of its node. One number stands for all of these.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SeenDots {
     /// The last counter of each run, by its first dot.
@@ -25,11 +24,33 @@ pub struct SeenDots {
 }
 
 impl SeenDots {
+    /// The dots that `clock` covers.
+    pub fn of_clock(clock: &Dvv) -> Self {
+        let mut seen = Self::default();
+        for (actor, entry) in clock.vector() {
+            seen.insert_up_to(Dot { actor, counter: entry.counter });
+        }
+        for run in clock.loose() {
+            seen.insert_run(Dot { actor: run.actor, counter: run.first }, run.last);
+        }
+        seen.retire_all(clock.markers());
+        seen
+    }
+
+    /// The runs and retired epochs of the actors that `keeps` accepts.
+    pub(crate) fn part(&self, keeps: impl Fn(ActorId) -> bool) -> Self {
+        let mut part = self.clone();
+        part.runs.retain(|first, _| keeps(first.actor));
+        part.retired.retain(|node, epoch| keeps(ActorId { node: *node, epoch: *epoch }));
+        part
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.runs.is_empty() && self.retired.is_empty()
     }
 
-    pub(crate) fn covers(&self, dot: Dot) -> bool {
+    /// True if the dot is one of them.
+    pub fn covers(&self, dot: Dot) -> bool {
         self.is_retired(dot.actor) || self.runs_up_to(dot).any(|(_, last)| *last >= dot.counter)
     }
 
@@ -77,11 +98,13 @@ impl SeenDots {
         self.retired.iter().map(|(node, epoch)| ActorId { node: *node, epoch: *epoch })
     }
 
-    /// Retires the actors that were truncated from `clock`, the clock of the CRDT's record.
+    /// Retires the actors that `clock`, the clock of the CRDT's record, has retired. Before cluster
+    /// version 8, a clock lost their entries instead.
     pub(crate) fn retire(&mut self, clock: &Dvv) {
-        let actors = self.runs.keys().map(|first| first.actor);
-        let truncated: Vec<ActorId> = actors.filter(|actor| clock.highest(*actor) == 0).collect();
-        self.retire_all(truncated.into_iter());
+        let is_over = |actor: &ActorId| clock.is_retired(*actor) || clock.highest(*actor) == 0;
+        let over: Vec<ActorId> =
+            self.runs.keys().map(|first| first.actor).filter(is_over).collect();
+        self.retire_all(over.into_iter());
     }
 
     fn retire_all(&mut self, actors: impl Iterator<Item = ActorId>) {

@@ -141,8 +141,8 @@ pub enum EditRefusal {
     /// A sum has increments that the removal has seen, and others, and the context lacks its total. Or
     /// the context cannot tell, or is from before a rollback that has kept the sum.
     #[error(
-        "this context does not tell exactly what to remove from a counter; read again. If the counter \
-         is always too busy, subtract the amount instead"
+        "this context does not tell exactly what to remove; read again. If a counter is always too \
+         busy, subtract the amount instead"
     )]
     PartlySeen,
     /// A restore that the context has not seen has written what the removal is for.

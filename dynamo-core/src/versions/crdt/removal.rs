@@ -30,6 +30,13 @@ pub(super) struct Target {
     pub(super) part: Part,
 }
 
+impl Change {
+    /// True if it removes or overwrites the entries that its context has seen.
+    pub(crate) fn takes_seen_entries(&self) -> bool {
+        !Target::all_of(Some(self)).is_empty()
+    }
+}
+
 impl Target {
     /// The targets of a change, or of a delete.
     pub(super) fn all_of(change: Option<&Change>) -> Vec<Self> {

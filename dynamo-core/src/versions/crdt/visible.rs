@@ -91,12 +91,13 @@ pub(crate) fn context_with(
     let shown = state.filter(|_| shows_crdt(record)).map(|state| state.shown(record));
     let (seen, totals) = shown.unzip();
     (!record.is_empty()).then(|| CausalContext {
-        clock: record.clock().clone(),
+        clock: record.shown_clock(),
         stamp: record.latest_stamp(),
         generation: record.generation(),
         fastest,
         seen: seen.map(Box::new),
         totals: totals.flatten().map(Box::new),
+        omitted: Vec::new(),
     })
 }
 

@@ -9,8 +9,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use crate::binary::Writer;
+use crate::id::ActorId;
 use crate::text::{self, Hex};
 use crate::versions::clock::dot::Dot;
+use crate::versions::clock::dvv::Dvv;
 use crate::versions::record::provenance::Provenance;
 use crate::versions::record::{Record, Sibling};
 
@@ -43,6 +45,13 @@ impl RecordDigest {
             form.varint(run.last);
         }
         Self(xxh3_128(form.as_slice()))
+    }
+
+    /// The digest of the part of `clock` that markers for these `epochs` would replace; `None` if
+    /// that is empty.
+    pub fn of_epochs(clock: &Dvv, epochs: &[ActorId]) -> Option<Self> {
+        let part = clock.part(|actor| epochs.iter().any(|last| actor.is_up_to(*last)));
+        (!part.is_empty()).then(|| Self::of(&Record::new(part, [])))
     }
 }
 

@@ -15,7 +15,7 @@
 //! | [`provenance`] | the mark of a version that was written under cluster version 8 |
 //! | [`expiry`] | the time at which a written value expires |
 //! | [`expired`] | the marker that is left of an expired value |
-//! | [`truncate`] | keeping clocks short without losing causality |
+//! | [`version7`] | the truncation of a clock, which hosts of release 0.9.0 order |
 //!
 //! Not here: minting dots ([`crate::versions::apply`]), and the methods that depend on CRDTs
 //! ([`crate::versions::crdt::visible`]).
@@ -26,7 +26,7 @@ pub mod expired;
 pub mod expiry;
 pub mod fingerprint;
 pub mod provenance;
-pub mod truncate;
+pub mod version7;
 
 use bytes::Bytes;
 
@@ -189,6 +189,13 @@ impl Record {
     /// Everything that this record has seen, superseded versions included.
     pub fn clock(&self) -> &Dvv {
         &self.clock
+    }
+
+    /// The clock for the context of a reader. If that is shortened, it still lists the siblings.
+    pub(crate) fn shown_clock(&self) -> Dvv {
+        let mut clock = self.clock.clone();
+        self.siblings.iter().for_each(|sibling| clock.prefer(sibling.dot));
+        clock
     }
 
     /// All siblings in dot order: tombstones, expired values and duplicates of one put included.

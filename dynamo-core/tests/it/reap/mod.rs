@@ -1,9 +1,10 @@
-//! Dead records are removed only if no replica can bring them back. Old clock entries are removed
-//! only if no replica can show them again.
+//! Dead records are removed only if no replica can bring them back. Old epochs are retired only if
+//! every replica has all their writes.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod age;
+mod retirement;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use dynamo_core::id::{ActorId, ClusterId, Incarnation, PartitionId, StoreId};
 use dynamo_core::key::ObjectKey;
-use dynamo_core::limits::{CLOCK_TRUNCATE_AGE_MS, TOMBSTONE_GRACE_MS_DEFAULT};
+use dynamo_core::limits::{CLOCK_RETIRE_AGE_MS, TOMBSTONE_GRACE_MS_DEFAULT};
 use dynamo_core::membership::cluster_view::{
     Addresses, ClusterView, MemberStatus, NodeInfo, RingSnapshot,
 };
@@ -19,7 +20,7 @@ use dynamo_core::params::{BucketProps, Reconciliation};
 use dynamo_core::regions::far;
 use dynamo_core::repair::merkle::KeyEntry;
 use dynamo_core::repair::messages::reap::{
-    ReapAction, ReapCheckResponse, ReapPresence, ReapResult,
+    ReapAction, ReapCheckResponse, ReapPresence, ReapQuery, ReapResult,
 };
 use dynamo_core::repair::reap::{
     Candidate, NotNow, ReapEffect, ReapEvent, ReapRound, must_end_epoch,
@@ -32,7 +33,7 @@ use dynamo_core::versions::apply::put::{PutRefusal, coordinate_put};
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::idempotency::cache::PutsOf;
 use dynamo_core::versions::record::digest::RecordDigest;
-use dynamo_core::versions::record::truncate::truncate;
+use dynamo_core::versions::record::version7::truncate;
 use dynamo_core::versions::record::{Content, Record};
 use simulation::values::{context_of, node, put};
 
@@ -115,8 +116,8 @@ fn decide(
     assert_eq!(asked.len(), 4, "all that may hold anything, and nobody else");
     let mut last = Vec::new();
     for effect in asked {
-        let ReapEffect::Check { node: asked, objects } = effect else { panic!("{effect:?}") };
-        assert_eq!(objects, [here()]);
+        let ReapEffect::Check { node: asked, queries } = effect else { panic!("{effect:?}") };
+        assert_eq!(queries, [ReapQuery { object: here(), epochs: Vec::new() }]);
         let number = asked.0 - node(0).0;
         let answer = answers[&number].clone();
         let effects = round.on_event(ReapEvent::Checked { node: asked, answer });
@@ -326,15 +327,9 @@ fn long_clock() -> Record {
 #[test]
 fn truncated_clock_entries_do_not_count_as_lost() {
     let full = long_clock();
-    let late = THEN.plus(Duration::from_millis(CLOCK_TRUNCATE_AGE_MS + 60_000));
-    let current = (0..13).map(|number| ActorId { node: node(number), epoch: 7 }).collect();
-    let long = Candidate::of_record(&here(), &full, late, GRACE).unwrap();
-    let Some(ReapAction::Truncate(actors)) = long.action(&current, late) else { panic!("long") };
-    assert_eq!(actors.first(), Some(&ActorId { node: node(1), epoch: 1 }), "the oldest first");
-    let present = (0..13).map(|number| ActorId { node: node(number), epoch: 1 }).collect();
-    assert_eq!(long.action(&present, late), None, "never a present actor");
+    let late = THEN.plus(Duration::from_millis(CLOCK_RETIRE_AGE_MS + 60_000));
     let mut short = full.clone();
-    truncate(&mut short, &actors);
+    truncate(&mut short, &[ActorId { node: node(1), epoch: 1 }]);
 
     let me = ActorId { node: node(1), epoch: 7 };
     let (siblings, none) = (Reconciliation::Siblings, PutsOf::default());
@@ -356,7 +351,7 @@ fn truncated_clock_entries_do_not_count_as_lost() {
 /// reported a lost write.
 #[test]
 fn a_context_from_before_a_truncation_ends_no_epoch() {
-    let late = THEN.plus(Duration::from_millis(CLOCK_TRUNCATE_AGE_MS + 60_000));
+    let late = THEN.plus(Duration::from_millis(CLOCK_RETIRE_AGE_MS + 60_000));
     let (mut me, mut other) = (Actor::resumed(node(1), 7), Actor::resumed(node(2), 7));
     let update = put(50, Some(context_of(&long_clock())));
     let read = coordinate_put(&long_clock(), &update, &mut other, late).unwrap().record;
@@ -368,38 +363,4 @@ fn a_context_from_before_a_truncation_ends_no_epoch() {
     let delta = coordinate_put(&short, &next, &mut other, late).unwrap().delta;
     let merged = merge_in(&short, &delta, me.id(), Reconciliation::Siblings, PutsOf::default());
     assert_eq!(merged.lost_epoch, None);
-}
-
-/// The keys that are postponed if the nodes give these responses to the checks, and to the orders.
-fn postponed(
-    record: &Record,
-    mut answers: BTreeMap<u128, Option<ReapCheckResponse>>,
-    result: Option<ReapResult>,
-) -> Vec<ObjectKey> {
-    answers.values_mut().flatten().for_each(|answer| answer.epoch = 7);
-    let (mut round, mut effects) = decide(record, &answers);
-    while let [ReapEffect::Reap { node, .. }] = effects[..] {
-        effects = round.on_event(ReapEvent::Reaped { node, results: result.map(|it| vec![it]) });
-    }
-    round.postponed().cloned().collect()
-}
-
-#[test]
-fn only_an_unfinished_truncation_is_retried() {
-    let (long, dead, done) = (long_clock(), tombstone(), Some(ReapResult::Done));
-    assert_eq!(postponed(&long, all_agree(&long), done), []);
-    assert_eq!(postponed(&long, all_agree(&long), Some(ReapResult::Changed)), [here()]);
-    assert_eq!(postponed(&long, all_agree(&long), None), [here()]);
-    assert_eq!(postponed(&long, all_agree(&dead), done), [here()]);
-    assert_eq!(postponed(&dead, all_agree(&long), done), []);
-}
-
-#[test]
-#[should_panic(expected = "hot-key-keeps-growing")]
-fn a_clock_is_truncated_despite_a_concurrent_write() {
-    let (record, mut actor) = (long_clock(), Actor::resumed(node(2), 7));
-    let update = put(50, Some(context_of(&record)));
-    let newer = coordinate_put(&record, &update, &mut actor, now()).unwrap().record;
-    let left = postponed(&record, all_agree(&newer), Some(ReapResult::Done));
-    assert_eq!(left, [], "hot-key-keeps-growing");
 }

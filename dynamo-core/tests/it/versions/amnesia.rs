@@ -177,6 +177,7 @@ impl Cluster {
                 fastest: None,
                 seen: None,
                 totals: None,
+                omitted: Vec::new(),
                 generation: Default::default(),
             });
             let command = put(id, context);

@@ -152,13 +152,8 @@ fn joined_tokens_are_merged() {
 }
 
 #[test]
-fn a_clock_too_large_for_a_token_gives_its_own_error() {
+fn a_token_beyond_the_limit_gives_its_own_error() {
     let (keys, object) = (keys("secret"), object("b", "k"));
-    let mut large = CausalContext::default();
-    for number in 0..500 {
-        large.clock.insert_up_to(ActorId { node: node(number), epoch: 0 }, 1, WallMs(0));
-    }
-    assert_eq!(keys.encode(&object, &large), Err(ContextError::TooLong));
     let long = "A".repeat(CONTEXT_BYTES_MAX + 1);
     assert_eq!(keys.decode(&object, &long), Err(ContextError::TooLong));
     assert_eq!(keys.decode(&object, &long[1..]), Err(ContextError::Version(0)));

@@ -87,6 +87,7 @@ fn context() -> CausalContext {
         fastest: Some(B),
         seen: None,
         totals: None,
+        omitted: Vec::new(),
         generation: Default::default(),
     }
 }
@@ -101,7 +102,7 @@ fn update() -> bool {
 }
 
 /// Compares `text` with the file, or writes the file.
-fn check(name: &str, text: &str) {
+pub(crate) fn check(name: &str, text: &str) {
     let path = path(name);
     if update() {
         std::fs::write(&path, text).expect("the golden file can be written");
@@ -112,7 +113,7 @@ fn check(name: &str, text: &str) {
 }
 
 /// Compares bytes, written in hexadecimal with 32 bytes a line.
-fn check_bytes(name: &str, bytes: &[u8]) {
+pub(crate) fn check_bytes(name: &str, bytes: &[u8]) {
     let mut text = String::new();
     for line in bytes.chunks(32) {
         for byte in line {
@@ -124,7 +125,7 @@ fn check_bytes(name: &str, bytes: &[u8]) {
 }
 
 /// The bytes of a golden file.
-fn stored(name: &str) -> Bytes {
+pub(crate) fn stored(name: &str) -> Bytes {
     let text = std::fs::read_to_string(path(name)).expect("the golden file exists");
     let digits: String = text.split_whitespace().collect();
     (0..digits.len() / 2)

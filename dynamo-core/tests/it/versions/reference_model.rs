@@ -155,6 +155,7 @@ impl Run {
             fastest: None,
             seen: None,
             totals: None,
+            omitted: Vec::new(),
             generation: Default::default(),
         };
         self.contexts.push(Seen { context, events: delta.clone() });
@@ -178,6 +179,7 @@ impl Run {
             fastest: None,
             seen: None,
             totals: None,
+            omitted: Vec::new(),
             generation: Default::default(),
         };
         self.contexts.push(Seen { context, events: replica.known.clone() });

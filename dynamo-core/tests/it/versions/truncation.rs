@@ -1,21 +1,21 @@
-//! Clock entries that may be truncated, and that truncation changes no sibling.
+//! The truncation that hosts of release 0.9.0 order changes no sibling.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use dynamo_core::entropy::{Entropy, SplitMix};
-use dynamo_core::limits::{CLOCK_ACTORS_THRESHOLD, CLOCK_TRUNCATE_AGE_MS};
+use dynamo_core::limits::CLOCK_RETIRE_AGE_MS;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::put::coordinate_put;
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::record::Record;
-use dynamo_core::versions::record::truncate::{truncatable, truncate};
+use dynamo_core::versions::record::version7::{may_truncate, superseded_at, truncate};
 use simulation::values::{context_of, put};
 
 use super::siblings::{NOW, actor, values};
 
-const OLD: WallMs = WallMs(NOW.0 - CLOCK_TRUNCATE_AGE_MS - 1);
+const OLD: WallMs = WallMs(NOW.0 - CLOCK_RETIRE_AGE_MS - 1);
 
 /// A record with `count` actors, each entry as old as given, and a live sibling of actor 0.
 fn crowded(count: u64, at: impl Fn(u64) -> WallMs) -> Record {
@@ -31,39 +31,24 @@ fn crowded(count: u64, at: impl Fn(u64) -> WallMs) -> Record {
 
 #[test]
 fn truncation_drops_only_safe_entries() {
-    let id = |number: u64| actor(u128::from(number)).id();
-    let threshold = CLOCK_ACTORS_THRESHOLD as u64;
-    let age = |number: u64| WallMs(OLD.0 - 100 * (100 - number));
-    let nobody = BTreeSet::new();
-    assert!(truncatable(&crowded(threshold, age), &nobody, NOW).is_empty(), "at the threshold");
-    // Actor 0 is the oldest, but has a live sibling. Actors 1 and 2 are truncated, oldest first.
-    let record = crowded(threshold + 2, age);
-    assert_eq!(truncatable(&record, &nobody, NOW), [id(1), id(2)]);
-    let primaries = BTreeSet::from([id(1), id(3)]);
-    assert_eq!(truncatable(&record, &primaries, NOW), [id(2), id(4)], "never of a primary");
-    assert!(truncatable(&crowded(threshold + 2, |_| NOW), &nobody, NOW).is_empty(), "too young");
-    let just = WallMs(NOW.0 - CLOCK_TRUNCATE_AGE_MS);
-    assert!(truncatable(&crowded(threshold + 2, |_| just), &nobody, NOW).is_empty());
-    let tie = truncatable(&crowded(threshold + 2, |_| OLD), &nobody, NOW);
-    assert_eq!(tie, [id(1), id(2)], "equal ages go in the order of actors");
+    let id = |number| actor(number).id();
     let mut loose = Dvv::new();
     loose.insert(Dot { actor: id(1), counter: 9 }, OLD);
-    let gap = record.sync(&Record::new(loose, []));
-    assert_eq!(truncatable(&gap, &nobody, NOW), [id(2), id(3)], "never with a gap above it");
+    let record = crowded(12, |_| OLD).sync(&Record::new(loose, []));
+    // Actor 0 has a sibling, actor 1 has a gap, and actor 2 is the node itself.
+    let allowed = [0, 1, 2, 3].map(|number| may_truncate(&record, &[id(number)], id(2)));
+    assert_eq!(allowed, [false, false, false, true]);
 }
 
 /// Regression: an old value was replaced, its entry was truncated at once, and a snapshot from an
 /// hour before brought the value back.
 #[test]
-fn the_entry_of_a_version_that_was_just_superseded_is_not_truncated() {
-    let snapshot = crowded(2 * CLOCK_ACTORS_THRESHOLD as u64, |_| OLD);
+fn the_horizon_of_a_truncation_is_the_time_at_which_its_version_was_superseded() {
+    let snapshot = crowded(20, |_| OLD);
     let command = put(2, Some(context_of(&snapshot)));
     let minted = coordinate_put(&snapshot, &command, &mut actor(99), NOW).expect("put");
-    for mut record in [snapshot.sync(&minted.delta), minted.record] {
-        let actors = truncatable(&record, &BTreeSet::new(), NOW);
-        assert!(!actors.is_empty());
-        truncate(&mut record, &actors);
-        assert_eq!(record.sync(&snapshot).sibling_count(), 1);
+    for record in [snapshot.sync(&minted.delta), minted.record] {
+        assert_eq!(superseded_at(&record, &[actor(0).id()]), Some(NOW));
     }
 }
 
@@ -74,9 +59,7 @@ fn truncation_changes_no_sibling() {
     for seed in 0..500 {
         let mut rng = SplitMix::new(seed);
         let record = crowded(16, |number| WallMs(OLD.0 - number));
-        let primaries = BTreeSet::from([0, 1, 2].map(|number| actor(number).id()));
-        let drop = truncatable(&record, &primaries, NOW);
-        assert_eq!(drop.len(), 6);
+        let drop: Vec<_> = (10..16).map(|number| actor(number).id()).collect();
         let mut actors: BTreeMap<usize, Actor> = (0..3).map(|n| (n, actor(n as u128))).collect();
         let mut truncated = [record.clone(), record.clone(), record.clone()];
         let mut whole = truncated.clone();

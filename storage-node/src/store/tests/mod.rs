@@ -59,6 +59,7 @@ pub(super) fn context(record: &Record) -> CausalContext {
         fastest: None,
         seen: None,
         totals: None,
+        omitted: Vec::new(),
         generation: Default::default(),
     }
 }

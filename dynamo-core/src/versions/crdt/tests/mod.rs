@@ -39,7 +39,7 @@ use crate::versions::clock::dvv::Dvv;
 use crate::versions::crdt::action::ChangeAction;
 use crate::versions::crdt::visible::read_context;
 use crate::versions::idempotency::cache::DedupCache;
-use crate::versions::record::truncate::truncate;
+use crate::versions::record::version7::truncate;
 use crate::versions::record::{Content, Record, Value};
 use crate::versions::rules::MergeRules;
 
