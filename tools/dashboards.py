@@ -213,6 +213,8 @@ REPLICATION = {
               ("{{result}}", per_second("atoll_anti_entropy_rounds_total", "result")), alerts=("AtollRepairBehind",)),
         Panel("Duration of exchanges", "s", "Duration of anti-entropy comparisons.",
               *quantiles("atoll_anti_entropy_round_seconds", of=("0.5", "0.99"))),
+        Panel("Age of the settled time", "s", "Normally 10 to 20 minutes; -1 while none is known. If it keeps growing, `atoll health` names the host or link.",
+              ("{{buckets}}", "max by (buckets) (atoll_settled_age_seconds{@})"), minimum=None),
     ], [
         Panel("Keys that differed", "cps", "Keys that differed initially, had a write in flight, or could not be repaired.",
               ("differing", per_second("atoll_anti_entropy_keys_differing_total")),

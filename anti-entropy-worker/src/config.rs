@@ -5,10 +5,13 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use dynamo_core::limits::{LINKS_MAX, TOMBSTONE_GRACE_MS_DEFAULT, TOMBSTONE_GRACE_MS_MIN};
+use dynamo_core::limits::{
+    LINKS_MAX, SETTLE_INTERVAL_S_DEFAULT, TOMBSTONE_GRACE_MS_DEFAULT, TOMBSTONE_GRACE_MS_MIN,
+};
 use dynamo_core::membership::links::check_name;
 use dynamo_core::membership::member::check_address;
 use dynamo_core::regions::linking::Access;
+use dynamo_core::repair::settling::Pace;
 use serde::{Deserialize, Serialize};
 use service_kit::config::{Invalid, Secret, Validate};
 use service_kit::launch::RuntimeConfig;
@@ -20,7 +23,7 @@ use service_kit::tls::read_certificates;
 use crate::limits::{
     EXCHANGE_INTERVAL_S_DEFAULT, EXCHANGE_INTERVAL_S_MAX, EXCHANGE_INTERVAL_S_MIN,
     EXCHANGES_MAX_DEFAULT, PARALLEL_MAX, REGION_INTERVAL_S_DEFAULT, REGION_INTERVAL_S_MAX,
-    TOMBSTONE_GRACE_S_MAX,
+    SETTLE_INTERVAL_S_MAX, TOMBSTONE_GRACE_S_MAX,
 };
 
 /// The settings.
@@ -42,8 +45,12 @@ pub struct WorkerConfig {
     /// Grace period: minimum seconds to keep a tombstone or an expired object. At least 90.
     pub tombstone_grace_s: u64,
     /// Seconds between anti-entropy repairs with another region. Losing a host triggers a repair
-    /// immediately.
+    /// immediately, and so does each advance of the settled time.
     pub region_interval_s: u64,
+    /// For tests: seconds between two advances of the settled time, the same on all hosts of all
+    /// regions. Below 62, a slow write may count as settled too early. A value below the default also limits
+    /// `exchange_interval_s`.
+    pub settle_interval_s: u64,
     /// Remote regions: one `[regions.NAME]` table each, with `routers`, `ca_file`, `key_file` and
     /// `merge_data` (true confirms a new link between two clusters that both hold data).
     pub regions: BTreeMap<String, RegionSettings>,
@@ -138,6 +145,7 @@ impl Default for WorkerConfig {
             exchange_interval_s: EXCHANGE_INTERVAL_S_DEFAULT,
             tombstone_grace_s: TOMBSTONE_GRACE_MS_DEFAULT / 1000,
             region_interval_s: REGION_INTERVAL_S_DEFAULT,
+            settle_interval_s: SETTLE_INTERVAL_S_DEFAULT,
             regions: BTreeMap::new(),
             limits: LimitSettings::default(),
             peer_auth: PeerAuthConfig::default(),
@@ -162,7 +170,15 @@ impl WorkerConfig {
 
     /// Time between two comparisons of a pair of nodes.
     pub fn exchange_interval(&self) -> Duration {
-        Duration::from_secs(self.exchange_interval_s)
+        // Sweeps wait for these comparisons. Only a test's shorter interval overrides the operator's.
+        let is_hurried = self.settle_interval_s < SETTLE_INTERVAL_S_DEFAULT;
+        let most = if is_hurried { self.settle_interval_s } else { u64::MAX };
+        Duration::from_secs(self.exchange_interval_s.min(most))
+    }
+
+    /// The timing of the sweeps of the settled time.
+    pub fn pace(&self) -> Pace {
+        Pace::new(Duration::from_secs(self.settle_interval_s))
     }
 }
 
@@ -193,6 +209,7 @@ impl Validate for WorkerConfig {
             TOMBSTONE_GRACE_S_MAX,
         )?;
         between("region_interval_s", self.region_interval_s, 1, REGION_INTERVAL_S_MAX)?;
+        between("settle_interval_s", self.settle_interval_s, 1, SETTLE_INTERVAL_S_MAX)?;
         if self.regions.len() > LINKS_MAX {
             return Err(Invalid::new("regions", format!("at most {LINKS_MAX} other regions")));
         }

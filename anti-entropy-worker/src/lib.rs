@@ -15,6 +15,7 @@
 //! | [`movement`], [`progress`] | transfers of partitions, and their saved progress |
 //! | [`reaper`] | removing tombstones and old clock entries |
 //! | [`regions`] | sending writes to other regions, and comparing with them |
+//! | [`settling`] | the sweeps that advance the settled time |
 //! | [`metrics`], [`limits`] | the metrics, and every bound |
 //!
 //! All decisions about replication, versions and ownership are in `dynamo-core`. This crate
@@ -34,6 +35,7 @@ pub mod progress;
 pub mod reaper;
 pub mod regions;
 pub mod service;
+pub mod settling;
 pub mod worker;
 
 pub use args::{Args, main};

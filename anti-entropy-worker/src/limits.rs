@@ -136,3 +136,10 @@ pub const REGION_SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// Time between two looks for rows of forgotten regions.
 pub const FORGOTTEN_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Time for one call of a sweep. A host or region that is silent for longer is asked again in the next
+/// tick. A router of another region waits some seconds for its own hosts.
+pub const SETTLING_CALL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Longest settable interval of sweeps, in seconds. Replicas keep what has not settled.
+pub const SETTLE_INTERVAL_S_MAX: u64 = 60 * 60;

@@ -38,6 +38,7 @@ use crate::peers::stores::Stores;
 use crate::progress::ProgressFile;
 use crate::reaper::Reaper;
 use crate::regions::Regions;
+use crate::settling;
 use crate::worker::Worker;
 
 /// File in the data directory with the last ring that was seen.
@@ -141,6 +142,7 @@ impl Parts {
             client.clone(),
             config,
             metrics.regions,
+            Arc::clone(&rounds.sweeps),
         );
         let regions = Arc::new(regions);
         let status = OwnStatus::new(clock.clone());
@@ -241,6 +243,8 @@ impl Parts {
             &mut tasks,
             Arc::clone(&worker.regions).run(config.tombstone_grace(), stop.clone()),
         );
+        let settling = settling::run(Arc::clone(&worker.rounds), config.pace(), stop.clone());
+        spawn_forever(&mut tasks, settling);
         let showing = show(worker, stop.clone());
         spawn_forever(&mut tasks, caller.probe(stop.clone()));
         spawn_forever(&mut tasks, repairing);

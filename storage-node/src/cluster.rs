@@ -197,7 +197,7 @@ async fn catch_up(rings: &mut watch::Receiver<Option<Arc<ClusterView>>>, prober:
 async fn adopt(node: &Node, view: &Arc<ClusterView>) -> Result<(), StoreError> {
     node.adopt_inventory(view).await?;
     node.store.follow_links(view);
-    node.view.store(Some(Arc::clone(view)));
+    node.use_view(view);
     // Set after the view, so that the metric never names a ring that is not in use yet.
     let number = i64::try_from(view.version().number).unwrap_or(i64::MAX);
     node.metrics.ring_version.set(number);

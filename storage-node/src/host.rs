@@ -118,6 +118,7 @@ impl Node {
             join_obstacle,
             secret_fingerprints: self.vault.fingerprints(),
             expiry_warnings: self.tls.warnings(),
+            settling_warning: self.settling_warning(),
             objects: total.objects,
             bytes: total.bytes,
             counting: self.store.is_counting(),
@@ -130,7 +131,7 @@ impl Node {
     }
 }
 
-/// Keeps the metric of this host's problems up to date, until the stop.
+/// Keeps the metrics of this host's problems and of its settled time up to date, until the stop.
 pub(crate) async fn publish_problems(node: Arc<Node>, stop: Shutdown) {
     loop {
         let view = node.view.load_full();
@@ -139,6 +140,7 @@ pub(crate) async fn publish_problems(node: Arc<Node>, stop: Shutdown) {
             let gauge = node.metrics.host_problem.with_label_values(&[problem.as_str()]);
             gauge.set(found.contains(&problem).into());
         }
+        view.iter().for_each(|view| node.show_settled(view));
         if stop.unless_requested(tokio::time::sleep(ADVERTISE_INTERVAL)).await.is_none() {
             return;
         }

@@ -19,6 +19,7 @@
 //! | [`data_dir`], [`node_file`], [`epoch`] | the owner of the data, and the actor that mints |
 //! | [`last_copy`] | giving up damaged records only while other hosts have them |
 //! | [`background::age`] | noticing a store from an old snapshot |
+//! | `settling` | this node's part in the settled time |
 //! | [`metrics`], [`limits`] | metrics for operators, and all limits |
 //!
 //! Decisions about replication, versions or ownership are in `dynamo-core`. This crate performs
@@ -50,6 +51,7 @@ pub mod possession;
 mod readiness;
 pub mod replica;
 pub mod service;
+mod settling;
 pub mod standing;
 pub mod store;
 pub mod vault;

@@ -12,6 +12,7 @@ use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::operators::replacement::has_wrong_identity;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::regions::restore::DataStatus;
+use dynamo_core::repair::settling::board::Board;
 use dynamo_core::replica::read::with_hints;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::clock::actor::Completeness;
@@ -93,6 +94,8 @@ pub struct Node {
     pub health: Arc<PeerHealth>,
     /// The schedule of hint deliveries.
     pub handoff: Handoff,
+    /// The sweeps of the settled time. Its marks are generations of hints.
+    pub board: Mutex<Board<u64>>,
     /// Response times of replicas, for the freshness of reads.
     pub noted: ResponseTimes,
     pub metrics: Metrics,

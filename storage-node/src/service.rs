@@ -169,6 +169,7 @@ impl Parts {
             peers,
             health,
             handoff: Handoff::default(),
+            board: parking_lot::Mutex::default(),
             noted: ResponseTimes::default(),
             metrics,
             value_bytes_max: config.limits.value_bytes,

@@ -38,6 +38,7 @@ mod rolling;
 mod scene;
 mod security;
 mod session_buckets;
+mod settling;
 mod third_regions;
 mod tls;
 

@@ -14,6 +14,7 @@ use dynamo_core::repair::merkle::exchange::{
     ExchangeResult,
 };
 use dynamo_core::repair::merkle::partners;
+use dynamo_core::repair::settling::comparisons::{Comparisons, has_delivered};
 use dynamo_core::time::WallMs;
 use parking_lot::{Mutex, MutexGuard};
 use service_kit::rng::OsEntropy;
@@ -37,6 +38,8 @@ pub struct Rounds {
     pub view: Arc<ArcSwapOption<ClusterView>>,
     /// The sync status of the partners.
     pub agreement: Mutex<Agreement>,
+    /// The comparisons that count for the sweeps of the settled time.
+    pub sweeps: Arc<Mutex<Comparisons>>,
     /// The metrics of comparisons.
     pub metrics: ExchangeMetrics,
     /// Wakes the schedule after a new ring, or if a node is reachable again.
@@ -91,7 +94,8 @@ impl Rounds {
         };
         let agreed = Arc::new(Notify::new());
         let (agreement, behind_shown) = (Mutex::default(), Mutex::default());
-        Self { runner, view, agreement, metrics, wake, agreed, behind_shown, pairs }
+        let sweeps = Arc::default();
+        Self { runner, view, agreement, sweeps, metrics, wake, agreed, behind_shown, pairs }
     }
 
     /// The sync status of the partners.
@@ -237,11 +241,16 @@ impl Rounds {
         scope: &BTreeSet<ClassPart>,
         on_step: impl FnMut(ExchangeCounts) + Send,
     ) -> Option<ExchangeResult> {
-        let partitions = self.view.load_full()?.partitions();
-        let plan = ExchangePlan::new(partitions, scope.iter().copied(), ExchangeMode::Both);
+        let view = self.view.load_full()?;
+        let plan = ExchangePlan::new(view.partitions(), scope.iter().copied(), ExchangeMode::Both);
+        let orders = self.sweeps.lock().awaiting(&view, node);
         let (since, started) = (runner.clock.wall(), runner.clock.mono());
         self.agreement().begin(node);
         let result = runner.run(node, plan, on_step).await;
+        let pair = (runner.stores.caller().me(), node);
+        if !orders.is_empty() && has_delivered(&view, pair, scope, &result) {
+            self.sweeps.lock().note_delivered(node, &orders);
+        }
         let now = runner.clock.wall();
         self.agreement().end(node, scope, &result, (since, now));
         let took = runner.clock.mono().since(started);

@@ -1,5 +1,6 @@
 //! Compares this host's replicas with a region, and sends what that lacks: regularly, and soon after
 //! anything that may have kept a write out of the outboxes, such as the loss of a third region.
+//! Each sweep of the settled time needs one comparison too.
 
 use dynamo_core::id::ClusterId;
 use dynamo_core::limits::REGION_RETRY;
@@ -65,6 +66,7 @@ impl Regions {
         let clock = &self.runner.clock;
         let (mut last, mut ended, mut pause) = (None, clock.mono(), REGION_RETRY);
         let (mut backlog, mut refusals, mut retry) = (BacklogWait::default(), None, REGION_RETRY);
+        let mut tried = Vec::new();
         loop {
             sleep(REGION_RETRY).await;
             let Some(view) = self.view.load_full() else { continue };
@@ -78,7 +80,10 @@ impl Regions {
             let idle = clock.mono().since(ended);
             let is_due =
                 idle >= pause || self.outages.lock().is_comparison_due(&view, far.cluster, idle);
-            if present == last && !is_due {
+            let orders = self.sweeps.lock().awaiting(&view, far.as_node());
+            // After a failure, an order waits for the regular retry.
+            let is_ordered = !orders.is_empty() && orders != tried;
+            if present == last && !is_due && !is_ordered {
                 continue;
             }
             let Ok(stores) = self.ask_stores().await else { continue };
@@ -89,6 +94,10 @@ impl Regions {
             backlog = BacklogWait::default();
             let (began, before) = (clock.wall(), refusals);
             let remainder = self.compare_once(&view, region, far).await;
+            if remainder.as_ref().is_some_and(Remainder::is_empty) {
+                self.sweeps.lock().note_delivered(far.as_node(), &orders);
+            }
+            tried = orders;
             refusals = remainder.as_ref().map(|left| left.refused);
             if let Some(remainder) = remainder
                 && is_complete(before, refusals)

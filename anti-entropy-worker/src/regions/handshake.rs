@@ -10,11 +10,13 @@ use dynamo_core::membership::links::check_version;
 use dynamo_core::operators::messages::usage::{USAGE_PATH, UsageRequest};
 use dynamo_core::operators::usage::estimate::buckets_in_use;
 use dynamo_core::regions::far::{LinkRefusal, mesh};
-use dynamo_core::regions::linking::{LINK_PROFILE_PATH, Probe, Profile, clock_skew_ms};
+use dynamo_core::regions::linking::{
+    AgentLinks, AgentRequest, LINK_PROFILE_PATH, LINKS_PATH, Probe, Profile, clock_skew_ms,
+};
 use dynamo_core::regions::messages::{
     Caller, HandshakeResponse, LINK_HELLO_PATH, LinkRequest, REGIONS_PATH,
 };
-use dynamo_core::regions::{mismatch, removed};
+use dynamo_core::regions::{mismatch, removed, version7};
 use http::{Method, StatusCode};
 use service_kit::http::error::{ErrorCode, Outcome};
 use tokio::task::JoinSet;
@@ -79,6 +81,7 @@ impl Regions {
         region.progress.lock().clock_skew_ms = hello.time_ms.map(|time| clock_skew_ms(call, time));
         let cluster_version = hello.cluster_version;
         check_version(cluster_version).map_err(|error| error.to_string())?;
+        version7::check(&view, &hello).map_err(|refusal| refusal.to_string())?;
         let request = LinkRequest { cluster: hello.cluster, cluster_version };
         if linked != Some(hello.cluster) {
             let mut known = view.links().chain(view.forgotten_links()).map(|link| link.cluster);
@@ -102,7 +105,26 @@ impl Regions {
         let hello = Arc::new(hello);
         region.hello.store(Some(Arc::clone(&hello)));
         self.configure(&view, region, &hello).await;
+        self.note_finalized(&view).await;
         Ok(Far { cluster, partitions, rules: mismatch::rules_digest(&view, &hello) })
+    }
+
+    /// Tells the agent when all linked regions have cluster version 8. Every handshake tries that anew.
+    async fn note_finalized(&self, view: &ClusterView) {
+        if view.shares_version8() {
+            return;
+        }
+        let hellos: Vec<_> =
+            self.all().iter().filter_map(|region| region.hello.load_full()).collect();
+        let hellos: Vec<&HandshakeResponse> = hellos.iter().map(Arc::as_ref).collect();
+        if version7::may_finalize(view, &hellos) {
+            let request = AgentRequest::Finalized(view.links().map(|link| link.cluster).collect());
+            if let Err(why) =
+                self.ask_agent::<AgentLinks>((Method::POST, LINKS_PATH), &request).await
+            {
+                tracing::debug!(why, "the cluster version of the regions was not stored");
+            }
+        }
     }
 
     /// Refuses a new link from the settings between two clusters with data, unless it is confirmed.
@@ -136,7 +158,7 @@ impl Regions {
         self.ask_agent((Method::PUT, &format!("{REGIONS_PATH}/{}", region.name)), &link).await
     }
 
-    /// Checks that this host reaches a region at each of its URLs.
+    /// Checks that this host reaches a region at each of its URLs, and that their versions fit.
     pub async fn probe(&self, probe: Probe) -> Result<(), String> {
         let view = self.view.load_full().ok_or("this host has no ring yet")?;
         let mut calls = JoinSet::new();
@@ -148,8 +170,10 @@ impl Regions {
             routers.set(access)?;
             calls.spawn(async move {
                 let hello = handshake(&routers, &view, me, None).await.map_err(explain)?;
-                let is_right = hello.cluster == probe.cluster;
-                is_right.then_some(()).ok_or(format!("{url} leads to another cluster"))
+                if hello.cluster != probe.cluster {
+                    return Err(format!("{url} leads to another cluster"));
+                }
+                version7::check(&view, &hello).map_err(|refusal| refusal.to_string())
             });
         }
         calls.join_all().await.into_iter().collect()

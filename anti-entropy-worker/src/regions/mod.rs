@@ -29,6 +29,7 @@ use dynamo_core::regions::mismatched_links::MismatchedLinks;
 use dynamo_core::regions::outages::Outages;
 use dynamo_core::regions::outbox::Lane;
 use dynamo_core::regions::removed;
+use dynamo_core::repair::settling::comparisons::Comparisons;
 use dynamo_core::ring::Partitions;
 use dynamo_core::time::{Mono, WallMs};
 use parking_lot::Mutex;
@@ -123,6 +124,8 @@ pub struct Regions {
     /// Since when each link has had warnings, by name.
     troubled: Mutex<BTreeMap<String, Mono>>,
     metrics: RegionMetrics,
+    /// The comparisons that count for the sweeps of the settled time.
+    sweeps: Arc<Mutex<Comparisons>>,
 }
 
 impl std::fmt::Debug for Regions {
@@ -139,6 +142,7 @@ impl Regions {
         client: PeerClient,
         config: &WorkerConfig,
         metrics: RegionMetrics,
+        sweeps: Arc<Mutex<Comparisons>>,
     ) -> Self {
         Self {
             regions: Mutex::default(),
@@ -153,6 +157,7 @@ impl Regions {
             is_fenced: false.into(),
             troubled: Mutex::default(),
             metrics,
+            sweeps,
         }
     }
 

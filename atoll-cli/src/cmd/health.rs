@@ -94,9 +94,10 @@ pub(super) fn host_problems(health: &atoll_client::Health) -> Vec<HostProblem> {
     serde_json::from_value(problems).unwrap_or_default()
 }
 
-/// Prints which requests fail, the problems with other regions, and what expires soon.
+/// Prints which requests fail, the problems with other regions, what holds back the settled time, and
+/// what expires soon.
 pub(super) fn note_warnings(health: &atoll_client::Health, output: Output) {
-    ["request_failures", "region_warnings", "expiry_warnings"]
+    ["request_failures", "region_warnings", "settling_warnings", "expiry_warnings"]
         .into_iter()
         .filter_map(|name| health.more.get(name)?.as_array())
         .flatten()

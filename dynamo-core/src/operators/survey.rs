@@ -7,6 +7,8 @@ use crate::operators::messages::operations::NodeReport;
 use crate::regions::messages::RegionStatus;
 use crate::regions::recovery::Gap;
 use crate::regions::sync::StoreReport;
+use crate::repair::settling::leader_of;
+use crate::repair::settling::messages::RegionProgress;
 
 /// What the hosts know of other regions.
 #[derive(Debug)]
@@ -72,6 +74,12 @@ impl Survey {
     pub fn omitted(&self, region: ClusterId) -> BucketSet {
         let reports = self.reports.iter().filter(|report| report.cluster == Some(region));
         reports.fold(BucketSet::default(), |all, report| all.union(&report.omitted))
+    }
+
+    /// How far the sweeps of this region have come, as the host of their leader knows.
+    pub fn sweeps(&self, view: &ClusterView) -> Option<RegionProgress> {
+        let leader = self.stores.iter().find(|store| Some(store.node) == leader_of(view))?;
+        leader.report.as_ref()?.sweeps.clone()
     }
 
     pub fn gaps(&self) -> impl Iterator<Item = &Gap> {

@@ -164,6 +164,8 @@ pub enum AgentRequest {
     /// A router leaves these for the worker of its host.
     ApiKeys(KeyStates),
     Update(ClusterId, Update),
+    /// These are all linked regions, and [all have version 8](super::version7::may_finalize).
+    Finalized(BTreeSet<ClusterId>),
     /// See [`set_removed`](crate::membership::links::set_removed).
     Removed {
         cluster: ClusterId,

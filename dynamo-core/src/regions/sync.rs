@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::recovery::{Gap, Horizon, Recovery, horizon};
 use crate::by_bucket::BucketSet;
 use crate::id::ClusterId;
+use crate::repair::settling::messages::RegionProgress;
 use crate::time::Mono;
 
 /// `POST` of a [`SyncRequest`] to a router of another region. The response is a [`SyncState`].
@@ -52,6 +53,9 @@ pub struct SyncState {
     pub omitted: BucketSet,
     /// True if the responding region does not serve some bucket, as it is recovering.
     pub is_fenced: bool,
+    /// How far its sweeps have come; `None` before cluster version 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sweeps: Option<RegionProgress>,
 }
 
 impl SyncState {
@@ -163,6 +167,9 @@ pub struct SyncProgress {
 pub struct StoreReport {
     pub recovery: Recovery,
     pub outboxes: BTreeMap<ClusterId, Backlog>,
+    /// See [`SyncState::sweeps`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sweeps: Option<RegionProgress>,
 }
 
 /// The outbox of one node for one region.

@@ -10,6 +10,7 @@ mod merkle;
 mod quorum;
 mod reap;
 mod region_recovery;
+mod region_versions;
 mod regions;
 mod ring;
 mod third_regions;

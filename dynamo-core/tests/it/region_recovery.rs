@@ -246,7 +246,7 @@ fn region_sync_v1() {
         line("state", &SyncState { horizon: Some(REMOVAL), is_sent: true, ..Default::default() }),
         line("progress", &SyncProgress { sent: true, received: false, partial: false }),
         line("update", &update),
-        line("report", &StoreReport { recovery, outboxes }),
+        line("report", &StoreReport { recovery, outboxes, sweeps: None }),
     ];
     check("region_sync_v1.txt", &text.concat());
 }

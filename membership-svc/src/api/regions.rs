@@ -58,6 +58,12 @@ pub async fn registers(
     match request {
         AgentRequest::Read => {}
         AgentRequest::ApiKeys(keys) => *state.api_keys.lock() = keys,
+        AgentRequest::Finalized(regions) => {
+            let wall = state.agent.clock.wall();
+            if change(&state, |view| Ok(links::finalize(view, &regions, wall))).await? {
+                tracing::info!("all linked regions have cluster version 8");
+            }
+        }
         AgentRequest::Removed { cluster, sender, nodes } => {
             let count = nodes.len();
             let wall = state.agent.clock.wall();

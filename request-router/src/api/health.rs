@@ -71,6 +71,10 @@ pub struct Health {
     /// Problems with other regions. After ten seconds they make the cluster `degraded`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     region_warnings: Vec<String>,
+    /// The host or link that holds back the settled time, once that is clearly late. It does not affect
+    /// `status`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    settling_warnings: Vec<String>,
 }
 
 /// The health of the cluster
@@ -117,7 +121,14 @@ async fn check(call: &Call<'_>) -> Result<Health, Problem> {
         expiry_warnings: expiry_warnings(call, &hosts),
         regions: ring.view.links().map(|link| link.name.clone()).collect(),
         region_warnings: links.iter().flat_map(RegionStatus::warnings).collect(),
+        settling_warnings: settling_warnings(&hosts),
     })
+}
+
+/// The hosts have their warning from one leader, so any of them will do.
+fn settling_warnings(hosts: &[NodeReport<HostDocument>]) -> Vec<String> {
+    let warning = hosts.iter().find_map(|host| host.report.as_ref()?.settling_warning.clone());
+    Vec::from_iter(warning)
 }
 
 fn expiry_warnings(call: &Call<'_>, hosts: &[NodeReport<HostDocument>]) -> Vec<String> {

@@ -15,6 +15,7 @@
 //! | [`tree`] | `POST /v1/tree/digests`, `POST /v1/tree/keys` |
 //! | [`partitions`] | `GET /v1/partitions`, pages, hold, release and drop below it |
 //! | [`reap`] | `POST /v1/reap/candidates`, `POST /v1/reap/check`, `POST /v1/reap` |
+//! | [`settling`] | `POST /v1/settling` |
 //! | [`links`] | `POST /v1/links` |
 //! | [`backup`] | `POST /v1/admin/backup/report` |
 //! | [`compaction`] | `GET`, `POST /v1/admin/compaction` |
@@ -35,6 +36,7 @@ pub mod reap;
 pub mod replica;
 pub mod replica_json;
 pub mod routes;
+pub mod settling;
 pub mod status;
 pub mod tree;
 pub mod usage;

@@ -83,5 +83,7 @@ pub async fn recovery(
         };
         view.links().map(|link| backlog(link.cluster)).collect::<Result<BTreeMap<_, _>, _>>()
     });
-    Ok(JsonResponse(StoreReport { recovery, outboxes: outboxes.await?.map_err(store_problem)? }))
+    let outboxes = outboxes.await?.map_err(store_problem)?;
+    let sweeps = api.node.board.lock().progress();
+    Ok(JsonResponse(StoreReport { recovery, outboxes, sweeps }))
 }

@@ -20,6 +20,7 @@ use dynamo_core::repair::messages::reap::{
     REAP_CANDIDATES_PATH, REAP_CHECK_PATH, REAP_HORIZON_PATH, REAP_PATH,
 };
 use dynamo_core::repair::messages::tree::{TREE_DIGESTS_PATH, TREE_KEYS_PATH};
+use dynamo_core::repair::settling::messages::SETTLING_PATH;
 use dynamo_core::requests::feed::message::FEED_PAGE_PATH;
 use dynamo_core::requests::listing::message::NAMES_PAGE_PATH;
 use dynamo_core::versions::messages::coordinate::{COORDINATE_GET_PATH, COORDINATE_PUT_PATH};
@@ -31,7 +32,7 @@ use service_kit::http::{log_level, routes};
 
 use super::{
     Api, backup, compaction, coordinate, feed, hints, links, names, operations, outbox, partitions,
-    reap, replica, replica_json, status, tree, usage, watch,
+    reap, replica, replica_json, settling, status, tree, usage, watch,
 };
 use crate::peers::probe::PING_PATH;
 
@@ -110,6 +111,7 @@ pub fn table() -> Vec<Route> {
         route(REAP_HORIZON_PATH, Admin).get(Host, reap::horizon),
         route(OUTBOX_PATH, Replica).post(Host, outbox::page),
         route(RECOVERY_PATH, Replica).post(Host, outbox::recovery),
+        route(SETTLING_PATH, Admin).post(Host, settling::exchange),
         route(LINKS_PATH, Admin).post(Host, links::vault),
         route(PING_PATH, Never).get(Known, status::ping),
     ]

@@ -29,6 +29,9 @@ metrics! {
         pub backup: BackupMetrics;
         pub host_problem: IntGaugeVec = "atoll_host_problem",
             "1 while this host has the problem, as `atoll health` reports it.", by(&["problem"]);
+        pub settled_age: GaugeVec = "atoll_settled_age_seconds",
+            "Age of the settled time of region-local and of shared buckets; -1 while none is known.",
+            by(&["buckets"]);
         pub ring_version: IntGauge = "atoll_ring_version", "Version number of the current ring.";
         pub partitions_held: IntGauge = "atoll_partitions_held",
             "Partitions that this node holds completely.";

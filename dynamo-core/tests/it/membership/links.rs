@@ -4,9 +4,13 @@ use dynamo_core::by_bucket::ByBucket;
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::ClusterId;
 use dynamo_core::limits::LINKS_MAX;
+use dynamo_core::membership::buckets::{
+    BucketError, BucketPatch, patch, set_default_regions, set_regions,
+};
 use dynamo_core::membership::history::Event;
 use dynamo_core::membership::links::{self, LinkError, forget};
 use dynamo_core::membership::view::{Delta, Membership};
+use dynamo_core::params::Regions;
 use dynamo_core::ring::PartitionSet;
 use dynamo_core::time::{Mono, WallMs};
 
@@ -94,4 +98,46 @@ fn a_link_has_the_fact_that_the_last_release_needs_and_no_older_region() {
     view.apply(delta, NOW).unwrap();
     let added = link(&view, "us", US, WALL).unwrap().unwrap();
     assert_eq!(Vec::from_iter(added.buckets.keys()), [&format]);
+}
+
+fn finalized(mut view: Membership) -> Membership {
+    let delta = Delta { cluster_version: Some(ClusterVersion::V0_10), ..Delta::default() };
+    view.apply(delta, NOW).unwrap();
+    view
+}
+
+fn shares_version8(view: &Membership) -> bool {
+    view.cluster_view().unwrap().shares_version8()
+}
+
+#[test]
+fn the_first_link_of_a_finalized_cluster_keeps_version_8() {
+    let mut view = finalized(agent());
+    assert!(shares_version8(&view));
+    linked(&mut view, "us", US, WALL);
+    assert!(shares_version8(&view));
+}
+
+#[test]
+fn a_local_bucket_is_not_shared_until_all_regions_have_version_8() {
+    let bucket = "cache".parse().unwrap();
+    let mut view = agent();
+    linked(&mut view, "us", US, WALL);
+    assert_eq!(links::finalize(&view, &[US].into(), WALL), None);
+    let local = set_regions(&view, &bucket, Regions::None, WALL).unwrap().unwrap();
+    view.apply(local, NOW).unwrap();
+    let local = set_default_regions(&view, Regions::None, WALL).unwrap().unwrap();
+    view.apply(local, NOW).unwrap();
+
+    let mut view = finalized(view);
+    assert!(!shares_version8(&view));
+    let shared = BucketPatch { regions: Some(Regions::All), ..BucketPatch::default() };
+    assert_eq!(patch(&view, &bucket, &shared, WALL), Err(BucketError::AwaitsRegions));
+    assert_eq!(set_regions(&view, &bucket, Regions::All, WALL), Err(BucketError::AwaitsRegions));
+    assert_eq!(set_default_regions(&view, Regions::All, WALL), Err(LinkError::AwaitsRegions));
+
+    assert_eq!(links::finalize(&view, &[].into(), WALL), None);
+    view.apply(links::finalize(&view, &[US].into(), WALL).unwrap(), NOW).unwrap();
+    assert!(shares_version8(&view));
+    assert!(set_regions(&view, &bucket, Regions::All, WALL).unwrap().is_some());
 }

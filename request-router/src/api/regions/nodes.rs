@@ -271,6 +271,7 @@ impl Nodes<'_> {
             is_fenced: survey.gaps().any(|gap| gap.is_fenced),
             omitted: survey.omitted(self.caller),
             is_sent: survey.is_sent(self.caller),
+            sweeps: survey.sweeps(&self.ring.view),
         })
     }
 

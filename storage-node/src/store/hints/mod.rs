@@ -427,6 +427,23 @@ impl HintStore {
         }
     }
 
+    /// The target of any such hint; `None` if none is left.
+    pub async fn target_born_before(&self, generation: u64) -> Result<Option<NodeId>, StoreError> {
+        let _still = self.moving.read().await;
+        let mut from = Bound::Unbounded;
+        while self.accounts.total().hints > 0 {
+            let rows = self.index_page(from).await?;
+            let Some((last, _)) = rows.last() else { break };
+            from = Bound::Excluded(last.to_vec());
+            let is_old = |entry: &Bytes| decode_entry(entry).is_ok_and(|it| it.born < generation);
+            let mut old = rows.iter().filter(|(_, entry)| is_old(entry));
+            if let Some((target, _)) = old.find_map(|(key, _)| from_index_key(key).ok()) {
+                return Ok(Some(target));
+            }
+        }
+        Ok(None)
+    }
+
     async fn index_page(&self, from: Bound<Vec<u8>>) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
         let (engine, range) = (Arc::clone(&self.engine), (from, Bound::Unbounded));
         let page = move || engine.page(BY_TARGET, range, SCAN_ROWS_MAX, SCAN_BYTES_MAX);
