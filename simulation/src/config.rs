@@ -6,7 +6,6 @@ use std::time::Duration;
 use crate::mutant::Mutant;
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::params::{Durability, Reconciliation};
-use dynamo_core::versions::rules::MergeRules;
 
 /// The grace period of reaping runs.
 const REAP_GRACE: Duration = Duration::from_secs(7);
@@ -42,6 +41,13 @@ pub enum ClockErrors {
     WithinTolerance,
     /// Only the clock of the first host is wrong, by up to a day.
     AtFirstHost,
+}
+
+/// Background work that stands still for a while.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Paused {
+    Hints,
+    Comparisons,
 }
 
 /// The settings of one run.
@@ -145,6 +151,8 @@ pub struct SimConfig {
     pub hints_max: Option<usize>,
     /// Age at which hints expire.
     pub hint_age_max: Option<Duration>,
+    /// Faults come in bursts. This work stands still from the first burst to the second.
+    pub paused: Option<Paused>,
     /// Longest pause of a client between two requests, in milliseconds.
     pub pause_ms: u64,
     /// Log every step, for replays.
@@ -161,11 +169,6 @@ fn index(rng: &mut SplitMix, below: usize) -> usize {
 }
 
 impl SimConfig {
-    /// The rules of all writes in this run.
-    pub(crate) fn merge_rules(&self) -> MergeRules {
-        if self.is_finalized { MergeRules::UNSETTLED } else { MergeRules::Version7 }
-    }
-
     /// The run of a seed.
     #[must_use]
     pub fn of(seed: u64) -> Self {
@@ -236,6 +239,7 @@ impl SimConfig {
             expiry: false,
             hints_max: None,
             hint_age_max: None,
+            paused: None,
             pause_ms: 150,
             log: false,
         }

@@ -2,6 +2,7 @@
 
 use crate::SimConfig;
 use crate::cluster::hint_expiry::EXPIRING_HINTS_MUST_COVER;
+use crate::cluster::settling::SWEEPING_MUST_COVER;
 use crate::cluster::starting::STARTING_MUST_COVER;
 use crate::cluster::volumes::REPLACING_MUST_COVER;
 use crate::workloads::copies::COPIES_MUST_COVER;
@@ -54,6 +55,8 @@ pub const STRICT: Kind = Kind {
     one_of: 10,
     must_cover: &["strict read checked", "host replaced itself", "read with a pending owner"],
 };
+pub const SWEEPING: Kind =
+    Kind { name: "sweeping", of: SimConfig::sweeping, one_of: 20, must_cover: SWEEPING_MUST_COVER };
 pub const DRAINING: Kind =
     Kind { name: "draining", of: SimConfig::draining, one_of: 10, must_cover: DRAINING_MUST_COVER };
 pub const FULL_DISK: Kind = Kind {
@@ -165,6 +168,7 @@ pub const KINDS: &[Kind] = &[
     EXPIRING_HINTS,
     STARTING,
     DRAINING,
+    SWEEPING,
 ];
 
 /// Behaviours that every batch of runs must reach. The simulation does not test a behaviour that it

@@ -30,6 +30,10 @@ pub enum Mutant {
     ResponseBeforeHint,
     /// A last-write-wins replica keeps what arrived last instead of what was written last.
     LastArrivalWins,
+    /// A sweep of the settled time does not wait for hints.
+    SettlesWithoutHints,
+    /// A sweep assumes that hints have delivered everything, although some are dropped.
+    SettlesWithoutComparing,
     /// A joining node claims to hold a partition that it never copied.
     IgnoredPartition,
     /// A node removes a peer that does not respond.
@@ -144,7 +148,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 65] = [
+    pub const ALL: [Self; 67] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -156,6 +160,8 @@ impl Mutant {
         Self::ExpiredHintLeavesOneCopy,
         Self::ResponseBeforeHint,
         Self::LastArrivalWins,
+        Self::SettlesWithoutHints,
+        Self::SettlesWithoutComparing,
         Self::IgnoredPartition,
         Self::DeadIsRemoved,
         Self::ReplacesUnconfirmed,
@@ -267,6 +273,8 @@ impl Mutant {
             Self::ExpiresUndeliveredHint | Self::ExpiredHintLeavesOneCopy => {
                 SimConfig { amnesiac: None, ..SimConfig::expiring_hints(seed) }
             }
+            Self::SettlesWithoutHints => SimConfig::sweeping(2 * seed),
+            Self::SettlesWithoutComparing => SimConfig::sweeping(2 * seed + 1),
             Self::TrustsOwnClockAtStart => SimConfig::starting(seed),
             Self::LeavesUnreserved => {
                 SimConfig { nodes: 4, changes: 12, amnesiac: None, ..SimConfig::of(seed).settled() }

@@ -1,6 +1,7 @@
 //! Comparisons of a simulated node with its peers: the driver around [`Exchange`].
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use crate::cluster::founding::partition_of;
 use crate::cluster::network::Request;
@@ -9,11 +10,13 @@ use crate::cluster::store::Key;
 use crate::cluster::work::{Job, Work, WorkResponse};
 use crate::cluster::world::{Event, World, index_of};
 use dynamo_core::id::NodeId;
+use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::repair::merkle::exchange::{
     Exchange, ExchangeEffect, ExchangeEnd, ExchangeEvent, ExchangeMode, ExchangePlan,
     ExchangeResult, Side,
 };
 use dynamo_core::repair::messages::tree::TreeState;
+use dynamo_core::repair::settling::messages::Order;
 use dynamo_core::repair::transfer::{MoveEvent, Ticket};
 use dynamo_core::versions::record::Record;
 
@@ -30,6 +33,8 @@ pub(crate) struct RunningExchange {
     classes: Option<u64>,
     /// Process life of the peer at that time.
     peer_generation: u64,
+    /// The orders of sweeps that it counts for, and the view with which it began.
+    sweep: Option<(Arc<ClusterView>, Vec<Order>)>,
 }
 
 /// One side's record of a key.
@@ -55,13 +60,16 @@ impl World {
         let (machine, effects) = Exchange::start(plan, self.now);
         let peer_generation = self.nodes[index_of(peer)].generation;
         let classes = self.nodes[at].agent.view.as_ref().map(|view| view.classes_hash());
+        let orders = if step.is_none() { self.orders_awaiting(at, peer) } else { Vec::new() };
+        let sweep = self.nodes[at].agent.view.clone().zip((!orders.is_empty()).then_some(orders));
         let worker = &mut self.nodes[at].worker;
         if step.is_none() {
             worker.round.open.insert(id);
         }
-        worker
-            .exchanges
-            .insert(id, RunningExchange { machine, peer, step, before, classes, peer_generation });
+        worker.exchanges.insert(
+            id,
+            RunningExchange { machine, peer, step, before, classes, peer_generation, sweep },
+        );
         self.drive_exchange(at, id, effects);
     }
 
@@ -149,6 +157,9 @@ impl World {
         }
         let agreed = result.end == ExchangeEnd::Agreed;
         self.note(|| format!("node {at} and {}: {result:?}", comparing.peer));
+        if let Some((view, orders)) = &comparing.sweep {
+            self.note_compared((at, comparing.peer), (view, orders), result);
+        }
         match comparing.step {
             Some((ticket, mode)) => {
                 let agreed = result.witness.filter(|_| agreed);

@@ -55,6 +55,7 @@ impl World {
         self.note(|| format!("{fault:?}"));
         match fault {
             Fault::Strike if self.healed => {}
+            Fault::Strike if self.is_between_bursts() => self.plan_strike(),
             Fault::Strike => {
                 self.strike();
                 self.plan_strike();

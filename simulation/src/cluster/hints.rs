@@ -6,6 +6,7 @@ use crate::cluster::network::Request;
 use crate::cluster::node::{Delivery, HintDelivery, Node, Purpose};
 use crate::cluster::store::{Hint, Key};
 use crate::cluster::world::{World, index_of};
+use crate::config::Paused;
 use crate::mutant::Mutant;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::NodeId;
@@ -24,6 +25,9 @@ const DELIVERIES: usize = 2;
 
 impl World {
     pub(crate) fn deliver_due(&mut self, at: usize) {
+        if self.is_paused(Paused::Hints) {
+            return;
+        }
         let now = self.now;
         let node = &mut self.nodes[at];
         let Some(ring) = node.agent.view.clone() else { return };

@@ -9,6 +9,7 @@
 //! | `worker`, `compare`, `reaping`, `work` | the background worker of each storage node |
 //! | `stalls` | disks that stall, and the writes that wait for them |
 //! | `volumes` | hosts that lose their volume and replace themselves |
+//! | `settling` | the sweeps of the settled time, and its checks |
 //! | `shedding` | expired values that release their space |
 //! | `clocks`, `starting` | wrong clocks, the time that a node uses, and when it trusts that time |
 
@@ -32,6 +33,7 @@ pub(crate) mod reaping;
 pub(crate) mod repeats;
 pub(crate) mod router;
 pub(crate) mod serve;
+pub(crate) mod settling;
 pub(crate) mod shedding;
 pub(crate) mod stalls;
 pub(crate) mod starting;

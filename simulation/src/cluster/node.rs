@@ -8,6 +8,7 @@ use crate::cluster::agent::Agent;
 use crate::cluster::clocks::HostClock;
 use crate::cluster::hint_expiry::HintExpiry;
 use crate::cluster::network::{Answer, Endpoint};
+use crate::cluster::settling::NodeBoard;
 use crate::cluster::stalls::Stall;
 use crate::cluster::starting::Status;
 use crate::cluster::store::{Key, Store, Ticket};
@@ -188,6 +189,7 @@ pub(crate) struct Node {
     pub(crate) schedule: HintSchedule,
     pub(crate) deliveries: BTreeMap<NodeId, Delivery>,
     pub(crate) hint_expiry: HintExpiry,
+    pub(crate) board: NodeBoard,
     pub(crate) calls: BTreeMap<u64, Call>,
     pub(crate) gets: BTreeMap<u64, GetRun>,
     pub(crate) puts: BTreeMap<u64, PutRun>,
@@ -238,6 +240,7 @@ impl Node {
             schedule: HintSchedule::new(),
             deliveries: BTreeMap::new(),
             hint_expiry: HintExpiry::default(),
+            board: NodeBoard::default(),
             calls: BTreeMap::new(),
             gets: BTreeMap::new(),
             puts: BTreeMap::new(),
@@ -263,6 +266,7 @@ impl Node {
         self.schedule = HintSchedule::new();
         self.deliveries.clear();
         self.hint_expiry.offers.clear();
+        self.board = NodeBoard::default();
         self.calls.clear();
         self.gets.clear();
         self.puts.clear();

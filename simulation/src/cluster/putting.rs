@@ -261,6 +261,7 @@ impl World {
         self.demand_once(key, command.put_id, minted.dot);
         self.demand_size(key, &local, &minted.record);
         self.note_minted(command, &minted);
+        self.log_write(at, key, &minted);
         self.note_touch_case(command, &minted);
         if self.config.edits() {
             self.note_version(key, command, &local, &minted);

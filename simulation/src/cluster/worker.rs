@@ -9,9 +9,11 @@ use crate::cluster::founding::{PARTITIONS, object, partition_of};
 use crate::cluster::network::Request;
 use crate::cluster::node::{AfterCommit, Purpose};
 use crate::cluster::reaping::Reaping;
+use crate::cluster::settling::WorkerSweeps;
 use crate::cluster::store::Key;
 use crate::cluster::work::{Job, Work, WorkResponse};
 use crate::cluster::world::{World, index_of};
+use crate::config::Paused;
 use crate::mutant::Mutant;
 use dynamo_core::by_bucket::ByBucket;
 use dynamo_core::entropy::Entropy;
@@ -45,6 +47,7 @@ pub(crate) struct Worker {
     pub(crate) exchanges: BTreeMap<u64, RunningExchange>,
     pub(crate) round: Round,
     pub(crate) reaping: Option<Reaping>,
+    pub(crate) sweeps: WorkerSweeps,
 }
 
 impl Worker {
@@ -54,7 +57,14 @@ impl Worker {
         life: u64,
     ) -> Self {
         let scheduler = TransferScheduler::new(me, progress);
-        Self { life, scheduler, exchanges: BTreeMap::new(), round: Round::default(), reaping: None }
+        Self {
+            life,
+            scheduler,
+            exchanges: BTreeMap::new(),
+            round: Round::default(),
+            reaping: None,
+            sweeps: WorkerSweeps::default(),
+        }
     }
 }
 
@@ -72,6 +82,7 @@ impl World {
             self.covered("worker killed");
             self.nodes[at].restart_worker();
         }
+        self.sweep(at, &view);
         let node = &mut self.nodes[at];
         node.worker.scheduler.on_view(view);
         node.worker.scheduler.on_own(document);
@@ -85,7 +96,7 @@ impl World {
     fn begin_round(&mut self, at: usize) {
         let now = self.now;
         let round = &self.nodes[at].worker.round;
-        if now < round.due || !round.open.is_empty() {
+        if now < round.due || !round.open.is_empty() || self.is_paused(Paused::Comparisons) {
             return;
         }
         let Some(view) = self.nodes[at].agent.view.clone() else { return };

@@ -13,6 +13,7 @@ pub(crate) use crate::cluster::event::Event;
 use crate::cluster::founding::{Founding, first_store};
 use crate::cluster::network::{Body, Endpoint, Message, Network};
 use crate::cluster::node::{Node, ProcessState};
+use crate::cluster::settling::LoggedWrite;
 use crate::cluster::stalls::DiskJob;
 use crate::cluster::store::Key;
 use crate::config::SimConfig;
@@ -67,6 +68,8 @@ pub(crate) struct World {
     pub(crate) history: History,
     /// The versions of a run with changes and touches.
     pub(crate) versions: Vec<Version>,
+    /// Every write, for the check of the settled time.
+    pub(crate) logged: Vec<LoggedWrite>,
     pub(crate) cart: Cart,
     pub(crate) coverage: BTreeMap<&'static str, u64>,
     pub(crate) violation: Option<String>,
@@ -131,6 +134,7 @@ impl World {
             detached: BTreeSet::new(),
             history,
             versions: Vec::new(),
+            logged: Vec::new(),
             cart: Cart::default(),
             coverage: BTreeMap::new(),
             violation: None,
@@ -155,6 +159,9 @@ impl World {
             }
         }
         self.conclude();
+        if self.violation.is_none() {
+            self.await_settled_time();
+        }
         SimReport {
             violation: self.violation,
             findings: self.findings,

@@ -118,7 +118,7 @@ impl World {
             pw: if self.config.strict { w } else { 0 },
             bucket_w: w.max(1),
             touch_interval_s: 0,
-            rules: self.config.merge_rules(),
+            rules: self.merge_rules(at),
             has_fallbacks: !self.sets(at, key).fallbacks.is_empty(),
             delete_wins: self.delete_wins(at, key),
             quorums_overlap: quorums_overlap(

@@ -218,6 +218,8 @@ fn each_check_of_a_guarantee_catches_its_mutants() {
     for (check, mutant) in [
         ("strict reads", Mutant::NewOwnerReadsEarly),
         ("fresh reads", Mutant::ReadQuorumTooSmall),
+        ("settled time", Mutant::SettlesWithoutHints),
+        ("settled time", Mutant::SettlesWithoutComparing),
         ("successor undone", Mutant::StoredPutOutranked),
         ("false refusal", Mutant::WithdrawnWriteApplied),
         ("deleted key listed", Mutant::DoubtfulReadIsSloppy),
@@ -226,6 +228,11 @@ fn each_check_of_a_guarantee_catches_its_mutants() {
         println!("{mutant:?}: {found:?}");
         assert!(found.is_some(), "{mutant:?}");
     }
+}
+
+#[test]
+fn invariants_hold_in_sweeping_runs() {
+    check_kind(&kinds::SWEEPING);
 }
 
 #[test]
