@@ -82,8 +82,19 @@ known_issues! {
     WriteHidesUnreadableRecord = "write-hides-unreadable-record",
     /// A node that has yet to delete a partition does not coordinate for its unreachable owners.
     FormerReplicaRefusesWrite = "former-replica-refuses-write",
-    /// An expiry counts as custom, because the timestamp of its write is ahead of the clock.
-    ClockStepEndsSliding = "clock-step-ends-sliding",
+}
+
+impl KnownIssue {
+    /// Those that cluster version 8 has ended. They excuse only a run with version 7, and have no section.
+    pub const OF_VERSION_7: &[Self] = &[
+        Self::ResetOfBusyCounter,
+        Self::DeleteOfAbsentKeyWins,
+        Self::HotKeyKeepsGrowing,
+        Self::ContextKeepsFormerHosts,
+        Self::ConversionUndoesDelete,
+        Self::ChangeMissesExpiry,
+        Self::SaveUndoesRenewal,
+    ];
 }
 
 /// The known issues that a run has shown, each with the details of its first violation.

@@ -20,7 +20,8 @@ fn the_page_has_one_section_with_a_test_for_each_known_issue() {
         headings.push(heading);
     }
     headings.extend(LIMITS.split("<a id=\"").skip(1).filter_map(|rest| rest.split('"').next()));
-    let mut names: Vec<&str> = KnownIssue::ALL.iter().map(|issue| issue.name()).collect();
+    let open = KnownIssue::ALL.iter().filter(|issue| !KnownIssue::OF_VERSION_7.contains(issue));
+    let mut names: Vec<&str> = open.map(|issue| issue.name()).collect();
     headings.sort_unstable();
     names.sort_unstable();
     assert_eq!(headings, names);

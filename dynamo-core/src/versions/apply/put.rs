@@ -14,9 +14,11 @@ use crate::versions::clock::rank::Rank;
 use crate::versions::crdt::EditRefusal;
 use crate::versions::crdt::draft::{CrdtWrite, Draft, OnRestored, Operation};
 use crate::versions::crdt::stored::{self, fingerprint, has_receipt, is_crdt, is_deleted_as_crdt};
+use crate::versions::crdt::tombstones::{self, joins_crdts};
 use crate::versions::idempotency::cache::{AppliedPut, NO_VERSION, PutsOf};
 use crate::versions::idempotency::{duplicate, retry};
 use crate::versions::record::fingerprint::Fingerprint;
+use crate::versions::record::provenance::Provenance;
 use crate::versions::record::{Record, Sibling};
 
 /// The result of a put at its coordinator.
@@ -145,7 +147,7 @@ pub fn coordinate_put_in(
     let is_crdt_delete = command.action == Action::Delete
         && !delete_wins::begins(command)
         && is_deleted_as_crdt(local, command.context.as_ref(), now)
-        && (!is_outranked || local.siblings().all(is_crdt));
+        && (!is_outranked || local.siblings().all(joins_crdts));
     ranking::check(local, command, is_crdt_delete, now)?;
     let Some(mut content) = command.action.content().filter(|_| !is_crdt_delete) else {
         let minted = edited(local, command, request, (actor, puts), now)?;
@@ -161,6 +163,7 @@ pub fn coordinate_put_in(
             past.insert(duplicate.dot, duplicate.stamp.wall());
         }
     }
+    let observed = observes(command).then(|| tombstones::observed(local, &past));
     let dot = next_dot(local, &past, actor)?;
     if dot.counter > 1 && local.clock().highest(dot.actor) == 0 {
         // The skipped counters name only reaped versions. As a gap they would stay in the clock.
@@ -172,7 +175,7 @@ pub fn coordinate_put_in(
         past.merge(local.clock());
     }
     let Rank { generation, stamp } = ranking::of_plain(local, command, now);
-    let provenance = command.provenance();
+    let provenance = command.provenance().map(|it| Provenance { observed, ..it });
     let version = Sibling { dot, put_id: command.put_id, stamp, generation, provenance, content };
     let mut delta = Record::new(past, [version.with_clock(now)]);
     let mut record = reconciled(local.sync(&delta), command.reconciliation);
@@ -185,6 +188,15 @@ pub fn coordinate_put_in(
     }
     actor.mark_used();
     Ok(Minted { record, delta, dot, replayed: false, request, entries: 0 })
+}
+
+/// True for a delete whose tombstone records [what it has observed](tombstones). The clock in the context
+/// of a CRDT covers more than was shown.
+fn observes(command: &PutCommand) -> bool {
+    command.action == Action::Delete
+        && command.rules.allows_new_formats()
+        && command.context.as_ref().is_some_and(|context| context.seen.is_none())
+        && !delete_wins::begins(command)
 }
 
 /// Refuses a put without a context on a CRDT: it would break it as a sibling, or replace it unread.
@@ -215,7 +227,8 @@ fn edited(
         let value = edit::to_touch(record, command.reconciliation, now)?;
         let at = ranking::time_of(command, now).max(record.renewed_at().next());
         let copy = value.map(|it| it.touched(expires_at, dot, at));
-        let copy = copy.map(|copy| Sibling { provenance, ..copy }.with_clock(now));
+        let copy =
+            copy.map(|copy| Sibling { provenance: provenance.clone(), ..copy }.with_clock(now));
         Ok(copy.map(|copy| Record::new(past_of_touch(record, local, dot, now), [copy])))
     };
     // The copy of the value that was read loses to every write that has arrived since.
@@ -239,7 +252,7 @@ fn edited(
     let remembered = |put| puts.versions(put).map(|it| (it.dot, it.content)).collect();
     let (content, entries) = draft.finish(dot, derived.stamp, request, &remembered)?;
     // A host that has yet to learn of version 8 keeps the format of the stored CRDT.
-    let stored = || local.siblings().filter(|it| is_crdt(it)).find_map(|it| it.provenance);
+    let stored = || local.siblings().filter(|it| is_crdt(it)).find_map(|it| it.provenance.clone());
     let provenance = provenance.or_else(stored);
     // A touch only just outranks the CRDT that it copies, so that it loses against a later put.
     let is_copy = matches!(command.action, Action::Touch { .. })

@@ -10,7 +10,7 @@ use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::rank::Rank;
 use crate::versions::crdt::EditRefusal;
-use crate::versions::crdt::stored::is_crdt;
+use crate::versions::crdt::tombstones::joins_crdts;
 use crate::versions::record::Record;
 
 /// Returns `replay`, the result of an earlier attempt, if that can be acknowledged for `command`.
@@ -62,7 +62,7 @@ pub(super) fn check(
 /// Refuses an edit if a put or delete has replaced its base. Changes of the same CRDT merge.
 pub(super) fn check_base(local: &Record, command: &PutCommand) -> Result<(), PutRefusal> {
     let (Some(base), stored) = (&command.base, local.rank()) else { return Ok(()) };
-    let merges = stored.generation == base.rank.generation && local.siblings().all(is_crdt);
+    let merges = stored.generation == base.rank.generation && local.siblings().all(joins_crdts);
     if stored > base.rank && !merges { Err(PutRefusal::Replaced(stored)) } else { Ok(()) }
 }
 

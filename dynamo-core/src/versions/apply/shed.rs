@@ -67,7 +67,7 @@ pub fn shed(record: &Record, until: WallMs) -> Record {
     let marked = |sibling: &Sibling| match shed_time(record, sibling).filter(|at| *at <= until) {
         Some(expired_at) => {
             let mark = ExpiredMark { expired_at, fingerprint: fingerprint(&sibling.content).exact };
-            Sibling { content: mark.to_content(), ..*sibling }
+            Sibling { content: mark.to_content(), ..sibling.clone() }
         }
         None => sibling.clone(),
     };

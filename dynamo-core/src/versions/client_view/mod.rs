@@ -18,6 +18,7 @@ use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::hlc::Hlc;
+use crate::versions::crdt::Crdt;
 use crate::versions::crdt::stored::fingerprint;
 use crate::versions::crdt::stored::{has_crdt, is_crdt, joined};
 use crate::versions::crdt::visible::distinct;
@@ -25,16 +26,26 @@ use crate::versions::idempotency::cache::{AppliedPut, PutsOf};
 use crate::versions::messages::coordinate::{SiblingView, VersionsView};
 use crate::versions::record::digest::Etag;
 use crate::versions::record::expiry::custom_expiry;
-use crate::versions::record::provenance::Provenance;
+use crate::versions::record::provenance::KeyTag;
 use crate::versions::record::{Content, Record, Sibling};
 
 /// The entity tag of the versions that a reader at `now` is shown; `None` if there are none.
 pub fn version_set_etag(record: &Record, now: WallMs) -> Option<Etag> {
-    etag_of(&record.visible(now))
+    etag_of(record, &record.visible(now))
 }
 
-fn etag_of(visible: &[&Sibling]) -> Option<Etag> {
-    (!visible.is_empty()).then(|| Etag::of(visible.iter().copied()))
+fn etag_of(record: &Record, visible: &[&Sibling]) -> Option<Etag> {
+    let versions = visible.iter().copied().chain(tombstones_in_value(record, visible));
+    (!visible.is_empty()).then(|| Etag::of(versions))
+}
+
+/// The tombstones on which the value of a visible CRDT depends.
+fn tombstones_in_value<'r>(
+    record: &'r Record,
+    visible: &[&Sibling],
+) -> impl Iterator<Item = &'r Sibling> {
+    let merges = record.sibling_count() > 1 && visible.iter().any(|version| is_crdt(version));
+    record.siblings().filter(move |version| merges && version.observed().is_some())
 }
 
 /// True if `tag` matches the versions that a reader sees at `now`.
@@ -46,10 +57,11 @@ pub fn is_tag_of(tag: Etag, record: &Record, puts: PutsOf<'_>, now: WallMs) -> b
     if visible.is_empty() {
         return false;
     }
-    if Some(tag) == etag_of(&visible) {
+    if Some(tag) == etag_of(record, &visible) {
         return true;
     }
-    let mut sets = vec![Vec::new()];
+    let tombstones = tombstones_in_value(record, &visible).map(|it| (it.dot, it.key_tag()));
+    let mut sets = vec![Vec::from_iter(tombstones)];
     for sibling in visible {
         let dots = dots_of(sibling, record, puts);
         if sets.len() * dots.len() > TAG_CHOICES_MAX {
@@ -65,20 +77,20 @@ pub fn is_tag_of(tag: Etag, record: &Record, puts: PutsOf<'_>, now: WallMs) -> b
 }
 
 /// What an entity tag takes from a version.
-type TaggedDot = (Dot, Option<Provenance>);
+type TaggedDot = (Dot, Option<KeyTag>);
 
 /// The versions that coordinators have made of the put behind `sibling`.
 fn dots_of(sibling: &Sibling, record: &Record, puts: PutsOf<'_>) -> Vec<TaggedDot> {
     let is_duplicate = |other: &&Sibling| other.is_same_put(sibling);
     let duplicates = record.siblings().filter(is_duplicate);
-    let mut dots: Vec<TaggedDot> = duplicates.map(|it| (it.dot, it.provenance)).collect();
+    let mut dots: Vec<TaggedDot> = duplicates.map(|it| (it.dot, it.key_tag())).collect();
     let is_gone = |applied: &AppliedPut| dots.iter().all(|(dot, _)| *dot != applied.dot);
     let remembered = puts.versions(sibling.put_id).filter(is_gone);
     let remembered: Vec<AppliedPut> = remembered.collect();
     if !remembered.is_empty() {
         let content = fingerprint(&sibling.content);
         let same = remembered.iter().filter(|applied| applied.content.matches(content));
-        dots.extend(same.map(|applied| (applied.dot, sibling.provenance)));
+        dots.extend(same.map(|applied| (applied.dot, sibling.key_tag())));
     }
     dots
 }
@@ -148,8 +160,10 @@ pub fn read_view<E>(
     fastest: Option<NodeId>,
     token: impl FnOnce(&CausalContext) -> Result<String, E>,
 ) -> Result<(VersionsView, Vec<Bytes>), E> {
-    let context = news::context_at(record, now, fastest).as_ref().map(token).transpose()?;
-    Ok(view(record, now, Shown { context, siblings: true, values }))
+    let state = joined(record);
+    let context = news::context_of(record, state.as_ref(), now, fastest);
+    let context = context.as_ref().map(token).transpose()?;
+    Ok(view(record, now, Shown { context, siblings: true, values, state }))
 }
 
 /// Adds the [`custom_expiry`] to the view of a read at `now`, in a bucket with `ttl_s`.
@@ -203,7 +217,7 @@ pub fn put_view<E>(
     let known = write_context(before, minted, coordinator);
     let context = Some(token(&known)?);
     let (mut versions, values) =
-        view(&minted.record, now, Shown { context, siblings: false, values: false });
+        view(&minted.record, now, Shown { context, siblings: false, values: false, state: None });
     // The tag would name versions that the client has not read.
     let is_unread = |sibling: &Sibling| sibling.is_live(now) && !known.clock.covers(&sibling.dot);
     if versions.sibling_count > 1 || minted.record.siblings().any(is_unread) {
@@ -221,7 +235,8 @@ pub fn edit_view<E>(
     token: impl FnOnce(&CausalContext) -> Result<String, E>,
 ) -> Result<(VersionsView, Vec<Bytes>), E> {
     let context = before.map(token).transpose()?;
-    let (versions, values) = view(record, now, Shown { context, siblings: false, values: false });
+    let (versions, values) =
+        view(record, now, Shown { context, siblings: false, values: false, state: None });
     Ok((VersionsView { etag: None, ..versions }, values))
 }
 
@@ -233,18 +248,20 @@ pub fn tag_after(seen: &Record, minted: &Minted, now: WallMs) -> Option<Etag> {
         sibling.dot == minted.dot || seen.siblings().any(|known| known.put_id == sibling.put_id)
     };
     let visible = minted.record.visible(now).into_iter();
-    etag_of(&Vec::from_iter(visible.filter(is_known)))
+    etag_of(&minted.record, &Vec::from_iter(visible.filter(is_known)))
 }
 
 struct Shown {
     context: Option<String>,
     siblings: bool,
     values: bool,
+    /// The join of the CRDTs, if the siblings are shown.
+    state: Option<Crdt>,
 }
 
 fn view(record: &Record, now: WallMs, shown: Shown) -> (VersionsView, Vec<Bytes>) {
     let visible = record.visible(now);
-    let etag = etag_of(&visible).map(|etag| etag.to_string());
+    let etag = etag_of(record, &visible).map(|etag| etag.to_string());
     let distinct = distinct(visible);
     let mut siblings = Vec::new();
     let mut values = Vec::new();
@@ -254,7 +271,10 @@ fn view(record: &Record, now: WallMs, shown: Shown) -> (VersionsView, Vec<Bytes>
             (Some(etag), 1) => etag.clone(),
             _ => Etag::of([*sibling]).to_string(),
         };
-        let Some((mut view, bytes)) = sibling_view(sibling, tag, record) else { continue };
+        let Some((mut view, bytes)) = sibling_view(sibling, tag, record, shown.state.as_ref())
+        else {
+            continue;
+        };
         if view.kind.is_some() && !shown.values {
             let states = record.siblings().filter(|other| is_crdt(other));
             view.stored_len = states.map(|state| state.content.length()).max();
@@ -279,7 +299,12 @@ fn view(record: &Record, now: WallMs, shown: Shown) -> (VersionsView, Vec<Bytes>
 
 /// A sibling as clients see it, and its bytes; `None` for a tombstone, which no client is shown. A
 /// CRDT is shown as the JSON of all CRDTs of `record`.
-fn sibling_view(sibling: &Sibling, etag: String, record: &Record) -> Option<(SiblingView, Bytes)> {
+fn sibling_view(
+    sibling: &Sibling,
+    etag: String,
+    record: &Record,
+    state: Option<&Crdt>,
+) -> Option<(SiblingView, Bytes)> {
     let Content::Value(value) = &sibling.content else { return None };
     let view = SiblingView {
         etag,
@@ -292,7 +317,7 @@ fn sibling_view(sibling: &Sibling, etag: String, record: &Record) -> Option<(Sib
         kind: None,
         stored_len: None,
     };
-    let Some(state) = is_crdt(sibling).then(|| joined(record)).flatten() else {
+    let Some(state) = state.filter(|_| is_crdt(sibling)) else {
         return Some((view, value.bytes.clone()));
     };
     let json = state.to_json();

@@ -12,8 +12,9 @@ use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::seen::SeenDots;
+use crate::versions::crdt::Crdt;
 use crate::versions::crdt::stored::{has_several, is_crdt, joined};
-use crate::versions::crdt::visible::read_context;
+use crate::versions::crdt::visible::context_with;
 use crate::versions::record::{Content, Record};
 
 /// The versions that a waiting client has seen. Without any, it waits until the key exists.
@@ -77,11 +78,22 @@ fn has_news(context: &CausalContext, record: &Record) -> bool {
 /// The context of a reader who is shown `record` at `now`, with the expiries up to then. `None` if
 /// nothing was ever written.
 pub fn context_at(record: &Record, now: WallMs, fastest: Option<NodeId>) -> Option<CausalContext> {
-    let mut context = read_context(record, fastest)?;
+    context_of(record, joined(record).as_ref(), now, fastest)
+}
+
+/// As [`context_at`], for a caller that has the join of the record's CRDTs.
+pub(super) fn context_of(
+    record: &Record,
+    state: Option<&Crdt>,
+    now: WallMs,
+    fastest: Option<NodeId>,
+) -> Option<CausalContext> {
+    let mut context = context_with(record, state, fastest)?;
     context.stamp = stamp_after_expiries(record, now).unwrap_or(context.stamp);
     // The content of an expired CRDT is not shown, and may have been extended elsewhere.
     if let Some(seen) = context.seen.as_mut().filter(|_| record.is_deleted(now)) {
         **seen = SeenDots::default();
+        context.totals = None;
     }
     Some(context)
 }
@@ -120,6 +132,7 @@ mod tests {
     use crate::versions::apply::command::PutCommand;
     use crate::versions::apply::put::coordinate_put;
     use crate::versions::clock::actor::Actor;
+    use crate::versions::crdt::visible::read_context;
     use crate::versions::record::Value;
 
     const NOW: WallMs = WallMs(1_000_000);

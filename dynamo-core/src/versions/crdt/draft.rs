@@ -134,7 +134,11 @@ impl<'a> Draft<'a> {
         let is_plain = |sibling: &Sibling| joined.is_none() || !is_crdt(sibling);
         let plain: Vec<&Sibling> =
             local.siblings().filter(|s| is_plain(s) && local.has_live(s, now)).collect();
-        let mut state = joined.unwrap_or_default();
+        let mut state = joined.unwrap_or_else(|| {
+            let mut empty = Crdt::default();
+            empty.add_tombstones(local);
+            empty
+        });
         let retention = state.prepare(command.rules, command.replicated, now);
         let mut draft = Self { local, command, state, retention, least_stamp: Hlc(1), now };
         draft.renew_if_dead();

@@ -22,6 +22,7 @@
 //! | `shown` | what a context says about a CRDT |
 //! | `codec` | the stored bytes |
 //! | [`stored`] | CRDTs among the siblings of a record |
+//! | `tombstones` | deletes of plain values beside a CRDT |
 //! | [`visible`] | the values of a record as a reader sees them |
 //! | `touches` | touches that renew a later value than they have read |
 //! | `draft` | the next version of a CRDT |
@@ -46,6 +47,7 @@ mod shown;
 pub mod stored;
 #[cfg(test)]
 mod tests;
+pub(crate) mod tombstones;
 mod touches;
 mod version7;
 pub mod visible;

@@ -4,6 +4,7 @@
 
 use super::codec::{self, CRDT_CONTENT_TYPE};
 use super::receipts::Attempt;
+use super::tombstones::joins_crdts;
 use super::{Crdt, Format};
 use crate::id::PutId;
 use crate::time::WallMs;
@@ -56,9 +57,11 @@ pub(crate) fn has_crdt(record: &Record) -> bool {
     record.siblings().any(is_crdt)
 }
 
-/// True if several siblings are states. Then only their join tells if there is a value.
+/// True if a CRDT merges with other siblings. Then only their join tells if there is a value.
 pub(crate) fn has_several(record: &Record) -> bool {
-    record.sibling_count() > 1 && record.siblings().filter(|s| is_crdt(s)).count() > 1
+    record.sibling_count() > 1
+        && has_crdt(record)
+        && record.siblings().filter(|s| joins_crdts(s)).count() > 1
 }
 
 /// The CRDTs of a record with their dots; none if one cannot be read.
@@ -71,8 +74,14 @@ pub(super) fn crdts(record: &Record) -> Vec<(Dot, Crdt)> {
     all.unwrap_or_default()
 }
 
-/// The join of the CRDTs of a record; `None` if it has none.
+/// The join of the CRDTs of a record, without what its tombstones remove; `None` if it has none.
 pub fn joined(record: &Record) -> Option<Crdt> {
+    let mut state = join_of_states(record)?;
+    state.add_tombstones(record);
+    Some(state)
+}
+
+fn join_of_states(record: &Record) -> Option<Crdt> {
     let mut states: Vec<Crdt> = crdts(record).into_iter().map(|(_, state)| state).collect();
     if states.len() < 2 {
         return states.pop();

@@ -24,7 +24,7 @@ use crate::versions::record::{Content, Record, Sibling};
 impl Sibling {
     /// The time of the touch that made this version, if it can renew other values; else the least one.
     pub(crate) fn renewed_at(&self) -> Hlc {
-        self.provenance.map_or_else(Hlc::default, |_| self.touched_at())
+        self.provenance.as_ref().map_or_else(Hlc::default, |_| self.touched_at())
     }
 
     /// The expiry with which a value was written; the latest time if it has none.

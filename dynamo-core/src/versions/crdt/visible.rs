@@ -3,6 +3,7 @@
 use super::Crdt;
 use super::shown::shows_crdt;
 use super::stored::{has_several, is_crdt, is_delete, joined};
+use super::tombstones::merges_with;
 use crate::id::NodeId;
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
@@ -46,15 +47,19 @@ impl Record {
     /// the outcome does not depend on the order of merges.
     ///
     /// A touch comes after the value whose stamp it has. If the winner is a CRDT, the other CRDTs
-    /// of its generation stay: they merge. If it is a plain value, a later touch of an earlier one
+    /// of its generation stay: they merge, also with [tombstones](super::tombstones). If it is a plain value, a later touch of an earlier one
     /// stays, and may extend it.
     pub fn last_write(self) -> Self {
+        if self.sibling_count() < 2 {
+            return self;
+        }
         let winner = self.siblings().max_by_key(|s| (s.generation, s.stamp, s.touched_at(), s.dot));
         let Some(winner) = winner else { return self };
-        let (dot, generation, merges) = (winner.dot, winner.generation, is_crdt(winner));
         let renewal = self.renewal_of(winner).map(|touch| touch.dot);
-        let joins = |s: &Sibling| merges && s.generation == generation && is_crdt(s);
-        self.without(|s| s.dot != dot && Some(s.dot) != renewal && !joins(s))
+        let stays =
+            |s: &&Sibling| s.dot == winner.dot || Some(s.dot) == renewal || merges_with(s, winner);
+        let kept: Vec<_> = self.siblings().filter(stays).map(|version| version.dot).collect();
+        self.without(|version| !kept.contains(&version.dot))
     }
 }
 

@@ -1,6 +1,8 @@
 //! Records in messages: metadata as JSON, values raw in the frame's body. Clocks name their nodes
 //! by index into a table, as on disk.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -42,6 +44,9 @@ pub struct SiblingDto {
     /// Absent if it was written before cluster version 8.
     #[serde(rename = "p", default, skip_serializing_if = "Option::is_none")]
     pub provenance: Option<Provenance>,
+    /// The writes that a tombstone with a provenance has observed.
+    #[serde(rename = "o", default, skip_serializing_if = "Option::is_none")]
+    pub observed: Option<Box<ClockDto>>,
     /// Bytes of the value in the frame's body; absent for a tombstone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub len: Option<usize>,
@@ -79,7 +84,8 @@ pub fn record_to_wire(record: &Record) -> (RecordDto, Vec<Bytes>) {
                 put: sibling.put_id,
                 stamp: sibling.stamp,
                 generation: sibling.generation,
-                provenance: sibling.provenance,
+                provenance: sibling.provenance.clone(),
+                observed: sibling.observed().map(|clock| Box::new(clock_to_wire(clock))),
                 len: None,
                 content_type: None,
                 meta: Vec::new(),
@@ -127,7 +133,9 @@ pub fn record_from_wire(dto: RecordDto, parts: &mut Parts) -> Result<Record, Fra
                 Content::Value(value)
             }
         };
-        let SiblingDto { put: put_id, stamp, generation, provenance, .. } = sibling;
+        let SiblingDto { put: put_id, stamp, generation, .. } = sibling;
+        let observed = sibling.observed.as_deref().map(clock_from_wire).transpose()?.map(Arc::new);
+        let provenance = sibling.provenance.map(|known| Provenance { observed, ..known });
         siblings.push(Sibling { dot, put_id, stamp, generation, provenance, content });
     }
     let count = siblings.len();

@@ -3,7 +3,7 @@
 //! ```text
 //! version u8 │ CRC32C u32 big-endian │ payload
 //! payload: node table │ clock with times │ sibling count │ siblings
-//! sibling: actor │ counter │ put id u128 │ stamp │ generation? │ kind u8 │ generation? │ key tag u64? │ clock? │ value?
+//! sibling: actor │ counter │ put id u128 │ stamp │ generation? │ kind u8 │ generation? │ key tag u64? │ clock? │ observed clock? │ value?
 //! value:   content type │ metadata count │ (name, text)* │ expires_at + 1, or 0 │ bytes
 //! ```
 //! A record has the lowest version that can hold it. In version 1, the kind is 0 for a tombstone and 1
@@ -17,6 +17,8 @@
 //! Every encoded record can be decoded again. Limits are checked before a record is accepted, never
 //! when it is read back: otherwise a lower limit in a later build would turn good data into
 //! corrupt.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -41,7 +43,9 @@ const HAS_GENERATION: u8 = 1 << 1;
 const HAS_PROVENANCE: u8 = 1 << 2;
 const HAS_KEY_TAG: u8 = 1 << 3;
 const HAS_CLOCK: u8 = 1 << 4;
-const ALL_FLAGS: u8 = IS_VALUE | HAS_GENERATION | HAS_PROVENANCE | HAS_KEY_TAG | HAS_CLOCK;
+const HAS_OBSERVED: u8 = 1 << 5;
+const ALL_FLAGS: u8 =
+    HAS_OBSERVED | IS_VALUE | HAS_GENERATION | HAS_PROVENANCE | HAS_KEY_TAG | HAS_CLOCK;
 
 /// Room for an entry of a clock, or for a sibling without its value, before the buffer has to grow.
 const ITEM_BYTES_USUAL: usize = 48;
@@ -55,7 +59,8 @@ pub fn encode_record(key: &[u8], record: &Record) -> Bytes {
     out.raw(&[0; size_of::<u32>()]);
     let start = out.as_slice().len();
     let dots = record.siblings().map(|sibling| sibling.dot.actor);
-    let table = NodeTable::of(actors(record.clock()).chain(dots));
+    let observed = record.siblings().filter_map(Sibling::observed).flat_map(actors);
+    let table = NodeTable::of(actors(record.clock()).chain(dots).chain(observed));
     table.write(&mut out);
     write_clock(record.clock(), &table, true, &mut out);
     out.len(record.sibling_count());
@@ -123,15 +128,16 @@ fn write_sibling(sibling: &Sibling, format: u8, key: &[u8], table: &NodeTable, o
         out.varint(sibling.generation.0.0);
     }
     let has_generation = format == WITH_FLAGS && !sibling.generation.is_first();
-    let tag = sibling.provenance.map(|provenance| provenance.key);
+    let tag = sibling.key_tag();
     let written_tag = tag.filter(|_| tag != KeyTag::in_storage_key(key));
-    let clock = sibling.provenance.and_then(|provenance| provenance.clock);
+    let clock = sibling.provenance.as_ref().and_then(|provenance| provenance.clock);
     let flags = [
         (IS_VALUE, sibling.content != Content::Tombstone),
         (HAS_GENERATION, has_generation),
         (HAS_PROVENANCE, sibling.provenance.is_some()),
         (HAS_KEY_TAG, written_tag.is_some()),
         (HAS_CLOCK, clock.is_some()),
+        (HAS_OBSERVED, sibling.observed().is_some()),
     ];
     out.u8(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum());
     if has_generation {
@@ -142,6 +148,9 @@ fn write_sibling(sibling: &Sibling, format: u8, key: &[u8], table: &NodeTable, o
     }
     if let Some(clock) = clock {
         out.varint(clock.0);
+    }
+    if let Some(observed) = sibling.observed() {
+        write_clock(observed, table, false, out);
     }
     if let Content::Value(value) = &sibling.content {
         write_value(value, out);
@@ -181,7 +190,7 @@ fn read_sibling(
     if flags & HAS_GENERATION != 0 {
         generation = Generation(Hlc(input.varint()?));
     }
-    let provenance = read_provenance(flags, key, input)?;
+    let provenance = read_provenance(flags, key, table, input)?;
     let content =
         if flags & IS_VALUE == 0 { Content::Tombstone } else { Content::Value(read_value(input)?) };
     Ok(Sibling { dot: Dot { actor, counter }, put_id, stamp, generation, provenance, content })
@@ -190,6 +199,7 @@ fn read_sibling(
 fn read_provenance(
     flags: u8,
     key: &[u8],
+    table: &NodeTable,
     input: &mut Reader,
 ) -> Result<Option<Provenance>, DecodeError> {
     if flags & HAS_PROVENANCE == 0 {
@@ -201,7 +211,9 @@ fn read_provenance(
         KeyTag(input.u64()?)
     };
     let clock = if flags & HAS_CLOCK == 0 { None } else { Some(WallMs(input.varint()?)) };
-    Ok(Some(Provenance { key, clock }))
+    let observed =
+        (flags & HAS_OBSERVED != 0).then(|| read_clock(table, false, input)).transpose()?;
+    Ok(Some(Provenance { key, clock, observed: observed.map(Arc::new) }))
 }
 
 fn read_value(input: &mut Reader) -> Result<Value, DecodeError> {

@@ -13,7 +13,7 @@ use crate::id::ActorId;
 use crate::text::{self, Hex};
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
-use crate::versions::record::provenance::Provenance;
+use crate::versions::record::provenance::KeyTag;
 use crate::versions::record::{Record, Sibling};
 
 /// Text that is not a digest.
@@ -94,17 +94,17 @@ pub struct Etag(pub u64);
 impl Etag {
     /// The tag of these versions of one key, in any order.
     pub fn of<'a>(versions: impl IntoIterator<Item = &'a Sibling>) -> Self {
-        Self::of_dots(versions.into_iter().map(|version| (version.dot, version.provenance)))
+        Self::of_dots(versions.into_iter().map(|version| (version.dot, version.key_tag())))
     }
 
     /// The tag of the versions with these dots. Dots repeat across keys, so the tag includes the key if
     /// a version records it. Earlier versions keep the tag that clients know.
-    pub(crate) fn of_dots(versions: impl IntoIterator<Item = (Dot, Option<Provenance>)>) -> Self {
+    pub(crate) fn of_dots(versions: impl IntoIterator<Item = (Dot, Option<KeyTag>)>) -> Self {
         let mut dots = Vec::new();
         let mut key = 0;
-        for (dot, provenance) in versions {
+        for (dot, tag) in versions {
             dots.push(dot);
-            key = provenance.map_or(key, |provenance| provenance.key.0.max(key));
+            key = tag.map_or(key, |tag| tag.0.max(key));
         }
         dots.sort_unstable();
         let mut form = Writer::with_capacity(40 * dots.len());

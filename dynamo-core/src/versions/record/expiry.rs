@@ -47,7 +47,7 @@ impl Sibling {
 
     /// The time at which a plain value got its expiry.
     pub(crate) fn written_at(&self) -> WallMs {
-        self.provenance.and_then(|it| it.clock).unwrap_or_else(|| self.stamped_at())
+        self.provenance.as_ref().and_then(|it| it.clock).unwrap_or_else(|| self.stamped_at())
     }
 
     /// Records in a new plain version that its coordinator's clock shows `now`, if that is necessary.

@@ -4,11 +4,14 @@
 //! has the same entity tag at every replica, in every region and after a restore. A merge tells the
 //! writes of version 8 by it, and needs no [`MergeRules`].
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
-use super::Record;
+use super::{Record, Sibling};
 use crate::id::KeyHash;
 use crate::time::WallMs;
+use crate::versions::clock::dvv::Dvv;
 use crate::versions::rules::MergeRules;
 
 /// Stands for a bucket and key in entity tags: the last bytes of the key's position.
@@ -28,7 +31,7 @@ impl KeyTag {
 }
 
 /// The mark of a version that was written under [`MergeRules::Version8`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Provenance {
     /// The key under which it was written.
     pub key: KeyTag,
@@ -36,12 +39,31 @@ pub struct Provenance {
     /// goes back, but a clock can.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<WallMs>,
+    /// The writes that a tombstone has [observed](crate::versions::crdt::tombstones).
+    #[serde(skip)]
+    pub observed: Option<Arc<Dvv>>,
 }
 
 impl Provenance {
     /// The provenance of a write to `key`; `None` if `rules` allow none.
     pub fn under(rules: MergeRules, key: KeyHash) -> Option<Self> {
-        rules.allows_new_formats().then(|| Self { key: KeyTag::of(key), clock: None })
+        rules.allows_new_formats().then(|| Self {
+            key: KeyTag::of(key),
+            clock: None,
+            observed: None,
+        })
+    }
+}
+
+impl Sibling {
+    /// The key under which it was written, if it records that.
+    pub(crate) fn key_tag(&self) -> Option<KeyTag> {
+        self.provenance.as_ref().map(|provenance| provenance.key)
+    }
+
+    /// See [`Provenance::observed`].
+    pub(crate) fn observed(&self) -> Option<&Dvv> {
+        self.provenance.as_ref()?.observed.as_deref()
     }
 }
 

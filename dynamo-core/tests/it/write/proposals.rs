@@ -285,15 +285,20 @@ fn the_second_round_of_a_delete_removes_what_the_first_has_found() {
 
 #[test]
 fn a_busy_counter_does_not_refuse_a_delete_without_a_context() {
-    let mut host = Host::new(1, false);
-    let increment = |id| proposed(numbered(id, change(r#"{"increment":1}"#)), 400, false);
-    host.send(&increment(100)).unwrap();
-    let first = proposed(write(Action::Delete), 0, false);
-    let second = second_round(first.clone(), &host.report(&first), false);
-    for id in 101..200 {
-        host.send(&increment(id)).unwrap();
+    for has_totals in [true, false] {
+        let mut host = Host::new(1, false);
+        let increment = |id| proposed(numbered(id, change(r#"{"increment":1}"#)), 400, false);
+        host.send(&increment(100)).unwrap();
+        let first = proposed(write(Action::Delete), 0, false);
+        let mut second = second_round(first.clone(), &host.report(&first), false);
+        second.context.as_mut().unwrap().totals.take_if(|_| !has_totals);
+        for id in 101..200 {
+            host.send(&increment(id)).unwrap();
+        }
+        let record = host.send(&second).unwrap().record.clone();
+        assert_eq!(record.is_deleted(WALL), !has_totals);
+        assert!(!has_totals || host.members() == "99");
     }
-    assert!(host.send(&second).unwrap().record.is_deleted(WALL));
 }
 
 #[test]

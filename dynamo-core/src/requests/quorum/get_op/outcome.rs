@@ -8,7 +8,7 @@ use crate::requests::quorum::tally::Open;
 use crate::time::WallMs;
 use crate::versions::apply::merge::{reconciled, settled};
 use crate::versions::clock::dvv::Dvv;
-use crate::versions::crdt::stored::is_crdt;
+use crate::versions::crdt::stored::{is_crdt, is_delete};
 use crate::versions::idempotency::cache::{AppliedPut, PutsOf};
 use crate::versions::record::Record;
 
@@ -112,7 +112,7 @@ impl GetOp {
     }
 
     fn replicated(&self) -> Option<Dvv> {
-        if !self.is_for_write || !self.merged.siblings().all(is_crdt) {
+        if !self.is_for_write || !self.merged.siblings().all(|it| is_crdt(it) || is_delete(it)) {
             return None;
         }
         let mut all = None;

@@ -4,10 +4,9 @@
 
 use serde_json::json;
 
-use super::{Action, Replicas};
+use super::Replicas;
 use crate::limits::{CRDT_PAST_LIVES_MAX, CRDT_RECEIPTS_LASTING_MAX, SHARE_INCREMENTS_MAX};
-use crate::params::Reconciliation::{Lww, Siblings};
-use crate::versions::crdt::visible::read_context;
+use crate::params::Reconciliation::Siblings;
 
 #[test]
 #[should_panic(expected = "increment-counts-twice")]
@@ -68,32 +67,6 @@ fn a_retried_increment_of_a_busy_counter_counts_once_after_a_restart() {
     replicas.repeats = Some(put);
     replicas.apply(0, json!({"increment": 1000}));
     assert_eq!(replicas.read(0), Some(json!(1070)), "retry-applied-twice");
-}
-
-#[test]
-#[should_panic(expected = "delete-of-absent-key-wins")]
-fn a_delete_with_the_context_of_a_404_keeps_a_new_set() {
-    let mut replicas = Replicas::new(Lww);
-    replicas.write(0, Action::Delete).unwrap();
-    replicas.heal();
-    let read = read_context(&replicas.records[0], None);
-    replicas.change(0, &json!({"add": ["pen"]})).unwrap();
-    replicas.context = read;
-    replicas.write(1, Action::Delete).unwrap();
-    replicas.heal();
-    assert_eq!(replicas.read(2), Some(json!(["pen"])), "delete-of-absent-key-wins");
-}
-
-#[test]
-#[should_panic(expected = "conversion-undoes-delete")]
-fn a_delete_removes_the_value_that_is_being_converted() {
-    let mut replicas = Replicas { converts: true, ..Replicas::new(Siblings) };
-    replicas.put(0, Some(r#"["book"]"#));
-    replicas.heal();
-    replicas.put(0, None);
-    replicas.change(1, &json!({"add": ["pen"]})).unwrap();
-    replicas.heal();
-    assert_eq!(replicas.read(2), Some(json!(["pen"])), "conversion-undoes-delete");
 }
 
 #[test]

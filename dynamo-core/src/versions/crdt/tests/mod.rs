@@ -13,6 +13,7 @@ mod past;
 mod retries;
 mod second;
 mod third;
+mod tombstones;
 
 use std::collections::{BTreeMap, BTreeSet};
 
