@@ -139,14 +139,24 @@ def release_is_refused(hosts: Served, old: str, new: str) -> None:
     hosts.like(3)
 
 
-def older_client_works(hosts: Served, old: str) -> None:
-    """The commands of the release, with its client library in every mode, work on the finalized cluster."""
+def older_client_works(hosts: Served, old: str, new: str) -> None:
+    """The commands of the release work on the finalized cluster, unless they would misread its records."""
     backup = str(Path(hosts.folder.name) / f"backup-{uuid.uuid4()}")
-    reads = [("get", "likes", "a", "--mode", mode) for mode in ("routed", "partition-aware", "client-driven")]
-    for words in [*reads, ("backup", "--out", backup), ("restore", backup), ("status",)]:
+    command(hosts, new, "put", "notes", "finalized", "text").check_returncode()
+    read = ("get", "notes", "finalized", "--mode")
+    for words in [(*read, "routed"), (*read, "partition-aware"), ("get", "likes", "a"), ("status",)]:
         done = command(hosts, old, *words)
         assert done.returncode == 0, done
-    print("ok   the client of the release reads, backs up and restores", flush=True)
+    command(hosts, new, "backup", "--out", backup).check_returncode()
+    refusals = {
+        (*read, "client-driven"): "quorum_unavailable",
+        ("backup", "--out", f"{backup}-older"): "upgrade the atoll command",
+        ("restore", backup): "needs a later release",
+    }
+    for words, reason in refusals.items():
+        done = command(hosts, old, *words)
+        assert done.returncode != 0 and reason in done.stderr, done
+    print("ok   the client of the release reads, and gets no records of the new formats", flush=True)
 
 
 def test_rolling_upgrade(old_binary, binary):
@@ -196,7 +206,7 @@ def test_finalization(old_binary, binary):
         with under_load(hosts, 3, "finalized"):
             done = eventually("finalized", lambda: command(hosts, new, "upgrade", "finalize", "--yes", "--json").stdout)
             assert json.loads(done) == {"cluster_version": 8, "changed": True}
-        older_client_works(hosts, old)
+        older_client_works(hosts, old, new)
         release_is_refused(hosts, old, new)
 
 

@@ -1,8 +1,8 @@
 //! The format of every file: compressed, optionally encrypted, and bound to its name.
 //!
 //! ```text
-//! plain      "ATBK" │ version u8 = 2 │ 0 │ deflate │ crc32c
-//! encrypted  "ATBK" │ version u8 = 2 │ 1 │ salt 32 │ ChaCha20-Poly1305 of deflate │ crc32c
+//! plain      "ATBK" │ version u8 │ 0 │ deflate │ crc32c
+//! encrypted  "ATBK" │ version u8 │ 1 │ salt 32 │ ChaCha20-Poly1305 of deflate │ crc32c
 //! ```
 //! The checksum covers the name and all bytes before it, and distinguishes corruption from a wrong
 //! key. Each file has a key of its own, HKDF-SHA256 of the secret and a random salt, so the nonce

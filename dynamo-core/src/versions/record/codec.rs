@@ -7,8 +7,9 @@
 //! value:   content type │ metadata count │ (name, text)* │ expires_at + 1, or 0 │ bytes
 //! ```
 //! A record has the lowest version that can hold it. In version 1, the kind is 0 for a tombstone and 1
-//! for a value. Version 2 has a generation before each kind. Version 3 has provenances: its kind is a set
-//! of flags, which say what follows. A key tag is left out if the storage key contains it.
+//! for a value. Version 2 has a generation before each kind. Version 3 has provenances and the markers of
+//! clocks. Its kind is a set of flags, which say what follows. A key tag is left out if the storage key
+//! contains it.
 //!
 //! The checksum covers the key under which the record is stored as well as the payload: a record
 //! that turns up under another key is corrupt too. The storage engine does not verify its pages on

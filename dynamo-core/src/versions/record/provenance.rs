@@ -71,6 +71,7 @@ impl Record {
     /// True if release 0.9.0 would misread it. Its stored form, backups and restores all ask this.
     pub fn needs_version8(&self) -> bool {
         self.siblings().any(|sibling| sibling.provenance.is_some())
+            || self.clock.markers().next().is_some()
     }
 
     /// Gives its provenance to a record whose versions are all new, as those of a rollback are.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use dynamo_core::id::{NodeId, PutId};
+use dynamo_core::id::{ActorId, NodeId, PutId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::time::WallMs;
@@ -83,6 +83,16 @@ fn a_version_keeps_its_tag_on_disk_and_in_messages() {
             decode_frame::<RecordDto>(encode_frame(&dto, &values).unwrap()).unwrap();
         assert_eq!(record_from_wire(dto, &mut parts).unwrap(), record);
     }
+}
+
+#[test]
+fn a_marker_keeps_the_tag_of_an_earlier_version_but_needs_version_8() {
+    let old = written(&object("carts", 1), MergeRules::Version7, &[put()]);
+    let mut clock = old.clock().clone();
+    clock.retire(ActorId { node: NodeId(2), epoch: 5 }, NOW);
+    let marked = Record::new(clock, old.siblings().cloned());
+    assert_eq!(etag(&marked), etag(&old));
+    assert!(marked.needs_version8() && !old.needs_version8());
 }
 
 #[test]

@@ -12,6 +12,7 @@ use crate::store::tables::EXPIRIES;
 
 const LARGE: usize = 200;
 const MARK: usize = 25;
+const HOUR: u64 = 3_600_000;
 
 /// Replaces the value of `key` by one that expires at `at`.
 fn write(store: &Store, key: &str, id: u128, at: Option<u64>) {
@@ -60,12 +61,13 @@ fn a_value_is_shed_at_the_expiry_of_its_last_write() {
         let dir = tempfile::tempdir().unwrap();
         let engine = Arc::new(MemoryEngine::new(MAIN_TABLES.len()));
         let (store, _) = store(engine.clone(), dir.path(), Actor::resumed(ME, 1));
-        (1..).zip(writes).for_each(|(id, at)| write(&store, "k", id, *at));
+        let start = store.shared.clock.wall().0 + HOUR;
+        (1..).zip(writes).for_each(|(id, at)| write(&store, "k", id, at.map(|at| start + at)));
         assert_eq!(timers(&engine), rows, "{writes:?}");
         let read = || store.read(&object("k")).unwrap().unwrap();
         let digest = RecordDigest::of(&read());
         let bytes = [100, 200, 300].map(|until| {
-            shed_all(&store, until);
+            shed_all(&store, start + until);
             read().payload_bytes()
         });
         assert_eq!(bytes, expected, "{writes:?}");
@@ -87,8 +89,6 @@ fn a_pass_takes_many_steps_and_drops_rows_without_a_record() {
     assert_eq!(metrics.store.shed_bytes.get(), 300 * (LARGE - MARK) as u64);
     assert_eq!(timers(&engine), 0);
 }
-
-const HOUR: u64 = 3_600_000;
 
 /// Writes a value that expires in an hour, and returns the time of the write.
 fn write_for_an_hour(store: &Store, key: &str, id: u128) -> u64 {
