@@ -157,6 +157,7 @@ fn a_marker_is_no_news_for_a_watch_and_hides_none() {
 fn a_marker_has_the_golden_forms() {
     let first = ActorId { node: NodeId(7), epoch: 3 };
     let record = with_marker(&written(&Record::default(), first).unwrap(), first);
+    assert!(record.needs_version8(), "although its version is older");
     check_bytes("record_with_marker.hex", &encode_record(b"key", &record));
     assert_eq!(decode_record(b"key", stored("record_with_marker.hex")).unwrap(), record);
     let json = serde_json::to_string(&clock_to_wire(record.clock())).unwrap();
