@@ -306,7 +306,7 @@ impl Region {
         for owner in snapshot.owners.iter_mut().flatten() {
             *owner += u32::from(*owner as usize >= place);
         }
-        self.view = viewed(snapshot);
+        self.view = Arc::new(viewed(snapshot).with_settled(self.view.settled()));
         self.refill(index, now);
     }
 
