@@ -176,6 +176,14 @@ impl World {
         self.regions.iter().map(move |region| region.view.settled().of(scope))
     }
 
+    /// Ends the checks for the writes in the `clock` of a record that all owners had, and that is being
+    /// removed. No later coordinator knows them, although a later dot of their actor covers them again.
+    pub(super) fn unlog(&mut self, object: &ObjectKey, clock: &Dvv) {
+        for log in self.regions.iter_mut().filter_map(|region| region.log.as_mut()) {
+            log.retain(|write| write.object != *object || !clock.covers(&write.dot));
+        }
+    }
+
     /// Checks the invariant of the settled time for the writes that the regions have logged.
     pub(super) fn check_settled(&self, settled: WallMs) -> Result<(), String> {
         let writes = || self.regions.iter().flat_map(|region| region.log.iter().flatten());

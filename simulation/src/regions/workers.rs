@@ -413,6 +413,8 @@ impl World {
         node: NodeId,
         items: &[ReapItem],
     ) -> Option<Vec<ReapResult>> {
+        let records: Vec<Record> =
+            items.iter().map(|it| self.node(at).record(&it.object)).collect();
         let results = match self.peer_as(at, node) {
             Some(peer) => {
                 let Region { view, nodes, .. } = &mut self.regions[at.0];
@@ -427,9 +429,11 @@ impl World {
                 )
             }
         };
-        for (item, result) in items.iter().zip(&results) {
-            if item.action != ReapAction::Remove && *result == ReapResult::Done {
-                self.covered.insert("clock shortened");
+        for ((item, record), result) in items.iter().zip(&records).zip(&results) {
+            match (&item.action, result) {
+                (ReapAction::Remove, ReapResult::Done) => self.unlog(&item.object, record.clock()),
+                (_, ReapResult::Done) => self.covered.extend(["clock shortened"]),
+                _ => {}
             }
         }
         Some(results)
