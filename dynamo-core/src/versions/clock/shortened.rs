@@ -131,13 +131,12 @@ impl CausalContext {
 }
 
 /// The actors of `clock` in the order in which a token lists them, and the number of those that it
-/// should not leave out ([`Dvv::prefer`]). Markers come last, because they change least.
+/// should not leave out ([`Dvv::prefer`]). Other markers are left out, as they change least.
 pub(super) fn ranked(clock: &Dvv) -> (Vec<ActorId>, usize) {
     let preferred = WallMs(u64::MAX);
-    let vector = clock.vector().map(|(actor, entry)| {
-        (actor, if entry.is_marker() && entry.at != preferred { WallMs(0) } else { entry.at })
-    });
-    let mut times: BTreeMap<ActorId, WallMs> = vector.collect();
+    let vector = clock.vector().filter(|(_, entry)| !entry.is_marker() || entry.at == preferred);
+    let mut times: BTreeMap<ActorId, WallMs> =
+        vector.map(|(actor, entry)| (actor, entry.at)).collect();
     for run in clock.loose() {
         let at = times.entry(run.actor).or_default();
         *at = run.at.max(*at);
