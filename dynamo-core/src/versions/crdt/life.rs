@@ -177,7 +177,9 @@ impl Life {
             event.name = event.name.wrapping_add(1);
         }
         let replaced = self.apply(change, event)?;
-        if change.removes() {
+        // An assignment removes increments too, and then leaves a floor.
+        let has_reset = !replaced.is_empty() && self.floors.latest_s() >= event.at_s;
+        if change.removes() || has_reset {
             self.after_removal(event.observed.has_seen);
         }
         if change.adds() {

@@ -60,6 +60,19 @@ fn a_coordinator_that_remembers_the_first_attempt_finds_the_pair() {
 }
 
 #[test]
+fn an_assignment_that_has_seen_one_attempt_takes_both() {
+    for ((first, second), reader) in PAIRS.into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
+        let mut all = Replicas::new(Siblings);
+        all.twice((first, second), &json!({"increment": 1_000}));
+        let read = read_context(&all.records[reader], None);
+        all.heal();
+        all.context = read;
+        all.change(2, &json!({"set": 5})).unwrap();
+        assert_eq!(all.read(2), Some(json!(5)), "{first}, {reader}");
+    }
+}
+
+#[test]
 fn a_removal_of_either_attempt_takes_the_one_that_is_found_later() {
     for ((first, second), remover) in PAIRS.into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
         let mut all = Replicas::new(Siblings);
