@@ -266,7 +266,7 @@ impl WriteOp {
             return WriteEffect::Respond(Ok(skipped));
         }
         self.command.has_read = true;
-        if self.command.action.is_edit() || self.is_delete() {
+        if read.replicated.is_some() && (self.command.action.is_edit() || self.is_delete()) {
             self.command.replicated = read.replicated.clone().map(Box::new);
         }
         self.note_ranks(&read);
@@ -359,6 +359,10 @@ impl WriteOp {
         let (key, id, local) = (self.plan.key, self.command.put_id, own.record());
         let found = context_to_delete(seen, &local);
         let is_nothing = found.is_none() && self.plan.reconciliation == Reconciliation::Siblings;
+        // Where the last write wins, a tombstone is stored all the same, and must say what it has observed.
+        let observes =
+            !is_nothing && !self.plan.delete_wins && self.plan.rules.allows_new_formats();
+        let found = found.or_else(|| observes.then(|| read_context(seen, None)).flatten());
         // Such a CRDT is deleted whole. Its context would spare what has arrived since the read.
         let is_usable = |it: &CausalContext| it.seen.is_none() && self.follows(it.rank());
         self.found = found.filter(is_usable).map(Box::new);
@@ -482,6 +486,8 @@ fn command_of(write: Write, plan: &WritePlan) -> (PutCommand, Option<Condition>)
     }
     let WritePlan { key, reconciliation, delete_wins: wins, rules, .. } = *plan;
     let deletes = DeleteRule { wins, hints, ..DeleteRule::default() };
-    let first = PutCommand::new(id, action);
+    // Until a read shows otherwise, the other replicas may lack every change. With `w=1` none does.
+    let replicated = (plan.n > 1 && !matches!(action, Action::Put(_))).then(Box::default);
+    let first = PutCommand { replicated, ..PutCommand::new(id, action) };
     (PutCommand { key, context, attempt, reconciliation, deletes, rules, ..first }, condition)
 }

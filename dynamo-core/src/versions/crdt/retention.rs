@@ -20,7 +20,7 @@ pub(super) struct Retention<'a> {
     pub(super) settled_s: u64,
     /// A share whose last increment is earlier needs only its sum.
     pub(super) idle_s: u64,
-    /// The writes that the coordinator's read has found at other replicas, if it has asked any.
+    /// The writes that the coordinator's read has found at other replicas, if the key has any.
     pub(super) replicated: Option<&'a Dvv>,
 }
 

@@ -106,7 +106,7 @@ fn minted(id: u128) -> Minted {
 fn read(record: Record) -> WriteEvent {
     let (fastest, replicas) = (None, Vec::new());
     WriteEvent::Read(Ok(GetOutcome {
-        replicated: None,
+        replicated: Some(record.clock().clone()),
         record,
         acks: 2,
         asked: 2,
@@ -189,6 +189,25 @@ impl Run {
     fn is(&self, effect: &str) {
         assert_eq!(self.shown(), effect);
     }
+}
+
+#[test]
+fn a_change_without_a_read_takes_nothing_for_replicated() {
+    let run = Run::start_at(write(change(r#"{"increment":1}"#)), Siblings, 1, Own::default());
+    let WriteEffect::Put(command) = run.effect else { panic!("it has read first") };
+    assert_eq!(command.replicated, Some(Box::default()));
+}
+
+#[test]
+fn a_delete_that_finds_only_a_tombstone_observes_it() {
+    let delete = PutCommand::new(PutId(1), Action::Delete);
+    let (mut actor, at) = (Actor::restarted(node(1), 0), WallMs(WALL.0 - 1000));
+    let record = coordinate_put(&Record::default(), &delete, &mut actor, at).unwrap().record;
+    let own = Own { record: record.clone(), ..Own::default() };
+    let run =
+        Run::start_at(write(Action::Delete), Lww, 2, own).then("read 2", read(record.clone()));
+    let WriteEffect::Put(command) = run.effect else { panic!("it stores no tombstone") };
+    assert_eq!(command.context.map(|context| context.clock).as_ref(), Some(record.clock()));
 }
 
 #[test]
