@@ -67,15 +67,16 @@ pub enum Effect {
 pub struct Edit {
     /// What it asks for.
     pub effect: Effect,
-    /// Coordinators that took this increment, and 16 more before they heard that another had too,
-    /// or whose clocks made its idempotency key look reused, or its share look idle.
+    /// Coordinators that took this increment, and may have forgotten it before they heard that another
+    /// had too, or whose clocks made its idempotency key look reused.
     pub recounts: u64,
     /// The shown writes with an attempt that this removal has not seen, and that the state cannot
     /// know as one.
     pub half_seen: BTreeSet<PutId>,
     /// The shown writes that the only attempt of this removal has found at its coordinator.
     pub found: BTreeSet<PutId>,
-    /// True for a delete that has made a plain tombstone, with a context from before the first change.
+    /// True for a delete under cluster version 7 that has made a plain tombstone, with a context from
+    /// before the first change.
     pub predates_crdt: bool,
     /// The place of its last version in the order of last-write-wins; `None` if it has made none.
     pub rank: Option<(Generation, Hlc)>,

@@ -18,9 +18,16 @@ type Regression = (Kind, u64, &'static [&'static str]);
 /// Kinds that make a rare case more likely. The test of this module replays their pinned seeds.
 const ONE_EPOCH: Kind =
     Kind { name: "regressions", of: SimConfig::reaping_in_one_epoch, ..REAPING };
+/// Only version 7 sums up a share because it looks idle.
 const SKEWED_EDITS: Kind = Kind {
     name: "regressions",
-    of: |seed| SimConfig { keys: 3, skew: true, loss: 300, ..SimConfig::editing(seed).settled() },
+    of: |seed| SimConfig {
+        keys: 3,
+        skew: true,
+        loss: 300,
+        is_finalized: false,
+        ..SimConfig::editing(seed).settled()
+    },
     ..EDITING
 };
 const BUFFERED_AT_FALLBACKS: Kind = Kind {

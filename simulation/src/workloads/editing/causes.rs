@@ -1,5 +1,5 @@
 //! Finds the causes of known issues among the versions of a run. A cause is no violation: it only
-//! names one that [`crate::checks::edits`] finds.
+//! names one that [`crate::checks::edits`] finds. Under cluster version 8, only a bound is a cause.
 
 use crate::checks::edits::{Effect, Role};
 use crate::cluster::store::Key;
@@ -13,6 +13,7 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
+use dynamo_core::versions::rules::MergeRules;
 
 /// A version that a coordinator made.
 #[derive(Debug)]
@@ -27,9 +28,17 @@ pub(crate) struct Version {
     pub(super) known: Dvv,
     pub(super) context: Option<CausalContext>,
     pub(super) is_crdt: bool,
+    pub(super) is_retry: bool,
+    /// The versions that its read has found at other replicas, if the key has any.
+    pub(super) replicated: Option<Dvv>,
+    pub(super) rules: MergeRules,
 }
 
 impl Version {
+    fn is_version7(&self) -> bool {
+        self.rules == MergeRules::Version7
+    }
+
     fn has(&self, other: &Self) -> bool {
         self.dot == other.dot || self.known.covers(&other.dot)
     }
@@ -70,15 +79,45 @@ impl<'a> Versions<'a> {
             && adds.filter(|add| holder.has(add) && !attempt.has(add)).count() >= max
     }
 
+    /// True if `attempt` may have left the list of recent changes before it met `duplicate`. Version 8
+    /// keeps a retry, and a first attempt that no read has found at another replica.
+    fn may_be_unlisted(&self, attempt: &Version, duplicate: &Version) -> bool {
+        let confirms = |it: &Version| {
+            it.replicated.as_ref().is_none_or(|all| all.covers(&attempt.dot)) && !it.has(duplicate)
+        };
+        attempt.is_version7() || (!attempt.is_retry && self.iter().any(confirms))
+    }
+
+    /// True if the process that took `first` has made a change while it remembered the ID, and while
+    /// `retry` was listed. Version 7 does not look.
+    fn is_looked_up(&self, first: &Version, retry: &Version) -> bool {
+        let is_unsettled = |it: &Version| it.rules.settled().is_some_and(|at| at < retry.at);
+        let finds = |later: &Version| {
+            later.dot.actor == first.dot.actor
+                && matches!(later.effect, Effect::Increment(_) | Effect::Add)
+                && later.has(retry)
+                && later.has(first)
+                && later.at.since(first.at).as_secs() < PUT_ID_MEMORY_S
+                && self.iter().filter(|earlier| later.has(earlier)).all(is_unsettled)
+        };
+        retry.is_retry && self.iter().any(finds)
+    }
+
     /// True if `removal` must take `duplicate`, as it has seen `seen`.
     fn must_take(&self, removal: &Version, seen: &Version, duplicate: &Version) -> bool {
         let max = match Role::of(removal.key) {
             Role::Set => CRDT_RECEIPTS_LASTING_MAX,
             _ => CRDT_RECEIPTS_BRIEF_MAX,
         };
+        // An ID tells that an increment is a duplicate. It does not tell which member a first attempt added.
+        let may_lose_duplicate = self.may_be_unlisted(duplicate, seen)
+            && (Role::of(removal.key) != Role::Cart || !self.is_looked_up(duplicate, seen));
+        let may_lose_seen =
+            self.may_be_unlisted(seen, duplicate) && !self.is_looked_up(seen, duplicate);
         let is_forgotten = |holder: &Version| {
             let max_seen = if holder.has(removal) { CRDT_RECEIPTS_LASTING_MAX } else { max };
-            self.has_forgotten(holder, duplicate, max) || self.has_forgotten(holder, seen, max_seen)
+            (may_lose_duplicate && self.has_forgotten(holder, duplicate, max))
+                || (may_lose_seen && self.has_forgotten(holder, seen, max_seen))
         };
         let mut apart =
             self.iter().filter(|holder| !(holder.has(removal) && holder.has(duplicate)));
@@ -92,7 +131,7 @@ impl<'a> Versions<'a> {
                 || duplicate.known.covers(&other.dot) == seen.known.covers(&other.dot)
         };
         removal.has_shown(seen)
-            && removal.has(seen)
+            && (removal.has(seen) || !removal.is_version7())
             && seen.is_same_write(duplicate)
             && (!replaces || self.iter().all(is_alike))
             && !apart.any(is_forgotten)
@@ -112,6 +151,7 @@ impl World {
             };
             entry.predates_crdt |=
                 matches!(version.effect, Effect::Delete { has_context: true, .. })
+                    && version.is_version7()
                     && !version.is_crdt
                     && version.context.as_ref().is_some_and(covers_no_crdt);
             match &version.effect {
@@ -146,7 +186,8 @@ impl World {
         {
             self.covered("increment taken by two coordinators");
             let seems_idle = versions.iter().any(|later| {
-                later.has(increment)
+                later.is_version7()
+                    && later.has(increment)
                     && !later.has(duplicate)
                     && later.at.since(increment.at).as_secs() >= SHARE_IDLE_S
             });
@@ -162,10 +203,10 @@ impl World {
                 }
                 _ => {}
             }
-            if seems_reused
-                || (seems_idle && increment.effect != Effect::Add)
-                || folding.is_some_and(|folding| !folding.has(duplicate))
-            {
+            let is_folded = folding.is_some_and(|folding| !folding.has(duplicate))
+                && versions.may_be_unlisted(increment, duplicate)
+                && !versions.is_looked_up(increment, duplicate);
+            if seems_reused || (seems_idle && increment.effect != Effect::Add) || is_folded {
                 self.history.edits.entry(increment.put).and_modify(|entry| entry.recounts += 1);
                 return;
             }

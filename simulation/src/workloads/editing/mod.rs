@@ -250,6 +250,9 @@ impl World {
             known: local.clock().clone(),
             context: command.context.clone(),
             is_crdt: is_crdt(sibling),
+            is_retry: command.attempt.is_retry,
+            replicated: command.replicated.as_deref().cloned(),
+            rules: command.rules,
         });
     }
 
