@@ -26,6 +26,7 @@
 //! | [`checks`] | what a run must satisfy |
 //! | [`regions`] | several clusters with their links, in a simulation of their own |
 //! | [`aged`] | years of a shop on such clusters, in accelerated time |
+//! | [`merges`] | concurrent changes, deletes and expiries of CRDTs on such clusters |
 //! | [`last_copy`] | hosts that give up damaged stores, in a simulation of their own |
 //! | [`feed_table`] | the feed indexes of a store |
 //! | [`scripted`] | steps that random runs take too rarely |
@@ -77,6 +78,7 @@ pub mod config;
 pub mod feed_table;
 pub mod kinds;
 pub mod last_copy;
+pub mod merges;
 pub mod model;
 pub mod mutant;
 pub mod regions;

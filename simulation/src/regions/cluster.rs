@@ -185,7 +185,7 @@ impl Region {
 
     /// Merges a record of another region at the owners, apart from `skipped`. Returns true if a
     /// quorum has it.
-    pub(super) fn merge_at_quorum(
+    pub(crate) fn merge_at_quorum(
         &mut self,
         record: (&ObjectKey, &Record),
         skipped: usize,

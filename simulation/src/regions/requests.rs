@@ -27,6 +27,7 @@ use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::apply::put::Minted;
 use dynamo_core::versions::idempotency::cache::DedupCache;
 use dynamo_core::versions::record::Record;
+use dynamo_core::versions::rules::MergeRules;
 
 use super::cluster::Region;
 use super::node::mono;
@@ -39,14 +40,20 @@ pub(crate) struct Request<'r> {
     region: &'r mut Region,
     object: &'r ObjectKey,
     sets: ReplicaSets,
-    props: BucketProps,
+    pub(crate) props: BucketProps,
+    pub(crate) rules: MergeRules,
     router: usize,
-    at: usize,
+    /// The coordinator.
+    pub(crate) at: usize,
     now: WallMs,
     /// A node that does not respond to this request, if there is one with this index.
     silent: usize,
     /// True if the coordinator knows which nodes it does not reach.
     is_informed: bool,
+    /// A mutant: the coordinator takes its own record for that of another replica.
+    pub(crate) confirms_all: bool,
+    /// The coordinator's record before the write, and the result, even if the write has then failed.
+    pub(crate) applied: Option<(Record, Arc<Minted>)>,
 }
 
 impl Region {
@@ -68,6 +75,9 @@ impl Region {
             silent: random.below(2 * self.nodes.len() as u64) as usize,
             is_informed: random.chance(3, 4),
             props: self.view.bucket(object.bucket()),
+            rules: self.view.merge_rules(object.bucket()),
+            confirms_all: false,
+            applied: None,
             region: self,
             object,
             sets,
@@ -138,7 +148,7 @@ impl Request<'_> {
             w,
             pw,
             bucket_w: w,
-            rules: self.region.view.merge_rules(self.object.bucket()),
+            rules: self.rules,
             has_fallbacks: !self.sets.fallbacks.is_empty(),
             delete_wins: self.region.view.delete_wins(self.object.bucket()),
             touch_interval_s: self.region.view.touch_interval_s(self.object.bucket()),
@@ -153,7 +163,12 @@ impl Request<'_> {
                     self.merge(self.me(), &record);
                     WriteEvent::Merge(Ok(()))
                 }
-                WriteEffect::Put(command) => WriteEvent::Put(self.put(&command)),
+                WriteEffect::Put(mut command) => {
+                    if self.confirms_all {
+                        command.replicated = Some(Box::new(self.record().clock().clone()));
+                    }
+                    WriteEvent::Put(self.put(&command))
+                }
                 WriteEffect::Respond(result) => return result,
             };
             effect = op.on_event(event, self, now);
@@ -258,12 +273,14 @@ impl Request<'_> {
             deadline: self.deadline(),
         };
         let (mut op, effects) = PutOp::start(&plan, |node| self.state(node), |_| HEDGE_DELAY, now)?;
+        let before = self.record();
         let (mut effects, mut minted, mut result) = (VecDeque::from(effects), None, None);
         while let Some(effect) = effects.pop_front() {
             let events = match (effect, minted.clone()) {
                 (PutEffect::WriteLocal, _) => match self.write_local(command) {
                     Ok(new) => {
                         minted = Some(Arc::new(new));
+                        self.applied = minted.clone().map(|minted| (before.clone(), minted));
                         vec![PutEvent::Minted, PutEvent::LocalDone]
                     }
                     Err(failure) => vec![PutEvent::LocalFailed(failure)],

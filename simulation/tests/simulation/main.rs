@@ -13,6 +13,7 @@ mod bounds;
 mod hot;
 mod known;
 mod last_copy;
+mod merges;
 mod overload;
 mod regions;
 mod regressions;
