@@ -212,7 +212,12 @@ impl Reference {
         }
         let mut removals: Vec<_> = self.removals_of(entry, known).collect();
         let least = u64::from(removals.is_empty());
-        removals.retain(|(_, seen)| seen.shown.contains_key(&entry.slot));
+        removals.retain(|(removal, seen)| {
+            // Its client was not shown an entry that an earlier removal had taken, which may be under way.
+            let mut earlier = self.removals_of(entry, &seen.known);
+            seen.shown.contains_key(&entry.slot)
+                && (removal.index < self.rested || earlier.all(|(it, _)| known.has(it)))
+        });
         let is_left = |attempt: &&&Version| !removals.iter().any(|it| it.1.known.has(attempt));
         let mut most = attempts.iter().filter(is_left).count() as u64;
         if attempts.len() == entry.attempts.len() && self.must_pair(entry) {
