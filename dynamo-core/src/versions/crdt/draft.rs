@@ -415,10 +415,7 @@ impl<'a> Draft<'a> {
         if let Some(seen) = &context.seen {
             return SeenDots::clone(seen);
         }
-        let mut shown = SeenDots::default();
-        for (actor, entry) in context.clock.vector() {
-            shown.insert_up_to(Dot { actor, counter: entry.counter });
-        }
+        let mut shown = SeenDots::of_clock(&context.clock);
         for (_, state) in crdts(self.local).iter().filter(|(dot, _)| context.clock.covers(dot)) {
             shown.merge(&state.life.seen);
         }

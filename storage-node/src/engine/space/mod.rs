@@ -243,9 +243,9 @@ impl Space {
         Ok(Balance { free, total, reserve, claimed: self.claimed.load(Ordering::Relaxed), marks })
     }
 
-    /// True if at most half of the disk is free, or if that is unknown. Blocks.
+    /// True if the disk is at least half full, or if that is unknown. Blocks.
     pub(crate) fn is_half_full(&self) -> bool {
-        !self.headroom().is_ok_and(|room| room.free > room.total / 2)
+        self.volume.is_half_full().unwrap_or(true)
     }
 
     /// The free space now.

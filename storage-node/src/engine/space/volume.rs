@@ -32,6 +32,11 @@ pub(crate) trait Volume: Debug + Send + Sync {
     /// Free and total space.
     fn room(&self) -> io::Result<Room>;
 
+    /// True if at least as much is in use as may still be written.
+    fn is_half_full(&self) -> io::Result<bool> {
+        self.room().map(|room| room.free <= room.total / 2)
+    }
+
     /// Bytes that the files of the data directory take.
     fn used(&self) -> io::Result<u64> {
         Ok(0)
@@ -96,6 +101,12 @@ impl Volume for DirVolume {
         let stat = statvfs(&self.dir)?;
         let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
         Ok(Room { free: bytes(stat.f_bavail), total: bytes(stat.f_blocks) })
+    }
+
+    /// As `df` counts: blocks that the file system reserves are neither in use nor free.
+    fn is_half_full(&self) -> io::Result<bool> {
+        let stat = statvfs(&self.dir)?;
+        Ok(stat.f_blocks.saturating_sub(stat.f_bfree) >= stat.f_bavail)
     }
 
     fn used(&self) -> io::Result<u64> {
