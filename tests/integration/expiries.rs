@@ -88,6 +88,9 @@ fn check_changes(cluster: &Cluster) {
         assert_ne!(expiry(), before, "{ttl}");
     }
     assert_eq!(write("POST", "keep_expiry&ttl_s=5"), 400);
+    // A new object has no expiry to keep.
+    assert_eq!((write("DELETE", ""), write("POST", "keep_expiry")), (204, 204));
+    assert_ne!(expiry(), "");
 }
 
 async fn check_updates(bucket: &Bucket, prefix: &str) {

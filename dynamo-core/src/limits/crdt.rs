@@ -32,6 +32,10 @@ pub const CRDT_REMOVALS_MAX: usize = 64;
 /// Bytes of the names in these removals. They count against the size of the CRDT. More: 409.
 pub const CRDT_REMOVALS_BYTES_MAX: usize = 32 * 1024;
 
+/// Seconds by which a waiting removal outlasts its settling, unless its room is needed. Removed content
+/// would return if the settled time were too early.
+pub const CRDT_REMOVAL_KEPT_S: u64 = 24 * 60 * 60;
+
 /// Before cluster version 8, the seconds for which a CRDT keeps its expired content after a new life has
 /// begun.
 pub const CRDT_PAST_KEPT_S: u64 = 7 * 24 * 60 * 60;

@@ -15,7 +15,7 @@ use dynamo_core::id::PutId;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::requests::write::{
     Now, Outranked, OwnReplica, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan,
-    Written, quorums_overlap, withdrawal_time,
+    Written, quorums_overlap, reaches_owners, withdrawal_time,
 };
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::PutCommand;
@@ -121,6 +121,9 @@ impl World {
             rules: self.merge_rules(at),
             has_fallbacks: !self.sets(at, key).fallbacks.is_empty(),
             delete_wins: self.delete_wins(at, key),
+            reaches_owners: reaches_owners(node.id, self.sets(at, key), |peer| {
+                node.view.state(peer)
+            }),
             quorums_overlap: quorums_overlap(
                 node.id,
                 self.sets(at, key),

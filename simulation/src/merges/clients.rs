@@ -189,6 +189,8 @@ impl Run {
         if is_alone {
             request.props.r = Quorum::One;
             request.props.w = WriteQuorum::Of(Quorum::One);
+            // The requests with the usual quorums have failed by then.
+            request.is_informed = true;
         }
         if forgets_ids {
             request.with_cache(|cache| *cache = DedupCache::default());

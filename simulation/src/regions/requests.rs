@@ -19,7 +19,7 @@ use dynamo_core::requests::quorum::{
 };
 use dynamo_core::requests::write::{
     Now, OwnReplica, Proposer, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp,
-    WritePlan, Written, quorums_overlap,
+    WritePlan, Written, quorums_overlap, reaches_owners,
 };
 use dynamo_core::ring::ReplicaSets;
 use dynamo_core::time::{Mono, WallMs};
@@ -49,7 +49,7 @@ pub(crate) struct Request<'r> {
     /// A node that does not respond to this request, if there is one with this index.
     silent: usize,
     /// True if the coordinator knows which nodes it does not reach.
-    is_informed: bool,
+    pub(crate) is_informed: bool,
     /// A mutant: the coordinator takes its own record for that of another replica.
     pub(crate) confirms_all: bool,
     /// The coordinator's record before the write, and the result, even if the write has then failed.
@@ -152,6 +152,7 @@ impl Request<'_> {
             has_fallbacks: !self.sets.fallbacks.is_empty(),
             delete_wins: self.region.view.delete_wins(self.object.bucket()),
             touch_interval_s: self.region.view.touch_interval_s(self.object.bucket()),
+            reaches_owners: reaches_owners(self.me(), &self.sets, |node| self.state(node)),
             quorums_overlap: quorums_overlap(self.me(), &self.sets, w, w, |node| self.state(node)),
         };
         let now = Now { mono: mono(self.now), wall: self.region.nodes[self.at].wall(self.now) };

@@ -10,7 +10,7 @@ use dynamo_core::params::Durability;
 use dynamo_core::requests::quorum::{GetFailureKind, PutPlan, WriteGoal};
 use dynamo_core::requests::write::{
     Now, OwnReplica, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan,
-    Written, quorums_overlap, step_deadline, withdrawal_time,
+    Written, quorums_overlap, reaches_owners, step_deadline, withdrawal_time,
 };
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::PutCommand;
@@ -66,9 +66,11 @@ pub(super) async fn run(
 fn write_plan(node: &Node, request: &Request, put_plan: &PutPlan<'_>) -> WritePlan {
     let (props, w) = (&request.props, put_plan.w.count());
     let bucket_w = WriteGoal::resolve(props.w, props.n).map_or(w, WriteGoal::count);
-    let quorums_overlap = node
-        .health
-        .with(|h| quorums_overlap(node.me, &request.replicas, w, bucket_w, |peer| h.state(peer)));
+    let (quorums_overlap, reaches_owners) = node.health.with(|health| {
+        let state = |peer| health.state(peer);
+        let overlap = quorums_overlap(node.me, &request.replicas, w, bucket_w, state);
+        (overlap, reaches_owners(node.me, &request.replicas, state))
+    });
     WritePlan {
         key: request.object.position(),
         reconciliation: props.reconciliation,
@@ -80,6 +82,7 @@ fn write_plan(node: &Node, request: &Request, put_plan: &PutPlan<'_>) -> WritePl
         delete_wins: request.view.delete_wins(request.object.bucket()),
         touch_interval_s: request.view.touch_interval_s(request.object.bucket()),
         quorums_overlap,
+        reaches_owners,
         n: put_plan.n,
         has_fallbacks: !request.replicas.fallbacks.is_empty(),
         rules: request.view.merge_rules(request.object.bucket()),

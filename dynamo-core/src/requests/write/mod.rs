@@ -99,6 +99,8 @@ pub struct WritePlan {
     pub touch_interval_s: u32,
     /// See [`quorums_overlap`].
     pub quorums_overlap: bool,
+    /// See [`reaches_owners`].
+    pub reaches_owners: bool,
     /// True if the object has fallbacks.
     pub has_fallbacks: bool,
     pub rules: MergeRules,
@@ -114,11 +116,19 @@ pub fn quorums_overlap(
     state: impl Fn(NodeId) -> PeerState,
 ) -> bool {
     let ReplicaSets { owners, fallbacks, .. } = replicas;
-    let is_up = |node: &NodeId| *node == me || state(*node) == PeerState::Up;
     replicas.is_at_rest()
         && owners.contains(&me)
         && usize::from(w + bucket_w) > owners.len()
-        && (fallbacks.is_empty() || owners.iter().all(is_up))
+        && (fallbacks.is_empty() || reaches_owners(me, replicas, state))
+}
+
+/// True if the node `me` knows of no owner that is down.
+pub fn reaches_owners(
+    me: NodeId,
+    replicas: &ReplicaSets,
+    state: impl Fn(NodeId) -> PeerState,
+) -> bool {
+    replicas.owners.iter().all(|node| *node == me || state(*node) == PeerState::Up)
 }
 
 /// The time of an event on both clocks of the coordinator.

@@ -486,8 +486,8 @@ fn command_of(write: Write, plan: &WritePlan) -> (PutCommand, Option<Condition>)
     }
     let WritePlan { key, reconciliation, delete_wins: wins, rules, .. } = *plan;
     let deletes = DeleteRule { wins, hints, ..DeleteRule::default() };
-    // Until a read shows otherwise, the other replicas may lack every change. With `w=1` none does.
-    let replicated = (plan.n > 1 && !matches!(action, Action::Put(_))).then(Box::default);
+    // With `w=1`, no read tells what the other replicas have. Only in an outage is it worth listing more.
+    let replicated = (!plan.reaches_owners && !matches!(action, Action::Put(_))).then(Box::default);
     let first = PutCommand { replicated, ..PutCommand::new(id, action) };
     (PutCommand { key, context, attempt, reconciliation, deletes, rules, ..first }, condition)
 }

@@ -226,9 +226,10 @@ fn edited(
         let Action::Touch { expires_at } = command.action else { return Ok(None) };
         let value = edit::to_touch(record, command.reconciliation, now)?;
         let at = ranking::time_of(command, now).max(record.renewed_at().next());
+        let copied = value.as_ref().map(Sibling::put_dot).filter(|_| !command.deletes.wins);
+        let provenance = provenance.clone().map(|it| Provenance { copied, ..it });
         let copy = value.map(|it| it.touched(expires_at, dot, at));
-        let copy =
-            copy.map(|copy| Sibling { provenance: provenance.clone(), ..copy }.with_clock(now));
+        let copy = copy.map(|copy| Sibling { provenance, ..copy }.with_clock(now));
         Ok(copy.map(|copy| Record::new(past_of_touch(record, local, dot, now), [copy])))
     };
     // The copy of the value that was read loses to every write that has arrived since.

@@ -21,6 +21,7 @@ use crate::versions::clock::hlc::Hlc;
 use crate::versions::crdt::Crdt;
 use crate::versions::crdt::stored::fingerprint;
 use crate::versions::crdt::stored::{has_crdt, is_crdt, joined};
+use crate::versions::crdt::tombstones::tombstones_in_value;
 use crate::versions::crdt::visible::distinct;
 use crate::versions::idempotency::cache::{AppliedPut, PutsOf};
 use crate::versions::messages::coordinate::{SiblingView, VersionsView};
@@ -37,15 +38,6 @@ pub fn version_set_etag(record: &Record, now: WallMs) -> Option<Etag> {
 fn etag_of(record: &Record, visible: &[&Sibling]) -> Option<Etag> {
     let versions = visible.iter().copied().chain(tombstones_in_value(record, visible));
     (!visible.is_empty()).then(|| Etag::of(versions))
-}
-
-/// The tombstones on which the value of a visible CRDT depends.
-fn tombstones_in_value<'r>(
-    record: &'r Record,
-    visible: &[&Sibling],
-) -> impl Iterator<Item = &'r Sibling> {
-    let merges = record.sibling_count() > 1 && visible.iter().any(|version| is_crdt(version));
-    record.siblings().filter(move |version| merges && version.observed().is_some())
 }
 
 /// True if `tag` matches the versions that a reader sees at `now`.

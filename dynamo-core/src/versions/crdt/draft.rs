@@ -18,7 +18,7 @@ use super::receipts::{Attempt, Remembered};
 use super::removal::{Removal, Target};
 use super::retention::{Retention, seconds};
 use super::stored::{crdts, is_crdt, joined};
-use super::{Crdt, EditRefusal, Event, Format, Mark, RESTORER, version7};
+use super::{Crdt, EditRefusal, Event, Format, Mark, RESTORER};
 use crate::id::{ActorId, NodeId, PutId};
 use crate::limits::{CRDT_REMOVALS_BYTES_MAX, CRDT_REMOVALS_MAX, RENEWAL_LAG_MS};
 use crate::time::WallMs;
@@ -191,7 +191,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Fills an empty life from a plain version. The entries get the dot of that version, so all
+    /// Fills an empty life from a plain version. The entries get the dot of its put, so all
     /// coordinators that convert it make the same.
     fn convert(&mut self, plain: &Sibling) -> Result<(), EditRefusal> {
         let Sibling { dot, stamp, put_id, content: Content::Value(value), .. } = plain else {
@@ -199,13 +199,14 @@ impl<'a> Draft<'a> {
         };
         let change = Change::of_plain(&value.bytes).ok_or(EditRefusal::Inconvertible)?;
         let life = &mut self.state.life;
-        life.apply(&change, creation(*dot, *stamp, *put_id))?;
+        life.apply(&change, creation(plain.put_dot(), *stamp, *put_id))?;
         // The mark has no lead: a join would drop two different marks with this dot.
         let source = self.local.expiry_source(plain);
         let is_requested = !self.command.expiry.is_replace() && source.has_requested_expiry();
         let stamp = if source.dot == *dot { *stamp } else { source.renewed_at() };
         let value = Expiry { at: self.local.expiry_of(plain), ..Expiry::default() };
         life.set_expiry(Mark { stamp, dot: source.dot, value }, is_requested);
+        life.seen.insert_up_to(plain.put_dot());
         life.seen.insert_up_to(*dot);
         life.seen.insert_up_to(source.dot);
         Ok(())
@@ -330,7 +331,7 @@ impl<'a> Draft<'a> {
     fn set_expiry(&mut self, dot: Dot, stamp: Hlc, had_value: bool) {
         let rule = self.command.expiry;
         let is_renewal = rule == ExpiryRule::OnlyDefault && had_value;
-        if self.sets_expiry() {
+        if self.sets_expiry(had_value) {
             let lag = Hlc::at(WallMs(if is_renewal { RENEWAL_LAG_MS } else { 0 }));
             // Stamp 0 marks a request.
             let stamp = Hlc(stamp.0.saturating_sub(lag.0).max(1));
@@ -344,12 +345,13 @@ impl<'a> Draft<'a> {
     }
 
     /// True if the write, which has been applied, replaces the expiry of the current life.
-    fn sets_expiry(&self) -> bool {
+    fn sets_expiry(&self, had_value: bool) -> bool {
         let Some(edit) = self.edit() else {
             return matches!(self.command.operation, Operation::Touch(_));
         };
         match (self.command.expiry, edit.expires_at) {
             (ExpiryRule::OnlyDefault, Some(default)) => !self.state.life.keeps_expiry(default),
+            (ExpiryRule::Kept, default) => default.is_some() && !had_value && edit.change.adds(),
             (ExpiryRule::Requested, None) => edit.change.adds(),
             (_, asked) => asked.is_some(),
         }
@@ -385,20 +387,22 @@ impl<'a> Draft<'a> {
         let totals = totals.filter(|_| removal.may_take_counters());
         removal.totals.known = totals.map(|totals| totals.known.clone()).unwrap_or_default();
         state.past.iter_mut().for_each(|past| removal.apply(past));
-        let is_third = state.format == Format::Third;
-        let read_s = context.map_or(u64::MAX, |context| seconds(context.stamp.wall()));
-        if state.has_arrived(&removal) || (is_third && self.retention.is_settled(read_s)) {
+        if state.has_arrived(&removal) {
             return Ok(());
         }
         let has_arrived = |dot: &Dot| state.lives().any(|life| life.seen.covers(*dot));
-        EditRefusal::unless_exact(totals.iter().flat_map(|it| &it.omitted).all(has_arrived))?;
+        // A fallback lacks even a CRDT that nobody has changed for long, and must take its removals.
+        let is_idle = context.is_some_and(|it| self.retention.is_settled(seconds(it.stamp.wall())));
+        EditRefusal::unless_exact(
+            is_idle || totals.iter().flat_map(|it| &it.omitted).all(has_arrived),
+        )?;
         removal.totals.known.retain(|(_, dot), _| !has_arrived(dot));
         let is_full = |waiting: &BTreeMap<Dot, Removal>| {
             let bytes: usize = waiting.values().chain([&removal]).map(Removal::bytes).sum();
             waiting.len() >= CRDT_REMOVALS_MAX || bytes > CRDT_REMOVALS_BYTES_MAX
         };
-        if !is_third && is_full(&state.waiting) {
-            version7::forget_old_removals(state, self.now);
+        if is_full(&state.waiting) {
+            state.forget_old_removals(self.retention, self.now);
         }
         if is_full(&state.waiting) {
             return Err(EditRefusal::TooManyRemovals);

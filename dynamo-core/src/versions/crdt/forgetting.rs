@@ -7,7 +7,9 @@ use bytes::Bytes;
 use super::life::Life;
 use super::retention::{Retention, seconds};
 use super::{Crdt, EditRefusal, Format, codec, version7};
-use crate::limits::{CRDT_PAST_BYTES_MAX, CRDT_PAST_LIVES_MAX, CRDT_PAST_REMOVED_BYTES_MAX};
+use crate::limits::{
+    CRDT_PAST_BYTES_MAX, CRDT_PAST_LIVES_MAX, CRDT_PAST_REMOVED_BYTES_MAX, CRDT_REMOVAL_KEPT_S,
+};
 use crate::time::WallMs;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::rules::MergeRules;
@@ -34,7 +36,8 @@ impl Crdt {
         let is_settled = |at: WallMs| retention.is_settled(seconds(at));
         if self.format == Format::Third {
             self.past.retain(|life| !life.ends_at().is_some_and(is_settled));
-            self.waiting.retain(|_, removal| !is_settled(removal.at));
+            let is_over = |at: WallMs| retention.is_settled(seconds(at) + CRDT_REMOVAL_KEPT_S);
+            self.waiting.retain(|_, removal| !is_over(removal.at));
         } else {
             version7::forget_old(self, clock, now);
         }
@@ -47,6 +50,15 @@ impl Crdt {
         waiting.retain(|_, removal| !self.has_arrived(removal));
         self.waiting = waiting;
         self.life.compact(clock, retention, now);
+    }
+
+    /// Makes room for another waiting removal.
+    pub(super) fn forget_old_removals(&mut self, retention: Retention<'_>, now: WallMs) {
+        if self.format == Format::Third {
+            self.waiting.retain(|_, removal| !retention.is_settled(seconds(removal.at)));
+        } else {
+            version7::forget_old_removals(self, now);
+        }
     }
 
     /// The index of the oldest expired life that has no unsettled removal.

@@ -3,7 +3,7 @@
 //!
 //! Invariant: a delete removes from a CRDT exactly what it has observed, unless it begins a generation. So
 //! since cluster version 8, a tombstone records the clock of its context. Beside a CRDT, it is a waiting
-//! removal of these writes. The entries of a converted value have the dot of that value.
+//! removal of these writes. The entries of a converted value have the dot of its put, also after a touch.
 //!
 //! A delete that has found no version at all records nothing. Where the last write wins, it wins by time.
 
@@ -12,6 +12,7 @@ use std::sync::Arc;
 use super::removal::{Removal, Target};
 use super::stored::is_crdt;
 use super::{Crdt, SeenDots};
+use crate::time::WallMs;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::totals::Totals;
 use crate::versions::record::{Record, Sibling};
@@ -36,6 +37,26 @@ pub(super) fn merges_with(loser: &Sibling, winner: &Sibling) -> bool {
         && joins_crdts(winner)
         && joins_crdts(loser)
         && !clocks.is_some_and(|(winner, loser)| winner.descends(loser))
+}
+
+/// The tombstones on which the value of a CRDT among the `visible` versions depends.
+pub(crate) fn tombstones_in_value<'r>(
+    record: &'r Record,
+    visible: &[&Sibling],
+) -> impl Iterator<Item = &'r Sibling> + use<'r> {
+    let merges = record.sibling_count() > 1 && visible.iter().any(|version| is_crdt(version));
+    record.siblings().filter(move |version| merges && version.observed().is_some())
+}
+
+impl Record {
+    /// The versions that a copy needs to show what a reader at `now` is shown.
+    pub(crate) fn parts_of_value(&self, now: WallMs) -> Vec<&Sibling> {
+        let mut parts = self.visible(now);
+        if parts.iter().all(|version| is_crdt(version)) {
+            parts.extend(tombstones_in_value(self, &parts));
+        }
+        parts
+    }
 }
 
 impl Crdt {

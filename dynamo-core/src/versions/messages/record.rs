@@ -47,6 +47,9 @@ pub struct SiblingDto {
     /// The writes that a tombstone with a provenance has observed.
     #[serde(rename = "o", default, skip_serializing_if = "Option::is_none")]
     pub observed: Option<Box<ClockDto>>,
+    /// The dot of the put that a touch with a provenance has copied.
+    #[serde(rename = "c", default, skip_serializing_if = "Option::is_none")]
+    pub copied: Option<(usize, u64, u64)>,
     /// Bytes of the value in the frame's body; absent for a tombstone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub len: Option<usize>,
@@ -86,6 +89,9 @@ pub fn record_to_wire(record: &Record) -> (RecordDto, Vec<Bytes>) {
                 generation: sibling.generation,
                 provenance: sibling.provenance.clone(),
                 observed: sibling.observed().map(|clock| Box::new(clock_to_wire(clock))),
+                copied: sibling
+                    .copied()
+                    .map(|it| (nodes.index(it.actor.node), it.actor.epoch, it.counter)),
                 len: None,
                 content_type: None,
                 meta: Vec::new(),
@@ -113,8 +119,9 @@ pub fn record_from_wire(dto: RecordDto, parts: &mut Parts) -> Result<Record, Fra
     let clock = clock_from_wire(&dto.clock)?;
     let mut siblings = Vec::with_capacity(dto.siblings.len());
     for sibling in dto.siblings {
-        let (node, epoch, counter) = sibling.dot;
-        let dot = dot(&dto.clock.n, node, epoch, counter)?;
+        let dot_of = |(node, epoch, counter)| dot(&dto.clock.n, node, epoch, counter);
+        let copied = sibling.copied.map(dot_of).transpose()?;
+        let dot = dot_of(sibling.dot)?;
         if !clock.covers(&dot) {
             return Err(FrameError::Body);
         }
@@ -135,7 +142,7 @@ pub fn record_from_wire(dto: RecordDto, parts: &mut Parts) -> Result<Record, Fra
         };
         let SiblingDto { put: put_id, stamp, generation, .. } = sibling;
         let observed = sibling.observed.as_deref().map(clock_from_wire).transpose()?.map(Arc::new);
-        let provenance = sibling.provenance.map(|known| Provenance { observed, ..known });
+        let provenance = sibling.provenance.map(|known| Provenance { observed, copied, ..known });
         siblings.push(Sibling { dot, put_id, stamp, generation, provenance, content });
     }
     let count = siblings.len();

@@ -3,7 +3,7 @@
 //! ```text
 //! version u8 │ CRC32C u32 big-endian │ payload
 //! payload: node table │ clock with times │ sibling count │ siblings
-//! sibling: actor │ counter │ put id u128 │ stamp │ generation? │ kind u8 │ generation? │ key tag u64? │ clock? │ observed clock? │ value?
+//! sibling: actor │ counter │ put id u128 │ stamp │ generation? │ kind u8 │ generation? │ key tag u64? │ clock? │ observed clock? │ copied dot? │ value?
 //! value:   content type │ metadata count │ (name, text)* │ expires_at + 1, or 0 │ bytes
 //! ```
 //! A record has the lowest version that can hold it. In version 1, the kind is 0 for a tombstone and 1
@@ -45,8 +45,14 @@ const HAS_PROVENANCE: u8 = 1 << 2;
 const HAS_KEY_TAG: u8 = 1 << 3;
 const HAS_CLOCK: u8 = 1 << 4;
 const HAS_OBSERVED: u8 = 1 << 5;
-const ALL_FLAGS: u8 =
-    HAS_OBSERVED | IS_VALUE | HAS_GENERATION | HAS_PROVENANCE | HAS_KEY_TAG | HAS_CLOCK;
+const HAS_COPIED: u8 = 1 << 6;
+const ALL_FLAGS: u8 = HAS_COPIED
+    | HAS_OBSERVED
+    | IS_VALUE
+    | HAS_GENERATION
+    | HAS_PROVENANCE
+    | HAS_KEY_TAG
+    | HAS_CLOCK;
 
 /// Room for an entry of a clock, or for a sibling without its value, before the buffer has to grow.
 const ITEM_BYTES_USUAL: usize = 48;
@@ -61,7 +67,8 @@ pub fn encode_record(key: &[u8], record: &Record) -> Bytes {
     let start = out.as_slice().len();
     let dots = record.siblings().map(|sibling| sibling.dot.actor);
     let observed = record.siblings().filter_map(Sibling::observed).flat_map(actors);
-    let table = NodeTable::of(actors(record.clock()).chain(dots).chain(observed));
+    let copied = record.siblings().filter_map(Sibling::copied).map(|dot| dot.actor);
+    let table = NodeTable::of(actors(record.clock()).chain(dots).chain(observed).chain(copied));
     table.write(&mut out);
     write_clock(record.clock(), &table, true, &mut out);
     out.len(record.sibling_count());
@@ -139,6 +146,7 @@ fn write_sibling(sibling: &Sibling, format: u8, key: &[u8], table: &NodeTable, o
         (HAS_KEY_TAG, written_tag.is_some()),
         (HAS_CLOCK, clock.is_some()),
         (HAS_OBSERVED, sibling.observed().is_some()),
+        (HAS_COPIED, sibling.copied().is_some()),
     ];
     out.u8(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum());
     if has_generation {
@@ -152,6 +160,10 @@ fn write_sibling(sibling: &Sibling, format: u8, key: &[u8], table: &NodeTable, o
     }
     if let Some(observed) = sibling.observed() {
         write_clock(observed, table, false, out);
+    }
+    if let Some(copied) = sibling.copied() {
+        table.write_actor(copied.actor, out);
+        out.varint(copied.counter);
     }
     if let Content::Value(value) = &sibling.content {
         write_value(value, out);
@@ -214,7 +226,11 @@ fn read_provenance(
     let clock = if flags & HAS_CLOCK == 0 { None } else { Some(WallMs(input.varint()?)) };
     let observed =
         (flags & HAS_OBSERVED != 0).then(|| read_clock(table, false, input)).transpose()?;
-    Ok(Some(Provenance { key, clock, observed: observed.map(Arc::new) }))
+    let mut copied = None;
+    if flags & HAS_COPIED != 0 {
+        copied = Some(Dot { actor: table.read_actor(input)?, counter: input.varint()? });
+    }
+    Ok(Some(Provenance { key, clock, observed: observed.map(Arc::new), copied }))
 }
 
 fn read_value(input: &mut Reader) -> Result<Value, DecodeError> {

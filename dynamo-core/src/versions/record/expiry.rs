@@ -91,14 +91,14 @@ pub enum ExpiryRule {
     Requested,
     /// A change gets the expiry of the bucket, unless the stored one was requested or is later.
     OnlyDefault,
-    /// A change leaves the stored expiry alone. It needs [`Format::KeptExpiry`].
+    /// A change leaves the stored expiry alone, and gives only a new object that of the bucket. It needs [`Format::KeptExpiry`].
     Kept,
 }
 
 impl ExpiryRule {
     /// The default TTL of the write in a bucket with `ttl_s`; 0 for none.
     pub fn default_ttl_s(self, ttl_s: u64) -> u64 {
-        if matches!(self, Self::Requested | Self::Kept) { 0 } else { ttl_s }
+        if self == Self::Requested { 0 } else { ttl_s }
     }
 
     /// The rule of a put that asks for the `exact` expiry, if any.

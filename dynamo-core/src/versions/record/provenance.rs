@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{Record, Sibling};
 use crate::id::KeyHash;
 use crate::time::WallMs;
+use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::rules::MergeRules;
 
@@ -42,6 +43,9 @@ pub struct Provenance {
     /// The writes that a tombstone has [observed](crate::versions::crdt::tombstones).
     #[serde(skip)]
     pub observed: Option<Arc<Dvv>>,
+    /// The dot of the put whose value a touch has copied. It is left out where deletes win.
+    #[serde(skip)]
+    pub copied: Option<Dot>,
 }
 
 impl Provenance {
@@ -51,6 +55,7 @@ impl Provenance {
             key: KeyTag::of(key),
             clock: None,
             observed: None,
+            copied: None,
         })
     }
 }
@@ -59,6 +64,16 @@ impl Sibling {
     /// The key under which it was written, if it records that.
     pub(crate) fn key_tag(&self) -> Option<KeyTag> {
         self.provenance.as_ref().map(|provenance| provenance.key)
+    }
+
+    /// See [`Provenance::copied`].
+    pub(crate) fn copied(&self) -> Option<Dot> {
+        self.provenance.as_ref()?.copied
+    }
+
+    /// The dot of the put that has stored this value, as far as it is known.
+    pub(crate) fn put_dot(&self) -> Dot {
+        self.copied().unwrap_or(self.dot)
     }
 
     /// See [`Provenance::observed`].

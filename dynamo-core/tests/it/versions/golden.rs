@@ -148,7 +148,7 @@ fn disk_record_v1() {
 fn record_of_version_8() -> Record {
     let record = record();
     let own = Provenance::under(MergeRules::UNSETTLED, object().position());
-    let other = Some(Provenance { key: KeyTag(7), clock: Some(NOW), observed: None });
+    let other = Some(Provenance { key: KeyTag(7), clock: Some(NOW), observed: None, copied: None });
     let marks = [(own, Generation(Hlc(9))), (other, Generation::default()), Default::default()];
     let marked = |(sibling, (provenance, generation)): (&Sibling, _)| Sibling {
         provenance,

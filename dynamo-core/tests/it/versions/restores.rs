@@ -513,3 +513,19 @@ fn a_rollback_keeps_a_requested_expiry_requested() {
         assert_eq!(joined(&cluster.read()).unwrap().expires_at(), requested, "{is_plain}");
     }
 }
+
+#[test]
+fn a_copy_into_another_kind_of_bucket_lacks_what_a_tombstone_has_removed() {
+    let mut source = Cluster::new(1, Lww, false);
+    source.put(r#"["book"]"#, None);
+    source.read();
+    let json = Bytes::from_static(br#"{"add":["pen"]}"#);
+    let change = ChangeAction::new(Change::parse(&json).unwrap(), json);
+    source.write(1, ChangeAction { converts: true, ..change }.into());
+    source.write(0, Action::Delete);
+    let mut copy = Cluster::new(1, Siblings, false);
+    copy.options.saved_rule = Lww;
+    copy.options.is_in_place = false;
+    copy.roll_back(&source.back_up(), idle);
+    assert_eq!(copy.values(), [r#"["pen"]"#]);
+}

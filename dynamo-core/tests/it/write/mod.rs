@@ -45,6 +45,7 @@ struct Own {
     cache: DedupCache,
     is_dropping_partition: bool,
     delete_wins: bool,
+    misses_an_owner: bool,
     touch_interval_s: u32,
 }
 
@@ -154,6 +155,7 @@ impl Run {
             delete_wins: own.delete_wins,
             touch_interval_s: own.touch_interval_s,
             quorums_overlap: w == 2,
+            reaches_owners: !own.misses_an_owner,
             n: 3,
             has_fallbacks: true,
             rules: MergeRules::UNSETTLED,
@@ -192,10 +194,13 @@ impl Run {
 }
 
 #[test]
-fn a_change_without_a_read_takes_nothing_for_replicated() {
-    let run = Run::start_at(write(change(r#"{"increment":1}"#)), Siblings, 1, Own::default());
-    let WriteEffect::Put(command) = run.effect else { panic!("it has read first") };
-    assert_eq!(command.replicated, Some(Box::default()));
+fn in_an_outage_a_change_without_a_read_takes_nothing_for_replicated() {
+    for misses_an_owner in [false, true] {
+        let own = Own { misses_an_owner, ..Own::default() };
+        let run = Run::start_at(write(change(r#"{"increment":1}"#)), Siblings, 1, own);
+        let WriteEffect::Put(command) = run.effect else { panic!("it has read first") };
+        assert_eq!(command.replicated, misses_an_owner.then(Box::default));
+    }
 }
 
 #[test]

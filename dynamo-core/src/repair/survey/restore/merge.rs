@@ -6,6 +6,7 @@ use crate::time::WallMs;
 use crate::versions::apply::delete_wins::would_undo;
 use crate::versions::apply::merge::{joined, reconciled};
 use crate::versions::crdt::stored::{self, is_crdt, is_delete};
+use crate::versions::crdt::tombstones::joins_crdts;
 use crate::versions::record::{Record, Sibling};
 
 /// What a merge changes for the readers of a key.
@@ -87,8 +88,8 @@ pub fn is_outdated(saved: &Record, present: &Record, now: WallMs) -> bool {
 
 /// The CRDTs of an outdated record as new versions that merge with those of `present`.
 fn in_generation_of(present: &Record, saved: &Record, now: WallMs, random: u64) -> Option<Record> {
-    let is_new = |it: &&Sibling| is_crdt(it) && !present.clock().covers(&it.dot);
-    let states: Vec<_> = saved.visible(now).into_iter().filter(is_new).collect();
+    let is_new = |it: &&Sibling| joins_crdts(it) && !present.clock().covers(&it.dot);
+    let states: Vec<_> = saved.parts_of_value(now).into_iter().filter(is_new).collect();
     if states.is_empty() || !present.visible(now).into_iter().all(is_crdt) {
         return None;
     }

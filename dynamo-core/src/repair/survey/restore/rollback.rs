@@ -133,7 +133,7 @@ impl Rollback {
         let mut record = reconciled(saved.clone(), self.saved_rule);
         if self.saved_rule != self.rule {
             // A concurrent delete did not hide the value, and must not do so in the target.
-            let values = record.visible(self.saved_at).into_iter();
+            let values = record.parts_of_value(self.saved_at).into_iter();
             let live = values.flat_map(|it| [it, record.expiry_source(it)]).cloned();
             record = reconciled(Record::new(record.clock().clone(), live), self.rule);
         }

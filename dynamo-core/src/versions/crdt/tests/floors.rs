@@ -92,6 +92,20 @@ fn a_second_reset_that_has_seen_nothing_more_is_not_refused() {
 }
 
 #[test]
+fn a_fallback_keeps_the_removal_of_settled_content() {
+    for count in [1, 2 * CONTEXT_TOTALS_MAX] {
+        let mut all = Replicas::new(Siblings);
+        all.apply(0, lines(0..count));
+        all.settle();
+        all.records[1] = Record::default();
+        all.context = all.page(0);
+        all.write(1, Action::Delete).unwrap();
+        all.heal();
+        assert_eq!(all.read(2), None, "{count}");
+    }
+}
+
+#[test]
 fn floors_are_limited_and_go_when_they_have_settled() {
     let mut all = Replicas::new(Siblings);
     all.apply(0, lines(0..2 * CRDT_FLOORS_MAX));

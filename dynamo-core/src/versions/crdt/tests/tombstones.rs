@@ -47,6 +47,27 @@ fn a_delete_removes_the_value_that_is_being_converted() {
 }
 
 #[test]
+fn a_touch_before_a_conversion_undoes_no_delete() {
+    for is_converted_first in [false, true] {
+        let mut all = Replicas::with_plain_cart(Lww);
+        for _ in 0..2 {
+            all.touch(1, 10_000).unwrap();
+        }
+        let disk = encode_record(b"k", &all.records[1]);
+        let (sent, values) = record_to_wire(&decode_record(b"k", disk).unwrap());
+        let (wire, mut parts) = decode_frame(encode_frame(&sent, &values).unwrap()).unwrap();
+        all.records[1] = record_from_wire(wire, &mut parts).unwrap();
+        all.apply(1, json!({"add": ["pen"]}));
+        if is_converted_first {
+            all.apply(0, json!({"add": ["ink"]}));
+        }
+        all.put(0, None);
+        all.heal();
+        assert_eq!(all.read(2), Some(json!(["pen"])), "{is_converted_first}");
+    }
+}
+
+#[test]
 fn a_delete_with_the_context_of_a_404_keeps_a_new_set() {
     for has_expired in [false, true] {
         let mut all = Replicas { ttl_ms: Some(100), ..Replicas::new(Lww) };
