@@ -4,10 +4,11 @@ import collections
 import itertools
 import json
 import random
-import re
 import uuid
 
 from tests.chaos.workloads import OK, REFUSED, UNKNOWN, Door, Verdict, Workload
+from tests.support.harness import eventually
+from tests.support.http import fetch
 
 ATTEMPTS = 3
 # So many acknowledged requests are repeated too, as if the response had been lost.
@@ -18,13 +19,13 @@ Stored = dict[str, list[str]]
 
 
 def attempts(door: Door, method: str, path: str, change: dict | None = None, context: str | None = None, etag: str | None = None) -> list[str]:
-    """The outcomes of all attempts at one named write, each through a random router, including the attempts of those routers."""
+    """The outcomes of all attempts at one named write, each through a random router."""
     name, outcomes = {"Idempotency-Key": str(uuid.uuid4())} | ({"X-Atoll-Context": context} if context else {}), list[str]()
     name |= {"If-Match": etag} if etag else {}
     while len(outcomes) < ATTEMPTS and (OK not in outcomes or random.random() < LOST_RESPONSES):
-        outcome, headers = door.write(method, path, change and json.dumps(change), name)
-        if change and outcome == OK and (asked := re.search(r"attempts;desc=(\d+)", headers["server-timing"])):
-            outcomes += [UNKNOWN] * (int(asked[1]) - 1)
+        outcome, _ = door.write(method, path, change and json.dumps(change), name)
+        if outcome != REFUSED:
+            name["X-Atoll-Repeated"] = "true"
         outcomes.append(outcome)
     return outcomes
 
@@ -34,51 +35,52 @@ def overall(outcomes: list[str]) -> str:
     return next(outcome for outcome in (OK, UNKNOWN, REFUSED) if outcome in outcomes)
 
 
-def copies(outcomes: list[str]) -> int:
-    """The number of attempts that a host may have applied."""
-    return sum(outcome != REFUSED for outcome in outcomes)
+class Busy(Workload):
+    """CRDTs with so many changes that they no longer list every attempt."""
+
+    # A change that leaves the value as it is.
+    empty_change: object = None
+
+    def verdict(self) -> Verdict:
+        """A duplicate whose first attempt is no longer listed is found by the next change at a host that remembers it."""
+        hosts = self.doors[0].hosts
+        for key, k in itertools.product({write[0] for write in self.history}, hosts.numbers()):
+            url = f"{hosts.url(k)}{self.path(key)}?w=all"
+            eventually(f"{url} is changed once more", lambda url=url: fetch("POST", url, json.dumps(self.empty_change)))
+        return super().verdict()
 
 
-class Counters(Workload):
+class Counters(Busy):
     """All clients increment the same counters, small ones and one that grows without end: acknowledged <= count <= acknowledged + unknown."""
 
     bucket = "counters"
+    empty_change: object = {"increment": 0}
     # Of each of the two clients. Every other turn is for the large counter.
     TURNS_PER_KEY = 16
-    # A counter recognizes a retry among so many increments.
-    REMEMBERED = 16
 
     def step(self, client: int, door: Door, turn: int) -> None:
         key = "large" if turn % 2 else f"k{turn // self.TURNS_PER_KEY}"
         outcomes = attempts(door, "POST", self.path(key), {"increment": 1})
-        # The retry of an acknowledged attempt reads a quorum, and finds it.
-        unmet = outcomes.count(UNKNOWN) + (OK in outcomes)
-        self.history.append((key, unmet, self.is_in_fault, overall(outcomes)))
+        self.history.append((key, overall(outcomes)))
 
     @staticmethod
     def check(history: History, stored: Stored) -> Verdict:
         verdict = Verdict()
         for key, values in stored.items():
             (count,) = map(int, values or ["0"])
-            sent = [write[1:] for write in history if write[0] == key and write[-1] != REFUSED]
-            verdict["lost"] += max(0, sum(outcome == OK for *_, outcome in sent) - count)
-            excess = max(0, count - len(sent))
-            # Two hosts must have taken an increment, and a fault must keep them apart for that many more.
-            apart = [unmet for unmet, is_in_fault, _ in sent if is_in_fault]
-            retries = sum(unmet - 1 for unmet in apart[: -Counters.REMEMBERED])
-            verdict["increment-counts-twice"] += min(excess, retries)
-            verdict["counted too often"] += max(0, excess - retries)
+            sent = [outcome for of, outcome in history if of == key and outcome != REFUSED]
+            verdict["lost"] += max(0, sent.count(OK) - count)
+            verdict["counted too often"] += max(0, count - len(sent))
         return verdict
 
 
-class Members(Workload):
+class Members(Busy):
     """All clients add members to the same sets, small ones and one that lasts, each member once. They remove those whose add was acknowledged."""
 
     bucket = "members"
-    # A set recognizes a retry among so many adds.
-    REMEMBERED = 64
-    # Up to three hosts take each add. Every other add is for the large set.
-    ADDS_PER_KEY = 2 * (REMEMBERED // ATTEMPTS)
+    empty_change: object = {"add": []}
+    # Every other add is for the large set.
+    ADDS_PER_KEY = 42
 
     def __init__(self, hosts: object, tag: object):
         self.removable: collections.deque[tuple[str, str]] = collections.deque()
@@ -93,7 +95,7 @@ class Members(Workload):
             number = next(self.adds)
             verb, key, member = "add", "large" if number % 2 else f"k{number // self.ADDS_PER_KEY}", f"{client}-{turn}"
         outcomes = attempts(door, "POST", self.path(key), {verb: [member]})
-        self.history.append((key, verb, member, copies(outcomes), overall(outcomes)))
+        self.history.append((key, verb, member, overall(outcomes)))
         if verb == "add" and OK in outcomes:
             self.removable.append((key, member))
 
@@ -101,14 +103,12 @@ class Members(Workload):
     def check(history: History, stored: Stored) -> Verdict:
         verdict = Verdict()
         there = {(key, member) for key, values in stored.items() for value in values for member in json.loads(value)}
-        removed = {(key, member): outcome for key, verb, member, _, outcome in history if verb == "remove"}
-        added = {(key, member): (applied, outcome) for key, verb, member, applied, outcome in history if verb == "add"}
-        adds = collections.Counter(key for (key, _), (applied, _) in added.items() for _ in range(applied))
-        for member, (applied, outcome) in added.items():
+        removed = {(key, member): outcome for key, verb, member, outcome in history if verb == "remove"}
+        added = {(key, member): outcome for key, verb, member, outcome in history if verb == "add"}
+        for member, outcome in added.items():
             is_missing = outcome == OK and member not in there
-            is_forgotten = applied > 1 and adds[member[0]] > Members.REMEMBERED
             verdict["lost"] += is_missing and member not in removed
-            verdict["removed-change-returns" if is_forgotten else "resurrected"] += member in there and removed.get(member) == OK
+            verdict["resurrected"] += member in there and removed.get(member) == OK
             verdict["refused but applied"] += (outcome == REFUSED and member in there) or (is_missing and removed.get(member) == REFUSED)
         return verdict
 

@@ -171,7 +171,7 @@ class Counters(Shared):
 
     @staticmethod
     def check(writes: list[Write], stored: list[str], cuts: Cuts) -> Verdict:
-        return merging.Counters.check([("key", 1, False, write.outcome) for write in writes], {"key": stored})
+        return merging.Counters.check([("key", write.outcome) for write in writes], {"key": stored})
 
 
 class Carts(Shared):
@@ -182,8 +182,6 @@ class Carts(Shared):
 
     bucket, KEYS = "shop-carts", 6
     PRODUCTS = ("book", "coffee", "pen", "plant")
-    # A counter can tell so many increments of one host apart.
-    REMEMBERED = 16
 
     def __init__(self, tag: str, site: Site) -> None:
         super().__init__(tag, site)
@@ -249,11 +247,7 @@ class Carts(Shared):
             drops = [write for write in writes if add.value in write.drops]
             least[add.value] += add.outcome == OK and not any(may_take(drop, add) for drop in drops)
             most[add.value] += not any(takes(drop, add) for drop in drops)
-        verdict, adds = Verdict({"lost": (least - found).total()}), collections.Counter((write.value, write.site) for write in writes)
-        for product, count in (found - most).items():
-            is_busy = any(of == product and number > Carts.REMEMBERED for (of, _), number in adds.items())
-            verdict["reset-of-busy-counter" if is_busy and found[product] <= sum(write.value == product for write in writes) else "resurrected"] += count
-        return verdict
+        return Verdict({"lost": (least - found).total(), "resurrected": (found - most).total()})
 
 
 ALL = (Notes, Latest, Counters, Carts)

@@ -1,6 +1,6 @@
 """Faults alone and in pairs, against what applications do with a store: `workloads.py` and `merging.py` have the workloads and
 what must hold. Prints one row for each fault, and fails if anything acknowledged is lost, anything superseded comes back, a refused write
-is there, or an increment counts twice. Violations that a known issue explains are listed under its name, and do not fail it."""
+is there, or an increment counts twice."""
 
 import itertools
 import random
@@ -17,7 +17,7 @@ from tests.support.http import get_json
 
 pytestmark = pytest.mark.isolated
 
-COLUMNS = ("fault", "acknowledged", "violations", "expected failures", "longest wait", "equal after")
+COLUMNS = ("fault", "acknowledged", "violations", "longest wait", "equal after")
 LAST_WRITE_WINS = (workloads.Registers.bucket, merging.Sessions.bucket)
 SMALL = "96m"
 SHORT = [("clock", "hang"), ("sync", "kill"), ("full", "cut")]
@@ -37,8 +37,6 @@ def run(hosts, faults, names, seconds, tag):
     """The row of some faults at once, and the violations of each workload that has any."""
     running = [workload(hosts, tag) for workload in (*workloads.ALL, *merging.ALL)]
     time.sleep(seconds / 8)
-    for workload in running:
-        workload.is_in_fault = bool(names)
     for name in names:
         getattr(faults, name)(True)
     time.sleep(seconds)
@@ -52,13 +50,12 @@ def run(hosts, faults, names, seconds, tag):
     took = time.monotonic() - began
     verdicts = {workload.bucket: workload.verdict() for workload in running}
     acknowledged = sum(workload.acknowledged() for workload in running)
-    wrong = {bucket: verdict.unexpected() for bucket, verdict in verdicts.items() if not verdict.is_good()}
+    wrong = {bucket: dict(+verdict) for bucket, verdict in verdicts.items() if not verdict.is_good()}
     violations = sum(sum(counts.values()) for counts in wrong.values())
-    expected = [f"{name} ({count})" for verdict in verdicts.values() for name, count in (+verdict).items() if name not in verdict.unexpected()]
     longest_s = max(workload.longest_s() for workload in running)
     # Without a fault, a workload of which nothing is acknowledged is broken, and its check empty.
     assert names or all(workload.acknowledged() for workload in running), [workload.problems() for workload in running]
-    row = (" + ".join(names) or "none", f"{acknowledged:,}", violations, ", ".join(expected) or "none", f"{longest_s:.1f} s", f"{took:.0f} s")
+    row = (" + ".join(names) or "none", f"{acknowledged:,}", violations, f"{longest_s:.1f} s", f"{took:.0f} s")
     return row, wrong
 
 

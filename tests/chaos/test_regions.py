@@ -105,8 +105,6 @@ class Round:
                 writes = workload.after_loss(writes, lost.name, line.cuts[-1][0]) if lost else writes
                 verdict = workload.check(writes, self.stored[name], line.cuts)
                 assert verdict.is_good(), "\n".join(map(str, [f"{name} has {self.stored[name]}: {+verdict}; cuts: {line.cuts}", *writes]))
-                if +verdict:
-                    print(f"expected failure of {name}: {dict(+verdict)}")
         for site in sites[1:]:
             self.check_again(site)
 

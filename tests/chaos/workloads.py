@@ -9,7 +9,6 @@ import sys
 import threading
 import time
 
-from tests.chaos import known
 from tests.support.http import Client
 
 CLIENTS = 2
@@ -21,15 +20,11 @@ OK, REFUSED, UNKNOWN = "acknowledged", "refused", "unknown"
 
 
 class Verdict(collections.Counter):
-    """Numbers of violations, by their kind, or by the name of the known issue that explains them."""
-
-    def unexpected(self):
-        """Those that are not expected failures."""
-        return {name: count for name, count in (+self).items() if name not in known.listed()}
+    """Numbers of violations, by their kind."""
 
     def is_good(self):
-        """True if there are none but expected failures."""
-        return not self.unexpected()
+        """True if there are none."""
+        return not +self
 
 
 class Door:
@@ -90,8 +85,6 @@ class Workload:
     """Some clients that do the same on keys of one round, until they are to stop."""
 
     bucket = ""
-    # Set by the test while hosts may be cut off from each other.
-    is_in_fault = False
 
     def __init__(self, hosts, tag):
         self.tag, self.history, self.over = tag, [], threading.Event()

@@ -2,7 +2,6 @@
 
 import pytest
 
-from tests.chaos import known
 from tests.chaos.merging import Checkouts, Counters, Members, Sessions, overall
 from tests.chaos.workloads import OK, REFUSED, UNKNOWN
 
@@ -12,22 +11,17 @@ pytestmark = pytest.mark.ci
 def test_histories() -> None:
     """Each case has a history, the values of its key, and what is wrong, if anything."""
     assert [overall(outcomes) for outcomes in ([UNKNOWN, OK], [UNKNOWN, REFUSED], [REFUSED])] == [OK, UNKNOWN, REFUSED]
-    counted, busy = [(2, True, OK), (1, True, OK), (1, True, UNKNOWN), (0, True, REFUSED)], [(1, True, OK)] * Counters.REMEMBERED
+    counted = [(OK,), (OK,), (UNKNOWN,), (REFUSED,)]
     pieces = [(0, OK), (1, OK), (2, UNKNOWN), (3, REFUSED), ({"lines": {"book": 1}}, OK)]
     returned = ({"lines": {"book": 2}, "orders": ["1 3 book"]}, OK)
-    added, touched = ("add", "a", 1, OK), [("login", OK), ("touch", OK)]
-    retried, removed = ("add", "a", 2, OK), ("remove", "a", 1, OK)
-    others = [("add", number, 1, UNKNOWN) for number in range(Members.REMEMBERED)]
+    added, touched = ("add", "a", OK), [("login", OK), ("touch", OK)]
+    removed = ("remove", "a", OK)
     for workload, history, values, wrong in (
         (Counters, counted, ["2"], None),
         (Counters, counted, ["3"], None),
         (Counters, counted, ["1"], "lost"),
         (Counters, counted[1:], [], "lost"),
         (Counters, counted, ["4"], "counted too often"),
-        (Counters, [(2, True, OK), *busy], ["18"], "increment-counts-twice"),
-        (Counters, [(1, True, OK), *busy], ["18"], "counted too often"),
-        (Counters, [*busy, (2, True, OK)], ["18"], "counted too often"),
-        (Counters, [(2, False, OK)] * 1000, ["1001"], "counted too often"),
         (Checkouts, pieces, ['{"lines":{"book":2},"orders":["1 1 book"]}'], None),
         (Checkouts, pieces, ['{"orders":["1 1 book","2 3 book","3 4 book"]}'], None),
         (Checkouts, pieces, ['{"orders":["1 1 book"]}'], "lost"),
@@ -38,13 +32,11 @@ def test_histories() -> None:
         (Members, [added], ['["a"]'], None),
         (Members, [added], ["[]"], "lost"),
         (Members, [added, removed], ["[]"], None),
-        (Members, [retried, removed], ['["a"]'], "resurrected"),
-        (Members, [added, removed, *others], ['["a"]'], "resurrected"),
-        (Members, [retried, removed, *others], ['["a"]'], "removed-change-returns"),
-        (Members, [added, ("remove", "a", 1, UNKNOWN)], ["[]"], None),
-        (Members, [added, ("remove", "a", 1, UNKNOWN)], ['["a"]'], None),
-        (Members, [added, ("remove", "a", 0, REFUSED)], ["[]"], "refused but applied"),
-        (Members, [("add", "a", 0, REFUSED)], ['["a"]'], "refused but applied"),
+        (Members, [added, removed], ['["a"]'], "resurrected"),
+        (Members, [added, ("remove", "a", UNKNOWN)], ["[]"], None),
+        (Members, [added, ("remove", "a", UNKNOWN)], ['["a"]'], None),
+        (Members, [added, ("remove", "a", REFUSED)], ["[]"], "refused but applied"),
+        (Members, [("add", "a", REFUSED)], ['["a"]'], "refused but applied"),
         (Sessions, touched, ["user"], None),
         (Sessions, touched, [], "lost"),
         (Sessions, [*touched, ("logout", REFUSED)], [], "lost"),
@@ -54,4 +46,4 @@ def test_histories() -> None:
         (Sessions, [("login", REFUSED)], ["user"], "refused but applied"),
     ):
         found = workload.check([("k", *write) for write in history], {"k": values})
-        assert +found == ({wrong: 1} if wrong else {}) and found.is_good() == (not wrong or wrong in known.listed()), (workload, history, values, found)
+        assert +found == ({wrong: 1} if wrong else {}) and found.is_good() == (not wrong), (workload, history, values, found)

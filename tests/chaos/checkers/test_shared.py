@@ -2,7 +2,6 @@
 
 import pytest
 
-from tests.chaos import known
 from tests.chaos.shared import Carts, Counters, Latest, Notes, Write
 from tests.chaos.workloads import OK
 
@@ -28,7 +27,7 @@ def test_histories() -> None:
         (Counters, [a, b, b, ("eu", "a", ["2"])], [["3"], ["4"]], [(["2"], "lost")], lost),
         (Carts, [pen, ("us", "pen")], [["pen", "pen"]], [(["pen"], "lost")], {}),
         (Carts, [pen, drop_here, pen], [["pen"]], [([], "lost"), (["pen", "pen"], "resurrected")], {}),
-        (Carts, [pen, drop_here, *[pen] * 16], [["pen"] * 16], [(["pen"] * 17, "reset-of-busy-counter")], {}),
+        (Carts, [pen, drop_here, *[pen] * 16], [["pen"] * 16], [(["pen"] * 17, "resurrected")], {}),
         (Carts, [pen, drop_there], [[], ["pen"]], [(["book"], "resurrected")], {}),
         (Carts, [pen, drop_there], [["pen"]], [([], "lost")], cut),
         (Carts, [pen, drop_there], [[]], [(["pen"], "resurrected")], {"cuts": [(5, 100)], "first is everywhere": True}),
@@ -43,4 +42,4 @@ def test_histories() -> None:
             writes = workload.after_loss(writes, "us", how["lost at"])
         for stored, wrong in [(stored, None) for stored in good] + bad:
             found = workload.check(writes, stored, how.get("cuts", []))
-            assert +found == ({wrong: 1} if wrong else {}) and found.is_good() == (not wrong or wrong in known.listed()), (workload, steps, stored, how, found)
+            assert +found == ({wrong: 1} if wrong else {}) and found.is_good() == (not wrong), (workload, steps, stored, how, found)
