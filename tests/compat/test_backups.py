@@ -1,4 +1,4 @@
-"""An encrypted backup repository of each release restores whole, and later backups continue it.
+"""An encrypted backup repository of each release restores whole, can be rolled back to, and later backups continue it.
 
 An archive has the repository, its key, and `saved.json`: bucket, key, status and the SHA-256 of each version."""
 
@@ -18,6 +18,8 @@ pytestmark = [pytest.mark.ci, pytest.mark.needs("xz")]
 
 ARCHIVES = sorted((Path(__file__).parent / "backups").glob("*.tar.xz"))
 assert ARCHIVES, "no backups of an earlier release"
+# The buckets with CRDTs and sessions.
+ROLLED_BACK = ("typed", "sessions")
 
 
 def check(live, saved):
@@ -42,4 +44,10 @@ def test_backups_of_a_release(binary, tmp_path, archive):
         live.run("backup", "verify", location, *key, "--backup", restored)
     with cluster(binary, 1) as live:
         live.run("restore", location, *key, "--backup", continued)
+        check(live, saved)
+        for bucket in ROLLED_BACK:
+            keys = [quote(name, safe="") for of, name, *_ in saved if of == bucket]
+            live.write("delete", bucket, keys[::2])
+            live.write("put", bucket, keys[::4], value="garbage")
+            live.run("restore", location, *key, "--backup", restored, "--bucket", bucket, "--rollback", "--yes")
         check(live, saved)

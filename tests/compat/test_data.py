@@ -45,6 +45,11 @@ def check(cluster, want, may_reap=False):
     cluster.atoll("verify")
 
 
+def etags(want: dict[str, list]) -> dict[str, str]:
+    """Of the objects with one value."""
+    return {path: ask(1, "GET", f"{path}?timeout_ms=15000").headers["etag"] for path, (status, _, _) in want.items() if status == 200}
+
+
 def formats(cluster: Cluster) -> list[int]:
     """The formats of the identity files of all agents and storage nodes."""
     return [json.loads(file.read_bytes())["format"] for file in Path(cluster.data).glob("host-*/*/node.json")]
@@ -112,7 +117,10 @@ def test_data_of_a_release(binary, tmp_path, archive, monkeypatch):
     monkeypatch.setenv("FAKETIME", f"{offset_s:+.0f}")
     monkeypatch.setenv("FAKETIME_DONT_FAKE_MONOTONIC", "1")
     monkeypatch.setenv("NO_FAKE_STAT", "1")
+    found = []
     for upgrade in (finalize, stays_finalized):
         with Cluster(binary, tmp_path / "data") as cluster:
             check(cluster, want)
+            found.append(etags(want))
             upgrade(cluster)
+    assert found[0] == found[1], "finalizing has changed ETags"

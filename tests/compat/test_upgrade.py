@@ -13,6 +13,8 @@ from pathlib import Path
 import pytest
 
 from tests.chaos import workloads
+from tests.compat import samples
+from tests.compat.samples import Samples
 from tests.support.harness import eventually
 from tests.support.hosts import Hosts
 from tests.support.http import StatusError, get_json, post_json, request
@@ -159,15 +161,39 @@ def older_client_works(hosts: Served, old: str, new: str) -> None:
     print("ok   the client of the release reads, and gets no records of the new formats", flush=True)
 
 
+def rolls_back(hosts: Served, written: list[Samples], backup: str) -> None:
+    """The finalized cluster edits the samples of the release, and returns to their backup."""
+    saved = [one.values() for one in written]
+    for one in written:
+        one.edit(hosts.url(1))
+    for bucket in (samples.OBJECTS, samples.SESSIONS):
+        hosts.atoll("restore", backup, "--bucket", bucket, "--rollback", "--yes")
+    for one, values in zip(written, saved, strict=True):
+        one.expect(hosts.url(2), values)
+        one.edit(hosts.url(3))
+    print("ok   the ETags and contexts of the release still work, and so does a rollback to its backup", flush=True)
+
+
+def hand_over(written: list[Samples], url: str) -> None:
+    """The router at `url` shows all samples unchanged, edits them with the contexts that they have, and adds its own."""
+    for one in written:
+        one.edit(url)
+    written.append(Samples(url))
+
+
 def test_rolling_upgrade(old_binary, binary):
     """Upgrades and goes back. On the way, an upgraded host loses its volume, and replaces itself among hosts of the release."""
     old, new = str(old_binary), str(binary)
     with Served(old, 3) as hosts:
         hosts.atoll("bucket", "set", workloads.Registers.bucket, "--reconciliation", "lww")
+        samples.configure(hosts)
         time.sleep(PAUSE_S)
+        mixed = Samples(hosts.url(1))
         with under_load(hosts, 0, "to this build"):
             hosts.change(1, new)
             hosts.like(1)
+            for k in (1, 2):
+                mixed.edit(hosts.url(k))
             hosts.away = 1
             time.sleep(PAUSE_S)
             hosts.stop(1)
@@ -183,19 +209,25 @@ def test_rolling_upgrade(old_binary, binary):
             for k in (1, 2, 3):
                 hosts.change(k, old)
                 hosts.like(k)
+                mixed.edit(hosts.url(k % 3 + 1))
 
 
 def test_finalization(old_binary, binary):
-    """A cluster of the last release upgrades, goes back, upgrades again and finalizes."""
+    """A cluster of the last release upgrades, goes back, upgrades again and finalizes. It then rolls back to a backup of the release."""
     old, new = str(old_binary), str(binary)
     with Served(old, 3) as hosts:
         hosts.atoll("bucket", "set", workloads.Registers.bucket, "--reconciliation", "lww")
+        samples.configure(hosts)
         time.sleep(PAUSE_S)
+        written = [Samples(hosts.url(1))]
         for tag, (program, what) in enumerate([(new, "to this build"), (old, "back to the release")]):
             with under_load(hosts, tag, what):
                 for k in (1, 2, 3):
                     hosts.change(k, program)
                     hosts.like(k)
+            hand_over(written, hosts.url(1))
+        backup = str(Path(hosts.folder.name) / "backup")
+        hosts.atoll("backup", "--out", backup)
         with under_load(hosts, 2, "to this build again"):
             for k in (1, 2):
                 hosts.change(k, new)
@@ -206,8 +238,25 @@ def test_finalization(old_binary, binary):
         with under_load(hosts, 3, "finalized"):
             done = eventually("finalized", lambda: command(hosts, new, "upgrade", "finalize", "--yes", "--json").stdout)
             assert json.loads(done) == {"cluster_version": 8, "changed": True}
+        rolls_back(hosts, written, backup)
         older_client_works(hosts, old, new)
         release_is_refused(hosts, old, new)
+
+
+def test_region_of_the_release(old_binary: Path, binary: Path) -> None:
+    """A finalized region writes nothing that a linked region of the last release cannot read. That region is finalized later."""
+    with Served(old_binary, 3, partitions=16) as eu, Served(old_binary, 3, partitions=16, beside=eu) as us:
+        eu.atoll("region", "link", "us", us.url(1), "--local-name", "eu")
+        for hosts in (eu, us):
+            samples.configure(hosts)
+        written = [Samples(us.url(1))]
+        for upgraded, other in ((eu, us), (us, eu)):
+            for k in (1, 2, 3):
+                upgraded.change(k, str(binary))
+            eventually("finalized", lambda hosts=upgraded: command(hosts, str(binary), "upgrade", "finalize", "--yes").returncode == 0)
+            for hosts in (upgraded, other):
+                eventually("the regions are in sync", lambda: command(eu, str(binary), "region", "sync", "--wait").returncode == 0)
+                hand_over(written, hosts.url(1))
 
 
 def test_tombstones_of_the_release_are_removed(old_binary, binary):
