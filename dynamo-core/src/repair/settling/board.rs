@@ -121,6 +121,9 @@ impl<Mark: Clone> Board<Mark> {
         } else {
             Obstacle::Worker(leader_of(view)?)
         };
-        Some(format!("the settled time is late, because {}", obstacle.describe(view)))
+        Some(format!(
+            "the settled time is late, because {}; requests are not affected",
+            obstacle.describe(view)
+        ))
     }
 }

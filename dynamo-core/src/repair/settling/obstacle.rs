@@ -44,7 +44,7 @@ impl Obstacle {
         };
         match self {
             Self::Silent(node) => format!("host {} does not respond", host(node)),
-            Self::Worker(node) => format!("the worker of host {} does not report", host(node)),
+            Self::Worker(node) => format!("host {} or its worker does not report", host(node)),
             Self::OtherLayout(node) => {
                 format!("host {} has another ring or other bucket properties", host(node))
             }

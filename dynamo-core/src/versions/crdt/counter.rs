@@ -228,7 +228,7 @@ impl Counter {
         seen.iter().any(|(node, is_seen)| *is_seen && seen.contains(&(*node, false)))
     }
 
-    /// Folds the shares of the `retired` epochs, and sums up the idle shares of a busy counter.
+    /// Folds the shares of the `retired` epochs, and sums up what a busy counter need not list.
     pub(super) fn compact(
         &mut self,
         retired: Option<&SeenDots>,
@@ -250,13 +250,16 @@ impl Counter {
             0 => clock.updated_at(run.actor).map_or(0, seconds),
             at_s => at_s,
         };
-        let idle = self.shares.iter().filter(|(run, share)| match share.recent.as_slice() {
-            [_, .., newest] => written_s(run, newest) < retention.idle_s,
-            _ => false,
-        });
-        for run in idle.map(|(run, _)| *run).collect::<Vec<_>>() {
+        let kept = |run: &Dot, share: &Share| {
+            let newest = share.recent.last().filter(|_| share.recent.len() > 1)?;
+            let is_idle = written_s(run, newest) < retention.idle_s;
+            let kept = if is_idle { 1 } else { share.listed_max(|| clock.highest(run.actor)) };
+            (kept < share.recent.len()).then_some((*run, kept))
+        };
+        let long: Vec<_> = self.shares.iter().filter_map(|(run, it)| kept(run, it)).collect();
+        for (run, kept) in long {
             let others = self.names_beside(run);
-            self.shares.entry(run).and_modify(|share| share.sum_up(1, &others));
+            self.shares.entry(run).and_modify(|share| share.sum_up(kept, &others));
         }
     }
 

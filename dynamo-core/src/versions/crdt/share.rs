@@ -291,6 +291,16 @@ impl Share {
         }
     }
 
+    /// The increments that may stay listed, if `latest` is the counter of the actor's last change. Those
+    /// in flight are limited for the whole object, and not for each of its fields.
+    pub(super) fn listed_max(&self, latest: impl FnOnce() -> u64) -> usize {
+        if self.recent.len() <= SHARE_INCREMENTS_MAX {
+            return SHARE_INCREMENTS_MAX;
+        }
+        let oldest = latest().saturating_sub(CRDT_IN_FLIGHT_MAX as u64);
+        SHARE_INCREMENTS_MAX + self.recent.iter().filter(|own| own.at > oldest).count()
+    }
+
     /// Moves all but the `kept` newest increments into the sum. `shared` are the increments of other
     /// shares.
     pub(super) fn sum_up(&mut self, kept: usize, shared: &Names) {

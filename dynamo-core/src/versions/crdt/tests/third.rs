@@ -38,6 +38,19 @@ fn an_increment_in_flight_meets_its_retry() {
 }
 
 #[test]
+fn increments_in_flight_are_limited_for_the_whole_object() {
+    let mut all = Replicas { replicated: Some(Dvv::new()), ..Replicas::new(Siblings) };
+    for field in ["a", "b", "c", "d", "e"] {
+        (0..150).for_each(|_| all.apply(0, json!({"update": {field: {"increment": 1}}})));
+    }
+    let fields = all.state(0).life.root.fields;
+    let shares = fields.values().flat_map(|field| field.counter.shares.values());
+    let listed: usize = shares.map(|share| share.recent.len()).sum();
+    assert!(listed <= CRDT_IN_FLIGHT_MAX + 5 * SHARE_INCREMENTS_MAX + 1, "{listed}");
+    assert_eq!(all.read(0).unwrap()["a"], 150);
+}
+
+#[test]
 fn a_coordinator_that_remembers_the_first_attempt_finds_the_pair() {
     for ((first, second), finder) in PAIRS.into_iter().flat_map(|it| [(it, 0), (it, 2)]) {
         let mut all = Replicas::new(Siblings);
