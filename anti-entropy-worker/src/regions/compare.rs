@@ -66,7 +66,7 @@ impl Regions {
         let clock = &self.runner.clock;
         let (mut last, mut ended, mut pause) = (None, clock.mono(), REGION_RETRY);
         let (mut backlog, mut refusals, mut retry) = (BacklogWait::default(), None, REGION_RETRY);
-        let mut tried = Vec::new();
+        let mut failed = Vec::new();
         loop {
             sleep(REGION_RETRY).await;
             let Some(view) = self.view.load_full() else { continue };
@@ -82,7 +82,7 @@ impl Regions {
                 idle >= pause || self.outages.lock().is_comparison_due(&view, far.cluster, idle);
             let orders = self.sweeps.lock().awaiting(&view, far.as_node());
             // After a failure, an order waits for the regular retry.
-            let is_ordered = !orders.is_empty() && orders != tried;
+            let is_ordered = !orders.is_empty() && orders != failed;
             if present == last && !is_due && !is_ordered {
                 continue;
             }
@@ -94,10 +94,11 @@ impl Regions {
             backlog = BacklogWait::default();
             let (began, before) = (clock.wall(), refusals);
             let remainder = self.compare_once(&view, region, far).await;
-            if remainder.as_ref().is_some_and(Remainder::is_empty) {
+            let is_delivered = remainder.as_ref().is_some_and(Remainder::is_empty);
+            if is_delivered {
                 self.sweeps.lock().note_delivered(far.as_node(), &orders);
             }
-            tried = orders;
+            failed = if is_delivered { Vec::new() } else { orders };
             refusals = remainder.as_ref().map(|left| left.refused);
             if let Some(remainder) = remainder
                 && is_complete(before, refusals)
