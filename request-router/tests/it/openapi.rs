@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::support::{Cluster, request};
 
 /// Headers of HTTP itself, and those that OpenAPI describes as media types or security schemes.
-const IMPLIED: [&str; 7] = [
+const IMPLIED: [&str; 8] = [
     "accept",
     "authorization",
     "connection",
@@ -17,6 +17,7 @@ const IMPLIED: [&str; 7] = [
     "content-type",
     "date",
     "transfer-encoding",
+    "user-agent",
 ];
 
 /// Headers that are read only to refuse the request.

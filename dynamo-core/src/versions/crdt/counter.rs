@@ -254,10 +254,22 @@ impl Counter {
             let newest = share.recent.last().filter(|_| share.recent.len() > 1)?;
             let is_idle = written_s(run, newest) < retention.idle_s;
             let kept = if is_idle { 1 } else { share.listed_max(|| clock.highest(run.actor)) };
-            (kept < share.recent.len()).then_some((*run, kept))
+            (kept < share.recent.len()).then_some(kept)
         };
-        let long: Vec<_> = self.shares.iter().filter_map(|(run, it)| kept(run, it)).collect();
-        for (run, kept) in long {
+        self.sum_up(kept);
+    }
+
+    pub(super) fn shorten_lists(&mut self, retention: Retention<'_>) {
+        self.sum_up(|_, share| {
+            (share.recent.len() > SHARE_INCREMENTS_MAX).then_some(SHARE_INCREMENTS_MAX)
+        });
+        self.trim_doubted(retention);
+    }
+
+    /// Sums up the shares for which `kept` returns a number of increments that stay listed.
+    fn sum_up(&mut self, kept: impl Fn(&Dot, &Share) -> Option<usize>) {
+        let long = self.shares.iter().filter_map(|(run, share)| Some((*run, kept(run, share)?)));
+        for (run, kept) in long.collect::<Vec<_>>() {
             let others = self.names_beside(run);
             self.shares.entry(run).and_modify(|share| share.sum_up(kept, &others));
         }

@@ -360,6 +360,12 @@ impl Field {
         self.fields.values_mut().for_each(|field| field.compact(retired, clock, retention));
     }
 
+    /// Makes all counters list no more than `retention` needs, and nothing in flight.
+    pub(super) fn shorten_lists(&mut self, retention: Retention<'_>) {
+        self.counter.shorten_lists(retention);
+        self.fields.values_mut().for_each(|field| field.shorten_lists(retention));
+    }
+
     /// The number of members and fields in it.
     pub(super) fn entries(&self) -> usize {
         let fields = self.fields.values().map(|field| field.entries().max(1));

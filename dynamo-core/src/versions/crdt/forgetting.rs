@@ -70,7 +70,8 @@ impl Crdt {
 
     /// Encodes the state after a write, without what exceeds the limits.
     ///
-    /// Fails if it has more than `bytes_max`, apart from what only waits for the settled time.
+    /// Fails if it has more than `bytes_max`, apart from what only waits for the settled time. Counters
+    /// stop listing their unsettled increments before that.
     pub(super) fn encode_within(
         &mut self,
         request: u128,
@@ -79,6 +80,7 @@ impl Crdt {
     ) -> Result<Bytes, EditRefusal> {
         self.life.receipts.trim(retention);
         self.life.floors.trim(retention);
+        let mut has_long_lists = true;
         loop {
             let bytes = codec::encode(self, request);
             let is_small = self.past.len() <= 1 || bytes.len() <= CRDT_PAST_BYTES_MAX;
@@ -90,6 +92,10 @@ impl Crdt {
                 continue;
             }
             let settled_bytes = self.settled_bytes();
+            if settled_bytes > bytes_max && std::mem::take(&mut has_long_lists) {
+                self.life.root.shorten_lists(Retention::new(WallMs(u64::MAX), None));
+                continue;
+            }
             if settled_bytes > bytes_max {
                 return Err(EditRefusal::TooLarge(bytes_max));
             }

@@ -51,6 +51,18 @@ fn increments_in_flight_are_limited_for_the_whole_object() {
 }
 
 #[test]
+fn unsettled_retries_do_not_take_an_object_beyond_its_size() {
+    let fields = (0..40).map(|name| (name.to_string(), json!({"increment": 1u64 << 50})));
+    let json = json!({"update": serde_json::Map::from_iter(fields)}).to_string();
+    let action = ChangeAction { bytes_max: 30_000, ..change_action(json.into()) };
+    let mut all = Replicas::new(Siblings);
+    for _ in 0..150 {
+        all.write_attempt(0, action.clone().into(), true).unwrap();
+    }
+    assert_eq!(all.read(0).unwrap()["0"], 150u64 << 50);
+}
+
+#[test]
 fn a_coordinator_that_remembers_the_first_attempt_finds_the_pair() {
     for ((first, second), finder) in PAIRS.into_iter().flat_map(|it| [(it, 0), (it, 2)]) {
         let mut all = Replicas::new(Siblings);
