@@ -227,11 +227,16 @@ impl Audit {
 }
 
 /// Checks a last-write-wins record. It must have exactly one sibling: the known write with the
-/// greatest stamp.
+/// greatest stamp. Only beside a tombstone may another stay, if it has observed more.
 fn last_write(key: Key, record: &Record, known: &[&Write]) -> Result<(), String> {
     let last = known.iter().max_by_key(|write| (write.stamp, write.dot)).map(|write| write.dot);
     let there: Vec<Dot> = record.siblings().map(|sibling| sibling.dot).collect();
-    if there == Vec::from_iter(last) {
+    let observed = |dot: Dot| record.sibling(&dot)?.provenance.as_ref()?.observed.as_deref();
+    let has_observed_more = |dot: &Dot| {
+        let clocks = last.and_then(observed).zip(observed(*dot));
+        clocks.is_some_and(|(winner, other)| !winner.descends(other))
+    };
+    if there.iter().copied().filter(|dot| !has_observed_more(dot)).eq(last) {
         return Ok(());
     }
     Err(format!(
