@@ -273,8 +273,6 @@ impl Mutant {
             Self::ExpiresUndeliveredHint | Self::ExpiredHintLeavesOneCopy => {
                 SimConfig { amnesiac: None, ..SimConfig::expiring_hints(seed) }
             }
-            Self::SettlesWithoutHints => SimConfig::sweeping(2 * seed),
-            Self::SettlesWithoutComparing => SimConfig::sweeping(2 * seed + 1),
             Self::TrustsOwnClockAtStart => SimConfig::starting(seed),
             Self::LeavesUnreserved => {
                 SimConfig { nodes: 4, changes: 12, amnesiac: None, ..SimConfig::of(seed).settled() }
@@ -289,18 +287,20 @@ impl Mutant {
             | Self::NewHolderSkipsWalk
             | Self::PollReadsOneReplica
             | Self::PollPassesFailedRead => SimConfig::copies(3 * seed + 1).followed(),
-            _ => self.run_with_ranks(seed).unwrap_or_else(|| SimConfig::of(seed)),
+            _ => self.run_with_times(seed).unwrap_or_else(|| SimConfig::of(seed)),
         };
         config.with(self)
     }
 
-    /// The run for a bug in the order of writes.
-    fn run_with_ranks(self, seed: u64) -> Option<SimConfig> {
+    /// The run for a bug in the order of writes, or in the settled time.
+    fn run_with_times(self, seed: u64) -> Option<SimConfig> {
         Some(match self {
             Self::StoredPutOutranked | Self::AttemptsChooseRanks | Self::CrdtDeleteStampedLate => {
                 SimConfig::stalling(2 * seed)
             }
             Self::EditIgnoresBase => SimConfig::stalling(2 * seed + 1),
+            Self::SettlesWithoutHints => SimConfig::sweeping(2 * seed),
+            Self::SettlesWithoutComparing => SimConfig::sweeping(2 * seed + 1),
             Self::ReadFallbacksUncounted | Self::ReadRankIgnored => {
                 SimConfig::stalling(6 * seed + 1)
             }

@@ -9,6 +9,7 @@ use dynamo_core::membership::gossip::RoundId;
 use dynamo_core::time::Mono;
 
 #[derive(Debug, Clone)]
+#[expect(clippy::large_enum_variant, reason = "most events are messages")]
 pub(crate) enum Event {
     Deliver { to: Endpoint, message: Message },
     Flushed { node: usize, generation: u64, ticket: Ticket },

@@ -169,6 +169,7 @@ pub struct ReadNeeds {
 
 /// The next step of a write.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "every write has a put, and none is stored")]
 pub enum WriteEffect {
     /// Run a [`super::quorum::GetOp`].
     Read(ReadNeeds),
