@@ -77,7 +77,9 @@ pub fn check_acknowledged_survive(history: &History) -> Result<(), String> {
 /// A lost write.
 pub fn check_last_write_survives(history: &History, lossless: bool) -> Result<(), String> {
     for replicas in history.last.values() {
-        if let Some(several) = replicas.iter().find(|versions| versions.len() > 1) {
+        // The audit of each store checks which tombstones may stay beside the last one.
+        let mut all = replicas.iter().filter(|versions| versions.len() > 1);
+        if let Some(several) = all.find(|versions| versions.iter().any(|(_, it)| it.is_some())) {
             return Err(format!("last write wins: several last writes: {several:?}"));
         }
     }
