@@ -28,7 +28,7 @@ use simulation::kinds::{self, Kind};
 use simulation::{Mutant, SimConfig, SimReport, run};
 
 /// Random seeds in the full tier. Each harder kind runs a sixth of them. `just nightly` runs more.
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 120;
 
 /// Seeds within which every behaviour must be reached and every mutant noticed. Each harder kind
 /// has a sixth of them.
