@@ -51,7 +51,9 @@ fn retry_applied_twice() {
 
 #[test]
 fn hedged_put_returns() {
-    check_still_occurs(KnownIssue::HedgedPutReturns, SimConfig::stalling, 42);
+    // Both cluster versions have it, but fewer than one run in 200 shows it.
+    let of = |seed| SimConfig { is_finalized: false, ..SimConfig::stalling(seed) };
+    check_still_occurs(KnownIssue::HedgedPutReturns, of, 42);
 }
 
 #[test]
