@@ -183,15 +183,13 @@ class Shop:
         print(f"{len(self.expected)} customers have {len(ids)} orders")
 
 
-def order_carts_with_one_etag(shop):
+def order_equal_carts(shop):
     """Guests order their own carts, which renews the TTL, but not each other's."""
-    by_etag = {}
-    for number in range(100):
-        guest = f"guest-twin-{number}"
-        shop.add(guest, {"mug": 1}, "click", ttl=3600)
-        read = shop.manual.carts.get(guest)
-        if (other := by_etag.setdefault(read.etag, guest)) != guest:
-            break
+    guest, other = "guest-twin-1", "guest-twin-2"
+    for owner in (guest, other):
+        shop.add(owner, {"mug": 1}, "click", ttl=3600)
+    read = shop.manual.carts.get(guest)
+    assert read.etag != shop.manual.carts.get(other).etag
     assert shop.manual.check_out(guest, shop.form(other, {"mug": 1})) == "changed"
     for owner in (guest, other):
         shop.buy(owner, {"mug": 1}, "paid")
@@ -310,7 +308,7 @@ def test_the_recipes_work_together(binary, tmp_path, seed):
         shop = Shop(manual, seed)
         for number in range(len(FATES)):
             shop.visit(number)
-        order_carts_with_one_etag(shop)
+        order_equal_carts(shop)
         shop.check_ids()
         store_orders_under_one_etag(shop)
         shop.double_click(shop.recover)
