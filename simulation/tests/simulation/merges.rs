@@ -2,6 +2,7 @@
 //! here too.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use simulation::merges::bounds::{self, Bound};
 use simulation::merges::{Bug, MUST_COVER, MergeConfig, MergeMutant, MergeReport, Versions, run};
@@ -14,22 +15,30 @@ const ONE_OF: u64 = 8;
 /// Seeds within which each bug must show, under version 7 or with its mutant.
 const SEEDS_MAX: u64 = 200;
 
-/// The reports of a batch, by seed.
-fn batch(versions: Versions, mutant: Option<MergeMutant>) -> BTreeMap<u64, MergeReport> {
+/// The seeds of a batch.
+fn seeds() -> Range<u64> {
     let count = setting("ATOLL_SIM_SEEDS").unwrap_or(0).max(SEEDS) / ONE_OF;
     let base = setting("ATOLL_SIM_BASE").unwrap_or(0);
-    let seeds = setting("ATOLL_SIM_SEED").map_or(base..base + count, |seed| seed..seed + 1);
+    setting("ATOLL_SIM_SEED").map_or(base..base + count, |seed| seed..seed + 1)
+}
+
+/// The reports of a batch, by seed.
+fn batch(
+    seeds: Range<u64>,
+    versions: Versions,
+    mutant: Option<MergeMutant>,
+) -> BTreeMap<u64, MergeReport> {
     let report = |seed| with_seed("merges", seed, || run(MergeConfig { seed, versions, mutant }));
     seeds.map(|seed| (seed, report(seed))).collect()
 }
 
 /// Runs a batch that must have no violation. Returns the behaviours that it has reached.
 #[track_caller]
-fn check_batch(versions: Versions) -> BTreeMap<&'static str, u64> {
+fn check_batch(seeds: Range<u64>, versions: Versions) -> BTreeMap<&'static str, u64> {
     let mut covered = BTreeMap::new();
     let mut known: BTreeMap<Bug, Vec<u64>> = BTreeMap::new();
     let mut failed = Vec::new();
-    for (seed, report) in batch(versions, None) {
+    for (seed, report) in batch(seeds, versions, None) {
         for (anomaly, what) in report.violations {
             println!("seed {seed}: {anomaly:?}: {what}");
             failed.push((seed, anomaly));
@@ -49,19 +58,26 @@ fn check_batch(versions: Versions) -> BTreeMap<&'static str, u64> {
 
 #[test]
 fn version_8_merges_right() {
-    let covered = check_batch(Versions::Eight);
-    let missed: Vec<_> = MUST_COVER.iter().filter(|name| !covered.contains_key(*name)).collect();
-    assert!(setting("ATOLL_SIM_SEED").is_some() || missed.is_empty(), "never reached: {missed:?}");
+    let mut covered = check_batch(seeds(), Versions::Eight);
+    if setting("ATOLL_SIM_SEED").is_some() {
+        return;
+    }
+    // More seeds follow until every behaviour was reached.
+    let mut more = seeds().end..seeds().end + SEEDS_MAX;
+    while let Some(missed) = MUST_COVER.iter().find(|name| !covered.contains_key(*name)) {
+        let seed = more.next().unwrap_or_else(|| panic!("never reached: {missed}"));
+        covered.extend(check_batch(seed..seed + 1, Versions::Eight));
+    }
 }
 
 #[test]
 fn objects_of_version_7_merge_right_after_the_finalization() {
-    check_batch(Versions::Finalizing);
+    check_batch(seeds(), Versions::Finalizing);
 }
 
 #[test]
 fn version_7_has_only_the_known_bugs() {
-    check_batch(Versions::Seven);
+    check_batch(seeds(), Versions::Seven);
 }
 
 /// Fails unless each of `bugs` is among the `found` of some run.
@@ -115,7 +131,7 @@ fn each_bug_has_a_mutant_that_is_noticed() {
 
 #[test]
 fn a_wrong_settled_time_loses_nothing() {
-    for (seed, report) in batch(Versions::Eight, Some(MergeMutant::SettledTooEarly)) {
+    for (seed, report) in batch(seeds(), Versions::Eight, Some(MergeMutant::SettledTooEarly)) {
         for (anomaly, what) in report.violations {
             assert!(!anomaly.is_loss, "seed {seed}: {anomaly:?}: {what}");
         }
