@@ -1,6 +1,7 @@
 """Customers use the shop as `run` opens it, on a real cluster."""
 
 import contextlib
+import dataclasses
 import html
 import json
 import os
@@ -239,17 +240,13 @@ def test_a_cart_that_starts_again_does_not_repeat_an_order_id(store):
 
 
 def test_a_form_does_not_order_another_cart_with_the_same_etag(store):
-    by_etag = {}
-    for number in range(100):
-        user = f"twin{number}"
-        store.add(user, "book", "click")
-        own = store.cart(user)
-        other = by_etag.setdefault(own.read.etag, own)
-        if other is not own:
-            break
+    store.add("twin", "book", "click")
+    own = store.cart("twin")
+    # Carts from before Atoll 0.10.0 can share an ETag.
+    other = dataclasses.replace(own, owner="other")
     assert other.order_id != own.order_id
-    assert not store.check_out(user, other.lines, other.order_id)
-    assert store.check_out(user, own.lines, own.order_id)
+    assert not store.check_out("twin", other.lines, other.order_id)
+    assert store.check_out("twin", own.lines, own.order_id)
 
 
 def test_an_order_that_is_stored_under_an_etag_keeps_its_id(store):
