@@ -19,7 +19,7 @@ MISTAKES: dict[str, tuple[str, str]] = {
     "changed_cart": (" atoll.IfMatch(read.ETag),", ""),
     "cart_was_not_empty": ('"%d %s", quantity, line', '"%d %s", min(quantity, 2), line'),
     "empty_cart": (" || len(cart.Lines) == 0", ""),
-    "two_customers": ('user + " " + etag', "etag"),
+    "two_customers": ('user + " " + etag', '"order"'),
     "quick_start": ("click := rand.Text()", 'click := "click-1"'),
     "logout": ("sessions.Delete(ctx, sessionKey(id))", "sessions.Delete(ctx, id)"),
     "invented_session_id": ('if !session.Exists() {\n\t\treturn "",', 'if session.Deleted {\n\t\treturn "",'),

@@ -19,7 +19,7 @@ MISTAKES: dict[str, tuple[str, str]] = {
     "changed_cart": (" if_match=read,", ""),
     "cart_was_not_empty": ("{order_id} {quantity} {line}", "{order_id} 2 {line}"),
     "empty_cart": ('lines = read.json(default={}).get("lines")', 'lines = read.json()["lines"]'),
-    "two_customers": ('f"{user} {etag}"', "str(etag)"),
+    "two_customers": ('f"{user} {etag}"', '"order"'),
 }
 
 

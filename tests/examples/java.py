@@ -22,7 +22,7 @@ MISTAKES: dict[str, tuple[str, str]] = {
     "changed_cart": (".ifMatch(seen.etag())", ""),
     "cart_was_not_empty": ('lines.forEach((line, quantity) -> order.add(orderId + " " + quantity + " " + line))', 'order.add(orderId + " 2 book")'),
     "empty_cart": ("if (lines.isEmpty())", "if (!seen.exists())"),
-    "two_customers": ('(user + " " + seen.etag())', "seen.etag()"),
+    "two_customers": ('(user + " " + seen.etag())', "lines.toString()"),
     "quick_start": ("2, UUID.randomUUID().toString())", '2, "click-1")'),
     "logout": (
         "return bucket.touchAndGet(keyOf(id), o -> o.ttl(ttl)).text();",

@@ -20,7 +20,7 @@ MISTAKES: dict[str, tuple[str, str]] = {
     "changed_cart": ("ifMatch: cart,", "ifMatch: cart.eTag,"),
     "cart_was_not_empty": ("Object.entries(lines).map(([line, quantity]) => `${orderId} ${quantity} ${line}`)", "[`${orderId} 2 book`]"),
     "empty_cart": ("  if (Object.keys(lines).length === 0) return undefined;\n", ""),
-    "two_customers": ("`${user} ${cart.etag}`", "`${cart.etag}`"),
+    "two_customers": ("`${user} ${cart.etag}`", "JSON.stringify(lines)"),
     "quick_start": ("2, randomUUID())", "2, 'click-1')"),
     "logout": (
         "await sessions.touchAndGet(keyOf(id), { ttlSeconds: 1800 });",

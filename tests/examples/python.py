@@ -18,7 +18,7 @@ MISTAKES: dict[str, tuple[str, str]] = {
     "changed_cart": (", if_match=cart", ""),
     "cart_was_not_empty": ('[f"{order_id} {quantity} {line}" for line, quantity in lines.items()]', '[f"{order_id} 2 book"]'),
     "empty_cart": ('cart.json(default={}).get("lines")', 'cart.json()["lines"]'),
-    "two_customers": ('f"{user} {cart.etag}"', 'f"{cart.etag}"'),
+    "two_customers": ('f"{user} {cart.etag}"', "str(lines)"),
     "quick_start": ("click_id=secrets.token_hex(16)", 'click_id="click-1"'),
     "logout": (
         "session = sessions.touch_and_get(key_of(token), ttl=1800)",

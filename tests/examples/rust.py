@@ -20,7 +20,7 @@ MISTAKES: dict[str, tuple[str, str]] = {
     "changed_cart": ("change.if_unchanged(shown)", "change.based_on(shown)"),
     "cart_was_not_empty": ("{id:032x} {quantity} {line}", "{id:032x} 2 book"),
     "empty_cart": (".filter(|lines| !lines.is_empty())", ""),
-    "two_customers": ('"{user} {etag}"', '"{etag}"'),
+    "two_customers": ('"{user} {etag}"', '"{lines:?}"'),
     "quick_start": ("let click = Uuid::new_v4();", "let click = Uuid::from_u128(1);"),
     "logout": ("sessions.touch(&key, SESSION_TTL)", "sessions.put(&key, session.value.clone()).ttl(SESSION_TTL)"),
     "invented_session_id": ("let key = session_key(id);", "let key = id.to_owned();"),
