@@ -56,6 +56,8 @@ NIGHTLY = [
         system("backups", 45, "-k 'not test_earlier'"),
         system("monitoring", 20),
         Suite("incidents", f"{PYTEST} --bin={BIN} -m incidents", 35, runs_alone=True),
+        # Alone, because it keeps both cores busy.
+        Suite("retries", f"{PYTEST} --bin={BIN} -m retries", 45, runs_alone=True),
         system("volumes", 20),
         system("openapi", 20),
         system("java", 40),
