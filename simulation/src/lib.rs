@@ -81,6 +81,7 @@ pub mod last_copy;
 pub mod merges;
 pub mod model;
 pub mod mutant;
+pub mod put_ids;
 pub mod regions;
 pub mod scripted;
 pub mod strategy;

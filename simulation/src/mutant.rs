@@ -73,6 +73,16 @@ pub enum Mutant {
     PutsForgotten,
     /// Nodes remember only the first version of each put that they received.
     FirstVersionRemembered,
+    /// Put ids follow their commits in a journal, as before cluster version 8.
+    PutIdsJournaled,
+    /// A write ignores the puts that its context names.
+    ContextNamesNoPuts,
+    /// A node drops a key without handing its put ids over.
+    PutIdsLeftBehind,
+    /// Put ids are forgotten after ten minutes, although they have not settled.
+    PutIdsExpireUnsettled,
+    /// A forwarded put id counts for ten minutes from its arrival.
+    ForwardedIdsUndated,
     /// Only the retries of a router ask the other replicas, not those of a client.
     RetryAsksNobody,
     /// A delete that found nothing is not remembered.
@@ -148,7 +158,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 67] = [
+    pub const ALL: [Self; 72] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -181,6 +191,11 @@ impl Mutant {
         Self::TreeForgetsRemoval,
         Self::PutsForgotten,
         Self::FirstVersionRemembered,
+        Self::PutIdsJournaled,
+        Self::ContextNamesNoPuts,
+        Self::PutIdsLeftBehind,
+        Self::PutIdsExpireUnsettled,
+        Self::ForwardedIdsUndated,
         Self::RetryAsksNobody,
         Self::EmptyDeleteForgotten,
         Self::DeleteReadsTooFew,

@@ -21,7 +21,7 @@ use crate::mutant::Mutant;
 use crate::values::{context_of, put, text_of};
 use crate::workloads::client::Task;
 
-const KEY: Key = 0;
+pub(crate) const KEY: Key = 0;
 
 const REAP_GRACE: Option<Duration> = Some(Duration::from_secs(7));
 
@@ -30,7 +30,7 @@ const STEP_MAX: Duration = Duration::from_secs(120);
 
 impl World {
     /// A cluster whose founders have started.
-    fn started(config: SimConfig) -> Self {
+    pub(crate) fn started(config: SimConfig) -> Self {
         let mut world = Self::new(SimConfig { clients: 1, requests: 0, ..config });
         world.start_all();
         world.run_until("the founders start", |world| {
@@ -52,7 +52,7 @@ impl World {
         });
     }
 
-    fn has_key(&self, at: usize) -> bool {
+    pub(crate) fn has_key(&self, at: usize) -> bool {
         !self.nodes[at].store.peek(KEY).is_empty()
     }
 
@@ -109,7 +109,7 @@ impl World {
         self.violation.take()
     }
 
-    fn run_until(&mut self, what: &str, is_reached: impl Fn(&Self) -> bool) {
+    pub(crate) fn run_until(&mut self, what: &str, is_reached: impl Fn(&Self) -> bool) {
         let end = self.now.plus(STEP_MAX);
         while !is_reached(self) {
             assert!(self.now < end && self.step(), "not reached: {what}");
@@ -339,43 +339,4 @@ pub fn put_to_owners_without_the_ring() -> bool {
     world.run_until("the put ends", |world| world.clients[0].router.is_idle());
     assert_ne!(world.nodes[3].agent.version(), world.nodes[0].agent.version());
     world.coverage.contains_key("write acknowledged")
-}
-
-/// One owner alone has the first version of a put when a second put replaces it. If it `leaves`, it
-/// drops the key before another owner makes a second version of the first put. Returns the number of
-/// siblings on which the owners agree, and whether the checks would excuse the put.
-#[must_use]
-pub fn second_attempt_after_a_move(leaves: bool) -> (usize, bool) {
-    let mut world = World::started(SimConfig { nodes: 4, ..SimConfig::calm(0) });
-    let [witness, staying, third] = world.owners(KEY)[..] else { panic!("N is 3") };
-    for id in [1, 2] {
-        let body = put(id, None).action.content().as_ref().and_then(text_of);
-        world
-            .history
-            .puts
-            .insert(PutId(id), PutEntry { body, ..PutEntry::begun(0, KEY, world.now) });
-    }
-    let first = world.put_alone(witness, 1);
-    let replacing = put(2, Some(context_of(&first.record)));
-    let replacement = world.coordinate(staying, KEY, &replacing).expect("it is healthy").0;
-    for at in [witness, third] {
-        world.merge(at, KEY, &replacement.delta, Durability::Fsync);
-    }
-    if leaves {
-        // The new owner must not copy the key from the witness, which would tell it of the put.
-        let new_owner = index_of(world.sets(0, KEY).fallbacks[0]);
-        world.separate(&[witness], &[new_owner]);
-        world.commit(staying, StagedChange::Leave { node: id_of(witness) });
-        world.run_until("the key is copied", |world| world.has_key(new_owner));
-        world.network.join();
-        world.run_until("the key is dropped", |world| !world.nodes[witness].confirms(KEY));
-        world.run_until("the grace time ends", |world| !world.has_key(witness));
-    }
-    world.coordinate(staying, KEY, &put(1, None)).expect("it is healthy");
-    let owners = world.sets(staying, KEY).owners.clone();
-    let record = |world: &World, at: usize| world.nodes[at].store.peek(KEY);
-    world.run_until("the owners agree", |world| {
-        owners.iter().all(|owner| record(world, index_of(*owner)) == record(world, staying))
-    });
-    (record(&world, staying).sibling_count(), world.history.puts[&PutId(1)].is_left_behind)
 }

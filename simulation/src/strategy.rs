@@ -135,6 +135,7 @@ pub fn contexts() -> impl Strategy<Value = CausalContext> {
             seen: None,
             totals: None,
             omitted: Vec::new(),
+            names: Default::default(),
             generation: Default::default(),
         }
     })

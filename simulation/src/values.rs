@@ -10,6 +10,7 @@ use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::crdt::action::ChangeAction;
 use dynamo_core::versions::crdt::change::Change;
+use dynamo_core::versions::idempotency::names::NamedPuts;
 use dynamo_core::versions::record::{Content, Record, Value};
 
 /// The `number`-th node of a test.
@@ -65,5 +66,6 @@ pub fn context_of(record: &Record) -> CausalContext {
         seen: None,
         totals: None,
         omitted: Vec::new(),
+        names: NamedPuts::of_record(record),
     }
 }

@@ -90,7 +90,7 @@ pub struct StoreSettings {
     /// Bytes of recent writes in memory at which a checkpoint begins, from 256 KiB to 128 MiB; 0 for a
     /// quarter of `cache_bytes`. Active sessions should fit into it.
     pub memtable_bytes: u64,
-    /// Maximum bytes of memory for idempotency keys. Ten minutes of keys take about 35 MB
+    /// Maximum bytes of memory for idempotency keys. Ten minutes of keys take about 38 MB
     /// for every 1,000 writes a second. At the limit the oldest keys are evicted early.
     pub idempotency_bytes: usize,
     /// Maintain the Merkle tree. Without it replicas are not compared and nothing is scrubbed. Switch

@@ -19,6 +19,7 @@
 //! | [`data_dir`], [`node_file`], [`epoch`] | the owner of the data, and the actor that mints |
 //! | [`last_copy`] | giving up damaged records only while other hosts have them |
 //! | [`background::age`] | noticing a store from an old snapshot |
+//! | `put_ids` | keeping the ids of recent puts, and handing them over |
 //! | `settling` | this node's part in the settled time |
 //! | [`metrics`], [`limits`] | metrics for operators, and all limits |
 //!
@@ -32,7 +33,6 @@ pub mod cluster;
 pub mod config;
 pub mod coordinator;
 pub mod data_dir;
-mod dedup_journal;
 pub mod engine;
 pub mod epoch;
 pub mod freshness;
@@ -48,6 +48,7 @@ mod opening;
 pub mod partitions;
 pub mod peers;
 pub mod possession;
+mod put_ids;
 mod readiness;
 pub mod replica;
 pub mod service;

@@ -18,6 +18,7 @@ use service_kit::http::error::{ErrorCode, Problem};
 
 use crate::node::{Node, store_problem};
 use crate::possession::DropProgress;
+use crate::put_ids::hand_over::hand_over;
 use crate::store::StoreError;
 use crate::store::partitions::DropPage;
 
@@ -120,7 +121,7 @@ impl Node {
     }
 
     /// Deletes a page of the leftover data of a partition. Records to which a hint still refers
-    /// stay until the hint is delivered.
+    /// stay until the hint is delivered. An owner gets the put ids of the others first.
     ///
     /// Returns 409 if nothing is left over or the ring is another one.
     pub async fn drop_page(
@@ -154,6 +155,10 @@ impl Node {
             .await
             .map_err(|error| Problem::new(ErrorCode::Internal, error.to_string()))?
             .map_err(store_problem)?;
+        if !hand_over(self, &view, objects.clone()).await {
+            let detail = "no owner has taken the idempotency keys of these records";
+            return Err(Problem::new(ErrorCode::NotReady, detail));
+        }
         progress.spared |= some_spared;
         let ends = next.is_none() && !progress.spared;
         let spared = next.is_none() && progress.spared;

@@ -12,6 +12,7 @@ use dynamo_core::requests::quorum::ReplicaReply;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::crdt::visible::read_context;
+use dynamo_core::versions::idempotency::hand_over::needs_commit;
 use dynamo_core::versions::messages::replica::{RecentPuts, ReplicaOp, ReplicaResult};
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
@@ -97,6 +98,7 @@ impl Node {
                         Ok(Accepted::Merge) => (record, None),
                         Ok(Accepted::Hint(target)) => (record, Some(target)),
                         Ok(Accepted::Known) => (Record::default(), None),
+                        Ok(Accepted::Empty) if needs_commit(&puts) => (record, None),
                         Ok(Accepted::Empty) => {
                             *result = Some(ReplicaResult::Merged);
                             continue;

@@ -30,7 +30,6 @@ use crate::background::{disk, measure};
 use crate::cluster::{ClusterError, RING_READY, advertise, follow, parse_view};
 use crate::config::{BackgroundSettings, StorageConfig};
 use crate::data_dir::{OpenError, OpenedDir};
-use crate::dedup_journal::DedupJournal;
 use crate::engine::Engine;
 use crate::engine::aside::FilePlace;
 use crate::engine::compaction::Compactor;
@@ -52,6 +51,7 @@ use crate::peers::health::PeerHealth;
 use crate::peers::probe::Prober;
 use crate::peers::sender::Peers;
 use crate::possession::Possession;
+use crate::put_ids::PutIds;
 use crate::readiness::{STORE_READY, watch_store};
 use crate::standing::{MEMBER_READY, Standing};
 use crate::store::hints::{HINTS_FILE, HintCaps, HintFile, HintStore};
@@ -244,13 +244,6 @@ fn identity_in(file: &NodeFile, context: &Context) -> PeerIdentity {
     identity
 }
 
-fn restore_dedup_cache(store: &Store, context: &Context) -> DedupJournal {
-    let (config, clock, mut cache) = (&context.config, &context.clock, store.dedup_cache());
-    let bytes = config.store.idempotency_bytes;
-    cache.set_bytes_max(bytes);
-    DedupJournal::restore(&config.data_dir, &mut cache, bytes, clock.mono(), clock.own_wall())
-}
-
 fn configure_store(store: &Store, context: &Context) {
     if !context.config.store.tree {
         tracing::warn!("the Merkle tree is off: replicas are neither compared nor scrubbed");
@@ -319,8 +312,8 @@ fn spawn_tasks(
         health: Arc::clone(&node.health),
     };
     let mut tasks = JoinSet::new();
-    let journal = restore_dedup_cache(&node.store, context);
-    tasks.spawn(infallible(journal.run(Arc::clone(node), stop.clone())));
+    let put_ids = PutIds::restore(node, &config.data_dir, config.store.idempotency_bytes);
+    tasks.spawn(infallible(put_ids.run(stop.clone())));
     let following = follow(
         Arc::clone(node),
         identity,

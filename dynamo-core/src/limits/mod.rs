@@ -159,21 +159,30 @@ pub const TAG_CHOICES_MAX: usize = 64;
 /// it the only writer of an object may be refused after a coordinator was late.
 pub const DOUBTED_PUTS_MAX: usize = 4;
 
-/// Time in seconds for which a replica remembers a put id. After it the id names a new write, unless
+/// Time in seconds for which a put id counts. After it the id names a new write, unless
 /// the value of the first one is still alive.
 pub const PUT_ID_MEMORY_S: u64 = 600;
 
+/// Longest time between two versions of one put of which a merge drops one. It is a little less than
+/// [`PUT_ID_MEMORY_S`], because a replica must not drop what its coordinator has taken for a new write.
+pub const DUPLICATE_SPAN_MAX: std::time::Duration =
+    std::time::Duration::from_secs(PUT_ID_MEMORY_S - 5);
+
+/// Puts that a context names, at about 48 characters each. A second version of an older sibling stays
+/// if every host that had the first one has lost it.
+pub const CONTEXT_NAMES_MAX: usize = 8;
+
 /// Default bytes of a replica's deduplication cache; beyond it the oldest puts are forgotten early.
-/// A put takes about 55 bytes, and a change whose JSON is not canonical 18 more. So
-/// [`PUT_ID_MEMORY_S`] holds up to 7,500 writes a second, or 5,500 such changes.
+/// A put takes about 63 bytes, and a change whose JSON is not canonical 18 more. So
+/// [`PUT_ID_MEMORY_S`] holds up to 6,500 writes a second, or 5,000 such changes.
 pub const DEDUP_BYTES_DEFAULT: usize = 256 * 1024 * 1024;
 
-/// Least bytes of a deduplication cache. Memory is allocated in pieces of up to 120 kB, and the part
+/// Least bytes of a deduplication cache. Memory is allocated in pieces of up to 140 kB, and the part
 /// for old versions needs several.
 pub const DEDUP_BYTES_MIN: usize = 8 * 1024 * 1024;
 
 /// One in so many bytes of a deduplication cache is for versions that were older than
-/// [`PUT_ID_MEMORY_S`] when they arrived: 300,000 by default. Beyond it the oldest are forgotten.
+/// [`PUT_ID_MEMORY_S`] when they arrived: 230,000 by default. Beyond it the oldest are forgotten.
 pub const DEDUP_PART_FOR_OLD: usize = 16;
 
 /// Superseded puts of one object that are sent with a hint, a partition or to another region. The
@@ -189,9 +198,9 @@ pub const LOOKUP_WAIT_MS: u64 = 250;
 /// recovery take timestamps for write times, with margins of a minute or more.
 pub const PROPOSAL_AGE_MAX: std::time::Duration = std::time::Duration::from_secs(10);
 
-/// Changes of a deduplication cache that wait for its journal: 7 MB, or eight seconds at the rate
-/// that the default cache holds. Further ones are not persisted.
-pub const DEDUP_JOURNAL_PENDING_MAX: usize = 60_000;
+/// Changes of a deduplication cache that wait for the disk: 8 MB, or nine seconds at the rate that the
+/// default cache holds. Further ones are not persisted.
+pub const DEDUP_UNSAVED_MAX: usize = 60_000;
 
 /// Milliseconds on the way after which an attempt of a put may have been repeated elsewhere. More
 /// than the difference of clocks and the waiting time at a loaded node, as each such put asks all

@@ -37,10 +37,12 @@ pub struct PutEntry {
     pub expires: bool,
     /// Number of coordinators that made a version of it.
     pub minted: u32,
-    /// True if a node that remembered it has lost power. If another coordinator made a version of it,
+    /// True if a wrong clock has made it look ten minutes old, or if a node that remembered it has lost
+    /// power before cluster version 8. If another coordinator made a version of it,
     /// that version may stand beside the one that superseded the first.
     pub forgotten: bool,
-    /// True if a coordinator of it has ended before its journal or another node had it.
+    /// True if a coordinator of it has ended before its journal or another node had it. Like the next,
+    /// it is set only before cluster version 8.
     pub is_unjournaled: bool,
     /// True if the only node that knew it to be replaced has dropped its copy of the key.
     pub is_left_behind: bool,

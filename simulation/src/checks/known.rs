@@ -87,6 +87,8 @@ known_issues! {
 impl KnownIssue {
     /// Those that cluster version 8 has ended. They excuse only a run with version 7, and have no section.
     pub const OF_VERSION_7: &[Self] = &[
+        Self::CrashForgetsPut,
+        Self::MoveForgetsPut,
         Self::ResetOfBusyCounter,
         Self::DeleteOfAbsentKeyWins,
         Self::HotKeyKeepsGrowing,

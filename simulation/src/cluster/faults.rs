@@ -98,7 +98,7 @@ impl World {
         }
     }
 
-    /// The journals of the deduplication caches are not synced, and are lost.
+    /// Before cluster version 8, the journals of the deduplication caches are lost.
     pub(crate) fn power_loss(&mut self) {
         self.covered("power loss");
         for node in 0..self.nodes.len() {
@@ -113,7 +113,8 @@ impl World {
             return;
         }
         let kept = self.rng.below(node.store.unflushed() as u64 + 1);
-        self.forget_puts(at);
+        let lost = node.store.unflushed() as u64 - kept;
+        self.forget_puts(at, lost);
         let node = &mut self.nodes[at];
         let stored = node.store.crash(usize::try_from(kept).unwrap_or(0));
         node.stop();
@@ -128,8 +129,8 @@ impl World {
         if node.life != ProcessState::Running {
             return;
         }
-        self.write_journal(at);
-        self.forget_puts(at);
+        self.save_ids(at);
+        self.forget_puts(at, 0);
         let node = &mut self.nodes[at];
         let stored = node.store.flush_all();
         node.clean = true;

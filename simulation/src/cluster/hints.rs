@@ -77,8 +77,9 @@ impl World {
             // Flushes keep their order: the hint is gone only after its record is here.
             return self.forget_hint(at, owed, key, to);
         }
-        let out =
-            HintDelivery { sent, to: others.clone(), open: others.len(), missing: Vec::new() };
+        let keeps_ids = !self.hand_over_more_ids(at, key);
+        let missing = if keeps_ids { others.clone() } else { Vec::new() };
+        let out = HintDelivery { sent, to: others.clone(), open: others.len(), missing };
         if let Some(delivery) = self.nodes[at].deliveries.get_mut(&owed) {
             delivery.insert(key, out);
         }

@@ -8,6 +8,7 @@ use crate::cluster::agent::Agent;
 use crate::cluster::clocks::HostClock;
 use crate::cluster::hint_expiry::HintExpiry;
 use crate::cluster::network::{Answer, Endpoint};
+use crate::cluster::repeats::SavedChange;
 use crate::cluster::settling::NodeBoard;
 use crate::cluster::stalls::Stall;
 use crate::cluster::starting::Status;
@@ -29,7 +30,7 @@ use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::apply::put::Minted;
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::dot::Dot;
-use dynamo_core::versions::idempotency::cache::{DedupCache, JournalEntry};
+use dynamo_core::versions::idempotency::cache::DedupCache;
 use dynamo_core::versions::record::digest::RecordDigest;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -197,8 +198,7 @@ pub(crate) struct Node {
     /// Clients that wait for a change.
     pub(crate) watches: BTreeMap<Requester, Watch>,
     pub(crate) memory: DedupCache,
-    /// Its journal on the disk, with the time of each entry.
-    pub(crate) journal: Vec<(Mono, JournalEntry)>,
+    pub(crate) saved_ids: Vec<SavedChange>,
     /// Acknowledged hints: target, key and digest.
     pub(crate) taken: BTreeSet<(NodeId, Key, RecordDigest)>,
     pub(crate) clock: HostClock,
@@ -213,7 +213,7 @@ impl Node {
 
     pub(crate) fn new(id: NodeId, store_id: StoreId, agent: Agent, clock: HostClock) -> Self {
         let mut memory = DedupCache::default();
-        memory.take_journal();
+        memory.list_changes();
         Self {
             id,
             agent,
@@ -247,7 +247,7 @@ impl Node {
             writes: BTreeMap::new(),
             watches: BTreeMap::new(),
             memory,
-            journal: Vec::new(),
+            saved_ids: Vec::new(),
             taken: BTreeSet::new(),
             clock,
             status: Status::new(Mono(0)),
@@ -307,7 +307,7 @@ impl Node {
     /// its own, which stays, and with it the id of the node. The epoch is lost with the disk. So
     /// the store begins beyond any epoch that an earlier store can have used.
     pub(crate) fn wipe(&mut self, store_id: StoreId, epoch: u64) {
-        self.journal.clear();
+        self.saved_ids.clear();
         self.memory.clear();
         self.store.wipe();
         self.store_id = store_id;

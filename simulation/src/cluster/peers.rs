@@ -29,7 +29,7 @@ impl World {
         for peer in self.nodes[at].view.due_probes(now, rng) {
             self.call(at, peer, Request::Ping, Purpose::Probe);
         }
-        self.write_journal(at);
+        self.save_ids(at);
         self.greet(at);
         if self.is_starting(at) {
             return self.report(at);

@@ -237,6 +237,7 @@ impl World {
         let now = (self.now, self.wall(at));
         let restamped =
             self.restamped(at, &local, command).or_else(|| self.misranked(&local, command));
+        let restamped = restamped.or_else(|| self.without_names(command));
         let command = restamped.as_ref().unwrap_or(command);
         let light = self.config.is(Mutant::RecordBytesUnbounded).then(|| weightless(&local));
         let seen = (object(key).position(), light.as_ref().unwrap_or(&local));
@@ -256,11 +257,14 @@ impl World {
         }
         if minted.replayed {
             self.covered("put replayed");
+            self.commit_ids(at);
             return Ok((minted, self.nodes[at].store.last_ticket()));
         }
         self.demand_once(key, command.put_id, minted.dot);
         self.demand_size(key, &local, &minted.record);
         self.note_minted(command, &minted);
+        self.note_misdated(at, &local);
+        self.note_misdated(at, &minted.delta);
         self.log_write(at, key, &minted);
         self.note_touch_case(command, &minted);
         if self.config.edits() {
@@ -280,6 +284,7 @@ impl World {
         self.note(|| format!("node {at} key {key}: put makes {}", shown(&minted.record)));
         self.demand_bound(key, &minted.record);
         let ticket = self.nodes[at].store.put(key, minted.record.clone());
+        self.commit_ids(at);
         self.note_in_feed(at, key);
         self.flush_soon(at, ticket, self.config.durability);
         self.wake_later(at, key, ticket, false);

@@ -1,38 +1,80 @@
-//! The deduplication cache of a simulated node, and its journal.
+//! The deduplication cache of a simulated node, and the ids on its disk.
 
 use crate::cluster::founding::object;
-use crate::cluster::node::{Node, PutRun};
-use crate::cluster::store::Key;
-use crate::cluster::world::World;
+use crate::cluster::node::{Node, ProcessState, PutRun};
+use crate::cluster::store::{Key, Ticket};
+use crate::cluster::world::{World, index_of};
 use crate::mutant::Mutant;
 use dynamo_core::id::{KeyHash, NodeId, PutId};
+use dynamo_core::limits::{DUPLICATE_SPAN_MAX, FORWARDED_IDS_MAX};
+use dynamo_core::params::Durability;
 use dynamo_core::time::Mono;
+use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::crdt::stored::fingerprint;
-use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
+use dynamo_core::versions::idempotency::cache::{AppliedPut, CacheChange, DedupCache};
+use dynamo_core::versions::idempotency::hand_over::heir;
+use dynamo_core::versions::idempotency::names::NamedPuts;
 use dynamo_core::versions::record::{Record, Sibling};
+use dynamo_core::versions::rules::MergeRules;
 use std::collections::BTreeSet;
+
+/// A change of a node's cache on its disk.
+#[derive(Debug)]
+pub(crate) struct SavedChange {
+    /// The commit that has it; 0 for the journal.
+    ticket: Ticket,
+    at: Mono,
+    change: CacheChange,
+}
 
 impl World {
     /// The deduplication cache of a node, without the puts that are too old.
     pub(crate) fn cache(&mut self, at: usize) -> &mut DedupCache {
-        self.nodes[at].memory.expire(self.now);
+        let ignores_settling = self.config.is(Mutant::PutIdsExpireUnsettled);
+        let rules = if ignores_settling { MergeRules::Version7 } else { self.merge_rules(at) };
+        let wall = self.wall(at);
+        self.nodes[at].memory.follow(rules, self.now, wall);
         &mut self.nodes[at].memory
     }
 
-    pub(crate) fn write_journal(&mut self, at: usize) {
-        let (node, now) = (&mut self.nodes[at], self.now);
-        node.journal.extend(node.memory.take_journal().into_iter().map(|entry| (now, entry)));
+    /// True if ids are part of commits. Otherwise a journal follows these, and is not synced.
+    pub(crate) fn commits_ids(&self) -> bool {
+        self.config.is_finalized && !self.config.is(Mutant::PutIdsJournaled)
     }
 
-    /// Notes that a process has ended. The next one remembers the puts in the journal.
-    pub(crate) fn forget_puts(&mut self, at: usize) {
-        let node = &mut self.nodes[at];
-        let before = std::mem::take(&mut node.memory);
-        for (written, entry) in &node.journal {
-            node.memory.restore(*entry, self.now.since(*written), self.now);
+    /// Adds the new ids of a node to its last write.
+    pub(crate) fn commit_ids(&mut self, at: usize) {
+        if self.commits_ids() {
+            self.save_ids(at);
         }
-        node.memory.take_journal();
+    }
+
+    /// Saves the new ids of a node, also those that came without a write.
+    pub(crate) fn save_ids(&mut self, at: usize) {
+        let ticket = if self.commits_ids() { self.nodes[at].store.last_ticket() } else { 0 };
+        self.cache(at);
+        let node = &mut self.nodes[at];
+        let saved = |change: &CacheChange| SavedChange { ticket, at: self.now, change: *change };
+        node.saved_ids.extend(node.memory.unsaved().iter().map(saved));
+        node.memory.mark_saved(usize::MAX);
+    }
+
+    /// Notes that a process has ended, and that its last `lost` writes have not reached the disk. The
+    /// next one remembers the saved puts.
+    pub(crate) fn forget_puts(&mut self, at: usize, lost: u64) {
+        let before = std::mem::take(&mut self.nodes[at].memory);
+        self.cache(at);
+        let node = &mut self.nodes[at];
+        let last = node.store.last_ticket() - lost;
+        node.saved_ids.retain(|saved| saved.ticket <= last);
+        for saved in &node.saved_ids {
+            node.memory.restore(saved.change, self.now.since(saved.at), self.now);
+        }
+        node.memory.list_changes();
+        if self.config.is_finalized {
+            return;
+        }
         let kept: BTreeSet<PutId> = node.memory.puts().collect();
         for put in before.puts().filter(|put| !kept.contains(put)) {
             if self.is_only_witness(at, &before, put) {
@@ -53,17 +95,70 @@ impl World {
         memory.of(key).versions(put).any(|it| is_own(it.dot) && !is_known_elsewhere(it.dot))
     }
 
-    /// Notes that a node has lost power, and with it its journal.
+    /// Notes that a node has lost power, and with it any journal.
     pub(crate) fn lose_journal(&mut self, at: usize) {
-        for put in self.nodes[at].memory.puts() {
+        if self.commits_ids() {
+            return;
+        }
+        for put in self.nodes[at].memory.puts().filter(|_| !self.config.is_finalized) {
             self.history.puts.entry(put).and_modify(|entry| entry.forgotten = true);
         }
-        self.nodes[at].journal.clear();
-        self.forget_puts(at);
+        self.nodes[at].saved_ids.clear();
+        self.forget_puts(at, 0);
+    }
+
+    /// Gives the ids of a key that is about to be removed to an owner. False if none has stored
+    /// them. The calls take no time, but need a running process and an uncut network.
+    pub(crate) fn hand_over_ids(&mut self, at: usize, key: Key) -> bool {
+        if !self.config.is_finalized || self.config.is(Mutant::PutIdsLeftBehind) {
+            return true;
+        }
+        let record = self.nodes[at].store.peek(key);
+        let position = object(key).position();
+        let ids: Vec<_> = self.cache(at).of(position).hidden_in(&record).collect();
+        if ids.is_empty() {
+            return true;
+        }
+        let node = &self.nodes[at];
+        let owners = &self.sets(at, key).owners;
+        let to = heir(node.id, owners, |peer| node.view.reachable(peer)).map(index_of);
+        let Some(to) = to.filter(|to| self.takes_ids(at, *to, key)) else { return false };
+        for page in ids.chunks(FORWARDED_IDS_MAX) {
+            self.remember(to, key, &Record::default(), page);
+        }
+        if self.nodes[to].store.peek(key).is_empty() {
+            self.commit_ids(to);
+        } else {
+            self.merge(to, key, &Record::default(), Durability::Fsync);
+        }
+        let ticket = self.nodes[to].store.last_ticket();
+        self.flushed(to, ticket);
+        self.covered("ids handed over");
+        self.nodes[to].durable >= ticket
+    }
+
+    fn takes_ids(&self, from: usize, at: usize, key: Key) -> bool {
+        self.nodes[at].life == ProcessState::Running
+            && self.network.connects(from, at)
+            && self.nodes[at].accepts(key)
+            && !self.is_stalled(at)
+    }
+
+    /// Does the same before a hint is delivered, unless the node stays a replica or the hint has room
+    /// for all ids.
+    pub(crate) fn hand_over_more_ids(&mut self, at: usize, key: Key) -> bool {
+        let node = &self.nodes[at];
+        let record = node.store.peek(key);
+        let puts = node.memory.of(object(key).position());
+        let has_more = puts.hidden_in(&record).nth(FORWARDED_IDS_MAX).is_some();
+        node.accepts(key) || !has_more || self.hand_over_ids(at, key)
     }
 
     /// Notes the replaced puts that only this node knows, before it drops a key that has moved.
     pub(crate) fn leave_puts_behind(&mut self, at: usize, key: Key) {
+        if self.config.is_finalized {
+            return;
+        }
         let record = &self.nodes[at].store.peek(key);
         let others = (0..self.nodes.len()).filter(|node| *node != at);
         let told = others.flat_map(|node| self.superseded_puts(node, key, record));
@@ -111,13 +206,40 @@ impl World {
         incoming: &Record,
         told: &[(PutId, AppliedPut)],
     ) {
+        self.note_misdated(at, incoming);
         let (now, wall, key) = (self.now, self.wall(at), object(key).position());
         let (mutant, memory) = (self.config.mutant, self.cache(at));
         match mutant {
             Some(Mutant::PutsForgotten) => {}
             Some(Mutant::FirstVersionRemembered) => learn_first(memory, key, incoming, told, now),
+            Some(Mutant::ForwardedIdsUndated) => {
+                let undated = |it: &AppliedPut| AppliedPut::undated(it.dot, it.content);
+                let told: Vec<_> = told.iter().map(|(put, it)| (*put, undated(it))).collect();
+                memory.learn_at(key, incoming, &told, now, wall);
+            }
             _ => memory.learn_at(key, incoming, told, now, wall),
         }
+    }
+
+    /// Notes the puts that are older by the clock of a node than they are, and by so much that another
+    /// version of them looks like a new write.
+    pub(crate) fn note_misdated(&mut self, at: usize, record: &Record) {
+        let wall = self.wall(at);
+        for sibling in record.siblings() {
+            let Some(put) = self.history.puts.get_mut(&sibling.put_id) else { continue };
+            let earliest = put.stamps.0.min(sibling.stamp).wall();
+            let age = wall.max(sibling.stamp.wall()).since(earliest);
+            put.forgotten |= age > DUPLICATE_SPAN_MAX && self.now.since(put.began) < age / 2;
+        }
+    }
+
+    /// The command that [`Mutant::ContextNamesNoPuts`] applies instead.
+    pub(crate) fn without_names(&self, command: &PutCommand) -> Option<PutCommand> {
+        self.config.is(Mutant::ContextNamesNoPuts).then(|| {
+            let mut command = command.clone();
+            command.context.iter_mut().for_each(|it| it.names = NamedPuts::default());
+            command
+        })
     }
 }
 
@@ -130,8 +252,7 @@ fn learn_first(
     now: Mono,
 ) {
     let shown = |sibling: &Sibling| {
-        let (dot, content) = (sibling.dot, fingerprint(&sibling.content));
-        (sibling.put_id, AppliedPut { dot, content })
+        (sibling.put_id, AppliedPut::of(sibling, fingerprint(&sibling.content)))
     };
     for (put, applied) in told.iter().copied().chain(incoming.siblings().map(shown)) {
         if memory.of(key).versions(put).next().is_none() {

@@ -258,6 +258,7 @@ impl World {
         durability: Durability,
     ) -> Ticket {
         let local = self.load(at, key).unwrap_or_default();
+        self.cache(at);
         let (node, wall) = (&self.nodes[at], self.wall(at));
         let puts = node.memory.of(object(key).position());
         let rule = self.config.reconciliation;
@@ -281,6 +282,7 @@ impl World {
             _ => merged.record,
         };
         if record == local && !local.is_empty() {
+            self.commit_ids(at);
             return self.nodes[at].store.last_ticket();
         }
         if record.sibling_count() > local.sibling_count().max(incoming.sibling_count()) {
@@ -297,6 +299,7 @@ impl World {
         self.demand_bound(key, &record);
         self.note(|| format!("node {at} key {key}: merged to {}", shown(&record)));
         let ticket = self.nodes[at].store.put(key, record);
+        self.commit_ids(at);
         if !self.config.is(Mutant::MergeMovesNoRow) {
             self.note_in_feed(at, key);
         }

@@ -325,6 +325,9 @@ impl World {
             }
         }
         if let Some(key) = keys.pop() {
+            if !self.hand_over_ids(at, key) {
+                return None;
+            }
             self.audit_drop(at, key);
             self.covered("left-over record deleted");
             self.leave_puts_behind(at, key);

@@ -58,18 +58,9 @@ fn hedged_put_returns() {
 
 #[test]
 fn replaced_value_returns() {
-    check_still_occurs(KnownIssue::ReplacedValueReturns, SimConfig::retrying, 134);
-}
-
-#[test]
-fn crash_forgets_put() {
-    check_still_occurs(KnownIssue::CrashForgetsPut, SimConfig::deleting, 873_800_006);
-}
-
-#[test]
-fn move_forgets_put() {
-    assert_eq!(simulation::scripted::second_attempt_after_a_move(false), (1, false));
-    assert_eq!(simulation::scripted::second_attempt_after_a_move(true), (2, true));
+    // With version 8 it needs a wrong clock, which random runs rarely combine with a duplicate.
+    let of = |seed| SimConfig { is_finalized: false, ..SimConfig::retrying(seed) };
+    check_still_occurs(KnownIssue::ReplacedValueReturns, of, 134);
 }
 
 #[test]

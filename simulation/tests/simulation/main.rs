@@ -15,6 +15,7 @@ mod known;
 mod last_copy;
 mod merges;
 mod overload;
+mod put_ids;
 mod regions;
 mod regressions;
 mod search;
@@ -355,8 +356,9 @@ fn violations(mutant: Mutant) -> impl Iterator<Item = (u64, String)> {
 /// A simulation that does not notice these bugs checks nothing.
 #[test]
 fn every_mutant_is_noticed() {
-    // Random runs reach this one too rarely. A script in `regressions` catches it.
-    for mutant in Mutant::ALL.into_iter().filter(|mutant| *mutant != Mutant::OtherRingsIgnored) {
+    // Random runs reach these too rarely. Scripts in `regressions` and `put_ids` catch them.
+    let has_script = |mutant| mutant == Mutant::OtherRingsIgnored || put_ids::catches(mutant);
+    for mutant in Mutant::ALL.into_iter().filter(|mutant| !has_script(*mutant)) {
         let noticed = violations(mutant).next();
         let (seed, violation) =
             noticed.unwrap_or_else(|| panic!("{mutant:?} survived {SEEDS_MAX} seeds"));

@@ -24,11 +24,11 @@ use crate::engine::{Acceptance, Check, Engine, TableId};
 /// The tables of the main file. redb finds them by name. The commit log has only their places in
 /// this list, so a new one comes last: an earlier build then skips its changes in the log.
 pub(crate) const TABLES: &[&str] =
-    &["records", "meta", "tree", "names", "expiries", "outbox", "feed"];
+    &["records", "meta", "tree", "names", "expiries", "outbox", "feed", "puts"];
 
 /// The tables of the main file with a commit log, which needs a table of its own.
 pub(crate) const LOGGED_TABLES: &[&str] =
-    &["records", "meta", "tree", "names", "expiries", "outbox", "feed", "log"];
+    &["records", "meta", "tree", "names", "expiries", "outbox", "feed", "puts", "log"];
 
 /// The table with the facts about the store.
 const META: TableId = TableId(1);

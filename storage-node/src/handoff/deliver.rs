@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 
 use crate::limits::{HINT_DELIVERY_TIMEOUT, HINT_SLICE_WAIT};
 use crate::node::Node;
+use crate::put_ids::hand_over::hand_over_more;
 use crate::store::StoreError;
 use crate::store::hints::{Redirect, StoredHint};
 use crate::store::preload::{Access, Urgency};
@@ -29,7 +30,7 @@ pub(super) enum Delivery {
     Nothing,
     /// Sent, with the pending responses and the digest of the own record.
     Sent(Vec<(NodeId, oneshot::Receiver<bool>)>, Option<RecordDigest>),
-    /// The record could not be read, or not be merged.
+    /// The record could not be read or merged, or its put ids were not handed over.
     Unreadable,
 }
 
@@ -175,6 +176,9 @@ pub(super) async fn deliver(node: &Arc<Node>, stored: &StoredHint, to: &[NodeId]
             continue;
         }
         answers.push((*target, send(node, stored, &record, *target)));
+    }
+    if digest.is_some() && !hand_over_more(node, &stored.object, &record).await {
+        return Delivery::Unreadable;
     }
     Delivery::Sent(answers, digest)
 }

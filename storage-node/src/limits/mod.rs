@@ -217,8 +217,32 @@ pub const VAULT_TIMEOUT: Duration = Duration::from_secs(5);
 /// otherwise flood the log.
 pub const SIZE_WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Pause between two writes of the journal of the deduplication cache. A crash loses this much of it.
+/// Pause between two writes of the journal of put ids, before cluster version 8. A crash loses this much
+/// of it.
 pub const DEDUP_JOURNAL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Longest wait for a commit of the put ids that came without a write to the store, such as those in
+/// hints. Old ids are removed from the disk as often.
+pub const PUT_IDS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Bytes of put ids on disk for each byte that their cache may have. An id takes up to twice as much
+/// there. Beyond it the oldest are removed early.
+pub const PUT_IDS_DISK_FACTOR: usize = 2;
+
+/// Rows of put ids that one job removes, or ids that it takes from a journal. Requests wait in the
+/// writer's queue for about a millisecond behind it.
+pub const PUT_IDS_PER_JOB: usize = 512;
+
+/// Pause between two such removals. The settled time advances in steps, each of which frees the rows of
+/// several minutes. This removes up to 50,000 rows a second, which is more than a store commits.
+pub const PUT_IDS_TRIM_PAUSE: Duration = Duration::from_millis(10);
+
+/// Operations in flight with the put ids of keys that this node gives up. They share the queue of a peer
+/// with requests, so this is a small part of [`PEER_QUEUE_MAX`].
+pub const HAND_OVER_OPS_MAX: usize = 128;
+
+/// Time for an owner to store them. A new ring waits as long if the owner hangs.
+pub const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Keys that one step of a feed's walk examines, and the records and bytes of these that it indexes.
 /// Requests wait in the writer's queue for about a millisecond behind it.

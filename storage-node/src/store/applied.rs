@@ -1,5 +1,5 @@
 //! The deduplication cache: the puts of the last minutes, of this node and of others that sent
-//! theirs. It is cleared when the file is replaced, and `dedup_journal.rs` persists it.
+//! theirs. It is cleared when the file is replaced, and [`super::saved_puts`] persists it.
 //!
 //! Not here: the cache itself and its rules ([`dynamo_core::versions::idempotency::cache`]).
 
@@ -9,8 +9,8 @@ use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
 use dynamo_core::versions::record::Record;
 use parking_lot::MutexGuard;
 
-use super::Store;
 use super::shared::StoreShared;
+use super::{Store, StoreError};
 
 impl StoreShared {
     pub(super) fn dedup_cache(&self) -> MutexGuard<'_, DedupCache> {
@@ -49,6 +49,23 @@ impl Store {
         let window = cache.window(self.shared.clock.mono()).as_secs();
         metrics.idempotency_window.set(i64::try_from(window).unwrap_or(i64::MAX));
         metrics.idempotency_bytes.set(i64::try_from(cache.bytes()).unwrap_or(i64::MAX));
+    }
+
+    /// The latest of the remembered puts that the stored record of `object` hides, at `most` so many.
+    /// Blocks.
+    pub fn hidden_puts(
+        &self,
+        object: &ObjectKey,
+        most: usize,
+    ) -> Result<Vec<(PutId, AppliedPut)>, StoreError> {
+        if self.dedup_cache().of(object.position()).is_empty() {
+            return Ok(Vec::new());
+        }
+        let record = match self.read(object) {
+            Err(StoreError::Corrupt) => Record::default(),
+            read => read?.unwrap_or_default(),
+        };
+        Ok(self.dedup_cache().of(object.position()).hidden_in(&record).take(most).collect())
     }
 
     /// The remembered puts that `record` reflects without naming them.

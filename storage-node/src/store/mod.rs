@@ -6,6 +6,7 @@
 //! | [`put`], [`merge`] | the two ways in which a record changes |
 //! | [`preload`] | the rows that reads and writes will need |
 //! | [`applied`] | deduplication: the puts of the last minutes, so that a repeated one is not applied twice |
+//! | `saved_puts` | the same puts on disk |
 //! | [`hints`] | replicas kept for other nodes, in a file of their own |
 //! | [`tree`], [`keys`] | the Merkle tree over the records, and the keys of its leaves |
 //! | [`names`] | the key index, for listings |
@@ -50,6 +51,7 @@ pub mod watchers;
 
 mod corrupt;
 mod replacement;
+mod saved_puts;
 pub mod seal;
 mod seal_row;
 mod shared;
@@ -152,6 +154,7 @@ impl Store {
             epochs: Arc::clone(&epochs),
             corrupt: CorruptKeys::default(),
             puts: Mutex::new(DedupCache::new(&mut OsEntropy)),
+            saved_puts: Default::default(),
             tree,
             names,
             usage: usage::UsageKeeper::open(engine.as_ref()),
@@ -167,6 +170,7 @@ impl Store {
             outdated: AtomicBool::new(false),
         });
         shared.feeds.reload(engine.as_ref());
+        shared.find_last_put_row(engine.as_ref());
         let on_failure = Box::new(move || epochs.end(0, "a commit failed"));
         let writer = Writer::start(WriterParts {
             name: "store-records",

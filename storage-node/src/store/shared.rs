@@ -21,6 +21,7 @@ use super::expiries::{self, Schedule};
 use super::feed::Feeds;
 use super::names::NamesKeeper;
 use super::outbox::Outbox;
+use super::saved_puts::SavedPuts;
 use super::tree::{Suspicion, TreeKeeper, leaf_of};
 use super::usage::UsageKeeper;
 use super::watchers::Watchers;
@@ -36,6 +37,7 @@ pub(crate) struct StoreShared {
     pub(crate) epochs: Arc<EpochKeeper>,
     pub(crate) corrupt: CorruptKeys,
     pub(crate) puts: Mutex<DedupCache>,
+    pub(super) saved_puts: Mutex<SavedPuts>,
     pub(crate) tree: TreeKeeper,
     pub(crate) names: NamesKeeper,
     pub(super) usage: UsageKeeper,

@@ -22,5 +22,8 @@ pub(crate) const OUTBOX: TableId = TableId(5);
 /// The indexes of change feeds, see [`feed`](super::feed).
 pub(crate) const FEED: TableId = TableId(6);
 
+/// The ids of recent puts, see [`saved_puts`](super::saved_puts).
+pub(crate) const PUTS: TableId = TableId(7);
+
 /// The version of the format that this build writes.
 pub(crate) const STORE_FORMAT: u8 = 2;

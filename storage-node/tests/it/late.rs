@@ -20,10 +20,10 @@ use test_support::wait::eventually;
 use crate::client::{Ask, Client, r, w};
 use crate::cluster::{Cluster, SECRET, node, number};
 
-const KEY: &str = "k";
+pub(crate) const KEY: &str = "k";
 
 /// The put of a coordinator outside of the cluster, on top of `seen`.
-fn put(coordinator: usize, put_id: PutId, value: &'static str, seen: &Record) -> Minted {
+pub(crate) fn put(coordinator: usize, put_id: PutId, value: &'static str, seen: &Record) -> Minted {
     let content = Content::Value(Value {
         bytes: Bytes::from_static(value.as_bytes()),
         content_type: None,
@@ -37,7 +37,7 @@ fn put(coordinator: usize, put_id: PutId, value: &'static str, seen: &Record) ->
     coordinate_put(seen, &command, &mut actor, Clock::system().wall()).unwrap()
 }
 
-async fn store(cluster: &Cluster, client: &Client, at: usize, minted: &Minted) {
+pub(crate) async fn store(cluster: &Cluster, client: &Client, at: usize, minted: &Minted) {
     let (record, ring) = (minted.record.clone(), cluster.agents.view().version());
     let merged = client.merge_record(cluster.address(at), KEY, record, None, ring).await;
     assert_eq!(merged, ReplicaResult::Merged);

@@ -15,6 +15,7 @@ mod objects;
 mod operations;
 mod permissions;
 mod process;
+mod put_ids;
 mod quarantine;
 mod restart;
 mod sloppy;

@@ -43,6 +43,7 @@ fn merge_backwards(contexts: &[CausalContext]) -> CausalContext {
     for context in contexts[1..].iter().rev() {
         all.clock.merge(&context.clock);
         assert!(all.clock.descends(&context.clock));
+        all.names.join(&context.names);
         all.stamp = all.stamp.max(context.stamp);
         all.generation = all.generation.max(context.generation);
         match (&mut all.seen, &context.seen) {

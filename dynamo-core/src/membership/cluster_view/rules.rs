@@ -23,6 +23,17 @@ impl ClusterView {
         }
     }
 
+    /// The rules that hold for every bucket, with the earliest of their settled times.
+    pub fn common_rules(&self) -> MergeRules {
+        if !self.shares_version8() {
+            MergeRules::Version7
+        } else if self.links().next().is_none() {
+            MergeRules::Version8 { settled: self.settled.local }
+        } else {
+            MergeRules::Version8 { settled: self.settled.local.min(self.settled.shared) }
+        }
+    }
+
     /// True if this cluster and all linked regions have cluster version 8.
     pub fn shares_version8(&self) -> bool {
         self.cluster_version.allows(Format::SettledMerges)

@@ -53,6 +53,7 @@ pub(super) fn skip_touch(
         replayed: false,
         request: command.action.fingerprint(),
         entries: 0,
+        told: Vec::new(),
     };
     let (asked, n, replicas) = (plan.w, read.n, Vec::new());
     Some(Written {

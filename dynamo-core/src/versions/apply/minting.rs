@@ -3,13 +3,13 @@
 //!
 //! Not here: the new version itself ([`super::put`]).
 
-use crate::id::KeyHash;
+use crate::id::{KeyHash, PutId};
 use crate::time::{Mono, WallMs};
 use crate::versions::apply::command::PutCommand;
 use crate::versions::apply::put::{Minted, PutRefusal, coordinate_put_in};
 use crate::versions::clock::actor::Actor;
 use crate::versions::clock::dvv::Dvv;
-use crate::versions::idempotency::cache::{AppliedPut, DedupCache};
+use crate::versions::idempotency::cache::{AppliedPut, DedupCache, PutsOf};
 use crate::versions::record::Record;
 
 /// The actor of a node, and the place where its epoch is persisted.
@@ -23,8 +23,8 @@ pub trait Epochs {
     fn on_loss(&mut self, seen: u64, shown: Option<&Dvv>);
 }
 
-/// Applies `command` to `local`, the record of `key`, and remembers the new version in `cache`.
-/// Unless the put was replayed, the caller stores [`Minted::record`].
+/// Applies `command` to `local`, the record of `key`, and remembers in `cache` the new version and the
+/// puts that its context names. Unless the put was replayed, the caller stores [`Minted::record`].
 ///
 /// If the context reveals a lost write, the epoch ends and the put is tried once more. The new epoch
 /// has no writes, so that try cannot reveal another.
@@ -35,17 +35,28 @@ pub fn apply_put<E: Epochs>(
     cache: &mut DedupCache,
     (mono, wall): (Mono, WallMs),
 ) -> Result<Minted, E::Error> {
+    cache.expire(mono);
+    let named = command.context.as_ref().map(|it| cache.learn_names(key, it, mono, wall));
     let mint = |actor: &mut Actor| coordinate_put_in(local, command, actor, cache.of(key), wall);
-    let minted = match epochs.with_actor(mint)? {
+    let mut minted = match epochs.with_actor(mint)? {
         Err(PutRefusal::LostCounter { seen }) => {
             epochs.on_loss(seen, command.context.as_ref().map(|context| &context.clock));
             epochs.with_actor(mint)??
         }
         first => first?,
     };
+    minted.told = named.unwrap_or_default();
     if !minted.replayed {
-        let applied = AppliedPut { dot: minted.dot, content: minted.request };
-        cache.insert(command.put_id, key, applied, mono);
+        cache.insert(command.put_id, key, minted.applied(), mono);
+    } else if command.rules.allows_new_formats() {
+        minted.told.extend(first_attempt(&minted, command.put_id, cache.of(key)));
     }
     Ok(minted)
+}
+
+/// The version of a replayed put, if its record does not show it. The acknowledgement then means that W
+/// replicas know the id.
+fn first_attempt(minted: &Minted, put: PutId, puts: PutsOf<'_>) -> Option<(PutId, AppliedPut)> {
+    let first = puts.versions(put).find(|it| it.dot == minted.dot && !minted.found_nothing())?;
+    first.is_hidden_in(put, &minted.delta).then_some((put, first))
 }

@@ -36,6 +36,8 @@ pub struct Minted {
     pub request: Fingerprint,
     /// Fields and members of the CRDT that the put has written; 0 if it has written none.
     pub entries: usize,
+    /// The ids that [`super::minting`] has added for the replicas.
+    pub told: Vec<(PutId, AppliedPut)>,
 }
 
 impl Minted {
@@ -43,7 +45,21 @@ impl Minted {
     fn of_replay(local: &Record, dot: Dot, request: Fingerprint) -> Self {
         // The past of the first attempt is not stored by itself; the whole record is a safe delta.
         let delta = local.clone();
-        Self { record: local.clone(), delta, dot, replayed: true, request, entries: 0 }
+        Self {
+            record: local.clone(),
+            delta,
+            dot,
+            replayed: true,
+            request,
+            entries: 0,
+            told: Vec::new(),
+        }
+    }
+
+    /// The version of a put that was not replayed, as a cache remembers it.
+    pub fn applied(&self) -> AppliedPut {
+        let undated = AppliedPut::undated(self.dot, self.request);
+        self.delta.sibling(&self.dot).map_or(undated, |own| AppliedPut::of(own, self.request))
     }
 
     /// True for a delete that found nothing, and so has no version.
@@ -51,13 +67,13 @@ impl Minted {
         self.dot == NO_VERSION
     }
 
-    /// The outcome to send to the replicas, since the delta does not show it.
+    /// The ids to send to the replicas, since the delta does not show them.
     pub fn forwarded_ids(&self, put: PutId) -> Vec<(PutId, AppliedPut)> {
         let is_touch = self.delta.sibling(&self.dot).is_some_and(|copy| copy.put_id != put);
         let is_hidden = !self.replayed && (is_touch || self.request.alias().is_some());
-        let change = is_hidden.then_some(AppliedPut { dot: self.dot, content: self.request });
+        let change = is_hidden.then(|| self.applied());
         let outcome = change.or_else(|| self.found_nothing().then(AppliedPut::nothing_to_delete));
-        outcome.map(|applied| (put, applied)).into_iter().collect()
+        outcome.map(|applied| (put, applied)).into_iter().chain(self.told.iter().copied()).collect()
     }
 
     /// As [`Self::forwarded_ids`], for an owner that is still copying the partition. It also gets the
@@ -187,7 +203,7 @@ pub fn coordinate_put_in(
         }
     }
     actor.mark_used();
-    Ok(Minted { record, delta, dot, replayed: false, request, entries: 0 })
+    Ok(Minted { record, delta, dot, replayed: false, request, entries: 0, told: Vec::new() })
 }
 
 /// True for a delete whose tombstone records [what it has observed](tombstones). The clock in the context
@@ -220,7 +236,7 @@ fn edited(
     let provenance = command.provenance();
     let minted = |delta: Record, entries| {
         let record = reconciled(local.sync(&delta), command.reconciliation);
-        Minted { record, delta, dot, replayed: false, request, entries }
+        Minted { record, delta, dot, replayed: false, request, entries, told: Vec::new() }
     };
     let touch = |record: &Record| -> Result<Option<Record>, EditRefusal> {
         let Action::Touch { expires_at } = command.action else { return Ok(None) };

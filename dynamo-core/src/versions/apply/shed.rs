@@ -191,8 +191,11 @@ mod tests {
         let [one, duplicate] =
             [(1, WRITTEN), (2, late)].map(|(node, at)| put(node, &Record::default(), &long, at));
         let context = context_at(&one, late, None);
-        let next = put(1, &one, &PutCommand { context, ..command(2, b"next", None) }, late);
-        assert_eq!(duplicate::join(&shed(&one, end).sync(&duplicate), &next).sibling_count(), 1);
+        let next = PutCommand { context, ..command(2, b"next", None) };
+        let both = shed(&one, end).sync(&duplicate);
+        assert_eq!(put(1, &both, &next, late).sibling_count(), 1);
+        // A merge cannot tell it from a new write that has followed `next`.
+        assert_eq!(duplicate::join(&both, &put(1, &one, &next, late)).sibling_count(), 2);
     }
 
     #[test]

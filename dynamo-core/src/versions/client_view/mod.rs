@@ -24,6 +24,7 @@ use crate::versions::crdt::stored::{has_crdt, is_crdt, joined};
 use crate::versions::crdt::tombstones::tombstones_in_value;
 use crate::versions::crdt::visible::distinct;
 use crate::versions::idempotency::cache::{AppliedPut, PutsOf};
+use crate::versions::idempotency::names::NamedPuts;
 use crate::versions::messages::coordinate::{SiblingView, VersionsView};
 use crate::versions::record::digest::Etag;
 use crate::versions::record::expiry::custom_expiry;
@@ -140,6 +141,7 @@ pub fn write_context(
         seen: is_of_crdt.then(Box::default),
         totals: None,
         omitted: Vec::new(),
+        names: NamedPuts::of_write(own, minted.request),
     }
 }
 

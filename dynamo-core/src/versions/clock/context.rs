@@ -6,7 +6,7 @@
 //! a dot: a client that reads from several replicas itself (paper section 6.4) presents them all.
 //!
 //! ```text
-//! token = base64url( version u8 = 1 │ flags u8 │ fastest node u128? │ stamp │ generation? │ node table │ clock │ seen? │ totals? │ omitted? │ MAC 16 bytes )
+//! token = base64url( version u8 = 1 │ flags u8 │ fastest node u128? │ stamp │ generation? │ node table │ clock │ seen? │ totals? │ omitted? │ names? │ MAC 16 bytes )
 //! MAC   = first 16 bytes of HMAC-SHA256( key, length ‖ bucket ‖ length ‖ object key ‖ form )
 //! ```
 
@@ -35,6 +35,7 @@ use crate::versions::clock::rank::Rank;
 use crate::versions::clock::seen::SeenDots;
 use crate::versions::clock::shortened::{Omitted, ranked};
 use crate::versions::clock::totals::Totals;
+use crate::versions::idempotency::names::NamedPuts;
 
 /// The version of the form that this build writes.
 pub const CONTEXT_FORMAT: u8 = 1;
@@ -49,6 +50,8 @@ const FLAG_GENERATION: u8 = 8;
 const FLAG_TOTALS: u8 = 16;
 /// The token is [shortened](super::shortened).
 const FLAG_OMITTED: u8 = 32;
+/// The token has the names of puts. It needs cluster version 8.
+const FLAG_NAMES: u8 = 64;
 
 /// The versions of one key that a client has seen.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -69,6 +72,8 @@ pub struct CausalContext {
     pub totals: Option<Box<Totals>>,
     /// What its tokens have left out of `clock` and `seen`, until it is [expanded](Self::expanded).
     pub omitted: Vec<Omitted>,
+    /// The puts behind the plain versions that it was shown.
+    pub names: NamedPuts,
 }
 
 impl CausalContext {
@@ -79,6 +84,9 @@ impl CausalContext {
     /// The bytes of its token before the MAC, shortened if necessary.
     fn fitting_form(&self) -> Writer {
         let whole = self.form();
+        if !self.names.ids().is_empty() && !fits(&whole, CONTEXT_WHOLE_BYTES_MAX) {
+            return Self { names: NamedPuts::default(), ..self.clone() }.fitting_form();
+        }
         // Release 0.9.0 cannot read a shortened token. A marker shows that no host runs it. Without
         // one, only a context that would have no token at all is shortened.
         let may_stay = || self.clock.markers().next().is_none() || !self.omitted.is_empty();
@@ -102,7 +110,9 @@ impl CausalContext {
         let generation = if self.generation.is_first() { 0 } else { FLAG_GENERATION };
         let totals = self.totals.as_ref().map_or(0, |_| FLAG_TOTALS);
         let omitted = if self.omitted.is_empty() { 0 } else { FLAG_OMITTED };
+        let names = if self.names.ids().is_empty() { 0 } else { FLAG_NAMES };
         form.u8(fastest
+            | names
             | generation
             | totals
             | omitted
@@ -123,6 +133,9 @@ impl CausalContext {
         self.totals.iter().for_each(|totals| totals.write(&table, &mut form));
         if omitted != 0 {
             Omitted::write(&self.omitted, &mut form);
+        }
+        if names != 0 {
+            self.names.write(&self.clock, self.stamp, &mut form);
         }
         form
     }
@@ -242,6 +255,7 @@ impl ContextKeys {
                     });
                     let totals = all.totals.zip(context.totals);
                     all.totals = totals.map(|(all, totals)| Box::new(all.join(&totals)));
+                    all.names.join(&context.names);
                     for omitted in context.omitted {
                         if !all.omitted.contains(&omitted) {
                             all.omitted.push(omitted);
@@ -298,7 +312,9 @@ fn peek(token: &str) -> Option<Head> {
 fn read_head(input: &mut Reader) -> Result<Head, DecodeError> {
     input.u8()?;
     let flags = input.u8()?;
-    if flags & !(FLAG_FASTEST | FLAG_SEEN | FLAG_GENERATION | FLAG_TOTALS | FLAG_OMITTED) != 0 {
+    let known =
+        FLAG_FASTEST | FLAG_SEEN | FLAG_GENERATION | FLAG_TOTALS | FLAG_OMITTED | FLAG_NAMES;
+    if flags & !known != 0 {
         return Err(DecodeError::Invalid("flags"));
     }
     let fastest = (flags & FLAG_FASTEST != 0).then(|| input.u128()).transpose()?.map(NodeId);
@@ -332,11 +348,15 @@ fn parse(form: Bytes) -> Result<CausalContext, DecodeError> {
         (flags & FLAG_TOTALS != 0).then(|| Totals::read(&table, &mut input)).transpose()?;
     let omitted =
         (flags & FLAG_OMITTED != 0).then(|| Omitted::read(&clock, &mut input)).transpose()?;
+    let names = (flags & FLAG_NAMES != 0)
+        .then(|| NamedPuts::read(&clock, stamp, &mut input))
+        .transpose()?;
     input.finish()?;
+    let names = names.unwrap_or_default();
     let seen = seen.map(Box::new);
     let totals = totals.map(Box::new);
     let omitted = Vec::from_iter(omitted);
-    Ok(CausalContext { clock, stamp, generation, fastest, seen, totals, omitted })
+    Ok(CausalContext { clock, stamp, generation, fastest, seen, totals, omitted, names })
 }
 
 fn mac(key: &Hmac<Sha256>, object: &ObjectKey, form: &[u8]) -> [u8; MAC_BYTES] {

@@ -88,7 +88,14 @@ impl CausalContext {
             seen: hash_seen(&other_seen),
         });
         let omitted = self.omitted.iter().cloned().chain(rest).collect();
-        Self { clock, seen, omitted, totals: self.totals.clone(), ..*self }
+        Self {
+            clock,
+            seen,
+            omitted,
+            totals: self.totals.clone(),
+            names: self.names.clone(),
+            ..*self
+        }
     }
 
     /// The context with as much of its rest as a record has. `clock` is the clock of that record, and

@@ -113,7 +113,7 @@ fn a_retry_of_an_applied_put_passes() {
 const KEY: KeyHash = KeyHash(1);
 
 fn remembered(sibling: &Sibling) -> AppliedPut {
-    AppliedPut { dot: sibling.dot, content: fingerprint(&sibling.content) }
+    AppliedPut::of(sibling, fingerprint(&sibling.content))
 }
 
 /// Two coordinators took one put: the answer had the tag of one version, a read shows the other.

@@ -7,6 +7,7 @@ use super::tombstones::merges_with;
 use crate::id::NodeId;
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
+use crate::versions::idempotency::names::NamedPuts;
 use crate::versions::record::{Content, Record, Sibling, Value};
 
 impl Record {
@@ -103,6 +104,7 @@ pub(crate) fn context_with(
         seen: seen.map(Box::new),
         totals: totals.flatten().map(Box::new),
         omitted: Vec::new(),
+        names: NamedPuts::of_record(record),
     })
 }
 

@@ -15,6 +15,7 @@
 //! Not for last-write-wins records. Their siblings are dropped for the stamp of another one, so
 //! each of two replicas could drop the version that the other keeps.
 
+use crate::limits::DUPLICATE_SPAN_MAX;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::crdt::stored::fingerprint;
@@ -34,8 +35,9 @@ pub fn join(a: &Record, b: &Record) -> Record {
         .chain(b.siblings())
         .filter(|sibling| joined.sibling(&sibling.dot).is_none())
         .collect();
-    let over =
-        droppable(&joined, |alive| superseded.iter().any(|gone| are_duplicates(gone, alive)));
+    let repeats =
+        |gone: &Sibling, alive: &Sibling| are_duplicates(gone, alive) && !reuses_id(gone, alive);
+    let over = droppable(&joined, |alive| superseded.iter().any(|gone| repeats(gone, alive)));
     joined.without(|sibling| over.contains(&sibling.dot))
 }
 
@@ -82,12 +84,16 @@ fn are_duplicates(one: &Sibling, other: &Sibling) -> bool {
     one.dot != other.dot && one.is_same_put(other) && !follows(one, other) && !follows(other, one)
 }
 
+/// True if `new` may be a new write with the id of `old`, which its coordinator knew to be replaced. A
+/// stale replica can show `old` at any later time.
+fn reuses_id(old: &Sibling, new: &Sibling) -> bool {
+    new.stamp.wall().since(old.stamp.wall()) > DUPLICATE_SPAN_MAX
+}
+
 fn remembered_duplicate(alive: &Sibling, puts: PutsOf<'_>, is_gone: impl Fn(&Dot) -> bool) -> bool {
     // The version of a change is a whole CRDT, with other changes in it.
     !is_crdt(alive)
-        && puts.versions(alive.put_id).any(|applied| {
-            applied.dot != alive.dot
-                && is_gone(&applied.dot)
-                && applied.content == fingerprint(&alive.content)
-        })
+        && puts
+            .duplicates_of(alive)
+            .any(|applied| is_gone(&applied.dot) && applied.content == fingerprint(&alive.content))
 }

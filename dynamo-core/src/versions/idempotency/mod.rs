@@ -5,7 +5,11 @@
 //! | [`cache`] | the recent puts of a replica |
 //! | [`retry`] | if a write has been applied |
 //! | [`duplicate`] | versions of one put that several coordinators have minted |
+//! | [`names`] | the puts that a context names |
+//! | [`hand_over`] | the ids of a key that a host gives up |
 
 pub mod cache;
 pub mod duplicate;
+pub mod hand_over;
+pub mod names;
 pub mod retry;

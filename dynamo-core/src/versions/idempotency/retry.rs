@@ -1,6 +1,6 @@
 //! Distinguishes a retry from a new write.
 //!
-//! A write is known by its put id. The id counts while a replica remembers it
+//! A write is known by its put id. The id counts for ten minutes, if a replica remembers it
 //! ([`crate::versions::idempotency::cache`]), and while the plain value of the write is alive.
 
 use std::time::Duration;

@@ -12,6 +12,7 @@ use crate::key::ObjectKey;
 use crate::limits::{FORWARDED_IDS_MAX, REPLICA_BATCH_MAX};
 use crate::params::Durability;
 use crate::versions::clock::dot::Dot;
+use crate::versions::clock::hlc::Hlc;
 use crate::versions::idempotency::cache::AppliedPut;
 use crate::versions::messages::placement::{self, Placement};
 use crate::versions::messages::record::{RecordDto, record_from_wire, record_to_wire};
@@ -196,26 +197,34 @@ impl ResultDto {
 }
 
 /// A remembered put: node, epoch and counter of its dot, and the exact fingerprint of its content
-/// as 32 hexadecimal digits.
+/// as 32 hexadecimal digits. Its stamp follows if it has one, which needs cluster version 8.
 #[derive(Serialize, Deserialize)]
-struct AppliedDto(NodeId, u64, u64, RecordDigest);
+struct AppliedDto(
+    NodeId,
+    u64,
+    u64,
+    RecordDigest,
+    #[serde(default, skip_serializing_if = "Option::is_none")] Option<u64>,
+);
 
 impl From<AppliedPut> for AppliedDto {
     fn from(put: AppliedPut) -> Self {
         let Dot { actor, counter } = put.dot;
-        Self(actor.node, actor.epoch, counter, RecordDigest(put.content.exact))
+        let stamp = Some(put.stamp.0).filter(|stamp| *stamp != 0);
+        Self(actor.node, actor.epoch, counter, RecordDigest(put.content.exact), stamp)
     }
 }
 
 impl AppliedDto {
     fn read(self, alias: Option<RecordDigest>) -> Result<AppliedPut, FrameError> {
-        let Self(node, epoch, counter, exact) = self;
-        if counter == 0 {
+        let Self(node, epoch, counter, exact, stamp) = self;
+        let stamp = Hlc(stamp.unwrap_or_default());
+        if counter == 0 || !stamp.is_valid() {
             return Err(FrameError::Body);
         }
         let dot = Dot { actor: ActorId { node, epoch }, counter };
         let content = Fingerprint { exact: exact.0, canonical: alias.unwrap_or(exact).0 };
-        Ok(AppliedPut { dot, content })
+        Ok(AppliedPut { dot, content, stamp })
     }
 }
 

@@ -36,7 +36,7 @@ fn record() -> Record {
 fn recent(count: usize) -> RecentPuts {
     let dot = record().siblings().next().unwrap().dot;
     let content = Fingerprint { exact: 10, canonical: 11 };
-    RecentPuts(vec![(PutId(7), AppliedPut { dot, content }); count])
+    RecentPuts(vec![(PutId(7), AppliedPut::undated(dot, content)); count])
 }
 
 #[test]

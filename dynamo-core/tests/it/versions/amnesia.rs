@@ -178,6 +178,7 @@ impl Cluster {
                 seen: None,
                 totals: None,
                 omitted: Vec::new(),
+                names: Default::default(),
                 generation: Default::default(),
             });
             let command = put(id, context);
@@ -307,6 +308,7 @@ fn mint_unchecked(local: &Record, actor: ActorId, id: u128, seen: Option<&Seen>)
     let delta = Record::new(past, [sibling]);
     Minted {
         entries: 0,
+        told: Vec::new(),
         record: local.sync(&delta),
         delta,
         dot,

@@ -12,6 +12,7 @@ use dynamo_core::params::Durability;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::{Dvv, Run};
+use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::idempotency::cache::AppliedPut;
 use dynamo_core::versions::messages::coordinate::{
     GetMessage, GetResponse, PutMessage, PutResponse,
@@ -48,8 +49,9 @@ fn whole(record: &Record) -> Whole {
 }
 
 fn applied_puts() -> impl Strategy<Value = AppliedPut> {
-    (strategy::actors(), strategy::counters(), any::<(u128, Option<u128>)>()).prop_map(
-        |(actor, counter, (exact, alias))| AppliedPut {
+    (strategy::actors(), strategy::counters(), any::<(u128, Option<u128>, Option<u32>)>()).prop_map(
+        |(actor, counter, (exact, alias, stamp))| AppliedPut {
+            stamp: Hlc(stamp.unwrap_or_default().into()),
             dot: Dot { actor, counter },
             content: Fingerprint { exact, canonical: alias.unwrap_or(exact) },
         },
@@ -308,7 +310,7 @@ fn sample() -> Record {
             counter,
         },
         put_id: dynamo_core::id::PutId(9),
-        stamp: dynamo_core::versions::clock::hlc::Hlc(77),
+        stamp: Hlc(77),
         content,
         generation: Default::default(),
         provenance: None,
@@ -398,7 +400,7 @@ fn stored_records_are_read_back_at_any_size() {
     let sibling = Sibling {
         dot,
         put_id: dynamo_core::id::PutId(1),
-        stamp: dynamo_core::versions::clock::hlc::Hlc(0),
+        stamp: Hlc(0),
         content: Content::Value(value),
         generation: Default::default(),
         provenance: None,

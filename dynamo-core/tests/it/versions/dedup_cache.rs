@@ -30,7 +30,7 @@ fn second(second: u64) -> Mono {
 
 fn applied(counter: u64) -> AppliedPut {
     let actor = ActorId { node: node(0), epoch: 1 + counter % 3 };
-    AppliedPut { dot: Dot { actor, counter }, content: Fingerprint::exact(0) }
+    AppliedPut::undated(Dot { actor, counter }, Fingerprint::exact(0))
 }
 
 /// A record with one tombstone.
@@ -104,7 +104,7 @@ fn a_key_lasts_ten_minutes_at_5000_writes_a_second() {
     let record = record.unwrap().record;
     load.run(5_000, PUT_ID_MEMORY_S);
     assert_eq!(load.cache.window(load.now), WINDOW);
-    assert!(load.cache.bytes() < 55 * 3_000_000, "{} bytes", load.cache.bytes());
+    assert!(load.cache.bytes() < 63 * 3_000_000, "{} bytes", load.cache.bytes());
     assert!((0..load.writes).step_by(101).all(|n| load.remembers(n)));
 
     let retry = load.apply(&record, &put(1, None)).unwrap();
@@ -133,7 +133,7 @@ fn at_the_limit_the_window_shrinks_and_then_recovers() {
         let mut load = Load::new(bytes_max);
         load.run(rate, seconds);
         let kept = load.cache.window(load.now).as_millis() as u64 * rate / 1_000;
-        assert!(kept > bytes_max as u64 / 62, "{kept} writes in {bytes_max} bytes");
+        assert!(kept > bytes_max as u64 / 71, "{kept} writes in {bytes_max} bytes");
         assert!((load.writes - kept..load.writes).all(|n| load.remembers(n)));
         assert!(!load.remembers(load.writes - kept - rate / 5), "the window is accurate");
         load.run(10, PUT_ID_MEMORY_S);
@@ -237,6 +237,7 @@ fn random_version(random: &mut SplitMix) -> AppliedPut {
     let exact = u128::MAX - u128::from(random.below(2));
     let version = AppliedPut {
         dot,
+        stamp: Hlc(dot.counter),
         content: Fingerprint { exact, canonical: exact - u128::from(random.below(3)) },
     };
     if random.below(20) == 0 { AppliedPut::nothing_to_delete() } else { version }

@@ -88,6 +88,7 @@ fn context() -> CausalContext {
         seen: None,
         totals: None,
         omitted: Vec::new(),
+        names: Default::default(),
         generation: Default::default(),
     }
 }
@@ -263,7 +264,7 @@ fn replies_of_an_incomplete_replica_v1() {
 fn a_record_with_its_superseded_puts_v1() {
     let name = "replica_superseded_response_v1.hex";
     let dot = Dot { actor: ActorId { node: B, epoch: 3 }, counter: 9 };
-    let put = (PutId(0x78), AppliedPut { dot, content: Fingerprint::exact(0xabc) });
+    let put = (PutId(0x78), AppliedPut::undated(dot, Fingerprint::exact(0xabc)));
     let results = |count| {
         let puts = RecentPuts(vec![put; count]);
         [ReplicaResult::Record { record: record(), token: None, applied: None, puts, holds: true }]
@@ -307,7 +308,7 @@ fn check_questions(name: &str, content: Fingerprint) {
         ["request", "response"].map(|kind| format!("replica_{name}_{kind}_v1.hex"));
     let put = Some(PutId(0x77));
     let dot = Dot { actor: ActorId { node: B, epoch: 3 }, counter: 9 };
-    let told = AppliedPut { dot, content };
+    let told = AppliedPut::undated(dot, content);
     let ops = vec![
         ReplicaOp::Read { object: object(), unless: None, token: false, put },
         ReplicaOp::Merge {

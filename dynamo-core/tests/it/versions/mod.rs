@@ -14,6 +14,7 @@ mod markers;
 mod operations;
 mod paper_versioning;
 mod params_and_names;
+mod put_ids;
 mod reference_model;
 mod repetition;
 mod restores;

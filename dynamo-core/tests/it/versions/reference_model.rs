@@ -156,6 +156,7 @@ impl Run {
             seen: None,
             totals: None,
             omitted: Vec::new(),
+            names: Default::default(),
             generation: Default::default(),
         };
         self.contexts.push(Seen { context, events: delta.clone() });
@@ -180,6 +181,7 @@ impl Run {
             seen: None,
             totals: None,
             omitted: Vec::new(),
+            names: Default::default(),
             generation: Default::default(),
         };
         self.contexts.push(Seen { context, events: replica.known.clone() });

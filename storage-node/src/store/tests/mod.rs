@@ -13,6 +13,7 @@ mod quarantine;
 mod rebuild;
 mod reopening;
 mod rot;
+mod saved_puts;
 mod space;
 mod tree;
 mod vanished;
@@ -60,6 +61,7 @@ pub(super) fn context(record: &Record) -> CausalContext {
         seen: None,
         totals: None,
         omitted: Vec::new(),
+        names: Default::default(),
         generation: Default::default(),
     }
 }

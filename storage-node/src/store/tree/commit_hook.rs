@@ -1,5 +1,5 @@
 //! The tree's commit hook. It adds one row with the changed sums to every transaction, or folds the
-//! log. After the commit it makes the same changes in memory.
+//! log. After the commit it makes the same changes in memory. It also drives the saving of put ids.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,11 +22,13 @@ pub(crate) struct TreeHook(pub(crate) Arc<StoreShared>);
 
 impl CommitHook for TreeHook {
     fn seal(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
+        self.0.seal_puts(tables)?;
         let tree = &self.0.tree;
         seal(&tree.committed(), &mut tree.pending(), tables)
     }
 
     fn end(&mut self, committed: bool) {
+        self.0.end_puts(committed);
         self.0.tree.end(committed);
     }
 
@@ -34,6 +36,7 @@ impl CommitHook for TreeHook {
         self.0.usage.reload(engine);
         self.0.names.reload(engine);
         self.0.feeds.reload(engine);
+        self.0.find_last_put_row(engine);
         if self.0.tree.reload(engine) == Opened::Unreadable {
             self.0.epochs.end(0, "the store's Merkle tree is unreadable");
         }

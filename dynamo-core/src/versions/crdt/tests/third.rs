@@ -85,6 +85,26 @@ fn a_coordinator_that_remembers_the_first_attempt_finds_the_pair() {
 }
 
 #[test]
+fn a_reused_key_is_no_duplicate_of_a_change_that_is_still_remembered() {
+    let mut all = Replicas::new(Siblings);
+    let json = json!({"increment": 1_000});
+    all.cache.follow(MergeRules::UNSETTLED, Mono(0), all.now);
+    let id = all.change(0, &json).unwrap();
+    all.remember(0);
+    all.count(0, 100);
+    all.heal();
+    let later = std::time::Duration::from_secs(2 * PUT_ID_MEMORY_S);
+    all.now = all.now.plus(later);
+    all.cache.follow(MergeRules::UNSETTLED, Mono(0).plus(later), all.now);
+    assert!(all.cache.puts().any(|put| put == id));
+    all.repeats = Some(id);
+    all.change(1, &json).unwrap();
+    all.heal();
+    all.count(2, 1);
+    assert_eq!(all.read(2), Some(json!(2_101)));
+}
+
+#[test]
 fn an_assignment_that_has_seen_one_attempt_takes_both() {
     for ((first, second), reader) in PAIRS.into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
         let mut all = Replicas::new(Siblings);

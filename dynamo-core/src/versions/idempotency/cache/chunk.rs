@@ -1,11 +1,12 @@
 //! A run of packed entries: the unit in which the cache allocates and frees memory.
 //!
-//! An entry takes 48 bytes. The put id and the fingerprint are kept whole, because other replicas
-//! are sent them and compare all their bits. Everything else shares 16 bytes.
+//! An entry takes 56 bytes. The put id, the fingerprint and the stamp are kept whole, because other
+//! replicas are sent them and compare all their bits. Everything else shares 16 bytes.
 
 use super::AppliedPut;
 use crate::id::{ActorId, PutId};
 use crate::versions::clock::dot::Dot;
+use crate::versions::clock::hlc::Hlc;
 use crate::versions::record::fingerprint::Fingerprint;
 
 /// Entries of a full chunk.
@@ -86,6 +87,10 @@ impl Entry {
 #[derive(Debug)]
 pub(super) struct Chunk {
     entries: Vec<Entry>,
+    /// The stamp of each entry. Inside an entry it would be padded to 16 bytes.
+    stamps: Vec<Hlc>,
+    /// The seconds by which versions arrived after their write, by their entry's place. Most have none.
+    delays: Vec<(u16, u32)>,
     /// The distinct actors, each with the high bits of a counter. Usually one for each coordinator.
     bases: Vec<(ActorId, u64)>,
     /// The canonical fingerprints that differ from the exact ones, sorted by their entry's place.
@@ -94,18 +99,33 @@ pub(super) struct Chunk {
 
 impl Chunk {
     pub(super) fn new() -> Self {
-        Self { entries: Vec::with_capacity(CHUNK_ENTRIES), bases: Vec::new(), aliases: Vec::new() }
+        Self {
+            entries: Vec::with_capacity(CHUNK_ENTRIES),
+            stamps: Vec::with_capacity(CHUNK_ENTRIES),
+            delays: Vec::new(),
+            bases: Vec::new(),
+            aliases: Vec::new(),
+        }
     }
 
     /// The bytes that it has allocated.
     pub(super) fn bytes(&self) -> usize {
         self.entries.capacity() * size_of::<Entry>()
+            + self.stamps.capacity() * size_of::<Hlc>()
+            + self.delays.capacity() * size_of::<(u16, u32)>()
             + self.bases.capacity() * size_of::<(ActorId, u64)>()
             + self.aliases.capacity() * size_of::<(u16, [u8; 16])>()
     }
 
     /// Appends an entry. The chunk must not be full.
-    pub(super) fn push(&mut self, tag: u64, put: PutId, applied: AppliedPut, links: Links) {
+    pub(super) fn push(
+        &mut self,
+        tag: u64,
+        put: PutId,
+        applied: AppliedPut,
+        delay_s: u32,
+        links: Links,
+    ) {
         let base = (applied.dot.actor, applied.dot.counter & !COUNTER.mask());
         let base = self.bases.iter().position(|known| *known == base).unwrap_or_else(|| {
             self.bases.push(base);
@@ -119,6 +139,10 @@ impl Chunk {
         if let Some(alias) = applied.content.alias() {
             self.aliases.push((self.entries.len() as u16, alias.to_le_bytes()));
         }
+        if delay_s > 0 {
+            self.delays.push((self.entries.len() as u16, delay_s));
+        }
+        self.stamps.push(applied.stamp);
         self.entries.push(Entry { put, exact: applied.content.exact, fields });
     }
 
@@ -133,7 +157,14 @@ impl Chunk {
         let alias = self.alias_index(place).ok().and_then(|index| self.aliases.get(index));
         let canonical = alias.map_or(exact, |(_, alias)| u128::from_le_bytes(*alias));
         let dot = Dot { actor, counter: high | COUNTER.unpack(fields) };
-        Some(AppliedPut { dot, content: Fingerprint { exact, canonical } })
+        let stamp = *self.stamps.get(place)?;
+        Some(AppliedPut { dot, content: Fingerprint { exact, canonical }, stamp })
+    }
+
+    /// The seconds by which the version at `place` arrived after its write.
+    pub(super) fn delay_s(&self, place: usize) -> u32 {
+        let index = self.delays.binary_search_by_key(&place, |(place, _)| usize::from(*place));
+        index.ok().and_then(|index| self.delays.get(index)).map_or(0, |(_, delay_s)| *delay_s)
     }
 
     /// Gives the entry at `place` a canonical fingerprint, unless it has one.

@@ -10,7 +10,17 @@
 //! Every dot of a put is cached, in whatever order they arrive. A client supersedes the version
 //! that it received, which may be any of them.
 //!
-//! The cache survives a restart through its journal ([`DedupCache::take_journal`]).
+//! Invariants:
+//! - Whoever stores a put, or a write that has [read it](super::names), stores its id in the same
+//!   commit ([`DedupCache::unsaved`]). Before cluster version 8, a journal follows the commits instead.
+//! - A replica keeps an id until the end of its ten minutes has settled ([`DedupCache::follow`]), so
+//!   every other attempt has arrived. If it gives up the key earlier, it
+//!   [hands the id over](super::hand_over).
+//! - An id counts only for attempts within ten minutes of its write, however long it is kept and however
+//!   often it is passed on. After that, a client may use it for a new write.
+//!
+//! The age of a write is read from its stamp once, when it arrives. From then on the monotonic clock
+//! counts, so a stamp that is far ahead does not keep an id young.
 //!
 //! The cache has a limit in bytes. At the limit it forgets the oldest versions early, and
 //! [`DedupCache::window`] says how early. Repairs and partition transfers bring versions that were
@@ -21,26 +31,31 @@
 
 mod chunk;
 mod index;
+mod puts_of;
 mod queue;
 
 use std::time::Duration;
 
 use self::index::Search;
+pub use self::puts_of::PutsOf;
 use self::queue::{Found, Queue};
 use crate::entropy::Entropy;
 use crate::id::{ActorId, KeyHash, NodeId, PutId};
-use crate::limits::{
-    DEDUP_BYTES_DEFAULT, DEDUP_JOURNAL_PENDING_MAX, DEDUP_PART_FOR_OLD, FORWARDED_IDS_MAX,
-    PUT_ID_MEMORY_S,
-};
+use crate::limits::{DEDUP_BYTES_DEFAULT, DEDUP_PART_FOR_OLD, DEDUP_UNSAVED_MAX, PUT_ID_MEMORY_S};
 use crate::time::{Mono, WallMs};
+use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
+use crate::versions::clock::hlc::Hlc;
 use crate::versions::crdt::stored::{fingerprint, is_crdt};
 use crate::versions::record::fingerprint::Fingerprint;
-use crate::versions::record::{Content, Record};
+use crate::versions::record::{Content, Record, Sibling};
+use crate::versions::rules::MergeRules;
 
 const MEMORY: Duration = Duration::from_secs(PUT_ID_MEMORY_S);
+
+/// The lead of the time in the queues, so that it can express arrivals before this process began.
+const QUEUE_LEAD: Duration = Duration::from_secs(u32::MAX as u64);
 
 /// Replaces the put id of a CRDT that was old when it arrived. A client may have used that id for a
 /// new change since, which must count.
@@ -56,12 +71,30 @@ pub(crate) const NO_VERSION: Dot =
 pub struct AppliedPut {
     pub dot: Dot,
     pub content: Fingerprint,
+    /// The stamp of the version; for a touch, its time. It is the default if the write made no version,
+    /// or was made under [`MergeRules::Version7`], whose messages have no place for it.
+    pub stamp: Hlc,
 }
 
 impl AppliedPut {
+    /// A version without a stamp.
+    pub fn undated(dot: Dot, content: Fingerprint) -> Self {
+        Self { dot, content, stamp: Hlc::default() }
+    }
+
+    /// The version `sibling`, which a write with the fingerprint `content` has made.
+    pub fn of(sibling: &Sibling, content: Fingerprint) -> Self {
+        let stamp = sibling.provenance.as_ref().map(|_| sibling.stamp.max(sibling.touched_at()));
+        Self { dot: sibling.dot, content, stamp: stamp.unwrap_or_default() }
+    }
+
+    fn is_dated(&self) -> bool {
+        self.stamp != Hlc::default()
+    }
+
     /// The outcome of a delete that found nothing ([`crate::versions::apply::blind_delete`]).
     pub fn nothing_to_delete() -> Self {
-        Self { dot: NO_VERSION, content: fingerprint(&Content::Tombstone) }
+        Self::undated(NO_VERSION, fingerprint(&Content::Tombstone))
     }
 
     /// True if a record with this clock reflects the put.
@@ -76,22 +109,29 @@ impl AppliedPut {
     }
 }
 
-/// A version of a recent write that the cache has gained or lost.
+/// A version that the cache has gained or lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct JournalEntry {
+pub struct CacheChange {
     pub key: KeyHash,
     pub put: PutId,
     pub applied: AppliedPut,
+    /// Seconds from the write to this change.
+    pub age_s: u32,
     pub is_removed: bool,
 }
 
-/// The time in the queues. It is ahead, so that it can express arrivals before this process began.
-fn queue_time(now: Mono) -> Mono {
-    now.plus(MEMORY)
+impl CacheChange {
+    fn gain(key: KeyHash, put: PutId, applied: AppliedPut, age: Duration) -> Self {
+        let age_s = u32::try_from(age.as_secs()).unwrap_or(u32::MAX);
+        Self { key, put, applied, age_s, is_removed: false }
+    }
+
+    fn age(&self) -> Duration {
+        Duration::from_secs(self.age_s.into())
+    }
 }
 
-/// The versions of the puts of the last [`PUT_ID_MEMORY_S`] seconds, within a limit of bytes. The
-/// oldest are forgotten first.
+/// The versions of recent puts, within a limit of bytes. The oldest are forgotten first.
 #[derive(Debug)]
 pub struct DedupCache {
     /// Versions of recent writes.
@@ -99,14 +139,27 @@ pub struct DedupCache {
     /// Versions that were older than [`PUT_ID_MEMORY_S`] when they arrived.
     old: Queue,
     seed: u64,
-    journal: Option<Vec<JournalEntry>>,
+    /// The latest time that it was given, as a time of the queues.
+    now: Mono,
+    /// A time of the queues, and the wall time at that moment.
+    reading: (Mono, WallMs),
+    /// The settled time, as a time of the queues. `None` before cluster version 8.
+    settled: Option<Mono>,
+    unsaved: Option<Vec<CacheChange>>,
 }
 
 impl Default for DedupCache {
     /// An empty cache with a fixed seed, for tests and simulations.
     fn default() -> Self {
-        let mut cache =
-            Self { recent: Queue::default(), old: Queue::default(), seed: 0, journal: None };
+        let mut cache = Self {
+            recent: Queue::default(),
+            old: Queue::default(),
+            seed: 0,
+            now: Mono(0).plus(QUEUE_LEAD),
+            reading: (Mono(0).plus(QUEUE_LEAD), WallMs(0)),
+            settled: None,
+            unsaved: None,
+        };
         cache.set_bytes_max(DEDUP_BYTES_DEFAULT);
         cache
     }
@@ -126,10 +179,11 @@ impl DedupCache {
         self.recent.set_bytes_max(bytes_max - for_old);
     }
 
-    /// Forgets everything. The limit stays.
+    /// Forgets all versions. The limit stays.
     pub fn clear(&mut self) {
         self.recent.clear();
         self.old.clear();
+        self.mark_saved(usize::MAX);
     }
 
     /// The bytes that the cache has allocated.
@@ -140,62 +194,132 @@ impl DedupCache {
     /// The age up to which no write was forgotten: [`PUT_ID_MEMORY_S`], or less if the cache has
     /// reached its limit within that time.
     pub fn window(&self, now: Mono) -> Duration {
-        self.recent.evicted().map_or(MEMORY, |at| queue_time(now).since(at).min(MEMORY))
+        self.recent.evicted().map_or(MEMORY, |at| now.plus(QUEUE_LEAD).since(at).min(MEMORY))
     }
 
-    /// Forgets the versions that are too old, and frees their memory. Call it before each use: on a
-    /// quiet node no new version pushes them out.
+    /// Takes the rules that hold for all buckets, and forgets the versions that they no longer need.
+    pub fn follow(&mut self, rules: MergeRules, now: Mono, wall: WallMs) {
+        let at = |settled| before(now.plus(QUEUE_LEAD), wall.since(settled));
+        self.settled = rules.settled().map(at);
+        self.set_time(now, wall);
+    }
+
+    fn set_time(&mut self, now: Mono, wall: WallMs) {
+        self.reading = (now.plus(QUEUE_LEAD), wall);
+        self.expire(now);
+    }
+
+    /// The time for which a version is kept, unless the cache is full.
+    pub fn retention(&self) -> Duration {
+        MEMORY + self.settled.map_or(Duration::ZERO, |settled| self.now.since(settled))
+    }
+
+    /// Forgets the versions that are too old, and frees their memory. Call it before each use: it also
+    /// sets the time from which ages are counted.
     pub fn expire(&mut self, now: Mono) {
-        self.recent.expire(queue_time(now), MEMORY);
-        self.old.expire(queue_time(now), MEMORY);
+        self.now = self.now.max(now.plus(QUEUE_LEAD));
+        let retention = self.retention();
+        self.recent.expire(self.now, retention);
+        self.old.expire(self.now, retention);
     }
 
-    /// The changes since the last call. None are recorded before the first.
-    pub fn take_journal(&mut self) -> Vec<JournalEntry> {
-        self.journal.replace(Vec::new()).unwrap_or_default()
+    /// From now on, changes are listed until they are saved.
+    pub fn list_changes(&mut self) {
+        self.unsaved.get_or_insert_default();
     }
 
-    /// Repeats a change that an earlier process made `age` ago.
-    pub fn restore(&mut self, entry: JournalEntry, age: Duration, now: Mono) {
-        let JournalEntry { key, put, applied, is_removed } = entry;
-        match MEMORY.checked_sub(age) {
-            Some(_) if is_removed => self.remove(put, key, applied.dot),
-            Some(left) => self.insert_at(put, key, applied, now.plus(left)),
-            None => {}
+    /// The changes that the next commit must store, oldest first.
+    pub fn unsaved(&self) -> &[CacheChange] {
+        self.unsaved.as_deref().unwrap_or_default()
+    }
+
+    /// Notes that the first `count` of [`Self::unsaved`] are stored.
+    pub fn mark_saved(&mut self, count: usize) {
+        if let Some(unsaved) = &mut self.unsaved {
+            unsaved.drain(..count.min(unsaved.len()));
         }
     }
 
-    fn note(&mut self, key: KeyHash, put: PutId, applied: AppliedPut, is_removed: bool) {
-        if let Some(all) = self.journal.as_mut().filter(|all| all.len() < DEDUP_JOURNAL_PENDING_MAX)
-        {
-            all.push(JournalEntry { key, put, applied, is_removed });
+    /// Lists the version that `change` has added as unsaved again, if it is still remembered.
+    pub fn save_again(&mut self, change: CacheChange) {
+        let CacheChange { key, put, applied, .. } = change;
+        if let Some(found) = self.entry(key, put, applied.dot).filter(|_| !change.is_removed) {
+            self.note(CacheChange::gain(key, put, found.applied, self.age_of(&found)));
+        }
+    }
+
+    /// Repeats a change that an earlier process made `ago`. Changes must come in their order.
+    pub fn restore(&mut self, change: CacheChange, ago: Duration, now: Mono) {
+        self.expire(now);
+        let search = self.search(change.key, Some(change.put));
+        if change.is_removed {
+            self.discard(search, |applied| applied.dot == change.applied.dot);
+        } else if ago <= self.retention() && !self.has(search, change.applied.dot) {
+            self.push(search, change, before(self.now, ago));
+        }
+    }
+
+    fn note(&mut self, change: CacheChange) {
+        if let Some(all) = self.unsaved.as_mut().filter(|all| all.len() < DEDUP_UNSAVED_MAX) {
+            all.push(change);
         }
     }
 
     /// The remembered puts of one object.
     pub fn of(&self, key: KeyHash) -> PutsOf<'_> {
-        PutsOf { memory: Some(self), key }
+        PutsOf::new(self, key)
     }
 
-    /// Remembers a version of a put, and forgets versions that are too old or exceed the limit.
+    /// Remembers a version that is written now, and forgets versions that are too old or exceed the
+    /// limit.
     pub fn insert(&mut self, put: PutId, key: KeyHash, applied: AppliedPut, now: Mono) {
-        self.insert_at(put, key, applied, queue_time(now));
+        self.expire(now);
+        self.add(CacheChange::gain(key, put, applied, Duration::ZERO));
     }
 
-    fn insert_at(&mut self, put: PutId, key: KeyHash, applied: AppliedPut, at: Mono) {
+    fn add(&mut self, change: CacheChange) {
+        let CacheChange { key, put, applied, .. } = change;
         let search = self.search(key, Some(put));
         if let Some(alias) = applied.content.alias() {
             // The version may be known from a stored CRDT, which has only the exact fingerprint.
-            let known =
-                AppliedPut { content: Fingerprint::exact(applied.content.exact), ..applied };
-            self.recent.add_alias(search, known, alias);
-            self.old.add_alias(search, known, alias);
+            self.recent.add_alias(search, applied, alias);
+            self.old.add_alias(search, applied, alias);
         }
         if !self.has(search, applied.dot) {
-            self.recent.expire(at, MEMORY);
-            self.recent.push(search, put, applied, at);
-            self.note(key, put, applied, false);
+            self.push(search, change, self.now);
+            self.note(change);
         }
+    }
+
+    fn push(&mut self, search: Search, change: CacheChange, arrival: Mono) {
+        let queue = if change.age() > MEMORY { &mut self.old } else { &mut self.recent };
+        queue.push(search, change.put, change.applied, change.age_s, arrival);
+    }
+
+    /// Caches the puts that `context` names, and returns them, unless they have settled.
+    pub fn learn_names(
+        &mut self,
+        key: KeyHash,
+        context: &CausalContext,
+        now: Mono,
+        wall: WallMs,
+    ) -> Vec<(PutId, AppliedPut)> {
+        self.set_time(now, wall);
+        let is_recent = wall.since(context.stamp.wall()) <= MEMORY;
+        let names = context.names.ids().iter().filter(|(_, it)| it.is_dated() || is_recent);
+        names.copied().filter(|(put, it)| self.learn_id(key, *put, *it, wall)).collect()
+    }
+
+    /// Caches a put of which this node is told. False if it has settled. One without a stamp is passed on
+    /// only while it is recent.
+    fn learn_id(&mut self, key: KeyHash, put: PutId, applied: AppliedPut, wall: WallMs) -> bool {
+        let age =
+            if applied.is_dated() { wall.since(applied.stamp.wall()) } else { Duration::ZERO };
+        let is_unsettled = age <= self.retention();
+        if is_unsettled {
+            self.add(CacheChange::gain(key, put, applied, age));
+        }
+        is_unsettled
     }
 
     /// Caches the puts of all siblings in a record from another replica, and the superseded puts
@@ -208,22 +332,22 @@ impl DedupCache {
         now: Mono,
         wall: WallMs,
     ) {
+        self.set_time(now, wall);
         for (put, applied) in forwarded_ids {
-            self.insert(*put, key, *applied, now);
+            self.learn_id(key, *put, *applied, wall);
         }
         for sibling in record.siblings() {
-            let is_old = wall.since(sibling.stamp.wall()) > MEMORY;
-            let put = if is_old && is_crdt(sibling) { LAPSED } else { sibling.put_id };
+            let age = wall.since(sibling.stamp.wall());
+            let put = if age > MEMORY && is_crdt(sibling) { LAPSED } else { sibling.put_id };
             let search = self.search(key, Some(put));
             if self.has(search, sibling.dot) {
                 continue;
             }
-            let queue = if is_old { &mut self.old } else { &mut self.recent };
-            let applied = AppliedPut { dot: sibling.dot, content: fingerprint(&sibling.content) };
-            queue.expire(queue_time(now), MEMORY);
-            queue.push(search, put, applied, queue_time(now));
-            if !is_old {
-                self.note(key, put, applied, false);
+            let applied = AppliedPut::of(sibling, fingerprint(&sibling.content));
+            let change = CacheChange::gain(key, put, applied, age);
+            self.push(search, change, self.now);
+            if put != LAPSED && age <= self.retention() {
+                self.note(change);
             }
         }
     }
@@ -246,17 +370,26 @@ impl DedupCache {
 
     /// Forgets a version whose commit failed.
     pub fn remove(&mut self, put: PutId, key: KeyHash, dot: Dot) {
-        self.note(key, put, AppliedPut { dot, content: Fingerprint::exact(0) }, true);
-        let search = self.search(key, Some(put));
-        self.recent.remove(search, |applied| applied.dot == dot);
-        self.old.remove(search, |applied| applied.dot == dot);
+        let applied = AppliedPut::undated(dot, Fingerprint::exact(0));
+        self.note(CacheChange { key, put, applied, age_s: 0, is_removed: true });
+        self.forget_ids(key, &[(put, applied)]);
+    }
+
+    /// Forgets versions that an owner has taken over. They return with a restart.
+    pub fn forget_ids(&mut self, key: KeyHash, ids: &[(PutId, AppliedPut)]) {
+        for (put, gone) in ids {
+            self.discard(self.search(key, Some(*put)), |applied| applied.dot == gone.dot);
+        }
     }
 
     /// Forgets all puts of an object whose record is gone.
     pub fn forget(&mut self, key: KeyHash) {
-        let search = self.search(key, None);
-        self.recent.remove(search, |_| true);
-        self.old.remove(search, |_| true);
+        self.discard(self.search(key, None), |_| true);
+    }
+
+    fn discard(&mut self, search: Search, is_gone: impl Fn(AppliedPut) -> bool) {
+        self.recent.remove(search, &is_gone);
+        self.old.remove(search, &is_gone);
     }
 
     fn search(&self, key: KeyHash, put: Option<PutId>) -> Search {
@@ -268,79 +401,25 @@ impl DedupCache {
     }
 
     fn has(&self, search: Search, dot: Dot) -> bool {
-        self.find(search).any(|found| found.applied.dot == dot)
+        // All deletes that found nothing share a dot. An old one does not stand for a new one.
+        let counts = |found: &Found| dot != NO_VERSION || self.age_of(found) <= MEMORY;
+        self.find(search).any(|found| found.applied.dot == dot && counts(&found))
     }
 
-    /// The time at which the replica first received a version.
-    fn arrival(&self, key: KeyHash, put: PutId, dot: Dot) -> Option<Mono> {
-        let search = self.search(key, Some(put));
-        [&self.recent, &self.old].into_iter().find_map(|queue| {
-            queue.arrival(queue.find(search).find(|found| found.applied.dot == dot)?.number)
-        })
+    fn entry(&self, key: KeyHash, put: PutId, dot: Dot) -> Option<Found> {
+        self.find(self.search(key, Some(put))).find(|found| found.applied.dot == dot)
     }
 
-    /// The versions of a put in dot order, which is the same at every replica.
-    fn of_put(&self, key: KeyHash, put: PutId) -> Vec<AppliedPut> {
-        let found = self.find(self.search(key, Some(put)));
-        let mut versions: Vec<_> = found.map(|found| found.applied).collect();
-        versions.sort_unstable_by_key(|applied| applied.dot);
-        versions
+    fn wall(&self) -> WallMs {
+        self.reading.1.plus(self.now.since(self.reading.0))
+    }
+
+    /// The time since the write of a version.
+    fn age_of(&self, found: &Found) -> Duration {
+        self.now.since(found.arrival) + found.delay
     }
 }
 
-/// The remembered puts of one object; none by default.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct PutsOf<'m> {
-    memory: Option<&'m DedupCache>,
-    key: KeyHash,
-}
-
-impl PutsOf<'_> {
-    /// The versions of this put that are remembered.
-    pub fn versions(&self, put: PutId) -> impl Iterator<Item = AppliedPut> + '_ {
-        self.memory.into_iter().flat_map(move |memory| memory.of_put(self.key, put))
-    }
-
-    /// The version of this put that counts for an object with the clock `known`: one that the clock
-    /// covers, or else any.
-    pub fn get(&self, put: PutId, known: &Dvv) -> Option<AppliedPut> {
-        self.versions(put).reduce(|one, next| if one.is_within(known) { one } else { next })
-    }
-
-    /// True if the replica first received a version of `record` less than `age` ago. Stamps do not
-    /// count, as they come from the clocks of other nodes. A version that is not remembered is old.
-    pub fn is_recent(&self, record: &Record, now: Mono, age: Duration) -> bool {
-        let Some(memory) = self.memory else { return false };
-        let mut arrivals = record.siblings().filter_map(|version| {
-            [version.put_id, LAPSED]
-                .into_iter()
-                .find_map(|put| memory.arrival(self.key, put, version.dot))
-        });
-        arrivals.any(|at| queue_time(now).since(at) < age)
-    }
-
-    /// Of the last [`FORWARDED_IDS_MAX`] puts, those that arrived at most `age` ago. Also the deletes
-    /// that found nothing, which had no record to be sent with.
-    pub fn unsent(&self, age: Duration, now: Mono) -> Vec<(PutId, AppliedPut)> {
-        let Some(memory) = self.memory else { return Vec::new() };
-        let now = queue_time(now);
-        let is_new = |number| memory.recent.arrival(number).is_some_and(|at| now.since(at) <= age);
-        let newest = memory.recent.find(memory.search(self.key, None)).take(FORWARDED_IDS_MAX);
-        newest
-            .filter(|it| it.applied.dot == NO_VERSION || is_new(it.number))
-            .map(|it| (it.put, it.applied))
-            .collect()
-    }
-
-    /// The last [`FORWARDED_IDS_MAX`] cached puts that are hidden in a record. They are sent with a
-    /// hint, a repair or a partition, because the receiver does not know that they were applied.
-    pub fn superseded(&self, record: &Record) -> Vec<(PutId, AppliedPut)> {
-        let Some(memory) = self.memory else { return Vec::new() };
-        memory
-            .find(memory.search(self.key, None))
-            .map(|found| (found.put, found.applied))
-            .filter(|(put, applied)| *put != LAPSED && applied.is_hidden_in(*put, record))
-            .take(FORWARDED_IDS_MAX)
-            .collect()
-    }
+fn before(time: Mono, by: Duration) -> Mono {
+    Mono(time.0.saturating_sub(Mono(0).plus(by).0))
 }

@@ -12,6 +12,7 @@ use super::chunk::{CHUNK_ENTRIES, Chunk, Entry};
 use super::index::{GENERATION_MAX, Generation, Search};
 use crate::id::PutId;
 use crate::time::Mono;
+use crate::versions::record::fingerprint::Fingerprint;
 
 const CHUNK: u64 = CHUNK_ENTRIES as u64;
 
@@ -42,9 +43,12 @@ struct Tick {
 /// A version that a search has found.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Found {
-    pub(super) number: u64,
+    number: u64,
     pub(super) put: PutId,
     pub(super) applied: AppliedPut,
+    pub(super) arrival: Mono,
+    /// The time from its write to its arrival.
+    pub(super) delay: Duration,
 }
 
 /// The progress of a search.
@@ -99,7 +103,14 @@ impl Queue {
     }
 
     /// Adds the newest version. `search` is the search for its put.
-    pub(super) fn push(&mut self, search: Search, put: PutId, applied: AppliedPut, now: Mono) {
+    pub(super) fn push(
+        &mut self,
+        search: Search,
+        put: PutId,
+        applied: AppliedPut,
+        delay_s: u32,
+        now: Mono,
+    ) {
         let number = self.end;
         let links = self.open_generation().link(search, number);
         if number.is_multiple_of(CHUNK) {
@@ -114,7 +125,7 @@ impl Queue {
             }
             _ => self.ticks.push_back(Tick { end: self.end, at: now }),
         }
-        self.change(number, |chunk, _| chunk.push(search.tag, put, applied, links));
+        self.change(number, |chunk, _| chunk.push(search.tag, put, applied, delay_s, links));
         self.evict();
     }
 
@@ -139,7 +150,7 @@ impl Queue {
     }
 
     /// The arrival time of an entry.
-    pub(super) fn arrival(&self, number: u64) -> Option<Mono> {
+    fn arrival(&self, number: u64) -> Option<Mono> {
         self.ticks.get(self.ticks.partition_point(|tick| tick.end <= number)).map(|tick| tick.at)
     }
 
@@ -155,7 +166,9 @@ impl Queue {
 
     /// Gives the version `known` of `search` a canonical fingerprint. It keeps its age.
     pub(super) fn add_alias(&mut self, search: Search, known: AppliedPut, alias: u128) {
-        let found = self.find(search).find(|found| found.applied == known);
+        let content = Fingerprint::exact(known.content.exact);
+        let is_known = |it: &Found| it.applied.dot == known.dot && it.applied.content == content;
+        let found = self.find(search).find(is_known);
         if let Some(found) = found {
             self.change(found.number, |chunk, place| chunk.add_alias(place, alias));
             self.evict();
@@ -179,8 +192,11 @@ impl Queue {
             cursor.next = (distance > 0).then(|| number - distance);
             if entry.tag() == tag && put.is_none_or(|put| put == entry.put) && !entry.is_removed() {
                 let (chunk, place) = self.locate(number)?;
-                let applied = self.chunks.get(chunk)?.applied(place)?;
-                return Some(Found { number, put: entry.put, applied });
+                let chunk = self.chunks.get(chunk)?;
+                let applied = chunk.applied(place)?;
+                let delay = Duration::from_secs(chunk.delay_s(place).into());
+                let arrival = self.arrival(number)?;
+                return Some(Found { number, put: entry.put, applied, arrival, delay });
             }
         }
     }

@@ -1,8 +1,9 @@
-//! Keeps the deduplication cache across restarts ([`DedupCache::take_journal`]).
+//! Keeps the deduplication cache across restarts until the upgrade is finalized, in files that release
+//! 0.9.0 reads. Then their ids move into the store.
 //!
 //! The journal has one file for each minute, named after its first millisecond. It
 //! is written behind the commits and never synced, so no request waits for it. A crash loses the last
-//! [`DEDUP_JOURNAL_INTERVAL`], and a power failure what the kernel has not written back. That is safe:
+//! [`crate::limits::DEDUP_JOURNAL_INTERVAL`], and a power failure what the kernel has not written back. That is safe:
 //! an entry counts only if the record covers it.
 //!
 //! ```text
@@ -15,7 +16,6 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut};
@@ -24,13 +24,14 @@ use dynamo_core::limits::PUT_ID_MEMORY_S;
 use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::clock::dot::Dot;
-use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache, JournalEntry};
+use dynamo_core::versions::idempotency::cache::{AppliedPut, CacheChange, DedupCache};
 use dynamo_core::versions::record::fingerprint::Fingerprint;
-use service_kit::shutdown::Shutdown;
+use tokio::task::spawn_blocking;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::limits::DEDUP_JOURNAL_INTERVAL;
+use crate::limits::PUT_IDS_PER_JOB;
 use crate::node::Node;
+use crate::store::{Store, StoreError};
 
 const PREFIX: &str = "idempotency-";
 const VERSION: u8 = 1;
@@ -42,7 +43,7 @@ const FILE_TIME: Duration = Duration::from_secs(60);
 const FILE_AGE_MAX: Duration = Duration::from_secs(PUT_ID_MEMORY_S + FILE_TIME.as_secs());
 
 #[derive(Debug)]
-pub(crate) struct DedupJournal {
+pub(super) struct Journal {
     dir: PathBuf,
     /// The start and the bytes of each file, oldest first.
     files: VecDeque<(WallMs, usize)>,
@@ -53,12 +54,12 @@ pub(crate) struct DedupJournal {
     bytes_max: usize,
 }
 
-impl DedupJournal {
-    /// Fills `cache`, whose limit is `cache_bytes`, and makes it record its changes.
-    pub(crate) fn restore(
+impl Journal {
+    /// Fills `cache`. The files are limited to `bytes_max`.
+    pub(super) fn restore(
         data_dir: &Path,
         cache: &mut DedupCache,
-        cache_bytes: usize,
+        bytes_max: usize,
         mono: Mono,
         wall: WallMs,
     ) -> Self {
@@ -78,35 +79,52 @@ impl DedupJournal {
                 entries.into_iter().for_each(|entry| cache.restore(entry, wall.since(at), mono));
             }
         }
-        cache.take_journal();
-        // An entry is almost twice as large here as in memory.
-        Self { dir, files, has_begun: false, open: None, bytes_max: cache_bytes.saturating_mul(2) }
+        Self { dir, files, has_begun: false, open: None, bytes_max }
     }
 
-    /// Writes the changes of the node's cache until `stop`, and once more then.
-    pub(crate) async fn run(mut self, node: Arc<Node>, stop: Shutdown) {
-        let mut is_running = true;
-        while is_running {
-            let pause = tokio::time::sleep(DEDUP_JOURNAL_INTERVAL);
-            is_running = stop.unless_requested(pause).await.is_some();
-            let (mut entries, now) =
-                (node.store.dedup_cache().take_journal(), node.clock.own_wall());
-            // The space that a full disk has left is for deletes.
-            if node.store.state() != StoreStatus::Healthy {
-                entries.clear();
-            }
-            if entries.is_empty() && !self.has_excess(now) {
-                continue;
-            }
-            let writing = tokio::task::spawn_blocking(move || {
-                if let Err(error) = self.append(&entries, now) {
-                    tracing::warn!(%error, "idempotency keys of this minute will not survive a restart");
-                }
-                self
-            });
-            let Ok(journal) = writing.await else { return };
-            self = journal;
+    /// Writes the changes of the node's cache. `None` if the runtime is shutting down.
+    pub(super) async fn write(mut self, node: &Node) -> Option<Self> {
+        let mut entries = {
+            let mut cache = node.store.dedup_cache();
+            let entries = cache.unsaved().to_vec();
+            cache.mark_saved(entries.len());
+            entries
+        };
+        let now = node.clock.own_wall();
+        // The space that a full disk has left is for deletes. A block cannot express an old write.
+        let is_healthy = node.store.state() == StoreStatus::Healthy;
+        entries.retain(|entry| is_healthy && u64::from(entry.age_s) <= PUT_ID_MEMORY_S);
+        if entries.is_empty() && !self.has_excess(now) {
+            return Some(self);
         }
+        let writing = spawn_blocking(move || {
+            if let Err(error) = self.append(&entries, now) {
+                tracing::warn!(%error, "idempotency keys of this minute will not survive a restart");
+            }
+            self
+        });
+        writing.await.ok()
+    }
+
+    /// Saves the ids of each file in `store`, and then deletes the file.
+    ///
+    /// On error, the other files stay.
+    pub(super) async fn move_to(&mut self, store: &Store) -> Result<(), StoreError> {
+        self.open = None;
+        while let Some((start, _)) = self.files.front() {
+            let path = path_of(&self.dir, *start);
+            let bytes = tokio::fs::read(&path).await.unwrap_or_default();
+            let mut rest = &bytes[..];
+            while let Some((_, entries)) = decode(&mut rest) {
+                for entries in entries.chunks(PUT_IDS_PER_JOB) {
+                    store.save_puts_again(entries.to_vec()).await?;
+                }
+            }
+            store.sync_puts().await?;
+            tokio::fs::remove_file(&path).await.ok();
+            self.files.pop_front();
+        }
+        Ok(())
     }
 
     fn has_excess(&self, now: WallMs) -> bool {
@@ -119,7 +137,7 @@ impl DedupJournal {
 
     /// Deletes the files that are too old or exceed the limit, and appends `entries`. After an error
     /// nothing is written until the next file is due, so only the end of a file can be torn.
-    fn append(&mut self, entries: &[JournalEntry], now: WallMs) -> io::Result<()> {
+    fn append(&mut self, entries: &[CacheChange], now: WallMs) -> io::Result<()> {
         while self.has_excess(now)
             && let Some((start, _)) = self.files.pop_front()
         {
@@ -152,12 +170,14 @@ fn path_of(dir: &Path, start: WallMs) -> PathBuf {
     dir.join(format!("{PREFIX}{}", start.0))
 }
 
-fn encode(at: WallMs, entries: &[JournalEntry]) -> Vec<u8> {
+fn encode(at: WallMs, entries: &[CacheChange]) -> Vec<u8> {
     let mut block = Vec::with_capacity(HEAD_BYTES + entries.len() * ENTRY_BYTES + 8);
     block.put_u8(VERSION);
     block.put_u64(at.0);
     block.put_u32(entries.len() as u32);
-    for JournalEntry { key, put, applied: AppliedPut { dot, content }, is_removed } in entries {
+    for CacheChange { key, put, applied: AppliedPut { dot, content, .. }, is_removed, .. } in
+        entries
+    {
         block.put_u8((*is_removed).into());
         [key.0, put.0, dot.actor.node.0].into_iter().for_each(|id| block.put_u128(id));
         block.put_u64(dot.actor.epoch);
@@ -170,7 +190,7 @@ fn encode(at: WallMs, entries: &[JournalEntry]) -> Vec<u8> {
 }
 
 /// Takes the next block; `None` at the end, and for one that is torn, damaged or of another version.
-fn decode(rest: &mut &[u8]) -> Option<(WallMs, Vec<JournalEntry>)> {
+fn decode(rest: &mut &[u8]) -> Option<(WallMs, Vec<CacheChange>)> {
     let mut head = rest.get(..HEAD_BYTES)?;
     let (version, at, count) = (head.get_u8(), WallMs(head.get_u64()), head.get_u32() as usize);
     let block = rest.split_off(..count.checked_mul(ENTRY_BYTES)?.checked_add(HEAD_BYTES)?)?;
@@ -183,7 +203,7 @@ fn decode(rest: &mut &[u8]) -> Option<(WallMs, Vec<JournalEntry>)> {
         let actor = ActorId { node: NodeId(bytes.get_u128()), epoch: bytes.get_u64() };
         let dot = Dot { actor, counter: bytes.get_u64() };
         let content = Fingerprint { exact: bytes.get_u128(), canonical: bytes.get_u128() };
-        JournalEntry { key, put, applied: AppliedPut { dot, content }, is_removed }
+        CacheChange { key, put, applied: AppliedPut::undated(dot, content), age_s: 0, is_removed }
     });
     Some((at, entries.collect()))
 }
@@ -196,19 +216,19 @@ mod tests {
 
     const START: WallMs = WallMs(1_800_000_000_000);
 
-    fn entry(put: u128, is_removed: bool) -> JournalEntry {
+    fn entry(put: u128, is_removed: bool) -> CacheChange {
         let dot = Dot { actor: ActorId { node: NodeId(3), epoch: 4 }, counter: 5 };
-        let applied = AppliedPut { dot, content: Fingerprint { exact: 6, canonical: 7 } };
-        JournalEntry { key: KeyHash(1), put: PutId(put), applied, is_removed }
+        let applied = AppliedPut::undated(dot, Fingerprint { exact: 6, canonical: 7 });
+        CacheChange { key: KeyHash(1), put: PutId(put), applied, age_s: 0, is_removed }
     }
 
     fn after(seconds: u64) -> WallMs {
         START.plus(Duration::from_secs(seconds))
     }
 
-    fn restart(dir: &Path, now: WallMs) -> (DedupJournal, DedupCache) {
+    fn restart(dir: &Path, now: WallMs) -> (Journal, DedupCache) {
         let mut cache = DedupCache::default();
-        (DedupJournal::restore(dir, &mut cache, DEDUP_BYTES_MIN, Mono(0), now), cache)
+        (Journal::restore(dir, &mut cache, DEDUP_BYTES_MIN, Mono(0), now), cache)
     }
 
     fn puts(cache: &DedupCache) -> Vec<u128> {
@@ -220,7 +240,7 @@ mod tests {
         let entries = vec![entry(2, false), entry(2, true)];
         let block = encode(START, &entries);
         let hex: String = block.iter().map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(hex, include_str!("dedup_journal_v1.txt").trim());
+        assert_eq!(hex, include_str!("journal_v1.txt").trim());
         assert_eq!(decode(&mut &block[..]), Some((START, entries)));
         for at in 0..block.len() {
             let mut damaged = block.clone();
@@ -238,7 +258,7 @@ mod tests {
         journal.append(&[entry(2, true)], after(1)).unwrap();
         journal.append(&[entry(3, false)], after(300)).unwrap();
         let (mut journal, mut cache) = restart(dir.path(), after(590));
-        assert_eq!((puts(&cache), cache.take_journal()), (vec![1, 3], vec![]));
+        assert_eq!(puts(&cache), [1, 3]);
         cache.expire(Mono(0).plus(Duration::from_secs(11)));
         assert_eq!(puts(&cache), [3]);
         assert_eq!(puts(&restart(dir.path(), after(601)).1), [3]);
@@ -249,7 +269,7 @@ mod tests {
     #[test]
     fn oldest_files_are_deleted_at_the_limit() {
         let dir = tempfile::tempdir().unwrap();
-        let mut journal = DedupJournal { bytes_max: 1_000, ..restart(dir.path(), START).0 };
+        let mut journal = Journal { bytes_max: 1_000, ..restart(dir.path(), START).0 };
         for second in 0..30 {
             journal.append(&[entry(second.into(), false)], after(second)).unwrap();
         }

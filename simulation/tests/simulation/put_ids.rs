@@ -1,0 +1,42 @@
+//! A put's id is as durable as its data, and counts for ten minutes.
+
+use simulation::Mutant;
+use simulation::put_ids::{self, Setting};
+
+const VERSION_7: Setting = Setting { is_finalized: false, mutant: None };
+const VERSION_8: Setting = Setting { is_finalized: true, mutant: None };
+
+type Script = fn(Setting) -> Vec<u128>;
+
+/// The scripts in which a replaced put returns under version 7, each with the mutant that it catches.
+const RETURNS: [(Script, Mutant); 4] = [
+    (put_ids::duplicate_after_a_crash, Mutant::PutIdsJournaled),
+    (put_ids::duplicate_of_a_put_that_only_a_reader_knows, Mutant::ContextNamesNoPuts),
+    (put_ids::duplicate_after_a_move, Mutant::PutIdsLeftBehind),
+    (put_ids::duplicate_after_a_long_partition, Mutant::PutIdsExpireUnsettled),
+];
+
+/// True if a test of this file catches `mutant`.
+pub(crate) fn catches(mutant: Mutant) -> bool {
+    mutant == Mutant::ForwardedIdsUndated || RETURNS.iter().any(|(_, caught)| *caught == mutant)
+}
+
+fn with(mutant: Mutant) -> Setting {
+    Setting { mutant: Some(mutant), ..VERSION_8 }
+}
+
+#[test]
+fn a_replaced_put_stays_replaced() {
+    for (script, mutant) in RETURNS {
+        assert_eq!(script(VERSION_7), [1, 2], "version 7, in the script of {mutant:?}");
+        assert_eq!(script(VERSION_8), [2], "version 8, in the script of {mutant:?}");
+        assert_eq!(script(with(mutant)), [1, 2], "{mutant:?} survived");
+    }
+}
+
+#[test]
+fn an_old_id_names_a_new_write() {
+    assert_eq!(put_ids::reuse_of_an_old_id(VERSION_7), [1, 2]);
+    assert_eq!(put_ids::reuse_of_an_old_id(VERSION_8), [1, 2]);
+    assert_eq!(put_ids::reuse_of_an_old_id(with(Mutant::ForwardedIdsUndated)), [2]);
+}
