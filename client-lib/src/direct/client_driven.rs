@@ -91,7 +91,7 @@ impl ReadDriver {
         deadline: Instant,
     ) -> Result<Ended, Error> {
         let view = direct.view.current().await?;
-        let props = view.bucket(operation.object.bucket());
+        let props = view.bucket(operation.object.bucket()).in_effect();
         let quorum = |name: &str, quorum: Quorum| {
             quorum.resolve(props.n).map_err(|error| Error::Parameter {
                 name: name.to_owned(),

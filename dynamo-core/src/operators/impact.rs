@@ -36,6 +36,7 @@ pub fn request_failures(
     // Most buckets differ in nothing that matters here.
     let mut known: Vec<(_, &Replication, Impact)> = Vec::new();
     let mut impact_of = |bucket: Option<&Bucket>, props: BucketProps| {
+        let props = props.in_effect();
         let quorums = (props.r, props.w, props.pr, props.pw, props.notfound_ok);
         let replication = view.replication().get(bucket);
         let same = known.iter().find(|it| it.0 == quorums && std::ptr::eq(it.1, replication));

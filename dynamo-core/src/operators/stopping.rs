@@ -134,7 +134,7 @@ fn full_quorums(view: &ClusterView) -> Vec<FullQuorum> {
     let own = view.buckets().map(|(bucket, props)| (Some(bucket), props));
     let full = own.chain([(None, view.defaults())]).map(|(bucket, props)| FullQuorum {
         bucket: bucket.cloned(),
-        quorums: needing_every_replica(props, hosts),
+        quorums: needing_every_replica(props.in_effect(), hosts),
     });
     full.filter(|it| !it.quorums.is_empty()).collect()
 }

@@ -31,7 +31,7 @@ impl Coverage {
         let props = bucket.map_or_else(|| view.defaults(), |bucket| view.bucket(bucket));
         let replication = view.replication().get(bucket);
         let sets = view.partitions().iter().map(|partition| replication.replica_sets(partition));
-        Self::of_partitions(sets, &props, &is_reachable)
+        Self::of_partitions(sets, &props.in_effect(), &is_reachable)
     }
 
     fn of_partitions(

@@ -28,7 +28,7 @@ impl Run<'_> {
             limit: NAMES_LIVING_MAX,
             details: false,
             values: false,
-            r: props.r.resolve(props.n).unwrap_or(props.n).max(props.pr),
+            r: props.r.resolve(props.n).unwrap_or(props.n).max(props.in_effect().pr),
             notfound_ok: false,
             timeout: self.timeout(),
         };

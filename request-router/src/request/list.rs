@@ -86,7 +86,7 @@ impl ListParams {
             details,
             values,
             // Each response that counts is one of a holder, as `pr` demands.
-            r: r.resolve(props.n).unwrap_or(props.n).max(props.pr),
+            r: r.resolve(props.n).unwrap_or(props.n).max(props.in_effect().pr),
             notfound_ok: query.switch("notfound_ok")?.unwrap_or(props.notfound_ok),
             timeout: timeout(&query, headers)?,
         })

@@ -27,7 +27,7 @@ pub struct Request {
     /// The ring for this request.
     pub view: Arc<ClusterView>,
     pub object: ObjectKey,
-    /// Properties of its bucket.
+    /// Properties of its bucket, [as they are in effect](BucketProps::in_effect).
     pub props: BucketProps,
     /// The object's replicas.
     pub replicas: ReplicaSets,
@@ -56,7 +56,7 @@ impl Request {
         let bucket = bucket.parse().map_err(name_problem)?;
         let object = ObjectKey::new(bucket, key).map_err(name_problem)?;
         node.check_fence(&view, object.bucket())?;
-        let props = view.bucket(object.bucket());
+        let props = view.bucket(object.bucket()).in_effect();
         let replicas = view.replica_sets(&object);
         let started = node.clock.mono();
         let deadline =

@@ -1,4 +1,4 @@
-//! The strict quorums `pr` and `pw` that a change of a bucket implies.
+//! The strict quorums `pr` and `pw` that a change of a bucket implies, and those that requests use.
 //!
 //! Invariants, for a quorum that the change does not name:
 //! - It is at least a majority once the change has turned on `delete_wins`.
@@ -40,6 +40,19 @@ impl BucketPatch {
             Some(follow(count, before.n, n).max(least)).filter(|implied| *implied != count)
         };
         Self { pr: self.pr.or(implied(before.pr)), pw: self.pw.or(implied(before.pw)), ..*self }
+    }
+}
+
+impl BucketProps {
+    /// The properties that requests go by: `pr` and `pw` are majorities if they overlap. A request's own
+    /// quorum replaces the result, and is never raised.
+    ///
+    /// A move does not wait for a replica that is cut off, which then misses new writes without knowing
+    /// it. Only a majority is sure to include a replica that knows of the move.
+    #[must_use]
+    pub fn in_effect(self) -> Self {
+        let least = if reads_overlap(&self) { majority(self.n) } else { 0 };
+        Self { pr: self.pr.max(least), pw: self.pw.max(least), ..self }
     }
 }
 
@@ -88,7 +101,7 @@ fn reads_overlap(props: &BucketProps) -> bool {
 }
 
 fn writes_overlap(props: &BucketProps) -> bool {
-    props.pw >= majority(props.n)
+    props.in_effect().pw >= majority(props.n)
 }
 
 /// A warning for each session bucket whose quorums let it serve a session after the logout.

@@ -24,7 +24,7 @@ fn a_change_that_ends_an_overlap_names_the_values_to_set() {
         ([5, 3, 3], [3, 0, 0], Some("--pr 2 --pw 2")),
         ([3, 1, 3], [3, 0, 3], Some("--pr 2 --pw 3")),
         ([3, 0, 2], [4, 0, 2], Some("--pw 3")),
-        ([3, 3, 2], [4, 3, 2], Some("--pw 3")),
+        ([3, 3, 2], [4, 3, 2], None),
         ([3, 2, 2], [4, 3, 3], None),
         ([4, 2, 2], [3, 2, 2], None),
         ([3, 0, 0], [4, 0, 0], None),
@@ -85,4 +85,21 @@ fn majorities_follow_n_and_wait_for_a_move_that_they_need() {
     for (before, change, meanwhile, after) in rows {
         assert_eq!(outcome(before, true, change), (meanwhile, after), "{before:?}, {change}");
     }
+}
+
+#[test]
+fn quorums_that_overlap_take_effect_as_majorities() {
+    for (set, expected) in [
+        ([3, 1, 3], [3, 2, 3]),
+        ([3, 3, 1], [3, 3, 2]),
+        ([2, 1, 2], [2, 2, 2]),
+        ([5, 2, 4], [5, 3, 4]),
+        ([3, 2, 2], [3, 2, 2]),
+        ([3, 1, 2], [3, 1, 2]),
+        ([3, 0, 3], [3, 0, 3]),
+        ([1, 1, 1], [1, 1, 1]),
+    ] {
+        assert_eq!(props(set).in_effect(), props(expected), "{set:?}");
+    }
+    assert_eq!(advice([3, 2, 2], [3, 3, 1]), None);
 }
