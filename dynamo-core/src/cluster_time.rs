@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use crate::id::NodeId;
 use crate::limits::{
-    CLOCK_READING_MS_MAX, CLOCK_TOLERANCE_MS, CLOCKS_AGREE_MS, CLOCKS_COMPARED_MIN,
+    CLOCK_READING_MS_MAX, CLOCK_TOLERANCE_MS, CLOCKS_AGREE_MS, CLOCKS_COMPARED_MIN, CLOCKS_NEAR_MS,
     WRONG_CLOCKS_MAX,
 };
 use crate::time::{Mono, WallMs};
@@ -86,6 +86,11 @@ impl ClusterTime {
         self.is_compared
     }
 
+    /// True if the clock of some peer is [near](is_near) the result of the last [`Self::compare`].
+    pub fn is_seconded(&self) -> bool {
+        self.leads.values().any(|lead| lead.abs_diff(self.last_median) <= CLOCKS_NEAR_MS)
+    }
+
     /// Compares the host's clock, which shows `own`, with those of `peers`. Forgets other nodes.
     pub fn compare(&mut self, peers: &BTreeSet<NodeId>, own: WallMs, now: Mono) -> Comparison {
         self.leads.retain(|node, _| peers.contains(node));
@@ -127,6 +132,11 @@ impl ClusterTime {
 /// only as far as the response proves it wrong.
 pub fn corrected(in_use: WallMs, stated: WallMs, took: Duration) -> WallMs {
     in_use.min(stated.plus(took)).max(stated)
+}
+
+/// True if two clocks differ so little that either may decide an expiry.
+pub fn is_near(one: WallMs, other: WallMs) -> bool {
+    one.0.abs_diff(other.0) <= CLOCKS_NEAR_MS
 }
 
 fn wall(lead: Lead, now: Mono) -> WallMs {
@@ -262,6 +272,22 @@ mod tests {
             assert_eq!(right.error(0), 0);
             assert_eq!(wrong.error(DAY_MS) == 0, peer == 4);
             assert_eq!(wrong.time.is_compared(), peer == 4);
+        }
+    }
+
+    #[test]
+    fn one_near_peer_seconds_a_clock_in_a_cluster_of_any_size() {
+        for (off, expected) in [(-59_000, true), (30_000, true), (61_000, false), (-DAY_MS, false)]
+        {
+            for hosts in [3, 6] {
+                let mut agent = Agent::start(off, hosts);
+                agent.error(off);
+                assert!(!agent.time.is_seconded());
+                agent.read(1, 0);
+                agent.error(off);
+                assert!(!agent.time.is_compared());
+                assert_eq!(agent.time.is_seconded(), expected, "{off} of {hosts}");
+            }
         }
     }
 

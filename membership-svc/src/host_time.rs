@@ -25,6 +25,8 @@ pub struct HostTime {
     readings: Mutex<ClusterTime>,
     /// Changes whenever the time of this host is set.
     steps: watch::Sender<u64>,
+    /// See [`ClusterTime::is_seconded`].
+    seconded: watch::Sender<bool>,
     is_wrong: AtomicBool,
     ahead_seconds: Gauge,
 }
@@ -34,7 +36,8 @@ impl HostTime {
     pub fn new(clock: Clock, ahead_seconds: Gauge) -> Self {
         let (steps, _) = watch::channel(0);
         let readings = Mutex::new(ClusterTime::new(clock.wall(), clock.mono()));
-        Self { clock, readings, steps, is_wrong: AtomicBool::new(false), ahead_seconds }
+        let (seconded, _) = watch::channel(false);
+        Self { clock, readings, steps, seconded, is_wrong: AtomicBool::new(false), ahead_seconds }
     }
 
     /// Notes that `node` stated `reading` at some moment between `asked` and now.
@@ -45,6 +48,11 @@ impl HostTime {
     /// The times to state to a peer.
     pub fn reading(&self) -> Reading {
         self.readings().reading(self.clock.own_wall(), self.clock.mono())
+    }
+
+    /// Whether the clock of some peer is near the time of this host, now and later.
+    pub fn seconded(&self) -> watch::Receiver<bool> {
+        self.seconded.subscribe()
     }
 
     /// Sets the time of this process if necessary, by the clocks of this host and of `peers`.
@@ -59,6 +67,8 @@ impl HostTime {
         if self.clock.wall().0.abs_diff(before.0) > CLOCK_TOLERANCE_MS {
             self.steps.send_modify(|steps| *steps += 1);
         }
+        let is_seconded = readings.is_seconded();
+        self.seconded.send_if_modified(|was| std::mem::replace(was, is_seconded) != is_seconded);
         #[expect(clippy::cast_precision_loss, reason = "a gauge of seconds")]
         self.ahead_seconds.set(ahead_ms as f64 / 1000.0);
         let is_wrong = ahead_ms.unsigned_abs() > CLOCK_TOLERANCE_MS;

@@ -60,6 +60,8 @@ pub enum Mutant {
     ReadQuorumTooSmall,
     /// A strict request counts a replica although that knows other owners.
     OtherRingsIgnored,
+    /// Strict quorums that overlap stay below a majority.
+    SmallStrictQuorumKept,
     /// A node deletes the data that it no longer owns as soon as it receives the ring.
     DropBeforeConfirmed,
     /// A node keeps its epoch after it has removed a record that it wrote, or is to get keys again
@@ -116,6 +118,8 @@ pub enum Mutant {
     OwnClockOnly,
     /// A host serves with its own clock from its start, until regular gossip corrects it.
     TrustsOwnClockAtStart,
+    /// An unchecked host decides expiries, although no peer has a clock near its own.
+    UncheckedClockDecidesExpiry,
     /// After a failed sync a store trusts the page cache, as if its contents were on the disk.
     CacheTrustedAfterFailedSync,
     /// The names of an owner that is still copying count for a listing.
@@ -158,7 +162,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 72] = [
+    pub const ALL: [Self; 74] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -185,6 +189,7 @@ impl Mutant {
         Self::NewOwnerReadsEarly,
         Self::ReadQuorumTooSmall,
         Self::OtherRingsIgnored,
+        Self::SmallStrictQuorumKept,
         Self::DropBeforeConfirmed,
         Self::KeepsEpochOnRemoval,
         Self::ReapForgetsCounters,
@@ -212,6 +217,7 @@ impl Mutant {
         Self::EditIgnoresBase,
         Self::OwnClockOnly,
         Self::TrustsOwnClockAtStart,
+        Self::UncheckedClockDecidesExpiry,
         Self::CacheTrustedAfterFailedSync,
         Self::PendingOwnerLists,
         Self::DoubtfulReadIsSloppy,
@@ -263,6 +269,7 @@ impl Mutant {
             Self::ReapForgetsCounters => SimConfig::reaping_in_one_epoch(seed),
             Self::ReapWithoutEvidence | Self::ShedsByOwnClock => SimConfig::reaping(seed),
             Self::NewOwnerReadsEarly => SimConfig::strict(seed),
+            Self::SmallStrictQuorumKept => SimConfig::strict(8 * seed + 1),
             Self::ReadQuorumTooSmall => SimConfig::draining(3 * seed + 1),
             Self::WithdrawnWriteApplied => SimConfig::stalling(seed),
             Self::DoubtfulReadIsSloppy => {
@@ -288,7 +295,6 @@ impl Mutant {
             Self::ExpiresUndeliveredHint | Self::ExpiredHintLeavesOneCopy => {
                 SimConfig { amnesiac: None, ..SimConfig::expiring_hints(seed) }
             }
-            Self::TrustsOwnClockAtStart => SimConfig::starting(seed),
             Self::LeavesUnreserved => {
                 SimConfig { nodes: 4, changes: 12, amnesiac: None, ..SimConfig::of(seed).settled() }
             }
@@ -307,13 +313,17 @@ impl Mutant {
         config.with(self)
     }
 
-    /// The run for a bug in the order of writes, or in the settled time.
+    /// The run for a bug in the order of writes, in the settled time, or in the use of a clock.
     fn run_with_times(self, seed: u64) -> Option<SimConfig> {
         Some(match self {
             Self::StoredPutOutranked | Self::AttemptsChooseRanks | Self::CrdtDeleteStampedLate => {
                 SimConfig::stalling(2 * seed)
             }
             Self::EditIgnoresBase => SimConfig::stalling(2 * seed + 1),
+            Self::TrustsOwnClockAtStart => SimConfig::starting(seed),
+            Self::UncheckedClockDecidesExpiry => {
+                SimConfig { r: 2, w: 2, ..SimConfig::starting(3 * seed + 2) }
+            }
             Self::SettlesWithoutHints => SimConfig::sweeping(2 * seed),
             Self::SettlesWithoutComparing => SimConfig::sweeping(2 * seed + 1),
             Self::ReadFallbacksUncounted | Self::ReadRankIgnored => {

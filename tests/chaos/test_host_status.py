@@ -87,6 +87,33 @@ def test_start_alone(binary, count):
         eventually("it is current", lambda: has_status(hosts, 1, "current"))
 
 
+def test_cold_start_with_different_clocks(binary, tmp_path):
+    """Two of three hosts start. Neither can tell whose clock is wrong."""
+    faults = Faults(tmp_path)
+    with Hosts(binary, 3, environment=faults.environment) as hosts:
+        send(hosts, 1, "PUT", "carts/old?ttl_s=1800&w=all", "x")
+        for k in (1, 2, 3):
+            hosts.stop(k)
+        faults.set_clock(2, 7200)
+        for k in (1, 2):
+            hosts.start(k)
+        for k in (1, 2):
+            url = f"{hosts.url(k)}/v1/kv"
+            eventually("it takes values without an expiry", lambda url=url: request("PUT", f"{url}/notes/a?pw=2", "x").status == 204)
+            for method, path, body in (("GET", "carts/old", None), ("DELETE", "carts/old", None), ("PUT", "carts/new?ttl_s=1800", "x")):
+                refused = request(method, f"{url}/{path}", body)
+                assert refused.status == 503 and "cannot decide an expiry" in refused.text, refused.text
+            send(hosts, k, "PUT", "carts/urgent?ttl_s=1800&w=1", "x")
+
+        hosts.stop(2)
+        faults.set_clock(2, 30)
+        hosts.start(2)
+        for k in (1, 2):
+            eventually("near clocks are enough", lambda k=k: request("PUT", f"{hosts.url(k)}/v1/kv/carts/new?ttl_s=1800", "x").status == 204)
+            assert has_status(hosts, k, "unchecked")
+            assert send(hosts, k, "GET", "carts/old").text == "x"
+
+
 @pytest.mark.parametrize("fault", ["stalled disk", "frozen agent"])
 def test_missed_change(binary, tmp_path, fault):
     faults = Faults(tmp_path)

@@ -53,3 +53,7 @@ pub const WRONG_CLOCKS_MAX: usize = 2;
 
 /// Difference up to which clocks confirm each other at a start. Beyond it, AtollClockWrong fires.
 pub const CLOCKS_AGREE_MS: u64 = 5_000;
+
+/// Difference up to which the clock of a peer lets an unchecked host decide expiries. Clocks that have
+/// drifted during a power cut differ by less, and a session that ends this early does little harm.
+pub const CLOCKS_NEAR_MS: u64 = 60_000;

@@ -11,11 +11,13 @@
 //! | [`listing`] | the keys of a bucket, joined from the pages of several nodes |
 //! | [`feed`] | the changes of a bucket since a cursor |
 //! | [`freshness`] | the probability that a read sees a recent write |
+//! | [`expiry_guard`] | the requests that a host refuses while it doubts its clock |
 //! | [`coverage`] | how much of a bucket the reachable nodes can serve |
 
 pub mod admission;
 pub mod budget;
 pub mod coverage;
+pub mod expiry_guard;
 pub mod failure_detector;
 pub mod feed;
 pub mod freshness;

@@ -76,6 +76,9 @@ pub const HOST_CLOCK: &str = "x-atoll-clock";
 /// The [status](crate::membership::host_status) of a host. An agent sends it with the ring and with
 /// its gossip, and a coordinator when it declines. A poll of the ring has the last one received.
 pub const HOST_STATUS: &str = "x-atoll-host-status";
+/// 1 if the clock of some peer is near that of the host, else 0. An agent sends it with the ring, and a
+/// poll of the ring has the last one received.
+pub const CLOCK_SECONDED: &str = "x-atoll-clock-seconded";
 /// To a coordinator: decline unless the host is current.
 pub const IF_CURRENT: &str = "x-atoll-if-current";
 /// Between processes: the kind of background work that a request is part of

@@ -7,13 +7,13 @@ use axum::body::Body;
 use axum::extract::{RawQuery, State};
 use axum::response::{IntoResponse, Response};
 use dynamo_core::limits::RING_WAIT_MS_MAX;
-use dynamo_core::wire::headers::{HOST_STATUS, TIME};
+use dynamo_core::wire::headers::{CLOCK_SECONDED, HOST_STATUS, TIME};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use service_kit::http::error::{ErrorCode, Problem, escape_echo};
 use service_kit::peer::ProcessRole;
 use service_kit::peer::gate::PeerContext;
-use service_kit::ring_watch::stated_status;
+use service_kit::ring_watch::{stated_seconded, stated_status};
 
 use super::ApiState;
 use crate::agent::Published;
@@ -39,6 +39,8 @@ pub async fn snapshot(
     };
     let mut statuses = state.agent.statuses();
     let known_status = stated_status(&headers);
+    let mut seconded = state.agent.time.seconded();
+    let known_seconded = stated_seconded(&headers);
     tokio::select! {
         biased;
         // The sender lives as long as the agent, so `wait_for` does not fail while requests are
@@ -47,11 +49,13 @@ pub async fn snapshot(
         // Clients that follow the ring use the time of this agent.
         _ = steps.changed() => {}
         _ = statuses.wait_for(|status| known_status.is_some_and(|known| known != *status)) => {}
+        _ = seconded.wait_for(|present| known_seconded.is_some_and(|known| known != *present)) => {}
         () = tokio::time::sleep(wait) => {}
         () = state.stopping.requested() => {}
     }
     // Read first, so that it is not newer than the ring and the time.
     let status = HeaderValue::from_static(statuses.borrow().as_str());
+    let is_seconded = HeaderValue::from(u16::from(*seconded.borrow()));
     let mut present = published.borrow().clone();
     let role = peer.sender.map(|sender| sender.role);
     if let (Some(present), Some(ProcessRole::Router | ProcessRole::Storage)) = (&mut present, role)
@@ -61,6 +65,7 @@ pub async fn snapshot(
     let mut response = answer(present, known)?;
     response.headers_mut().insert(TIME, HeaderValue::from(state.agent.clock.wall().0));
     response.headers_mut().insert(HOST_STATUS, status);
+    response.headers_mut().insert(CLOCK_SECONDED, is_seconded);
     Ok(response)
 }
 

@@ -2,13 +2,16 @@
 
 use bytes::Bytes;
 use dynamo_core::id::PutId;
-use dynamo_core::key::ObjectKey;
+use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::params::{Durability, Quorum, WriteQuorum};
+use dynamo_core::requests::expiry_guard::ExpiryGuard;
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::apply::delete_wins::SessionHints;
 use dynamo_core::versions::messages::coordinate::{Condition, ContentDto, EditMessage, PutMessage};
 use dynamo_core::versions::messages::operations::OperationMessage;
 use dynamo_core::versions::record::expiry::sliding_put_id;
+use service_kit::http::error::Problem;
+use service_kit::ring_watch::doubted_clock;
 use service_kit::rng::OsEntropy;
 
 use super::pauses::confirm_client;
@@ -62,6 +65,15 @@ pub enum Action {
 impl Action {
     pub(super) fn kind(&self) -> OperationKind {
         if matches!(self, Self::Delete) { OperationKind::Delete } else { OperationKind::Put }
+    }
+
+    fn expires_at(&self) -> Option<WallMs> {
+        match self {
+            Self::Put(Value { expires_at, .. })
+            | Self::Change { expires_at, .. }
+            | Self::Touch { expires_at, .. } => *expires_at,
+            Self::Delete => None,
+        }
     }
 }
 
@@ -151,6 +163,22 @@ impl Router {
         written
     }
 
+    /// Fails if this router must not set `expires_at` in `bucket`, or compare it with its clock. The
+    /// quorums are those that the request asks for.
+    pub(crate) fn check_expiry(
+        &self,
+        bucket: &Bucket,
+        (w, pw): (Option<WriteQuorum>, Option<Quorum>),
+        expires_at: Option<WallMs>,
+    ) -> Result<(), Problem> {
+        if expires_at.is_none() {
+            return Ok(());
+        }
+        let props = self.ring()?.view.bucket(bucket);
+        let guard = ExpiryGuard::of_write(self.status.doubts_clock(), props, w, pw);
+        if guard.refuses(expires_at) { Err(doubted_clock()) } else { Ok(()) }
+    }
+
     async fn send_write(
         &self,
         write: &Write,
@@ -158,6 +186,7 @@ impl Router {
         origin: Origin<'_>,
         first_attempt: &FirstAttempt,
     ) -> Result<Coordinated, Refused> {
+        self.check_expiry(write.object.bucket(), (write.w, write.pw), action.expires_at())?;
         if self.pauses.is_recovering(self.clock.mono()) {
             Box::pin(confirm_client(origin)).await?;
         }

@@ -262,8 +262,15 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    pub(super) fn is_past(&self, expires_at: Option<WallMs>) -> bool {
-        expires_at.is_some_and(|at| at <= self.app().clock.wall())
+    /// The time to compare `expires_at` with.
+    fn time_for(&self, expires_at: Option<WallMs>) -> Result<WallMs, Failure> {
+        self.app().check_expiry(&self.job.database.bucket, (None, None), expires_at)?;
+        Ok(self.app().clock.wall())
+    }
+
+    pub(super) fn is_past(&self, expires_at: Option<WallMs>) -> Result<bool, Failure> {
+        let now = self.time_for(expires_at)?;
+        Ok(expires_at.is_some_and(|at| at <= now))
     }
 
     /// True if the key had a value. The delete also takes one that this read has not seen.
@@ -302,7 +309,7 @@ impl<'a> Run<'a> {
         expires_at: Option<WallMs>,
         is_relative: bool,
     ) -> Result<bool, Failure> {
-        if self.is_past(expires_at) {
+        if self.is_past(expires_at)? {
             self.permit(&[Scope::Delete])?;
             return self.delete(key).await;
         }
@@ -340,7 +347,7 @@ impl<'a> Run<'a> {
                     Some(None) => -1,
                     Some(Some(at)) => {
                         let from =
-                            if let Verb::Ttl(_) = verb { self.app().clock.wall().0 } else { 0 };
+                            if let Verb::Ttl(_) = verb { self.time_for(Some(at))?.0 } else { 0 };
                         let left = at.0.saturating_sub(from);
                         i64::try_from(left.saturating_add(unit / 2) / unit).unwrap_or(i64::MAX)
                     }

@@ -22,7 +22,7 @@ impl Run<'_> {
         if value.len() > most {
             return Err(Failure::unsupported(format_args!("a value has at most {most} bytes")));
         }
-        if self.is_past(at) {
+        if self.is_past(at)? {
             self.permit(&[Scope::Delete])?;
             return Ok(Action::Delete);
         }

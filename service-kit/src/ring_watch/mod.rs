@@ -23,13 +23,13 @@ use dynamo_core::cluster_time::corrected;
 use dynamo_core::limits::CLOCK_TOLERANCE_MS;
 use dynamo_core::membership::host_status::{HostStatus, RingSummary};
 use dynamo_core::time::{Mono, WallMs};
-use dynamo_core::wire::headers::{HOST_STATUS, TIME, number};
+use dynamo_core::wire::headers::{CLOCK_SECONDED, HOST_STATUS, TIME, number};
 use http::header::{ETAG, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
-pub use self::status::{OwnStatus, stated_status};
+pub use self::status::{OwnStatus, doubted_clock, stated_seconded, stated_status};
 use crate::limits::{WATCH_RETRY, WATCH_START_RETRY};
 pub use crate::metrics::RingWatchMetrics;
 use crate::peer::{Connector, PeerClient, PeerRequest};
@@ -164,6 +164,7 @@ impl<T: Send + Sync + 'static> RingWatch<T> {
             agents,
             withheld: None,
             stated: None,
+            is_seconded: false,
             shown: HostStatus::Starting,
         };
         if let Some(bytes) = cached {
@@ -244,6 +245,8 @@ struct Poller<T, C: Connector> {
     withheld: Option<Document>,
     /// The status that the publisher last stated.
     stated: Option<HostStatus>,
+    /// The agent's last [`CLOCK_SECONDED`].
+    is_seconded: bool,
     /// The status in the log and the metric.
     shown: HostStatus,
 }
@@ -314,12 +317,14 @@ impl<T: Send + Sync + 'static, C: Connector> Poller<T, C> {
         }
         if let Some(stated) = self.stated {
             headers.insert(HOST_STATUS, HeaderValue::from_static(stated.as_str()));
+            headers.insert(CLOCK_SECONDED, HeaderValue::from(u16::from(self.is_seconded)));
         }
         let request =
             PeerRequest { headers, ..PeerRequest::get(&address, &path, wait + POLL_GRACE) };
         let asked = self.deps.clock.mono();
         let response = self.client.call(request).await.map_err(|error| error.to_string())?;
         let stated = stated_status(&response.headers).unwrap_or(HostStatus::Current);
+        let is_seconded = stated_seconded(&response.headers).unwrap_or(false);
         let takes_time = self.deps.status.known().takes_time(stated);
         let time = stated_time(&response.headers, TIME).filter(|_| takes_time);
         // Only a poll that does not wait tells the time exactly.
@@ -336,6 +341,8 @@ impl<T: Send + Sync + 'static, C: Connector> Poller<T, C> {
             return Ok(Duration::ZERO);
         }
         self.stated = Some(stated);
+        self.is_seconded = is_seconded;
+        self.deps.status.known().on_seconded(self.is_seconded);
         self.deps.status.known().on_agent(stated);
         // Without an ETag a long poll would be answered immediately, again and again.
         if is_changed && self.etag.is_none() {

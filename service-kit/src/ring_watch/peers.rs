@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use dynamo_core::cluster_time::corrected;
+use dynamo_core::cluster_time::{corrected, is_near};
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::NodeId;
 use dynamo_core::limits::CLOCK_READING_MS_MAX;
@@ -42,7 +42,7 @@ pub(super) async fn run<C: Connector>(
     }
 }
 
-/// `None` unless the agent responds in time, and is current.
+/// `None` unless the agent responds in time, and is current. Any other can only second the clock.
 async fn ask<C: Connector>(
     client: &PeerClient<C>,
     RingWatchDeps { clock, status, .. }: &RingWatchDeps,
@@ -54,10 +54,14 @@ async fn ask<C: Connector>(
     let response = response.ok()?.into_success().ok()?;
     let took = clock.mono().since(asked);
     let stated = stated_status(&response.headers).unwrap_or(HostStatus::Current);
-    if stated != HostStatus::Current || took > timeout {
+    let time = stated_time(&response.headers, TIME).filter(|_| took <= timeout)?;
+    if stated != HostStatus::Current {
+        if is_near(clock.wall(), time) {
+            status.known().on_seconded(true);
+        }
         return None;
     }
-    clock.follow(corrected(clock.wall(), stated_time(&response.headers, TIME)?, took));
+    clock.follow(corrected(clock.wall(), time, took));
     let ring: RingSummary = serde_json::from_slice(&response.body).ok()?;
     status.known().on_peer(ring.settings(), clock.mono());
     Some(())

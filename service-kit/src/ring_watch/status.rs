@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use dynamo_core::membership::host_status::{HostStatus, ProcessStatus};
-use dynamo_core::wire::headers::HOST_STATUS;
+use dynamo_core::wire::headers::{CLOCK_SECONDED, HOST_STATUS};
 use http::HeaderMap;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -40,6 +40,11 @@ impl OwnStatus {
         self.known().has_cluster_time()
     }
 
+    /// See [`ProcessStatus::doubts_clock`].
+    pub fn doubts_clock(&self) -> bool {
+        self.known().doubts_clock()
+    }
+
     /// Fails with `quorum_unavailable` without the cluster's time.
     pub fn require_cluster_time(&self) -> Result<(), Problem> {
         if self.has_cluster_time() {
@@ -55,4 +60,16 @@ impl OwnStatus {
 /// The status in the headers of a message.
 pub fn stated_status(headers: &HeaderMap) -> Option<HostStatus> {
     HostStatus::parse(headers.get(HOST_STATUS)?.as_bytes())
+}
+
+/// The [`CLOCK_SECONDED`] header of a message.
+pub fn stated_seconded(headers: &HeaderMap) -> Option<bool> {
+    Some(headers.get(CLOCK_SECONDED)? == "1")
+}
+
+/// The refusal of a request by an [`ExpiryGuard`](dynamo_core::requests::expiry_guard::ExpiryGuard).
+pub fn doubted_clock() -> Problem {
+    let detail = "this host has reached no other whose clock is within a minute of its own, so it \
+        cannot decide an expiry; try another host, or synchronize the clocks";
+    Problem::new(ErrorCode::QuorumUnavailable, detail).outcome(Outcome::NotApplied)
 }

@@ -62,12 +62,10 @@ known_issues! {
     ContextKeepsFormerHosts = "context-keeps-former-hosts",
     /// A conversion to a CRDT keeps a plain value that was deleted concurrently.
     ConversionUndoesDelete = "conversion-undoes-delete",
-    /// A host that starts without its peers uses its wrong clock where no other host can coordinate.
+    /// A host that starts without its peers uses its wrong clock for a request with a quorum of one.
     WrongExpiryAfterStart = "wrong-expiry-after-start",
-    /// An old snapshot passes its check at a peer that knows of no removed tombstones.
+    /// Hosts that were restored from old snapshots confirm each other.
     SnapshotServesDeletedValues = "snapshot-serves-deleted-values",
-    /// A strict quorum below a majority consists of former owners that a transfer has not waited for.
-    SmallQuorumMissesMove = "small-quorum-misses-move",
     /// A force-removed node that still coordinates acknowledges writes that the cluster refuses.
     RemovedHostAcknowledgesWrites = "removed-host-acknowledges-writes",
     /// A partitioned host changes a CRDT that has expired by a TTL which it has not received.

@@ -43,8 +43,8 @@ impl World {
             self.covered("read with fewer holders than its quorum");
         }
         let node = &self.nodes[at];
-        let (pr, notfound_ok) =
-            (if self.config.strict { r } else { 0 }, self.trusts_own_tombstone(at, key));
+        let (pr, _) = self.strict_quorums(at, key);
+        let notfound_ok = self.trusts_own_tombstone(at, key);
         let r = if self.config.is(Mutant::ReadQuorumTooSmall) { 1 } else { r };
         let of_client = ReadNeeds { r, pr, notfound_ok, explain: false, lookup: None };
         let needs = write.map_or(of_poll.unwrap_or(of_client), |(_, needs)| needs);
@@ -72,7 +72,6 @@ impl World {
                     self.covered("read with a pending owner");
                 }
                 let (id, began) = (self.number(), self.now);
-                let stranded = self.stranded_puts(at, key);
                 let layout_at_rest =
                     if self.sets(at, key).is_at_rest() { self.known_layout(at, key) } else { None };
                 let run = GetRun {
@@ -82,8 +81,8 @@ impl World {
                     timer: None,
                     began,
                     is_everywhere,
+                    guard: self.expiry_guard(at, needs.r, needs.pr),
                     living,
-                    stranded,
                     layout_at_rest,
                     write,
                 };
@@ -136,6 +135,10 @@ impl World {
                             continue;
                         }
                     };
+                    if run.write.is_none() && run.guard.refuses_record(&outcome.record) {
+                        self.refuse_expiry(at, run.asker);
+                        continue;
+                    }
                     if !outcome.applied.contains(&AppliedPut::nothing_to_delete()) {
                         self.demand_present(at, &run, &outcome.record);
                     }

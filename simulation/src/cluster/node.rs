@@ -18,9 +18,10 @@ use crate::cluster::worker::Worker;
 use crate::cluster::world::Event;
 use crate::cluster::writing::{Terms, WriteRun};
 use crate::workloads::watching::Watch;
-use dynamo_core::id::{Incarnation, NodeId, PartitionId, PutId, StoreId};
+use dynamo_core::id::{Incarnation, NodeId, PartitionId, StoreId};
 use dynamo_core::repair::handoff::HintSchedule;
 use dynamo_core::repair::transfer::{Inventory, Progress};
+use dynamo_core::requests::expiry_guard::ExpiryGuard;
 use dynamo_core::requests::failure_detector::FailureDetector;
 use dynamo_core::requests::feed::message::FeedPage;
 use dynamo_core::requests::quorum::{GetOp, PutOp};
@@ -86,10 +87,9 @@ pub(crate) struct GetRun {
     pub(crate) began: Mono,
     /// True if every node that has to have a record of the key had one when the get began.
     pub(crate) is_everywhere: bool,
+    pub(crate) guard: ExpiryGuard,
     /// See `World::living`.
     pub(crate) living: Vec<Dot>,
-    /// The puts that it may miss, by the limit of small strict quorums.
-    pub(crate) stranded: BTreeSet<PutId>,
     /// The layout with which it began, unless the key was moving.
     pub(crate) layout_at_rest: Option<Layout>,
     /// The number of the write that this read is for, and its requirements.

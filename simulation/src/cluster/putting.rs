@@ -51,7 +51,7 @@ impl World {
             me: self.nodes[at].id,
             n,
             w: if w == 0 { WriteGoal::Any } else { WriteGoal::Count(w) },
-            pw: if self.config.strict { w } else { 0 },
+            pw: self.strict_quorums(at, terms.key).1,
             durability: self.config.durability,
             stand_in: terms.stand_in,
             replicas: self.sets(at, terms.key),

@@ -9,12 +9,13 @@ use dynamo_core::entropy::Entropy;
 use dynamo_core::limits::{AGENT_START_MS, CLOCK_READING_MS_MAX, CLOCK_TOLERANCE_MS};
 use dynamo_core::membership::gossip::GossipEvent;
 use dynamo_core::membership::host_status::{AgentStatus, HostStatus, ProcessStatus, SettingsHash};
+use dynamo_core::requests::expiry_guard::ExpiryGuard;
 use dynamo_core::requests::quorum::Outcome;
 use dynamo_core::time::{Mono, WallMs};
 
 use crate::checks::edits::FIRST_SESSION;
 use crate::cluster::network::{Answer, ClientOp};
-use crate::cluster::node::ProcessState;
+use crate::cluster::node::{ProcessState, Requester};
 use crate::cluster::world::World;
 use crate::config::{ClockErrors, SimConfig};
 use crate::mutant::Mutant;
@@ -31,6 +32,7 @@ pub(crate) const STARTING_MUST_COVER: &[&str] = &[
     "start with a slow clock",
     "starting host refused a request",
     "unchecked host declined",
+    "unchecked host refused an expiry",
     "unchecked host was the last resort",
 ];
 
@@ -124,6 +126,7 @@ impl World {
         if let Some(view) = &node.agent.view {
             process.on_ring(view.members().count(), SettingsHash(0));
         }
+        process.on_seconded(node.clock.others.is_seconded());
         process.on_agent(stated);
         if process.has_cluster_time() && self.uses_the_wrong_clock(at) {
             self.violate(format!("wrong time: one wrong clock has set the time of node {at}"));
@@ -185,12 +188,31 @@ impl World {
         }
     }
 
+    /// Notes a request that a wrong clock may spoil, because it needs no other host.
     fn note_use_of_wrong_clock(&mut self, ask: &ClientOp) {
-        if let ClientOp::Put { key, .. } = ask {
-            self.history.served_with_wrong_clock.insert(*key);
-        } else if let ClientOp::Get { key } = ask {
-            self.history.read_with_wrong_clock.insert(*key);
+        match ask {
+            ClientOp::Put { key, .. } if self.config.w <= 1 => {
+                self.history.served_with_wrong_clock.insert(*key);
+            }
+            ClientOp::Get { key } if self.config.r <= 1 => {
+                self.history.read_with_wrong_clock.insert(*key);
+            }
+            _ => {}
         }
+    }
+
+    /// The guard of a request that node `at` coordinates with these quorums.
+    pub(crate) fn expiry_guard(&self, at: usize, replicas: u8, primaries: u8) -> ExpiryGuard {
+        let doubts_clock = self.nodes[at].status.process.doubts_clock()
+            && !self.config.is(Mutant::TrustsOwnClockAtStart)
+            && !self.config.is(Mutant::UncheckedClockDecidesExpiry);
+        ExpiryGuard::new(doubts_clock, replicas, primaries)
+    }
+
+    /// The response to a request that its guard has refused.
+    pub(crate) fn refuse_expiry(&mut self, at: usize, asker: Requester) {
+        self.covered("unchecked host refused an expiry");
+        self.answer(at, asker, Answer::Unable(Outcome::NotApplied));
     }
 
     /// The expiry of every change and touch in a run of [`SimConfig::starting`].

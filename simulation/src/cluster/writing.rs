@@ -13,6 +13,7 @@ use crate::mutant::Mutant;
 use dynamo_core::id::NodeId;
 use dynamo_core::id::PutId;
 use dynamo_core::params::Reconciliation;
+use dynamo_core::requests::expiry_guard::ExpiryGuard;
 use dynamo_core::requests::write::{
     Now, Outranked, OwnReplica, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan,
     Written, quorums_overlap, reaches_owners, withdrawal_time,
@@ -42,6 +43,7 @@ pub(crate) struct Terms {
 pub(crate) struct WriteRun {
     op: WriteOp,
     terms: Terms,
+    guard: ExpiryGuard,
     put: PutId,
     has_condition: bool,
     is_blind_delete: bool,
@@ -107,15 +109,22 @@ impl World {
     pub(crate) fn start_write(&mut self, at: usize, terms: Terms, write: Write) {
         let key = terms.key;
         let (n, r, w) = self.quorums(self.nodes[at].agent.view.as_deref(), key);
+        let (pr, pw) = self.strict_quorums(at, key);
+        let guard = self.expiry_guard(at, w, pw);
+        if guard.refuses_action(&write.action)
+            || guard.refuses_record(&self.nodes[at].store.peek(key))
+        {
+            return self.refuse_expiry(at, terms.asker);
+        }
         let node = &self.nodes[at];
         let plan = WritePlan {
             key: object(key).position(),
             reconciliation: self.config.reconciliation,
             n,
             r,
-            pr: if self.config.strict { r } else { 0 },
+            pr,
             w: w.max(1),
-            pw: if self.config.strict { w } else { 0 },
+            pw,
             bucket_w: w.max(1),
             touch_interval_s: 0,
             rules: self.merge_rules(at),
@@ -148,6 +157,7 @@ impl World {
         let run = WriteRun {
             op,
             terms,
+            guard,
             put,
             has_condition,
             is_blind_delete,
@@ -166,6 +176,9 @@ impl World {
     pub(crate) fn write_event(&mut self, at: usize, id: u64, mut event: WriteEvent) {
         let Some(mut run) = self.nodes[at].writes.remove(&id) else { return };
         match &mut event {
+            WriteEvent::Read(Ok(read)) if run.guard.refuses_record(&read.record) => {
+                return self.refuse_expiry(at, run.terms.asker);
+            }
             WriteEvent::Read(Ok(read)) => {
                 run.seen = Some(read.record.clone());
                 run.has_found_attempt |= !read.applied.is_empty();

@@ -63,25 +63,12 @@ fn replaced_value_returns() {
     check_still_occurs(KnownIssue::ReplacedValueReturns, of, 134);
 }
 
+/// A run of [`SimConfig::starting`] in which one replica is enough for every request.
+fn starting_with_quorums_of_one(seed: u64) -> SimConfig {
+    SimConfig { r: 1, w: 1, amnesiac: None, ..SimConfig::starting(3 * seed + 2) }
+}
+
 #[test]
 fn wrong_expiry_after_start() {
-    check_still_occurs(
-        KnownIssue::WrongExpiryAfterStart,
-        |seed| SimConfig::starting(3 * seed + 2),
-        5,
-    );
-}
-
-#[test]
-fn delete_after_a_read_with_a_fast_clock() {
-    check_still_occurs(KnownIssue::WrongExpiryAfterStart, SimConfig::starting, 671);
-}
-
-#[test]
-fn small_quorum_misses_move() {
-    check_still_occurs(
-        KnownIssue::SmallQuorumMissesMove,
-        |seed| SimConfig::strict(8 * seed + 1),
-        63,
-    );
+    check_still_occurs(KnownIssue::WrongExpiryAfterStart, starting_with_quorums_of_one, 2);
 }

@@ -7,6 +7,7 @@ use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::params::Durability;
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::replica;
+use dynamo_core::requests::expiry_guard::ExpiryGuard;
 use dynamo_core::requests::quorum::{
     GetEffect, GetEvent, GetFailure, GetOp, GetOutcome, GetPlan, ReplicaFailure, ReplicaReply,
     asks_all,
@@ -20,6 +21,7 @@ use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult};
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
 use service_kit::http::error::{ErrorCode, Problem};
+use service_kit::ring_watch::doubted_clock;
 use service_kit::rng::OsEntropy;
 
 use super::driver::{Operation, Run, drive};
@@ -51,13 +53,24 @@ async fn answer(
     message: &GetMessage,
 ) -> Result<(GetResponse, Vec<Bytes>), Problem> {
     let needs = needs_of(request, message)?;
-    let outcome = gather(node, request, needs).await.map_err(|failure| get_problem(&failure))?;
+    let outcome = read_for_client(node, request, needs).await?;
     let (mut answer, mut values) = shown(node, request, &outcome, message.values)?;
     if message.as_change {
         show_as_change(&outcome.record, &mut answer.versions, &mut values);
     }
     message.fit(&mut answer.versions, &mut values);
     Ok((answer, values))
+}
+
+/// Reads a record whose expiry this node will decide.
+pub(super) async fn read_for_client(
+    node: &Arc<Node>,
+    request: &Arc<Request>,
+    needs: ReadNeeds,
+) -> Result<GetOutcome, Problem> {
+    let guard = ExpiryGuard::new(node.status.doubts_clock(), needs.r, needs.pr);
+    let outcome = gather(node, request, needs).await.map_err(|failure| get_problem(&failure))?;
+    if guard.refuses_record(&outcome.record) { Err(doubted_clock()) } else { Ok(outcome) }
 }
 
 /// The requirements of a client's get.

@@ -15,6 +15,7 @@ use dynamo_core::wire::headers::{CONTEXT, RING_VERSION, SIBLINGS};
 use http::header::ETAG;
 use http::{HeaderName, HeaderValue, StatusCode};
 use service_kit::http::error::{ErrorCode, Outcome, Problem, ReplicaResult};
+use service_kit::ring_watch::doubted_clock;
 
 use super::request::Request;
 use crate::metrics::RequestEnd;
@@ -73,6 +74,7 @@ pub fn write_problem(node: &Node, request: &Request, failure: &WriteFailure) -> 
             let detail = "no responding replica has all writes that the context covers";
             Problem::new(ErrorCode::QuorumUnavailable, detail).outcome(Outcome::NotApplied)
         }
+        WriteFailure::DoubtedClock => doubted_clock(),
         WriteFailure::Store(code) => store_refused(code).outcome(Outcome::NotApplied),
         // Only a router sends first proposals, and it gets a report instead.
         WriteFailure::Outranked(_) => {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use dynamo_core::id::NodeId;
 use dynamo_core::limits::LOOKUP_WAIT_MS;
 use dynamo_core::params::Durability;
+use dynamo_core::requests::expiry_guard::ExpiryGuard;
 use dynamo_core::requests::quorum::{GetFailureKind, PutPlan, WriteGoal};
 use dynamo_core::requests::write::{
     Now, OwnReplica, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan,
@@ -43,6 +44,11 @@ pub(super) async fn run(
     }
     let now = || Now { mono: node.clock.mono(), wall: node.clock.wall() };
     let mut own = Own { node, request };
+    let guard = ExpiryGuard::new(node.status.doubts_clock(), put_plan.w.count(), put_plan.pw);
+    if guard.is_on() && (guard.refuses_action(&write.action) || guard.refuses_record(&own.record()))
+    {
+        return Err(WriteFailure::DoubtedClock);
+    }
     let (mut op, mut effect) = WriteOp::start(write, plan, &mut own, now());
     loop {
         // The other steps are boxed: inline they would enlarge the future of every put.
@@ -59,6 +65,9 @@ pub(super) async fn run(
             },
             WriteEffect::Respond(result) => return result,
         };
+        if matches!(&event, WriteEvent::Read(Ok(read)) if guard.refuses_record(&read.record)) {
+            return Err(WriteFailure::DoubtedClock);
+        }
         effect = op.on_event(event, &mut own, now());
     }
 }

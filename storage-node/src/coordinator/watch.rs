@@ -18,7 +18,7 @@ use dynamo_core::versions::messages::watch::{WATCH_ANSWER_MS, WatchMessage, Watc
 use service_kit::http::error::{ErrorCode, Problem};
 use tokio::sync::futures::Notified;
 
-use super::get::{evidence, gather, needs_of, shown};
+use super::get::{evidence, gather, needs_of, read_for_client, shown};
 use super::refusal::{context_problem, get_problem, not_owner};
 use super::request::Request;
 use crate::metrics::WatchMetrics;
@@ -130,8 +130,7 @@ async fn read(
     let request = Arc::new(fresh_request(node, get, Some(deadline.min(usual)))?);
     let needs = needs_of(&request, get)?;
     let mut runner = node.runner(Arc::clone(&request.group));
-    let found = runner.run(gather(node, &request, needs)).await;
-    let mut found = found.map_err(|failure| get_problem(&failure))?;
+    let mut found = runner.run(read_for_client(node, &request, needs)).await?;
     let now = node.clock.wall();
     let mut step = next_step(seen, &found.record, now);
     if step == NextStep::AskAll {

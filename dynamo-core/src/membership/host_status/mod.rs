@@ -13,7 +13,7 @@
 //!
 //! Invariants:
 //! - `starting` ends after a bounded time, and no other status makes a request fail that only this
-//!   host can coordinate;
+//!   host can coordinate, except [for an expiry](crate::requests::expiry_guard);
 //! - a host is `outdated` only while it reaches a current one, so never all hosts are;
 //! - a process that has the cluster's time keeps it while its agent restarts.
 

@@ -12,6 +12,8 @@ pub struct ProcessStatus {
     began: Mono,
     has_started: bool,
     has_time: bool,
+    /// True if the clock of some peer is near its own.
+    is_seconded: bool,
     /// True once its own agent has compared clocks. Until then, its ring may be of any age.
     was_confirmed: bool,
     /// The agent's last statement; `None` while it does not respond.
@@ -35,6 +37,7 @@ impl ProcessStatus {
             began: now,
             has_started: false,
             has_time: false,
+            is_seconded: false,
             was_confirmed: false,
             stated: None,
             is_small: false,
@@ -66,6 +69,12 @@ impl ProcessStatus {
         self.stated = Some(stated);
     }
 
+    /// Its agent has stated whether the clock of some peer is near that of this host. While that agent
+    /// is silent, the process may find such a peer itself.
+    pub fn on_seconded(&mut self, is_seconded: bool) {
+        self.is_seconded = is_seconded;
+    }
+
     pub fn on_agent_silent(&mut self) {
         self.stated = None;
     }
@@ -86,6 +95,11 @@ impl ProcessStatus {
     /// a cursor.
     pub fn has_cluster_time(&self) -> bool {
         self.has_time || self.is_small
+    }
+
+    /// True if no other clock supports its own ([`crate::requests::expiry_guard`]).
+    pub fn doubts_clock(&self) -> bool {
+        !self.has_cluster_time() && !self.is_seconded
     }
 
     /// The time at which the start ends at the latest.

@@ -220,6 +220,8 @@ pub enum WriteFailure {
     Touch(EditRefusal),
     /// No replica that answers has all that the context of a removal has seen.
     OutOfReach,
+    /// The write sets or meets an expiry, and the [guard](super::expiry_guard) refuses it.
+    DoubtedClock,
     /// The local store has refused the result of the read, with this code.
     Store(String),
     /// The router must send a second proposal.
@@ -284,7 +286,7 @@ impl WriteFailure {
         match self {
             Self::NotOwner | Self::Condition { .. } | Self::Touch(_) | Self::Outranked(_) => false,
             Self::Read(read) => read.kind != GetFailureKind::Deadline,
-            Self::OutOfReach => true,
+            Self::OutOfReach | Self::DoubtedClock => true,
             Self::Store(code) => code != STORE_DEADLINE,
             Self::Put(put) => match &put.kind {
                 PutFailureKind::NotOwner | PutFailureKind::Deadline => false,
