@@ -36,6 +36,7 @@ pub mod reaper;
 pub mod regions;
 pub mod service;
 pub mod settling;
+mod spread;
 pub mod worker;
 
 pub use args::{Args, main};

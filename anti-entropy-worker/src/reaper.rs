@@ -18,6 +18,7 @@ use dynamo_core::repair::merkle::exchange::{ReadResponse, RecordRead};
 use dynamo_core::repair::merkle::led;
 use dynamo_core::repair::messages::reap::{CandidateKind, CandidatesRequest};
 use dynamo_core::repair::reap::{Candidate, NotNow, ReapEffect, ReapEvent, ReapRound};
+use dynamo_core::repair::settling::{Scope, scopes};
 use dynamo_core::time::{Mono, WallMs};
 use service_kit::ring_watch::OwnStatus;
 use service_kit::rng::{OsEntropy, jittered};
@@ -32,6 +33,7 @@ use crate::limits::{
 use crate::metrics::ReapMetrics;
 use crate::peers::call::CallError;
 use crate::regions::Regions;
+use crate::spread::Spread;
 
 /// The reason why the scan of a partition was aborted.
 #[derive(Debug, thiserror::Error)]
@@ -72,6 +74,7 @@ pub struct Reaper {
     /// True if the current scan kept a deleted or expired record that no change feed retains.
     has_left_dead: AtomicBool,
     grace: Duration,
+    spread: Spread,
     /// Maximum age of the comparison that found the owners equal.
     fresh: Duration,
     metrics: ReapMetrics,
@@ -99,6 +102,7 @@ impl Reaper {
             retained: AtomicU64::new(0),
             has_left_dead: AtomicBool::new(false),
             grace,
+            spread: Spread::new(grace),
             fresh,
             metrics,
             visits: BTreeMap::new(),
@@ -118,12 +122,43 @@ impl Reaper {
                 return;
             }
             self.update_gauges();
-            while let Some((view, partition)) = self.next() {
-                match shutdown.unless_requested(self.visit(&view, partition)).await {
-                    Some(()) => {}
-                    None => return,
-                }
+            if shutdown.unless_requested(self.visit_all()).await.is_none() {
+                return;
             }
+        }
+    }
+
+    /// Scans the partitions that are due.
+    async fn visit_all(&mut self) {
+        self.update_spread().await;
+        while let Some((view, partition)) = self.next() {
+            self.visit(&view, partition).await;
+            self.update_spread().await;
+        }
+    }
+
+    async fn update_spread(&mut self) {
+        let Some(view) = self.rounds.view.load_full() else { return };
+        let is_possible = |scope: &Scope| {
+            self.may_reap(&view) && (*scope == Scope::Local || self.regions.are_up(&view))
+        };
+        let possible = scopes(&view).iter().copied().filter(is_possible).collect();
+        if let Err(error) = self.spread.update(&self.runner, possible).await {
+            tracing::debug!(%error, "the settled time was not recorded; will retry later");
+        }
+    }
+
+    /// The time before which the records that a scan looks for have died. While a region is unreachable,
+    /// it includes those that wait for that region, to count them.
+    fn scan_bound(&self, view: &ClusterView) -> WallMs {
+        let now = self.runner.clock.wall();
+        let of = |scope| self.spread.cutoff(view, scope, now).died_before;
+        if view.links().next().is_none() {
+            of(Scope::Local)
+        } else if self.regions.are_up(view) {
+            of(Scope::Local).max(of(Scope::Shared))
+        } else {
+            WallMs(now.0.saturating_sub(u64::try_from(self.grace.as_millis()).unwrap_or(u64::MAX)))
         }
     }
 
@@ -247,8 +282,7 @@ impl Reaper {
         clocks: bool,
     ) -> Result<(), Interrupted> {
         let mut scan = std::pin::pin!(async {
-            let grace = u64::try_from(self.grace.as_millis()).unwrap_or(u64::MAX);
-            let before = WallMs(self.runner.clock.wall().0.saturating_sub(grace));
+            let before = self.scan_bound(view);
             self.reap_all(view, partition, CandidateKind::DeadBefore(before)).await?;
             if clocks {
                 self.reap_all(view, partition, CandidateKind::LongClock).await?;
@@ -308,9 +342,9 @@ impl Reaper {
     ) -> Result<(), Interrupted> {
         let (shared, own): (Vec<_>, Vec<_>) =
             candidates.into_iter().partition(|candidate| candidate.is_in_other_regions(view));
-        self.round(view, partition, own).await?;
+        self.round(view, (partition, Scope::Local), own).await?;
         if self.regions.are_up(view) {
-            match self.round(view, partition, shared.clone()).await {
+            match self.round(view, (partition, Scope::Shared), shared.clone()).await {
                 Err(Interrupted::NotNow(NotNow::Unanswered(node))) if view.node(node).is_none() => {
                 }
                 other => return other,
@@ -326,9 +360,12 @@ impl Reaper {
     async fn round(
         &self,
         view: &Arc<ClusterView>,
-        partition: PartitionId,
-        candidates: Vec<Candidate>,
+        (partition, scope): (PartitionId, Scope),
+        mut candidates: Vec<Candidate>,
     ) -> Result<(), Interrupted> {
+        let now = self.runner.clock.wall();
+        let cutoff = self.spread.cutoff(view, scope, now);
+        candidates.retain(|candidate| candidate.is_due(cutoff));
         if candidates.is_empty() {
             return Ok(());
         }
@@ -336,9 +373,9 @@ impl Reaper {
         let count = candidates.len() as u64;
         let dead = candidates.iter().filter(|candidate| candidate.is_dead()).count();
         self.metrics.examined.inc_by(count);
-        let now = self.runner.clock.wall();
         let started = ReapRound::start(me, Arc::clone(view), partition, candidates, now);
         let (mut round, mut effects) = started?;
+        round.set_spread_by(cutoff.spread_by);
         let mut performing = JoinSet::new();
         loop {
             for effect in effects {
@@ -355,6 +392,10 @@ impl Reaper {
                         ReapEffect::Check { node, queries } => {
                             let answer = stores.reap_check(node, &queries, now).await;
                             Some(ReapEvent::Checked { node, answer: answer.ok() })
+                        }
+                        ReapEffect::Announce { node, ring, spread_by } => {
+                            let results = stores.announce(node, ring, spread_by).await;
+                            Some(ReapEvent::Reaped { node, results: results.ok() })
                         }
                         ReapEffect::Reap { node, ring, items } => {
                             let results = stores.reap(node, ring, &items).await;

@@ -239,10 +239,7 @@ impl Parts {
         let comparing = rounds.run(config.exchange_interval(), stop.clone());
         let moving =
             Arc::clone(&worker.movement).run(Arc::clone(&worker.rounds.wake), stop.clone());
-        spawn_forever(
-            &mut tasks,
-            Arc::clone(&worker.regions).run(config.tombstone_grace(), stop.clone()),
-        );
+        spawn_forever(&mut tasks, Arc::clone(&worker.regions).run(stop.clone()));
         let settling = settling::run(Arc::clone(&worker.rounds), config.pace(), stop.clone());
         spawn_forever(&mut tasks, settling);
         let showing = show(worker, stop.clone());

@@ -119,7 +119,7 @@ def measure(cluster: Atoll, volumes: Volumes, memory_mib: int) -> None:
     with row("expiry", events):
         wait_for_metric(cluster, "atoll_store_expired_bytes_total", 0.95 * events * VALUE_BYTES)
     cluster.command("stop", "1", "--service", "anti-entropy-worker")
-    with service(cluster, "anti-entropy-worker", "tombstone_grace_s=90", "exchange_interval_s=10"), row("removal of the tombstone", events):
+    with service(cluster, "anti-entropy-worker", "tombstone_grace_s=90", "exchange_interval_s=10", "settle_interval_s=10"), row("removal of the tombstone", events):
         wait_for_metric(cluster, 'atoll_reap_orders_total{result="removed"}', 0.99 * events)
 
 

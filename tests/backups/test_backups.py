@@ -268,7 +268,7 @@ def test_reaped(binary):
     """Tombstones that were removed leave the next backup, and a rollback does not need them."""
     with cluster(binary, 1) as live:
         live.dev("stop", 1, "--service", "anti-entropy-worker")
-        command = [binary, "anti-entropy-worker", "--config", live.folder / "data/host-1/anti-entropy-worker.toml", "--set", "tombstone_grace_s=90"]
+        command = [binary, "anti-entropy-worker", "--config", live.folder / "data/host-1/anti-entropy-worker.toml", "--set", "tombstone_grace_s=90", "--set", "settle_interval_s=10"]
         with subprocess.Popen(command, env=live.env, stderr=subprocess.DEVNULL) as worker:
             try:
                 out, saved = live.folder / "backups", prepare(live, 50, ["plain", "sessions"])

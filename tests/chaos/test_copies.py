@@ -28,7 +28,7 @@ AWAY_S = 3
 # A former holder keeps its copy for 70 s. The rest is for a busy machine.
 MOVE_S = 180
 # The shortest grace, so that tombstones are removed within a run. Exchanges are rare enough to leave differences for reads to meet.
-SETTINGS = {"anti-entropy-worker": {"tombstone_grace_s": 90, "exchange_interval_s": 10}}
+SETTINGS = {"anti-entropy-worker": {"tombstone_grace_s": 90, "exchange_interval_s": 10, "settle_interval_s": 10}}
 
 
 class Scenario:

@@ -172,7 +172,7 @@ def operations(shop, eu, folder):
 
 
 def test_copies_equal_the_bucket(binary, tmp_path, seed):
-    settings = {"storage-node": {"cluster_secret": secrets.token_hex(32)}, WORKER: {"tombstone_grace_s": GRACE_S, "exchange_interval_s": 10}}
+    settings = {"storage-node": {"cluster_secret": secrets.token_hex(32)}, WORKER: {"tombstone_grace_s": GRACE_S, "exchange_interval_s": 10, "settle_interval_s": 10}}
     with Hosts(binary, 7, founders=6, settings=settings) as eu, Hosts(binary, 3, settings=settings, beside=eu) as us:
         for here, name, there in ((eu, "us", us), (us, "eu", eu)):
             here.settings = settings | {WORKER: settings[WORKER] | {f"regions.{name}.routers": [there.url(1)]}}

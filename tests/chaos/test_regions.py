@@ -249,7 +249,7 @@ class Scenario:
                 left.pop()
             return not left or f"{left[-1]} has the digests {[site.digests(left[-1]) for site in self.sites]}"
 
-        until("the tombstones are removed", 2 * GRACE_S, are_gone)
+        until("the tombstones are removed", 5 * GRACE_S, are_gone)
         for site in self.sites:
             site.until("it keeps no dead records", lambda status: not status["dead_kept"])
         ended = self.next_round("lost", *self.sites)

@@ -10,7 +10,7 @@ use crate::scene::scene;
 /// Deletes keys on a single host, and waits until their tombstones are removed.
 fn erase(cluster: &Cluster, keys: &[&str]) {
     cluster.kill(1, Service::Worker);
-    let settings = ["tombstone_grace_s=90", "exchange_interval_s=5"];
+    let settings = ["tombstone_grace_s=90", "exchange_interval_s=5", "settle_interval_s=2"];
     let _worker = Process::start(cluster, 1, Service::Worker, &settings);
     for key in keys {
         run(cluster, &["delete", "people", key], "");

@@ -271,6 +271,18 @@ impl Stores {
         Ok(answer.results)
     }
 
+    /// Tells a node or region by when the records of a round had spread.
+    pub async fn announce(
+        &self,
+        node: NodeId,
+        ring: RingVersion,
+        spread_by: WallMs,
+    ) -> Result<Vec<ReapResult>, CallError> {
+        let request = ReapRequest::new(ring, []).announcing(Some(spread_by));
+        let answer: ReapResponse = self.post(node, REAP_PATH, &request).await?;
+        Ok(answer.results)
+    }
+
     pub(crate) async fn post<T: DeserializeOwned>(
         &self,
         node: NodeId,

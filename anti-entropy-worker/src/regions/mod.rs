@@ -161,13 +161,13 @@ impl Regions {
         }
     }
 
-    /// Runs until shutdown. `grace` is the grace period of tombstones.
-    pub async fn run(self: Arc<Self>, grace: Duration, shutdown: Shutdown) {
+    /// Runs until shutdown.
+    pub async fn run(self: Arc<Self>, shutdown: Shutdown) {
         let ended = async {
             tokio::select! {
                 () = self.supervise() => {}
                 () = self.drop_forgotten() => {}
-                () = self.recover(grace) => {}
+                () = self.recover() => {}
             }
         };
         shutdown.unless_requested(ended).await;

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use dynamo_core::by_bucket::BucketSet;
 use dynamo_core::id::ClusterId;
@@ -21,10 +20,9 @@ use crate::limits::PROBE_TIMEOUT;
 use crate::peers::call::CallError;
 
 impl Regions {
-    /// Runs until it is dropped. `grace` is the grace period of tombstones.
-    pub(super) async fn recover(&self, grace: Duration) {
+    /// Runs until it is dropped.
+    pub(super) async fn recover(&self) {
         let me = self.runner.stores.caller().me();
-        let grace_ms = grace.as_millis().try_into().ok();
         let (mut announced, mut inherited) = (BTreeMap::new(), BTreeSet::new());
         loop {
             sleep(REGION_RETRY).await;
@@ -34,7 +32,7 @@ impl Regions {
                 continue;
             };
             let has_unsent = Some(has_unsent(&view, |cluster| self.remainder(cluster)));
-            let update = RecoveryUpdate { grace_ms, has_unsent, ..Default::default() };
+            let update = RecoveryUpdate { has_unsent, ..Default::default() };
             let Ok(store) = self.update_store(update).await else { continue };
             let gap = store.recovery.gap.as_ref();
             self.is_fenced.store(gap.is_some_and(|gap| gap.is_fenced), Ordering::Relaxed);

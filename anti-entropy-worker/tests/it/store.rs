@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use dynamo_core::class::Class;
 use dynamo_core::id::{NodeId, PartitionId, StoreId};
 use dynamo_core::key::ObjectKey;
+use dynamo_core::regions::sync::StoreReport;
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix, Tree};
 use dynamo_core::repair::messages::partition::{
     DropResponse, Page, PageRequest, PartitionInfo, PartitionsDocument, PartitionsRequest,
@@ -318,6 +319,9 @@ async fn serve(State(store): State<Store>, request: Request) -> Response {
     let path = request.uri().path().to_owned();
     if path == "/v1/ping" {
         return "here".into_response();
+    }
+    if path == "/v1/recovery" {
+        return json(&StoreReport::default());
     }
     let kind = request.headers().get("x-atoll-background").expect("background says so");
     if let Some(refusal) = store.refusal(kind.to_str().unwrap(), &path) {

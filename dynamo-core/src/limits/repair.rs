@@ -63,6 +63,14 @@ pub const TOMBSTONE_GRACE_MS_MIN: u64 = TIMEOUT_MS_MAX + HINT_BACKOFF_MS_MAX;
 /// store that was only stopped is never taken for an old snapshot.
 pub const IN_USE_INTERVAL_MS: u64 = TOMBSTONE_GRACE_MS_MIN / 3;
 
+/// Samples of the settled time in one grace period. A tombstone stays longer by at most the pause
+/// between two, which is an hour by default.
+pub const SPREAD_SAMPLES_PER_GRACE: u32 = 24;
+
+/// Samples that a store keeps of one scope. It has more than those of one grace period only after that
+/// has been changed. Beyond it the second oldest is dropped, which only delays removals.
+pub const SPREAD_SAMPLES_MAX: usize = 64;
+
 /// A store that took part in a round of reaping was in use at most this long before the removal.
 /// It covers [`IN_USE_INTERVAL_MS`] and the calls of a slow round.
 pub const REAP_ROUND_MS_MAX: u64 = 10 * 60_000;

@@ -17,6 +17,7 @@
 //! Nothing is wiped: region-local buckets stay, and only differences are transferred.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +27,7 @@ use crate::key::Bucket;
 use crate::limits::{REGION_REMOVAL_DELAY_MAX, TOMBSTONE_GRACE_MS_DEFAULT, TOMBSTONE_GRACE_MS_MIN};
 use crate::membership::cluster_view::ClusterView;
 use crate::regions::outbox::destinations;
+use crate::repair::reap::spread::{Observation, SpreadLog};
 use crate::time::WallMs;
 use crate::versions::record::Record;
 
@@ -93,7 +95,7 @@ impl Gap {
     }
 }
 
-/// What a store keeps on disk for the recovery of regions.
+/// What a store keeps on disk for the recovery of hosts and regions from snapshots.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recovery {
     pub gap: Option<Gap>,
@@ -103,6 +105,9 @@ pub struct Recovery {
     pub horizons: BTreeMap<ClusterId, Horizon>,
     /// True while some region may lack records of this store.
     pub has_unsent: bool,
+    /// Empty under cluster version 7.
+    #[serde(default, skip_serializing_if = "SpreadLog::is_empty")]
+    pub spread: SpreadLog,
 }
 
 impl Recovery {
@@ -143,6 +148,8 @@ impl Recovery {
     /// Applies an update from the worker.
     pub fn update(&mut self, update: &RecoveryUpdate) {
         self.grace_ms = update.grace_ms.or(self.grace_ms);
+        let grace = Duration::from_millis(self.grace_ms.unwrap_or(TOMBSTONE_GRACE_MS_DEFAULT));
+        update.observed.iter().for_each(|observation| self.spread.note(*observation, grace));
         self.has_unsent = update.has_unsent.unwrap_or(self.has_unsent);
         if let Some(gap) = self.gap.as_mut().filter(|gap| Some(gap.since) == update.closes_gap) {
             gap.buckets = gap.buckets.intersection(&update.omitted);
@@ -167,6 +174,9 @@ pub struct RecoveryUpdate {
     /// A region that has received everything, with the [`horizon`] of this cluster for it. So a
     /// horizon outlives the hosts that have noted it.
     pub compared: Option<(ClusterId, Horizon)>,
+    /// The settled times. They need cluster version 8.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub observed: Vec<Observation>,
 }
 
 /// The horizon of a cluster with these stores for `region`.

@@ -12,6 +12,7 @@
 use std::time::Duration;
 
 use super::recovery::{Gap, Recovery};
+use crate::cluster_version::Format;
 use crate::id::NodeId;
 use crate::limits::RESTORED_MS;
 use crate::membership::cluster_view::ClusterView;
@@ -121,4 +122,12 @@ impl RestoreCheck {
             None => DataStatus::Verified,
         }
     }
+}
+
+/// The peers from which the store of `me` [inherits](crate::repair::reap::spread::inherited), if it has no
+/// `spread_by`. `None` under cluster version 7, and while rounds leave the node out.
+pub fn sources_of_spread(me: NodeId, view: &ClusterView) -> Option<Vec<NodeId>> {
+    let nodes = view.nodes().filter(|node| node.status.may_hold()).map(|node| node.id);
+    let (own, peers): (Vec<NodeId>, Vec<NodeId>) = nodes.partition(|node| *node == me);
+    (view.cluster_version().allows(Format::SettledMerges) && !own.is_empty()).then_some(peers)
 }

@@ -237,6 +237,7 @@ fn region_sync_v1() {
         compared: Some((LINKED, REMOVAL)),
         has_unsent: Some(true),
         omitted: only("pairs"),
+        observed: Vec::new(),
     };
     let mut recovery = Recovery { gap: Some(Gap::new(WallMs(2), true)), ..Default::default() };
     recovery.update(&update);

@@ -197,6 +197,7 @@ impl Run {
                 ReapEffect::Reap { node, items, .. } => {
                     ReapEvent::Reaped { node, results: self.world.order(at, node, &items) }
                 }
+                ReapEffect::Announce { .. } => unreachable!("no record is removed"),
                 ReapEffect::Over(_) => return,
             };
             effects.extend(round.on_event(event));

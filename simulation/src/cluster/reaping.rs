@@ -108,6 +108,7 @@ impl World {
             let (node, work) = match effect {
                 ReapEffect::Check { node, queries } => (node, Work::ReapCheck(queries)),
                 ReapEffect::Reap { node, ring, items } => (node, Work::Reap { ring, items }),
+                ReapEffect::Announce { .. } => unreachable!("only runs with snapshots announce"),
                 ReapEffect::Over(result) => {
                     let over = self.nodes[at].worker.reaping.take();
                     self.covered(match result {

@@ -205,6 +205,7 @@ impl Region {
     /// cluster covers the messages of both.
     pub(crate) fn repair(&mut self, now: WallMs) {
         self.continue_checks(now);
+        self.inherit(now);
         for node in 0..self.nodes.len() {
             self.deliver_hints(node, now);
         }

@@ -15,6 +15,7 @@ pub(crate) mod cluster;
 pub(crate) mod node;
 mod recovery;
 mod requests;
+pub mod restores;
 pub mod sessions;
 pub(crate) mod settling;
 mod workers;

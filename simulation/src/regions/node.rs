@@ -67,6 +67,7 @@ pub(crate) struct Disk {
     pub(crate) served: Option<WallMs>,
     pub(crate) horizon: Option<WallMs>,
     pub(crate) reaped_at: Option<WallMs>,
+    pub(crate) spread_by: Option<WallMs>,
     pub(crate) recovery: Recovery,
     pub(crate) feed: FeedTable,
     /// The epoch of the last process.
@@ -120,6 +121,7 @@ impl Node {
         HorizonResponse {
             horizon: *horizon,
             reaped_at: *reaped_at,
+            spread_by: self.disk.spread_by,
             is_complete,
             ..Default::default()
         }

@@ -369,6 +369,9 @@ impl World {
                 ReapEffect::Check { node, queries } => {
                     ReapEvent::Checked { node, answer: self.check(at, node, &queries) }
                 }
+                ReapEffect::Announce { node, spread_by, .. } => {
+                    ReapEvent::Reaped { node, results: self.announce(at, node, spread_by) }
+                }
                 ReapEffect::Reap { node, items, .. } => {
                     ReapEvent::Reaped { node, results: self.order(at, node, &items) }
                 }
@@ -379,13 +382,13 @@ impl World {
     }
 
     /// The region that takes part under the id `node`, if the worker `at` reaches all its nodes.
-    fn region_as(&self, at: (usize, usize), node: NodeId) -> Option<usize> {
+    pub(super) fn region_as(&self, at: (usize, usize), node: NodeId) -> Option<usize> {
         let other = self.regions.iter().position(|region| region.view.cluster().0 == node.0)?;
         (!self.is_cut(at.0, other) && self.regions[other].is_whole()).then_some(other)
     }
 
     /// The index of `node`, if it is a node of the worker's region, and the worker reaches it.
-    fn peer_as(&self, at: (usize, usize), node: NodeId) -> Option<usize> {
+    pub(super) fn peer_as(&self, at: (usize, usize), node: NodeId) -> Option<usize> {
         let region = &self.regions[at.0];
         let index = region.nodes.iter().position(|peer| peer.id() == node)?;
         region.reaches(at.1, index).then_some(index)
@@ -466,15 +469,19 @@ impl World {
         &self,
         at: (usize, usize),
         partition: PartitionId,
-        candidates: Vec<Candidate>,
+        mut candidates: Vec<Candidate>,
     ) -> Option<Round> {
+        let cutoff = self.cutoff(at);
+        candidates.retain(|candidate| cutoff.is_none_or(|cutoff| candidate.is_due(cutoff)));
         let (mut view, me) = (Arc::clone(&self.regions[at.0].view), self.node(at).id());
         if self.is(RegionMutant::ReapWithoutAsking) {
             let mut alone = view.to_snapshot();
             alone.links.clear();
             view = viewed(alone);
         }
-        let (round, effects) = ReapRound::start(me, view, partition, candidates, self.now).ok()?;
+        let started = ReapRound::start(me, view, partition, candidates, self.now);
+        let (mut round, effects) = started.ok()?;
+        round.set_spread_by(cutoff.and_then(|cutoff| cutoff.spread_by));
         Some(Box::new((round, effects.into())))
     }
 }

@@ -29,6 +29,9 @@ pub(crate) struct World {
     pub(super) compares: bool,
     /// True if workers send their outboxes.
     pub(super) sends: bool,
+    /// True if the grace period counts from the spread of a delete. Otherwise records are removed as
+    /// early as under cluster version 7, which tests the removal itself harder.
+    pub(super) waits_for_spread: bool,
     /// The time of the last tick of the sweeps.
     pub(super) swept: WallMs,
     /// Records that have been sent from one region to another.
@@ -50,6 +53,7 @@ impl World {
             outages: BTreeMap::new(),
             compares: true,
             sends: true,
+            waits_for_spread: false,
             swept: START,
             moved: 0,
             covered: BTreeSet::new(),

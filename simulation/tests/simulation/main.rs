@@ -18,6 +18,7 @@ mod overload;
 mod put_ids;
 mod regions;
 mod regressions;
+mod restores;
 mod search;
 mod sessions;
 
@@ -65,7 +66,9 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
     (Mutant::ReplacesUnconfirmed, 151),
     (Mutant::ResponseBeforeHint, 76),
     (Mutant::RetryAsksNobody, 9),
+    (Mutant::SmallStrictQuorumKept, 63),
     (Mutant::TouchWithNewStamp, 13),
+    (Mutant::UncheckedClockDecidesExpiry, 24),
     (Mutant::DeleteReadsTooFew, 3),
     (Mutant::ReapWithoutEvidence, 15),
 ];

@@ -156,7 +156,14 @@ pub async fn reap(
     let request: ReapRequest = parse_strict(held.bytes())?;
     api.node.status.require_cluster_time()?;
     api.node.same_ring(request.ring)?;
+    let spread_by = request.spread_by;
     let items = request.items().map_err(bad_message)?;
+    if let Some(spread_by) = spread_by {
+        api.node.store.note_spread(spread_by).await.map_err(store_problem)?;
+    }
+    if items.is_empty() {
+        return Ok(JsonResponse(ReapResponse { results: Vec::new() }));
+    }
     let _slice = api.node.slices.admit(&headers, peer.deadline).await?;
     let node = Arc::clone(&api.node);
     let looked_up = blocking(move || {

@@ -8,9 +8,10 @@ use std::sync::atomic::Ordering;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::cluster_view::ClusterView;
-use dynamo_core::regions::restore::{DataStatus, RestoreCheck, UseTimes};
+use dynamo_core::regions::restore::{DataStatus, RestoreCheck, UseTimes, sources_of_spread};
 use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
 use dynamo_core::repair::reap::age::is_note_due;
+use dynamo_core::repair::reap::spread::inherited;
 use dynamo_core::time::WallMs;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::peer::{PeerClient, PeerRequest};
@@ -53,6 +54,7 @@ impl Node {
         }
         Ok(HorizonResponse {
             horizon: self.store.horizon()?,
+            spread_by: self.store.spread_by()?,
             clock: Some(self.clock.own_wall()),
             reaped_at: self.store.reaped_at()?,
             is_complete: *self.data_status.read() == DataStatus::Verified
@@ -109,6 +111,9 @@ impl AgeKeeper {
             if let Some(view) = self.node.view.load_full() {
                 self.ask(&view).await;
                 self.node.store.change_gap(|gap| Some(gap?.under(&view)));
+                if let Err(error) = self.inherit(&view).await {
+                    tracing::debug!(%error, "failed to record how far the other hosts have reaped");
+                }
             }
             if let Err(error) = self.note_time().await {
                 tracing::debug!(%error, "failed to record the store's last-use time");
@@ -129,13 +134,37 @@ impl AgeKeeper {
         }
     }
 
+    /// Lets a new store take over what its peers know of earlier removals.
+    async fn inherit(&self, view: &ClusterView) -> Result<(), StoreError> {
+        let store = &self.node.store;
+        if store.spread_by()?.is_some() {
+            return Ok(());
+        }
+        let Some(peers) = sources_of_spread(self.node.me, view) else { return Ok(()) };
+        let answers = self.ask_all(view, &peers).join_all().await;
+        let responses: Vec<_> = answers.into_iter().flatten().map(|(_, it)| it).collect();
+        match inherited(&responses, peers.len(), self.node.clock.wall()) {
+            Some(spread_by) => store.note_spread(spread_by).await,
+            None => Ok(()),
+        }
+    }
+
+    fn ask_all(
+        &self,
+        view: &ClusterView,
+        peers: &[NodeId],
+    ) -> JoinSet<Option<(NodeId, HorizonResponse)>> {
+        let mut asked = JoinSet::new();
+        for peer in peers {
+            let address = view.node(*peer).and_then(|info| info.addresses.storage.clone());
+            asked.spawn(horizon_of(self.client.clone(), *peer, address));
+        }
+        asked
+    }
+
     async fn ask(&mut self, view: &ClusterView) {
         let node = Arc::clone(&self.node);
-        let mut asked = JoinSet::new();
-        for peer in self.check.open(view) {
-            let address = view.node(peer).and_then(|info| info.addresses.storage.clone());
-            asked.spawn(horizon_of(self.client.clone(), peer, address));
-        }
+        let mut asked = self.ask_all(view, &self.check.open(view));
         while let Some(answer) = asked.join_next().await {
             let Ok(Some((peer, response))) = answer else { continue };
             if self.check.on_response(peer, response, view, node.clock.wall()) {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use dynamo_core::repair::reap::age::is_note_due;
+use dynamo_core::repair::reap::spread::raised;
 use dynamo_core::time::WallMs;
 
 use super::Store;
@@ -22,6 +23,7 @@ const IN_USE_KEY: &[u8] = b"in_use";
 /// The last time at which the store served, while `in_use` could not advance.
 const SERVED_KEY: &[u8] = b"served";
 const HORIZON_KEY: &[u8] = b"horizon";
+const SPREAD_KEY: &[u8] = b"spread_by";
 const REAPED_KEY: &[u8] = b"reaped";
 
 /// The version of the format of these rows.
@@ -111,6 +113,25 @@ impl Store {
     /// The latest deletion or expiry time among the records that the store has reaped.
     pub(crate) fn horizon(&self) -> Result<Option<WallMs>, StoreError> {
         self.time_row(HORIZON_KEY)
+    }
+
+    /// The time by which all reaped records had [spread](dynamo_core::repair::reap::spread).
+    pub(crate) fn spread_by(&self) -> Result<Option<WallMs>, StoreError> {
+        self.time_row(SPREAD_KEY)
+    }
+
+    /// Raises [`Self::spread_by`] durably.
+    pub(crate) async fn note_spread(&self, told: WallMs) -> Result<(), StoreError> {
+        let now = self.shared.clock.wall();
+        let stored = self.spread_by()?;
+        if stored == Some(raised(stored, told, now)) {
+            return Ok(());
+        }
+        let noted = self.writer.run(JobOptions::DURABLE, move |tables| {
+            let stored = read(tables, SPREAD_KEY)?.map(|(_, time)| time);
+            write(tables, SPREAD_KEY, raised(stored, told, now))
+        });
+        noted.await
     }
 
     /// The approximate time at which the store last reaped a record.

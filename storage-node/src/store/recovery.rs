@@ -121,7 +121,7 @@ mod tests {
             gap: Some(Gap::new(WallMs(5), true)),
             grace_ms: Some(90_000),
             horizons: [(ClusterId(7), Horizon { died: WallMs(3), removed: WallMs(4) })].into(),
-            has_unsent: false,
+            ..Recovery::default()
         };
         let golden = include_str!("recovery_v1.txt").trim_end();
         assert_eq!(encode(&recovery), golden);

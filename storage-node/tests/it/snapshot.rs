@@ -8,6 +8,7 @@ use dynamo_core::repair::messages::reap::{
     HorizonResponse, REAP_CHECK_PATH, REAP_HORIZON_PATH, REAP_PATH, ReapAction, ReapCheckRequest,
     ReapCheckResponse, ReapItem, ReapRequest, ReapResponse, ReapResult,
 };
+use dynamo_core::time::WallMs;
 use redb::{ReadableTable, TableDefinition};
 use service_kit::time::Clock;
 use storage_node::node_file::read_node_file;
@@ -131,11 +132,19 @@ async fn a_store_that_starts_alone_is_checked_when_another_node_replys() {
     client.until_replica(cluster.address(3), "k", &[]).await;
 }
 
-/// Restores a snapshot that was taken a day after a delete which its node had not received yet.
-async fn restore_lagging_snapshot(client: &Client, peers: &[usize]) -> Cluster {
+/// Restores a snapshot that was taken a day after a delete which its node had not received yet. The
+/// peers are told `spread_by`, as they are from cluster version 8 on.
+async fn restore_lagging_snapshot(
+    client: &Client,
+    peers: &[usize],
+    spread_by: Option<WallMs>,
+) -> Cluster {
     let mut cluster = cluster_with_an_old_store(client).await;
     delete_and_go_back(client, &mut cluster).await;
     for id in [1, 2] {
+        let request = ReapRequest::new(check(client, &cluster, id).await.ring, []);
+        let request = request.announcing(spread_by);
+        let _: ReapResponse = client.ask(cluster.address(id), REAP_PATH, &request).await.unwrap();
         cluster.stop(id).await.unwrap();
         age(&cluster.data_dir(id), b"horizon", 3);
     }
@@ -149,7 +158,7 @@ async fn restore_lagging_snapshot(client: &Client, peers: &[usize]) -> Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_of_a_lagging_node_is_set_aside() {
     let client = Client::new(36);
-    let cluster = restore_lagging_snapshot(&client, &[1, 2]).await;
+    let cluster = restore_lagging_snapshot(&client, &[1, 2], None).await;
     eventually("the store is set aside", async || {
         cluster.metric(3, "atoll_store_quarantines_total") > 0.0
     })
@@ -158,11 +167,12 @@ async fn a_snapshot_of_a_lagging_node_is_set_aside() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[should_panic(expected = "snapshot-serves-deleted-values")]
 async fn a_snapshot_of_a_lagging_node_is_detected_while_a_peer_is_down() {
     let client = Client::new(37);
-    let cluster = restore_lagging_snapshot(&client, &[1]).await;
-    assert_eq!(first_read(&client, &cluster).await, 0, "snapshot-serves-deleted-values");
+    let yesterday = WallMs(Clock::system().wall().0 - DAY_MS);
+    let cluster = restore_lagging_snapshot(&client, &[1], Some(yesterday)).await;
+    assert_eq!(client.replica(cluster.address(3), "k").await, [""; 0]);
+    assert!(cluster.metric(3, "atoll_store_quarantines_total") > 0.0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -199,7 +209,7 @@ async fn is_complete(client: &Client, cluster: &Cluster, id: usize) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn hosts_that_are_restored_together_keep_their_data() {
     let client = Client::new(39);
-    let mut cluster = restore_lagging_snapshot(&client, &[1]).await;
+    let mut cluster = restore_lagging_snapshot(&client, &[1], None).await;
     age(&cluster.data_dir(2), b"in_use", 1);
     cluster.start_node(2).await.unwrap();
     for id in [2, 3] {

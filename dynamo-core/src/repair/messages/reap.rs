@@ -70,6 +70,10 @@ pub struct Horizon {
 pub struct HorizonResponse {
     /// The latest deletion or expiry time among the records that the node has reaped.
     pub horizon: Option<WallMs>,
+    /// The time by which all reaped records had [spread](crate::repair::reap::spread), including those
+    /// that other nodes have reaped. A store has none under cluster version 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spread_by: Option<WallMs>,
     /// The time on the clock of its host, not that of the cluster
     /// ([`crate::versions::apply::shed::shed_horizon`]).
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -289,6 +293,9 @@ pub struct ReapRequest {
     /// The ring under which it was decided.
     pub ring: RingVersion,
     items: Vec<ItemDto>,
+    /// See [`HorizonResponse::spread_by`]. It needs cluster version 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spread_by: Option<WallMs>,
 }
 
 impl ReapRequest {
@@ -304,7 +311,13 @@ impl ReapRequest {
                 ReapAction::Truncate(actors) => ActionDto::Truncate(pairs(actors)),
             },
         };
-        Self { ring, items: items.into_iter().map(dto).collect() }
+        Self { ring, items: items.into_iter().map(dto).collect(), spread_by: None }
+    }
+
+    /// The same message, with this `spread_by`.
+    #[must_use]
+    pub fn announcing(self, spread_by: Option<WallMs>) -> Self {
+        Self { spread_by, ..self }
     }
 
     pub fn items(self) -> Result<Vec<ReapItem>, ReapMessageError> {

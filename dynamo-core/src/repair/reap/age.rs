@@ -11,8 +11,10 @@
 //! therefore later than the last-use time of a store that took part. If a horizon is later, that
 //! store has lost at least its last day.
 //!
-//! A snapshot from after the horizon can still lack a tombstone, if its node was lagging then. So a
-//! store that has missed any round is rebuilt too, provided that the peers have all its data.
+//! A snapshot from after the horizon can still lack a tombstone, if its node was lagging then. So from
+//! cluster version 8 on, every node also knows by when the reaped records had [spread](super::spread),
+//! and that time counts like a horizon. For the cases that this does not cover, a store that has missed
+//! any round is rebuilt too, provided that the peers have all its data.
 //!
 //! A peer with a damaged store is asked until that opens or is set aside, because it may know of a
 //! removal. But it does not keep this store from vouching, or the two would wait for each other.
@@ -96,7 +98,8 @@ impl AgeCheck {
         }
         self.answered.insert(node);
         self.has_witness |= !response.is_empty;
-        response.horizon.is_some_and(|horizon| self.in_use < horizon && horizon <= now)
+        let mut horizons = [response.horizon, response.spread_by].into_iter().flatten();
+        horizons.any(|horizon| self.in_use < horizon && horizon <= now)
     }
 
     /// True if a peer has reaped without this store, which is therefore a snapshot.

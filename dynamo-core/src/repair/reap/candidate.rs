@@ -9,6 +9,7 @@ use crate::membership::cluster_view::ClusterView;
 use crate::repair::merkle::KeyEntry;
 use crate::repair::messages::reap::{ReapAction, ReapItem};
 use crate::repair::reap::retirement::proposal;
+use crate::repair::reap::spread::Cutoff;
 use crate::time::WallMs;
 use crate::versions::apply::delete_wins::written_at;
 use crate::versions::clock::dvv::Dvv;
@@ -19,7 +20,8 @@ use crate::versions::record::expired::written_expiry;
 /// The reason why a record is a candidate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Reason {
-    Dead(RecordDigest),
+    /// With the time at which it was deleted or expired.
+    Dead(RecordDigest, WallMs),
     LongClock(Dvv),
 }
 
@@ -34,8 +36,10 @@ impl Candidate {
     /// The listed key, if it has been deleted or expired for longer than `grace` at `now`.
     pub fn of_entry(entry: &KeyEntry, now: WallMs, grace: Duration) -> Option<Self> {
         let since = entry.dead_since?;
-        (now.since(since) > grace)
-            .then(|| Self { object: entry.object.clone(), reason: Reason::Dead(entry.digest) })
+        (now.since(since) > grace).then(|| Self {
+            object: entry.object.clone(),
+            reason: Reason::Dead(entry.digest, since),
+        })
     }
 
     /// The record, if it has been deleted or expired for longer than `grace` at `now`, or if it
@@ -47,7 +51,9 @@ impl Candidate {
         grace: Duration,
     ) -> Option<Self> {
         let reason = match dead_since(record, now) {
-            Some(since) if now.since(since) > grace => Reason::Dead(RecordDigest::of(record)),
+            Some(since) if now.since(since) > grace => {
+                Reason::Dead(RecordDigest::of(record), since)
+            }
             _ if has_long_clock(record) => Reason::LongClock(record.clock().clone()),
             _ => return None,
         };
@@ -65,13 +71,18 @@ impl Candidate {
 
     /// True if it is to be removed, not shortened.
     pub fn is_dead(&self) -> bool {
-        matches!(self.reason, Reason::Dead(_))
+        matches!(self.reason, Reason::Dead(..))
+    }
+
+    /// False if it is to be removed, and must wait beyond `cutoff`.
+    pub fn is_due(&self, cutoff: Cutoff) -> bool {
+        !matches!(self.reason, Reason::Dead(_, died) if died >= cutoff.died_before)
     }
 
     /// The order to give if all nodes agree; `None` if there is nothing to do yet.
     pub fn order(&self, view: &ClusterView, now: WallMs) -> Option<ReapItem> {
         let (digest, action) = match &self.reason {
-            Reason::Dead(digest) => (*digest, ReapAction::Remove),
+            Reason::Dead(digest, _) => (*digest, ReapAction::Remove),
             Reason::LongClock(clock) => {
                 let has_markers = view.merge_rules(self.object.bucket()).allows_new_formats();
                 let epochs = has_markers.then(|| proposal(clock, view, now))?;

@@ -9,7 +9,7 @@
 //! bring back deleted data.
 //!
 //! Records younger than the grace period always stay, as requests and hints that are in flight are
-//! not on any disk. The grace period is measured from the stamp of the write, and so by the clock
+//! not on any disk. The age of a record is judged by the stamp of the write, and so by the clock
 //! of its coordinator. If that clock was far behind, a second, shorter period still protects the
 //! record. It is not removed if any node remembers a write of it in the last
 //! [`TOMBSTONE_GRACE_MS_MIN`](crate::limits::TOMBSTONE_GRACE_MS_MIN)
@@ -23,6 +23,7 @@
 //! | [`candidate`] | records that may be removed or shortened if all nodes agree |
 //! | [`retirement`] | the old epochs that a marker replaces in a long clock |
 //! | [`age`] | stores from old snapshots, which have not taken part in a removal |
+//! | [`spread`] | the time from which the grace period counts |
 //! | [`stray`] | copies outside the replicas, which would block a removal forever |
 //! | [`round`] | the nodes to ask, the removals that the responses allow, and their order |
 //!
@@ -32,6 +33,7 @@ pub mod age;
 pub mod candidate;
 pub mod retirement;
 pub mod round;
+pub mod spread;
 pub mod stray;
 
 pub use candidate::{Candidate, must_end_epoch};

@@ -1,6 +1,7 @@
 //! One reaping round: checks and then removes a batch of candidates from one partition.
 //!
-//! Every node that may hold a copy is queried first. Records are then removed from non-owners that
+//! Every node that may hold a copy is queried first. From cluster version 8 on, all of them are then
+//! told by when the records had [spread](super::spread). Records are then removed from non-owners that
 //! have a copy, then from the owners, and last from this node. If the round is interrupted, this
 //! node still has all the records, and retries when it leads the next round.
 //!
@@ -67,6 +68,9 @@ pub enum ReapEffect {
         node: NodeId,
         queries: Vec<ReapQuery>,
     },
+    /// Tell the node by when the records had spread; the result is [`ReapEvent::Reaped`], without
+    /// results. The requests go out together.
+    Announce { node: NodeId, ring: RingVersion, spread_by: WallMs },
     /// Order these removals at the node; the result is [`ReapEvent::Reaped`]. One order at a time.
     Reap {
         /// The node; this one comes last.
@@ -104,6 +108,7 @@ pub struct ReapCounts {
 #[derive(Debug)]
 enum RoundPhase {
     Asking { open: BTreeSet<NodeId>, is_repeated: bool },
+    Announcing { open: BTreeSet<NodeId>, order: Vec<NodeId> },
     Ordering { current: NodeId, left: Vec<NodeId> },
     Over,
 }
@@ -120,6 +125,7 @@ pub struct ReapRound {
     /// For each item, the nodes that get the order.
     having: Vec<BTreeSet<NodeId>>,
     retained: usize,
+    spread_by: Option<WallMs>,
     step: RoundPhase,
     counts: ReapCounts,
 }
@@ -174,11 +180,17 @@ impl ReapRound {
             items,
             having: Vec::new(),
             retained: 0,
+            spread_by: None,
             step: RoundPhase::Over,
             counts,
         };
         let effects = round.ask(nodes, false);
         Ok((round, effects))
+    }
+
+    /// Sets the [`spread_by`](super::spread::Cutoff::spread_by) of the candidates, before any event.
+    pub fn set_spread_by(&mut self, spread_by: Option<WallMs>) {
+        self.spread_by = spread_by;
     }
 
     /// Begins a pass over `nodes`.
@@ -214,6 +226,19 @@ impl ReapRound {
                         if open_is_empty { self.decide(is_repeated) } else { Vec::new() }
                     }
                 }
+            }
+            (ReapEvent::Reaped { node, results }, RoundPhase::Announcing { open, order }) => {
+                if !open.remove(&node) {
+                    return Vec::new();
+                }
+                if results.is_none() {
+                    return self.over(Err(NotNow::Unanswered(node)));
+                }
+                if !open.is_empty() {
+                    return Vec::new();
+                }
+                let order = std::mem::take(order);
+                self.order_next(order)
             }
             (ReapEvent::Reaped { node, results }, RoundPhase::Ordering { current, .. })
                 if *current == node =>
@@ -256,7 +281,22 @@ impl ReapRound {
         // The last node of the list comes first. This node is the first owner, so it comes last.
         order.sort_by_key(|node| (self.is_region(*node), place(node).unwrap_or(usize::MAX), *node));
         debug_assert!(order.is_empty() || order.first() == Some(&self.me));
-        self.order_next(order)
+        self.announce(order)
+    }
+
+    /// Tells every node of the removals, before the nodes in `order` carry them out. The query cannot do
+    /// that: a node that fails to answer it would then look like a snapshot.
+    fn announce(&mut self, order: Vec<NodeId>) -> Vec<ReapEffect> {
+        let removes = self.items.iter().any(|item| item.action == ReapAction::Remove);
+        let Some(spread_by) = self.spread_by.filter(|_| removes) else {
+            return self.order_next(order);
+        };
+        let ring = self.view.version();
+        let open: BTreeSet<NodeId> = self.answers.keys().copied().collect();
+        let announce = |node: &NodeId| ReapEffect::Announce { node: *node, ring, spread_by };
+        let effects = open.iter().map(announce).collect();
+        self.step = RoundPhase::Announcing { open, order };
+        effects
     }
 
     /// False if a node still mints in one of the epochs. It may have forgotten its later ones.
@@ -318,7 +358,9 @@ impl ReapRound {
         });
         let left = match &mut self.step {
             RoundPhase::Ordering { left, .. } => std::mem::take(left),
-            RoundPhase::Asking { .. } | RoundPhase::Over => Vec::new(),
+            RoundPhase::Asking { .. } | RoundPhase::Announcing { .. } | RoundPhase::Over => {
+                Vec::new()
+            }
         };
         self.order_next(left)
     }

@@ -5,6 +5,7 @@
 
 mod age;
 mod retirement;
+mod spread;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -286,9 +286,10 @@ impl Nodes<'_> {
     }
 
     pub(super) async fn reap(&self, request: ReapRequest) -> Result<ReapResponse, Problem> {
+        let spread_by = request.spread_by;
         let items = request.items().map_err(bad)?;
         far::check_removals(&self.ring.view, &items).map_err(unservable)?;
-        let order = ReapRequest::new(self.ring.view.version(), &items);
+        let order = ReapRequest::new(self.ring.view.version(), &items).announcing(spread_by);
         let mut results = Vec::new();
         for (node, answer) in self.ask_all::<ReapResponse>(REAP_PATH, &order).await? {
             answer.check(items.len()).map_err(|error| unreadable(node, error))?;

@@ -1,0 +1,293 @@
+//! Runs in which a host returns from a snapshot that lacks a reaped tombstone, and the driver of
+//! [`dynamo_core::repair::reap::spread`].
+//!
+//! The host misses a delete for up to three grace periods, because it is down or cut off, or because its
+//! region is. The snapshot is taken at the end of that time. After the tombstone has been reaped, the host
+//! starts from the snapshot: first alone, and then with one random peer. It must never serve the value.
+//!
+//! No check may cost data or space: a host that was only down keeps its store, so do hosts that are
+//! restored together, and tombstones go even if the settled time stands still.
+
+use std::time::Duration;
+
+use dynamo_core::entropy::Entropy;
+use dynamo_core::id::{NodeId, PutId};
+use dynamo_core::key::ObjectKey;
+use dynamo_core::regions::recovery::RecoveryUpdate;
+use dynamo_core::regions::restore::sources_of_spread;
+use dynamo_core::repair::messages::reap::ReapResult;
+use dynamo_core::repair::reap::spread::{Cutoff, Observation, inherited, raised};
+use dynamo_core::repair::settling::Scope;
+use dynamo_core::requests::write::Write;
+use dynamo_core::time::WallMs;
+use dynamo_core::versions::apply::command::Action;
+use dynamo_core::versions::crdt::visible::read_context;
+use dynamo_core::versions::record::Value;
+
+use super::FOREVER;
+use super::cluster::Region;
+use super::node::Disk;
+use super::world::World;
+
+const HOSTS: usize = 5;
+const GRACE: Duration = Duration::from_secs(240);
+const STEP: Duration = Duration::from_secs(4);
+
+/// Steps after the last fault within which a tombstone must be gone: four grace periods.
+const STEPS_MAX: usize = 240;
+
+/// A bug that the checks must notice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RestoreMutant {
+    /// The grace period counts from the delete, as under cluster version 7.
+    GraceFromDelete,
+    /// Only the replicas of a record learn of its removal.
+    OnlyReplicasAreTold,
+    /// A new store knows of no earlier removal.
+    NothingInherited,
+}
+
+/// Runs one seed.
+pub fn run(seed: u64, mutant: Option<RestoreMutant>) -> Result<(), String> {
+    let mut run = Run::new(seed, mutant);
+    let host = run.any_owner();
+    let snapshot = run.miss_delete(host)?;
+    let earlier = run.until_reaped()?;
+    if seed % 5 == 4 {
+        return run.restore_all(&earlier);
+    }
+    let peer = (host + 1 + run.world.below(HOSTS - 1)) % HOSTS;
+    if mutant == Some(RestoreMutant::OnlyReplicasAreTold) && !run.owners().contains(&peer) {
+        run.region().nodes[peer].disk.spread_by = Some(WallMs(0));
+    }
+    if run.world.random.chance(1, 3) {
+        let now = run.world.now;
+        run.region().lose_disk(peer, true, now);
+        if mutant == Some(RestoreMutant::NothingInherited) {
+            run.region().nodes[peer].disk.spread_by = Some(WallMs(0));
+        }
+    }
+    run.restore(host, snapshot, peer)
+}
+
+/// Runs one seed without any sweep. The tombstone must be reaped all the same.
+pub fn run_without_settling(seed: u64) -> Result<(), String> {
+    let mut run = Run::new(seed, None);
+    run.world.swept = run.world.now.plus(FOREVER);
+    run.write(0, 0, Action::Delete);
+    run.until_reaped().map(drop)
+}
+
+struct Run {
+    world: World,
+    object: ObjectKey,
+    writes: u128,
+}
+
+impl Run {
+    /// One or two regions, whose replicas all have a value.
+    fn new(seed: u64, mutant: Option<RestoreMutant>) -> Self {
+        let regions = if seed % 4 == 3 { 2 } else { 1 };
+        let mut world = World::new(seed, (regions, HOSTS), GRACE);
+        world.waits_for_spread = mutant != Some(RestoreMutant::GraceFromDelete);
+        let object = ObjectKey::parse("notes", &seed.to_string()).expect("a valid name");
+        let mut run = Self { world, object, writes: 0 };
+        run.write(0, 0, Action::Put(Value::default()));
+        run.pass(GRACE / 2);
+        run
+    }
+
+    fn region(&mut self) -> &mut Region {
+        &mut self.world.regions[0]
+    }
+
+    fn owners(&self) -> Vec<usize> {
+        self.world.regions[0].owners(&self.object)
+    }
+
+    fn any_owner(&mut self) -> usize {
+        let owners = self.owners();
+        owners[self.world.below(owners.len())]
+    }
+
+    /// Reads and writes the object through a router, until the write is acknowledged.
+    fn write(&mut self, region: usize, router: usize, action: Action) {
+        let World { regions, random, now, .. } = &mut self.world;
+        loop {
+            let request = regions[region].request((router, &self.object), random, *now);
+            let mut request = request.expect("the router reaches an owner");
+            let Ok(read) = request.get() else { continue };
+            self.writes += 1;
+            let write = Write {
+                id: PutId(self.writes),
+                action: action.clone(),
+                context: read_context(&read.record, None),
+                condition: None,
+                attempt: Default::default(),
+                session: Default::default(),
+            };
+            if request.write(write).is_ok() {
+                return;
+            }
+        }
+    }
+
+    fn step(&mut self) {
+        let world = &mut self.world;
+        world.now = world.now.plus(STEP);
+        world.finish_work();
+        world.regions.iter_mut().for_each(|region| region.repair(world.now));
+        world.observe_settled();
+    }
+
+    fn pass(&mut self, time: Duration) {
+        (0..time.as_secs() / STEP.as_secs()).for_each(|_| self.step());
+    }
+
+    /// Deletes the object while `host` cannot hear of it. Returns its disk at the end of that time.
+    fn miss_delete(&mut self, host: usize) -> Result<Disk, String> {
+        let lag = Duration::from_secs(self.world.random.below(3 * GRACE.as_secs()));
+        let router = (host + 1) % HOSTS;
+        let last = self.world.regions.len() - 1;
+        let now = self.world.now;
+        if last > 0 {
+            self.world.cut(0, last, lag + STEP);
+        } else if self.world.random.chance(1, 3) {
+            self.region().nodes[host].stop(now);
+        } else {
+            self.region().nodes[host].side = true;
+        }
+        self.write(last, router, Action::Delete);
+        self.pass(lag);
+        let now = self.world.now;
+        let region = self.region();
+        let snapshot = region.nodes[host].snapshot(now);
+        region.nodes[host].side = false;
+        if !region.nodes[host].is_up && region.start(&[host], now) {
+            return Err("a host that was only down has set its store aside".to_owned());
+        }
+        Ok(snapshot)
+    }
+
+    /// Runs until no node has the object. Returns the disks of almost a grace period before, or of the
+    /// start if it took less.
+    fn until_reaped(&mut self) -> Result<Vec<Disk>, String> {
+        let steps_back = (GRACE.as_secs() / STEP.as_secs()) as usize - 1;
+        let mut snapshots: Vec<Vec<Disk>> = Vec::new();
+        for _ in 0..STEPS_MAX {
+            self.step();
+            let World { regions, now, .. } = &self.world;
+            snapshots.push(regions[0].nodes.iter().map(|node| node.snapshot(*now)).collect());
+            let mut nodes = regions.iter().flat_map(|region| &region.nodes);
+            if nodes.all(|node| node.record(&self.object).is_empty()) {
+                return Ok(snapshots.swap_remove(snapshots.len().saturating_sub(steps_back)));
+            }
+        }
+        Err("the tombstone stays".to_owned())
+    }
+
+    fn stop_all(&mut self) {
+        let now = self.world.now;
+        self.region().nodes.iter_mut().for_each(|node| node.stop(now));
+    }
+
+    /// Starts `host` from its `snapshot`, and then `peer`.
+    fn restore(&mut self, host: usize, snapshot: Disk, peer: usize) -> Result<(), String> {
+        self.stop_all();
+        let now = self.world.now;
+        let region = &mut self.world.regions[0];
+        region.nodes[host].disk = snapshot;
+        let has_value =
+            |region: &Region| !region.nodes[host].record(&self.object).visible(now).is_empty();
+        region.start(&[host], now);
+        if has_value(region) && !region.nodes[host].is_fenced() {
+            return Err("a snapshot serves a deleted value before a peer has responded".to_owned());
+        }
+        region.start(&[peer], now);
+        if has_value(region) {
+            return Err("a current peer has not detected a snapshot".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Restores all hosts: one as it is now, and the others from `earlier`.
+    fn restore_all(&mut self, earlier: &[Disk]) -> Result<(), String> {
+        self.stop_all();
+        let now = self.world.now.plus(3 * GRACE);
+        let region = self.region();
+        for (node, disk) in region.nodes.iter_mut().zip(earlier).skip(1) {
+            node.disk = disk.clone();
+        }
+        if region.start(&Vec::from_iter(0..HOSTS), now) {
+            return Err("snapshots of one grace period have set each other aside".to_owned());
+        }
+        Ok(())
+    }
+}
+
+impl Region {
+    /// Lets new stores take over what their peers know of earlier removals.
+    pub(super) fn inherit(&mut self, now: WallMs) {
+        for at in 0..self.nodes.len() {
+            if self.nodes[at].disk.spread_by.is_some() || !self.nodes[at].is_up {
+                continue;
+            }
+            let Some(peers) = sources_of_spread(self.nodes[at].id(), &self.view) else { continue };
+            let reached = peers.iter().map(|peer| Self::index(*peer));
+            let reached = reached.filter(|peer| self.reaches(at, *peer));
+            let responses: Vec<_> = reached.map(|peer| self.nodes[peer].horizon()).collect();
+            self.nodes[at].disk.spread_by = inherited(&responses, peers.len(), now);
+        }
+    }
+}
+
+impl World {
+    /// All buckets of these runs are replicated.
+    fn scope(&self) -> Scope {
+        if self.regions.len() > 1 { Scope::Shared } else { Scope::Local }
+    }
+
+    /// Every worker tells its store the grace period, and the settled time if rounds are possible.
+    fn observe_settled(&mut self) {
+        let scope = self.scope();
+        let is_possible = self.is_whole();
+        for region in &mut self.regions {
+            let settled = region.view.settled().of(scope);
+            let observation = Observation { scope, settled, at: self.now };
+            let update = RecoveryUpdate {
+                grace_ms: self.grace.as_millis().try_into().ok(),
+                observed: Vec::from_iter(is_possible.then_some(observation)),
+                ..RecoveryUpdate::default()
+            };
+            let running = region.nodes.iter_mut().filter(|node| node.is_up);
+            running.for_each(|node| node.disk.recovery.update(&update));
+        }
+    }
+
+    /// What the worker `at` may remove, if the run waits for the spread.
+    pub(super) fn cutoff(&self, at: (usize, usize)) -> Option<Cutoff> {
+        let log = &self.node(at).disk.recovery.spread;
+        let view = &self.regions[at.0].view;
+        self.waits_for_spread.then(|| log.cutoff(view, self.scope(), self.now, self.grace))
+    }
+
+    /// Tells a node of the worker's region, or all nodes of another one.
+    pub(super) fn announce(
+        &mut self,
+        at: (usize, usize),
+        node: NodeId,
+        spread_by: WallMs,
+    ) -> Option<Vec<ReapResult>> {
+        let told = match self.peer_as(at, node) {
+            Some(peer) => &mut self.regions[at.0].nodes[peer..=peer],
+            None => {
+                let other = self.region_as(at, node)?;
+                &mut self.regions[other].nodes[..]
+            }
+        };
+        for node in told {
+            node.disk.spread_by = Some(raised(node.disk.spread_by, spread_by, self.now));
+        }
+        Some(Vec::new())
+    }
+}

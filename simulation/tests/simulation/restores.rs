@@ -1,0 +1,36 @@
+//! Runs in which hosts return from snapshots. The settings of the other runs count here too.
+
+use simulation::regions::restores::{RestoreMutant, run, run_without_settling};
+
+use super::{SEEDS, setting};
+
+/// One of so many seeds of the other simulations runs here.
+const ONE_OF: u64 = 6;
+
+#[test]
+fn any_current_peer_detects_a_snapshot() {
+    let count = setting("ATOLL_SIM_SEEDS").unwrap_or(0).max(SEEDS) / ONE_OF;
+    let base = setting("ATOLL_SIM_BASE").unwrap_or(0);
+    for seed in setting("ATOLL_SIM_SEED").map_or(base..base + count, |seed| seed..seed + 1) {
+        let replay =
+            format!("ATOLL_SIM_SEED={seed} cargo test --workspace --test simulation restores");
+        run(seed, None).unwrap_or_else(|broken| panic!("{broken}\n{replay}"));
+    }
+}
+
+#[test]
+fn tombstones_go_although_the_settled_time_stands_still() {
+    // The second seed has two regions.
+    assert_eq!([0, 3].map(run_without_settling), [Ok(()), Ok(())]);
+}
+
+#[test]
+fn bugs_of_restores_are_noticed() {
+    use RestoreMutant::{GraceFromDelete, NothingInherited, OnlyReplicasAreTold};
+    for mutant in [GraceFromDelete, OnlyReplicasAreTold, NothingInherited] {
+        let noticed = (0..SEEDS).find_map(|seed| Some((seed, run(seed, Some(mutant)).err()?)));
+        let (seed, broken) = noticed.unwrap_or_else(|| panic!("{mutant:?} was not noticed"));
+        println!("{mutant:?}, seed {seed}: {broken}");
+        assert_eq!(run(seed, None), Ok(()), "seed {seed} fails without {mutant:?} too");
+    }
+}
