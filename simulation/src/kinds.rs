@@ -221,7 +221,7 @@ const MUST_COVER: &[&str] = &[
     "power loss",
     "put found elsewhere",
     "put not applied",
-    "put refused where the partition is given up",
+    "write where the partition is given up",
     "put replayed",
     "put unknown",
     "read repair",

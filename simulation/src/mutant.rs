@@ -64,6 +64,8 @@ pub enum Mutant {
     SmallStrictQuorumKept,
     /// A node deletes the data that it no longer owns as soon as it receives the ring.
     DropBeforeConfirmed,
+    /// A former replica deletes its copy although it coordinates a write of it.
+    DropsUnderWrite,
     /// A node keeps its epoch after it has removed a record that it wrote, or is to get keys again
     /// that it once had.
     KeepsEpochOnRemoval,
@@ -162,7 +164,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 74] = [
+    pub const ALL: [Self; 75] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -191,6 +193,7 @@ impl Mutant {
         Self::OtherRingsIgnored,
         Self::SmallStrictQuorumKept,
         Self::DropBeforeConfirmed,
+        Self::DropsUnderWrite,
         Self::KeepsEpochOnRemoval,
         Self::ReapForgetsCounters,
         Self::TreeForgetsRemoval,

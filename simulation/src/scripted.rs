@@ -1,6 +1,8 @@
 //! Steps that random runs take too rarely, in a fixed order. A script panics if it does not reach
 //! one of its steps, or if a check finds a violation.
 
+pub mod former;
+
 use std::time::Duration;
 
 use dynamo_core::id::{NodeId, PutId};
@@ -74,8 +76,8 @@ impl World {
         self.commit(at, StagedChange::SetWeight { node: id_of(node), weight });
     }
 
-    /// Has the node `at` coordinate a put. Returns true if that is acknowledged.
-    fn put_with_quorum(&mut self, at: usize, id: u128) -> bool {
+    /// Has the node `at` begin to coordinate a put.
+    fn begin_put(&mut self, at: usize, id: u128) {
         let command = put(id, None);
         let body = command.action.content().as_ref().and_then(text_of);
         self.history.puts.insert(PutId(id), PutEntry { body, ..PutEntry::begun(0, KEY, self.now) });
@@ -91,6 +93,11 @@ impl World {
         };
         self.coverage.remove("write acknowledged");
         self.serve_ask(at, Requester { client: self.nodes.len(), request: 0 }, ask);
+    }
+
+    /// Has the node `at` coordinate a put. Returns true if that is acknowledged.
+    fn put_with_quorum(&mut self, at: usize, id: u128) -> bool {
+        self.begin_put(at, id);
         self.run_until("the put ends", |world| world.nodes[at].writes.is_empty());
         let is_acknowledged = self.coverage.contains_key("write acknowledged");
         let entry = self.history.puts.get_mut(&PutId(id)).expect("it was inserted");

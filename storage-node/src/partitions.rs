@@ -12,6 +12,7 @@ use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::repair::messages::partition::{
     DropRequest, DropResponse, PartitionsDocument, PartitionsRequest,
 };
+use dynamo_core::repair::transfer::stand_ins::StandIn;
 use dynamo_core::repair::transfer::{Inventory, InventoryError};
 use dynamo_core::ring::RingVersion;
 use service_kit::http::error::{ErrorCode, Problem};
@@ -39,6 +40,13 @@ impl Node {
         let inventory = self.possession.inventory();
         inventory.is_some_and(|inventory| inventory.is_leftover(partition))
             && !self.takes(view, object)
+    }
+
+    /// Keeps the leftover records of the object's partition from being deleted during a write. Waits
+    /// for a page that is being deleted.
+    pub async fn protect_write(&self, view: &ClusterView, object: &ObjectKey) -> StandIn {
+        let _no_deletion = self.possession.dropping.lock().await;
+        self.possession.stand_ins.lock().begin(view.ring().partition_of(object.position()))
     }
 
     /// Updates the inventory and the classes of the tree for a new view, before the view is used.
@@ -134,6 +142,10 @@ impl Node {
         let (view, mut inventory) = self.under(ring)?;
         let below = inventory.may_drop(partition, &buckets).map_err(conflict)?;
         let mut progress = dropping.remove(&partition).unwrap_or_default();
+        if !self.possession.stand_ins.lock().admit_drop(partition) {
+            // The deletion starts over, because the write may be behind its cursor.
+            return Ok(DropResponse { done: false, dropped: 0, spared: true });
+        }
         if progress.below != below {
             progress = DropProgress { below, ..DropProgress::default() };
         }

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use arc_swap::ArcSwapOption;
 use dynamo_core::id::PartitionId;
 use dynamo_core::repair::transfer::Inventory;
+use dynamo_core::repair::transfer::stand_ins::StandIns;
 use tokio::sync::{Mutex, Notify};
 
 /// Progress of the deletion of a partition. It is kept in memory: after a restart the deletion
@@ -35,6 +36,8 @@ pub struct Possession {
     life: Arc<AtomicU64>,
     /// Locked for every change.
     pub(crate) dropping: Mutex<BTreeMap<PartitionId, DropProgress>>,
+    /// Changed only while `dropping` is locked.
+    pub(crate) stand_ins: parking_lot::Mutex<StandIns>,
     /// Notifies when there is something new to advertise.
     pub changed: Arc<Notify>,
 }
@@ -48,6 +51,7 @@ impl Possession {
             inventory: ArcSwapOption::from(known.map(Arc::new)),
             life,
             dropping: Mutex::default(),
+            stand_ins: Default::default(),
             changed: Arc::default(),
         }
     }

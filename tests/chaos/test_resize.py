@@ -143,5 +143,8 @@ def test_a_former_replica_stands_in(binary):
         eventually("the former replicas have handed over", lambda: health(hosts)["pending_moves"] == 0, 180)
         hosts.stop(3)
         statuses = {request("PUT", f"{hosts.url(1)}/v1/kv/notes/{n}?timeout_ms=10000", "a").status for n in range(60)}
-        with pytest.raises(AssertionError, match="former-replica-refuses-write"):
-            assert statuses == {204}, "former-replica-refuses-write"
+        assert statuses == {204}
+        hosts.start(3)
+        hosts.ready(3)
+        eventually("the hints are delivered", lambda: hosts.hints() == 0)
+        assert {request("GET", f"{hosts.url(1)}/v1/kv/notes/{n}?timeout_ms=10000").status for n in range(60)} == {200}

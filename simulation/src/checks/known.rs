@@ -78,8 +78,6 @@ known_issues! {
     ProxyHidesEarlierAttempt = "proxy-hides-earlier-attempt",
     /// A write through a fallback replaces a record that no replica can read, so nothing reports it.
     WriteHidesUnreadableRecord = "write-hides-unreadable-record",
-    /// A node that has yet to delete a partition does not coordinate for its unreachable owners.
-    FormerReplicaRefusesWrite = "former-replica-refuses-write",
 }
 
 impl KnownIssue {

@@ -5,7 +5,7 @@
 //! | `world`, `event`, `faults`, `changes` | the event loop, the faults, the membership changes |
 //! | `network`, `store`, `node`, `router` | the simulated parts |
 //! | `agent`, `founding` | the membership agent beside each storage node |
-//! | `serve`, `flushing`, `peers`, `hints`, `hint_expiry`, `coordinate`, `putting`, `writing`, `repeats` | the driver of a storage node |
+//! | `serve`, `flushing`, `peers`, `hints`, `hint_expiry`, `coordinate`, `putting`, `writing`, `repeats`, `stand_ins` | the driver of a storage node |
 //! | `worker`, `compare`, `reaping`, `work` | the background worker of each storage node |
 //! | `stalls` | disks that stall, and the writes that wait for them |
 //! | `volumes` | hosts that lose their volume and replace themselves |
@@ -36,6 +36,7 @@ pub(crate) mod serve;
 pub(crate) mod settling;
 pub(crate) mod shedding;
 pub(crate) mod stalls;
+pub(crate) mod stand_ins;
 pub(crate) mod starting;
 pub(crate) mod store;
 pub(crate) mod volumes;

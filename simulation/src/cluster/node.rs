@@ -11,6 +11,7 @@ use crate::cluster::network::{Answer, Endpoint};
 use crate::cluster::repeats::SavedChange;
 use crate::cluster::settling::NodeBoard;
 use crate::cluster::stalls::Stall;
+use crate::cluster::stand_ins::NodeStandIns;
 use crate::cluster::starting::Status;
 use crate::cluster::store::{Key, Store, Ticket};
 use crate::cluster::work::{Job, WorkResponse};
@@ -195,6 +196,7 @@ pub(crate) struct Node {
     pub(crate) gets: BTreeMap<u64, GetRun>,
     pub(crate) puts: BTreeMap<u64, PutRun>,
     pub(crate) writes: BTreeMap<u64, WriteRun>,
+    pub(crate) stand_ins: NodeStandIns,
     /// Clients that wait for a change.
     pub(crate) watches: BTreeMap<Requester, Watch>,
     pub(crate) memory: DedupCache,
@@ -245,6 +247,7 @@ impl Node {
             gets: BTreeMap::new(),
             puts: BTreeMap::new(),
             writes: BTreeMap::new(),
+            stand_ins: NodeStandIns::default(),
             watches: BTreeMap::new(),
             memory,
             saved_ids: Vec::new(),
@@ -271,6 +274,7 @@ impl Node {
         self.gets.clear();
         self.puts.clear();
         self.writes.clear();
+        self.stand_ins = NodeStandIns::default();
         self.watches.clear();
         self.agent.stop();
         self.restart_worker();

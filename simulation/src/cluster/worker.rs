@@ -264,7 +264,7 @@ impl World {
                 };
                 Some(match dropped {
                     Some((done, dropped)) => {
-                        // All that is left is wanted for hints.
+                        // All that is left is wanted for hints or writes.
                         let spared = !done && dropped == 0;
                         MoveEvent::Dropped { ticket, done, dropped, spared }
                     }
@@ -310,8 +310,11 @@ impl World {
         partition: PartitionId,
         buckets: &ByBucket<bool>,
     ) -> Option<(bool, u64)> {
+        let below = self.nodes[at].inventory.as_ref()?.may_drop(partition, buckets).ok()?;
+        if !self.admit_drop(at, partition) {
+            return Some((false, 0));
+        }
         let node = &self.nodes[at];
-        let below = node.inventory.as_ref()?.may_drop(partition, buckets).ok()?;
         let is_owed = |key: &Key| node.store.hints().any(|(_, other)| other == *key);
         let (mut owed, mut keys) = (0, Vec::new());
         for key in node.store.keys().filter(|key| partition_of(*key) == partition) {

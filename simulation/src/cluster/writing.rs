@@ -89,10 +89,6 @@ impl OwnReplica for Own<'_> {
         true
     }
 
-    fn is_dropping_partition(&self) -> bool {
-        self.world.nodes[self.at].is_dropping_partition(self.key)
-    }
-
     fn record(&mut self) -> Record {
         self.world.load(self.at, self.key).unwrap_or_default()
     }
@@ -153,6 +149,7 @@ impl World {
         let is_blind_delete = write.action == Action::Delete && write.context.is_none();
         let is_plain_put = matches!(write.action, Action::Put(_));
         let (id, now) = (self.number(), self.now_at(at));
+        self.protect_write(at, key, id);
         let (op, effect) = WriteOp::start(write, plan, &mut Own { world: self, at, key }, now);
         let run = WriteRun {
             op,
@@ -306,9 +303,6 @@ impl World {
             }
             WriteEffect::Respond(Err(WriteFailure::Condition { .. })) => {
                 self.covered("condition failed")
-            }
-            WriteEffect::Respond(Err(WriteFailure::NotOwner)) => {
-                self.covered("put refused where the partition is given up");
             }
             _ => {}
         }

@@ -93,10 +93,6 @@ impl OwnReplica for Request<'_> {
         self.region.view.node(node).is_some()
     }
 
-    fn is_dropping_partition(&self) -> bool {
-        false
-    }
-
     fn record(&mut self) -> Record {
         self.region.nodes[self.at].record(self.object)
     }

@@ -2,6 +2,7 @@
 
 mod checks;
 mod edit_checks;
+mod former_replicas;
 mod last_copy;
 mod listing_checks;
 mod order_checks;

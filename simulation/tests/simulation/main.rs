@@ -359,8 +359,9 @@ fn violations(mutant: Mutant) -> impl Iterator<Item = (u64, String)> {
 /// A simulation that does not notice these bugs checks nothing.
 #[test]
 fn every_mutant_is_noticed() {
-    // Random runs reach these too rarely. Scripts in `regressions` and `put_ids` catch them.
-    let has_script = |mutant| mutant == Mutant::OtherRingsIgnored || put_ids::catches(mutant);
+    // Random runs reach these too rarely. Scripts catch them.
+    let scripted = [Mutant::OtherRingsIgnored, Mutant::DropsUnderWrite];
+    let has_script = |mutant| scripted.contains(&mutant) || put_ids::catches(mutant);
     for mutant in Mutant::ALL.into_iter().filter(|mutant| !has_script(*mutant)) {
         let noticed = violations(mutant).next();
         let (seed, violation) =

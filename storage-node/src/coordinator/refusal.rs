@@ -60,7 +60,6 @@ pub fn get_problem(failure: &GetFailure) -> Problem {
 /// The refusal of a write.
 pub fn write_problem(node: &Node, request: &Request, failure: &WriteFailure) -> Problem {
     let problem = match failure {
-        WriteFailure::NotOwner => not_owner(request),
         WriteFailure::Read(failure) => get_problem(failure),
         WriteFailure::Condition { seen, failed } => {
             let mut problem = Problem::new(ErrorCode::PreconditionFailed, failed.to_string());

@@ -1,6 +1,6 @@
 //! The common part of all coordinated requests.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,6 +9,7 @@ use dynamo_core::key::{NameError, ObjectKey};
 use dynamo_core::limits::TIMEOUT_MS_DEFAULT;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::{BucketProps, ParamError, Quorum, WriteQuorum};
+use dynamo_core::repair::transfer::stand_ins::StandIn;
 use dynamo_core::requests::quorum::{OwnersReport, reported_owners};
 use dynamo_core::ring::{ReplicaSets, RingVersion};
 use dynamo_core::time::Mono;
@@ -38,6 +39,8 @@ pub struct Request {
     /// The ring with which the sender chose this node.
     pub senders_ring: Option<RingVersion>,
     pub(super) timeline: Timeline,
+    /// Set for a write in a leftover partition. Its put keeps the request until all hints are stored.
+    pub(super) stand_in: OnceLock<StandIn>,
 }
 
 impl Request {
@@ -62,7 +65,18 @@ impl Request {
         let deadline =
             deadline.unwrap_or_else(|| started.plus(Duration::from_millis(TIMEOUT_MS_DEFAULT)));
         let timeline = Timeline::default();
-        Ok(Self { group, view, object, props, replicas, started, deadline, senders_ring, timeline })
+        Ok(Self {
+            group,
+            view,
+            object,
+            props,
+            replicas,
+            started,
+            deadline,
+            senders_ring,
+            timeline,
+            stand_in: OnceLock::new(),
+        })
     }
 
     /// True if the sender used the ring that this node uses.

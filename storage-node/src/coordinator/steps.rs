@@ -37,6 +37,12 @@ pub(super) async fn run(
     let state = |peer| node.health.with(|h| h.state(peer));
     let withdraw_at =
         withdrawal_time(write.attempt, put_plan, plan.delete_wins, state, request.started);
+    if node.is_dropping_partition(&request.view, &request.object) {
+        let by = withdraw_at.map_or(request.deadline, |at| at.min(request.deadline));
+        let protecting = node.protect_write(&request.view, &request.object);
+        let stand_in = Box::pin(unless_withdrawn(node, Some(by), protecting)).await?;
+        request.stand_in.get_or_init(|| stand_in);
+    }
     if node.store.is_cold() {
         let access = [(&request.object, Access::write_of(&write.action))];
         Box::pin(unless_withdrawn(node, withdraw_at, node.store.preload(Urgency::Request, access)))
@@ -144,10 +150,6 @@ struct Own<'a> {
 impl OwnReplica for Own<'_> {
     fn is_in_region(&self, node: NodeId) -> bool {
         self.request.view.node(node).is_some()
-    }
-
-    fn is_dropping_partition(&self) -> bool {
-        self.node.is_dropping_partition(&self.request.view, &self.request.object)
     }
 
     fn record(&mut self) -> Record {

@@ -137,13 +137,12 @@ async fn released_partitions_are_dropped_completely_also_after_a_restart() {
         document.partitions.iter().all(|info| info.leftover && info.held_from.is_none())
     };
     assert!(is_left(&released) && released.partitions.len() == all.len());
-    // The data of these partitions is about to be deleted, so the node takes no new writes for
-    // them.
+    // The node is no replica any more, so it leaves their writes to the owners that it reaches.
     let key = (0..).map(|id| format!("new{id}")).find(|key| {
         let object = dynamo_core::key::ObjectKey::parse("b", key).unwrap();
         all.contains(&ring.partition_of(object.position()))
     });
-    let ask = Ask { ring: Some(document.ring), ..w(1) };
+    let ask = Ask { ring: Some(before.ring), ..w(1) };
     let refused = client.put(to, &key.unwrap(), "v", ask).await.unwrap_err();
     assert_eq!(refused.code(), ErrorCode::NotOwner);
     cluster.kill(4).await;

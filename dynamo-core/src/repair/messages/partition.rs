@@ -175,8 +175,8 @@ pub struct DropResponse {
     pub done: bool,
     /// Records deleted by this request.
     pub dropped: u64,
-    /// True if all records that are left are wanted for hints. They can be deleted once the hints
-    /// are delivered.
+    /// True if all records that are left are wanted for hints, or if the node has coordinated a write
+    /// of the partition. The worker must push again before its next request.
     #[serde(default)]
     pub spared: bool,
 }

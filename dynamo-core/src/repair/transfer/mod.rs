@@ -17,6 +17,7 @@
 //! | [`holders`] | the nodes to copy a partition from, and those that must agree |
 //! | [`progress`] | the state that survives a restart of the worker |
 //! | [`incoming`], [`outgoing`] | the steps of one incoming and one outgoing transfer |
+//! | [`stand_ins`] | the writes that a node coordinates before it has deleted its copy |
 //! | [`scheduler`] | the transfer scheduler for all partitions of a node: limits, fairness, effects |
 //!
 //! Architecture invariants:
@@ -38,6 +39,7 @@ pub mod outgoing;
 pub mod progress;
 pub mod retry;
 pub mod scheduler;
+pub mod stand_ins;
 
 pub use inventory::{Adopted, Inventory, InventoryError, ParseInventoryError, StoredInventory};
 pub use progress::{Progress, ProgressError};

@@ -6,7 +6,8 @@
 //! ```
 //! After the release the node still has the data. Requests that were in progress at the release may
 //! still write here. So such late writes are pushed to the owners before the data is deleted. Any
-//! change in between, of the ring or of the process, leads back to comparing, never forward.
+//! change in between, of the ring or of the process, leads back to comparing, never forward. So does a
+//! write that the node [coordinates](super::stand_ins) meanwhile.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -142,8 +143,9 @@ impl OutgoingTransfer {
         self.error = None;
     }
 
-    /// The step has to wait for something else, and is not to be taken again at once.
-    pub(super) fn pause(&mut self, now: Mono, entropy: &mut impl Entropy) {
+    /// The store has spared records that the owners may lack. They are pushed again after a pause.
+    pub(super) fn spared(&mut self, now: Mono, entropy: &mut impl Entropy) {
+        self.agreed.clear();
         self.step = Awaiting::Idle;
         self.error = None;
         self.retry.failed(now, entropy);
@@ -151,6 +153,10 @@ impl OutgoingTransfer {
 
     /// The step failed.
     pub(super) fn failed(&mut self, reason: String, now: Mono, entropy: &mut impl Entropy) {
+        if self.step == Awaiting::Drop {
+            // The lost response may have said that records were spared.
+            self.agreed.clear();
+        }
         self.step = Awaiting::Idle;
         self.error = Some(reason);
         self.retry.failed(now, entropy);

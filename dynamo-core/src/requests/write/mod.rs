@@ -140,9 +140,6 @@ pub struct Now {
 
 /// What the coordinator has in memory about the object. No call waits.
 pub trait OwnReplica {
-    /// True if the node is deleting its copy of the object's partition.
-    fn is_dropping_partition(&self) -> bool;
-
     /// True if `node` belongs to this cluster, or once did.
     fn is_in_region(&self, node: NodeId) -> bool;
 
@@ -207,8 +204,6 @@ pub struct Written {
 /// The reason why a write is refused. Only after [`Self::Put`] may it have been applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WriteFailure {
-    /// The node is deleting its copy of the partition.
-    NotOwner,
     /// The read before the put has failed.
     Read(GetFailure),
     /// The condition does not hold for the versions `seen`.
@@ -274,17 +269,14 @@ impl WriteFailure {
 
     /// True if the node may not coordinate the write.
     pub fn is_not_owner(&self) -> bool {
-        matches!(
-            self,
-            Self::NotOwner | Self::Put(PutFailure { kind: PutFailureKind::NotOwner, .. })
-        )
+        matches!(self, Self::Put(PutFailure { kind: PutFailureKind::NotOwner, .. }))
     }
 
     /// True if the cause is the coordinator's store or the replicas that it reaches, so that a
     /// router tries another coordinator.
     pub fn may_differ_elsewhere(&self) -> bool {
         match self {
-            Self::NotOwner | Self::Condition { .. } | Self::Touch(_) | Self::Outranked(_) => false,
+            Self::Condition { .. } | Self::Touch(_) | Self::Outranked(_) => false,
             Self::Read(read) => read.kind != GetFailureKind::Deadline,
             Self::OutOfReach | Self::DoubtedClock => true,
             Self::Store(code) => code != STORE_DEADLINE,

@@ -102,13 +102,7 @@ impl WriteOp {
             rank_to_exceed: Rank::default(),
             read_fallbacks: 0,
         };
-        let effect = if own.is_dropping_partition() {
-            op.fail(WriteFailure::NotOwner)
-        } else if need == Need::Nothing {
-            op.put(own)
-        } else {
-            op.read(op.needs())
-        };
+        let effect = if need == Need::Nothing { op.put(own) } else { op.read(op.needs()) };
         (op, effect)
     }
 
@@ -378,12 +372,6 @@ impl WriteOp {
     }
 
     fn put(&mut self, own: &mut impl OwnReplica) -> WriteEffect {
-        // The node may have begun to give up the partition during an earlier step.
-        if own.is_dropping_partition() {
-            let (kind, outcome) = (PutFailureKind::NotOwner, Outcome::NotApplied);
-            let failure = PutFailure { kind, outcome, required: 0, got: 0, replicas: Vec::new() };
-            return self.on_refused(failure, own);
-        }
         self.step = Step::Put;
         let mut command = PutCommand { read_rank: self.rank_to_exceed, ..self.command.clone() };
         if let Some((subject, arrived)) = self.to_propose {

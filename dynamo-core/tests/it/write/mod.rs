@@ -43,7 +43,6 @@ const REMOTE_NODE: u128 = 77;
 struct Own {
     record: Record,
     cache: DedupCache,
-    is_dropping_partition: bool,
     delete_wins: bool,
     misses_an_owner: bool,
     touch_interval_s: u32,
@@ -52,10 +51,6 @@ struct Own {
 impl OwnReplica for Own {
     fn is_in_region(&self, author: NodeId) -> bool {
         author != node(REMOTE_NODE)
-    }
-
-    fn is_dropping_partition(&self) -> bool {
-        self.is_dropping_partition
     }
 
     fn record(&mut self) -> Record {
@@ -343,12 +338,6 @@ fn a_condition_that_fails_for_siblings_is_checked_twice() {
         .then("check 1 and all", nothing_found())
         .then("check 2", read(siblings))
         .is("Condition");
-}
-
-#[test]
-fn a_node_that_drops_the_partition_starts_no_write() {
-    let own = Own { is_dropping_partition: true, ..Own::default() };
-    Run::start_at(write(Action::Delete), Siblings, 2, own).is("NotOwner");
 }
 
 #[test]

@@ -142,7 +142,7 @@ pub enum MoveEvent {
         done: bool,
         /// Number of records deleted.
         dropped: u64,
-        /// True if the rest has to wait for the delivery of hints.
+        /// True if the rest has to wait for the delivery of hints, or for another push.
         spared: bool,
     },
     /// The step failed, or was refused.

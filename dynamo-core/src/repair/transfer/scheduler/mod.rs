@@ -352,7 +352,7 @@ impl TransferScheduler {
             (MoveEvent::Dropped { done, dropped, spared, .. }, outgoing::Awaiting::Drop) => {
                 work.dropped = work.dropped.saturating_add(dropped);
                 if spared {
-                    work.pause(now, entropy);
+                    work.spared(now, entropy);
                 } else {
                     work.succeeded();
                 }
