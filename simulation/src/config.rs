@@ -126,6 +126,8 @@ pub struct SimConfig {
     pub cuts: bool,
     /// One node loses records that it had flushed, or its whole disk.
     pub amnesiac: Option<usize>,
+    /// It loses only records, and does so often. Strict quorums keep their promise.
+    pub only_rots: bool,
     /// Clocks are wrong, jump and drift.
     pub skew: bool,
     /// Which clocks are wrong then, and by how much.
@@ -226,6 +228,7 @@ impl SimConfig {
             freezes: rng.chance(1, 2),
             cuts: rng.chance(2, 3),
             amnesiac,
+            only_rots: false,
             skew: rng.chance(1, 2),
             clock_errors: ClockErrors::Any,
             conditions: rng.chance(1, 2),

@@ -1,6 +1,7 @@
 //! The kinds of random runs: their settings, their share of the seeds, and what they must reach.
 
 use crate::SimConfig;
+use crate::cluster::damage::ROTTING_MUST_COVER;
 use crate::cluster::hint_expiry::EXPIRING_HINTS_MUST_COVER;
 use crate::cluster::settling::SWEEPING_MUST_COVER;
 use crate::cluster::starting::STARTING_MUST_COVER;
@@ -55,6 +56,8 @@ pub const STRICT: Kind = Kind {
     one_of: 10,
     must_cover: &["strict read checked", "host replaced itself", "read with a pending owner"],
 };
+pub const ROTTING: Kind =
+    Kind { name: "rotting", of: SimConfig::rotting, one_of: 30, must_cover: ROTTING_MUST_COVER };
 pub const SWEEPING: Kind =
     Kind { name: "sweeping", of: SimConfig::sweeping, one_of: 20, must_cover: SWEEPING_MUST_COVER };
 pub const DRAINING: Kind =
@@ -149,6 +152,7 @@ pub const KINDS: &[Kind] = &[
     BUFFERED,
     MOVING,
     STRICT,
+    ROTTING,
     FULL_DISK,
     REPLACING,
     REBUILDING,

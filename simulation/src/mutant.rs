@@ -14,6 +14,10 @@ pub enum Mutant {
     NoNewEpoch,
     /// The store of a new disk counts its epochs from one again.
     NewDiskOldEpoch,
+    /// A replica that has lost a record counts again after any merge.
+    MergeEndsLoss,
+    /// A new owner holds a partition after comparing with a replica that has lost a record of it.
+    TransferIgnoresLoss,
     /// A replica acknowledges before its disk has the record.
     AckBeforeStore,
     /// A hint is dropped when it is sent, not when it is acknowledged.
@@ -164,10 +168,12 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 75] = [
+    pub const ALL: [Self; 77] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
+        Self::MergeEndsLoss,
+        Self::TransferIgnoresLoss,
         Self::AckBeforeStore,
         Self::DropHintBeforeAck,
         Self::DropChangedHint,
@@ -271,6 +277,7 @@ impl Mutant {
             | Self::ReadersAloneConfirm => SimConfig::copies(seed),
             Self::ReapForgetsCounters => SimConfig::reaping_in_one_epoch(seed),
             Self::ReapWithoutEvidence | Self::ShedsByOwnClock => SimConfig::reaping(seed),
+            Self::MergeEndsLoss => SimConfig::rotting(2 * seed),
             Self::NewOwnerReadsEarly => SimConfig::strict(seed),
             Self::SmallStrictQuorumKept => SimConfig::strict(8 * seed + 1),
             Self::ReadQuorumTooSmall => SimConfig::draining(3 * seed + 1),

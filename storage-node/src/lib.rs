@@ -17,6 +17,7 @@
 //! | [`cluster`] | follows the ring, and reports the store to the membership agent |
 //! | [`store`], [`engine`] | records and hints; below them the files, one writer each |
 //! | [`data_dir`], [`node_file`], [`epoch`] | the owner of the data, and the actor that mints |
+//! | `damage` | repairs lost records from the other replicas |
 //! | [`last_copy`] | giving up damaged records only while other hosts have them |
 //! | [`background::age`] | noticing a store from an old snapshot |
 //! | `put_ids` | keeping the ids of recent puts, and handing them over |
@@ -32,6 +33,7 @@ pub mod background;
 pub mod cluster;
 pub mod config;
 pub mod coordinator;
+mod damage;
 pub mod data_dir;
 pub mod engine;
 pub mod epoch;

@@ -6,7 +6,9 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::params::Durability;
+use dynamo_core::repair::admission::Kind;
 use dynamo_core::replica::accept::{Accepted, Receiver, Refusal};
+use dynamo_core::replica::damage::Exposure;
 use dynamo_core::replica::read::reply;
 use dynamo_core::requests::quorum::ReplicaReply;
 use dynamo_core::ring::RingVersion;
@@ -34,9 +36,11 @@ pub struct Terms {
     pub senders_buckets: Option<u64>,
     /// Time at which its sender stops waiting.
     pub deadline: Option<Mono>,
-    /// Read only this node's own replicas, without hints for other nodes. Background work compares
-    /// stored records, and a hint is not stored as a replica.
-    pub stored_only: bool,
+    /// Set for background work. It reads only this node's own replicas, without hints for other
+    /// nodes: it compares stored records, and a hint is not stored as a replica.
+    pub work: Option<Kind>,
+    /// True if its records come from a backup or another region.
+    pub is_import: bool,
 }
 
 /// Options of a read.
@@ -63,10 +67,10 @@ impl Node {
     pub async fn apply(&self, ops: Vec<ReplicaOp>, terms: Terms) -> Vec<ReplicaResult> {
         let started = self.clock.mono();
         self.metrics.replica.message_ops.observe(ops.len() as f64);
-        if terms.stored_only {
+        if terms.work.is_some() {
             self.metrics.replica.background.inc_by(ops.len() as u64);
         }
-        if terms.stored_only || self.is_cold() {
+        if terms.work.is_some() || self.is_cold() {
             self.preload_reads(&ops, terms).await;
         }
         let mut results: Vec<Option<ReplicaResult>> = vec![None; ops.len()];
@@ -112,7 +116,7 @@ impl Node {
                 }
             }
         }
-        self.write(sorted, &mut results, terms.deadline).await;
+        self.write(sorted, &mut results, terms).await;
         let results: Vec<ReplicaResult> = results
             .into_iter()
             .map(|result| result.unwrap_or_else(|| refused(ErrorCode::Internal)))
@@ -131,7 +135,7 @@ impl Node {
                 objects.push(object);
             }
         }
-        let urgency = if terms.stored_only { Urgency::Background } else { Urgency::Request };
+        let urgency = if terms.work.is_some() { Urgency::Background } else { Urgency::Request };
         self.preload_replicas(urgency, &objects).await;
     }
 
@@ -194,14 +198,22 @@ impl Node {
         &self,
         sorted: Sorted,
         results: &mut [Option<ReplicaResult>],
-        deadline: Option<Mono>,
+        Terms { deadline, is_import, work, .. }: Terms,
     ) {
         let targets: Vec<NodeId> = sorted.hints.iter().map(|hint| hint.target).collect();
         let merging = async {
             if sorted.merges.is_empty() {
                 return Ok(());
             }
-            self.store.merge(sorted.merges, sorted.merge_durability, deadline).await
+            if !is_import {
+                return self.store.merge(sorted.merges, sorted.merge_durability, deadline).await;
+            }
+            let restored = sorted.merges.iter().filter(|_| work == Some(Kind::Backup));
+            let restored: Vec<_> = restored.map(|merge| merge.object.clone()).collect();
+            self.store.import(sorted.merges, sorted.merge_durability, deadline).await?;
+            // A restored key is readable when the restore ends.
+            Box::pin(self.repair_losses(&restored)).await;
+            Ok(())
         };
         let keeping = async {
             if sorted.hints.is_empty() {
@@ -230,7 +242,7 @@ impl Node {
     ) -> ReplicaResult {
         // Until the first ring, the store may yet turn out to be too old.
         let Some(view) = view else { return refused(ErrorCode::NotReady) };
-        let allowed = if terms.stored_only {
+        let allowed = if terms.work.is_some() {
             self.check_verified()
         } else {
             self.check_fence(view, object.bucket())
@@ -238,19 +250,20 @@ impl Node {
         if allowed.is_err() {
             return refused(ErrorCode::NotReady);
         }
-        let found = if terms.stored_only {
+        let found = if terms.work.is_some() {
             self.store.read_inline(object).map(Option::unwrap_or_default)
         } else {
             self.read_replica(object, self.reconciliation(object.bucket()))
         };
         // Checked after the read, see [`Node::holds`].
-        let holds = self.holds(view, object);
+        let holds = found.is_ok() && self.holds(view, object);
+        let found = found.or_else(|error| match (error, Exposure::of(terms.work, wanted.put)) {
+            (StoreError::Corrupt, Exposure::Fragment) => self.store.read_fragment(object),
+            (StoreError::Corrupt, Exposure::Absence) => Ok(Record::default()),
+            _ => Err(error),
+        });
         let record = match found {
             Ok(record) => record,
-            // Background work replaces an unreadable record with the other node's copy.
-            Err(StoreError::Corrupt) if terms.stored_only => {
-                return ReplicaResult::Absent { holds: false };
-            }
             Err(error) => return refused(store_code(error)),
         };
         let applied = wanted.put.and_then(|put| self.store.applied_put(put, object, &record));
@@ -262,7 +275,7 @@ impl Node {
                 return ReplicaResult::Same { holds };
             }
         };
-        let puts = if terms.stored_only {
+        let puts = if terms.work.is_some() {
             RecentPuts(self.store.superseded_puts(object, &record))
         } else {
             RecentPuts::default()

@@ -357,7 +357,8 @@ async fn infallible(task: impl Future) -> Result<(), RunError> {
     Ok(())
 }
 
-/// Starts the controller of background work if it is on, the counting of load, and the scrub.
+/// Starts the controller of background work if it is on, the counting of load, the repair of lost
+/// records, and the scrub.
 fn spawn_background(
     tasks: &mut JoinSet<Result<(), RunError>>,
     settings: &BackgroundSettings,
@@ -373,6 +374,7 @@ fn spawn_background(
     }
     tasks.spawn(infallible(log_deletes(Arc::clone(node), stop.clone())));
     tasks.spawn(infallible(measure::count_load(Arc::clone(node), stop.clone())));
+    tasks.spawn(infallible(crate::damage::run(Arc::clone(node), stop.clone())));
     let interval = Duration::from_secs(settings.scrub_interval_s);
     tasks.spawn(infallible(background::scrub::run(Arc::clone(node), interval, stop.clone())));
 }

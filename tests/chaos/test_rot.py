@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.harness import eventually
 from tests.support.hosts import MEMBERSHIP, ROUTER, SERVICES, Hosts
-from tests.support.http import Client, fetch, get_json
+from tests.support.http import Client, fetch, get_json, request
 
 pytestmark = [pytest.mark.chaos, pytest.mark.isolated]
 
@@ -135,21 +135,35 @@ def test_corrupt_files(binary, seed, flips=60, cuts=6):
         print(f"{len(rounds)} rounds: no wrong byte, every start succeeded, everything repaired")
 
 
+def damage_books(hosts, k):
+    """Damages every record with a fragile book on the stopped host `k`."""
+    file = hosts.data_dir(k, "storage-node") / "records.redb"
+    assert b"a fragile book" in file.read_bytes()
+    file.write_bytes(file.read_bytes().replace(b"a fragile book", b"a damaged book"))
+
+
 def test_a_loss_is_reported_after_a_later_write(binary):
     with Hosts(binary, 3) as hosts:
         hosts.atoll("bucket", "set", "carts", "--n", "1", "--wait")
-        carts = [f"{hosts.url(1)}/v1/kv/carts/{n}?timeout_ms=20000" for n in range(20)]
-        for cart in carts:
+        carts = {str(n): f"{hosts.url(1)}/v1/kv/carts/{n}?timeout_ms=20000" for n in range(12)}
+        for cart in carts.values():
             fetch("PUT", cart, "a fragile book")
         hosts.stop(2)
-        file = hosts.data_dir(2, "storage-node") / "records.redb"
-        assert b"a fragile book" in file.read_bytes()
-        file.write_bytes(file.read_bytes().replace(b"a fragile book", b"a damaged book"))
-        for cart in carts:
+        damage_books(hosts, 2)
+        for cart in carts.values():
             fetch("PUT", cart, "a pen")
         hosts.start(2)
         hosts.ready(2)
         eventually("the hints are delivered", lambda: hosts.hints() == 0)
-        verify = subprocess.run([binary, "--endpoint", hosts.url(1), "verify"], capture_output=True, check=False)
-        with pytest.raises(AssertionError, match="write-hides-unreadable-record"):
-            assert verify.returncode == 1, "write-hides-unreadable-record"
+        hosts.stop(2)
+        hosts.start(2)
+        hosts.ready(2)
+        verify = subprocess.run([binary, "--endpoint", hosts.url(1), "verify"], capture_output=True, text=True, check=False)
+        assert verify.returncode == 1
+        lost = [key for key in carts if f"  carts {key}\n" in verify.stderr]
+        assert lost
+        assert lost == [key for key, cart in carts.items() if request("GET", cart).status == 503]
+        for key in lost:
+            hosts.atoll("delete", "carts", key, "--unreadable")
+            assert "a pen" in hosts.atoll("get", "carts", key)
+        hosts.atoll("verify")

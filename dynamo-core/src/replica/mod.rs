@@ -6,11 +6,13 @@
 //! | [`read`] | its reply to a read, with the hints that it keeps |
 //! | [`accept`] | whether it stores a record, keeps it as a hint, or refuses it |
 //! | [`reap`] | whether it removes a record, or shortens its clock |
+//! | [`damage`] | what it does with an unreadable record, and when it counts again for that key |
 //! | [`feed`] | its index of the changes of a bucket |
 //!
 //! Not here: how two records are merged ([`crate::versions::apply::merge`]).
 
 pub mod accept;
+pub mod damage;
 pub mod feed;
 pub mod read;
 pub mod reap;

@@ -2,6 +2,7 @@
 //! for each chapter would compile the same generic code again.
 
 mod admission;
+mod damage;
 mod feed;
 mod freshness;
 mod listing;

@@ -155,7 +155,8 @@ impl World {
                 && node.writes.is_empty();
             // A node that has force-removed itself may be the only one that knows so far.
             let is_informed = node.agent.membership.history().len() > self.commits;
-            let is_done = is_informed && node.store.hints().next().is_none();
+            let is_done =
+                is_informed && node.store.hints().next().is_none() && node.store.lost().is_empty();
             at_rest && (self.is_given_up(*index) || is_done)
         };
         self.agreed_at.is_some()

@@ -76,8 +76,6 @@ known_issues! {
     SaveUndoesRenewal = "save-undoes-renewal",
     /// A proxy's retry is rejected as `not_applied`, although its first attempt was applied.
     ProxyHidesEarlierAttempt = "proxy-hides-earlier-attempt",
-    /// A write through a fallback replaces a record that no replica can read, so nothing reports it.
-    WriteHidesUnreadableRecord = "write-hides-unreadable-record",
 }
 
 impl KnownIssue {

@@ -28,12 +28,12 @@ impl SimConfig {
             && self.amnesiac.is_none()
     }
 
-    /// True if the quorums of reads and writes overlap, and no member loses what it has acknowledged.
+    /// True if the quorums of reads and writes overlap, and no member loses its whole disk.
     #[must_use]
     pub fn reads_meet_writes(&self) -> bool {
         (self.copies || self.r + self.w > self.n)
             && self.durability == Durability::Fsync
-            && self.amnesiac.is_none()
+            && (self.amnesiac.is_none() || self.only_rots)
     }
 
     /// True if a strict read must show every strict write that was acknowledged before it.

@@ -11,6 +11,7 @@ use crate::cluster::work::{Job, Work, WorkResponse};
 use crate::cluster::world::{Event, World, index_of};
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::merkle::exchange::{
     Exchange, ExchangeEffect, ExchangeEnd, ExchangeEvent, ExchangeMode, ExchangePlan,
     ExchangeResult, Side,
@@ -106,17 +107,20 @@ impl World {
 
     fn drive_exchange(&mut self, at: usize, id: u64, effects: Vec<ExchangeEffect>) {
         let mut effects = VecDeque::from(effects);
+        let running = self.nodes[at].worker.exchanges.get(&id);
+        let is_transfer = running.is_some_and(|it| it.step.is_some());
+        let kind = if is_transfer { self.transfer_kind() } else { Kind::Exchange };
         while let Some(effect) = effects.pop_front() {
             let ring = self.nodes[at].agent.version();
             let (side, work) = match effect {
                 ExchangeEffect::AskDigests { side, class, prefixes } => {
-                    (side, Work::Digests { class, prefixes })
+                    (side, Work::Digests { kind, class, prefixes })
                 }
                 ExchangeEffect::AskKeys { side, class, leaves, after } => {
                     self.covered("exchange compared keys");
-                    (side, Work::Keys { class, leaves, after })
+                    (side, Work::Keys { kind, class, leaves, after })
                 }
-                ExchangeEffect::ReadRecords { side, reads } => (side, Work::Records(reads)),
+                ExchangeEffect::ReadRecords { side, reads } => (side, Work::Records(kind, reads)),
                 ExchangeEffect::Merge { side, records, puts } => {
                     (side, Work::Merge { records, puts, ring })
                 }

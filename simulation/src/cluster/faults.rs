@@ -86,6 +86,9 @@ impl World {
             let stalled = self.rng.below(self.nodes.len() as u64) as usize;
             self.fault(Fault::Stall(stalled));
         }
+        if self.config.only_rots {
+            self.forget();
+        }
         match self.rng.below(9) {
             0 | 1 if self.config.crashes => self.crash(node),
             2 if self.config.crashes && self.rng.chance(1, 3) => self.power_loss(),
@@ -203,9 +206,9 @@ impl World {
     /// Makes the disk of the amnesiac lose a record, or everything.
     fn forget(&mut self) {
         let Some(at) = self.config.amnesiac else { return };
-        if self.rng.chance(3, 4) {
+        if self.config.only_rots || self.rng.chance(3, 4) {
             let key = self.rng.below(self.config.keys as u64);
-            self.nodes[at].store.rot(usize::try_from(key).unwrap_or(0));
+            self.rot(at, usize::try_from(key).unwrap_or(0));
         } else if self.nodes[at].life != ProcessState::Down {
             self.crash(at);
             self.covered("disk replaced");

@@ -7,6 +7,7 @@
 //! | `agent`, `founding` | the membership agent beside each storage node |
 //! | `serve`, `flushing`, `peers`, `hints`, `hint_expiry`, `coordinate`, `putting`, `writing`, `repeats`, `stand_ins` | the driver of a storage node |
 //! | `worker`, `compare`, `reaping`, `work` | the background worker of each storage node |
+//! | `damage` | records that become unreadable, and their repair |
 //! | `stalls` | disks that stall, and the writes that wait for them |
 //! | `volumes` | hosts that lose their volume and replace themselves |
 //! | `settling` | the sweeps of the settled time, and its checks |
@@ -18,6 +19,7 @@ pub(crate) mod changes;
 pub(crate) mod clocks;
 pub(crate) mod compare;
 pub(crate) mod coordinate;
+pub(crate) mod damage;
 pub(crate) mod event;
 pub(crate) mod faults;
 pub(crate) mod feeds;

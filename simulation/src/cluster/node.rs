@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::checks::fresh::Layout;
 use crate::cluster::agent::Agent;
 use crate::cluster::clocks::HostClock;
+use crate::cluster::damage::RunningInquiry;
 use crate::cluster::hint_expiry::HintExpiry;
 use crate::cluster::network::{Answer, Endpoint};
 use crate::cluster::repeats::SavedChange;
@@ -58,6 +59,8 @@ pub(crate) enum Purpose {
         owed: NodeId,
         key: Key,
     },
+    /// A read of a lost key.
+    Inquiry(Key),
     Probe,
     /// Says that the node has started. The outcome tells nothing about the peer.
     Announcement,
@@ -192,6 +195,7 @@ pub(crate) struct Node {
     pub(crate) deliveries: BTreeMap<NodeId, Delivery>,
     pub(crate) hint_expiry: HintExpiry,
     pub(crate) board: NodeBoard,
+    pub(crate) inquiries: BTreeMap<Key, RunningInquiry>,
     pub(crate) calls: BTreeMap<u64, Call>,
     pub(crate) gets: BTreeMap<u64, GetRun>,
     pub(crate) puts: BTreeMap<u64, PutRun>,
@@ -243,6 +247,7 @@ impl Node {
             deliveries: BTreeMap::new(),
             hint_expiry: HintExpiry::default(),
             board: NodeBoard::default(),
+            inquiries: BTreeMap::new(),
             calls: BTreeMap::new(),
             gets: BTreeMap::new(),
             puts: BTreeMap::new(),
@@ -270,6 +275,7 @@ impl Node {
         self.deliveries.clear();
         self.hint_expiry.offers.clear();
         self.board = NodeBoard::default();
+        self.inquiries.clear();
         self.calls.clear();
         self.gets.clear();
         self.puts.clear();

@@ -34,6 +34,7 @@ impl World {
         if self.is_starting(at) {
             return self.report(at);
         }
+        self.inquire(at);
         self.deliver_due(at);
         self.expire_hints(at);
         self.report(at);
@@ -119,6 +120,8 @@ impl World {
             && let Some(report) = node.puts.get(&op).and_then(|run| report(run.key))
         {
             self.put_event(at, op, PutEvent::Owners(report));
+        } else if let Purpose::Inquiry(key) = *purpose {
+            self.inquiry_learns(at, key, view);
         }
     }
 
@@ -137,6 +140,9 @@ impl World {
             }
             (Purpose::Hint { owed, key }, Reply::Merged) => self.hint_answered(at, owed, key, None),
             (Purpose::Heir { owed, key }, Reply::Merged) => self.heir_answered(at, owed, key, true),
+            (Purpose::Inquiry(key), Reply::Read(reply)) => {
+                self.inquiry_answered(at, key, Some((from, reply)));
+            }
             (Purpose::Work(job), Reply::Work(answer)) => self.worked(at, job, answer),
             (Purpose::Probe, _) => {
                 let (now, rng) = (self.now, &mut self.rng);
@@ -202,6 +208,7 @@ impl World {
             Purpose::Work(job) => self.worked(at, job, WorkResponse::Refused),
             Purpose::Hint { owed, key } => self.hint_answered(at, owed, key, Some(from)),
             Purpose::Heir { owed, key } => self.heir_answered(at, owed, key, false),
+            Purpose::Inquiry(key) => self.inquiry_answered(at, key, None),
             Purpose::Probe => {
                 let (now, rng) = (self.now, &mut self.rng);
                 let change = self.nodes[at].view.on_probe(from, now, false, rng);

@@ -21,6 +21,7 @@ use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::limits::TIMEOUT_MS_DEFAULT;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::replica::accept::{Accepted, Receiver, Refusal, add_to_hint};
+use dynamo_core::replica::damage::Exposure;
 use dynamo_core::replica::read::{reply, with_hints};
 use dynamo_core::requests::quorum::{Outcome, ReplicaReply};
 use dynamo_core::versions::apply::merge::merge_in;
@@ -91,7 +92,7 @@ impl World {
         let merge = match request {
             Request::Read { .. }
             | Request::Merge(_)
-            | Request::Work(Work::Records(_) | Work::Merge { .. })
+            | Request::Work(Work::Records(..) | Work::Merge { .. })
                 if is_removed =>
             {
                 self.covered("force-removed node refused");
@@ -214,27 +215,20 @@ impl World {
         put: Option<PutId>,
         unless: Option<RecordDigest>,
     ) -> Result<ReplicaReply, ()> {
-        let (stored, node) = (self.load(at, key)?, &self.nodes[at]);
+        let (stored, node) = (self.load_fragment(at, key), &self.nodes[at]);
+        let is_lost = node.store.is_missing(key);
+        if is_lost && Exposure::of(None, put) == Exposure::Refusal {
+            return Err(());
+        }
         let record = with_hints(stored, node.store.copies(key), self.config.reconciliation);
         let is_early = self.config.is(Mutant::NewOwnerReadsEarly) && node.accepts(key);
-        let holds =
-            (node.confirms(key) || is_early) && !(record.is_empty() && node.store.is_missing(key));
+        let holds = (node.confirms(key) || is_early) && !is_lost;
         let applied =
             put.and_then(|put| self.cache(at).of(object(key).position()).get(put, record.clock()));
         if applied.is_some() {
             self.covered("put found elsewhere");
         }
         Ok(reply(record, holds, applied, unless))
-    }
-
-    /// Loads a record. A record found unreadable ends the epoch at once.
-    pub(crate) fn load(&mut self, at: usize, key: Key) -> Result<Record, ()> {
-        let loaded = self.nodes[at].store.load(key);
-        if loaded.is_err() {
-            self.covered("unreadable record");
-            self.end_epoch(at, 0, "epoch ended: a record is unreadable");
-        }
-        loaded
     }
 
     pub(crate) fn end_epoch(&mut self, at: usize, seen: u64, rule: &'static str) {
@@ -257,7 +251,7 @@ impl World {
         incoming: &Record,
         durability: Durability,
     ) -> Ticket {
-        let local = self.load(at, key).unwrap_or_default();
+        let local = self.load_fragment(at, key);
         self.cache(at);
         let (node, wall) = (&self.nodes[at], self.wall(at));
         let puts = node.memory.of(object(key).position());
@@ -298,6 +292,9 @@ impl World {
         self.demand(self.audit.record(key, &record));
         self.demand_bound(key, &record);
         self.note(|| format!("node {at} key {key}: merged to {}", shown(&record)));
+        if self.config.is(Mutant::MergeEndsLoss) {
+            self.nodes[at].store.end_loss(key);
+        }
         let ticket = self.nodes[at].store.put(key, record);
         self.commit_ids(at);
         if !self.config.is(Mutant::MergeMovesNoRow) {

@@ -34,6 +34,8 @@ struct Tables {
     classes: Option<ByBucket<Class>>,
     hints: BTreeMap<(NodeId, Key), Hint>,
     feed: FeedTable,
+    /// Records that were found unreadable and are not repaired yet, each with the number of its loss.
+    lost: BTreeMap<Key, u64>,
 }
 
 #[derive(Debug, Clone)]
@@ -43,6 +45,8 @@ enum Change {
     /// [`super::mutant::Mutant::TreeForgetsRemoval`]).
     Unheard(Key),
     Hint(NodeId, Key, Option<Hint>),
+    /// The end of the loss with this number.
+    Repaired(Key, u64),
     /// A commit that changes only the feed indexes.
     Feed,
 }
@@ -73,6 +77,7 @@ impl Tables {
     fn apply(&mut self, change: Change) {
         match change {
             Change::Record(key, record) => self.set(key, record),
+            Change::Repaired(key, loss) => self.lost.retain(|at, it| (*at, *it) != (key, loss)),
             Change::Feed => {}
             Change::Unheard(key) => {
                 self.records.remove(&key);
@@ -105,17 +110,19 @@ pub(crate) struct Store {
     last: Ticket,
     /// Records that have become unreadable. The store notices this only when it reads one.
     rotten: BTreeSet<Key>,
-    /// Records found unreadable and not restored since. Their absence proves nothing.
-    missing: BTreeSet<Key>,
+    /// The number of the last loss.
+    losses: u64,
 }
 
 impl Store {
     /// The record under `key`. Returns `Err` once if it is found unreadable. After that it is gone.
     pub(crate) fn load(&mut self, key: Key) -> Result<Record, ()> {
         if self.rotten.remove(&key) {
-            self.memory.set(key, None);
-            self.disk.set(key, None);
-            self.missing.insert(key);
+            self.losses += 1;
+            for tables in [&mut self.memory, &mut self.disk] {
+                tables.set(key, None);
+                tables.lost.insert(key, self.losses);
+            }
             return Err(());
         }
         Ok(self.peek(key))
@@ -137,18 +144,27 @@ impl Store {
     }
 
     pub(crate) fn is_missing(&self, key: Key) -> bool {
-        self.missing.contains(&key)
+        self.memory.lost.contains_key(&key)
+    }
+
+    /// The keys that are missing, each with the number of its loss.
+    pub(crate) fn lost(&self) -> &BTreeMap<Key, u64> {
+        &self.memory.lost
+    }
+
+    /// Ends the loss of `key`, if there is one.
+    pub(crate) fn end_loss(&mut self, key: Key) -> Ticket {
+        let loss = self.memory.lost.get(&key).copied();
+        loss.map_or(self.last, |loss| self.write(Change::Repaired(key, loss)))
     }
 
     pub(crate) fn put(&mut self, key: Key, record: Record) -> Ticket {
-        self.missing.remove(&key);
         self.write(Change::Record(key, Some(record)))
     }
 
     /// Removes a record.
     pub(crate) fn remove(&mut self, key: Key, is_heard: bool) -> Ticket {
         self.rotten.remove(&key);
-        self.missing.remove(&key);
         self.write(if is_heard { Change::Record(key, None) } else { Change::Unheard(key) })
     }
 
@@ -288,6 +304,7 @@ impl Store {
                 Change::Record(_, None)
                 | Change::Unheard(_)
                 | Change::Hint(.., None)
+                | Change::Repaired(..)
                 | Change::Feed => {}
             }
             self.disk.apply(change);

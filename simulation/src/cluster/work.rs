@@ -1,6 +1,8 @@
 //! Requests of background workers to a simulated storage node, their own or a peer's. They ask for
 //! the state of the partitions, for pages, digests, keys and records, and for merges.
 
+use std::borrow::Cow;
+
 use crate::cluster::founding::{PARTITIONS, key_of, object, partition_of};
 use crate::cluster::network::{Endpoint, Merge, Reply};
 use crate::cluster::node::{AfterCommit, Node};
@@ -10,6 +12,7 @@ use dynamo_core::class::Class;
 use dynamo_core::id::{NodeId, PartitionId, StoreId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::Durability;
+use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::merkle::exchange::{MergeResponse, ReadResponse, RecordRead, Side};
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix, TreeDigest, scan_order};
 use dynamo_core::repair::messages::partition::{Page, PartitionsDocument};
@@ -18,6 +21,7 @@ use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::repair::reap::candidate::dead_since;
 use dynamo_core::repair::transfer::{Inventory, Ticket as MoveTicket};
 use dynamo_core::replica::accept::Accepted;
+use dynamo_core::replica::damage::Exposure;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::versions::messages::replica::{PutsByKey, RecentPuts};
 use dynamo_core::versions::record::Record;
@@ -34,9 +38,9 @@ const RECORDS_PAGE: usize = 1;
 pub(crate) enum Work {
     Document,
     Page { partition: PartitionId, for_node: NodeId, after: Option<ObjectKey> },
-    Digests { class: Class, prefixes: Vec<Prefix> },
-    Keys { class: Class, leaves: Vec<Leaf>, after: Option<ObjectKey> },
-    Records(Vec<RecordRead>),
+    Digests { kind: Kind, class: Class, prefixes: Vec<Prefix> },
+    Keys { kind: Kind, class: Class, leaves: Vec<Leaf>, after: Option<ObjectKey> },
+    Records(Kind, Vec<RecordRead>),
     Merge { records: Vec<(ObjectKey, Record)>, puts: PutsByKey, ring: RingVersion },
     ReapCheck(Vec<ReapQuery>),
     Reap { ring: RingVersion, items: Vec<ReapItem> },
@@ -142,9 +146,8 @@ impl World {
                 let page = self.page(at, partition, for_node, after.as_ref());
                 WorkResponse::Page(Box::new(page))
             }
-            Work::Digests { class, prefixes } => {
-                let tree = self.nodes[at].store.tree();
-                let digests = prefixes.iter().map(|prefix| tree.digest(class, *prefix)).collect();
+            Work::Digests { kind, class, prefixes } => {
+                let digests = self.digests(at, kind, class, &prefixes);
                 let classes = self.nodes[at].agent.view.as_ref().map(|view| view.classes_hash());
                 WorkResponse::Digests {
                     ring: document.ring,
@@ -153,19 +156,19 @@ impl World {
                     digests,
                 }
             }
-            Work::Keys { class, leaves, after } => {
+            Work::Keys { kind, class, leaves, after } => {
                 let store = &self.nodes[at].store;
                 let of_class: Vec<Key> =
-                    store.keys().filter(|k| store.class(*k) == class).collect();
+                    (0..self.config.keys).filter(|k| store.class(*k) == class).collect();
                 let is_asked = |object: &ObjectKey| {
                     key_of(object).is_some_and(|key| of_class.contains(&key))
                         && leaves.contains(&Leaf::of(object.position()))
                 };
-                let (keys, next) = self.scan(at, is_asked, after.as_ref(), KEYS_PAGE);
+                let (keys, next) = self.scan(at, kind, is_asked, after.as_ref(), KEYS_PAGE);
                 WorkResponse::Keys { keys, next }
             }
-            Work::Records(reads) => {
-                let answers = reads.iter().map(|read| self.read_stored(at, read)).collect();
+            Work::Records(kind, reads) => {
+                let answers = reads.iter().map(|read| self.read_stored(at, kind, read)).collect();
                 WorkResponse::Records(answers)
             }
             Work::ReapCheck(queries) => self.reap_check(at, &queries),
@@ -181,25 +184,46 @@ impl World {
         (answer, None)
     }
 
-    /// The readable keys of the records that are asked for, in the order of a scan.
+    fn digests(&self, at: usize, kind: Kind, class: Class, prefixes: &[Prefix]) -> Vec<TreeDigest> {
+        let store = &self.nodes[at].store;
+        let mut tree = Cow::Borrowed(store.tree());
+        for key in self.shown_losses(at, kind) {
+            tree.to_mut().change(
+                store.class(key),
+                object(key),
+                None,
+                Some(RecordDigest::UNREADABLE),
+            );
+        }
+        prefixes.iter().map(|prefix| tree.digest(class, *prefix)).collect()
+    }
+
+    /// The keys of the records that are asked for, in the order of a scan.
     fn scan(
         &mut self,
         at: usize,
+        kind: Kind,
         is_asked: impl Fn(&ObjectKey) -> bool,
         after: Option<&ObjectKey>,
         most: usize,
     ) -> (Vec<KeyEntry>, Option<ObjectKey>) {
         let is_after = |object: &ObjectKey| after.is_none_or(|a| scan_order(a, object).is_lt());
         let mut keys: Vec<Key> = self.nodes[at].store.keys().collect();
+        keys.extend(self.shown_losses(at, kind));
         keys.retain(|key| is_asked(object(*key)) && is_after(object(*key)));
         keys.sort_by(|a, b| scan_order(object(*a), object(*b)));
+        keys.dedup();
         let next = keys.get(most.saturating_sub(1)).filter(|_| keys.len() > most);
         let next = next.map(|key| object(*key).clone());
         keys.truncate(most);
         let now = self.wall(at);
         let mut entries = Vec::with_capacity(keys.len());
         for key in keys {
-            if let Ok(record) = self.load(at, key) {
+            let record = self.load_fragment(at, key);
+            if self.shown_losses(at, kind).contains(&key) {
+                let digest = RecordDigest::UNREADABLE;
+                entries.push(KeyEntry { object: object(key).clone(), digest, dead_since: None });
+            } else if !record.is_empty() {
                 entries.push(KeyEntry {
                     object: object(key).clone(),
                     digest: RecordDigest::of(&record),
@@ -222,11 +246,11 @@ impl World {
             PARTITIONS.of(object.position()) == partition
                 && view.as_ref().is_some_and(|v| v.needs(for_node, partition, object.bucket()))
         };
-        let (keys, next) = self.scan(at, is_asked, after, RECORDS_PAGE);
+        let (keys, next) = self.scan(at, Kind::Exchange, is_asked, after, RECORDS_PAGE);
         let node = &self.nodes[at];
         let record = |entry: KeyEntry| {
-            let record = node.store.peek(key_of(&entry.object)?);
-            Some((entry.object, record))
+            let key = key_of(&entry.object).filter(|key| !node.store.is_missing(*key))?;
+            Some((entry.object, node.store.peek(key)))
         };
         let records: Vec<_> = keys.into_iter().filter_map(record).collect();
         let recent = |(object, record): &(ObjectKey, Record)| {
@@ -244,9 +268,14 @@ impl World {
     }
 
     /// Reads a record from the main store. Hints kept for others do not count.
-    fn read_stored(&mut self, at: usize, read: &RecordRead) -> ReadResponse {
+    fn read_stored(&mut self, at: usize, kind: Kind, read: &RecordRead) -> ReadResponse {
         let Some(key) = key_of(&read.object) else { return ReadResponse::Absent };
-        match self.load(at, key) {
+        let loaded = self.load(at, key).or_else(|()| match Exposure::of(Some(kind), None) {
+            Exposure::Refusal => Err(()),
+            Exposure::Fragment => Ok(self.load_fragment(at, key)),
+            Exposure::Absence => Ok(Record::default()),
+        });
+        match loaded {
             Err(()) => ReadResponse::Refused,
             Ok(record) if record.is_empty() => ReadResponse::Absent,
             Ok(record) if read.unless == Some(RecordDigest::of(&record)) => ReadResponse::Same,

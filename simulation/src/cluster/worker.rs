@@ -144,8 +144,7 @@ impl World {
     fn scrub(&mut self, at: usize) {
         let keys: Vec<Key> = self.nodes[at].store.keys().collect();
         for key in keys {
-            // An unreadable record is gone from now on. The partners bring it back.
-            let _found = self.load(at, key);
+            self.load_fragment(at, key);
         }
     }
 

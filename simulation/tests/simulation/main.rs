@@ -219,6 +219,11 @@ fn invariants_hold_in_strict_runs() {
 }
 
 #[test]
+fn invariants_hold_in_rotting_runs() {
+    check_kind(&kinds::ROTTING);
+}
+
+#[test]
 fn each_check_of_a_guarantee_catches_its_mutants() {
     for (check, mutant) in [
         ("strict reads", Mutant::NewOwnerReadsEarly),
@@ -360,7 +365,9 @@ fn violations(mutant: Mutant) -> impl Iterator<Item = (u64, String)> {
 #[test]
 fn every_mutant_is_noticed() {
     // Random runs reach these too rarely. Scripts catch them.
-    let scripted = [Mutant::OtherRingsIgnored, Mutant::DropsUnderWrite];
+    // Random runs reach these too rarely. Scripts catch them.
+    let scripted =
+        [Mutant::OtherRingsIgnored, Mutant::DropsUnderWrite, Mutant::TransferIgnoresLoss];
     let has_script = |mutant| scripted.contains(&mutant) || put_ids::catches(mutant);
     for mutant in Mutant::ALL.into_iter().filter(|mutant| !has_script(*mutant)) {
         let noticed = violations(mutant).next();

@@ -9,6 +9,7 @@ use axum::extract::State;
 use axum::response::Response;
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::replica::damage::lists_with_fragment;
 use dynamo_core::requests::listing::message::{NamesPage, NamesRequest};
 use dynamo_core::ring::PartitionSet;
 use dynamo_core::time::Mono;
@@ -66,10 +67,17 @@ fn read(
     Ok(NamesPage { ring: view.version(), held, names: found.names, end: found.end })
 }
 
-/// The partitions of which the index has all names of `bucket`; none while it is incomplete.
+/// The partitions of which the index has all names of `bucket` in their true state; none while it is
+/// incomplete.
 fn held(node: &Node, view: &ClusterView, bucket: &Bucket) -> PartitionSet {
-    match node.possession.inventory().filter(|_| node.store.has_names()) {
-        Some(inventory) => inventory.confirmed(view, node.me, bucket),
-        None => PartitionSet::empty(view.partitions()),
+    let Some(inventory) = node.possession.inventory().filter(|_| node.store.has_names()) else {
+        return PartitionSet::empty(view.partitions());
+    };
+    let mut held = inventory.confirmed(view, node.me, bucket);
+    for object in node.store.lost_objects().iter().filter(|object| object.bucket() == bucket) {
+        if node.store.has_fragment(object) && !lists_with_fragment(view.bucket(bucket).n) {
+            held.remove(view.ring().partition_of(object.position()));
+        }
     }
+    held
 }

@@ -24,6 +24,7 @@ use service_kit::peer::gate::PeerContext;
 use super::caller::Caller;
 use super::coordinate::{bad_frame, frame_response};
 use super::{Api, only_nodes, senders_ring};
+use crate::background::kind_of;
 use crate::node::Node;
 use crate::replica::Terms;
 
@@ -62,14 +63,15 @@ pub async fn batch(
     if headers.contains_key(header_name!(BACKGROUND)) && has_merges {
         api.node.store.yield_to_requests().await;
     }
-    let slice = api.node.slices.admit(&headers, peer.deadline).await?;
+    let _slice = api.node.slices.admit(&headers, peer.deadline).await?;
     let terms = Terms {
         senders_ring: senders_ring(&headers),
         senders_buckets: headers
             .get(header_name!(BUCKETS_CHANGED))
             .and_then(|at| number(at.to_str().ok()?)),
         deadline: peer.deadline,
-        stored_only: slice.is_some(),
+        work: kind_of(&headers),
+        is_import: peer.sender.is_some_and(|sender| sender.role == ProcessRole::Router),
     };
     let mut reported = Vec::new();
     if headers.contains_key(header_name!(REPORT_OWNERS)) {

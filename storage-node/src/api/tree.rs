@@ -1,31 +1,26 @@
 //! Comparing replicas: digests of subtrees, and the keys of leaves (paper section 4.7).
 //!
-//! For repair, an unreadable record is missing, so that the other replica sends its own. Backups and
-//! `atoll verify` must not overlook it: for them it is a record with [`RecordDigest::UNREADABLE`].
+//! For repair, an unreadable record is missing, so that the other replica sends its own. Backups, transfers
+//! and `atoll verify` must not overlook a lost record: for them it has [`RecordDigest::UNREADABLE`].
 
 use std::sync::Arc;
 
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
-use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::messages::tree::{
     DigestsRequest, DigestsResponse, KeysRequest, KeysResponse, TreeMessageError, TreeState,
 };
+use dynamo_core::replica::damage::shows_losses;
 use dynamo_core::versions::record::digest::RecordDigest;
-use dynamo_core::wire::headers::BACKGROUND;
 use http::HeaderMap;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::{JsonResponse, parse_strict, require_json};
 use service_kit::peer::gate::PeerContext;
 
 use super::{Api, blocking};
+use crate::background::kind_of;
 use crate::node::store_problem;
-
-fn shows_unreadable(headers: &HeaderMap) -> bool {
-    let kind = headers.get(BACKGROUND).and_then(|value| value.to_str().ok()?.parse().ok());
-    matches!(kind, Some(Kind::Backup | Kind::Verify))
-}
 
 /// `POST /v1/tree/digests`.
 pub async fn digests(
@@ -45,7 +40,7 @@ pub async fn digests(
         let _slice = slice;
         let classes = node.store.tree_classes();
         let (state, mut digests) = node.store.tree_digests(request.n, &prefixes);
-        if shows_unreadable(&headers) {
+        if shows_losses(kind_of(&headers)) {
             node.store.add_unreadable(request.n, &prefixes, &mut digests);
         }
         let is_same = node.store.tree_classes() == classes;
@@ -75,7 +70,12 @@ pub async fn keys(
     })
     .await?
     .map_err(store_problem)?;
-    if !shows_unreadable(&headers) {
+    if shows_losses(kind_of(&headers)) {
+        for entry in page.keys.iter_mut().filter(|it| api.node.store.has_fragment(&it.object)) {
+            entry.digest = RecordDigest::UNREADABLE;
+            entry.dead_since = None;
+        }
+    } else {
         page.keys.retain(|entry| entry.digest != RecordDigest::UNREADABLE);
     }
     Ok(JsonResponse(KeysResponse::new(&page.keys, page.next.as_ref())))

@@ -42,6 +42,11 @@ use tokio::sync::oneshot;
 use crate::limits::{SLICE_RETRY_AFTER_S, SLICE_WAIT_MAX};
 use crate::metrics::SliceMetrics;
 
+/// The kind of background work that a request's headers name.
+pub fn kind_of(headers: &HeaderMap) -> Option<Kind> {
+    headers.get(header_name!(BACKGROUND))?.to_str().ok()?.parse().ok()
+}
+
 /// Reasons why no permit was given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NoSlice {
@@ -143,9 +148,10 @@ impl Permits {
         headers: &HeaderMap,
         deadline: Option<Mono>,
     ) -> Result<Option<Permit>, Problem> {
-        let Some(value) = headers.get(header_name!(BACKGROUND)) else { return Ok(None) };
-        let kind = value.to_str().ok().and_then(|text| text.parse::<Kind>().ok());
-        let kind = kind.ok_or_else(|| {
+        if !headers.contains_key(header_name!(BACKGROUND)) {
+            return Ok(None);
+        }
+        let kind = kind_of(headers).ok_or_else(|| {
             Problem::new(ErrorCode::BadRequest, format!("{BACKGROUND}: no such kind of work"))
         })?;
         let left = deadline.map_or(SLICE_WAIT_MAX, |deadline| self.clock.remaining(deadline));

@@ -19,6 +19,19 @@ pub const STORE_READY_GRACE: Duration = Duration::from_secs(2);
 /// every read. Beyond this number, every read of another bad record ends the epoch.
 pub const CORRUPT_KEYS_MAX: usize = 10_000;
 
+/// Lost records that are read from the other replicas at once. Each may be as large as any record.
+pub const LOSS_REPAIRS_MAX: usize = 8;
+
+/// Time for which such a read is awaited. A restore waits for it, so it is well below its timeout.
+pub const LOSS_READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Time after which an unrepaired record is tried again, so that it is repaired soon after a host
+/// returns.
+pub const LOSS_RETRY: Duration = Duration::from_secs(2);
+
+/// Shortest time between two passes over the lost records, however fast the store finds more.
+pub const LOSS_PAUSE: Duration = Duration::from_millis(200);
+
 /// Rows of one page of a scan, so that no read transaction stays open for long.
 pub const SCAN_ROWS_MAX: usize = 1_024;
 

@@ -6,6 +6,7 @@ use dynamo_core::id::KeyHash;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::replica::accept::has_values;
+use dynamo_core::replica::damage::Fragment;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::merge::merge_in;
 use dynamo_core::versions::clock::actor::{Completeness, may_have_vanished};
@@ -45,6 +46,16 @@ impl MergeRequest {
     }
 }
 
+/// The reason for a merge.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum MergeCause {
+    Replication,
+    /// A delete of the merged versions follows, so that a full disk takes them.
+    Delete,
+    /// The records come from a backup or another region.
+    Import,
+}
+
 /// Receives the result of a merge job. It has merged all of its records, or none.
 pub type MergeReply = oneshot::Sender<Result<(), StoreError>>;
 
@@ -55,8 +66,7 @@ pub(crate) struct MergeJob {
     durability: Durability,
     deadline: Option<Mono>,
     reply: MergeReply,
-    /// True if a delete of the merged versions follows, so that a full disk takes them.
-    pub(super) precedes_delete: bool,
+    pub(super) cause: MergeCause,
 }
 
 impl MergeJob {
@@ -67,20 +77,23 @@ impl MergeJob {
         deadline: Option<Mono>,
         reply: MergeReply,
     ) -> Self {
-        Self { shared, merges, durability, deadline, reply, precedes_delete: false }
+        Self { shared, merges, durability, deadline, reply, cause: MergeCause::Replication }
     }
 
     fn apply_one(
-        shared: &StoreShared,
+        &self,
         request: &MergeRequest,
         tables: &mut dyn Tables,
     ) -> Result<(), EngineError> {
+        let shared = &*self.shared;
         let key = request.object.storage_key();
         let stored = tables.get(RECORDS, &key)?;
         // If the stored record is unreadable, `decode` has just ended the epoch. The record of the
-        // other replica then replaces it, which repairs the key. The share of the bad record in the
-        // tree's sum is unknown. `decode` has asked the scrub to correct the sum.
-        let stored = stored.and_then(|bytes| shared.decode(&key, bytes).ok());
+        // other replica then replaces it, as a fragment. The share of the bad record in the tree's
+        // sum is unknown. `decode` has asked the scrub to correct the sum.
+        let stored = stored.map(|bytes| shared.decode(&key, bytes).ok());
+        let is_unreadable = matches!(stored, Some(None));
+        let stored = stored.flatten();
         let before = stored.as_ref().map(Derived::of);
         let local = stored.unwrap_or_default();
         let position = request.object.position();
@@ -102,8 +115,13 @@ impl MergeJob {
             let after = Some(Derived::of(&merged.record));
             shared.record_changed(&request.object, &key, before, after, tables)?;
             shared.note_in_feed((&request.object, &merged.record), tables)?;
-            shared.corrupt.heal(&key);
-            shared.metrics.corrupt_keys.set(shared.corrupt.len() as i64);
+        }
+        let overwrites = is_unreadable && merged.changed;
+        let is_import = self.cause == MergeCause::Import && !request.record.is_empty();
+        if is_import && (overwrites || shared.corrupt.has_fragment(&key)) {
+            shared.save_fragment(&key, Fragment::Restored, tables)?;
+        } else if overwrites {
+            shared.save_fragment(&key, Fragment::Partial, tables)?;
         }
         Ok(())
     }
@@ -119,7 +137,7 @@ impl WriteJob for MergeJob {
     }
 
     fn adds_values(&self) -> bool {
-        !self.precedes_delete && self.merges.iter().any(MergeRequest::adds_values)
+        self.cause != MergeCause::Delete && self.merges.iter().any(MergeRequest::adds_values)
     }
 
     fn keys(&self) -> Vec<KeyHash> {
@@ -131,7 +149,7 @@ impl WriteJob for MergeJob {
     }
 
     fn apply(&mut self, tables: &mut dyn Tables) -> Result<(), EngineError> {
-        self.merges.iter().try_for_each(|request| Self::apply_one(&self.shared, request, tables))
+        self.merges.iter().try_for_each(|request| self.apply_one(request, tables))
     }
 
     fn finish(self: Box<Self>, committed: Result<(), StoreError>) {

@@ -80,7 +80,7 @@ use service_kit::time::Clock;
 use tokio::sync::{oneshot, watch};
 
 use self::corrupt::CorruptKeys;
-use self::merge::{MergeJob, MergeRequest};
+use self::merge::{MergeCause, MergeJob, MergeRequest};
 use self::names::{BuildJob, NamesKeeper};
 use self::preload::{Access, Urgency};
 use self::put::{PutJob, PutListener, PutRequest};
@@ -100,6 +100,7 @@ use crate::limits::{BACKGROUND_CHECKPOINT_TICK, BACKGROUND_CHECKPOINT_WAIT};
 use crate::limits::{SCAN_BYTES_MAX, SCAN_ROWS_MAX, SIZE_SAMPLE_BYTES_MAX, SIZE_SAMPLE_ROWS};
 use crate::metrics::{FileMetrics, StoreMetrics};
 
+pub use self::corrupt::Loss;
 pub use self::expiries::SettledTimes;
 pub use crate::engine::error::{EngineError, StoreError};
 pub(crate) use crate::engine::files::open_engine;
@@ -122,7 +123,7 @@ pub struct StoreStats {
     pub records: Option<u64>,
     /// Jobs waiting for the writer.
     pub queue: usize,
-    /// Records known to be unreadable.
+    /// Records known to be lost.
     pub corrupt_keys: usize,
 }
 
@@ -257,7 +258,18 @@ impl Store {
         durability: Durability,
         deadline: Option<Mono>,
     ) -> Result<(), StoreError> {
-        self.submit_merges(merges, durability, deadline, false).await
+        self.submit_merges(merges, durability, deadline, MergeCause::Replication).await
+    }
+
+    /// As [`Self::merge`], for records from a backup or another region. They count as intact copies of
+    /// lost records.
+    pub async fn import(
+        &self,
+        merges: Vec<MergeRequest>,
+        durability: Durability,
+        deadline: Option<Mono>,
+    ) -> Result<(), StoreError> {
+        self.submit_merges(merges, durability, deadline, MergeCause::Import).await
     }
 
     /// Waits until background writes would not make requests wait for a checkpoint, or for
@@ -275,7 +287,8 @@ impl Store {
         merge: MergeRequest,
         deadline: Mono,
     ) -> Result<(), StoreError> {
-        self.submit_merges(vec![merge], Durability::Buffered, Some(deadline), true).await
+        self.submit_merges(vec![merge], Durability::Buffered, Some(deadline), MergeCause::Delete)
+            .await
     }
 
     async fn submit_merges(
@@ -283,22 +296,42 @@ impl Store {
         merges: Vec<MergeRequest>,
         durability: Durability,
         deadline: Option<Mono>,
-        precedes_delete: bool,
+        cause: MergeCause,
     ) -> Result<(), StoreError> {
         self.preload(Urgency::Request, merges.iter().map(MergeRequest::access)).await;
         let (reply, result) = oneshot::channel();
         let shared = Arc::clone(&self.shared);
         let mut job = MergeJob::new(shared, merges, durability, deadline, reply);
-        job.precedes_delete = precedes_delete;
+        job.cause = cause;
         self.writer.submit(Box::new(job));
         result.await.unwrap_or(Err(StoreError::Closed))
     }
 
     /// The record of `object`, verified. Includes all acknowledged writes, even buffered ones.
     ///
-    /// Returns [`StoreError::Corrupt`] if the record is unreadable. The replica has then failed for
-    /// this key, which is not the same as having no record.
+    /// Returns [`StoreError::Corrupt`] if the record is lost. The replica has then failed for this
+    /// key, which is not the same as having no record.
     pub fn read(&self, object: &ObjectKey) -> Result<Option<Record>, StoreError> {
+        // A loss can begin or end during the read.
+        let had_fragment = self.has_fragment(object);
+        let record = self.read_stored(object)?;
+        if had_fragment || self.has_fragment(object) {
+            Err(StoreError::Corrupt)
+        } else {
+            Ok(record)
+        }
+    }
+
+    /// What was merged since the record of `object` was lost. It should have been preloaded.
+    pub fn read_fragment(&self, object: &ObjectKey) -> Result<Record, StoreError> {
+        match self.writer.readers().inline(|| self.read_stored(object)) {
+            Err(StoreError::Corrupt) => Ok(Record::default()),
+            read => read.map(Option::unwrap_or_default),
+        }
+    }
+
+    /// As [`Self::read`], but a fragment counts as a record.
+    fn read_stored(&self, object: &ObjectKey) -> Result<Option<Record>, StoreError> {
         let key = object.storage_key();
         match self.engine.get(RECORDS, &key) {
             Ok(None) => Ok(None),

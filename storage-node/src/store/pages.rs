@@ -1,5 +1,5 @@
 //! Reads a partition page by page, for another node or a backup. Every record is verified.
-//! Unreadable records are left out and counted.
+//! Unreadable records and fragments are left out and counted.
 
 use std::ops::{Bound, RangeBounds};
 
@@ -120,8 +120,10 @@ impl Store {
                     continue;
                 }
                 match self.shared.decode(&key, stored) {
-                    Ok(record) => page.records.push((object, record)),
-                    Err(_) => page.unreadable += 1,
+                    Ok(record) if !self.shared.corrupt.has_fragment(&key) => {
+                        page.records.push((object, record))
+                    }
+                    _ => page.unreadable += 1,
                 }
             }
             // A page needs an object as its end. If it has none yet, it reads on.

@@ -132,6 +132,7 @@ impl StoreShared {
         tables.remove(RECORDS, &key)?;
         self.record_changed(object, &key, before, None, tables)?;
         self.change_feed(object.bucket(), tables, |index, _| index.on_removal(object.key()))?;
+        self.remove_loss(&key, tables)?;
         self.forget(&key);
         Ok(())
     }

@@ -178,6 +178,10 @@ impl WriteJob for PutJob {
                 return Ok(());
             }
         };
+        if self.shared.corrupt.has_fragment(&key) {
+            self.refused = Some(StoreError::Corrupt.into());
+            return Ok(());
+        }
         let before = stored.as_ref().map(Derived::of);
         let local = stored.unwrap_or_default();
         match self.decide(&local) {

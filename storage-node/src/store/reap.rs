@@ -34,6 +34,9 @@ fn reap_one(
     let Ok(record) = stored.transpose().map(Option::unwrap_or_default) else {
         return Ok(ReapResult::Changed);
     };
+    if shared.corrupt.has_fragment(&key) {
+        return Ok(ReapResult::Changed);
+    }
     let (actor, now) = (shared.epochs.actor(), shared.clock.wall());
     let Reaped { left, died } = match reap(item, &record, has_hint, actor, now) {
         Ok(reaped) => reaped,
@@ -112,7 +115,7 @@ impl Store {
         cleared.await
     }
 
-    /// The digest of the record of `object`, without hints. An unreadable record has the digest 0,
+    /// The digest of the record of `object`, without hints. A lost record has the digest 0,
     /// which no other record has. `feed` is that of its bucket. Blocks.
     pub fn presence(
         &self,

@@ -100,6 +100,8 @@ async fn an_unreadable_record_is_missing_to_background_work_and_failed_to_a_quor
     }
     change.commit().unwrap();
     drop(file);
+    // Without this replica, the record cannot be repaired.
+    cluster.stop(3).await.unwrap();
     cluster.start_node(2).await.unwrap();
     cluster.ready(2).await;
     let at = cluster.address(2);
@@ -109,7 +111,7 @@ async fn an_unreadable_record_is_missing_to_background_work_and_failed_to_a_quor
     assert_eq!(missing, ReplicaResult::Absent { holds: false });
     let leaf = Leaf::of(ObjectKey::parse("b", "k").unwrap().position());
     let request = KeysRequest::new(Class::of(3), &[leaf], None);
-    for (work, keys) in [("exchange", 0), ("backup", 1), ("verify", 1)] {
+    for (work, keys) in [("exchange", 0), ("transfer", 1), ("backup", 1), ("verify", 1)] {
         let page = client.post(at, TREE_KEYS_PATH, &request, Some(work)).await.unwrap();
         assert_eq!(
             serde_json::from_slice::<KeysResponse>(&page).unwrap().keys.len(),
@@ -117,6 +119,14 @@ async fn an_unreadable_record_is_missing_to_background_work_and_failed_to_a_quor
             "{work}"
         );
     }
-    let read = client.get(cluster.address(1), "k", Ask::default()).await.unwrap();
+    cluster.start_node(3).await.unwrap();
+    eventually("the record is repaired", async || {
+        matches!(
+            client.read_replica(at, "k", None).await,
+            ReplicaResult::Record { holds: true, .. }
+        )
+    })
+    .await;
+    let read = client.get(at, "k", Ask::default()).await.unwrap();
     assert_eq!(read.texts(), ["value"]);
 }

@@ -53,19 +53,20 @@ impl<'a> Copies<'a> {
     }
 
     /// The keys of `partition` that a scan may have left out, in scan order. Its pages only count the
-    /// unreadable `replicas`.
+    /// unreadable `replicas`. A key has `true` if a page may also have it from a new owner alone.
     pub(super) async fn suspects(
         &self,
         partition: PartitionId,
         replicas: u64,
-    ) -> Result<VecDeque<ObjectKey>, Failure> {
+    ) -> Result<VecDeque<(ObjectKey, bool)>, Failure> {
         let width = (1 << TREE_LEAF_BITS) / self.job.partitions;
         let leaves = partition.0 * width..(partition.0 + 1) * width;
         let leaves: Vec<u16> = leaves.filter_map(|leaf| leaf.try_into().ok()).collect();
-        let mut suspects = match self.listed_suspects(partition, &leaves).await {
+        let listed = match self.listed_suspects(partition, &leaves).await {
             Err(_) if self.job.counts.partial.get() => Vec::new(),
             listed => listed?,
         };
+        let mut suspects: Vec<_> = listed.into_iter().map(|object| (object, true)).collect();
         // No host lists a damaged key. These may be all replicas of one record, so every
         // key with a copy is a suspect too.
         self.job.counts.unreadable_keys.borrow_mut().more |=
@@ -73,11 +74,11 @@ impl<'a> Copies<'a> {
         let mut saved = ShardReader::new(self.job.repository, self.layers);
         while let Some((object, _)) = until_damage(saved.next_key().await)? {
             if leaves.binary_search(&Leaf::of(object.position()).0).is_ok() {
-                suspects.push(object);
+                suspects.push((object, false));
             }
         }
-        suspects.sort_by(scan_order);
-        suspects.dedup();
+        suspects.sort_by(|(a, _), (b, _)| scan_order(a, b));
+        suspects.dedup_by(|(a, _), (b, _)| a == b);
         Ok(suspects.into())
     }
 

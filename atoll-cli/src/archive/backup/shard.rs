@@ -355,20 +355,23 @@ impl<'a> Diff<'a> {
         }
     }
 
-    /// Adds the `suspects` that belong in the `page` after `after`, and that it has left out.
+    /// Adds the `suspects` that belong in the `page` after `after`, and that it has left out or has
+    /// only from a new owner.
     async fn complete(
         &mut self,
         page: &mut Page,
         after: Option<&ObjectKey>,
-        suspects: &mut VecDeque<ObjectKey>,
+        suspects: &mut VecDeque<(ObjectKey, bool)>,
     ) -> Result<(), Failure> {
-        let end = suspects
-            .partition_point(|it| page.next.as_ref().is_none_or(|end| scan_order(it, end).is_le()));
-        let mut missing: Vec<_> = suspects.drain(..end).collect();
-        missing.retain(|object| {
-            after.is_none_or(|after| scan_order(after, object).is_lt())
-                && page.records.binary_search_by(|(it, _)| scan_order(it, object)).is_err()
+        let end = suspects.partition_point(|(it, _)| {
+            page.next.as_ref().is_none_or(|end| scan_order(it, end).is_le())
         });
+        let is_missing = |(object, is_listed): &(ObjectKey, bool)| {
+            let place = page.records.binary_search_by(|(it, _)| scan_order(it, object));
+            after.is_none_or(|after| scan_order(after, object).is_lt())
+                && (*is_listed || place.is_err())
+        };
+        let mut missing: Vec<_> = suspects.drain(..end).filter(is_missing).map(|it| it.0).collect();
         while !missing.is_empty() {
             let fetched = match fetch_checked(self.job.cluster, &missing).await {
                 Err(_) if self.job.counts.partial.get() => break,
@@ -376,6 +379,7 @@ impl<'a> Diff<'a> {
             };
             for (object, fetched) in missing.drain(..fetched.len()).zip(fetched) {
                 let record = self.record_to_save(&object, fetched).await?;
+                page.records.retain(|(it, _)| *it != object);
                 page.records.extend(record.map(|record| (object, record)));
             }
         }

@@ -46,15 +46,20 @@ impl Sources {
         Self::new(vec![view.replica_sets(object)])
     }
 
-    /// Joins the reads of one object. Also counts the holders that could not read it.
+    /// Joins the reads of one object. Also counts the holders that could not read it. The copy of a
+    /// node that is no holder does not replace theirs: it may have only later writes.
     pub fn join_reads(
         &self,
         results: Vec<(NodeId, ReplicaResult)>,
     ) -> Result<(Option<Record>, u64), (usize, usize)> {
         let (mut answered, mut records, mut unreadable) = (Vec::new(), Vec::new(), 0);
+        let mut has_intact_copy = false;
         for (node, result) in results {
             match result {
-                ReplicaResult::Record { record, .. } => records.push(record),
+                ReplicaResult::Record { record, holds, .. } => {
+                    has_intact_copy |= holds;
+                    records.push(record);
+                }
                 ReplicaResult::Absent { holds } => {
                     let should_hold = self.sets.iter().any(|sets| sets.confirmable(node));
                     unreadable += u64::from(should_hold && !holds);
@@ -64,6 +69,7 @@ impl Sources {
             answered.push(node);
         }
         let record = records.into_iter().reduce(|all, record| all.sync(&record));
+        let record = record.filter(|_| has_intact_copy || unreadable == 0);
         self.shortfall(&answered).map_or(Ok((record, unreadable)), Err)
     }
 

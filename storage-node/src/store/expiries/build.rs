@@ -204,7 +204,7 @@ impl Store {
     fn feed_timers(&self, objects: &[ObjectKey]) -> Result<Vec<Vec<u8>>, StoreError> {
         let mut timers = Vec::new();
         for object in objects {
-            let record = match self.read(object) {
+            let record = match self.read_stored(object) {
                 Err(StoreError::Corrupt) => continue,
                 read => read?.unwrap_or_default(),
             };

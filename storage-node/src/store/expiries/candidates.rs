@@ -83,7 +83,7 @@ impl Store {
         let (mut keys, mut stale, mut cursor, mut bytes) = (Vec::new(), Vec::new(), None, 0);
         for (row, _) in rows {
             let object = ObjectKey::from_storage_key(record_key(row)).ok();
-            let record = match object.as_ref().map_or(Ok(None), |object| self.read(object)) {
+            let record = match object.as_ref().map_or(Ok(None), |object| self.read_stored(object)) {
                 Err(StoreError::Corrupt) => continue,
                 read => read?,
             };

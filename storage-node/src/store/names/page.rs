@@ -93,11 +93,15 @@ impl Store {
     ) -> Result<Option<bool>, StoreError> {
         match state {
             Some(NameState::Alive) => return Ok(Some(true)),
-            Some(NameState::Dead) => return Ok(Some(false)),
-            Some(NameState::Expires) => {}
+            // The row of a fragment proves nothing.
+            Some(NameState::Dead) if self.shared.corrupt.len() == 0 => return Ok(Some(false)),
+            Some(NameState::Dead | NameState::Expires) => {}
             None => self.rebuild_names(),
         }
         let Ok(object) = ObjectKey::new(bucket.clone(), key.clone()) else { return Ok(None) };
+        if state == Some(NameState::Dead) {
+            return Ok(Some(self.has_fragment(&object)));
+        }
         match self.read(&object) {
             Ok(record) => Ok(record.map(|record| !record.is_deleted(self.shared.clock.wall()))),
             // The key may have a value. If another replica says that it is deleted, the reader of

@@ -117,7 +117,7 @@ fn a_failed_read_is_not_an_absent_key() {
 }
 
 #[test]
-fn an_unreadable_record_fails_ends_the_epoch_once_and_is_healed_by_a_merge() {
+fn an_unreadable_record_fails_ends_the_epoch_once_and_stays_lost_after_a_merge() {
     let disk = FaultyDisk::default();
     let dir = tempfile::tempdir().unwrap();
     let marker = "a value that is found on the disk";
@@ -144,8 +144,49 @@ fn an_unreadable_record_fails_ends_the_epoch_once_and_is_healed_by_a_merge() {
         custody: Completeness::Held,
     };
     block_on(store.merge(vec![merge], Durability::Fsync, None)).unwrap();
+    assert_eq!(store.read(&object("k")), Err(StoreError::Corrupt));
+    let refused = put(&store, "k", command(2, "new", None), Durability::Fsync).unwrap_err();
+    assert_eq!(refused, PutError::Store(StoreError::Corrupt));
+    assert_eq!(store.read_fragment(&object("k")).unwrap(), minted.record);
+    let loss = store.loss(&object("k")).unwrap();
+    assert_eq!(block_on(store.end_loss(&object("k"), loss)), Ok(true));
     assert_eq!(store.read(&object("k")).unwrap(), Some(minted.record));
     assert_eq!(metrics_of.corrupt_keys.get(), 0);
+}
+
+#[test]
+fn a_fragment_has_the_golden_row_and_outlasts_the_scrub_a_restart_and_an_earlier_inquiry() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = Arc::new(MemoryEngine::new(MAIN_TABLES.len()));
+    let name = object("k");
+    let key = name.storage_key();
+    let row = || engine.get(META, &[b"unreadable/", key.as_slice()].concat()).unwrap();
+    let damage = || {
+        engine.transact(Commit::Durable, &mut |tables| tables.put(RECORDS, &key, b"bad")).unwrap();
+    };
+    let (first, _) = store(engine.clone(), dir.path(), Actor::resumed(ME, 1));
+    let merges = vec![MergeRequest {
+        object: name.clone(),
+        record: put(&first, "k", command(1, "value", None), Durability::Fsync).unwrap().record,
+        reconciliation: Reconciliation::Siblings,
+        custody: Completeness::Held,
+    }];
+    damage();
+    block_on(first.merge(merges.clone(), Durability::Fsync, None)).unwrap();
+    first.scrub(ScrubStep::Suspect(Leaf::of(name.position()))).unwrap();
+    assert_eq!(row().unwrap(), [2].as_slice());
+    assert!(first.close());
+
+    let (second, _) = store(engine.clone(), dir.path(), Actor::resumed(ME, 3));
+    second.review_losses();
+    assert_eq!(second.read(&name), Err(StoreError::Corrupt));
+    let earlier = second.loss(&name).unwrap();
+    damage();
+    assert_eq!(block_on(second.end_loss(&name, earlier)), Ok(false));
+    block_on(second.import(merges, Durability::Fsync, None)).unwrap();
+    assert_eq!(row().unwrap(), [3].as_slice());
+    assert_eq!(block_on(second.end_loss(&name, second.loss(&name).unwrap())), Ok(true));
+    assert_eq!((row(), second.read(&name).is_ok()), (None, true));
 }
 
 #[test]

@@ -199,7 +199,7 @@ impl Rollback {
     }
 }
 
-/// A delete that has seen no version. Its merge replaces an unreadable record, which refuses all puts.
+/// A delete that has seen no version. Its merge ends the [loss](crate::replica::damage) of a record.
 pub fn blind_delete(now: WallMs, random: u64) -> Record {
     let none = Record::default();
     let (dot, put_id) = Author::after([&none, &none], now, random).version(1);
