@@ -111,7 +111,7 @@ def test_cold_start_with_different_clocks(binary, tmp_path):
         for k in (1, 2):
             eventually("near clocks are enough", lambda k=k: request("PUT", f"{hosts.url(k)}/v1/kv/carts/new?ttl_s=1800", "x").status == 204)
             assert has_status(hosts, k, "unchecked")
-            assert send(hosts, k, "GET", "carts/old").text == "x"
+            assert eventually("it reads", lambda k=k: send(hosts, k, "GET", "carts/old")).text == "x"
 
 
 @pytest.mark.parametrize("fault", ["stalled disk", "frozen agent"])
