@@ -4,12 +4,14 @@ There is one host, so no other replica can hide a request that it fails."""
 
 import shutil
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 from tests.chaos.faults import mount_new
+from tests.chaos.sites import WORKER
 from tests.chaos.writers import Objects
 from tests.support.harness import eventually
 from tests.support.hosts import STORAGE, Hosts
@@ -17,11 +19,23 @@ from tests.support.http import get_json
 
 pytestmark = pytest.mark.isolated
 
+# The disk space of the idempotency keys of one put and one delete, until they have settled.
+KEY_BYTES = 200
 
-def sizes(folder: Path, without: tuple[str, ...] = ("reserve", "idempotency-")) -> tuple[int, int]:
+
+def sizes(folder: Path) -> tuple[int, int]:
     """Bytes of the data files and the log: on the disk, and by their lengths."""
-    files = [path.stat() for path in folder.iterdir() if not path.name.startswith(without)]
+    files = [path.stat() for path in folder.iterdir() if not path.name.startswith("reserve")]
     return sum(file.st_blocks * 512 for file in files), sum(file.st_size for file in files)
+
+
+def compacts_to_a_quarter(hosts: Hosts, data: Path, full: tuple[int, int]) -> bool:
+    """True if `data` has a quarter of its `full` sizes. Otherwise waits, and compacts it for the next check."""
+    if all(now <= before / 4 for now, before in zip(sizes(data), full, strict=True)):
+        return True
+    time.sleep(30)
+    hosts.atoll("compact")
+    return False
 
 
 def load(objects: Objects, stop: threading.Event) -> int:
@@ -40,7 +54,7 @@ def load(objects: Objects, stop: threading.Event) -> int:
 def test_space_is_returned(binary, tmp_path, megabytes, value_bytes):
     mount = mount_new(tmp_path, f"size={megabytes * 10**6}")
     data = mount / "data"
-    with Hosts(binary, 1, data_dirs={(1, "storage-node"): data}) as hosts:
+    with Hosts(binary, 1, data_dirs={(1, "storage-node"): data}, settings={WORKER: {"settle_interval_s": 62}}) as hosts:
         objects = Objects(hosts, value_bytes)
         while not (refused := objects.put(objects.lines)):
             pass
@@ -63,7 +77,7 @@ def test_space_is_returned(binary, tmp_path, megabytes, value_bytes):
                 stop.set()
         after = sizes(data)
         print(f"a tenth is left, compacted beside {requests.result()} requests: {after[0] >> 20} MiB on the disk, {after[1] >> 20} MiB long")
-        assert after[0] <= full[0] / 4 and after[1] <= full[1] / 4
+        assert all(now <= before / 4 + count * KEY_BYTES for now, before in zip(after, full, strict=True))
         assert hosts.metric(1, "storage-node", "atoll_store_commit_failures_total") == 0
         # Under load the reserve also has the room for the log's changes. At rest it is about a sixteenth of the volume.
         eventually("the reserve shrinks", lambda: (data / "reserve").stat().st_size <= shutil.disk_usage(mount).total / 10)
@@ -73,5 +87,5 @@ def test_space_is_returned(binary, tmp_path, megabytes, value_bytes):
         eventually("the host serves", lambda: objects.batch("get", objects.live[:1])[0]["status"] == 200)
         objects.check(objects.live)
         print(f"after a kill all {len(objects.live)} objects are there")
-        # Idempotency keys must outlive the compaction. Their files are deleted after eleven minutes.
-        eventually("the whole directory shrinks", lambda: all(now <= before / 4 for now, before in zip(sizes(data, ("reserve",)), full, strict=True)), 12 * 60)
+        # Idempotency keys must outlive the compaction. They are removed when their ten minutes have settled.
+        eventually("the whole directory shrinks", lambda: compacts_to_a_quarter(hosts, data, full), 16 * 60)

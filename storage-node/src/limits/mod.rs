@@ -242,6 +242,10 @@ pub const PUT_IDS_INTERVAL: Duration = Duration::from_secs(1);
 /// there. Beyond it the oldest are removed early.
 pub const PUT_IDS_DISK_FACTOR: usize = 2;
 
+/// Bytes of put ids that a full disk keeps: about 80,000 ids. The space that it has left is for deletes,
+/// each of which adds an id. The cache still has the others, until a restart.
+pub const PUT_IDS_FULL_DISK_BYTES: usize = 8 * 1024 * 1024;
+
 /// Rows of put ids that one job removes, or ids that it takes from a journal. Requests wait in the
 /// writer's queue for about a millisecond behind it.
 pub const PUT_IDS_PER_JOB: usize = 512;

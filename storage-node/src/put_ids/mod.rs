@@ -14,13 +14,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use dynamo_core::cluster_version::Format;
+use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::versions::rules::MergeRules;
 use service_kit::shutdown::Shutdown;
 use tokio::task::spawn_blocking;
 
 use self::version7::Journal;
 use crate::limits::{
-    DEDUP_JOURNAL_INTERVAL, PUT_IDS_DISK_FACTOR, PUT_IDS_INTERVAL, PUT_IDS_TRIM_PAUSE,
+    DEDUP_JOURNAL_INTERVAL, PUT_IDS_DISK_FACTOR, PUT_IDS_FULL_DISK_BYTES, PUT_IDS_INTERVAL,
+    PUT_IDS_TRIM_PAUSE,
 };
 use crate::node::Node;
 use crate::store::StoreError;
@@ -96,8 +98,10 @@ async fn keep_up(
     node.store.save_puts().await?;
     journal.move_to(&node.store).await?;
     loop {
+        let is_full = node.store.state() == StoreStatus::Full;
+        let bytes_max = if is_full { PUT_IDS_FULL_DISK_BYTES } else { disk_bytes_max };
         let trimming = Arc::clone(node);
-        let step = spawn_blocking(move || trimming.store.trim_puts(disk_bytes_max));
+        let step = spawn_blocking(move || trimming.store.trim_puts(bytes_max));
         if !step.await.unwrap_or(Err(StoreError::Closed))? {
             return Ok(());
         }
