@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use super::field::Field;
-use super::stored::{has_crdt, is_crdt};
+use super::stored::{has_crdt, is_joined};
 use super::{Crdt, Format, SeenDots};
 use crate::limits::{CONTEXT_OMITTED_MAX, CONTEXT_TOTALS_MAX};
 use crate::versions::clock::dot::Dot;
@@ -15,7 +15,8 @@ type Latest = (u64, Dot, Place, Total);
 
 /// True if the value of `record` is a CRDT. The clock of the record is enough for plain values.
 pub(super) fn shows_crdt(record: &Record) -> bool {
-    let is_plain = |sibling: &Sibling| sibling.content != Content::Tombstone && !is_crdt(sibling);
+    let is_plain =
+        |sibling: &Sibling| sibling.content != Content::Tombstone && !is_joined(record, sibling);
     has_crdt(record) && !record.siblings().any(is_plain)
 }
 

@@ -61,7 +61,12 @@ pub(crate) fn has_crdt(record: &Record) -> bool {
 pub(crate) fn has_several(record: &Record) -> bool {
     record.sibling_count() > 1
         && has_crdt(record)
-        && record.siblings().filter(|s| joins_crdts(s)).count() > 1
+        && record.siblings().filter(|version| is_joined(record, version)).count() > 1
+}
+
+/// True if `version` would be part of the join of the CRDTs in `record`.
+pub(crate) fn is_joined(record: &Record, version: &Sibling) -> bool {
+    joins_crdts(version) || (record.is_stale_touch(version) && has_crdt(record))
 }
 
 /// The CRDTs of a record with their dots; none if one cannot be read.
@@ -78,6 +83,7 @@ pub(super) fn crdts(record: &Record) -> Vec<(Dot, Crdt)> {
 pub fn joined(record: &Record) -> Option<Crdt> {
     let mut state = join_of_states(record)?;
     state.add_tombstones(record);
+    state.add_renewal(record);
     Some(state)
 }
 
@@ -116,6 +122,7 @@ pub(crate) fn is_deleted_as_crdt(
     now: WallMs,
 ) -> bool {
     let Some(context) = context else { return has_crdt(local) };
-    let is_unseen = |s: &Sibling| !is_crdt(s) && s.is_live(now) && !context.clock.covers(&s.dot);
+    let is_unseen =
+        |s: &Sibling| !is_joined(local, s) && s.is_live(now) && !context.clock.covers(&s.dot);
     !local.siblings().any(is_unseen) && (context.seen.is_some() || joined(local).is_some())
 }

@@ -5,6 +5,8 @@
 //! write. It is never shown, and the winner lives until the later of their expiries. The next write
 //! that has seen both leaves one sibling again.
 //!
+//! The winner may also be a CRDT to which the value was converted. The touch is then one more change of it.
+//!
 //! Invariants:
 //! - A stale touch only extends. It never brings back its own content or a deleted value.
 //! - A put or delete that follows a touch ends it, whatever the clocks show: its rank exceeds the time
@@ -14,7 +16,9 @@
 //! Only a touch with a [provenance](crate::versions::record::provenance) is kept, because release 0.9.0
 //! would drop it again.
 
-use super::stored::is_crdt;
+use super::life::Expiry;
+use super::stored::{is_crdt, is_delete};
+use super::{Crdt, Mark};
 use crate::time::WallMs;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::rank::Rank;
@@ -36,15 +40,37 @@ impl Sibling {
     fn renews(&self, value: &Self) -> bool {
         let is_stale = self.generation == value.generation
             && self.stamp < value.stamp
-            && self.renewed_at() > value.stamp.max(value.renewed_at());
-        is_stale && value.can_last_until(self.end())
+            && self.renewed_at() != Hlc::default();
+        if is_crdt(value) {
+            // Its stamp is that of its last change. Only its state tells when its expiry was set.
+            return is_stale && !is_delete(value);
+        }
+        is_stale
+            && self.renewed_at() > value.stamp.max(value.renewed_at())
+            && value.can_last_until(self.end())
     }
 
     fn can_last_until(&self, end: WallMs) -> bool {
         // A write with an expiry in the past is meant as a delete.
         let was_alive = self.content != Content::Tombstone && self.end() > self.written_at();
         let lacks_bytes = ExpiredMark::of(&self.content).is_some() && end > self.end();
-        was_alive && !lacks_bytes && !is_crdt(self)
+        was_alive && !lacks_bytes
+    }
+}
+
+impl Crdt {
+    /// Takes the expiry of a stale touch in `record`, if that came after the present one was set, and extends it.
+    pub(super) fn add_renewal(&mut self, record: &Record) {
+        for touch in record.siblings().filter(|version| record.is_stale_touch(version)) {
+            let (dot, stamp) = (touch.dot, touch.renewed_at());
+            let is_shorter = self.life.expires_at().is_some_and(|at| at < touch.end());
+            let is_earlier = self.life.expiry.iter().all(|mark| mark.stamp < stamp);
+            if is_shorter && is_earlier && self.kind().is_some() {
+                let value = Expiry { at: written_expiry(&touch.content), ..Expiry::default() };
+                self.life.set_expiry(Mark { stamp, dot, value }, true);
+                self.life.seen.insert(dot);
+            }
+        }
     }
 }
 

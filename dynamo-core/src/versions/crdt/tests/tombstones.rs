@@ -68,6 +68,29 @@ fn a_touch_before_a_conversion_undoes_no_delete() {
 }
 
 #[test]
+fn a_conversion_undoes_no_renewal() {
+    for is_converted_first in [false, true] {
+        let mut all = Replicas::with_plain_cart(Lww);
+        all.touch(0, 1_000).unwrap();
+        all.heal();
+        if is_converted_first {
+            all.apply(1, json!({"add": ["pen"]}));
+        }
+        all.touch(0, 10_000).unwrap();
+        if !is_converted_first {
+            all.apply(1, json!({"add": ["pen"]}));
+        }
+        all.heal();
+        all.now.0 += 2_000;
+        assert_eq!(all.read(2), Some(json!(["book", "pen"])), "{is_converted_first}");
+        all.apply(2, json!({"remove": ["book"]}));
+        assert_eq!((all.read(2), all.records[2].sibling_count()), (Some(json!(["pen"])), 1));
+        all.now.0 += 10_000;
+        assert_eq!(all.read(2), None);
+    }
+}
+
+#[test]
 fn a_delete_with_the_context_of_a_404_keeps_a_new_set() {
     for has_expired in [false, true] {
         let mut all = Replicas { ttl_ms: Some(100), ..Replicas::new(Lww) };
