@@ -140,6 +140,8 @@ pub struct SimConfig {
     pub stalled_agents: bool,
     /// Disks stall, so that writes wait before they are applied.
     pub stalls: bool,
+    /// True if clients send some writes to a second router.
+    pub hedges: bool,
     /// Disks are full for a while.
     pub full_disks: bool,
     /// Zones of the nodes; 0 if no zone is known.
@@ -236,6 +238,7 @@ impl SimConfig {
             breaks: one_of(&mut rng, &[0, 20, 200]),
             stalled_agents: false,
             stalls: seed % 11 < 3,
+            hedges: false,
             full_disks: false,
             zones: 0,
             reap: None,

@@ -10,6 +10,7 @@ use crate::workloads::copies::COPIES_MUST_COVER;
 use crate::workloads::draining::DRAINING_MUST_COVER;
 use crate::workloads::editing::EDITING_MUST_COVER;
 use crate::workloads::following::FOLLOWING_MUST_COVER;
+use crate::workloads::hedging::HEDGING_MUST_COVER;
 use crate::workloads::ordering::{ORDERING_MUST_COVER, STALLING_MUST_COVER};
 use crate::workloads::retrying::RETRYING_MUST_COVER;
 use crate::workloads::sizes::LARGE_MUST_COVER;
@@ -108,6 +109,9 @@ pub const ORDERING: Kind =
 pub const STALLING: Kind =
     Kind { name: "stalling", of: SimConfig::stalling, one_of: 6, must_cover: STALLING_MUST_COVER };
 
+pub const HEDGING: Kind =
+    Kind { name: "hedging", of: SimConfig::hedging, one_of: 6, must_cover: HEDGING_MUST_COVER };
+
 pub const STALLING_EDITS: Kind = Kind {
     name: "stalled_edits",
     of: SimConfig::stalling_edits,
@@ -168,6 +172,7 @@ pub const KINDS: &[Kind] = &[
     FOLLOWING,
     ORDERING,
     STALLING,
+    HEDGING,
     STALLING_EDITS,
     EXPIRING_HINTS,
     STARTING,

@@ -138,6 +138,10 @@ pub enum Mutant {
     MergeWakesNobody,
     /// A change that comes while a waiting client's read is under way wakes nobody.
     WatchBeginsAfterRead,
+    /// A version does not record that its client has sent the write before.
+    RetryUnmarked,
+    /// A merge keeps no version that has lost against a retry.
+    NoReserve,
     /// Every change answers a waiting client, without a look at its context.
     WatchTellsWhatWasSeen,
     /// Of two states of a counter a replica keeps the one with the greater sum.
@@ -168,7 +172,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 77] = [
+    pub const ALL: [Self; 79] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -224,6 +228,8 @@ impl Mutant {
         Self::ReadFallbacksUncounted,
         Self::ReadRankIgnored,
         Self::EditIgnoresBase,
+        Self::RetryUnmarked,
+        Self::NoReserve,
         Self::OwnClockOnly,
         Self::TrustsOwnClockAtStart,
         Self::UncheckedClockDecidesExpiry,

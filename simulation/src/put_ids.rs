@@ -8,13 +8,15 @@ use std::time::Duration;
 use dynamo_core::id::PutId;
 use dynamo_core::limits::{FORWARDED_IDS_MAX, PUT_ID_MEMORY_S};
 use dynamo_core::membership::registers::StagedChange;
-use dynamo_core::params::Durability;
-use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::params::{Durability, Reconciliation};
+use dynamo_core::requests::write::Proposer;
+use dynamo_core::versions::apply::command::{Attempt, PutCommand};
 use dynamo_core::versions::apply::put::Minted;
 use dynamo_core::versions::record::Record;
 
 use crate::cluster::founding::object;
 use crate::cluster::world::{World, id_of, index_of};
+use crate::cluster::writing::write_of;
 use crate::config::SimConfig;
 use crate::mutant::Mutant;
 use crate::scripted::KEY;
@@ -30,8 +32,13 @@ pub struct Setting {
 impl Setting {
     /// A cluster of four hosts, and the owners of the key.
     fn start(self) -> (World, [usize; 3]) {
+        self.start_with(Reconciliation::Siblings)
+    }
+
+    fn start_with(self, reconciliation: Reconciliation) -> (World, [usize; 3]) {
         let Self { is_finalized, mutant } = self;
-        let config = SimConfig { nodes: 4, is_finalized, mutant, ..SimConfig::calm(0) };
+        let config =
+            SimConfig { nodes: 4, is_finalized, mutant, reconciliation, ..SimConfig::calm(0) };
         let world = World::started(config);
         let owners = world.owners(KEY).try_into().expect("N is 3");
         (world, owners)
@@ -50,6 +57,21 @@ impl World {
     /// The same for a client that has read that node.
     fn put_over(&mut self, at: usize, id: u128) -> Minted {
         self.put_after(at, id, &self.nodes[at].store.peek(KEY))
+    }
+
+    /// Applies a last-write-wins put without a context, whose router's clock is `ahead_ms` ahead.
+    fn put_ranked(&mut self, at: usize, id: u128, ahead_ms: u64, is_repeated: bool) -> Minted {
+        let subject = write_of(put(id, None), None, Attempt::default()).subject(false);
+        let clock = self.wall(at).plus(Duration::from_millis(ahead_ms));
+        let proposer = Proposer::<()>::start(subject, is_repeated, clock, self.now);
+        let command = PutCommand {
+            key: object(KEY).position(),
+            rules: self.merge_rules(at),
+            reconciliation: Reconciliation::Lww,
+            attempt: Attempt { proposal: Some(proposer.proposal()), ..Attempt::default() },
+            ..put(id, None)
+        };
+        self.coordinate(at, KEY, &command).expect("a healthy node takes a write").0
     }
 
     fn receive(&mut self, at: usize, record: &Record) {
@@ -161,4 +183,18 @@ pub fn reuse_of_an_old_id(setting: Setting) -> Vec<u128> {
         world.repair_from(source, at);
     }
     world.remaining(witness)
+}
+
+/// Where the last write wins, a retry gets a higher rank than the next put, at a node that has heard nothing
+/// of the first attempt.
+#[must_use]
+pub fn retry_above_the_next_put(setting: Setting) -> Vec<u128> {
+    let (mut world, [first, second, _]) = setting.start_with(Reconciliation::Lww);
+    world.put_ranked(first, 1, 0, false);
+    world.put_ranked(second, 1, 500, true);
+    let next = world.put_ranked(first, 2, 10, false);
+    world.receive(second, &next.delta);
+    world.repair_from(second, first);
+    world.repair_from(first, second);
+    world.remaining(second)
 }

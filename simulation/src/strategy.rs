@@ -136,6 +136,7 @@ pub fn contexts() -> impl Strategy<Value = CausalContext> {
             totals: None,
             omitted: Vec::new(),
             names: Default::default(),
+            retried: None,
             generation: Default::default(),
         }
     })

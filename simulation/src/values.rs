@@ -66,6 +66,7 @@ pub fn context_of(record: &Record) -> CausalContext {
         seen: None,
         totals: None,
         omitted: Vec::new(),
+        retried: record.retried(),
         names: NamedPuts::of_record(record),
     }
 }

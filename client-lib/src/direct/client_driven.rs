@@ -9,7 +9,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use dynamo_core::id::NodeId;
+use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::limits::{CONTEXT_TOKENS_MAX, READ_REPAIR_WAIT_MS};
 use dynamo_core::params::{BucketProps, Quorum};
 use dynamo_core::requests::failure_detector::{FailureDetector, PeerState};
@@ -242,14 +242,8 @@ impl Drive {
         let remaining = self.until.saturating_duration_since(Instant::now());
         for effect in effects {
             match effect {
-                GetEffect::Read { node, unless } => {
-                    let replicas = self.replicas.clone();
-                    self.reads.spawn(async move {
-                        let sent = Instant::now();
-                        let result = replicas.read(node, unless, remaining).await;
-                        (node, sent.elapsed(), result)
-                    });
-                }
+                GetEffect::Read { node, unless } => self.read(node, unless, None),
+                GetEffect::LookUp { node, put } => self.read(node, None, Some(put)),
                 GetEffect::Answer(outcome) => {
                     let tokens = self.tokens.iter().map(|(_, token)| token.clone()).collect();
                     self.end(Ok((outcome, tokens)));
@@ -264,6 +258,16 @@ impl Drive {
             }
         }
         false
+    }
+
+    fn read(&mut self, node: NodeId, unless: Option<RecordDigest>, put: Option<PutId>) {
+        let remaining = self.until.saturating_duration_since(Instant::now());
+        let replicas = self.replicas.clone();
+        self.reads.spawn(async move {
+            let sent = Instant::now();
+            let result = replicas.read(node, unless, put, remaining).await;
+            (node, sent.elapsed(), result)
+        });
     }
 
     /// Asks one stale replica to repair all. Once is enough, because it compares all replicas.

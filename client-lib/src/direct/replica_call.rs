@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use dynamo_core::id::NodeId;
+use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Quorum;
@@ -51,9 +51,10 @@ impl Replicas {
         &self,
         node: NodeId,
         unless: Option<RecordDigest>,
+        put: Option<PutId>,
         remaining: Duration,
     ) -> Result<ReplicaRead, ReplicaFailure> {
-        let op = ReplicaOp::Read { object: self.object.clone(), unless, token: true, put: None };
+        let op = ReplicaOp::Read { object: self.object.clone(), unless, token: true, put };
         let frame = encode_request([&op]).map_err(frame_failed)?;
         let answer = self.exchange(node, REPLICA_BATCH_PATH, frame, remaining).await?;
         let (mut results, mut owners) =
@@ -62,6 +63,9 @@ impl Replicas {
             // Without its context, the reader would overwrite this record blindly.
             ReplicaResult::Record { token: None, .. } => {
                 Err(ReplicaFailure::Refused("no_context".to_owned()))
+            }
+            ReplicaResult::Record { record, token, holds, applied: Some(put), .. } => {
+                Ok((ReplicaReply::Applied { record, put, holds }, token))
             }
             ReplicaResult::Record { record, token, holds, .. } => {
                 Ok((ReplicaReply::Record { record, holds }, token))

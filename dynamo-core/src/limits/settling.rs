@@ -28,3 +28,7 @@ pub const SETTLE_LATE_MIN: Duration = Duration::from_secs(20);
 /// Completed sweeps that wait for a later one to confirm them. There are two or three unless clocks
 /// jump. Beyond it the oldest is dropped, which only delays the settled time.
 pub const SWEEPS_UNCONFIRMED_MAX: usize = 16;
+
+/// Losers that a last-write-wins record keeps in reserve after a retry. A write is lost to a void attempt only
+/// if so many other versions have outranked it too, and all of them are void.
+pub const RESERVE_LEVELS: usize = 2;

@@ -103,7 +103,7 @@ impl Router {
             return None;
         }
         let subject = message.subject(view.delete_wins(bucket))?;
-        Some(Proposer::start(subject, now, self.clock.mono()))
+        Some(Proposer::start(subject, forward.origin.is_retry, now, self.clock.mono()))
     }
 }
 

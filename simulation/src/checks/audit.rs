@@ -27,6 +27,7 @@ struct Write {
     clock: Dvv,
     /// The clock that its client was shown.
     shown: Dvv,
+    is_of_version8: bool,
 }
 
 /// Every write event of a run.
@@ -101,7 +102,14 @@ impl Audit {
         }
         let clock = minted.delta.clock().clone();
         let shown = context.map(|context| context.clock.clone()).unwrap_or_default();
-        self.writes.entry(key).or_default().push(Write { dot, stamp, clock, shown });
+        let is_of_version8 = minted.delta.needs_version8();
+        self.writes.entry(key).or_default().push(Write {
+            dot,
+            stamp,
+            clock,
+            shown,
+            is_of_version8,
+        });
         Ok(())
     }
 
@@ -169,7 +177,7 @@ impl Audit {
             writes.iter().filter(|write| record.clock().covers(&write.dot)).collect();
         match self.rule {
             Reconciliation::Siblings => self.siblings(key, record, &known),
-            Reconciliation::Lww => last_write(key, record, &known),
+            Reconciliation::Lww => last_write(key, record, &self.without_void(key, record, known)),
         }
     }
 
@@ -217,6 +225,24 @@ impl Audit {
             }
         }
         Ok(())
+    }
+
+    /// The `known` writes without those that `record` may have dropped for a lower attempt of their put.
+    fn without_void<'w>(
+        &self,
+        key: Key,
+        record: &Record,
+        mut known: Vec<&'w Write>,
+    ) -> Vec<&'w Write> {
+        let writes = self.writes.get(&key).map(Vec::as_slice).unwrap_or_default();
+        let has_lower = |write: &Write| {
+            let is_lower = |other: &Write| other.is_of_version8 && other.stamp < write.stamp;
+            let mut attempts = self.duplicates(key, &write.dot);
+            attempts.any(|dot| writes.iter().any(|other| other.dot == dot && is_lower(other)))
+        };
+        let shown = record.latest_stamp();
+        known.retain(|write| write.stamp <= shown || !has_lower(write));
+        known
     }
 
     /// All dots of the put that `dot` names.

@@ -335,6 +335,9 @@ impl World {
         if let Some(record) = records.first().filter(|_| self.config.edits()) {
             self.history.values.insert(key, self.value_at(homes[0], key, record));
         }
+        if let Some(record) = records.first() {
+            self.check_void(key, record, self.now);
+        }
         let last = records.iter().map(|record| self.versions_written(record)).collect();
         self.history.last.insert(key, last);
     }

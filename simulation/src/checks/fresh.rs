@@ -43,6 +43,7 @@ impl World {
             return;
         }
         self.covered("sloppy read checked");
+        self.check_void(key, &outcome.record, run.began);
         let known = self.known_puts(key, &outcome.record);
         let missed = missed(&self.history, key, run.began, &known, self.config.reconciliation);
         if let Some(put) = missed.iter().find(|put| self.history.puts[put].has_reached_primaries())

@@ -37,7 +37,8 @@ known_issues! {
     HedgedPutReturns = "hedged-put-returns",
     /// A second attempt of a write replaces or deletes a later write.
     RetryAppliedTwice = "retry-applied-twice",
-    /// Two proposers have ranked the attempts of one write, and one of them outranks the next write.
+    /// Two proposers have ranked the attempts of one write, and one of them outranks the next write. Under
+    /// version 8, that is a write to a CRDT.
     RetryOutranksNextWrite = "retry-outranks-next-write",
     /// The second version of a retried put outlives the write that replaced the put.
     ReplacedValueReturns = "replaced-value-returns",
@@ -83,6 +84,7 @@ impl KnownIssue {
     pub const OF_VERSION_7: &[Self] = &[
         Self::CrashForgetsPut,
         Self::MoveForgetsPut,
+        Self::HedgedPutReturns,
         Self::ResetOfBusyCounter,
         Self::DeleteOfAbsentKeyWins,
         Self::HotKeyKeepsGrowing,

@@ -15,6 +15,7 @@
 //! | the later of two writes wins, whatever the clocks and disks do | [`order`] | `AttemptsChooseRanks`, `ReadRankIgnored` |
 //! | `X-Atoll-Hinted: 0` means that no fallback was used | [`order`] | `ReadFallbacksUncounted` |
 //! | a write is not undone by a put that it has read | [`order`] | `StoredPutOutranked` |
+//! | of two attempts of a write, only the lowest counts | [`order`], [`void`] | `RetryUnmarked`, `NoReserve` |
 //! | a logout wins over concurrent saves and touches | [`edits`] | `TouchWithNewStamp` |
 //! | one wrong clock does not set the cluster's time | `cluster::clocks` | `OwnClockOnly` |
 //! | a starting host serves only with the cluster's time | `cluster::starting`, [`edits`] | `TrustsOwnClockAtStart` |
@@ -56,3 +57,4 @@ pub mod order;
 mod promises;
 pub mod ring_audit;
 pub mod strict;
+pub mod void;

@@ -4,7 +4,7 @@
 //! Whatever the quorums are, a write must also win over every put that it has read.
 //!
 //! It judges every version that the earlier write has ever made, so a third write cannot hide a
-//! loss. Two versions of a CRDT merge, and [`crate::checks::edits`] judges them by their content.
+//! loss. A [void](super::void) one may have any rank, but must destroy nothing. Two versions of a CRDT merge, and [`crate::checks::edits`] judges them by their content.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use dynamo_core::versions::clock::rank::Rank;
 use dynamo_core::versions::crdt::stored::is_crdt;
 use dynamo_core::versions::record::{Content, Record, Sibling};
 
-use crate::checks::history::{History, PutEntry};
+use crate::checks::history::{History, PutEnd, PutEntry};
 use crate::checks::known::{Findings, KnownIssue};
 
 /// The version that one attempt has made.
@@ -32,12 +32,12 @@ pub struct MadeVersion {
 }
 
 impl MadeVersion {
-    fn version(&self) -> &Sibling {
+    pub(crate) fn version(&self) -> &Sibling {
         self.delta.siblings().next().expect("a delta has one version")
     }
 
     /// True if it is made from the content of `base`.
-    fn is_derived(&self) -> bool {
+    pub(crate) fn is_derived(&self) -> bool {
         self.is_edit || is_crdt(self.version())
     }
 
@@ -48,7 +48,10 @@ impl MadeVersion {
         if is_lower && !self.delta.clock().covers(&other.dot) {
             return false;
         }
-        if is_crdt(own) && is_crdt(other) && own.generation == other.generation {
+        // The delete of a CRDT also takes in a tombstone that records what it has observed.
+        let observes = other.provenance.as_ref().is_some_and(|it| it.observed.is_some());
+        let merges = is_crdt(other) || (observes && !self.is_edit);
+        if is_crdt(own) && merges && own.generation == other.generation {
             return false;
         }
         // A derived version stands for its base, and a third write in that may rightly win.
@@ -61,15 +64,51 @@ fn survives(version: &MadeVersion, other: &Record) -> bool {
     version.delta.sync(other).last_write().sibling(&version.version().dot).is_some()
 }
 
-/// The versions that `put` had when it was acknowledged.
-fn acknowledged(put: &PutEntry) -> impl Iterator<Item = &MadeVersion> {
-    put.versions.iter().filter(|made| made.at <= put.ended)
+impl PutEntry {
+    /// The versions that it had when it was acknowledged.
+    fn acknowledged(&self) -> impl Iterator<Item = &MadeVersion> {
+        self.versions.iter().filter(|made| made.at <= self.ended)
+    }
+
+    /// The versions on which its acknowledgement rests. A lower attempt takes the place of a void one.
+    fn counted(&self) -> impl Iterator<Item = &MadeVersion> {
+        let has_void = self.acknowledged().any(|made| self.is_void(made));
+        let is_due = move |made: &MadeVersion| has_void || made.at <= self.ended;
+        self.versions.iter().filter(move |made| is_due(made) && !self.is_void(made))
+    }
+
+    /// True if `made`, a version of another write, undoes this acknowledged one.
+    pub(crate) fn is_undone_by(&self, made: &MadeVersion) -> bool {
+        self.counted().next().is_some() && self.counted().all(|own| made.undoes(own))
+    }
 }
 
 /// True if some version of `earlier` undoes the acknowledged write `later`.
 fn undoes(earlier: &PutEntry, later: &PutEntry) -> bool {
-    let undoes_all = |made: &MadeVersion| acknowledged(later).all(|own| made.undoes(own));
-    acknowledged(later).next().is_some() && earlier.versions.iter().any(undoes_all)
+    let destroys = |made: &MadeVersion| {
+        later.counted().all(|own| made.delta.clock().covers(&own.version().dot))
+    };
+    // A replica keeps the loser only if one of the two records a retry.
+    let has_retry = |made: &MadeVersion| made.delta.retried().is_some();
+    let is_kept = |made: &MadeVersion| has_retry(made) || later.versions.iter().any(has_retry);
+    let counts = |made: &&MadeVersion| !earlier.is_void(made) || destroys(made) || !is_kept(made);
+    earlier.versions.iter().filter(counts).any(|made| later.is_undone_by(made))
+}
+
+/// True if `later` began after `earlier` was acknowledged, and neither has relied on a fallback.
+pub(crate) fn follows(later: &PutEntry, earlier: &PutEntry, strict: bool) -> bool {
+    earlier.end == Some(PutEnd::Ok)
+        && earlier.ended < later.began
+        && (strict || !(earlier.is_hinted || later.is_hinted))
+}
+
+/// True if `successor` has read a value of `put`.
+pub(crate) fn has_read(successor: &PutEntry, put: &PutEntry) -> bool {
+    put.versions.iter().any(|made| {
+        let covers = |own: &MadeVersion| own.delta.clock().covers(&made.version().dot);
+        let is_value = !made.is_derived() && made.version().content != Content::Tombstone;
+        is_value && successor.acknowledged().all(covers)
+    })
 }
 
 /// Checks that no write is undone by a put that it has read. `is_connected` as in
@@ -80,14 +119,9 @@ fn undoes(earlier: &PutEntry, later: &PutEntry) -> bool {
 pub fn check_successors(history: &History, is_connected: bool) -> Result<Findings, String> {
     let mut findings = Findings::new();
     for (id, successor) in history.promised() {
-        let was_read = |made: &MadeVersion| {
-            let covers = |own: &MadeVersion| own.delta.clock().covers(&made.version().dot);
-            let is_value = !made.is_derived() && made.version().content != Content::Tombstone;
-            is_value && acknowledged(successor).all(covers)
-        };
         for (winner, put) in &history.puts {
             let is_predecessor =
-                winner != id && put.key == successor.key && put.versions.iter().any(was_read);
+                winner != id && put.key == successor.key && has_read(successor, put);
             if !is_predecessor || !undoes(put, successor) {
                 continue;
             }
@@ -102,6 +136,9 @@ pub fn check_successors(history: &History, is_connected: bool) -> Result<Finding
 
 /// The known issue by which `put` can outrank a write that has read one of its versions.
 pub(crate) fn cause_of_second_rank(put: &PutEntry, is_connected: bool) -> Option<KnownIssue> {
+    if put.versions.iter().any(|made| made.version().provenance.is_some()) {
+        return cause_under_version8(put);
+    }
     if put.has_several_proposers() {
         return Some(KnownIssue::RetryOutranksNextWrite);
     }
@@ -118,6 +155,18 @@ pub(crate) fn cause_of_second_rank(put: &PutEntry, is_connected: bool) -> Option
         let is_hedged = put.first_round_attempts > 1 && has_one_generation;
         is_hedged.then_some(KnownIssue::HedgedPutReturns)
     }
+}
+
+/// The limit by which an attempt of `put` outranks another, and is not void.
+fn cause_under_version8(put: &PutEntry) -> Option<KnownIssue> {
+    let is_hinted =
+        |made: &MadeVersion| made.version().provenance.as_ref().is_some_and(|it| it.is_hinted);
+    let has_missed_first = put.has_several_proposers() || !put.is_made_knowingly;
+    if put.versions.len() > 1 && put.versions.iter().any(is_hinted) && has_missed_first {
+        return Some(KnownIssue::RetryAppliedTwice);
+    }
+    let is_merged = put.has_several_proposers() && put.versions.iter().any(MadeVersion::is_derived);
+    is_merged.then_some(KnownIssue::RetryOutranksNextWrite)
 }
 
 /// Checks all pairs of writes. If the quorums are `strict`, fallbacks are no excuse.
@@ -137,10 +186,11 @@ pub fn check_order(history: &History, strict: bool) -> Result<Findings, String> 
             let key = later.key;
             let what =
                 format!("write order: put {id} of key {key} lost against {winner}, an earlier one");
-            if !earlier.has_several_proposers() {
+            let cause = cause_of_second_rank(earlier, true);
+            let Some(issue) = cause.filter(|_| earlier.has_several_proposers()) else {
                 return Err(what);
-            }
-            findings.entry(KnownIssue::RetryOutranksNextWrite).or_insert(what);
+            };
+            findings.entry(issue).or_insert(what);
         }
     }
     Ok(findings)

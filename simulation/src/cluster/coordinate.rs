@@ -123,6 +123,11 @@ impl World {
                     let put = run.write.and_then(|(_, needs)| Some(needs.lookup?.put));
                     self.call(at, node, Request::Read { key, unless, put }, Purpose::Get(id));
                 }
+                GetEffect::LookUp { node, put } => {
+                    self.covered("read asked about a put");
+                    let put = Some(put);
+                    self.call(at, node, Request::Read { key, unless: None, put }, Purpose::Get(id));
+                }
                 GetEffect::Answer(outcome) => {
                     let puts = self.nodes[at].memory.of(object(key).position());
                     let notfound_ok = run.write.is_some_and(|(_, needs)| needs.notfound_ok);

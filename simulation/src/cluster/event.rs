@@ -5,6 +5,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::cluster::faults::Fault;
 use crate::cluster::network::{Body, Endpoint, Message, Request};
 use crate::cluster::store::Ticket;
+use dynamo_core::id::PutId;
 use dynamo_core::membership::gossip::RoundId;
 use dynamo_core::time::Mono;
 
@@ -24,6 +25,7 @@ pub(crate) enum Event {
     GossipTick { node: usize, generation: u64 },
     GossipTimeout { node: usize, generation: u64, round: RoundId, number: u64 },
     ClientStep { client: usize },
+    ClientHedge { client: usize, put: PutId },
     RaceTimer { client: usize, at: Mono },
     AttemptLost { client: usize, request: u64 },
     ListStep { lister: usize },
@@ -51,6 +53,7 @@ impl Event {
             | Self::GossipTimeout { node, generation, .. } => Some((*node, *generation)),
             Self::Deliver { .. }
             | Self::ClientStep { .. }
+            | Self::ClientHedge { .. }
             | Self::RaceTimer { .. }
             | Self::AttemptLost { .. }
             | Self::ListStep { .. }
@@ -87,6 +90,7 @@ impl Event {
             Self::ExchangeTimer { node, exchange, .. } => (18, *node as u64, *exchange),
             Self::Tick { node, generation } => (10, *node as u64, *generation),
             Self::ClientStep { client } => (11, *client as u64, 0),
+            Self::ClientHedge { client, .. } => (31, *client as u64, 0),
             Self::RaceTimer { client, .. } => (24, *client as u64, 0),
             Self::AttemptLost { client, request } => (12, *client as u64, *request),
             Self::ListStep { lister } => (20, *lister as u64, 0),

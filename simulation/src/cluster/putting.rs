@@ -208,9 +208,12 @@ impl World {
         let delta = match proposal {
             _ if self.config.reconciliation == Reconciliation::Siblings => return,
             _ if !minted.replayed => minted.delta.clone(),
-            // The second round has found a concurrent write above it, and passes on that instead.
+            // Under version 7, the second round has found a concurrent write above it, and passes on that instead.
             Some(Proposal { round: Round::Second, rank, .. })
-                if !is_edit && !minted.is_current() && base.rank() >= rank =>
+                if !is_edit
+                    && !self.config.is_finalized
+                    && !minted.is_current()
+                    && base.rank() >= rank =>
             {
                 let (Rank { generation, stamp }, content) = (rank, Content::Tombstone);
                 let (dot, put_id) = (minted.dot, run.command.put_id);

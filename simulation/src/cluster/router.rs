@@ -173,7 +173,8 @@ impl World {
         let attempt = self.attempt_of(command, condition.as_ref(), false);
         let write = write_of(command.clone(), condition.clone(), attempt);
         let subject = write.subject(self.delete_wins(host, key));
-        Some(Proposer::start(subject, self.wall(host), self.now))
+        let is_repeated = self.clients[client].is_repeating();
+        Some(Proposer::start(subject, is_repeated, self.wall(host), self.now))
     }
 
     pub(crate) fn race_timer(&mut self, client: usize, due: Mono) {
@@ -317,6 +318,7 @@ impl World {
     /// Sends the request to one coordinator.
     fn ask(&mut self, client: usize, forward: &mut Forward, node: NodeId, is_retry: bool) {
         let key = forward.key;
+        let is_retry = is_retry || self.clients[client].is_repeating();
         let ask = match forward.task.clone() {
             Task::Get => ClientOp::Get { key },
             Task::Put(mut command, condition) => {

@@ -261,7 +261,7 @@ impl World {
         if let Some(seen) = merged.lost_epoch {
             self.end_epoch(at, seen, "epoch ended: a merge shows a lost dot");
         }
-        let takes_out = merged.record.sibling_count() < local.sibling_count();
+        let takes_out = merged.record.versions().count() < local.versions().count();
         if local.contains(incoming) && merged.changed && !takes_out {
             self.violate(format!(
                 "merge not idempotent: node {at} merged what it had of key {key}, and it changed"
@@ -273,8 +273,14 @@ impl World {
             Some(Mutant::LastArrivalWins) => last_arrival(&local, incoming, merged.record),
             Some(Mutant::GreaterSumWins) => greater_sum(merged.record, wall),
             Some(Mutant::JoinUnderOldDot) => joined_under_old_dot(merged.record, wall),
+            Some(Mutant::NoReserve) => merged.record.without_reserve(),
             _ => merged.record,
         };
+        if record.rank() < local.rank().max(incoming.rank()) && record.retried().is_some() {
+            self.covered("void attempt dropped");
+        } else if !record.reserve().is_empty() {
+            self.covered("write kept in reserve");
+        }
         if record == local && !local.is_empty() {
             self.commit_ids(at);
             return self.nodes[at].store.last_ticket();
@@ -289,6 +295,7 @@ impl World {
                 Reconciliation::Siblings => "duplicate taken out",
             });
         }
+        self.check_stored_void(at, key, &record);
         self.demand(self.audit.record(key, &record));
         self.demand_bound(key, &record);
         self.note(|| format!("node {at} key {key}: merged to {}", shown(&record)));

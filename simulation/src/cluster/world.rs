@@ -261,6 +261,7 @@ impl World {
                 self.gossip_timed_out(node, round, number);
             }
             Event::ClientStep { client } => self.client_step(client),
+            Event::ClientHedge { client, put } => self.hedge(client, put),
             Event::RaceTimer { client, at } => self.race_timer(client, at),
             Event::AttemptLost { client, request } => self.attempt_lost(client, request),
             Event::ListStep { lister } => self.list_step(lister),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynamo_core::entropy::Entropy;
-use dynamo_core::id::NodeId;
+use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{HEDGE_DELAY_MS_MIN, TIMEOUT_MS_DEFAULT};
 use dynamo_core::params::{BucketProps, Reconciliation};
@@ -15,7 +15,7 @@ use dynamo_core::replica::read::reply;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::quorum::{
     GetEffect, GetEvent, GetFailure, GetOp, GetOutcome, GetPlan, LocalFailure, PutEffect, PutEvent,
-    PutFailure, PutLookup, PutOp, PutOutcome, PutPlan, ReplicaFailure, WriteGoal,
+    PutFailure, PutOp, PutOutcome, PutPlan, ReplicaFailure, WriteGoal,
 };
 use dynamo_core::requests::write::{
     Now, OwnReplica, Proposer, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp,
@@ -115,7 +115,7 @@ impl Request<'_> {
         }
         let subject = write.subject(self.region.view.delete_wins(self.object.bucket()));
         let wall = self.region.nodes[self.router].wall(self.now);
-        let mut proposer = Proposer::start(subject, wall, Mono(0));
+        let mut proposer = Proposer::start(subject, write.attempt.is_retry, wall, Mono(0));
         write.attempt.sent = Some(wall);
         loop {
             write.attempt.proposal = Some(proposer.proposal());
@@ -229,8 +229,13 @@ impl Request<'_> {
         let (mut effects, mut result) = (VecDeque::from(effects), None);
         while let Some(effect) = effects.pop_front() {
             match effect {
-                GetEffect::Read { node, .. } => {
-                    effects.extend(op.on_event(self.reply(node, lookup), |_| true, now))
+                GetEffect::Read { node, .. } => effects.extend(op.on_event(
+                    self.reply(node, lookup.map(|it| it.put)),
+                    |_| true,
+                    now,
+                )),
+                GetEffect::LookUp { node, put } => {
+                    effects.extend(op.on_event(self.reply(node, Some(put)), |_| true, now))
                 }
                 GetEffect::Answer(outcome) => {
                     let puts = self.region.nodes[self.at].cache.of(self.object.position());
@@ -245,7 +250,7 @@ impl Request<'_> {
         result.expect("a get whose calls have all returned has a result")
     }
 
-    fn reply(&mut self, from: NodeId, lookup: Option<PutLookup>) -> GetEvent {
+    fn reply(&mut self, from: NodeId, put: Option<PutId>) -> GetEvent {
         if !self.responds(from) {
             return GetEvent::Failed { from, failure: ReplicaFailure::Unreachable };
         }
@@ -253,7 +258,7 @@ impl Request<'_> {
         let puts =
             self.region.nodes[Region::index(from)].cache(self.now).of(self.object.position());
         let holds = self.sets.owners.contains(&from);
-        let applied = lookup.and_then(|lookup| puts.get(lookup.put, record.clock()));
+        let applied = put.and_then(|put| puts.get(put, record.clock()));
         GetEvent::Reply { from, reply: reply(record, holds, applied, None) }
     }
 

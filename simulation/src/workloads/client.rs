@@ -56,6 +56,8 @@ struct Current {
     task: Task,
     /// True if the write was acknowledged before.
     is_resent: bool,
+    /// True if the write was sent to another router before.
+    is_repeated: bool,
 }
 
 #[derive(Debug)]
@@ -86,6 +88,20 @@ impl Client {
             if command.put_id == put && is_harmful_twice(command, condition.is_some()))
     }
 
+    /// Turns to the router of `host`, if the client still waits for `put`. Returns what it sends there.
+    pub(crate) fn repeat(&mut self, put: PutId, host: usize) -> Option<(Key, Task)> {
+        let is_put = |task: &Task| matches!(task, Task::Put(command, _) if command.put_id == put);
+        let current = self.current.as_mut().filter(|current| is_put(&current.task))?;
+        current.is_repeated = true;
+        self.router = Router::new(host);
+        Some((current.key, current.task.clone()))
+    }
+
+    /// True if its present request says that it is a retry.
+    pub(crate) fn is_repeating(&self) -> bool {
+        self.current.as_ref().is_some_and(|current| current.is_repeated)
+    }
+
     pub(crate) fn is_done(&self) -> bool {
         self.left == 0 && self.current.is_none()
     }
@@ -113,7 +129,11 @@ impl World {
             };
             (key, self.next_task(client, key))
         });
-        self.clients[client].current = Some(Current { key, task: task.clone(), is_resent });
+        self.clients[client].current =
+            Some(Current { key, task: task.clone(), is_resent, is_repeated: false });
+        if let Task::Put(command, _) = &task {
+            self.plan_hedge(client, command.put_id);
+        }
         self.forward(client, key, task);
     }
 
@@ -260,6 +280,8 @@ impl World {
     fn finish(&mut self, client: usize, end: PutEnd) {
         let now = self.now;
         let Some(current) = self.clients[client].current.take() else { return };
+        // The first router has not responded.
+        let end = if current.is_repeated && end == PutEnd::Fail { PutEnd::Info } else { end };
         if current.is_resent {
             self.covered("acknowledged write sent again");
         } else if let Task::Put(command, _) = &current.task {

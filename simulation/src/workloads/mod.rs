@@ -8,6 +8,7 @@
 //! | `following` | consumers of change feeds |
 //! | `retrying` | writes that are sent again, and deletes without a context |
 //! | `ordering` | last-write-wins writes with majorities, under wrong clocks and stalled disks |
+//! | `hedging` | the same, with clients that send a write to a second router |
 //! | `sizes`, `copies` | large records, and buckets with different N |
 
 pub(crate) mod cart;
@@ -16,6 +17,7 @@ pub(crate) mod copies;
 pub(crate) mod draining;
 pub(crate) mod editing;
 pub(crate) mod following;
+pub(crate) mod hedging;
 pub(crate) mod listing;
 pub(crate) mod ordering;
 pub(crate) mod retrying;

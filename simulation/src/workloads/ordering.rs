@@ -127,6 +127,11 @@ impl World {
             Mutant::ReadRankIgnored => {
                 Some(PutCommand { read_rank: Rank::default(), ..command.clone() })
             }
+            Mutant::RetryUnmarked => {
+                let mut unmarked = command.clone();
+                unmarked.attempt.proposal.as_mut()?.is_repeated = false;
+                Some(unmarked)
+            }
             Mutant::EditIgnoresBase => Some(PutCommand { base: None, ..command.clone() }),
             _ => None,
         }

@@ -50,10 +50,15 @@ fn retry_applied_twice() {
 }
 
 #[test]
-fn hedged_put_returns() {
-    // Both cluster versions have it, but fewer than one run in 200 shows it.
+fn hedged_put_returns_until_the_finalization() {
     let of = |seed| SimConfig { is_finalized: false, ..SimConfig::stalling(seed) };
     check_still_occurs(KnownIssue::HedgedPutReturns, of, 42);
+}
+
+#[test]
+fn a_retry_outranks_the_next_write_until_the_finalization() {
+    let of = |seed| SimConfig { is_finalized: false, ..SimConfig::hedging(seed) };
+    check_still_occurs(KnownIssue::RetryOutranksNextWrite, of, 24);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! - `ATOLL_SIM_SEEDS=n`: number of random seeds to run (default: [`SEEDS`]). More seeds follow
 //!   until every behaviour was reached;
 //! - `ATOLL_SIM_BASE=n`: the first seed (default: fixed, so that a plain test run is repeatable);
+//! - `ATOLL_SIM_MUTANT=name`: the only mutant to try;
 //! - `ATOLL_SIM_SEED=n`: run only this seed, and print its events and the behaviours that it
 //!   reached.
 
@@ -77,8 +78,12 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
 const REACHED_AT: &[(&str, u64)] = &[("following", 10_027), ("following", 10_052)];
 
 #[expect(clippy::disallowed_methods, reason = "switches of the test, not inputs of the core")]
+fn text_setting(name: &str) -> Option<String> {
+    std::env::var(name).ok()
+}
+
 fn setting(name: &str) -> Option<u64> {
-    let text = std::env::var(name).ok()?;
+    let text = text_setting(name)?;
     Some(text.parse().unwrap_or_else(|_| panic!("{name} is a number, not {text:?}")))
 }
 
@@ -302,6 +307,11 @@ fn invariants_hold_in_stalling_runs() {
 }
 
 #[test]
+fn invariants_hold_in_hedging_runs() {
+    check_kind(&kinds::HEDGING);
+}
+
+#[test]
 fn invariants_hold_in_runs_with_stalled_edits() {
     check_kind(&kinds::STALLING_EDITS);
 }
@@ -364,12 +374,14 @@ fn violations(mutant: Mutant) -> impl Iterator<Item = (u64, String)> {
 /// A simulation that does not notice these bugs checks nothing.
 #[test]
 fn every_mutant_is_noticed() {
-    // Random runs reach these too rarely. Scripts catch them.
+    let only = text_setting("ATOLL_SIM_MUTANT");
+    let is_chosen =
+        |mutant: &Mutant| only.as_ref().is_none_or(|name| *name == format!("{mutant:?}"));
     // Random runs reach these too rarely. Scripts catch them.
     let scripted =
         [Mutant::OtherRingsIgnored, Mutant::DropsUnderWrite, Mutant::TransferIgnoresLoss];
     let has_script = |mutant| scripted.contains(&mutant) || put_ids::catches(mutant);
-    for mutant in Mutant::ALL.into_iter().filter(|mutant| !has_script(*mutant)) {
+    for mutant in Mutant::ALL.into_iter().filter(is_chosen).filter(|mutant| !has_script(*mutant)) {
         let noticed = violations(mutant).next();
         let (seed, violation) =
             noticed.unwrap_or_else(|| panic!("{mutant:?} survived {SEEDS_MAX} seeds"));

@@ -16,9 +16,14 @@ const RETURNS: [(Script, Mutant); 4] = [
     (put_ids::duplicate_after_a_long_partition, Mutant::PutIdsExpireUnsettled),
 ];
 
+/// The mutants with which a retry wins over the next put, where the last write wins.
+const OUTRANKS: [Mutant; 2] = [Mutant::RetryUnmarked, Mutant::NoReserve];
+
 /// True if a test of this file catches `mutant`.
 pub(crate) fn catches(mutant: Mutant) -> bool {
-    mutant == Mutant::ForwardedIdsUndated || RETURNS.iter().any(|(_, caught)| *caught == mutant)
+    mutant == Mutant::ForwardedIdsUndated
+        || OUTRANKS.contains(&mutant)
+        || RETURNS.iter().any(|(_, caught)| *caught == mutant)
 }
 
 fn with(mutant: Mutant) -> Setting {
@@ -39,4 +44,13 @@ fn an_old_id_names_a_new_write() {
     assert_eq!(put_ids::reuse_of_an_old_id(VERSION_7), [1, 2]);
     assert_eq!(put_ids::reuse_of_an_old_id(VERSION_8), [1, 2]);
     assert_eq!(put_ids::reuse_of_an_old_id(with(Mutant::ForwardedIdsUndated)), [2]);
+}
+
+#[test]
+fn a_retry_does_not_win_over_the_next_put() {
+    assert_eq!(put_ids::retry_above_the_next_put(VERSION_7), [1]);
+    assert_eq!(put_ids::retry_above_the_next_put(VERSION_8), [2]);
+    for mutant in OUTRANKS {
+        assert_eq!(put_ids::retry_above_the_next_put(with(mutant)), [1], "{mutant:?} survived");
+    }
 }

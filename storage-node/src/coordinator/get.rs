@@ -154,7 +154,7 @@ pub async fn gather(
         Get { request: Arc::clone(request), op, is_strict: needs.pr > 0, put, begun: now, replied };
     let outcome = drive(node, &request.group, get, effects).await?;
     // There is nothing to settle, so do not wait for the lock.
-    if outcome.record.sibling_count() < 2 {
+    if outcome.record.versions().nth(1).is_none() {
         return Ok(outcome);
     }
     let (rules, cache) = ((plan.reconciliation, needs.notfound_ok), node.store.dedup_cache());
@@ -198,7 +198,8 @@ impl Operation for Get {
 
     fn perform(&mut self, effect: GetEffect, run: &mut Run<Self>) -> impl Future<Output = ()> {
         match effect {
-            GetEffect::Read { node, unless } => self.read(node, unless, run),
+            GetEffect::Read { node, unless } => self.read(node, (unless, self.put), run),
+            GetEffect::LookUp { node, put } => self.read(node, (None, Some(put)), run),
             GetEffect::Answer(outcome) => run.end(Ok(outcome)),
             GetEffect::Fail(failure) => run.end(Err(failure)),
             GetEffect::Repair { node, record } => self.repair(run.node(), node, record),
@@ -217,13 +218,18 @@ impl Operation for Get {
 }
 
 impl Get {
-    fn read(&self, from: NodeId, unless: Option<RecordDigest>, run: &Run<Self>) {
+    fn read(
+        &self,
+        from: NodeId,
+        (unless, put): (Option<RecordDigest>, Option<PutId>),
+        run: &Run<Self>,
+    ) {
         self.request.timeline.sent(Stage::Read, from, run.node().clock.mono());
         if from == run.node().me {
             return self.read_local(run);
         }
         let object = self.request.object.clone();
-        let op = ReplicaOp::Read { object, unless, token: false, put: self.put };
+        let op = ReplicaOp::Read { object, unless, token: false, put };
         let reply = Box::new(run.listener(move |result| event_of(from, result)));
         let on_owners =
             self.is_strict.then(|| self.request.on_owners(from, run.listener(GetEvent::Owners)));

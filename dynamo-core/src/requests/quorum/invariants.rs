@@ -4,15 +4,15 @@ use crate::id::NodeId;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::record::Record;
 
-/// Read repair only adds causality. Each sibling of the repair is in some replica's record, and the
+/// Read repair only adds causality. Each version of the repair is in some replica's record, and the
 /// clock of the repair covers only events that some replica's clock covers.
 pub(super) fn adds_no_dots<'a, I>(repair: &Record, replies: impl Fn() -> I) -> bool
 where
     I: Iterator<Item = &'a Record>,
 {
     let known = repair
-        .siblings()
-        .all(|sibling| replies().any(|reply| reply.sibling(&sibling.dot).is_some()));
+        .versions()
+        .all(|version| replies().flat_map(Record::versions).any(|held| held.dot == version.dot));
     let mut joined = Dvv::new();
     for reply in replies() {
         joined.merge(reply.clock());

@@ -20,6 +20,7 @@
 //! Not here: the messages to the replicas ([`super::quorum`]), and the new version
 //! ([`crate::versions::apply::put`]).
 
+mod command;
 mod needs;
 mod op;
 mod proposer;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::command::command_of;
 use super::needs::{Need, is_late};
 use super::renewal::skip_touch;
 use super::{
@@ -17,7 +18,7 @@ use crate::requests::quorum::{
 use crate::time::WallMs;
 use crate::versions::apply::blind_delete::{context_to_delete, replies_needed};
 use crate::versions::apply::command::{Action, Base, PutCommand};
-use crate::versions::apply::delete_wins::{DeleteRule, follows_deletes, local_delete};
+use crate::versions::apply::delete_wins::{follows_deletes, local_delete};
 use crate::versions::apply::edit::{is_out_of_reach, to_touch};
 use crate::versions::apply::proposal::{Round, Subject};
 use crate::versions::apply::put::{Minted, PutRefusal};
@@ -273,6 +274,7 @@ impl WriteOp {
         let needs_no_copy = self.is_delete()
             && !is_replay
             && !seen.siblings().any(is_crdt)
+            && seen.retried() <= local.retried()
             && self.follows(seen.rank_to_exceed())
             && (self.command.context.is_none() || seen.generation() <= local.generation());
         if needs_no_copy || local.contains(seen) {
@@ -374,6 +376,8 @@ impl WriteOp {
     fn put(&mut self, own: &mut impl OwnReplica) -> WriteEffect {
         self.step = Step::Put;
         let mut command = PutCommand { read_rank: self.rank_to_exceed, ..self.command.clone() };
+        let follows_hinted = command.attempt.proposal.is_some_and(|it| it.is_hinted);
+        command.is_hinted = self.plan.w > 1 && (self.read_fallbacks > 0 || follows_hinted);
         if let Some((subject, arrived)) = self.to_propose {
             let found = self.rank_to_exceed.join(own.record().rank_to_exceed());
             command.attempt.proposal = Some(subject.only_proposal(found, arrived));
@@ -463,19 +467,4 @@ impl WriteOp {
             _ => self.fail(WriteFailure::Put(failure)),
         }
     }
-}
-
-/// The command of `write`, and its condition.
-fn command_of(write: Write, plan: &WritePlan) -> (PutCommand, Option<Condition>) {
-    let Write { id, mut action, context, condition, mut attempt, session: hints } = write;
-    attempt.proposal.take_if(|_| plan.reconciliation != Reconciliation::Lww);
-    if let Action::Change(change) = &mut action {
-        change.is_initial = change.converts && condition == Some(Condition::Absent);
-    }
-    let WritePlan { key, reconciliation, delete_wins: wins, rules, .. } = *plan;
-    let deletes = DeleteRule { wins, hints, ..DeleteRule::default() };
-    // With `w=1`, no read tells what the other replicas have. Only in an outage is it worth listing more.
-    let replicated = (!plan.reaches_owners && !matches!(action, Action::Put(_))).then(Box::default);
-    let first = PutCommand { replicated, ..PutCommand::new(id, action) };
-    (PutCommand { key, context, attempt, reconciliation, deletes, rules, ..first }, condition)
 }

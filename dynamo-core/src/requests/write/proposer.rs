@@ -17,15 +17,17 @@ pub struct Proposer<C> {
 }
 
 impl<C> Proposer<C> {
-    /// Begins the first round, at the router's time.
-    pub fn start(subject: Subject, wall: WallMs, mono: Mono) -> Self {
-        Self { subject, proposal: subject.first_proposal(wall, mono), found: None, hinted: 0 }
+    /// Begins the first round, at the router's time. `is_repeated` if the client has sent the write before.
+    pub fn start(subject: Subject, is_repeated: bool, wall: WallMs, mono: Mono) -> Self {
+        let proposal = Proposal { is_repeated, ..subject.first_proposal(wall, mono) };
+        Self { subject, proposal, found: None, hinted: 0 }
     }
 
     /// Begins the second round, after `report` has ended the first.
     pub fn on_outranked(&mut self, report: Outranked<C>) {
         debug_assert_eq!(self.proposal.round, Round::First, "only a first proposal is reported");
         self.proposal = self.subject.second_proposal(self.proposal, report.rank);
+        self.proposal.is_hinted = report.hinted > 0;
         self.found = report.context;
         self.hinted = report.hinted;
     }

@@ -5,6 +5,7 @@ use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::apply::delete_wins::DeleteRule;
 use crate::versions::apply::proposal::Proposal;
+use crate::versions::apply::ranking;
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::rank::Rank;
@@ -115,6 +116,8 @@ pub struct PutCommand {
     /// The rank to exceed that this read has found. The store may have lost it since: a coordinator
     /// that is no replica removes its record when it has delivered a hint.
     pub read_rank: Rank,
+    /// True if that read, or the one behind the proposal, has relied on fallbacks for its quorum.
+    pub is_hinted: bool,
     /// The writes that this read has found at other replicas, if the key may be a CRDT.
     pub replicated: Option<Box<Dvv>>,
     /// What the read of a change or a touch has found, in a last-write-wins bucket.
@@ -136,6 +139,7 @@ impl PutCommand {
             attempt: Attempt::default(),
             has_read: false,
             read_rank: Rank::default(),
+            is_hinted: false,
             replicated: None,
             base: None,
             reconciliation: Reconciliation::Siblings,
@@ -144,8 +148,9 @@ impl PutCommand {
         }
     }
 
-    /// The provenance of the version that it makes.
-    pub(crate) fn provenance(&self) -> Option<Provenance> {
-        Provenance::under(self.rules, self.key)
+    /// The provenance of the version that it makes of `local` at `now`.
+    pub(crate) fn provenance(&self, local: &Record, now: WallMs) -> Option<Provenance> {
+        let plain = Provenance::under(self.rules, self.key)?;
+        Some(Provenance { retried: ranking::retried(local, self, now), ..plain })
     }
 }

@@ -52,11 +52,10 @@ fn merged(
     puts: PutsOf<'_>,
 ) -> Merged {
     // A known record may still show that a sibling is the duplicate of a superseded version.
-    if local.contains(incoming) && local.sibling_count() < 2 {
+    if local.contains(incoming) && local.versions().nth(1).is_none() {
         return Merged { record: local.clone(), changed: false, lost_epoch };
     }
-    let record = reconciled(joined(local, incoming, reconciliation), reconciliation);
-    let record = settled(record, reconciliation, puts);
+    let record = settled(joined(local, incoming, reconciliation), reconciliation, puts);
     let changed = record != *local;
     Merged { record, changed, lost_epoch }
 }
@@ -69,12 +68,12 @@ pub fn joined(one: &Record, other: &Record, reconciliation: Reconciliation) -> R
     }
 }
 
-/// Removes the versions of a record that are superseded according to `puts`, which a replica
-/// remembers of the object. Called before the record is stored, or shown to a client.
+/// As [`reconciled`], and without the versions that are superseded or void according to `puts`, which a
+/// replica remembers of the object. Called before the record is stored, or shown to a client.
 pub fn settled(record: Record, reconciliation: Reconciliation, puts: PutsOf<'_>) -> Record {
     match reconciliation {
         Reconciliation::Siblings => duplicate::settle(record, puts),
-        Reconciliation::Lww => record,
+        Reconciliation::Lww => record.last_write_knowing(puts),
     }
 }
 

@@ -4,6 +4,7 @@
 //! Not here: the new version itself ([`super::put`]).
 
 use crate::id::{KeyHash, PutId};
+use crate::params::Reconciliation;
 use crate::time::{Mono, WallMs};
 use crate::versions::apply::command::PutCommand;
 use crate::versions::apply::put::{Minted, PutRefusal, coordinate_put_in};
@@ -46,6 +47,9 @@ pub fn apply_put<E: Epochs>(
         first => first?,
     };
     minted.told = named.unwrap_or_default();
+    if command.reconciliation == Reconciliation::Lww {
+        minted.told.extend(cache.of(key).lower_attempts());
+    }
     if !minted.replayed {
         cache.insert(command.put_id, key, minted.applied(), mono);
     } else if command.rules.allows_new_formats() {

@@ -14,7 +14,8 @@
 //! | [`delete_wins`] | deletes that win over concurrent writes |
 //! | [`growth`] | equal siblings, and the limits of a record |
 //! | [`merge`] | a record from another replica |
-//! | [`shed`] | reclaiming the space of expired values |
+//! | [`shed`] | reclaiming the space of expired values, and of a reserve |
+//! | `version7` | the second round of a put until the upgrade is finalized |
 
 pub mod blind_delete;
 pub mod command;
@@ -28,3 +29,4 @@ pub mod proposal;
 pub mod put;
 mod ranking;
 pub mod shed;
+mod version7;

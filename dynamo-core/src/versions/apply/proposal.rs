@@ -7,12 +7,14 @@
 //! Invariants:
 //! - an attempt of a put or delete stores the proposed rank or nothing, and supersedes no version of a
 //!   higher rank;
-//! - a write is acknowledged only when `w` replicas hold at least its highest proposal, and that is
-//!   above every version which a quorum had when the write began.
+//! - every proposal that is stored is above every version which a quorum had when the write began;
+//! - if the attempts of a put or delete store different ranks, only the lowest counts
+//!   (`idempotency::void`). That happens if a client sends it to two routers, or if one attempt stores the first
+//!   proposal while another asks for a second.
 //!
 //! Together they let a write win over all writes that were acknowledged before it began, whatever the
-//! clocks show and whenever an attempt resumes. An attempt reads before it stores, and one that has stored
-//! never asks for a second round. So it cannot take a write that has read it for a rival.
+//! clocks show and whenever an attempt resumes. An attempt reads before it stores, and one that finds another
+//! stores nothing. So it cannot take a write that has read the put for a rival.
 //!
 //! | [`Round`] | proposal | if a version of at least that rank is found |
 //! |---|---|---|
@@ -63,6 +65,12 @@ pub struct Proposal {
     /// True for a delete without a context. In the second round it has the one that was reported.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deletes_all: bool,
+    /// True if the client says that it has sent the write before, so that it may have another proposer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_repeated: bool,
+    /// True if it follows a report that has relied on fallbacks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_hinted: bool,
 }
 
 /// The kind of a write, as far as its proposal depends on it.
@@ -96,6 +104,8 @@ impl Subject {
             rank: self.above(Rank::default(), now),
             round: Round::First,
             deletes_all: matches!(self.kind, WriteKind::Delete { .. }) && self.context.is_none(),
+            is_repeated: false,
+            is_hinted: false,
         }
     }
 

@@ -6,7 +6,7 @@ use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::apply::command::{Action, PutCommand};
 use crate::versions::apply::merge::reconciled;
-use crate::versions::apply::{delete_wins, edit, expansion, growth, ranking};
+use crate::versions::apply::{delete_wins, edit, expansion, growth, ranking, version7};
 use crate::versions::clock::actor::{Actor, lost_epoch};
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::{Dvv, Run};
@@ -14,7 +14,7 @@ use crate::versions::clock::rank::Rank;
 use crate::versions::crdt::EditRefusal;
 use crate::versions::crdt::draft::{CrdtWrite, Draft, OnRestored, Operation};
 use crate::versions::crdt::stored::{self, fingerprint, has_receipt, is_crdt, is_deleted_as_crdt};
-use crate::versions::crdt::tombstones::{self, joins_crdts};
+use crate::versions::crdt::tombstones;
 use crate::versions::idempotency::cache::{AppliedPut, NO_VERSION, PutsOf};
 use crate::versions::idempotency::{duplicate, retry};
 use crate::versions::record::fingerprint::Fingerprint;
@@ -154,7 +154,7 @@ pub fn coordinate_put_in(
     let command = expanded.as_ref().unwrap_or(command);
     let request = command.action.fingerprint();
     let replay = replayed(local, command, request, puts, now)?;
-    if let Some(minted) = ranking::answered_by(replay, command)? {
+    if let Some(minted) = version7::answered_by(replay, command)? {
         return Ok(minted);
     }
     delete_wins::check(local, command, now)?;
@@ -163,7 +163,7 @@ pub fn coordinate_put_in(
     let is_crdt_delete = command.action == Action::Delete
         && !delete_wins::begins(command)
         && is_deleted_as_crdt(local, command.context.as_ref(), now)
-        && (!is_outranked || local.siblings().all(joins_crdts));
+        && (!is_outranked || local.siblings().all(|version| stored::is_joined(local, version)));
     ranking::check(local, command, is_crdt_delete, now)?;
     let Some(mut content) = command.action.content().filter(|_| !is_crdt_delete) else {
         let minted = edited(local, command, request, (actor, puts), now)?;
@@ -181,6 +181,13 @@ pub fn coordinate_put_in(
     }
     let observed = observes(command).then(|| tombstones::observed(local, &past));
     let dot = next_dot(local, &past, actor)?;
+    let is_hinted = command.is_hinted;
+    let provenance =
+        command.provenance(local, now).map(|it| Provenance { observed, is_hinted, ..it });
+    // The delete may turn out void, and what its read has found may have followed another attempt.
+    if deletes_all(command) && provenance.as_ref().is_some_and(|it| it.retried.is_some()) {
+        past = Dvv::new();
+    }
     if dot.counter > 1 && local.clock().highest(dot.actor) == 0 {
         // The skipped counters name only reaped versions. As a gap they would stay in the clock.
         past.insert_up_to(dot.actor, dot.counter - 1, now);
@@ -191,7 +198,6 @@ pub fn coordinate_put_in(
         past.merge(local.clock());
     }
     let Rank { generation, stamp } = ranking::of_plain(local, command, now);
-    let provenance = command.provenance().map(|it| Provenance { observed, ..it });
     let version = Sibling { dot, put_id: command.put_id, stamp, generation, provenance, content };
     let mut delta = Record::new(past, [version.with_clock(now)]);
     let mut record = reconciled(local.sync(&delta), command.reconciliation);
@@ -204,6 +210,11 @@ pub fn coordinate_put_in(
     }
     actor.mark_used();
     Ok(Minted { record, delta, dot, replayed: false, request, entries: 0, told: Vec::new() })
+}
+
+/// True for a last-write-wins delete whose client has sent no context.
+fn deletes_all(command: &PutCommand) -> bool {
+    command.attempt.proposal.is_some_and(|proposal| proposal.deletes_all)
 }
 
 /// True for a delete whose tombstone records [what it has observed](tombstones). The clock in the context
@@ -233,7 +244,7 @@ fn edited(
     expansion::check_removal(command)?;
     let shown = causal_past(local, command, now);
     let dot = next_dot(local, &shown, actor)?;
-    let provenance = command.provenance();
+    let provenance = command.provenance(local, now);
     let minted = |delta: Record, entries| {
         let record = reconciled(local.sync(&delta), command.reconciliation);
         Minted { record, delta, dot, replayed: false, request, entries, told: Vec::new() }

@@ -3,34 +3,28 @@
 use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::apply::command::PutCommand;
-use crate::versions::apply::delete_wins::{follows_deletes, of_write};
+use crate::versions::apply::delete_wins::of_write;
 use crate::versions::apply::proposal::Round;
-use crate::versions::apply::put::{Minted, PutRefusal};
+use crate::versions::apply::put::PutRefusal;
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::rank::Rank;
-use crate::versions::crdt::EditRefusal;
-use crate::versions::crdt::tombstones::joins_crdts;
-use crate::versions::record::Record;
+use crate::versions::crdt::stored::{is_crdt, is_joined};
+use crate::versions::record::reserve::end_of_retry;
+use crate::versions::record::{Record, Sibling};
 
-/// Returns `replay`, the result of an earlier attempt, if that can be acknowledged for `command`.
-pub(super) fn answered_by(
-    replay: Option<Minted>,
-    command: &PutCommand,
-) -> Result<Option<Minted>, EditRefusal> {
-    let proposal = command.attempt.proposal.filter(|_| !command.action.is_edit());
-    let (Some(minted), Some(proposal)) = (&replay, proposal) else { return Ok(replay) };
-    let is_enough = match proposal.round {
-        Round::Second => minted.record.rank() >= proposal.rank,
-        Round::First | Round::Only => true,
+/// The [retry](crate::versions::record::reserve) that the version of `command` records.
+pub(super) fn retried(local: &Record, command: &PutCommand, now: WallMs) -> Option<WallMs> {
+    let settled =
+        command.rules.settled().filter(|_| command.reconciliation == Reconciliation::Lww)?;
+    let may_differ = match command.attempt.proposal {
+        // All attempts of one router have the same first proposal.
+        Some(first) if first.round == Round::First => first.is_repeated,
+        _ => command.attempt.is_retry,
     };
-    // The first round has read and stored, so the reported delete is concurrent, and may have seen it.
-    let would_undo_delete =
-        follows_deletes(command) && proposal.rank.generation > shown(command).generation;
-    if !is_enough && would_undo_delete {
-        return Err(EditRefusal::Deleted);
-    }
-    Ok(replay.filter(|_| is_enough))
+    let own = (may_differ && !command.action.is_edit()).then_some(now);
+    let shown = command.context.as_ref().and_then(|context| context.retried);
+    local.retried().max(shown).filter(|at| end_of_retry(*at) >= settled).max(own)
 }
 
 /// True if `local` has a version of at least the proposed rank.
@@ -60,10 +54,18 @@ pub(super) fn check(
 }
 
 /// Refuses an edit if a put or delete has replaced its base. Changes of the same CRDT merge.
+///
+/// It is also refused if the base is gone: a coordinator that is no replica removes its record when it has
+/// delivered a hint.
 pub(super) fn check_base(local: &Record, command: &PutCommand) -> Result<(), PutRefusal> {
     let (Some(base), stored) = (&command.base, local.rank()) else { return Ok(()) };
-    let merges = stored.generation == base.rank.generation && local.siblings().all(joins_crdts);
-    if stored > base.rank && !merges { Err(PutRefusal::Replaced(stored)) } else { Ok(()) }
+    // A tombstone would merge too, but it may have followed another attempt of the edit.
+    let is_in_base = |version: &Sibling| version.rank() <= base.rank && is_joined(local, version);
+    let merges = stored.generation == base.rank.generation
+        && local.siblings().all(|version| is_crdt(version) || is_in_base(version));
+    let is_replaced = stored > base.rank && !merges;
+    let is_gone = !local.clock().descends(base.record.clock());
+    if is_replaced || is_gone { Err(PutRefusal::Replaced(stored.max(base.rank))) } else { Ok(()) }
 }
 
 /// The rank of a value or a tombstone.
@@ -96,7 +98,7 @@ pub(super) fn time_of(command: &PutCommand, now: WallMs) -> Hlc {
     command.attempt.proposal.map_or_else(|| Hlc::at(now), |proposal| proposal.rank.stamp)
 }
 
-fn shown(command: &PutCommand) -> Rank {
+pub(super) fn shown(command: &PutCommand) -> Rank {
     command.context.as_ref().map(CausalContext::rank).unwrap_or_default()
 }
 

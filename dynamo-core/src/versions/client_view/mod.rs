@@ -142,6 +142,7 @@ pub fn write_context(
         totals: None,
         omitted: Vec::new(),
         names: NamedPuts::of_write(own, minted.request),
+        retried: minted.record.retried(),
     }
 }
 

@@ -59,7 +59,9 @@ pub fn next_step(seen: &KnownVersions, record: &Record, now: WallMs) -> NextStep
         NextStep::Answer
     } else if !record.clock().descends(&context.clock) {
         NextStep::AskAll
-    } else if stamp_after_expiries(record, now).is_some_and(|stamp| context.stamp < stamp) {
+    } else if stamp_after_expiries(record, now).is_some_and(|stamp| context.stamp < stamp)
+        || has_seen_void(context, record)
+    {
         NextStep::Answer
     } else {
         NextStep::Wait
@@ -73,6 +75,13 @@ fn has_news(context: &CausalContext, record: &Record) -> bool {
     let writes = || clock.part(|actor| !clock.is_retired(actor));
     record.siblings().any(|sibling| !context.clock.covers(&sibling.dot))
         || (context.has_whole_clock() && !context.clock.descends(&writes()))
+}
+
+/// True if the client was shown a second attempt of a put, and `record` has dropped that for an earlier version.
+fn has_seen_void(context: &CausalContext, record: &Record) -> bool {
+    let highest =
+        || stamp_after_expiries(record, WallMs(u64::MAX)).unwrap_or(record.latest_stamp());
+    context.retried.is_some() && context.stamp > highest()
 }
 
 /// The context of a reader who is shown `record` at `now`, with the expiries up to then. `None` if

@@ -6,7 +6,7 @@
 //! a dot: a client that reads from several replicas itself (paper section 6.4) presents them all.
 //!
 //! ```text
-//! token = base64url( version u8 = 1 │ flags u8 │ fastest node u128? │ stamp │ generation? │ node table │ clock │ seen? │ totals? │ omitted? │ names? │ MAC 16 bytes )
+//! token = base64url( version u8 = 1 │ flags u8 │ fastest node u128? │ stamp │ generation? │ node table │ clock │ seen? │ totals? │ omitted? │ names? │ retried? │ MAC 16 bytes )
 //! MAC   = first 16 bytes of HMAC-SHA256( key, length ‖ bucket ‖ length ‖ object key ‖ form )
 //! ```
 
@@ -27,6 +27,7 @@ use crate::key::ObjectKey;
 use crate::limits::{
     CONTEXT_ACTORS_LISTED, CONTEXT_BYTES_MAX, CONTEXT_TOKENS_MAX, CONTEXT_WHOLE_BYTES_MAX,
 };
+use crate::time::WallMs;
 use crate::versions::clock::codec::{NodeTable, actors, read_clock, write_clock};
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::generation::Generation;
@@ -52,6 +53,8 @@ const FLAG_TOTALS: u8 = 16;
 const FLAG_OMITTED: u8 = 32;
 /// The token has the names of puts. It needs cluster version 8.
 const FLAG_NAMES: u8 = 64;
+/// The token has the time of a retry. It needs cluster version 8.
+const FLAG_RETRIED: u8 = 128;
 
 /// The versions of one key that a client has seen.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -74,6 +77,8 @@ pub struct CausalContext {
     pub omitted: Vec<Omitted>,
     /// The puts behind the plain versions that it was shown.
     pub names: NamedPuts,
+    /// The [last retry](crate::versions::record::Record::retried) that these versions record.
+    pub retried: Option<WallMs>,
 }
 
 impl CausalContext {
@@ -113,6 +118,7 @@ impl CausalContext {
         let names = if self.names.ids().is_empty() { 0 } else { FLAG_NAMES };
         form.u8(fastest
             | names
+            | self.retried.map_or(0, |_| FLAG_RETRIED)
             | generation
             | totals
             | omitted
@@ -137,6 +143,7 @@ impl CausalContext {
         if names != 0 {
             self.names.write(&self.clock, self.stamp, &mut form);
         }
+        self.retried.iter().for_each(|at| form.varint(at.0));
         form
     }
 }
@@ -247,6 +254,7 @@ impl ContextKeys {
                 Some(mut all) => {
                     all.clock.merge(&context.clock);
                     all.stamp = all.stamp.max(context.stamp);
+                    all.retried = all.retried.max(context.retried);
                     all.generation = all.generation.max(context.generation);
                     // Without the dots of each token, only the clock tells what was shown.
                     all.seen = all.seen.zip(context.seen).map(|(mut all, seen)| {
@@ -312,8 +320,13 @@ fn peek(token: &str) -> Option<Head> {
 fn read_head(input: &mut Reader) -> Result<Head, DecodeError> {
     input.u8()?;
     let flags = input.u8()?;
-    let known =
-        FLAG_FASTEST | FLAG_SEEN | FLAG_GENERATION | FLAG_TOTALS | FLAG_OMITTED | FLAG_NAMES;
+    let known = FLAG_FASTEST
+        | FLAG_SEEN
+        | FLAG_GENERATION
+        | FLAG_TOTALS
+        | FLAG_OMITTED
+        | FLAG_NAMES
+        | FLAG_RETRIED;
     if flags & !known != 0 {
         return Err(DecodeError::Invalid("flags"));
     }
@@ -351,12 +364,13 @@ fn parse(form: Bytes) -> Result<CausalContext, DecodeError> {
     let names = (flags & FLAG_NAMES != 0)
         .then(|| NamedPuts::read(&clock, stamp, &mut input))
         .transpose()?;
+    let retried = (flags & FLAG_RETRIED != 0).then(|| input.varint()).transpose()?.map(WallMs);
     input.finish()?;
     let names = names.unwrap_or_default();
     let seen = seen.map(Box::new);
     let totals = totals.map(Box::new);
     let omitted = Vec::from_iter(omitted);
-    Ok(CausalContext { clock, stamp, generation, fastest, seen, totals, omitted, names })
+    Ok(CausalContext { clock, stamp, generation, fastest, seen, totals, omitted, names, retried })
 }
 
 fn mac(key: &Hmac<Sha256>, object: &ObjectKey, form: &[u8]) -> [u8; MAC_BYTES] {

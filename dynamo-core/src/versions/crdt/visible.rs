@@ -7,7 +7,9 @@ use super::tombstones::merges_with;
 use crate::id::NodeId;
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
+use crate::versions::idempotency::cache::PutsOf;
 use crate::versions::idempotency::names::NamedPuts;
+use crate::versions::idempotency::void::without_void;
 use crate::versions::record::{Content, Record, Sibling, Value};
 
 impl Record {
@@ -49,8 +51,22 @@ impl Record {
     ///
     /// A touch comes after the value whose stamp it has. If the winner is a CRDT, the other CRDTs
     /// of its generation stay: they merge, also with [tombstones](super::tombstones). If it is a plain value, a later touch of an earlier one
-    /// stays, and may extend it.
+    /// stays, and may extend it. After a retry, the next best stay in [reserve](crate::versions::record::reserve).
     pub fn last_write(self) -> Self {
+        self.last_write_knowing(PutsOf::default())
+    }
+
+    /// As [`Self::last_write`], at a replica that remembers `puts`.
+    pub(crate) fn last_write_knowing(self, puts: PutsOf<'_>) -> Self {
+        if self.versions().nth(1).is_none() || self.retried().is_none() {
+            return self.without_reserve().winners();
+        }
+        let record = without_void(self, |version| puts.duplicates_of(version).collect());
+        let record = record.keep_losers(Self::winners);
+        if record.retried().is_some() { record } else { record.without_reserve() }
+    }
+
+    fn winners(self) -> Self {
         if self.sibling_count() < 2 {
             return self;
         }
@@ -105,6 +121,7 @@ pub(crate) fn context_with(
         totals: totals.flatten().map(Box::new),
         omitted: Vec::new(),
         names: NamedPuts::of_record(record),
+        retried: record.retried(),
     })
 }
 

@@ -50,6 +50,9 @@ pub struct SiblingDto {
     /// The dot of the put that a touch with a provenance has copied.
     #[serde(rename = "c", default, skip_serializing_if = "Option::is_none")]
     pub copied: Option<(usize, u64, u64)>,
+    /// True if it is in the record's reserve. It needs cluster version 8.
+    #[serde(rename = "r", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_in_reserve: bool,
     /// Bytes of the value in the frame's body; absent for a tombstone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub len: Option<usize>,
@@ -69,7 +72,7 @@ pub struct SiblingDto {
 pub struct RecordDto {
     /// Its clock; the siblings' dots use the same node table.
     pub clock: ClockDto,
-    /// Its siblings in dot order.
+    /// Its siblings in dot order, and then its reserve.
     pub siblings: Vec<SiblingDto>,
 }
 
@@ -79,8 +82,9 @@ pub fn record_to_wire(record: &Record) -> (RecordDto, Vec<Bytes>) {
     let mut clock = clock_entries(record.clock(), &mut nodes);
     let mut values = Vec::with_capacity(record.sibling_count());
     let siblings = record
-        .siblings()
-        .map(|sibling| {
+        .versions()
+        .enumerate()
+        .map(|(index, sibling)| {
             let actor = sibling.dot.actor;
             let mut dto = SiblingDto {
                 dot: (nodes.index(actor.node), actor.epoch, sibling.dot.counter),
@@ -92,6 +96,7 @@ pub fn record_to_wire(record: &Record) -> (RecordDto, Vec<Bytes>) {
                 copied: sibling
                     .copied()
                     .map(|it| (nodes.index(it.actor.node), it.actor.epoch, it.counter)),
+                is_in_reserve: index >= record.sibling_count(),
                 len: None,
                 content_type: None,
                 meta: Vec::new(),
@@ -118,6 +123,7 @@ pub fn record_to_wire(record: &Record) -> (RecordDto, Vec<Bytes>) {
 pub fn record_from_wire(dto: RecordDto, parts: &mut Parts) -> Result<Record, FrameError> {
     let clock = clock_from_wire(&dto.clock)?;
     let mut siblings = Vec::with_capacity(dto.siblings.len());
+    let mut reserve = Vec::new();
     for sibling in dto.siblings {
         let dot_of = |(node, epoch, counter)| dot(&dto.clock.n, node, epoch, counter);
         let copied = sibling.copied.map(dot_of).transpose()?;
@@ -140,14 +146,13 @@ pub fn record_from_wire(dto: RecordDto, parts: &mut Parts) -> Result<Record, Fra
                 Content::Value(value)
             }
         };
-        let SiblingDto { put: put_id, stamp, generation, .. } = sibling;
+        let SiblingDto { put: put_id, stamp, generation, is_in_reserve, .. } = sibling;
         let observed = sibling.observed.as_deref().map(clock_from_wire).transpose()?.map(Arc::new);
         let provenance = sibling.provenance.map(|known| Provenance { observed, copied, ..known });
-        siblings.push(Sibling { dot, put_id, stamp, generation, provenance, content });
+        let version = Sibling { dot, put_id, stamp, generation, provenance, content };
+        if is_in_reserve { reserve.push(version) } else { siblings.push(version) }
     }
-    let count = siblings.len();
-    let record = Record::new(clock, siblings);
-    if record.sibling_count() == count { Ok(record) } else { Err(FrameError::Body) }
+    Record::of_parts(clock, siblings, reserve).ok_or(FrameError::Body)
 }
 
 /// The message form of a clock alone.

@@ -3,13 +3,13 @@
 //! ```text
 //! version u8 │ CRC32C u32 big-endian │ payload
 //! payload: node table │ clock with times │ sibling count │ siblings
-//! sibling: actor │ counter │ put id u128 │ stamp │ generation? │ kind u8 │ generation? │ key tag u64? │ clock? │ observed clock? │ copied dot? │ value?
+//! sibling: actor │ counter │ put id u128 │ stamp │ generation? │ kind │ generation? │ key tag u64? │ clock? │ observed clock? │ copied dot? │ retried? │ value?
 //! value:   content type │ metadata count │ (name, text)* │ expires_at + 1, or 0 │ bytes
 //! ```
 //! A record has the lowest version that can hold it. In version 1, the kind is 0 for a tombstone and 1
 //! for a value. Version 2 has a generation before each kind. Version 3 has provenances and the markers of
-//! clocks. Its kind is a set of flags, which say what follows. A key tag is left out if the storage key
-//! contains it.
+//! clocks. Its kind is a varint of flags, which say what follows. A key tag is left out if the storage key
+//! contains it. The versions in reserve follow the siblings, and count as such.
 //!
 //! The checksum covers the key under which the record is stored as well as the payload: a record
 //! that turns up under another key is corrupt too. The storage engine does not verify its pages on
@@ -39,20 +39,17 @@ const WITH_GENERATIONS: u8 = 2;
 const WITH_FLAGS: u8 = 3;
 
 /// The flags in the kind of a sibling.
-const IS_VALUE: u8 = 1;
-const HAS_GENERATION: u8 = 1 << 1;
-const HAS_PROVENANCE: u8 = 1 << 2;
-const HAS_KEY_TAG: u8 = 1 << 3;
-const HAS_CLOCK: u8 = 1 << 4;
-const HAS_OBSERVED: u8 = 1 << 5;
-const HAS_COPIED: u8 = 1 << 6;
-const ALL_FLAGS: u8 = HAS_COPIED
-    | HAS_OBSERVED
-    | IS_VALUE
-    | HAS_GENERATION
-    | HAS_PROVENANCE
-    | HAS_KEY_TAG
-    | HAS_CLOCK;
+const IS_VALUE: u64 = 1;
+const HAS_GENERATION: u64 = 1 << 1;
+const HAS_PROVENANCE: u64 = 1 << 2;
+const HAS_KEY_TAG: u64 = 1 << 3;
+const HAS_CLOCK: u64 = 1 << 4;
+const HAS_OBSERVED: u64 = 1 << 5;
+const HAS_COPIED: u64 = 1 << 6;
+const HAS_RETRIED: u64 = 1 << 7;
+const IS_HINTED: u64 = 1 << 8;
+const IS_IN_RESERVE: u64 = 1 << 9;
+const ALL_FLAGS: u64 = (IS_IN_RESERVE << 1) - 1;
 
 /// Room for an entry of a clock, or for a sibling without its value, before the buffer has to grow.
 const ITEM_BYTES_USUAL: usize = 48;
@@ -65,15 +62,16 @@ pub fn encode_record(key: &[u8], record: &Record) -> Bytes {
     out.u8(format);
     out.raw(&[0; size_of::<u32>()]);
     let start = out.as_slice().len();
-    let dots = record.siblings().map(|sibling| sibling.dot.actor);
-    let observed = record.siblings().filter_map(Sibling::observed).flat_map(actors);
-    let copied = record.siblings().filter_map(Sibling::copied).map(|dot| dot.actor);
+    let dots = record.versions().map(|sibling| sibling.dot.actor);
+    let observed = record.versions().filter_map(Sibling::observed).flat_map(actors);
+    let copied = record.versions().filter_map(Sibling::copied).map(|dot| dot.actor);
     let table = NodeTable::of(actors(record.clock()).chain(dots).chain(observed).chain(copied));
     table.write(&mut out);
     write_clock(record.clock(), &table, true, &mut out);
-    out.len(record.sibling_count());
-    for sibling in record.siblings() {
-        write_sibling(sibling, format, key, &table, &mut out);
+    out.len(record.sibling_count() + record.reserve().len());
+    for (index, version) in record.versions().enumerate() {
+        let is_in_reserve = index >= record.sibling_count();
+        write_sibling((version, is_in_reserve), format, key, &table, &mut out);
     }
     let (_, payload) = out.as_slice().split_at(start);
     out.fill_in(size_of_val(&RECORD_FORMAT), &checksum(format, key, payload).to_be_bytes());
@@ -100,16 +98,16 @@ pub fn decode_record(key: &[u8], stored: Bytes) -> Result<Record, DecodeError> {
     let count = input.items("sibling count")?;
     // There is nearly always one.
     let mut siblings = Vec::with_capacity(1);
+    let mut reserve = Vec::new();
     for _ in 0..count {
-        let sibling = read_sibling(format, key, &table, &mut input)?;
+        let (sibling, is_in_reserve) = read_sibling(format, key, &table, &mut input)?;
         if !clock.covers(&sibling.dot) {
             return Err(DecodeError::Invalid("sibling outside its clock"));
         }
-        siblings.push(sibling);
+        if is_in_reserve { reserve.push(sibling) } else { siblings.push(sibling) }
     }
     input.finish()?;
-    let record = Record::new(clock, siblings);
-    if record.sibling_count() == count { Ok(record) } else { Err(DecodeError::Invalid("dot")) }
+    Record::of_parts(clock, siblings, reserve).ok_or(DecodeError::Invalid("dot"))
 }
 
 fn format_of(record: &Record) -> u8 {
@@ -127,7 +125,13 @@ fn checksum(format: u8, key: &[u8], payload: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(key), payload) ^ u32::from(format - RECORD_FORMAT)
 }
 
-fn write_sibling(sibling: &Sibling, format: u8, key: &[u8], table: &NodeTable, out: &mut Writer) {
+fn write_sibling(
+    (sibling, is_in_reserve): (&Sibling, bool),
+    format: u8,
+    key: &[u8],
+    table: &NodeTable,
+    out: &mut Writer,
+) {
     table.write_actor(sibling.dot.actor, out);
     out.varint(sibling.dot.counter);
     out.u128(sibling.put_id.0);
@@ -139,6 +143,7 @@ fn write_sibling(sibling: &Sibling, format: u8, key: &[u8], table: &NodeTable, o
     let tag = sibling.key_tag();
     let written_tag = tag.filter(|_| tag != KeyTag::in_storage_key(key));
     let clock = sibling.provenance.as_ref().and_then(|provenance| provenance.clock);
+    let retried = sibling.provenance.as_ref().and_then(|provenance| provenance.retried);
     let flags = [
         (IS_VALUE, sibling.content != Content::Tombstone),
         (HAS_GENERATION, has_generation),
@@ -147,8 +152,11 @@ fn write_sibling(sibling: &Sibling, format: u8, key: &[u8], table: &NodeTable, o
         (HAS_CLOCK, clock.is_some()),
         (HAS_OBSERVED, sibling.observed().is_some()),
         (HAS_COPIED, sibling.copied().is_some()),
+        (HAS_RETRIED, retried.is_some()),
+        (IS_HINTED, sibling.provenance.as_ref().is_some_and(|it| it.is_hinted)),
+        (IS_IN_RESERVE, is_in_reserve),
     ];
-    out.u8(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum());
+    out.varint(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum());
     if has_generation {
         out.varint(sibling.generation.0.0);
     }
@@ -164,6 +172,9 @@ fn write_sibling(sibling: &Sibling, format: u8, key: &[u8], table: &NodeTable, o
     if let Some(copied) = sibling.copied() {
         table.write_actor(copied.actor, out);
         out.varint(copied.counter);
+    }
+    if let Some(retried) = retried {
+        out.varint(retried.0);
     }
     if let Content::Value(value) = &sibling.content {
         write_value(value, out);
@@ -181,12 +192,13 @@ fn write_value(value: &Value, out: &mut Writer) {
     out.bytes(&value.bytes);
 }
 
+/// A version, and whether it is in reserve.
 fn read_sibling(
     format: u8,
     key: &[u8],
     table: &NodeTable,
     input: &mut Reader,
-) -> Result<Sibling, DecodeError> {
+) -> Result<(Sibling, bool), DecodeError> {
     let actor = table.read_actor(input)?;
     let counter = input.varint()?;
     let put_id = PutId(input.u128()?);
@@ -195,7 +207,7 @@ fn read_sibling(
     if format == WITH_GENERATIONS {
         generation = Generation(Hlc(input.varint()?));
     }
-    let flags = input.u8()?;
+    let flags = input.varint()?;
     let allowed = if format == WITH_FLAGS { ALL_FLAGS } else { IS_VALUE };
     if flags & !allowed != 0 {
         return Err(DecodeError::Invalid("sibling kind"));
@@ -206,11 +218,13 @@ fn read_sibling(
     let provenance = read_provenance(flags, key, table, input)?;
     let content =
         if flags & IS_VALUE == 0 { Content::Tombstone } else { Content::Value(read_value(input)?) };
-    Ok(Sibling { dot: Dot { actor, counter }, put_id, stamp, generation, provenance, content })
+    let dot = Dot { actor, counter };
+    let sibling = Sibling { dot, put_id, stamp, generation, provenance, content };
+    Ok((sibling, flags & IS_IN_RESERVE != 0))
 }
 
 fn read_provenance(
-    flags: u8,
+    flags: u64,
     key: &[u8],
     table: &NodeTable,
     input: &mut Reader,
@@ -230,7 +244,16 @@ fn read_provenance(
     if flags & HAS_COPIED != 0 {
         copied = Some(Dot { actor: table.read_actor(input)?, counter: input.varint()? });
     }
-    Ok(Some(Provenance { key, clock, observed: observed.map(Arc::new), copied }))
+    let retried = (flags & HAS_RETRIED != 0).then(|| input.varint()).transpose()?.map(WallMs);
+    let is_hinted = flags & IS_HINTED != 0;
+    Ok(Some(Provenance {
+        key,
+        clock,
+        observed: observed.map(Arc::new),
+        copied,
+        retried,
+        is_hinted,
+    }))
 }
 
 fn read_value(input: &mut Reader) -> Result<Value, DecodeError> {

@@ -13,6 +13,7 @@
 //! | [`digest`] | canonical digests of records and version sets |
 //! | [`fingerprint`] | the identity of a write's content |
 //! | [`provenance`] | the mark of a version that was written under cluster version 8 |
+//! | [`reserve`] | the losers of a last-write-wins record that may win again |
 //! | [`expiry`] | the time at which a written value expires |
 //! | [`expired`] | the marker that is left of an expired value |
 //! | [`version7`] | the truncation of a clock, which hosts of release 0.9.0 order |
@@ -26,6 +27,7 @@ pub mod expired;
 pub mod expiry;
 pub mod fingerprint;
 pub mod provenance;
+pub mod reserve;
 pub mod version7;
 
 use bytes::Bytes;
@@ -171,13 +173,16 @@ pub struct Record {
     clock: Dvv,
     /// In dot order. There is nearly always one.
     siblings: Vec<Sibling>,
+    /// In dot order, see [`reserve`]. It is nearly always empty.
+    reserve: Vec<Sibling>,
 }
 
 impl Record {
     /// A record of `siblings` whose causal past is `clock`. The siblings' own dots are added to
     /// the clock, so the invariant holds by construction.
     pub fn new(clock: Dvv, siblings: impl IntoIterator<Item = Sibling>) -> Self {
-        let mut record = Self { clock, siblings: siblings.into_iter().collect() };
+        let siblings = siblings.into_iter().collect();
+        let mut record = Self { clock, siblings, reserve: Vec::new() };
         for sibling in &record.siblings {
             record.clock.insert(sibling.dot, sibling.stamp.wall());
         }
@@ -219,43 +224,72 @@ impl Record {
         self.clock.is_empty()
     }
 
-    /// Joins two records: a sibling stays unless the other side has seen and superseded it.
+    /// Joins two records: a version stays unless the other side has seen and superseded it.
     pub fn sync(&self, other: &Self) -> Self {
         let mut siblings = Vec::with_capacity(self.siblings.len().max(other.siblings.len()));
+        let mut reserve = Vec::new();
         let mut clock = self.clock.clone();
         clock.merge(&other.clock);
         for (from, to) in [(self, other), (other, self)] {
+            let mut is_whole = true;
             for sibling in &from.siblings {
                 if to.supersedes(&sibling.dot) {
                     // Only its entry keeps a copy in a snapshot from coming back. So the entry is as
                     // young as this change, and is not truncated yet.
                     clock.insert(sibling.dot, to.latest_stamp().wall());
+                    is_whole = false;
                 } else {
                     siblings.push(sibling.clone());
                 }
             }
+            // The losers may win now that a sibling is gone.
+            let losers = from.reserve.iter().filter(|loser| !to.supersedes(&loser.dot)).cloned();
+            if is_whole { reserve.extend(losers) } else { siblings.extend(losers) }
         }
-        siblings.sort_by_key(|sibling| sibling.dot);
-        siblings.dedup_by_key(|sibling| sibling.dot);
-        Self { clock, siblings }
+        if siblings.is_empty() {
+            let sides = [(self, other), (other, self)].into_iter();
+            let stronger = sides.filter(|(one, other)| one.outlasts(other));
+            siblings.extend(stronger.flat_map(|(one, _)| one.siblings.iter().cloned()));
+        }
+        for versions in [&mut siblings, &mut reserve] {
+            versions.sort_by_key(|version| version.dot);
+            versions.dedup_by_key(|version| version.dot);
+        }
+        reserve.retain(|loser| siblings.iter().all(|sibling| sibling.dot != loser.dot));
+        Self { clock, siblings, reserve }
     }
 
-    /// True if syncing `other` into this record would change nothing.
+    /// True if each record supersedes all of the other, and this one has the higher rank. That happens when
+    /// one has dropped a void version, and the other no longer has the reserve. A join must leave something.
+    fn outlasts(&self, other: &Self) -> bool {
+        let best = |record: &Self| record.siblings().map(|it| (it.rank(), it.dot)).max();
+        let is_gone = |one: &Self, other: &Self| one.versions().all(|it| other.supersedes(&it.dot));
+        self.siblings().any(|sibling| sibling.provenance.is_some())
+            && !other.siblings.is_empty()
+            && best(self) > best(other)
+            && is_gone(self, other)
+            && is_gone(other, self)
+    }
+
+    /// True if syncing `other` into this record would change nothing but its reserve.
     pub fn contains(&self, other: &Self) -> bool {
-        self.clock.descends(&other.clock)
-            && !self.siblings.iter().any(|sibling| other.supersedes(&sibling.dot))
+        let loses_sibling = || self.siblings.iter().any(|sibling| other.supersedes(&sibling.dot));
+        self.clock.descends(&other.clock) && (!loses_sibling() || self.outlasts(other))
     }
 
-    /// True if the version that `dot` names was seen here and is no sibling any more.
+    /// True if the version that `dot` names was seen here and is gone.
     pub(crate) fn supersedes(&self, dot: &Dot) -> bool {
-        self.clock.covers(dot) && self.sibling(dot).is_none()
+        self.clock.covers(dot)
+            && self.sibling(dot).is_none()
+            && self.reserve.iter().all(|loser| loser.dot != *dot)
     }
 
-    /// Removes the siblings for which `is_over` is true. The clock still covers them, as after a
+    /// Removes the versions for which `is_over` is true. The clock still covers them, as after a
     /// put that supersedes them.
     pub(crate) fn without(mut self, is_over: impl Fn(&Sibling) -> bool) -> Self {
         self.siblings.retain(|sibling| !is_over(sibling));
-        self
+        self.reserve.retain(|loser| !is_over(loser));
+        if self.siblings.is_empty() { self.with_reserve_as_siblings() } else { self }
     }
 
     /// The latest stamp of any sibling.
@@ -279,7 +313,7 @@ impl Record {
             Content::Value(value) => value.payload_bytes(),
             Content::Tombstone => 0,
         };
-        self.siblings.iter().map(of).sum()
+        self.versions().map(of).sum()
     }
 
     pub(crate) fn clock_mut(&mut self) -> &mut Dvv {

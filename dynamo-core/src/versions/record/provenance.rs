@@ -46,6 +46,13 @@ pub struct Provenance {
     /// The dot of the put whose value a touch has copied. It is left out where deletes win.
     #[serde(skip)]
     pub copied: Option<Dot>,
+    /// The time of the last unsettled retry of a put or delete that the write is, or has seen. Only where the
+    /// last write wins, for the [reserve](super::reserve).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retried: Option<WallMs>,
+    /// True if the read for its rank has relied on fallbacks, so that it may have missed an earlier write.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_hinted: bool,
 }
 
 impl Provenance {
@@ -56,6 +63,8 @@ impl Provenance {
             clock: None,
             observed: None,
             copied: None,
+            retried: None,
+            is_hinted: false,
         })
     }
 }
@@ -85,7 +94,7 @@ impl Sibling {
 impl Record {
     /// True if release 0.9.0 would misread it. Its stored form, backups and restores all ask this.
     pub fn needs_version8(&self) -> bool {
-        self.siblings().any(|sibling| sibling.provenance.is_some())
+        self.versions().any(|version| version.provenance.is_some())
             || self.clock.markers().next().is_some()
     }
 

@@ -132,6 +132,7 @@ fn effect_text(effect: &GetEffect) -> String {
         GetEffect::Repair { node, record } => {
             format!("repair {} {}", node.0, record_text::render(record))
         }
+        GetEffect::LookUp { node, put } => format!("look up {} at {}", put.0, node.0),
         GetEffect::Overdue { node } => format!("overdue {}", node.0),
         GetEffect::SetTimer(at) => timer_text(*at),
         GetEffect::Done => "done".to_owned(),

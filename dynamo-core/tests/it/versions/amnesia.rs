@@ -179,6 +179,7 @@ impl Cluster {
                 totals: None,
                 omitted: Vec::new(),
                 names: Default::default(),
+                retried: None,
                 generation: Default::default(),
             });
             let command = put(id, context);

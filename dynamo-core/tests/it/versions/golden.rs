@@ -24,7 +24,7 @@ use dynamo_core::versions::messages::coordinate::{
     SiblingView, VersionsView,
 };
 use dynamo_core::versions::messages::placement::Placement;
-use dynamo_core::versions::messages::record::record_to_wire;
+use dynamo_core::versions::messages::record::{record_from_wire, record_to_wire};
 use dynamo_core::versions::messages::replica::{
     RecentPuts, ReplicaOp, ReplicaResult, decode_request, decode_response,
     decode_response_with_owners, encode_request, encode_response, encode_response_with_owners,
@@ -89,6 +89,7 @@ fn context() -> CausalContext {
         totals: None,
         omitted: Vec::new(),
         names: Default::default(),
+        retried: None,
         generation: Default::default(),
     }
 }
@@ -149,7 +150,7 @@ fn disk_record_v1() {
 fn record_of_version_8() -> Record {
     let record = record();
     let own = Provenance::under(MergeRules::UNSETTLED, object().position());
-    let other = Some(Provenance { key: KeyTag(7), clock: Some(NOW), observed: None, copied: None });
+    let other = own.clone().map(|own| Provenance { key: KeyTag(7), clock: Some(NOW), ..own });
     let marks = [(own, Generation(Hlc(9))), (other, Generation::default()), Default::default()];
     let marked = |(sibling, (provenance, generation)): (&Sibling, _)| Sibling {
         provenance,
@@ -168,6 +169,23 @@ fn record_v3() {
     let (dto, _) = record_to_wire(&record);
     let json = serde_json::to_string(&dto).expect("a message");
     check("record_v3.txt", &format!("{json}\netag {}\n", Etag::of(record.siblings())));
+}
+
+#[test]
+fn record_v3_with_a_reserve() {
+    let (key, record) = (object().storage_key(), record());
+    let own = Provenance::under(MergeRules::UNSETTLED, object().position());
+    let provenance = own.map(|own| Provenance { retried: Some(NOW), is_hinted: true, ..own });
+    let marked = |sibling: &Sibling| Sibling { provenance: provenance.clone(), ..sibling.clone() };
+    let record = Record::new(record.clock().clone(), record.siblings().map(marked)).last_write();
+    assert_eq!((record.sibling_count(), record.reserve().len()), (1, 2));
+    check_bytes("record_v3_reserve.hex", &encode_record(&key, &record));
+    assert_eq!(decode_record(&key, stored("record_v3_reserve.hex")), Ok(record.clone()));
+    let (dto, values) = record_to_wire(&record);
+    let json = serde_json::to_string(&dto).expect("a message");
+    check("record_v3_reserve.txt", &format!("{json}\n"));
+    let (dto, mut parts) = decode_frame(encode_frame(&dto, &values).unwrap()).unwrap();
+    assert_eq!(record_from_wire(dto, &mut parts).unwrap(), record);
 }
 
 /// Nodes of different versions compare digests, and clients keep entity tags.

@@ -21,3 +21,4 @@ mod restores;
 mod siblings;
 mod stale_touches;
 mod truncation;
+mod void_attempts;

@@ -157,6 +157,7 @@ impl Run {
             totals: None,
             omitted: Vec::new(),
             names: Default::default(),
+            retried: None,
             generation: Default::default(),
         };
         self.contexts.push(Seen { context, events: delta.clone() });
@@ -182,6 +183,7 @@ impl Run {
             totals: None,
             omitted: Vec::new(),
             names: Default::default(),
+            retried: None,
             generation: Default::default(),
         };
         self.contexts.push(Seen { context, events: replica.known.clone() });

@@ -172,7 +172,13 @@ fn the_next_write_leaves_one_sibling() {
 #[test]
 fn a_put_from_a_slow_clock_must_outrank_the_touch_that_it_follows() {
     let rank = Rank { stamp: Hlc::at(second(49)), ..Rank::default() };
-    let proposal = Some(Proposal { rank, round: Round::First, deletes_all: false });
+    let proposal = Some(Proposal {
+        rank,
+        round: Round::First,
+        deletes_all: false,
+        is_repeated: false,
+        is_hinted: false,
+    });
     let attempt = Attempt { proposal, ..Attempt::default() };
     let put = PutCommand { attempt, ..command(49, save(2, 55)) };
     let touched = Rank { stamp: Hlc::at(second(50)), ..rank };

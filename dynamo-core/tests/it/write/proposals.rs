@@ -17,7 +17,7 @@ fn proposed(mut write: Write, ahead_ms: i64, delete_wins: bool) -> Write {
 
 fn proposer(write: &Write, ahead_ms: i64, delete_wins: bool) -> Proposer<Box<CausalContext>> {
     let clock = WallMs(WALL.0.saturating_add_signed(ahead_ms));
-    Proposer::start(write.subject(delete_wins), clock, Mono(0))
+    Proposer::start(write.subject(delete_wins), write.attempt.is_retry, clock, Mono(0))
 }
 
 fn numbered(id: u128, action: Action) -> Write {
@@ -147,6 +147,25 @@ fn a_stalled_delete_of_a_crdt_loses_to_the_next_value() {
     let mut informed = Host::new(3, false);
     informed.receive(&set);
     assert!(matches!(informed.send_during(&delete, &next), Err(WriteFailure::Outranked(_))));
+}
+
+#[test]
+fn a_stalled_change_reads_again_after_a_delete_or_without_its_base() {
+    let (mut host, mut stalled) = (Host::new(1, false), Host::new(2, false));
+    host.complete(numbered(1, value()));
+    let deleted = host.complete(numbered(2, Action::Delete)).record;
+    let command = PutCommand {
+        base: Some(Box::new(Base { record: Record::default(), rank: Rank::default() })),
+        reconciliation: Lww,
+        rules: MergeRules::UNSETTLED,
+        ..PutCommand::new(PutId(3), change(r#"{"add":["a"]}"#))
+    };
+    let refusal = coordinate_put(&deleted, &command, &mut stalled.actor, WALL);
+    assert_eq!(refusal, Err(PutRefusal::Replaced(deleted.rank())));
+    let base = Some(Box::new(Base { record: deleted.clone(), rank: deleted.rank() }));
+    let command = PutCommand { base, ..command };
+    let refusal = coordinate_put(&Record::default(), &command, &mut stalled.actor, WALL);
+    assert_eq!(refusal, Err(PutRefusal::Replaced(deleted.rank())));
 }
 
 #[test]
@@ -316,8 +335,22 @@ fn the_second_round_of_a_login_does_not_undo_the_logout_of_its_first() {
     host.send(&login).unwrap();
     other.receive(&host.complete(numbered(1, Action::Delete)).delta);
     let second = second_round(login.clone(), &other.report(&login), true);
-    assert!(format!("{:?}", host.send(&second)).contains("Deleted"));
+    assert!(host.send(&second).unwrap().replayed);
     assert!(host.send(&login).unwrap().replayed);
+    let command = PutCommand {
+        attempt: second.attempt,
+        reconciliation: Lww,
+        ..PutCommand::new(second.id, value())
+    };
+    let version7 = PutCommand { deletes: DeleteRule { wins: true, ..command.deletes }, ..command };
+    let refusal = coordinate_put_in(
+        &host.own.record,
+        &version7,
+        &mut host.actor,
+        host.own.cache.of(KeyHash(1)),
+        WALL,
+    );
+    assert_eq!(refusal, Err(PutRefusal::Edit(EditRefusal::Deleted)));
     assert_eq!(host.winner(), [1]);
 }
 

@@ -42,8 +42,11 @@ fn a_coordinator_that_missed_a_winning_delete_fetches_it_and_writes_after_it() {
 fn a_read_may_overlap_only_a_delete_of_this_region() {
     let deleted = |record: &Record, author, ago: u64| {
         let deletes = DeleteRule { wins: true, ..DeleteRule::default() };
-        let command =
-            PutCommand { deletes, ..PutCommand::new(PutId(u128::from(ago)), Action::Delete) };
+        let command = PutCommand {
+            deletes,
+            reconciliation: Lww,
+            ..PutCommand::new(PutId(u128::from(ago)), Action::Delete)
+        };
         let (mut actor, at) = (Actor::restarted(node(author), 1), WallMs(WALL.0 - ago));
         coordinate_put(record, &command, &mut actor, at).expect("a delete").record
     };

@@ -6,7 +6,7 @@
 //! | timer | the time at which to look at the record |
 //! | dead record | `0xF0`, the first byte of its position, the time of its death |
 //! | long clock | `0xF1`, the first byte of its position, the time 0 |
-//! | expired value that waits | `0xF2`, its bucket, the time of its write |
+//! | expired value or reserve that waits | `0xF2`, its bucket, the time that must settle |
 //!
 //! Times are milliseconds as a big-endian `u64`, and the value is the version of this form. New rows
 //! therefore gather in few pages. Earlier releases take dead records and long clocks, the *candidates*, for
@@ -14,13 +14,14 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `timers` | a due timer reclaims the space of expired values, lists a dead record, and tells the feed |
-//! | `waiting` | expired values that a stale touch may still extend |
+//! | `timers` | a due timer reclaims the space of expired values and of a reserve, lists a dead record, and tells the feed |
+//! | `waiting` | expired values that a stale touch may still extend, and reserves that may still win |
 //! | `candidates` | the rows of a partition, for the reaper |
 //! | `build` | the walk after an earlier release has written |
 //!
 //! Invariant: a record that is or will be dead has the row of that time, or a timer that is not later.
 //! So a write that extends a TTL changes no row. A candidate's row goes only when its record changes.
+//! A record with a reserve has a second timer for that, or a row that waits.
 //! The record is authoritative: a stale or damaged row costs a read, and never removes anything.
 //!
 //! An expiry that a feed has yet to report also has a timer that is not later. Release 0.5.0 wrote only
@@ -93,6 +94,7 @@ fn record_key(row: &[u8]) -> &[u8] {
 pub(super) struct Schedule {
     shed_at: Option<WallMs>,
     dead_at: Option<WallMs>,
+    reserve_until: Option<WallMs>,
     has_long_clock: bool,
 }
 
@@ -101,6 +103,7 @@ impl Schedule {
         Self {
             shed_at: next_shed(record),
             dead_at: dead_at(record),
+            reserve_until: record.reserve_until(),
             has_long_clock: has_long_clock(record),
         }
     }
@@ -113,6 +116,10 @@ impl Schedule {
     /// The latest time for its timer. `is_listed` says that it has the row of its death.
     fn timer(self, is_listed: bool) -> Option<WallMs> {
         self.shed_at.into_iter().chain(self.dead_at.filter(|_| !is_listed)).min()
+    }
+
+    fn reserve_timer(self, key: &[u8]) -> Option<Vec<u8>> {
+        self.reserve_until.map(|at| timer_key(at, key))
     }
 
     fn dead_row(self, key: &[u8]) -> Option<Vec<u8>> {
@@ -131,10 +138,10 @@ impl Schedule {
     /// The rows of a record that is written at `now`.
     pub(super) fn rows(self, key: &[u8], now: WallMs) -> impl Iterator<Item = Vec<u8>> + use<> {
         let timer = self.timer(self.is_dead(now)).map(|at| timer_key(at, key));
-        self.candidates(key, now).chain(timer)
+        self.candidates(key, now).chain(timer).chain(self.reserve_timer(key))
     }
 
-    /// The same without its timer.
+    /// The same without its timers.
     pub(super) fn candidates(
         self,
         key: &[u8],
@@ -164,10 +171,11 @@ pub(super) fn change(
     let keeps_timer = listed.is_none() && old.zip(new).is_some_and(|(old, new)| old <= new);
     replace(listed, is_dead.then(|| after.dead_row(key)).flatten(), tables)?;
     replace(before.clock_row(key), after.clock_row(key), tables)?;
-    if keeps_timer {
-        return Ok(());
+    if !keeps_timer {
+        replace(old.map(|at| timer_key(at, key)), new.map(|at| timer_key(at, key)), tables)?;
     }
-    replace(old.map(|at| timer_key(at, key)), new.map(|at| timer_key(at, key)), tables)
+    // An earlier one stays, because it may be the other timer too.
+    replace(None, after.reserve_timer(key), tables)
 }
 
 /// Makes sure that a record has a timer that is not later than `at`, for its change feed. Its own nearly
@@ -257,6 +265,7 @@ mod tests {
         let schedule = Schedule {
             shed_at: Some(WallMs(0x0102)),
             dead_at: Some(WallMs(3)),
+            reserve_until: None,
             has_long_clock: true,
         };
         let rows: Vec<_> = schedule.rows(b"key", WallMs(3)).collect();

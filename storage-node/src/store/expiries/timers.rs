@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::apply::shed::{shed, unsettled_write};
+use dynamo_core::versions::apply::shed::{ReserveStep, reserve_step, shed, unsettled_write};
 use dynamo_core::versions::record::codec::encode_record;
 
 use super::{
@@ -24,8 +24,8 @@ use crate::store::shared::{Derived, StoreShared};
 use crate::store::tables::{EXPIRIES, RECORDS};
 
 impl StoreShared {
-    /// Reclaims the expired values that `row` points to, and moves or removes the row. Returns the
-    /// bytes freed.
+    /// Reclaims the expired values and the reserve that `row` points to, and moves or removes the row.
+    /// Returns the bytes freed.
     fn reclaim(
         &self,
         row: &[u8],
@@ -39,20 +39,28 @@ impl StoreShared {
         let Some(stored) = tables.get(RECORDS, key)? else { return Ok(0) };
         let Ok(record) = self.decode(key, stored) else { return Ok(0) };
         let now = until.max(self.clock.wall());
-        if let Some(written) = unsettled_write(&record, until, settled(object.bucket())) {
-            tables.put(EXPIRIES, &waiting::row(&object, written), &[FORMAT])?;
-            add_missing(key, Schedule { shed_at: None, ..Schedule::of(&record) }, now, tables)?;
-            self.note_expiry_in_feed((&object, &record), until, tables)?;
-            return Ok(0);
+        let settled = settled(object.bucket());
+        let unsettled = unsettled_write(&record, until, settled);
+        let marked = if unsettled.is_some() { record.clone() } else { shed(&record, until) };
+        let step = reserve_step(&record, until, settled);
+        let (marked, reserve_waits) = match step {
+            ReserveStep::Keep => (marked, None),
+            ReserveStep::WaitFor(end) => (marked, Some(end)),
+            ReserveStep::Drop => (marked.without_reserve(), None),
+        };
+        for time in unsettled.into_iter().chain(reserve_waits) {
+            tables.put(EXPIRIES, &waiting::row(&object, time), &[FORMAT])?;
         }
-        let marked = shed(&record, until);
-        let (before, after) = (Derived::of(&record), Derived::of(&marked));
         let freed = record.payload_bytes().saturating_sub(marked.payload_bytes());
-        if freed > 0 {
+        if freed > 0 || step == ReserveStep::Drop {
+            let (before, after) = (Derived::of(&record), Derived::of(&marked));
             tables.put_owned(RECORDS, key, encode_record(key, &marked))?;
             self.record_changed(&object, key, Some(before), Some(after), tables)?;
         }
-        add_missing(key, after.schedule, now, tables)?;
+        let mut schedule = Schedule::of(&marked);
+        schedule.shed_at.take_if(|_| unsettled.is_some());
+        schedule.reserve_until.take_if(|_| reserve_waits.is_some());
+        add_missing(key, schedule, now, tables)?;
         self.note_expiry_in_feed((&object, &marked), until, tables)?;
         Ok(freed)
     }

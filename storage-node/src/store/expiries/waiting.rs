@@ -1,8 +1,8 @@
 //! The rows of expired values that keep their bytes until their write has
-//! [settled](dynamo_core::versions::apply::shed::unsettled_write).
+//! [settled](dynamo_core::versions::apply::shed::unsettled_write). A reserve waits in the same way.
 //!
 //! ```text
-//! 0xF2 │ bucket │ 0 │ time of the write │ storage key
+//! 0xF2 │ bucket │ 0 │ time that must settle │ storage key
 //! ```
 //! Each bucket has a settled time of its own. Its rows are in the order in which they become due, so a
 //! pass reads only the first one of a bucket that still waits.

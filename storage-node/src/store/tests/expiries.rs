@@ -2,8 +2,10 @@
 
 use std::ops::Bound;
 
+use dynamo_core::params::Reconciliation;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::record::digest::RecordDigest;
+use dynamo_core::versions::rules::MergeRules;
 
 use super::*;
 use crate::engine::memory::MemoryEngine;
@@ -149,4 +151,24 @@ fn a_bucket_that_waits_does_not_hold_up_the_next() {
     shed_settled(&store, later, &settled_at(later));
     assert_eq!(store.read(&object("k")).unwrap().unwrap().payload_bytes(), MARK);
     assert!(engine.get(EXPIRIES, &earlier_bucket).unwrap().is_some());
+}
+
+#[test]
+fn a_reserve_goes_when_its_retry_has_settled() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = Arc::new(MemoryEngine::new(MAIN_TABLES.len()));
+    let (store, _) = store(engine.clone(), dir.path(), Actor::resumed(ME, 1));
+    for id in [1, 2] {
+        let (reconciliation, rules) = (Reconciliation::Lww, MergeRules::UNSETTLED);
+        let mut command = PutCommand { reconciliation, rules, ..command(id, "value", None) };
+        command.attempt.is_retry = id == 2;
+        put(&store, "k", command, Durability::Fsync).unwrap();
+    }
+    let reserve_until = || store.read(&object("k")).unwrap().unwrap().reserve_until();
+    let end = reserve_until().expect("the first value is in reserve").0;
+    shed_all(&store, end - 1);
+    shed_settled(&store, end + HOUR, &settled_at(end));
+    assert_eq!((reserve_until(), timers(&engine)), (Some(WallMs(end)), 0));
+    shed_settled(&store, end + HOUR, &settled_at(end + 1));
+    assert_eq!((reserve_until(), engine.rows(EXPIRIES).unwrap()), (None, 0));
 }

@@ -62,6 +62,7 @@ pub(super) fn context(record: &Record) -> CausalContext {
         totals: None,
         omitted: Vec::new(),
         names: Default::default(),
+        retried: None,
         generation: Default::default(),
     }
 }

@@ -1,6 +1,6 @@
 //! Events and effects of a get.
 
-use crate::id::NodeId;
+use crate::id::{NodeId, PutId};
 use crate::requests::quorum::get_op::outcome::{GetFailure, GetOutcome};
 use crate::requests::quorum::other_rings::OwnersReport;
 use crate::requests::quorum::report::ReplicaFailure;
@@ -66,6 +66,8 @@ pub enum GetEffect {
         /// Digest of the record that the coordinator has already.
         unless: Option<RecordDigest>,
     },
+    /// Read the replica of another node again, and ask it what it remembers of `put`.
+    LookUp { node: NodeId, put: PutId },
     /// Respond to the client.
     Answer(GetOutcome),
     /// Refuse the get.

@@ -33,6 +33,7 @@
 //! owners are never repaired.
 
 mod event;
+mod look_up;
 mod outcome;
 mod plan;
 mod repair;
@@ -41,6 +42,7 @@ mod verdict;
 use std::time::Duration;
 
 pub use event::{GetEffect, GetEvent, ReplicaReply};
+use look_up::LookUps;
 pub use outcome::{GetFailure, GetFailureKind, GetOutcome};
 pub use plan::{GetPlan, PutLookup, asks_all};
 use verdict::GetDecision;
@@ -99,6 +101,7 @@ pub struct GetOp {
     /// The time until which the read of a last-write-wins write waits for a quorum of primaries.
     primaries_until: Option<Mono>,
     applied: Vec<AppliedPut>,
+    look_ups: Option<Box<LookUps>>,
     reconciliation: Reconciliation,
     deadline: Mono,
     replicas: ReplicaSets,
@@ -168,6 +171,7 @@ impl GetOp {
             lookup_until,
             primaries_until: is_ranked.then_some(soon),
             applied: Vec::new(),
+            look_ups: None,
             reconciliation: plan.reconciliation,
             deadline: if is_optional { soon } else { plan.deadline },
             replicas: plan.replicas.clone(),
@@ -203,6 +207,7 @@ impl GetOp {
             return Vec::new();
         }
         match event {
+            _ if self.takes_look_up(&event) => {}
             GetEvent::Reply { from, reply } => self.on_reply(from, reply),
             GetEvent::Failed { from, failure } => self.on_failure(from, failure),
             GetEvent::Owners(report) => {
@@ -349,6 +354,7 @@ impl GetOp {
     fn proceed(&mut self, may_bypass: MayBypass<'_>, now: Mono, effects: &mut Vec<GetEffect>) {
         self.lookup_until.take_if(|until| *until <= now);
         self.primaries_until.take_if(|until| *until <= now);
+        self.end_look_ups(now);
         self.note_overdue(may_bypass, now, effects);
         self.conclude(now, effects);
         self.ask_planned(now, effects);
@@ -415,6 +421,7 @@ impl GetOp {
             return;
         }
         match self.verdict(now) {
+            Some(GetDecision::Answer) if self.looks_up(now, effects) => {}
             Some(GetDecision::Answer) => {
                 let wait = if self.is_for_write { 0 } else { READ_REPAIR_WAIT_MS };
                 let until = now.plus(Duration::from_millis(wait)).min(self.deadline);
@@ -452,7 +459,7 @@ impl GetOp {
             Phase::Open => {
                 let due =
                     [self.participants.next_overdue(), self.lookup_until, self.primaries_until];
-                due.into_iter().flatten().fold(self.deadline, Mono::min)
+                due.into_iter().flatten().chain(self.look_up_timer()).fold(self.deadline, Mono::min)
             }
             Phase::Answered { until } => until,
             Phase::Failed | Phase::Done => return,

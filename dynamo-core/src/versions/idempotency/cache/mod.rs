@@ -72,7 +72,8 @@ pub struct AppliedPut {
     pub dot: Dot,
     pub content: Fingerprint,
     /// The stamp of the version; for a touch, its time. It is the default if the write made no version,
-    /// or was made under [`MergeRules::Version7`], whose messages have no place for it.
+    /// or was made under [`MergeRules::Version7`], whose messages have no place for it. A rank that has
+    /// relied on fallbacks is left out too, because it must make no other attempt void.
     pub stamp: Hlc,
 }
 
@@ -84,11 +85,12 @@ impl AppliedPut {
 
     /// The version `sibling`, which a write with the fingerprint `content` has made.
     pub fn of(sibling: &Sibling, content: Fingerprint) -> Self {
-        let stamp = sibling.provenance.as_ref().map(|_| sibling.stamp.max(sibling.touched_at()));
+        let provenance = sibling.provenance.as_ref().filter(|it| !it.is_hinted);
+        let stamp = provenance.map(|_| sibling.stamp.max(sibling.touched_at()));
         Self { dot: sibling.dot, content, stamp: stamp.unwrap_or_default() }
     }
 
-    fn is_dated(&self) -> bool {
+    pub(super) fn is_dated(&self) -> bool {
         self.stamp != Hlc::default()
     }
 
@@ -336,7 +338,7 @@ impl DedupCache {
         for (put, applied) in forwarded_ids {
             self.learn_id(key, *put, *applied, wall);
         }
-        for sibling in record.siblings() {
+        for sibling in record.versions() {
             let age = wall.since(sibling.stamp.wall());
             let put = if age > MEMORY && is_crdt(sibling) { LAPSED } else { sibling.put_id };
             let search = self.search(key, Some(put));

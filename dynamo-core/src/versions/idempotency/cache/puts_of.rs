@@ -93,6 +93,22 @@ impl<'m> PutsOf<'m> {
             .collect()
     }
 
+    /// Of the last [`FORWARDED_IDS_MAX`] versions, those that make another void. A new write takes them along,
+    /// because its coordinator may have dropped a void version that outranks it at other replicas.
+    pub(crate) fn lower_attempts(&self) -> Vec<(PutId, AppliedPut)> {
+        let dated = || self.passed_on().take(FORWARDED_IDS_MAX).filter(|it| it.applied.is_dated());
+        if dated().nth(1).is_none() {
+            return Vec::new();
+        }
+        let mut all: Vec<_> = dated().map(|found| (found.put, found.applied)).collect();
+        all.sort_unstable_by_key(|(put, applied)| (*put, applied.stamp));
+        let attempts = all.chunk_by(|one, next| one.0 == next.0);
+        attempts
+            .filter(|of_put| of_put.iter().any(|it| it.1.stamp != of_put[0].1.stamp))
+            .map(|of_put| of_put[0])
+            .collect()
+    }
+
     /// All puts that are hidden in `record`, the latest first.
     pub fn hidden_in<'a>(
         &'a self,

@@ -110,7 +110,9 @@ impl GetLog<'_> {
                     assert!(self.concluded && self.asked.contains(node) && !record.is_empty());
                     assert!(self.plan.replicas.read_targets().contains(node), "primaries only");
                 }
-                GetEffect::Overdue { node } => assert!(self.asked.contains(node)),
+                GetEffect::Overdue { node } | GetEffect::LookUp { node, .. } => {
+                    assert!(self.asked.contains(node))
+                }
                 GetEffect::SetTimer(at) => assert!(*at <= self.plan.deadline),
                 GetEffect::Done => self.done = true,
             }
