@@ -90,18 +90,25 @@ impl CorruptKeys {
     /// Notes an unreadable record. True if it was not known yet, so that the loss counts once.
     pub(crate) fn note(&self, key: &[u8]) -> bool {
         self.change(|keys| {
-            let known = keys.get(key).copied();
-            if known.is_some_and(|loss| loss.is_unreadable) {
+            if keys.contains_key(key) {
                 return false;
             }
-            if known.is_some() || keys.len() < CORRUPT_KEYS_MAX {
-                let fragment = known.map(|_| Fragment::Partial);
-                let loss = Loss { fragment, is_unreadable: true, number: self.next_number() };
+            if keys.len() < CORRUPT_KEYS_MAX {
+                let loss = Loss { fragment: None, is_unreadable: true, number: self.next_number() };
                 keys.insert(key.to_vec(), loss);
                 self.wake.notify_one();
             }
             true
         })
+    }
+
+    /// Notes that a fragment under `key`, if there is one, is unreadable too. Only the writer can tell:
+    /// any other reader may still see the record that the fragment replaces.
+    pub(super) fn note_lost_fragment(&self, key: &[u8]) {
+        if let Some(loss) = self.keys.lock().get_mut(key).filter(|loss| !loss.is_unreadable) {
+            let fragment = Some(Fragment::Partial);
+            *loss = Loss { fragment, is_unreadable: true, number: self.next_number() };
+        }
     }
 
     /// Notes that a readable fragment is stored under `key`.
@@ -199,6 +206,9 @@ impl StoreShared {
         let key = object.storage_key();
         let stored = tables.get(RECORDS, &key)?;
         let is_unreadable = stored.is_some_and(|stored| self.decode(&key, stored).is_err());
+        if is_unreadable {
+            self.corrupt.note_lost_fragment(&key);
+        }
         let Some(loss) = self.corrupt.get(&key).filter(|loss| loss.number == number) else {
             return Ok(None);
         };

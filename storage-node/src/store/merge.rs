@@ -90,9 +90,13 @@ impl MergeJob {
         let stored = tables.get(RECORDS, &key)?;
         // If the stored record is unreadable, `decode` has just ended the epoch. The record of the
         // other replica then replaces it, as a fragment. The share of the bad record in the tree's
-        // sum is unknown. `decode` has asked the scrub to correct the sum.
+        // sum is unknown. The scrub corrects it.
         let stored = stored.map(|bytes| shared.decode(&key, bytes).ok());
         let is_unreadable = matches!(stored, Some(None));
+        if is_unreadable {
+            shared.corrupt.note_lost_fragment(&key);
+            shared.tree.suspect(leaf_of(&key), Suspicion::Unreadable);
+        }
         let stored = stored.flatten();
         let before = stored.as_ref().map(Derived::of);
         let local = stored.unwrap_or_default();

@@ -7,6 +7,7 @@ use dynamo_core::id::ActorId;
 use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::repair::merkle::{Leaf, TreeDigest};
+use dynamo_core::replica::damage::Fragment;
 use dynamo_core::versions::apply::put::coordinate_put;
 use dynamo_core::versions::clock::actor::{Actor, Completeness};
 use dynamo_core::versions::record::Record;
@@ -185,6 +186,9 @@ fn a_fragment_has_the_golden_row_and_outlasts_the_scrub_a_restart_and_an_earlier
     assert_eq!(block_on(second.end_loss(&name, earlier)), Ok(false));
     block_on(second.import(merges, Durability::Fsync, None)).unwrap();
     assert_eq!(row().unwrap(), [3].as_slice());
+    // A reader that began before the merge reports the old bytes.
+    second.shared.lost(&key, "checksum mismatch");
+    assert_eq!(second.loss(&name).unwrap().fragment, Some(Fragment::Restored));
     assert_eq!(block_on(second.end_loss(&name, second.loss(&name).unwrap())), Ok(true));
     assert_eq!((row(), second.read(&name).is_ok()), (None, true));
 }
