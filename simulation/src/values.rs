@@ -8,9 +8,9 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::Action;
 use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::clock::context::CausalContext;
+use dynamo_core::versions::clock::names::NamedPuts;
 use dynamo_core::versions::crdt::action::ChangeAction;
 use dynamo_core::versions::crdt::change::Change;
-use dynamo_core::versions::idempotency::names::NamedPuts;
 use dynamo_core::versions::record::{Content, Record, Value};
 
 /// The `number`-th node of a test.

@@ -220,6 +220,7 @@ impl Run {
         let now = self.world.now;
         self.world.finish_work();
         self.world.regions.iter_mut().for_each(|region| region.repair(now));
+        self.world.drop_reserves();
         self.world.reap_everywhere();
     }
 

@@ -6,6 +6,8 @@ use std::time::Duration;
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::regions::outages::Outages;
 use dynamo_core::time::WallMs;
+use dynamo_core::versions::apply::shed::{ReserveStep, reserve_step};
+use dynamo_core::versions::record::Record;
 
 use super::RegionMutant;
 use super::cluster::Region;
@@ -93,6 +95,20 @@ impl World {
             && self.regions.iter().all(Region::is_whole)
     }
 
+    /// Lets every running node drop the reserves whose retries have settled.
+    pub(crate) fn drop_reserves(&mut self) {
+        for Region { view, nodes, .. } in &mut self.regions {
+            let running = nodes.iter_mut().filter(|node| node.is_up);
+            for (object, stored) in running.flat_map(|node| &mut node.disk.records) {
+                let settled = view.merge_rules(object.bucket()).settled();
+                if reserve_step(&stored.record, self.now, settled) == ReserveStep::Drop {
+                    stored.record = std::mem::take(&mut stored.record).without_reserve();
+                    self.covered.insert("reserve dropped");
+                }
+            }
+        }
+    }
+
     /// Checks that no write waits anywhere, that all replicas are equal, and that no record has
     /// been dead for `dead_for` or longer.
     pub(crate) fn check_at_rest(&self, dead_for: Duration) -> Result<(), String> {
@@ -101,7 +117,9 @@ impl World {
             return Err("an outbox is not empty, or a hint is not delivered".to_owned());
         }
         for object in disks().flat_map(|disk| disk.records.keys()).collect::<BTreeSet<_>>() {
-            let mut replicas = self.regions.iter().flat_map(|region| region.replicas(object));
+            // No repair compares reserves, and each replica drops its own.
+            let replicas = self.regions.iter().flat_map(|region| region.replicas(object));
+            let mut replicas = replicas.map(Record::without_reserve);
             let first = replicas.next().unwrap_or_default();
             if replicas.any(|other| other != first) {
                 return Err(format!("the replicas of {object:?} differ"));

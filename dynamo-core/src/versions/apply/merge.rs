@@ -73,7 +73,9 @@ pub fn joined(one: &Record, other: &Record, reconciliation: Reconciliation) -> R
 pub fn settled(record: Record, reconciliation: Reconciliation, puts: PutsOf<'_>) -> Record {
     match reconciliation {
         Reconciliation::Siblings => duplicate::settle(record, puts),
-        Reconciliation::Lww => record.last_write_knowing(puts),
+        Reconciliation::Lww => record.last_write_knowing(|version| {
+            puts.duplicates_of(version).filter_map(|it| it.stamp_as_attempt_of(version)).collect()
+        }),
     }
 }
 

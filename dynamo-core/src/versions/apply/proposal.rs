@@ -9,7 +9,7 @@
 //!   higher rank;
 //! - every proposal that is stored is above every version which a quorum had when the write began;
 //! - if the attempts of a put or delete store different ranks, only the lowest counts
-//!   (`idempotency::void`). That happens if a client sends it to two routers, or if one attempt stores the first
+//!   (`crdt::void`). That happens if a client sends it to two routers, or if one attempt stores the first
 //!   proposal while another asks for a second.
 //!
 //! Together they let a write win over all writes that were acknowledged before it began, whatever the

@@ -1,5 +1,5 @@
 //! The second round of a put while cluster version 7 is in force. No attempt is
-//! [void](crate::versions::idempotency::void) then, so an acknowledgement needs the highest rank that any
+//! [void](crate::versions::crdt::void) then, so an acknowledgement needs the highest rank that any
 //! attempt can store. That rank may also beat a write which has read the first round.
 
 use crate::versions::apply::command::PutCommand;

@@ -32,11 +32,11 @@ use crate::versions::clock::codec::{NodeTable, actors, read_clock, write_clock};
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::generation::Generation;
 use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::names::NamedPuts;
 use crate::versions::clock::rank::Rank;
 use crate::versions::clock::seen::SeenDots;
 use crate::versions::clock::shortened::{Omitted, ranked};
 use crate::versions::clock::totals::Totals;
-use crate::versions::idempotency::names::NamedPuts;
 
 /// The version of the form that this build writes.
 pub const CONTEXT_FORMAT: u8 = 1;

@@ -12,6 +12,7 @@
 //! | [`rank`] | the order of last-write-wins versions |
 //! | [`codec`] | the binary form of a clock |
 //! | [`context`] | the opaque, authenticated token that clients carry |
+//! | [`names`] | the puts that a context names |
 //! | [`shortened`] | the token of a context that is too long to be listed |
 
 pub mod actor;
@@ -21,6 +22,7 @@ pub mod dot;
 pub mod dvv;
 pub mod generation;
 pub mod hlc;
+pub mod names;
 pub mod rank;
 pub mod seen;
 pub mod shortened;

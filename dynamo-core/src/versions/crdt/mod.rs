@@ -20,11 +20,13 @@
 //! | `retention`, `forgetting` | what a write may forget, and how it does |
 //! | `version7` | the same before the upgrade is finalized |
 //! | `shown` | what a context says about a CRDT |
+//! | `naming` | the puts that it names instead, if there is none |
 //! | `codec` | the stored bytes |
 //! | [`stored`] | CRDTs among the siblings of a record |
 //! | `tombstones` | deletes of plain values beside a CRDT |
 //! | [`visible`] | the values of a record as a reader sees them |
 //! | `touches` | touches that renew a later value than they have read |
+//! | [`void`] | second attempts of a put that do not count, where the last write wins |
 //! | `draft` | the next version of a CRDT |
 //! | `restore` | the state that returns to a saved value |
 
@@ -38,6 +40,7 @@ mod field;
 mod floors;
 mod forgetting;
 mod life;
+mod naming;
 mod receipts;
 mod removal;
 pub(crate) mod restore;
@@ -51,6 +54,7 @@ pub(crate) mod tombstones;
 mod touches;
 mod version7;
 pub mod visible;
+pub mod void;
 
 use std::collections::{BTreeMap, BTreeSet};
 

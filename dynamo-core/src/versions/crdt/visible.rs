@@ -4,12 +4,12 @@ use super::Crdt;
 use super::shown::shows_crdt;
 use super::stored::{has_several, is_crdt, is_delete, joined};
 use super::tombstones::merges_with;
+use super::void::without_void;
 use crate::id::NodeId;
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
-use crate::versions::idempotency::cache::PutsOf;
-use crate::versions::idempotency::names::NamedPuts;
-use crate::versions::idempotency::void::without_void;
+use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::names::NamedPuts;
 use crate::versions::record::{Content, Record, Sibling, Value};
 
 impl Record {
@@ -53,15 +53,15 @@ impl Record {
     /// of its generation stay: they merge, also with [tombstones](super::tombstones). If it is a plain value, a later touch of an earlier one
     /// stays, and may extend it. After a retry, the next best stay in [reserve](crate::versions::record::reserve).
     pub fn last_write(self) -> Self {
-        self.last_write_knowing(PutsOf::default())
+        self.last_write_knowing(|_| Vec::new())
     }
 
-    /// As [`Self::last_write`], at a replica that remembers `puts`.
-    pub(crate) fn last_write_knowing(self, puts: PutsOf<'_>) -> Self {
+    /// As [`Self::last_write`], at a replica that remembers the stamps of other `attempts` of a version.
+    pub(crate) fn last_write_knowing(self, attempts: impl Fn(&Sibling) -> Vec<Hlc>) -> Self {
         if self.versions().nth(1).is_none() || self.retried().is_none() {
             return self.without_reserve().winners();
         }
-        let record = without_void(self, |version| puts.duplicates_of(version).collect());
+        let record = without_void(self, attempts);
         let record = record.keep_losers(Self::winners);
         if record.retried().is_some() { record } else { record.without_reserve() }
     }

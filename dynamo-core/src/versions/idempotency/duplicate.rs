@@ -13,7 +13,7 @@
 //! ([`crate::versions::apply::growth`]), so each of two puts may have superseded a version of the other.
 //!
 //! Not for last-write-wins records. Their siblings are dropped for the stamp of another one, so
-//! each of two replicas could drop the version that the other keeps. See `void` for them.
+//! each of two replicas could drop the version that the other keeps. See [`crate::versions::crdt::void`].
 
 use crate::limits::DUPLICATE_SPAN_MAX;
 use crate::versions::clock::dot::Dot;

@@ -13,6 +13,7 @@ use crate::id::KeyHash;
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
+use crate::versions::clock::hlc::Hlc;
 use crate::versions::rules::MergeRules;
 
 /// Stands for a bucket and key in entity tags: the last bytes of the key's position.
@@ -73,6 +74,13 @@ impl Sibling {
     /// The key under which it was written, if it records that.
     pub(crate) fn key_tag(&self) -> Option<KeyTag> {
         self.provenance.as_ref().map(|provenance| provenance.key)
+    }
+
+    /// The stamp by which its put is remembered; for a touch, its time. It is the default under version 7,
+    /// and for a rank that has relied on fallbacks, which must make no other attempt void.
+    pub(crate) fn known_stamp(&self) -> Hlc {
+        let provenance = self.provenance.as_ref().filter(|it| !it.is_hinted);
+        provenance.map_or_else(Hlc::default, |_| self.stamp.max(self.touched_at()))
     }
 
     /// See [`Provenance::copied`].

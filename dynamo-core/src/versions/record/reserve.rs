@@ -1,7 +1,7 @@
 //! The versions that have lost by their rank, but may win again.
 //!
 //! Where the last write wins, a second attempt of a put can outrank a write that has followed the first.
-//! A replica that finds this out drops the [void](crate::versions::idempotency::void) attempt. Other
+//! A replica that finds this out drops the [void](crate::versions::crdt::void) attempt. Other
 //! replicas must not have destroyed the write in the meantime, so they keep it in *reserve*.
 //!
 //! Invariants:

@@ -109,7 +109,7 @@ fn joined_tokens_name_the_latest_puts() {
     }
     let header = [0, 1, 0].map(|at| token(&replicas[at])).join(".");
     let names = keys().decode(&object(), &header).expect("valid").names;
-    let named = names.ids().iter().map(|(put, _)| put.0 as usize);
+    let named = names.ids().iter().map(|name| name.put.0 as usize);
     assert!(named.eq((0..count).rev().take(CONTEXT_NAMES_MAX)));
 }
 

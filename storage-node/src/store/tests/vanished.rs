@@ -91,6 +91,7 @@ fn a_flipped_byte_is_noticed_and_taken_out_of_the_sum_until_it_is_healed() {
         custody: Completeness::Held,
     };
     block_on(store.merge(vec![merge], Durability::Fsync, None)).unwrap();
+    assert_eq!(block_on(store.end_loss(&name, store.loss(&name).unwrap())), Ok(true));
     assert_eq!(store.read(&name), Ok(Some(good)));
     check(&store);
 }

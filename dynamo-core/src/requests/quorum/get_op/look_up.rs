@@ -1,5 +1,5 @@
 //! The second question of a get: whether the version that it would return is
-//! void (`versions::idempotency::void`).
+//! void (`versions::crdt::void`).
 //!
 //! A replica that has received that version has judged it already. One that has not may be the only one
 //! in the quorum that knows a lower attempt. It is asked only if the record has a reserve, so only after a retry.
@@ -11,8 +11,7 @@ use crate::id::{NodeId, PutId};
 use crate::limits::LOOKUP_WAIT_MS;
 use crate::params::Reconciliation;
 use crate::time::Mono;
-use crate::versions::idempotency::cache::AppliedPut;
-use crate::versions::idempotency::void::{can_be_void, without_void};
+use crate::versions::crdt::void::{can_be_void, without_void};
 use crate::versions::record::Sibling;
 
 /// The questions of one get.
@@ -84,8 +83,9 @@ impl GetOp {
         look_ups.waiting_for.retain(|node| node != from);
         let subject = look_ups.puts.last().copied();
         if let GetEvent::Reply { reply: ReplicaReply::Applied { put, .. }, .. } = event {
-            let known = |version: &Sibling| -> Vec<AppliedPut> {
-                Vec::from_iter((Some(version.put_id) == subject).then_some(*put))
+            let known = |version: &Sibling| {
+                let attempt = (Some(version.put_id) == subject).then_some(*put);
+                Vec::from_iter(attempt.and_then(|it| it.stamp_as_attempt_of(version)))
             };
             self.merged = without_void(std::mem::take(&mut self.merged), known);
             self.has_value = self.has_value_now();

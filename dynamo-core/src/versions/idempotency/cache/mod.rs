@@ -11,7 +11,7 @@
 //! that it received, which may be any of them.
 //!
 //! Invariants:
-//! - Whoever stores a put, or a write that has [read it](super::names), stores its id in the same
+//! - Whoever stores a put, or a write that has [read it](crate::versions::clock::names), stores its id in the same
 //!   commit ([`DedupCache::unsaved`]). Before cluster version 8, a journal follows the commits instead.
 //! - A replica keeps an id until the end of its ten minutes has settled ([`DedupCache::follow`]), so
 //!   every other attempt has arrived. If it gives up the key earlier, it
@@ -47,6 +47,7 @@ use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::names::NamedPut;
 use crate::versions::crdt::stored::{fingerprint, is_crdt};
 use crate::versions::record::fingerprint::Fingerprint;
 use crate::versions::record::{Content, Record, Sibling};
@@ -85,18 +86,21 @@ impl AppliedPut {
 
     /// The version `sibling`, which a write with the fingerprint `content` has made.
     pub fn of(sibling: &Sibling, content: Fingerprint) -> Self {
-        let provenance = sibling.provenance.as_ref().filter(|it| !it.is_hinted);
-        let stamp = provenance.map(|_| sibling.stamp.max(sibling.touched_at()));
-        Self { dot: sibling.dot, content, stamp: stamp.unwrap_or_default() }
+        Self { dot: sibling.dot, content, stamp: sibling.known_stamp() }
     }
 
-    pub(super) fn is_dated(&self) -> bool {
+    fn is_dated(&self) -> bool {
         self.stamp != Hlc::default()
     }
 
     /// The outcome of a delete that found nothing ([`crate::versions::apply::blind_delete`]).
     pub fn nothing_to_delete() -> Self {
         Self::undated(NO_VERSION, fingerprint(&Content::Tombstone))
+    }
+
+    /// Its stamp, if it has the content of `version`, whose put it is. Then it is another attempt.
+    pub(crate) fn stamp_as_attempt_of(self, version: &Sibling) -> Option<Hlc> {
+        self.content.matches(fingerprint(&version.content)).then_some(self.stamp)
     }
 
     /// True if a record with this clock reflects the put.
@@ -308,8 +312,12 @@ impl DedupCache {
     ) -> Vec<(PutId, AppliedPut)> {
         self.set_time(now, wall);
         let is_recent = wall.since(context.stamp.wall()) <= MEMORY;
-        let names = context.names.ids().iter().filter(|(_, it)| it.is_dated() || is_recent);
-        names.copied().filter(|(put, it)| self.learn_id(key, *put, *it, wall)).collect()
+        let named = |&NamedPut { stamp, dot, put, content }| {
+            (put, AppliedPut { dot, content: Fingerprint::exact(content), stamp })
+        };
+        let names = context.names.ids().iter().map(named);
+        let names = names.filter(|(_, it)| it.is_dated() || is_recent);
+        names.filter(|(put, it)| self.learn_id(key, *put, *it, wall)).collect()
     }
 
     /// Caches a put of which this node is told. False if it has settled. One without a stamp is passed on

@@ -5,7 +5,7 @@
 //! with the lowest one. An attempt that has ranked itself at fallbacks proves nothing of the kind, and makes
 //! no other void.
 //!
-//! The evidence is a version of the put in the record, or in a replica's [cache](super::cache).
+//! The evidence is a version of the put in the record, or in a replica's cache of recent puts.
 //!
 //! Invariants:
 //! - A void version is dropped only for one that wins over the lowest rank of its put. So something stays.
@@ -21,7 +21,6 @@ use crate::versions::clock::generation::Generation;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::rank::Rank;
 use crate::versions::crdt::stored::{fingerprint, is_crdt};
-use crate::versions::idempotency::cache::AppliedPut;
 use crate::versions::record::{Record, Sibling};
 
 /// True if `version` is of a kind that can be void.
@@ -29,9 +28,9 @@ pub(crate) fn can_be_void(version: &Sibling) -> bool {
     version.provenance.is_some() && version.touched_at() == Hlc::default() && !is_crdt(version)
 }
 
-/// Removes the void versions of `record`, and makes siblings of all others. `known` returns the versions
-/// of the same put that are known apart from the record.
-pub(crate) fn without_void(record: Record, known: impl Fn(&Sibling) -> Vec<AppliedPut>) -> Record {
+/// Removes the void versions of `record`, and makes siblings of all others. `known` returns the stamps
+/// of other attempts that are known apart from the record.
+pub(crate) fn without_void(record: Record, known: impl Fn(&Sibling) -> Vec<Hlc>) -> Record {
     let record = record.with_reserve_as_siblings();
     // Of two versions that count with the same rank, the one that has it wins.
     let place = |version: &Sibling| {
@@ -47,21 +46,23 @@ pub(crate) fn without_void(record: Record, known: impl Fn(&Sibling) -> Vec<Appli
 }
 
 /// The rank with which `version` counts: that of the lowest attempt of its put.
-fn counted_rank(record: &Record, version: &Sibling, mut attempts: Vec<AppliedPut>) -> Rank {
+fn counted_rank(record: &Record, version: &Sibling, mut attempts: Vec<Hlc>) -> Rank {
     if !can_be_void(version) {
         return version.rank();
     }
-    let stored =
-        record.siblings().filter(|it| it.put_id == version.put_id && it.dot != version.dot);
-    attempts.extend(stored.map(|it| AppliedPut::of(it, fingerprint(&it.content))));
-    // A client may use the id again for a new write.
-    let is_lower = |attempt: &&AppliedPut| {
-        attempt.is_dated()
-            && attempt.stamp < version.stamp
-            && version.stamp.wall().since(attempt.stamp.wall()) <= DUPLICATE_SPAN_MAX
-            && attempt.content.matches(fingerprint(&version.content))
+    let is_attempt = |other: &&Sibling| {
+        other.put_id == version.put_id
+            && other.dot != version.dot
+            && fingerprint(&other.content).matches(fingerprint(&version.content))
     };
-    let lowest = attempts.iter().filter(is_lower).map(|attempt| attempt.stamp).min();
+    attempts.extend(record.siblings().filter(is_attempt).map(Sibling::known_stamp));
+    // A client may use the id again for a new write.
+    let is_lower = |stamp: &Hlc| {
+        *stamp != Hlc::default()
+            && *stamp < version.stamp
+            && version.stamp.wall().since(stamp.wall()) <= DUPLICATE_SPAN_MAX
+    };
+    let lowest = attempts.into_iter().filter(is_lower).min();
     // The lowest attempt knew of no generation that began after its stamp.
     lowest.map_or(version.rank(), |stamp| Rank {
         generation: version.generation.min(Generation(stamp)),

@@ -18,42 +18,31 @@ use crate::versions::clock::codec::actors;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::hlc::Hlc;
-use crate::versions::crdt::stored::is_crdt;
-use crate::versions::idempotency::cache::AppliedPut;
-use crate::versions::record::fingerprint::Fingerprint;
-use crate::versions::record::{Record, Sibling};
+
+/// One version of a put.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct NamedPut {
+    /// It is the default if it is not to be passed on.
+    pub stamp: Hlc,
+    pub dot: Dot,
+    pub put: PutId,
+    /// The exact fingerprint of its content.
+    pub content: u128,
+}
 
 /// The puts behind the last [`CONTEXT_NAMES_MAX`] versions that a client was shown, the latest first.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct NamedPuts(Vec<(PutId, AppliedPut)>);
+pub struct NamedPuts(pub(crate) Vec<NamedPut>);
 
 impl NamedPuts {
-    /// The names for a reader of `record`.
-    pub fn of_record(record: &Record) -> Self {
-        if record.siblings().any(is_crdt) {
-            return Self::default();
-        }
-        let mut shown: Vec<&Sibling> = record.siblings().filter(|it| has_name(it)).collect();
-        shown.sort_unstable_by_key(|it| Reverse((it.stamp, it.dot)));
-        let name = |it: &Sibling| name(it, Fingerprint::of_plain(&it.content));
-        Self(shown.into_iter().take(CONTEXT_NAMES_MAX).map(name).collect())
-    }
-
-    /// The name for the writer of `own`, whose request had the fingerprint `request`.
-    pub(crate) fn of_write(own: Option<&Sibling>, request: Fingerprint) -> Self {
-        let own = own.filter(|it| has_name(it) && !is_crdt(it));
-        Self(own.map(|it| name(it, Fingerprint::exact(request.exact))).into_iter().collect())
-    }
-
-    pub fn ids(&self) -> &[(PutId, AppliedPut)] {
+    pub fn ids(&self) -> &[NamedPut] {
         &self.0
     }
 
     /// Adds the names of another token.
     pub fn join(&mut self, other: &Self) {
         self.0.extend(&other.0);
-        self.0
-            .sort_unstable_by_key(|(put, it)| Reverse((it.stamp, it.dot, *put, it.content.exact)));
+        self.0.sort_unstable_by_key(|name| Reverse(*name));
         self.0.dedup();
         self.0.truncate(CONTEXT_NAMES_MAX);
     }
@@ -61,16 +50,16 @@ impl NamedPuts {
     /// Writes the names of the context with `clock` and `stamp`. A name whose actor the clock lacks is
     /// left out, because the next write does not replace its version.
     pub(crate) fn write(&self, clock: &Dvv, stamp: Hlc, out: &mut Writer) {
-        let placed = self.0.iter().filter_map(|(put, applied)| {
-            Some((actors(clock).position(|actor| actor == applied.dot.actor)?, put, applied))
+        let placed = self.0.iter().filter_map(|name| {
+            Some((actors(clock).position(|actor| actor == name.dot.actor)?, name))
         });
         out.len(placed.clone().count());
-        for (place, put, applied) in placed {
+        for (place, name) in placed {
             out.len(place);
-            out.varint(applied.dot.counter);
-            out.u128(put.0);
-            out.u128(applied.content.exact);
-            out.varint(stamp.0.wrapping_sub(applied.stamp.0));
+            out.varint(name.dot.counter);
+            out.u128(name.put.0);
+            out.u128(name.content);
+            out.varint(stamp.0.wrapping_sub(name.stamp.0));
         }
     }
 
@@ -85,19 +74,10 @@ impl NamedPuts {
                 return Err(DecodeError::Invalid("named counter"));
             }
             let put = PutId(input.u128()?);
-            let content = Fingerprint::exact(input.u128()?);
+            let content = input.u128()?;
             let stamp = Hlc(stamp.0.wrapping_sub(input.varint()?));
-            names.push((put, AppliedPut { dot: Dot { actor, counter }, content, stamp }));
+            names.push(NamedPut { stamp, dot: Dot { actor, counter }, put, content });
         }
         Ok(Self(names))
     }
-}
-
-/// The copy that a touch makes has an id that no client sends.
-fn has_name(sibling: &Sibling) -> bool {
-    sibling.provenance.is_some() && sibling.touched_at() == Hlc::default()
-}
-
-fn name(sibling: &Sibling, content: Fingerprint) -> (PutId, AppliedPut) {
-    (sibling.put_id, AppliedPut::of(sibling, content))
 }
