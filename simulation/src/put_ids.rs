@@ -198,3 +198,14 @@ pub fn retry_above_the_next_put(setting: Setting) -> Vec<u128> {
     world.repair_from(first, second);
     world.remaining(second)
 }
+
+/// A node makes a version before and after its disk is replaced. Returns the violation, if there is one.
+#[must_use]
+pub fn put_after_a_new_disk(setting: Setting) -> Option<String> {
+    let (mut world, [first, ..]) = setting.start();
+    world.put_over(first, 1);
+    world.replace_disk(first);
+    world.revive(first);
+    world.put_over(first, 2);
+    world.violation
+}

@@ -4,7 +4,6 @@ use crate::id::NodeId;
 use crate::membership::cluster_view::ClusterView;
 use crate::params::Reconciliation;
 use crate::regions::recovery::must_wait;
-use crate::versions::apply::merge::reconciled;
 use crate::versions::crdt::stored::is_made_by_delete;
 use crate::versions::record::Record;
 
@@ -83,5 +82,8 @@ pub fn has_values(record: &Record) -> bool {
 
 /// The record of a hint after another one was added for the same key and target.
 pub fn add_to_hint(hint: &Record, added: &Record, rule: Reconciliation) -> Record {
-    reconciled(hint.sync(added), rule)
+    match rule {
+        Reconciliation::Siblings => hint.as_siblings().sync(&added.as_siblings()),
+        Reconciliation::Lww => hint.sync(added).last_write(),
+    }
 }

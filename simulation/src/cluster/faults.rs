@@ -210,16 +210,21 @@ impl World {
             let key = self.rng.below(self.config.keys as u64);
             self.rot(at, usize::try_from(key).unwrap_or(0));
         } else if self.nodes[at].life != ProcessState::Down {
-            self.crash(at);
-            self.covered("disk replaced");
-            let store_id = StoreId::random(&mut self.rng);
-            let epoch = match self.config.mutant {
-                Some(Mutant::NoNewEpoch) => self.nodes[at].epoch,
-                Some(Mutant::NewDiskOldEpoch) => 0,
-                _ => self.wall(at).0,
-            };
-            self.nodes[at].wipe(store_id, epoch);
+            self.replace_disk(at);
         }
+    }
+
+    /// Ends the process of a node, and gives it an empty disk.
+    pub(crate) fn replace_disk(&mut self, at: usize) {
+        self.crash(at);
+        self.covered("disk replaced");
+        let store_id = StoreId::random(&mut self.rng);
+        let epoch = match self.config.mutant {
+            Some(Mutant::NoNewEpoch) => self.nodes[at].epoch,
+            Some(Mutant::NewDiskOldEpoch) => 0,
+            _ => self.wall(at).0,
+        };
+        self.nodes[at].wipe(store_id, epoch);
     }
 
     /// Brings back a node that is frozen or down.

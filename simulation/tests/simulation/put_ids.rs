@@ -21,7 +21,7 @@ const OUTRANKS: [Mutant; 2] = [Mutant::RetryUnmarked, Mutant::NoReserve];
 
 /// True if a test of this file catches `mutant`.
 pub(crate) fn catches(mutant: Mutant) -> bool {
-    mutant == Mutant::ForwardedIdsUndated
+    matches!(mutant, Mutant::ForwardedIdsUndated | Mutant::NewDiskOldEpoch)
         || OUTRANKS.contains(&mutant)
         || RETURNS.iter().any(|(_, caught)| *caught == mutant)
 }
@@ -53,4 +53,11 @@ fn a_retry_does_not_win_over_the_next_put() {
     for mutant in OUTRANKS {
         assert_eq!(put_ids::retry_above_the_next_put(with(mutant)), [1], "{mutant:?} survived");
     }
+}
+
+#[test]
+fn a_new_disk_gives_no_put_the_dot_of_another() {
+    assert_eq!(put_ids::put_after_a_new_disk(VERSION_8), None);
+    let noticed = put_ids::put_after_a_new_disk(with(Mutant::NewDiskOldEpoch));
+    assert!(noticed.is_some_and(|what| what.starts_with("wrong dot")));
 }

@@ -71,10 +71,10 @@ const REGRESSIONS: &[Regression] = &[
     (EDITING, 626, &["touch read a gap in its coordinator's dots"]),
     (SKEWED_EDITS, 56, &["share of a repeated increment looked idle"]),
     (EDITING, 98, &["logout saw one of two attempts of a plain login"]),
-    (RETRIES_AFTER_POWER_LOSS, 272, &["retry missed the node that had learned its put again"]),
+    (RETRIES_AFTER_POWER_LOSS, 404, &["retry missed the node that had learned its put again"]),
     (RETRIES_AFTER_RESTART, 30, &["retry while all nodes that remember it are down"]),
     (COPIES, 23, &["hinted copy left during a comparison"]),
-    (COPIES, 151, &["strict write without a known holder"]),
+    (COPIES, 110, &["strict write without a known holder"]),
     (COPIES, 2, &["strict write misses a quorum of former holders"]),
 ];
 

@@ -46,7 +46,8 @@ pub fn join_pages(pages: Vec<Page>) -> Option<Page> {
         bytes += more;
         records.push((object, record));
     }
-    Some(Page { ring, store, records, puts: [].into(), unreadable, next: end })
+    let records = records.into_iter().map(|(object, record)| (object, record.without_reserve()));
+    Some(Page { ring, store, records: records.collect(), puts: [].into(), unreadable, next: end })
 }
 
 /// The first half of a page with metadata too large for one message. The rest comes with the next

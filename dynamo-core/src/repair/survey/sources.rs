@@ -69,7 +69,8 @@ impl Sources {
             answered.push(node);
         }
         let record = records.into_iter().reduce(|all, record| all.sync(&record));
-        let record = record.filter(|_| has_intact_copy || unreadable == 0);
+        let record =
+            record.filter(|_| has_intact_copy || unreadable == 0).map(Record::without_reserve);
         self.shortfall(&answered).map_or(Ok((record, unreadable)), Err)
     }
 

@@ -84,7 +84,11 @@ impl Need {
         let (r, pr) = match self {
             Self::Nothing | Self::Reachable => (1, 0),
             Self::Quorum => (plan.w.max(1), plan.pw),
-            Self::Value => (replies_with_value(plan.r, plan.w, plan.bucket_w), plan.pr),
+            Self::Value => {
+                // A request that lowers `w` in an emergency cannot lower `pr` itself.
+                let pr = if plan.w < plan.bucket_w { plan.pr.min(plan.w) } else { plan.pr };
+                (replies_with_value(plan.r, plan.w, plan.bucket_w), pr)
+            }
         };
         let r = if has_condition { r.max(plan.r) } else { r };
         ReadNeeds {

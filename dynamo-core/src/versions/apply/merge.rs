@@ -63,7 +63,7 @@ fn merged(
 /// Joins the records of two replicas in a bucket of this kind; [`reconciled`] comes after it.
 pub fn joined(one: &Record, other: &Record, reconciliation: Reconciliation) -> Record {
     match reconciliation {
-        Reconciliation::Siblings => duplicate::join(one, other),
+        Reconciliation::Siblings => duplicate::join(&one.as_siblings(), &other.as_siblings()),
         Reconciliation::Lww => one.sync(other),
     }
 }
@@ -82,7 +82,7 @@ pub fn settled(record: Record, reconciliation: Reconciliation, puts: PutsOf<'_>)
 /// Applies the bucket's reconciliation to a synced record.
 pub fn reconciled(record: Record, reconciliation: Reconciliation) -> Record {
     match reconciliation {
-        Reconciliation::Siblings => record,
+        Reconciliation::Siblings => record.without_reserve(),
         Reconciliation::Lww => record.last_write(),
     }
 }

@@ -150,6 +150,8 @@ pub fn coordinate_put_in(
     puts: PutsOf<'_>,
     now: WallMs,
 ) -> Result<Minted, PutRefusal> {
+    let plain = (command.reconciliation == Reconciliation::Siblings).then(|| local.as_siblings());
+    let local = plain.as_deref().unwrap_or(local);
     let expanded = expansion::expanded(local, command);
     let command = expanded.as_ref().unwrap_or(command);
     let request = command.action.fingerprint();

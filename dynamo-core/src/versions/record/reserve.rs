@@ -9,8 +9,9 @@
 //!   ([`Provenance::retried`](super::provenance::Provenance::retried)). So does every write that has seen
 //!   such a version, until the retry has settled.
 //! - A record with such a version keeps its best [`RESERVE_LEVELS`] losers. Any other record has no reserve.
-//! - Only a join looks at the reserve. It is never shown, and is no part of the record's digest.
+//! - Only a join looks at the reserve. It is never shown, and is no part of the record's digest or of a backup.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use super::{Record, Sibling};
@@ -72,6 +73,15 @@ impl Record {
     #[must_use]
     pub fn without_reserve(self) -> Self {
         Self { reserve: Vec::new(), ..self }
+    }
+
+    /// The record for a bucket with siblings, in which a reserve of its earlier kind must never be shown.
+    pub(crate) fn as_siblings(&self) -> Cow<'_, Self> {
+        if self.reserve.is_empty() {
+            Cow::Borrowed(self)
+        } else {
+            Cow::Owned(self.clone().without_reserve())
+        }
     }
 
     /// The record with all its versions as siblings, before they are ranked again.

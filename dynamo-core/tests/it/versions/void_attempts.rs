@@ -5,14 +5,14 @@ use std::time::Duration;
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::id::{KeyHash, PutId};
 use dynamo_core::limits::{PUT_ID_MEMORY_S, RESERVE_LEVELS};
-use dynamo_core::params::Reconciliation::Lww;
+use dynamo_core::params::Reconciliation::{Lww, Siblings};
 use dynamo_core::replica::read::reply;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::quorum::{GetEffect, GetEvent, GetOp, GetPlan};
 use dynamo_core::ring::ReplicaSets;
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::apply::command::{Action, Attempt, PutCommand};
-use dynamo_core::versions::apply::merge::merge_in;
+use dynamo_core::versions::apply::merge::{merge, merge_in};
 use dynamo_core::versions::apply::proposal::{Subject, WriteKind};
 use dynamo_core::versions::apply::put::coordinate_put_in;
 use dynamo_core::versions::apply::shed::{ReserveStep, reserve_step};
@@ -203,6 +203,19 @@ fn the_reserve_is_limited_and_ends_when_the_retry_has_settled() {
 
     replica.write(&PutCommand { rules: MergeRules::Version8 { settled: later }, ..value(10, 10) });
     assert_eq!(replica.record.without_reserve().retried(), None);
+}
+
+#[test]
+fn a_bucket_that_now_has_siblings_shows_no_reserve() {
+    let [mut replica, mut other] = Replica::all();
+    replica.write(&value(1, 0));
+    let written = replica.write(&retry(value(2, 1)));
+    let next = put(3, read_context(&written, None));
+    let merged = merge(&replica.record, &other.write(&next), node(1), Siblings).record;
+    replica.write(&next);
+    for record in [&merged, &replica.record] {
+        assert_eq!(Vec::from_iter(record.versions().map(|version| version.put_id.0)), [3]);
+    }
 }
 
 #[test]
