@@ -6,7 +6,7 @@ set positional-arguments
 check:
     .ci/run
 
-# Checks formatting, lints, types, licences and API docs.
+# Checks formatting, lints, types and licences.
 lint:
     cargo fmt --all --check
     cargo fmt --manifest-path tests/fuzz/Cargo.toml --check
@@ -18,6 +18,9 @@ lint:
     cargo clippy --workspace --all-targets --locked -- -D warnings
     cargo clippy --workspace --test integration --test simulation --locked -- -D warnings
     cargo clippy --manifest-path tests/fuzz/Cargo.toml --target-dir "${CARGO_TARGET_DIR:-target}" --no-default-features --locked -- -D warnings
+
+# Builds the API docs, and fails on a warning.
+api-docs:
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
 
 nextest := "CASES_FACTOR=1 .ci/tool cargo-nextest nextest run --config-file .ci/nextest.toml --workspace --locked"

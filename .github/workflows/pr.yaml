@@ -22,7 +22,7 @@ jobs:
       matrix:
         include:
           - name: lint
-            command: just workflows lint site
+            command: just workflows lint api-docs site
           - name: rust
             command: cargo test --workspace --locked && just test-full && cargo test --workspace --locked --test integration -- --ignored --test-threads=2
           - name: system
