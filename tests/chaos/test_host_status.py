@@ -114,6 +114,18 @@ def test_cold_start_with_different_clocks(binary, tmp_path):
             assert eventually("it reads", lambda k=k: send(hosts, k, "GET", "carts/old")).text == "x"
 
 
+def test_sessions_outlast_the_other_agents(binary):
+    """A host starts while no other agent runs. The storage nodes support its clock."""
+    with Hosts(binary, 3) as hosts:
+        send(hosts, 1, "PUT", "carts/old?ttl_s=1800&w=all", "x")
+        for k in (2, 3):
+            hosts.kill(k, "membership")
+        hosts.stop(1)
+        hosts.start(1)
+        eventually("it takes an expiry", lambda: request("PUT", f"{hosts.url(1)}/v1/kv/carts/new?ttl_s=1800", "x").status == 204)
+        eventually("it shows one", lambda: request("GET", f"{hosts.url(1)}/v1/kv/carts/old").text == "x")
+
+
 @pytest.mark.parametrize("fault", ["stalled disk", "frozen agent"])
 def test_missed_change(binary, tmp_path, fault):
     faults = Faults(tmp_path)

@@ -148,7 +148,13 @@ impl<T: Send + Sync + 'static> RingWatch<T> {
         let wake = Arc::<Notify>::default();
         let confirmed = Arc::new(Confirmed { clock: deps.clock.clone(), at_us: AtomicU64::new(0) });
         let agents = watch::Sender::default();
-        let asking_peers = peers::run(client.clone(), deps.clone(), agents.subscribe());
+        let storage_nodes = watch::Sender::default();
+        let asking_agents = peers::run(client.clone(), deps.clone(), agents.subscribe());
+        let comparing =
+            peers::compare_clocks(client.clone(), deps.clone(), storage_nodes.subscribe());
+        let asking_peers = async {
+            tokio::join!(asking_agents, comparing);
+        };
         let mut poller = Poller {
             config,
             client,
@@ -162,6 +168,7 @@ impl<T: Send + Sync + 'static> RingWatch<T> {
             failures: Vec::new(),
             cache,
             agents,
+            storage_nodes,
             withheld: None,
             stated: None,
             is_seconded: false,
@@ -239,7 +246,8 @@ struct Poller<T, C: Connector> {
     address: usize,
     /// The distinct errors of the present outage that were logged.
     failures: Vec<String>,
-    agents: watch::Sender<peers::Agents>,
+    agents: watch::Sender<peers::Members>,
+    storage_nodes: watch::Sender<peers::Members>,
     cache: Option<watch::Sender<Bytes>>,
     /// The newest snapshot while the host is starting.
     withheld: Option<Document>,
@@ -365,6 +373,7 @@ impl<T: Send + Sync + 'static, C: Connector> Poller<T, C> {
     fn note_ring(&self, bytes: &[u8]) {
         if let Ok(ring) = serde_json::from_slice::<RingSummary>(bytes) {
             self.deps.status.known().on_ring(ring.members(), ring.settings());
+            self.storage_nodes.send_replace(ring.storage_nodes());
             self.agents.send_replace(ring.agents());
         }
     }

@@ -84,6 +84,12 @@ impl RingSummary {
         self.nodes.iter().filter(|node| node.status == MemberStatus::Member).count()
     }
 
+    /// The members, with the addresses of their storage nodes.
+    pub fn storage_nodes(&self) -> Vec<(NodeId, String)> {
+        let members = self.nodes.iter().filter(|node| node.status == MemberStatus::Member);
+        members.filter_map(|node| Some((node.id, node.addresses.storage.clone()?))).collect()
+    }
+
     /// The members, with the addresses of their agents.
     pub fn agents(self) -> Vec<(NodeId, String)> {
         let members = self.nodes.into_iter().filter(|node| node.status == MemberStatus::Member);

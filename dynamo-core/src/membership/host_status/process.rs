@@ -1,8 +1,10 @@
 //! The status of a host as its router, storage node and worker know it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{HostStatus, SettingsHash, is_overdue, is_recent, is_too_small};
+use crate::id::NodeId;
 use crate::limits::PROCESS_START_MS;
 use crate::time::Mono;
 
@@ -14,6 +16,8 @@ pub struct ProcessStatus {
     has_time: bool,
     /// True if the clock of some peer is near its own.
     is_seconded: bool,
+    /// Storage nodes whose clocks were near its own. One may be on its own host, so it needs two.
+    near_nodes: BTreeSet<NodeId>,
     /// True once its own agent has compared clocks. Until then, its ring may be of any age.
     was_confirmed: bool,
     /// The agent's last statement; `None` while it does not respond.
@@ -38,6 +42,7 @@ impl ProcessStatus {
             has_started: false,
             has_time: false,
             is_seconded: false,
+            near_nodes: BTreeSet::new(),
             was_confirmed: false,
             stated: None,
             is_small: false,
@@ -75,6 +80,11 @@ impl ProcessStatus {
         self.is_seconded = is_seconded;
     }
 
+    /// The clock of a storage node is near its own. That is enough where no agents run.
+    pub fn on_near_node(&mut self, node: NodeId) {
+        self.near_nodes.insert(node);
+    }
+
     pub fn on_agent_silent(&mut self) {
         self.stated = None;
     }
@@ -99,7 +109,7 @@ impl ProcessStatus {
 
     /// True if no other clock supports its own ([`crate::requests::expiry_guard`]).
     pub fn doubts_clock(&self) -> bool {
-        !self.has_cluster_time() && !self.is_seconded
+        !self.has_cluster_time() && !self.is_seconded && self.near_nodes.len() < 2
     }
 
     /// The time at which the start ends at the latest.
