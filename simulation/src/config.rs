@@ -176,6 +176,8 @@ impl SimConfig {
     /// The run of a seed.
     #[must_use]
     pub fn of(seed: u64) -> Self {
+        use Durability::{Buffered, Fsync};
+        use Reconciliation::{Lww, Siblings};
         let mut rng = SplitMix::new(seed ^ 0x5eed_c0f1_6000_0000);
         let nodes = 3 + index(&mut rng, 4);
         let amnesiac = rng.chance(1, 3).then(|| index(&mut rng, nodes));
@@ -201,14 +203,8 @@ impl SimConfig {
             r: one_of(&mut rng, &[2, 2, 2, 1, 3]),
             w,
             strict,
-            reconciliation: one_of(
-                &mut rng,
-                &[Reconciliation::Siblings, Reconciliation::Siblings, Reconciliation::Lww],
-            ),
-            durability: one_of(
-                &mut rng,
-                &[Durability::Fsync, Durability::Fsync, Durability::Fsync, Durability::Buffered],
-            ),
+            reconciliation: one_of(&mut rng, &[Siblings, Siblings, Lww]),
+            durability: one_of(&mut rng, &[Fsync, Fsync, Fsync, Buffered]),
             keys: 1 + index(&mut rng, 4),
             clients: 2 + index(&mut rng, 3),
             requests: 25,

@@ -8,7 +8,7 @@ use crate::cluster::node::{GetRun, Purpose, Requester};
 use crate::cluster::store::Key;
 use crate::cluster::world::{Event, World};
 use crate::mutant::Mutant;
-use dynamo_core::id::PutId;
+use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::params::Durability;
 use dynamo_core::requests::quorum::{
     GetEffect, GetEvent, GetFailure, GetFailureKind, GetOp, GetOutcome, GetPlan, Outcome,
@@ -123,11 +123,7 @@ impl World {
                     let put = run.write.and_then(|(_, needs)| Some(needs.lookup?.put));
                     self.call(at, node, Request::Read { key, unless, put }, Purpose::Get(id));
                 }
-                GetEffect::LookUp { node, put } => {
-                    self.covered("read asked about a put");
-                    let put = Some(put);
-                    self.call(at, node, Request::Read { key, unless: None, put }, Purpose::Get(id));
-                }
+                GetEffect::LookUp { node, put } => self.look_up(at, id, (node, key), put),
                 GetEffect::Answer(outcome) => {
                     let puts = self.nodes[at].memory.of(object(key).position());
                     let notfound_ok = run.write.is_some_and(|(_, needs)| needs.notfound_ok);
@@ -183,6 +179,11 @@ impl World {
             }
         }
         self.nodes[at].gets.insert(id, run);
+    }
+
+    fn look_up(&mut self, at: usize, id: u64, (node, key): (NodeId, Key), put: PutId) {
+        self.covered("read asked about a put");
+        self.call(at, node, Request::Read { key, unless: None, put: Some(put) }, Purpose::Get(id));
     }
 
     fn read_local(&mut self, at: usize, run: &mut GetRun) -> GetEvent {

@@ -54,6 +54,9 @@ fn fragment_of(value: &[u8]) -> Option<Fragment> {
     }
 }
 
+/// A storage key that has a row, with its fragment.
+type SavedLoss = (Vec<u8>, Option<Fragment>);
+
 /// The loss of one record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Loss {
@@ -223,7 +226,7 @@ impl StoreShared {
 
 impl Store {
     /// The storage keys that have a row, with their fragments.
-    fn saved_losses(&self) -> Result<Vec<(Vec<u8>, Option<Fragment>)>, StoreError> {
+    fn saved_losses(&self) -> Result<Vec<SavedLoss>, StoreError> {
         let range = (Bound::Excluded(ROW_PREFIX.to_vec()), Bound::Excluded(ROWS_END.to_vec()));
         let rows = self.engine.page(META, range, CORRUPT_KEYS_MAX, usize::MAX);
         let rows = rows.map_err(|error| self.read_failed(&error))?;

@@ -80,6 +80,7 @@ impl ReplicaOp {
 
 /// The result of one operation.
 #[derive(Debug, Clone, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "a box would cost every read an allocation")]
 pub enum ReplicaResult {
     /// Merged (or known already), as durably as asked.
     Merged,

@@ -174,7 +174,7 @@ pub struct Record {
     /// In dot order. There is nearly always one.
     siblings: Vec<Sibling>,
     /// In dot order, see [`reserve`]. It is nearly always empty.
-    reserve: Vec<Sibling>,
+    reserve: Box<[Sibling]>,
 }
 
 impl Record {
@@ -182,7 +182,7 @@ impl Record {
     /// the clock, so the invariant holds by construction.
     pub fn new(clock: Dvv, siblings: impl IntoIterator<Item = Sibling>) -> Self {
         let siblings = siblings.into_iter().collect();
-        let mut record = Self { clock, siblings, reserve: Vec::new() };
+        let mut record = Self { clock, siblings, reserve: Box::default() };
         for sibling in &record.siblings {
             record.clock.insert(sibling.dot, sibling.stamp.wall());
         }
@@ -256,7 +256,7 @@ impl Record {
             versions.dedup_by_key(|version| version.dot);
         }
         reserve.retain(|loser| siblings.iter().all(|sibling| sibling.dot != loser.dot));
-        Self { clock, siblings, reserve }
+        Self { clock, siblings, reserve: reserve.into() }
     }
 
     /// True if each record supersedes all of the other, and this one has the higher rank. That happens when
@@ -288,7 +288,7 @@ impl Record {
     /// put that supersedes them.
     pub(crate) fn without(mut self, is_over: impl Fn(&Sibling) -> bool) -> Self {
         self.siblings.retain(|sibling| !is_over(sibling));
-        self.reserve.retain(|loser| !is_over(loser));
+        self.reserve = self.reserve.into_iter().filter(|loser| !is_over(loser)).collect();
         if self.siblings.is_empty() { self.with_reserve_as_siblings() } else { self }
     }
 

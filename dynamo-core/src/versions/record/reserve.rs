@@ -44,7 +44,7 @@ impl Record {
 
     /// The record with these versions in reserve. Its clock must cover them.
     pub(crate) fn with_reserve(mut self, reserve: Vec<Sibling>) -> Self {
-        self.reserve = reserve;
+        self.reserve = reserve.into();
         self.reserve.sort_by_key(|version| version.dot);
         self
     }
@@ -56,7 +56,7 @@ impl Record {
 
     /// The siblings, and then the reserve.
     pub fn versions(&self) -> impl Iterator<Item = &Sibling> + '_ {
-        self.siblings.iter().chain(&self.reserve)
+        self.siblings.iter().chain(self.reserve())
     }
 
     /// The time of the last retry that one of its versions is, or has seen.
@@ -72,7 +72,7 @@ impl Record {
     /// The record without its reserve. The clock still covers it.
     #[must_use]
     pub fn without_reserve(self) -> Self {
-        Self { reserve: Vec::new(), ..self }
+        Self { reserve: Box::default(), ..self }
     }
 
     /// The record for a bucket with siblings, in which a reserve of its earlier kind must never be shown.
@@ -86,7 +86,7 @@ impl Record {
 
     /// The record with all its versions as siblings, before they are ranked again.
     pub(crate) fn with_reserve_as_siblings(mut self) -> Self {
-        self.siblings.append(&mut self.reserve);
+        self.siblings.extend(std::mem::take(&mut self.reserve));
         self.siblings.sort_by_key(|version| version.dot);
         self
     }

@@ -47,7 +47,8 @@ impl Replica {
     /// Returns the delta.
     fn write(&mut self, command: &PutCommand) -> Record {
         let puts = self.cache.of(KEY);
-        let minted = coordinate_put_in(&self.record, command, &mut self.actor, puts, NOW).unwrap();
+        let minted =
+            coordinate_put_in(&self.record, command, &mut self.actor, puts, NOW).expect("a write");
         self.cache.learn_at(KEY, &minted.delta, &[], Mono(0), NOW);
         self.record = minted.record;
         minted.delta
@@ -90,8 +91,8 @@ fn converged(replicas: &mut [Replica], seed: u64) -> Vec<u128> {
     let mut rng = SplitMix::new(seed);
     let count = replicas.len() as u64;
     for _ in 0..200 {
-        let from = replicas[usize::try_from(rng.below(count)).unwrap()].record.clone();
-        replicas[usize::try_from(rng.below(count)).unwrap()].receive(&from);
+        let from = replicas[usize::try_from(rng.below(count)).expect("an index")].record.clone();
+        replicas[usize::try_from(rng.below(count)).expect("an index")].receive(&from);
     }
     let digest = RecordDigest::of(&replicas[0].record);
     assert!(replicas.iter().all(|it| RecordDigest::of(&it.record) == digest), "seed {seed}");
@@ -261,13 +262,14 @@ fn read(replicas: &[Replica; 2], is_silent: bool) -> u128 {
         wall: NOW,
     };
     let patience = |_| Duration::from_secs(1);
-    let (mut op, mut effects) = GetOp::start(&plan, |_| PeerState::Up, patience, Mono(0)).unwrap();
+    let (mut op, mut effects) =
+        GetOp::start(&plan, |_| PeerState::Up, patience, Mono(0)).expect("a get");
     loop {
         let (from, put) = match effects.remove(0) {
             GetEffect::Read { node, .. } => (node, None),
             GetEffect::LookUp { node, put } if !is_silent => (node, Some(put)),
             GetEffect::Answer(outcome) => {
-                return outcome.record.siblings().next().unwrap().put_id.0;
+                return outcome.record.siblings().next().expect("a value").put_id.0;
             }
             GetEffect::SetTimer(at) if effects.is_empty() => {
                 assert!(at < plan.deadline);

@@ -103,10 +103,8 @@ impl<'m> PutsOf<'m> {
         let mut all: Vec<_> = dated().map(|found| (found.put, found.applied)).collect();
         all.sort_unstable_by_key(|(put, applied)| (*put, applied.stamp));
         let attempts = all.chunk_by(|one, next| one.0 == next.0);
-        attempts
-            .filter(|of_put| of_put.iter().any(|it| it.1.stamp != of_put[0].1.stamp))
-            .map(|of_put| of_put[0])
-            .collect()
+        let ends = attempts.filter_map(|of_put| of_put.first().zip(of_put.last()));
+        ends.filter(|(low, high)| low.1.stamp != high.1.stamp).map(|(low, _)| *low).collect()
     }
 
     /// All puts that are hidden in `record`, the latest first.
