@@ -46,6 +46,7 @@ def settings_of(chart):
     storage = {
         "store.cache_bytes": files["storage.toml"]["store"]["cache_bytes"],
         "store.memtable_bytes": files["storage.toml"]["store"]["memtable_bytes"],
+        "store.idempotency_bytes": files["storage.toml"]["store"]["idempotency_bytes"],
         "limits.body_bytes": files["storage.toml"]["limits"]["body_bytes"],
     }
     return {"storage-node": storage, "router": {"limits.body_bytes": files["router.toml"]["limits"]["body_bytes"]}}
@@ -82,6 +83,8 @@ def test_load_a_rebuild_and_a_backup_take_at_most_two_thirds_of_the_limits(binar
         hosts.atoll("bucket", "set", "things", "--reconciliation", "lww")
         load(hosts, script)
         hosts.stop(3)
+        # Nothing settles now, so the others keep hints and all idempotency keys.
+        load(hosts, script)
         shutil.rmtree(hosts.data_dir(3, "storage-node"))
         hosts.start(3)
         load(hosts, script)

@@ -23,3 +23,4 @@ def test_one_replica_is_enough_only_on_request(binary: Path) -> None:
         eventually("so does a write", lambda: request("PUT", f"{url}/writes/k", "x").status == 503)
         assert request("GET", f"{url}/reads/k?pr=1").text == "x"
         assert request("PUT", f"{url}/writes/k?pw=1", "x").status == 204
+        assert request("DELETE", f"{url}/reads/k?w=1&pw=1").status == 204
