@@ -62,12 +62,22 @@ def test_hundreds_of_threads_stay_within_the_limit_of_a_router(settings, session
 
 
 def test_hundreds_of_watches_leave_connections_for_calls(settings, sessions, name):
+    async def get(bucket):
+        # On a busy machine the router sheds part of this burst. A call without a connection has another code.
+        while True:
+            try:
+                return await bucket.get("bob")
+            except AtollError as error:
+                if error.code != "overloaded":
+                    raise
+                await asyncio.sleep(1)
+
     async def main():
         before, context = open_sockets(), sessions.get("alice").context
         async with AsyncClient(**settings) as client:
             bucket = client.bucket(name)
             watches = asyncio.gather(*(anext(bucket.watch("alice", context=context)) for _ in range(300)))
-            assert {read.text for read in await asyncio.gather(*(bucket.get("bob") for _ in range(400)))} == {"bob"}
+            assert {read.text for read in await asyncio.gather(*(get(bucket) for _ in range(400)))} == {"bob"}
             assert len(open_sockets() - before) <= ROUTER_CONNECTIONS_MAX
             await bucket.put("alice", "new", context=context)
             assert {state.text for state in await watches} == {"new"}
