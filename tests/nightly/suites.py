@@ -73,7 +73,7 @@ NIGHTLY = [
     [system("aged", 45), system("regions", 50), system("chaos", 60, "--numprocesses=3"), system("applications", 40)],
     [
         Suite("sim", f"ATOLL_SIM_SEEDS=1000 {SIMULATION} invariants regions", 60),
-        Suite("mutants", f"{SIMULATION} is_noticed consumers_follow_aged_regions", 30),
+        Suite("mutants", f"{SIMULATION} _noticed consumers_follow_aged_regions", 30),
         Suite("api-docs", "nice -n 19 .ci/tool just api-docs", 30),
         Suite("aged-sim", f"ATOLL_SIM_SEED=0 {THREE_YEARS} aged_runs_show", 60),
         system("feed", 40),
