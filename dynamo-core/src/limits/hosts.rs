@@ -57,3 +57,7 @@ pub const CLOCKS_AGREE_MS: u64 = 5_000;
 /// Difference up to which the clock of a peer lets an unchecked host decide expiries. Clocks that have
 /// drifted during a power cut differ by less, and a session that ends this early does little harm.
 pub const CLOCKS_NEAR_MS: u64 = 60_000;
+
+/// Storage nodes whose clocks must be near that of an unchecked process before it decides an expiry. One of
+/// them may be on its own host.
+pub const NEAR_CLOCKS_MIN: usize = 2;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{HostStatus, SettingsHash, is_overdue, is_recent, is_too_small};
 use crate::id::NodeId;
-use crate::limits::PROCESS_START_MS;
+use crate::limits::{NEAR_CLOCKS_MIN, PROCESS_START_MS};
 use crate::time::Mono;
 
 /// What a process has heard from its agent, and from other hosts.
@@ -16,7 +16,7 @@ pub struct ProcessStatus {
     has_time: bool,
     /// True if the clock of some peer is near its own.
     is_seconded: bool,
-    /// Storage nodes whose clocks were near its own. One may be on its own host, so it needs two.
+    /// Storage nodes whose clocks were near its own.
     near_nodes: BTreeSet<NodeId>,
     /// True once its own agent has compared clocks. Until then, its ring may be of any age.
     was_confirmed: bool,
@@ -109,7 +109,7 @@ impl ProcessStatus {
 
     /// True if no other clock supports its own ([`crate::requests::expiry_guard`]).
     pub fn doubts_clock(&self) -> bool {
-        !self.has_cluster_time() && !self.is_seconded && self.near_nodes.len() < 2
+        !self.has_cluster_time() && !self.is_seconded && self.near_nodes.len() < NEAR_CLOCKS_MIN
     }
 
     /// The time at which the start ends at the latest.
