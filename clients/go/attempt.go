@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"io"
@@ -164,6 +165,8 @@ type source int
 
 const (
 	fromNetwork source = iota
+	// fromCertificate is a certificate that the client does not trust. Unlike other failures to connect, it will not pass.
+	fromCertificate
 	fromProxy
 	fromRouter
 )
@@ -187,7 +190,11 @@ func classify(r *request, a *attempt, parse func(response) error) *failure {
 	if a.err != nil {
 		err := newError(ErrUnreachable, "%s: %w", a.endpoint.base, a.err)
 		err.Outcome = unknownIf(r.isWrite && a.maybeSent())
-		return &failure{err: err, source: fromNetwork, isRetried: true, isDown: true}
+		f := &failure{err: err, source: fromNetwork, isRetried: true, isDown: true}
+		if errors.As(a.err, new(*tls.CertificateVerificationError)) {
+			f.source = fromCertificate
+		}
+		return f
 	}
 	status := a.response.status
 	if status < http.StatusOK || status > http.StatusMultipleChoices && !(r.isWatch && status == http.StatusNotModified) {

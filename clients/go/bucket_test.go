@@ -5,7 +5,9 @@ import (
 	"errors"
 	"io"
 	"math"
+	"net"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -134,10 +136,24 @@ func testTouches(t *testing.T, _ *cluster, b *Bucket) {
 
 func testCredentials(t *testing.T, c *cluster, b *Bucket) {
 	put := func(config Config) error {
-		config.Endpoints = c.config.Endpoints
 		return errOf(connect(t, config).Bucket(b.Name()).Put(t.Context(), "k", "v"))
 	}
-	fails(t, put(Config{CAFile: c.config.CAFile}), ErrUnauthorized, NotApplied)
-	untrusted := fails(t, put(Config{APIKey: c.config.APIKey}), ErrUnreachable, NotApplied)
-	equal(t, errors.As(untrusted, new(*tls.CertificateVerificationError)), true)
+	fails(t, put(Config{Endpoints: c.config.Endpoints, CAFile: c.config.CAFile}), ErrUnauthorized, NotApplied)
+
+	frozen := must(net.Listen("tcp", "127.0.0.1:0"))(t)
+	defer frozen.Close()
+	router, down := c.config.Endpoints[0], strings.Replace(refusingEndpoint(t), "http", "https", 1)
+	for code, config := range map[Code]Config{
+		// The last of the three attempts is at the endpoint that is down.
+		ErrUnreachable: {Endpoints: []string{down, router}},
+		ErrTimeout:     {Endpoints: []string{router, "https://" + frozen.Addr().String()}, Timeout: time.Second},
+	} {
+		// A stalled router shows no certificate in time.
+		until(t, func() bool {
+			err := put(config)
+			t.Log(err)
+			return errors.As(err, new(*tls.CertificateVerificationError)) && errors.Is(err, code) &&
+				strings.Contains(fails(t, err, code, NotApplied).Detail, "certificate")
+		})
+	}
 }

@@ -3,6 +3,7 @@ package atoll
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"slices"
 	"time"
@@ -89,7 +90,7 @@ func (c *Client) call(ctx context.Context, span *span, r *request, parse func(re
 	}
 	err := cmp.Or(r.err, c.interruption(ctx))
 	if err == nil {
-		err = state.run(ctx)
+		err = state.explainTimeout(state.run(ctx))
 	}
 	for _, a := range state.open {
 		state.abandon(a)
@@ -383,6 +384,16 @@ func (c *call) payForRetry(f *failure) bool {
 	// These add no load to the cluster, or lead to a failover.
 	isFree := f.source != fromRouter || f.isNotServing || f.err.Status == http.StatusTooManyRequests || !c.noticedBy.IsZero()
 	return isFree || c.client.budget.spendUnlessServed(c.request.isWrite, c.beganAt)
+}
+
+// explainTimeout adds a rejected certificate to a timeout, which would otherwise hide it.
+func (c *call) explainTimeout(err *Error) *Error {
+	if err == nil || err.Code != ErrTimeout || c.reported == nil || c.reported.source != fromCertificate {
+		return err
+	}
+	err.Detail += "; before that, " + c.reported.err.Detail
+	err.cause = errors.Join(err.cause, c.reported.err.cause)
+	return err
 }
 
 func (c *call) reportedError() *Error {

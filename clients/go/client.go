@@ -20,6 +20,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -187,9 +188,16 @@ func (c *Client) setHTTP(config Config) *Error {
 			return invalid("CAFile %s has no PEM certificate", config.CAFile)
 		}
 	}
+	if tlsConfig.RootCAs == nil && slices.ContainsFunc(slices.Concat(config.Endpoints, config.FallbackEndpoints), isHTTPS) {
+		// The first handshake would read the system's CAs within its time limit, and if that passes, net/http drops the verdict.
+		// A failure here is reported by the handshake.
+		x509.SystemCertPool()
+	}
 	c.http.Transport, c.ownsTransport = NewTransport(tlsConfig), true
 	return nil
 }
+
+func isHTTPS(endpoint string) bool { return strings.HasPrefix(strings.ToLower(endpoint), "https:") }
 
 // interruption returns an error if the context has ended or the client is closed.
 func (c *Client) interruption(ctx context.Context) *Error {

@@ -361,8 +361,9 @@ export class Call {
       this.#regions.noteSilence(endpoint);
     }
     const isOpen = this.#flights.size > 0;
+    const earlier = this.#retried?.isUntrusted ? `; before that, ${this.#retried.failure.detail}` : '';
     const detail = isOpen
-      ? `no response within ${timeoutMs} ms${this.#regions.hasResponded ? '' : hint}`
+      ? `no response within ${timeoutMs} ms${earlier || (this.#regions.hasResponded ? '' : hint)}`
       : `no connection became free within ${timeoutMs} ms; start fewer calls at once, or raise timeoutMs`;
     const failure = this.#final ?? (isOpen ? undefined : this.#retried?.failure);
     if (failure?.code === 'unreachable') failure.detail += hint;
@@ -381,6 +382,6 @@ function isShed({ httpStatus, code }: Failure): boolean {
   return httpStatus === 429 && code === 'overloaded';
 }
 
-function rank({ source }: FailedAttempt): number {
-  return ['network', 'proxy', 'router'].indexOf(source);
+function rank({ source, isUntrusted }: FailedAttempt): number {
+  return ['network', 'certificate', 'proxy', 'router'].indexOf(isUntrusted ? 'certificate' : source);
 }

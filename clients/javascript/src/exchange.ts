@@ -19,6 +19,8 @@ export interface FailedAttempt {
   /** True if the router had too many connections to accept this one. */
   isConnectionLimit: boolean;
   isNotServing?: boolean;
+  /** True if the client has rejected the certificate. Unlike other failures to connect, this will not pass. */
+  isUntrusted?: boolean;
 }
 
 export type Attempt = { answer: Answer } | FailedAttempt;
@@ -69,15 +71,18 @@ export async function exchange(send: Send, url: string, init: HttpRequest): Prom
 function unreachable(url: URL, apiKey: string | undefined, error: unknown): FailedAttempt {
   const reason = typeof Object(error).cause?.message === 'string' ? Object(error).cause : error;
   const text = withoutApiKey(String(errorsOf(reason)?.[0] ?? reason), apiKey);
+  const withoutPath = text.replaceAll(url.pathname + url.search, '');
   const failure: Failure = {
     code: 'unreachable',
-    detail: `${url.origin} did not respond: ${text.replaceAll(url.pathname + url.search, '')}`,
+    detail: `${url.origin} did not respond: ${withoutPath}`,
     outcome: neverConnected(reason) ? 'not_applied' : 'unknown',
     retryable: true,
     cause: mayReveal(error, [url.pathname, apiKey]) ? undefined : error,
   };
+  // The runtimes have no error code in common.
+  const isUntrusted = /\bcertificate/.test(withoutPath.replaceAll(url.hostname, ''));
   // A router that has no capacity for a TLS handshake closes the connection.
-  return { failure, source: 'network', isConnectionLimit: isClosedInHandshake(reason) };
+  return { failure, source: 'network', isConnectionLimit: isClosedInHandshake(reason), isUntrusted };
 }
 
 /** The errors of an `AggregateError`, which has one for each address of a name. */

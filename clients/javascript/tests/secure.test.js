@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { rootCertificates } from 'node:tls';
@@ -36,6 +38,27 @@ test('a router of another CA gets no request', async () => {
   const endpoints = [cluster.endpoints[0].replace('https', 'http')];
   assert.throws(() => bucket({ endpoints }), { code: 'invalid_argument' });
   assert.throws(() => bucket({ fallbackEndpoints: endpoints }), { code: 'invalid_argument' });
+});
+
+test('a certificate of another CA is reported whatever other endpoints do', async (t) => {
+  const listen = async (onConnection) => {
+    const server = createServer((socket) => onConnection(socket.on('error', () => {}).resume()));
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    t.after(() => server.close());
+    return `https://127.0.0.1:${server.address().port}`;
+  };
+  const broken = await listen((socket) => socket.end('HTTP/1.1 400 Bad Request\r\n\r\n'));
+  const frozen = await listen((socket) => t.after(() => socket.destroy()));
+  const [router] = cluster.endpoints;
+  for (const [code, options] of [
+    // The last of the three attempts is at the broken endpoint.
+    ['unreachable', { endpoints: [broken, router] }],
+    ['timeout', { endpoints: [router, frozen], timeoutMs: 1000 }],
+  ]) {
+    const get = () => bucket({ ...options, ca: rootCertificates[0] }).get('k');
+    // A stalled router shows no certificate in time.
+    await eventually(() => assert.rejects(get(), { code, message: /certificate/ }));
+  }
 });
 
 test('a large write that is refused early is known as not applied', async () => {

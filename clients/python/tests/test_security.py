@@ -1,6 +1,7 @@
 """API keys, the CA, and the settings of a client."""
 
 import re
+import socket
 
 import certifi
 import pytest
@@ -52,10 +53,18 @@ def test_the_key_and_the_ca_serve_the_fallback(connect, cluster, closed_port, na
     assert client.bucket(name).put("k", "v").context
 
 
-def test_another_ca_is_not_trusted(connect, cluster):
-    with pytest.raises(AtollError, match="CERTIFICATE_VERIFY_FAILED") as raised:
-        connect(cluster.endpoints, ca_file=certifi.where()).bucket("b").put("k", "v")
-    assert raised.value.outcome == "not_applied"
+def test_another_ca_is_reported_whatever_other_endpoints_do(connect, cluster, closed_port):
+    def is_reported(code, endpoints, **settings):
+        with pytest.raises(AtollError) as raised:
+            connect(endpoints, ca_file=certifi.where(), **settings).bucket("b").put("k", "v")
+        assert raised.value.outcome == "not_applied"
+        return raised.value.code == code and "CERTIFICATE_VERIFY_FAILED" in str(raised.value)
+
+    # The last of the three attempts is at the closed port.
+    assert is_reported("unreachable", [closed_port.replace("http", "https"), cluster.endpoints[0]])
+    with socket.create_server(("127.0.0.1", 0)) as frozen:
+        # A stalled router shows no certificate in time.
+        until(lambda: is_reported("timeout", [cluster.endpoints[0], f"https://127.0.0.1:{frozen.getsockname()[1]}"], timeout=1))
 
 
 def test_scopes_hold_and_rate_limits_are_waited_out(secured, cluster, reader_key, name):

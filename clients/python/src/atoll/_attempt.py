@@ -44,6 +44,8 @@ class Source(enum.IntEnum):
     """Where a failure comes from. A call reports the highest."""
 
     NETWORK = enum.auto()
+    # The client does not trust the certificate. Unlike other failures to connect, this will not pass.
+    CERTIFICATE = enum.auto()
     PROXY = enum.auto()
     ROUTER = enum.auto()
 
@@ -62,7 +64,7 @@ class Failure:
 
     @property
     def is_endpoint_down(self) -> bool:
-        return self.source is Source.NETWORK or (self.source is Source.PROXY and self.error.status in (502, 503, 504))
+        return self.source < Source.PROXY or (self.source is Source.PROXY and self.error.status in (502, 503, 504))
 
 
 def judge(call: Call[T], send: Send) -> Done[T] | Failure:
@@ -70,7 +72,8 @@ def judge(call: Call[T], send: Send) -> Done[T] | Failure:
     assert reply is not None
     outcome: Outcome = "unknown" if call.is_write and send.is_sent else "not_applied"
     if isinstance(reply, NoResponse):
-        return Failure(AtollError(f"{send.endpoint}: {reply.reason}", "unreachable", outcome=outcome, retryable=True), Source.NETWORK, is_retried=True)
+        error = AtollError(f"{send.endpoint}: {reply.reason}", "unreachable", outcome=outcome, retryable=True)
+        return Failure(error, Source.CERTIFICATE if reply.is_untrusted else Source.NETWORK, is_retried=True)
     if not (200 <= reply.status <= 300 or (reply.status == 304 and call.lane is Lane.WATCH)):
         failure = _refused(call, reply)
         if not (call.may_be_absent and failure.error.code == "not_found"):

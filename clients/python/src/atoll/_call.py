@@ -240,14 +240,18 @@ class _Attempts(Generic[T]):
         return is_free or self._budget.spend_unless_served(self._call.is_write, self._began_at)
 
     def _error(self) -> AtollError:
+        reported = max(reversed(self._failures), key=lambda failure: failure.source, default=None)
         if self._final is not None:
             error = self._final
         elif self._open and (not self._was_crowded_out or any(send.is_sent for send in self._open)):
             send = next(iter(self._open))
             detail = f"all connections to {send.endpoint} stayed busy" if send.started_at is None else f"{send.endpoint} did not respond in time"
+            if reported is not None and reported.source is Source.CERTIFICATE:
+                detail += f"; before that, {reported.error.detail}"
             error = AtollError(detail, "timeout", retryable=True)
         else:
-            error = max(reversed(self._failures), key=lambda failure: failure.source).error
+            assert reported is not None
+            error = reported.error
         error.outcome = "unknown" if self._call.maybe_applied else "not_applied"
         error.idempotency_key = self._call.headers.get("idempotency-key")
         return error

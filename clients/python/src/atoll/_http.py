@@ -26,10 +26,12 @@ T = TypeVar("T")
 
 
 class _Broken(Exception):
-    def __init__(self, reason: str, is_closed: bool = False) -> None:
+    def __init__(self, reason: str, is_closed: bool = False, is_untrusted: bool = False) -> None:
         super().__init__(reason)
         # True if the endpoint closed the connection.
         self.is_closed = is_closed
+        # True if the client has rejected the endpoint's certificate.
+        self.is_untrusted = is_untrusted
 
 
 class Connection:
@@ -85,7 +87,8 @@ class Connection:
             is_written = yield from self._send(send, deadline)
             response = yield from self._receive()
         except _Broken as broken:
-            return NoResponse(str(broken), is_closed_in_handshake=broken.is_closed and self._tls is not None and not send.is_sent)
+            is_in_handshake = self._tls is not None and not send.is_sent
+            return NoResponse(str(broken), broken.is_closed and is_in_handshake, broken.is_untrusted)
         except h11.RemoteProtocolError:
             return NoResponse("the connection ended without a complete HTTP response")
         has_surplus = self._http.trailing_data[0] or self._incoming.pending or (self._tls is not None and self._tls.pending())
@@ -181,7 +184,7 @@ class Connection:
             except ssl.SSLWantReadError:
                 results = []
             except ssl.SSLError as error:
-                raise _Broken(str(error), isinstance(error, ssl.SSLEOFError)) from None
+                raise _Broken(str(error), isinstance(error, ssl.SSLEOFError), isinstance(error, ssl.SSLCertVerificationError)) from None
             yield from self._write(memoryview(self._outgoing.read()))
             if results:
                 return results[0]

@@ -46,6 +46,7 @@ class Response:
 class NoResponse:
     reason: str
     is_closed_in_handshake: bool = False
+    is_untrusted: bool = False
 
 
 @dataclass(eq=False, repr=False)

@@ -414,6 +414,12 @@ final class Call<T> {
     Attempt oldest = open.get(0);
     String detail =
         oldest.hasStarted() ? "%s did not respond in time" : "no connection to %s was free in time";
-    return Problem.local(ErrorCodes.TIMEOUT, detail.formatted(oldest.endpoint));
+    String timeout = detail.formatted(oldest.endpoint);
+    if (reported == null || reported.source() != Failure.Source.CERTIFICATE) {
+      return Problem.local(ErrorCodes.TIMEOUT, timeout);
+    }
+    Problem untrusted = reported.problem();
+    String both = timeout + "; before that, " + untrusted.detail();
+    return Problem.local(ErrorCodes.TIMEOUT, both, false, untrusted.cause());
   }
 }

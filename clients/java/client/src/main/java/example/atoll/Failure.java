@@ -1,13 +1,17 @@
 package example.atoll;
 
+import java.security.cert.CertificateException;
 import java.time.DateTimeException;
 import java.util.function.Consumer;
+import javax.net.ssl.SSLPeerUnverifiedException;
 
 /** A failed attempt, classified by the first table of docs/retries.md. */
 record Failure(Problem problem, Source source, boolean isRetried, boolean isNotServing) {
   /** Where a failure comes from. A call reports the latest failure of the highest source. */
   enum Source {
     NETWORK,
+    /** The certificate is not trusted. Unlike other failures to connect, this will not pass. */
+    CERTIFICATE,
     PROXY,
     ROUTER
   }
@@ -44,7 +48,14 @@ record Failure(Problem problem, Source source, boolean isRetried, boolean isNotS
   static Failure unreachable(Attempt attempt, Exception cause) {
     String detail = attempt.endpoint + ": " + cause;
     Problem problem = Problem.local(ErrorCodes.UNREACHABLE, detail, attempt.maybeSent(), cause);
-    return new Failure(problem, Source.NETWORK, true, false);
+    Source source = isUntrusted(cause) ? Source.CERTIFICATE : Source.NETWORK;
+    return new Failure(problem, source, true, false);
+  }
+
+  private static boolean isUntrusted(Throwable error) {
+    return error instanceof CertificateException
+        || error instanceof SSLPeerUnverifiedException
+        || (error != null && isUntrusted(error.getCause()));
   }
 
   private static Failure refusal(Request request, Response response) {
@@ -78,7 +89,7 @@ record Failure(Problem problem, Source source, boolean isRetried, boolean isNotS
   }
 
   boolean isDown() {
-    return source == Source.NETWORK || (source == Source.PROXY && isGatewayError(problem.status()));
+    return source == Source.PROXY ? isGatewayError(problem.status()) : source != Source.ROUTER;
   }
 
   boolean isThrottled() {

@@ -68,6 +68,30 @@ class ClusterTest {
   }
 
   @Test
+  void untrustedCertificateIsReportedWhateverOtherEndpointsDo() throws Exception {
+    String router = System.getenv("ATOLL_ENDPOINTS").split(",")[0];
+    try (var scene = new Scene();
+        var frozen = new ServerSocket(0, 50, InetAddress.getLoopbackAddress())) {
+      String down = scene.start(List.of("refuse")).get(0).replace("http:", "https:");
+      // The last of the three attempts is at the endpoint that is down.
+      awaitUntrusted("unreachable", builder().endpoints(down, router));
+      String silent = "https://127.0.0.1:" + frozen.getLocalPort();
+      awaitUntrusted("timeout", builder().endpoints(router, silent).timeout(Duration.ofSeconds(1)));
+    }
+  }
+
+  /** Repeats the call, because a stalled router shows no certificate in time. */
+  private static void awaitUntrusted(String code, AtollClient.Builder builder) throws Exception {
+    Scene.await(
+        () -> {
+          try (AtollClient untrusting = builder.startAtFirstEndpoint().build()) {
+            var error = assertThrows(AtollException.class, () -> untrusting.bucket("b").get("k"));
+            return error.hasCode(code) && error.detail().contains("certification path");
+          }
+        });
+  }
+
+  @Test
   void refusalOfLargeBodyIsReported() {
     bucket.put("k", new byte[1 << 20]);
     checkFails("payload_too_large", () -> bucket.put("k", new byte[32 << 20]));
