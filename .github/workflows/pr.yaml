@@ -26,7 +26,7 @@ jobs:
           - name: rust
             command: cargo test --workspace --locked && just test-full && cargo test --workspace --locked --test integration -- --ignored --test-threads=2
           - name: system
-            command: just test -m ci --numprocesses=4 --dist=worksteal --timeout=600
+            command: just test -m 'ci and not heavy' --numprocesses=4 --dist=worksteal --timeout=600
           - name: upgrade
             command: just test --timeout=3000 tests/compat/test_upgrade.py::test_rolling_upgrade
           - name: clients

@@ -14,7 +14,7 @@ import pytest
 from tests.backups.lab import cluster
 from tests.support.http import request
 
-pytestmark = [pytest.mark.ci, pytest.mark.needs("xz")]
+pytestmark = [pytest.mark.upgrade, pytest.mark.needs("xz")]
 
 ARCHIVES = sorted((Path(__file__).parent / "backups").glob("*.tar.xz"))
 assert ARCHIVES, "no backups of an earlier release"

@@ -10,7 +10,6 @@ from tests.support.tools import ROOT, TARGET, node_modules
 pytestmark = [pytest.mark.console, pytest.mark.needs("chromium", "fonts-dejavu-core")]
 
 FIREFOX = pytest.param("firefox-esr", marks=pytest.mark.needs("firefox-esr"))
-CHROMIUM_IN_CI = pytest.param("chromium", marks=pytest.mark.ci)
 
 
 @pytest.fixture
@@ -35,13 +34,13 @@ def test_smoke(browse):
     browse("console.mjs", "smoke")
 
 
-@pytest.mark.parametrize("browser", [CHROMIUM_IN_CI, FIREFOX])
+@pytest.mark.parametrize("browser", ["chromium", FIREFOX])
 def test_edits(browse, browser):
     """Another client renews, changes or deletes a key while its page is open."""
     browse("edits.mjs", browser=browser)
 
 
-@pytest.mark.parametrize("browser", [CHROMIUM_IN_CI, FIREFOX])
+@pytest.mark.parametrize("browser", ["chromium", FIREFOX])
 def test_kinds_of_api_keys(browse, browser):
     """Each kind of API key gets the pages that it may see, and a key is revoked while its page is open."""
     browse("access.mjs", browser=browser)

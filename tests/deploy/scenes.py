@@ -9,13 +9,14 @@ class Scene(NamedTuple):
 
     parts: list[str]
     dev: str | None = "atoll dev"
+    is_heavy: bool = False
 
 
 # Those that take longest first.
 SCENES = [
     # A host that leaves answers for a minute what others still ask it.
-    Scene(["docs/operations.md#Remove a host"], "atoll dev --hosts 4"),
-    Scene(["bench/README.md", "docs/monitoring.md", "docs/operations.md"]),
+    Scene(["docs/operations.md#Remove a host"], "atoll dev --hosts 4", is_heavy=True),
+    Scene(["bench/README.md", "docs/monitoring.md", "docs/operations.md"], is_heavy=True),
     # The tutorial sends its readers on to the carts, with the cluster that they have.
     Scene(["docs/tour.md", "docs/carts.md"]),
     Scene(["docs/security.md"], "atoll dev --secure"),

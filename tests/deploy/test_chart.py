@@ -76,6 +76,7 @@ def test_lint(chart: Chart) -> None:
     print(f"{len(HELMS) * len(chart.values())} lints")
 
 
+@pytest.mark.heavy
 def test_matrix(chart: Chart, binary: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Both Helms render the same, for each version of Kubernetes; it validates, and every assertion holds."""
     # The validator would parse all definitions of Kubernetes for each object.
@@ -296,6 +297,7 @@ def test_releases(chart: Chart) -> None:
         raise AssertionError("a long release name makes a name of more than 63 characters")
 
 
+@pytest.mark.heavy
 def test_lookups(chart: Chart) -> None:
     """Against a live cluster: the secret stays, and only a scale-down renders the Job, for the right pods."""
     owned = {"namespace": "shop", "labels": {"app.kubernetes.io/managed-by": "Helm"},

@@ -239,7 +239,7 @@ def walk(root: pathlib.Path, atoll: pathlib.Path, scene: Scene) -> None:
 
 @pytest.mark.root
 @pytest.mark.needs("jq", "ip", "openssl", "curl")
-@pytest.mark.parametrize("scene", SCENES, ids=lambda scene: scene.parts[0])
+@pytest.mark.parametrize("scene", [pytest.param(scene, id=scene.parts[0], marks=[pytest.mark.heavy] * scene.is_heavy) for scene in SCENES])
 def test_examples(binary, scene):
     if failure := run_isolated(lambda: walk(ROOT, binary, scene)):
         pytest.fail(failure, pytrace=False)

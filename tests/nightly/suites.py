@@ -68,7 +68,7 @@ NIGHTLY = [
         # Alone, because some of them check a documented time, and the load of other suites can stall their debug build for seconds.
         Suite("cluster", f"unshare --net sh -c 'ip link set lo up && {CLUSTERS}'", 60, runs_alone=True),
     ],
-    [system("sessions", 75), system("proxies", 30), system("console", 45), system("package", 15), system("reliability", 30)],
+    [system("sessions", 75), system("proxies", 30), system("console", 45), system("package", 15), system("heavy", 15), system("reliability", 30)],
     # The fault tests mostly wait for timeouts, and would take more than an hour in turn.
     [system("aged", 45), system("regions", 50), system("chaos", 60, "--numprocesses=3"), system("applications", 40)],
     [
