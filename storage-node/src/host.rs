@@ -80,6 +80,7 @@ impl Node {
             (Problem::AwaitsRegions, is_fenced),
             (Problem::DiskStalled, self.space.has_late_call() && !self.space.is_stalled()),
             (Problem::InodesExhausted, self.space.lacks_inodes()),
+            (Problem::RecordsUnreadable, self.store.has_losses()),
             (Problem::MembershipLost, agent.lacks_history),
         ];
         let present = conditions.into_iter().filter(|(_, is_present)| *is_present);

@@ -264,6 +264,8 @@ fn unreadable_records_are_named_and_keep_their_copies_until_they_are_replaced() 
         assert!(errors.contains("--unreadable") && !errors.contains("not all"), "{errors}");
     }
     assert_eq!(document(cluster, "backup prune b --keep-last 1")["kept"], 3);
+    assert!(check(cluster, "repair --wait", 1).contains("damaged records"));
+    assert_eq!(document(cluster, "health")["host_problems"][0]["problem"], "records_unreadable");
     let poll = || Http::new().get(&format!("{}/v1/feeds/s", cluster.router(1)));
     eventually("the feed names the key", || poll().text().contains("URL-encoded key s/saved"));
 

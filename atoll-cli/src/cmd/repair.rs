@@ -5,13 +5,18 @@ use std::time::{Duration, Instant};
 use atoll_client::{Client, ClusterRepair, RepairRequest, RepairState};
 use clap::Args;
 use dynamo_core::id::PartitionId;
+use dynamo_core::operators::hosts::Problem;
 
+use super::health::host_problems;
 use super::obstacles::Obstacles;
 use crate::exit;
 use crate::output::{Done, Failure, Output};
 
 /// Pause between two polls while waiting.
 const POLL: Duration = Duration::from_millis(250);
+
+/// Time for the hosts to repair the damaged records that the comparison has found. It covers two attempts.
+const DAMAGE_WAIT: Duration = Duration::from_secs(5);
 
 /// Compares all replicas now, out of turn, and makes them equal. Covers everything, one bucket or
 /// one partition. Exit code 1 if some replicas could not be made equal.
@@ -67,7 +72,28 @@ impl Repair {
             repair = client.cluster().repair(&repair.id).await?;
         }
         progress.finish_and_clear();
-        report(&repair, output)
+        report(&repair, output)?;
+        let damage = lasting_damage(client).await?;
+        if self.bucket.is_none() && self.partition.is_none() && !damage.is_empty() {
+            return Err(Failure::new(exit::FAILURE, damage.join("; ")));
+        }
+        // The damage may be in other buckets or partitions.
+        damage.into_iter().for_each(|detail| output.note(detail));
+        Ok(exit::OK)
+    }
+}
+
+/// What the hosts report of records that they cannot repair. A comparison does not show these.
+async fn lasting_damage(client: &Client) -> Result<Vec<String>, Failure> {
+    let started = Instant::now();
+    loop {
+        let problems = host_problems(&client.cluster().health().await?).into_iter();
+        let damage = problems.filter(|it| it.problem == Problem::RecordsUnreadable.as_str());
+        let details: Vec<String> = damage.map(|problem| problem.detail).collect();
+        if details.is_empty() || started.elapsed() >= DAMAGE_WAIT {
+            return Ok(details);
+        }
+        tokio::time::sleep(POLL).await;
     }
 }
 

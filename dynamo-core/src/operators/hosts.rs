@@ -35,6 +35,8 @@ pub enum Problem {
     InodesExhausted,
     /// Its store is recovering from an I/O error or from damage.
     StoreFailed,
+    /// It has found records unreadable, and has not repaired them yet.
+    RecordsUnreadable,
     /// It has a new store, and the ring still lists the partitions of the former one.
     StoreReplaced,
     /// Its agent does not respond, so it misses changes of the ring and of buckets.
@@ -57,7 +59,7 @@ pub enum Problem {
 
 impl Problem {
     /// The problems that a host can report of itself.
-    pub const OWN: [Self; 12] = [
+    pub const OWN: [Self; 13] = [
         Self::NoRing,
         Self::DataUnverified,
         Self::AwaitsRegions,
@@ -65,6 +67,7 @@ impl Problem {
         Self::DiskFull,
         Self::InodesExhausted,
         Self::StoreFailed,
+        Self::RecordsUnreadable,
         Self::AgentUnresponsive,
         Self::MembershipLost,
         Self::NotMember,
@@ -84,6 +87,7 @@ impl Problem {
             Self::DiskFull => "disk_full",
             Self::InodesExhausted => "inodes_exhausted",
             Self::StoreFailed => "store_failed",
+            Self::RecordsUnreadable => "records_unreadable",
             Self::StoreReplaced => "store_replaced",
             Self::AgentUnresponsive => "agent_unresponsive",
             Self::MembershipLost => "membership_lost",
@@ -106,6 +110,7 @@ impl Problem {
             | Self::StoreReplaced => Availability::Down,
             Self::DiskStalled | Self::DiskFull | Self::StoreFailed => Availability::ReadOnly,
             Self::InodesExhausted
+            | Self::RecordsUnreadable
             | Self::AgentUnresponsive
             | Self::MembershipLost
             | Self::NotMember

@@ -72,6 +72,10 @@ impl Diagnosis<'_> {
                 "the store of {name} has failed, so it stores no writes: {}",
                 finding.store_obstacle().unwrap_or(STORE_RETRIES)
             ),
+            Problem::RecordsUnreadable => format!(
+                "{name} has damaged records that no other replica has repaired: start any host that \
+                 is down, and run `atoll verify`, which names the keys that are lost"
+            ),
             Problem::StoreReplaced => format!(
                 "{name} has a new store, and has not announced it yet: it then copies its data \
                  from the other hosts"

@@ -465,7 +465,7 @@ groups:
       - alert: AtollHostUnhealthy
         # Every problem that has no alert of its own.
         expr: |
-          max by (namespace, pod, problem) (atoll_host_problem{problem!~"disk_stalled|disk_full|agent_unresponsive|not_member|not_replaced|removed"}) > 0
+          max by (namespace, pod, problem) (atoll_host_problem{problem!~"disk_stalled|disk_full|records_unreadable|agent_unresponsive|not_member|not_replaced|removed"}) > 0
           unless on (namespace, pod) ALERTS{alertname="AtollDiskProblem",condition="StoreUnhealthy"}
         for: 5m
         labels: {severity: critical}

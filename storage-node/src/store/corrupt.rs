@@ -290,9 +290,14 @@ impl Store {
         self.shared.show_corrupt();
     }
 
+    /// True if any record is known to be lost.
+    pub fn has_losses(&self) -> bool {
+        self.shared.corrupt.len() > 0
+    }
+
     /// The objects whose records are lost.
     pub fn lost_objects(&self) -> Vec<ObjectKey> {
-        if self.shared.corrupt.len() == 0 {
+        if !self.has_losses() {
             return Vec::new();
         }
         let keys = self.shared.corrupt.keys.lock();

@@ -50,6 +50,7 @@ fn a_member_that_cannot_do_its_job_degrades_the_cluster() {
         (json!({ "conditions": ["data_unverified"] }), "data_unverified", Unavailable),
         (json!({ "conditions": ["awaits_regions"] }), "awaits_regions", Unavailable),
         (json!({ "conditions": ["inodes_exhausted"] }), "inodes_exhausted", Degraded),
+        (json!({ "conditions": ["records_unreadable"] }), "records_unreadable", Degraded),
         (json!({ "conditions": ["membership_lost", "unknown"] }), "membership_lost", Degraded),
     ];
     for (fields, problem, beside_a_dead_host) in rows {
