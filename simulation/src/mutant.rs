@@ -18,6 +18,8 @@ pub enum Mutant {
     MergeEndsLoss,
     /// A new owner holds a partition after comparing with a replica that has lost a record of it.
     TransferIgnoresLoss,
+    /// A replica that has lost a record counts again before the others have a write that it has stored.
+    InquiryAwaitsNoWrite,
     /// A replica acknowledges before its disk has the record.
     AckBeforeStore,
     /// A hint is dropped when it is sent, not when it is acknowledged.
@@ -172,12 +174,13 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 79] = [
+    pub const ALL: [Self; 80] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
         Self::MergeEndsLoss,
         Self::TransferIgnoresLoss,
+        Self::InquiryAwaitsNoWrite,
         Self::AckBeforeStore,
         Self::DropHintBeforeAck,
         Self::DropChangedHint,

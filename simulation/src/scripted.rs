@@ -99,6 +99,11 @@ impl World {
     /// Has the node `at` coordinate a put. Returns true if that is acknowledged.
     fn put_with_quorum(&mut self, at: usize, id: u128) -> bool {
         self.begin_put(at, id);
+        self.end_put(at, id)
+    }
+
+    /// Waits for the put that the node `at` has begun. Returns true if it is acknowledged.
+    fn end_put(&mut self, at: usize, id: u128) -> bool {
         self.run_until("the put ends", |world| world.nodes[at].writes.is_empty());
         let is_acknowledged = self.coverage.contains_key("write acknowledged");
         let entry = self.history.puts.get_mut(&PutId(id)).expect("it was inserted");
@@ -235,9 +240,10 @@ pub fn retirement_after_clock_jump() {
 
 /// A drained member gets its partition back while another member is leaving. A write from in between is
 /// only on the leaving node, on an unreachable owner, and on an owner that never came to hold the
-/// partition. A read at the returned member must find it.
-pub fn read_after_a_drain_is_undone(strict: bool) {
-    let mut world = World::started(SimConfig { nodes: 5, strict, ..SimConfig::calm(0) });
+/// partition. Returns the violation by a read at the returned member.
+#[must_use]
+pub fn read_after_a_drain_is_undone(mutant: Option<Mutant>, strict: bool) -> Option<String> {
+    let mut world = World::started(SimConfig { mutant, nodes: 5, strict, ..SimConfig::calm(0) });
     let [drained, leaving, staying] = world.owners(KEY)[..] else { panic!("N is 3") };
     let fallbacks = &world.sets(0, KEY).fallbacks;
     let (fast, slow) = (index_of(fallbacks[0]), index_of(fallbacks[1]));
@@ -268,7 +274,7 @@ pub fn read_after_a_drain_is_undone(strict: bool) {
     assert_eq!(world.commits, 4);
     world.isolate(staying);
     world.isolate(slow);
-    assert_eq!(world.read_with_quorum(drained), None);
+    world.read_with_quorum(drained)
 }
 
 /// Two owners are drained, and one of them has missed that. It coordinates a strict put `lead` before

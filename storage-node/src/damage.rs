@@ -36,7 +36,7 @@ pub(crate) async fn run(node: Arc<Node>, shutdown: Shutdown) {
 }
 
 async fn pass(node: &Arc<Node>) -> Result<(), Box<dyn Error + Send + Sync>> {
-    if node.store.lost_objects().is_empty() {
+    if !node.store.has_losses() {
         return Ok(());
     }
     let reviewing = Arc::clone(node);
@@ -74,7 +74,8 @@ impl Node {
             inquiry.on_placement(placement);
             inquiry.on_reply(peer, reply);
         }
-        let Finding::Repair(records) = inquiry.finish() else { return Ok(()) };
+        let finding = inquiry.finish(self.store.dedup_cache().of(object.position()));
+        let Finding::Repair(records) = finding else { return Ok(()) };
         let merges = records.into_iter().map(|record| self.merge_of(object.clone(), record));
         self.store.merge(merges.collect(), Durability::Buffered, None).await?;
         if self.store.end_loss(object, loss).await? {

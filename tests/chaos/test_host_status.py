@@ -100,7 +100,7 @@ def test_cold_start_with_different_clocks(binary, tmp_path):
         for k in (1, 2):
             url = f"{hosts.url(k)}/v1/kv"
             eventually("it takes values without an expiry", lambda url=url: request("PUT", f"{url}/notes/a?pw=2", "x").status == 204)
-            for method, path, body in (("GET", "carts/old", None), ("DELETE", "carts/old", None), ("PUT", "carts/new?ttl_s=1800", "x")):
+            for method, path, body in (("GET", "carts/old", None), ("GET", "carts", None), ("DELETE", "carts/old", None), ("PUT", "carts/new?ttl_s=1800", "x")):
                 refused = request(method, f"{url}/{path}", body)
                 assert refused.status == 503 and "cannot decide an expiry" in refused.text, refused.text
             send(hosts, k, "PUT", "carts/urgent?ttl_s=1800&w=1", "x")

@@ -2,7 +2,8 @@
 //!
 //! Invariant: it counts as failed for that key until it has compared with enough holders, as after a
 //! lost disk. No merge ends that, because the merged copy may lack a write that this replica has
-//! acknowledged. One write is not covered: one that is still on its way to the others at that time.
+//! acknowledged. Such a write may still be on its way to the others, so their copies must also have
+//! every version that the replica remembers, until no attempt of its put can be acknowledged any more.
 //!
 //! It keeps storing merges, so that writes stay possible. Their join is a *fragment*, which may lack
 //! anything. It coordinates no write of the key, and its record is not reaped. No transfer of the
@@ -13,16 +14,22 @@
 //! until a record from a backup or from another region arrives. An operator's delete is such a record.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use crate::id::{NodeId, PartitionId, PutId};
 use crate::key::Bucket;
+use crate::limits::{PUT_ID_MEMORY_S, TIMEOUT_MS_MAX};
 use crate::repair::admission::Kind;
 use crate::repair::transfer::Inventory;
 use crate::repair::transfer::holders::Holders;
 use crate::requests::quorum::ReplicaReply;
 use crate::ring::ReplicaSets;
+use crate::versions::idempotency::cache::PutsOf;
 use crate::versions::messages::placement::Placement;
 use crate::versions::record::Record;
+
+/// The time after the arrival of a version in which an attempt of its put can be acknowledged.
+const IN_FLIGHT_MAX: Duration = Duration::from_millis(1_000 * PUT_ID_MEMORY_S + TIMEOUT_MS_MAX);
 
 /// What has taken the place of an unreadable record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -98,7 +105,7 @@ impl Stake {
 /// The result of an inquiry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Finding {
-    /// Too few holders have responded.
+    /// Too few holders have responded, or they have yet to receive a write.
     Open,
     /// Enough have, and none has an intact copy.
     NoCopy,
@@ -117,6 +124,7 @@ pub struct LossInquiry {
     replied: BTreeSet<NodeId>,
     /// Those that have replied as holders with an intact record, or with none.
     holders: BTreeSet<NodeId>,
+    is_restored: bool,
     has_intact_copy: bool,
     records: Vec<Record>,
 }
@@ -132,7 +140,8 @@ impl LossInquiry {
             peers: sets.write_targets().into_iter().filter(is_asked).collect(),
             replied: BTreeSet::new(),
             holders: BTreeSet::new(),
-            has_intact_copy: fragment == Some(Fragment::Restored),
+            is_restored: fragment == Some(Fragment::Restored),
+            has_intact_copy: false,
             records: Vec::new(),
         }
     }
@@ -165,17 +174,27 @@ impl LossInquiry {
         }
     }
 
-    /// The result, once no more replies are expected.
-    pub fn finish(self) -> Finding {
+    /// The result, once no more replies are expected. `puts` are those that this node remembers of the key.
+    pub fn finish(self, puts: PutsOf<'_>) -> Finding {
         let known = self.holders.iter().copied().collect();
         let silent = self.peers.difference(&self.replied).copied().collect();
         if !self.suffice(&Holders { known, silent, ..Holders::default() }) {
             Finding::Open
-        } else if self.has_intact_copy || self.stake != Stake::Holder {
+        } else if self.is_restored || self.stake == Stake::Outsider {
             Finding::Repair(self.records)
-        } else {
+        } else if !self.has_intact_copy && self.stake == Stake::Holder {
             Finding::NoCopy
+        } else if self.lacks_any(puts) {
+            Finding::Open
+        } else {
+            Finding::Repair(self.records)
         }
+    }
+
+    fn lacks_any(&self, puts: PutsOf<'_>) -> bool {
+        let none = Record::default();
+        let clocks = || self.records.iter().chain([&none]).map(Record::clock);
+        puts.received(IN_FLIGHT_MAX).any(|put| !clocks().any(|clock| put.is_within(clock)))
     }
 
     fn suffice(&self, holders: &Holders) -> bool {

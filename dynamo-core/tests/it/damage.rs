@@ -1,12 +1,16 @@
 //! When a replica that has lost a record counts again.
 
-use dynamo_core::id::{NodeId, PutId};
+use std::time::Duration;
+
+use dynamo_core::id::{KeyHash, NodeId, PutId};
 use dynamo_core::repair::survey::restore::rollback::blind_delete;
 use dynamo_core::replica::damage::{Exposure, Finding, Fragment, INQUIRY_PUT, LossInquiry, Stake};
 use dynamo_core::requests::quorum::ReplicaReply;
 use dynamo_core::ring::ReplicaSets;
-use dynamo_core::time::WallMs;
+use dynamo_core::time::{Mono, WallMs};
+use dynamo_core::versions::idempotency::cache::{DedupCache, PutsOf};
 use dynamo_core::versions::messages::placement::Placement;
+use dynamo_core::versions::rules::MergeRules;
 
 const ME: NodeId = NodeId(0);
 
@@ -28,7 +32,11 @@ fn inquiry(peers: &str, stake: Stake, fragment: Option<Fragment>) -> LossInquiry
 }
 
 fn finding(inquiry: LossInquiry) -> String {
-    match inquiry.finish() {
+    finding_with(inquiry, PutsOf::default())
+}
+
+fn finding_with(inquiry: LossInquiry, puts: PutsOf<'_>) -> String {
+    match inquiry.finish(puts) {
         Finding::Open => "open".to_owned(),
         Finding::NoCopy => "no copy".to_owned(),
         Finding::Repair(records) => format!("merge {}", records.len()),
@@ -62,6 +70,23 @@ fn a_restore_replaces_the_intact_copy_but_not_the_replies() {
         let found = finding(inquiry(peers, Stake::Holder, Some(Fragment::Restored)));
         assert_eq!(found, expected, "{peers}");
     }
+}
+
+#[test]
+fn a_write_that_no_peer_has_is_awaited_while_it_can_be_acknowledged() {
+    let (key, mut cache) = (KeyHash(1), DedupCache::default());
+    cache.follow(MergeRules::Version8 { settled: WallMs(0) }, Mono(0), WallMs(3_600_000));
+    let found = |cache: &DedupCache, fragment| {
+        finding_with(inquiry("ii", Stake::Holder, fragment), cache.of(key))
+    };
+    cache.learn(key, &blind_delete(WallMs(1), 1), &[], Mono(0));
+    assert_eq!(found(&cache, None), "merge 2");
+    cache.learn(key, &blind_delete(WallMs(2), 2), &[], Mono(0));
+    assert_eq!(found(&cache, None), "open");
+    assert_eq!(found(&cache, Some(Fragment::Restored)), "merge 2");
+    cache.expire(Mono(0).plus(Duration::from_secs(661)));
+    assert!(!cache.of(key).is_empty());
+    assert_eq!(found(&cache, None), "merge 2");
 }
 
 #[test]

@@ -7,6 +7,7 @@ use dynamo_core::params::Durability;
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::replica::damage::{Finding, INQUIRY_PUT, LossInquiry, Stake, shows_losses};
 use dynamo_core::requests::quorum::{ReplicaReply, reported_owners};
+use dynamo_core::versions::idempotency::cache::PutsOf;
 use dynamo_core::versions::record::Record;
 
 use crate::cluster::founding::{object, partition_of};
@@ -43,15 +44,6 @@ pub(crate) struct RunningInquiry {
 }
 
 impl World {
-    /// Damages the record of `key`. Where strict reads are checked, it spares a record that a put is
-    /// still replicating: a replica that acknowledges and loses it then may find it nowhere.
-    pub(crate) fn rot(&mut self, at: usize, key: Key) {
-        let mut puts = self.nodes.iter().flat_map(|node| node.puts.values());
-        if !(self.config.only_rots && puts.any(|put| put.key == key)) {
-            self.nodes[at].store.rot(key);
-        }
-    }
-
     /// Loads a record, unless it is lost.
     pub(crate) fn load(&mut self, at: usize, key: Key) -> Result<Record, ()> {
         let record = self.load_fragment(at, key);
@@ -122,7 +114,12 @@ impl World {
             return;
         }
         let Some(run) = self.nodes[at].inquiries.remove(&key) else { return };
-        match run.inquiry.finish() {
+        // The wait for a write that is lost for good is longer than a run.
+        let mut puts = self.nodes.iter().flat_map(|node| node.puts.values());
+        let is_over = self.healed && !puts.any(|put| put.key == key);
+        let awaits_writes = !is_over && !self.config.is(Mutant::InquiryAwaitsNoWrite);
+        let remembered = self.nodes[at].memory.of(object(key).position());
+        match run.inquiry.finish(if awaits_writes { remembered } else { PutsOf::default() }) {
             Finding::Open => return self.covered("inquiry lacked replies"),
             // An operator gives the key up.
             Finding::NoCopy if self.healed => {}

@@ -157,6 +157,7 @@ impl World {
         if !clean {
             self.covered("epoch ended: unclean start");
         }
+        self.delete_strays(at);
         self.note_clock_at_start(at);
         self.start_ticking(at);
         self.restart_agent(at);
@@ -208,7 +209,7 @@ impl World {
         let Some(at) = self.config.amnesiac else { return };
         if self.config.only_rots || self.rng.chance(3, 4) {
             let key = self.rng.below(self.config.keys as u64);
-            self.rot(at, usize::try_from(key).unwrap_or(0));
+            self.nodes[at].store.rot(usize::try_from(key).unwrap_or(0));
         } else if self.nodes[at].life != ProcessState::Down {
             self.replace_disk(at);
         }

@@ -209,6 +209,16 @@ impl World {
         !self.stray_targets(at, key, ReapPresence { digest, hint, ..Default::default() }).is_empty()
     }
 
+    /// Deletes the stray copies of a node that starts.
+    pub(crate) fn delete_strays(&mut self, at: usize) {
+        let Some(inventory) = &self.nodes[at].inventory else { return };
+        let is_stray = |key: &Key| stray::is_stray(inventory, object(*key), self.owes(at, *key));
+        for key in self.nodes[at].store.keys().filter(is_stray).collect::<Vec<_>>() {
+            self.covered("stray copy deleted at a start");
+            self.remove_record(at, key);
+        }
+    }
+
     fn hand_over_stray(&mut self, at: usize, key: Key, presence: ReapPresence) {
         for target in self.stray_targets(at, key, presence) {
             self.covered("stray copy handed over");

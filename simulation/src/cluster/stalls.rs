@@ -24,6 +24,12 @@ pub(crate) struct Stall {
     queue: Vec<DiskJob>,
 }
 
+impl Stall {
+    pub(crate) fn new(since: Mono) -> Self {
+        Self { since, queue: Vec::new() }
+    }
+}
+
 /// Work that waits for a stalled disk.
 #[derive(Debug)]
 pub(crate) enum DiskJob {
@@ -63,7 +69,7 @@ impl World {
         if self.healed || node.life != ProcessState::Running || node.stall.is_some() {
             return;
         }
-        node.stall = Some(Stall { since: self.now, queue: Vec::new() });
+        node.stall = Some(Stall::new(self.now));
         let generation = node.generation;
         let most_ms = if self.rng.chance(1, 12) { 8_000 } else { 800 };
         let lasts = Duration::from_millis(100 + self.rng.below(most_ms));

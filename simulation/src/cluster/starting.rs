@@ -201,12 +201,15 @@ impl World {
         }
     }
 
+    pub(crate) fn doubts_clock(&self, at: usize) -> bool {
+        self.nodes[at].status.process.doubts_clock()
+            && !self.config.is(Mutant::TrustsOwnClockAtStart)
+            && !self.config.is(Mutant::UncheckedClockDecidesExpiry)
+    }
+
     /// The guard of a request that node `at` coordinates with these quorums.
     pub(crate) fn expiry_guard(&self, at: usize, replicas: u8, primaries: u8) -> ExpiryGuard {
-        let doubts_clock = self.nodes[at].status.process.doubts_clock()
-            && !self.config.is(Mutant::TrustsOwnClockAtStart)
-            && !self.config.is(Mutant::UncheckedClockDecidesExpiry);
-        ExpiryGuard::new(doubts_clock, replicas, primaries)
+        ExpiryGuard::new(self.doubts_clock(at), replicas, primaries)
     }
 
     /// The response to a request that its guard has refused.

@@ -7,6 +7,7 @@ use dynamo_core::params::Reconciliation;
 use super::KEY;
 use crate::cluster::network::ClientOp;
 use crate::cluster::node::Requester;
+use crate::cluster::stalls::Stall;
 use crate::cluster::world::{World, index_of};
 use crate::config::SimConfig;
 use crate::mutant::Mutant;
@@ -26,6 +27,8 @@ impl World {
         self.separate(&[damaged, intact], &others);
         assert!(self.put_with_quorum(damaged, 2));
         self.run_until("its messages end", |world| world.nodes[damaged].puts.is_empty());
+        // The write is so old that the replica no longer waits for it.
+        self.nodes[damaged].memory.clear();
         self.nodes[damaged].store.rot(KEY);
         assert!(self.load(damaged, KEY).is_err());
         self.network.join();
@@ -67,6 +70,31 @@ pub fn read_after_a_stale_merge(mutant: Option<Mutant>, moves: bool) -> Option<S
         assert!(!world.nodes[damaged].store.is_missing(KEY));
         world.read_with_quorum(stale)
     })
+}
+
+/// A replica stores a write and loses it, while the disks of the others have yet to take it. One of them
+/// then completes the quorum, and is cut off. Returns the violation by a strict read.
+#[must_use]
+pub fn read_after_a_loss_in_flight(mutant: Option<Mutant>) -> Option<String> {
+    let mut world =
+        World::started(SimConfig { mutant, nodes: 3, strict: true, ..SimConfig::calm(0) });
+    let [damaged, intact, stale] = world.owners(KEY)[..] else { panic!("N is 3") };
+    assert!(world.put_with_quorum(damaged, 1));
+    world.run_until("its messages end", |world| world.nodes[damaged].puts.is_empty());
+    let first = world.nodes[damaged].store.peek(KEY);
+    for at in [intact, stale] {
+        world.nodes[at].stall = Some(Stall::new(world.now));
+    }
+    world.begin_put(damaged, 2);
+    world.run_until("one disk has it", |world| world.nodes[damaged].store.on_disk(KEY) != first);
+    world.nodes[damaged].store.rot(KEY);
+    assert!(world.load(damaged, KEY).is_err());
+    world.inquire(damaged);
+    world.run_until("the inquiry ends", |world| world.nodes[damaged].inquiries.is_empty());
+    world.end_stall(intact);
+    assert!(world.end_put(damaged, 2));
+    world.isolate(intact);
+    world.try_read(stale)
 }
 
 /// Of three hosts, one has a damaged record and one is cut off. Returns true if a put with sloppy

@@ -23,7 +23,7 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::moves::Moves;
 use dynamo_core::params::Durability;
-use dynamo_core::requests::listing::message::{Name, NamesPage, NamesRequest};
+use dynamo_core::requests::listing::message::{Name, NamesPage, NamesRequest, expiry_time};
 use dynamo_core::requests::listing::page::{Draft, NoPage, PageOp, PagePlan, primaries_to_settle};
 use dynamo_core::requests::listing::range::NameRange;
 use dynamo_core::requests::write::ReadNeeds;
@@ -353,8 +353,10 @@ impl World {
         let is_asked = |name: &Name| {
             name.key >= request.from && request.to.as_ref().is_none_or(|to| name.key < to.0)
         };
+        let doubts_clock = self.doubts_clock(at);
+        let now = expiry_time(doubts_clock, self.wall(at));
         let name = |key: Key| {
-            let living = !node.store.peek(key).visible(self.wall(at)).is_empty();
+            let living = !node.store.peek(key).visible(now).is_empty();
             Name { key: object(key).key().clone(), living }
         };
         let mut names: Vec<Name> = node
@@ -371,7 +373,7 @@ impl World {
         let has_more = names.len() > length;
         names.truncate(length);
         let end = names.last().filter(|_| has_more).map(|name| name.key.clone());
-        Reply::Names(Box::new(NamesPage { ring: view.version(), held, names, end }))
+        Reply::Names(Box::new(NamesPage { ring: view.version(), held, names, end, doubts_clock }))
     }
 }
 

@@ -50,7 +50,6 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
     (Mutant::KeepsEpochOnRemoval, 251),
     (Mutant::LeaverDropsAll, 6),
     (Mutant::LeavesUnreserved, 4),
-    (Mutant::MergeEndsLoss, 32),
     (Mutant::NewHolderSkipsWalk, 83),
     (Mutant::NewOwnerReadsEarly, 32),
     (Mutant::NoNewEpoch, 11),
@@ -60,7 +59,6 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
     (Mutant::PutsForgotten, 24),
     (Mutant::RaisedCountsAsHeld, 97),
     (Mutant::LoweredCopiesStay, 10),
-    (Mutant::ReadersAloneConfirm, 42),
     (Mutant::ReadFallbacksUncounted, 64),
     (Mutant::ReadRankIgnored, 118_716_674),
     (Mutant::RefusalForgetsFirstCopy, 69),
@@ -378,8 +376,14 @@ fn every_mutant_is_noticed() {
     let is_chosen =
         |mutant: &Mutant| only.as_ref().is_none_or(|name| *name == format!("{mutant:?}"));
     // Random runs reach these too rarely. Scripts catch them.
-    let scripted =
-        [Mutant::OtherRingsIgnored, Mutant::DropsUnderWrite, Mutant::TransferIgnoresLoss];
+    let scripted = [
+        Mutant::OtherRingsIgnored,
+        Mutant::DropsUnderWrite,
+        Mutant::MergeEndsLoss,
+        Mutant::TransferIgnoresLoss,
+        Mutant::InquiryAwaitsNoWrite,
+        Mutant::ReadersAloneConfirm,
+    ];
     let has_script = |mutant| scripted.contains(&mutant) || put_ids::catches(mutant);
     for mutant in Mutant::ALL.into_iter().filter(is_chosen).filter(|mutant| !has_script(*mutant)) {
         let noticed = violations(mutant).next();

@@ -10,7 +10,7 @@ use axum::response::Response;
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::replica::damage::lists_with_fragment;
-use dynamo_core::requests::listing::message::{NamesPage, NamesRequest};
+use dynamo_core::requests::listing::message::{NamesPage, NamesRequest, expiry_time};
 use dynamo_core::ring::PartitionSet;
 use dynamo_core::time::Mono;
 use http::HeaderMap;
@@ -59,12 +59,19 @@ fn read(
 ) -> Result<NamesPage, StoreError> {
     let before = held(node, view, &request.bucket);
     let to = request.to.as_ref().map(|to| to.0.as_ref());
-    let range =
-        NamesRange { bucket: &request.bucket, from: &request.from, to, reverse: request.reverse };
+    let doubts_clock = node.status.doubts_clock();
+    let now = expiry_time(doubts_clock, node.clock.wall());
+    let range = NamesRange {
+        bucket: &request.bucket,
+        from: &request.from,
+        to,
+        reverse: request.reverse,
+        now,
+    };
     let found = node.store.names(&range, request.living, deadline)?;
     // A partition that came or went while the names were read may be there in part.
     let held = held(node, view, &request.bucket).filtered(|partition| before.contains(partition));
-    Ok(NamesPage { ring: view.version(), held, names: found.names, end: found.end })
+    Ok(NamesPage { ring: view.version(), held, names: found.names, end: found.end, doubts_clock })
 }
 
 /// The partitions of which the index has all names of `bucket` in their true state; none while it is

@@ -24,6 +24,7 @@ pub mod load;
 pub(crate) mod measure;
 pub mod scrub;
 pub mod shed;
+pub(crate) mod strays;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

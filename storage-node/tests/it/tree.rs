@@ -268,16 +268,37 @@ async fn a_marker_replaces_old_epochs_and_no_value() {
     assert_eq!(read.answer.versions.sibling_count, 3);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_reap_check_hands_a_stray_copy_to_the_owners() {
-    let cluster = Cluster::start(5).await;
-    let (client, key) = (Client::new(76), cluster.key_of(1));
-    let outsider = number(cluster.replicas(&key).fallbacks[1]);
+/// Gives a fallback of `key` a record without a hint, and returns that node.
+async fn with_stray_copy(client: &Client, cluster: &Cluster, key: &str) -> usize {
+    let outsider = number(cluster.replicas(key).fallbacks[1]);
     let mut newer = cluster.agents.view().version();
     newer.number += 1;
     let (command, mut actor) = (simulation::values::put(1, None), Actor::restarted(node(9), 0));
     let minted = coordinate_put(&Record::default(), &command, &mut actor, WallMs(1)).unwrap();
-    client.merge_record(cluster.address(outsider), &key, minted.record, None, newer).await;
+    client.merge_record(cluster.address(outsider), key, minted.record, None, newer).await;
+    outsider
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_deletes_stray_copies_and_nothing_else() {
+    let mut cluster = Cluster::start(5).await;
+    let (client, key) = (Client::new(77), cluster.key_of(1));
+    let outsider = with_stray_copy(&client, &cluster, &key).await;
+    let own = cluster.key_of(outsider);
+    client.put(cluster.address(outsider), &own, "v", w(3)).await.unwrap();
+    assert_eq!(client.replica(cluster.address(outsider), &key).await.len(), 1);
+    cluster.stop(outsider).await.unwrap();
+    cluster.start_node(outsider).await.unwrap();
+    cluster.ready(outsider).await;
+    assert_eq!(client.replica(cluster.address(outsider), &key).await, [""; 0]);
+    assert_eq!(client.replica(cluster.address(outsider), &own).await, ["v"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reap_check_hands_a_stray_copy_to_the_owners() {
+    let cluster = Cluster::start(5).await;
+    let (client, key) = (Client::new(76), cluster.key_of(1));
+    let outsider = with_stray_copy(&client, &cluster, &key).await;
     let check = ReapCheckRequest::new([&ObjectKey::parse("b", &key).unwrap()]);
     let digest_at = async |id| {
         let answer: ReapCheckResponse =

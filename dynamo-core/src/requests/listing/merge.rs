@@ -13,7 +13,7 @@ use crate::key::{Bucket, ObjectKey};
 pub struct Candidate {
     pub object: ObjectKey,
     /// True if it lives at one node and is deleted at another, or lives only at nodes whose
-    /// responses do not count. Only a read tells if it belongs.
+    /// responses do not count or that doubt their clocks. Only a read tells if it belongs.
     pub doubtful: bool,
 }
 
@@ -70,7 +70,7 @@ fn judge(
         let partition = page.held.partitions().of(object.position());
         let counts = cover.counts(*node, &page.held, partition);
         if counts || cover.takes_part(*node, partition) {
-            lives |= name.living && counts;
+            lives |= name.living && counts && !page.doubts_clock;
             may_live |= name.living;
             is_deleted |= !name.living;
         }

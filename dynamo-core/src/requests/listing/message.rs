@@ -8,6 +8,7 @@ use super::range::listing_order;
 use crate::key::Bucket;
 use crate::limits::{KEY_BYTES_MAX, NAMES_EXAMINED_MAX, NAMES_LIVING_MAX};
 use crate::ring::{PartitionSet, RingVersion};
+use crate::time::WallMs;
 use crate::wire::frame::{FrameError, decode_frame, encode_frame};
 use crate::wire::key_text;
 
@@ -69,6 +70,14 @@ pub struct NamesPage {
     /// The last name that the node looked at; `None` if it reached the end of the range. It need
     /// not be one of `names`.
     pub end: Option<Bytes>,
+    /// True if the node doubts its clock, and has taken no value for expired ([`expiry_time`]).
+    pub doubts_clock: bool,
+}
+
+/// The time by which a node judges the expiries of a page. One that
+/// [doubts its clock](crate::requests::expiry_guard) leaves that to other nodes, or to a read of the key.
+pub fn expiry_time(doubts_clock: bool, now: WallMs) -> WallMs {
+    if doubts_clock { WallMs(0) } else { now }
 }
 
 /// The header of a page.
@@ -81,6 +90,8 @@ struct Header {
     /// Length of the end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     end: Option<usize>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    doubts_clock: bool,
 }
 
 impl NamesPage {
@@ -95,6 +106,7 @@ impl NamesPage {
             held: self.held.clone(),
             keys: self.names.iter().map(length).collect::<Result<_, FrameError>>()?,
             end: self.end.as_ref().map(Bytes::len),
+            doubts_clock: self.doubts_clock,
         };
         let parts = self.names.iter().map(|name| &name.key).chain(&self.end);
         encode_frame(&header, parts)
@@ -102,7 +114,8 @@ impl NamesPage {
 
     /// Reads a page, and checks its limits and its order.
     pub fn decode(message: Bytes, reverse: bool) -> Result<Self, FrameError> {
-        let (Header { ring, held, keys, end }, mut parts) = decode_frame::<Header>(message)?;
+        let (Header { ring, held, keys, end, doubts_clock }, mut parts) =
+            decode_frame::<Header>(message)?;
         if keys.len() > NAMES_EXAMINED_MAX {
             return Err(FrameError::Body);
         }
@@ -126,7 +139,7 @@ impl NamesPage {
         if end.as_ref().is_some_and(|end| !is_name(end) || !is_last(end)) {
             return Err(FrameError::Body);
         }
-        Ok(Self { ring, held, names, end })
+        Ok(Self { ring, held, names, end, doubts_clock })
     }
 }
 
@@ -148,6 +161,7 @@ mod tests {
             held,
             names: vec![name("a", true), name("ab", false)],
             end: Some(Bytes::from("b")),
+            doubts_clock: false,
         }
     }
 
@@ -180,6 +194,8 @@ mod tests {
         let frame = [b"ATF1", &length[..], header.as_bytes(), b"aabb"].concat();
         assert_eq!(page().encode().unwrap(), frame);
         assert_eq!(NamesPage::decode(frame.into(), false).unwrap(), page());
+        let doubted = NamesPage { doubts_clock: true, ..page() }.encode().unwrap();
+        assert!(doubted.ends_with(br#""end":1,"doubts_clock":true}aabb"#));
     }
 
     #[test]

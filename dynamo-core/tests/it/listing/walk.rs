@@ -6,6 +6,7 @@ use bytes::Bytes;
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::id::NodeId;
 use dynamo_core::requests::listing::cursor;
+use dynamo_core::requests::listing::message::NamesPage;
 use dynamo_core::requests::listing::page::{Draft, NoPage, PageOp, PagePlan, Refusal};
 use dynamo_core::requests::listing::range::NameRange;
 use proptest::collection::vec;
@@ -158,6 +159,20 @@ fn pending_owner_counts_for_nothing() {
     assert_eq!(all_keys(&world, options), Ok(20));
     let refusal = Refusal { reason: NoPage::NotReady, required: 2, got: 1 };
     assert_eq!(all_keys(&world, Options { away: Some(1), ..options }), Err(refusal));
+}
+
+#[test]
+fn a_key_is_read_if_it_lives_only_at_nodes_that_doubt_their_clocks() {
+    let world = World::new(3, &[0b1111; 3], &[vec![State::Living; 3]], 10);
+    for (doubts, is_read) in [([true, true], true), ([true, false], false)] {
+        let range = NameRange::new(b"", b"", None, None);
+        let plan = PagePlan { bucket: bucket(), range, limit: 10, r: 2, incomplete_ok: false };
+        let (mut op, questions) = PageOp::start(plan, &world.view);
+        for ((at, request), doubts_clock) in questions.iter().zip(doubts) {
+            op.on_page(*at, NamesPage { doubts_clock, ..world.page(*at, request) });
+        }
+        assert_eq!(op.outcome().unwrap().unwrap().candidates[0].doubtful, is_read);
+    }
 }
 
 #[test]

@@ -118,7 +118,13 @@ impl World {
                 break;
             }
         }
-        let page = NamesPage { ring: self.view.version(), held: held.clone(), names, end };
+        let page = NamesPage {
+            ring: self.view.version(),
+            held: held.clone(),
+            names,
+            end,
+            doubts_clock: false,
+        };
         let frame = page.encode().expect("a page fits a frame");
         let sent = NamesPage::decode(frame, request.reverse).expect("what was encoded can be read");
         assert_eq!(sent, page);

@@ -3,13 +3,16 @@
 use std::time::Duration;
 
 use dynamo_core::entropy::{Entropy, SplitMix};
-use dynamo_core::id::{KeyHash, PutId};
+use dynamo_core::id::{KeyHash, PutId, StoreId};
+use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{PUT_ID_MEMORY_S, RESERVE_LEVELS};
 use dynamo_core::params::Reconciliation::{Lww, Siblings};
+use dynamo_core::repair::messages::partition::Page;
+use dynamo_core::repair::survey::page::join_pages;
 use dynamo_core::replica::read::reply;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::quorum::{GetEffect, GetEvent, GetOp, GetPlan};
-use dynamo_core::ring::ReplicaSets;
+use dynamo_core::ring::{ReplicaSets, RingVersion};
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::apply::command::{Action, Attempt, PutCommand};
 use dynamo_core::versions::apply::merge::{merge, merge_in};
@@ -204,6 +207,26 @@ fn the_reserve_is_limited_and_ends_when_the_retry_has_settled() {
 
     replica.write(&PutCommand { rules: MergeRules::Version8 { settled: later }, ..value(10, 10) });
     assert_eq!(replica.record.without_reserve().retried(), None);
+}
+
+#[test]
+fn a_backup_has_no_reserve() {
+    let [mut replica] = Replica::all();
+    replica.write(&value(1, 0));
+    replica.write(&retry(value(2, 1)));
+    assert_eq!(replica.record.reserve().len(), 1);
+    let page = Page {
+        ring: RingVersion::default(),
+        store: StoreId(1),
+        records: vec![(ObjectKey::parse("b", "k").unwrap(), replica.record)],
+        puts: [].into(),
+        unreadable: 0,
+        next: None,
+    };
+    for holders in 1..=2 {
+        let (_, saved) = &join_pages(vec![page.clone(); holders]).unwrap().records[0];
+        assert_eq!((saved.sibling_count(), saved.reserve().len()), (1, 0));
+    }
 }
 
 #[test]

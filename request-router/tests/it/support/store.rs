@@ -99,7 +99,7 @@ async fn names(
     }
     let end = names.last().filter(|_| names.len() < count).map(|name| name.key.clone());
     let held = PartitionSet::full(Partitions::new(8).unwrap());
-    let page = NamesPage { ring: RingVersion::default(), held, names, end };
+    let page = NamesPage { ring: RingVersion::default(), held, names, end, doubts_clock: false };
     page.encode().unwrap().into_response()
 }
 

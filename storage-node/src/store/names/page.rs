@@ -6,7 +6,7 @@ use bytes::Bytes;
 use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::limits::NAMES_EXAMINED_MAX;
 use dynamo_core::requests::listing::message::Name;
-use dynamo_core::time::Mono;
+use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::name_state::NameState;
 
 use super::super::Store;
@@ -25,6 +25,8 @@ pub struct NamesRange<'a> {
     pub to: Option<&'a [u8]>,
     /// True if the greatest name comes first.
     pub reverse: bool,
+    /// The time by which values have expired.
+    pub now: WallMs,
 }
 
 /// Names of a bucket, in order.
@@ -70,7 +72,7 @@ impl Store {
                 let key = row_key.slice(bucket.as_str().len() + 1..);
                 examined += 1;
                 found.end = Some(key.clone());
-                if let Some(living) = self.is_living(bucket, &key, row::decode(&row_key, &value))? {
+                if let Some(living) = self.is_living(range, &key, row::decode(&row_key, &value))? {
                     found.names.push(Name { key, living });
                     alive += usize::from(living);
                 }
@@ -87,7 +89,7 @@ impl Store {
     /// is that of its row; `None` if the row is damaged.
     fn is_living(
         &self,
-        bucket: &Bucket,
+        range: &NamesRange<'_>,
         key: &Bytes,
         state: Option<NameState>,
     ) -> Result<Option<bool>, StoreError> {
@@ -98,12 +100,12 @@ impl Store {
             Some(NameState::Dead | NameState::Expires) => {}
             None => self.rebuild_names(),
         }
-        let Ok(object) = ObjectKey::new(bucket.clone(), key.clone()) else { return Ok(None) };
+        let Ok(object) = ObjectKey::new(range.bucket.clone(), key.clone()) else { return Ok(None) };
         if state == Some(NameState::Dead) {
             return Ok(Some(self.has_fragment(&object)));
         }
         match self.read(&object) {
-            Ok(record) => Ok(record.map(|record| !record.is_deleted(self.shared.clock.wall()))),
+            Ok(record) => Ok(record.map(|record| !record.is_deleted(range.now))),
             // The key may have a value. If another replica says that it is deleted, the reader of
             // the listing asks further.
             Err(StoreError::Corrupt) => Ok(Some(true)),

@@ -31,6 +31,8 @@ use crate::engine::memory::MemoryEngine;
 use crate::engine::{Commit, Engine, Newest};
 use crate::node_file::NodeFile;
 
+const NOW: WallMs = WallMs(2);
+
 type Index = BTreeMap<Vec<u8>, Option<NameState>>;
 
 /// The index that the records ask for. The row of an unreadable record may have any state: `None`.
@@ -218,8 +220,13 @@ fn a_page_is_a_filter_over_all_names() {
         fill(engine.as_ref(), rows);
         let living = 1 + random.below(70) as usize;
         let to = random.chance(1, 2).then_some(to);
-        let range =
-            NamesRange { bucket: &buckets[1], from: &from, to: to.as_deref(), reverse: false };
+        let range = NamesRange {
+            bucket: &buckets[1],
+            from: &from,
+            to: to.as_deref(),
+            reverse: false,
+            now: NOW,
+        };
         let found = store.names(&range, living, None).unwrap();
         let all = names.iter().filter(|(name, _)| **name >= from);
         let all = all.filter(|(name, _)| to.as_ref().is_none_or(|to| *name < to));
@@ -250,7 +257,7 @@ fn a_long_run_of_deleted_keys_gives_pages_of_the_same_work() {
     let (mut from, mut pages, mut names) = (Vec::new(), 0, 0);
     loop {
         let before = metrics.store.names.examined.get();
-        let range = NamesRange { bucket: &bucket, from: &from, to: None, reverse: false };
+        let range = NamesRange { bucket: &bucket, from: &from, to: None, reverse: false, now: NOW };
         let found = store.names(&range, 1, None).unwrap();
         let examined = metrics.store.names.examined.get() - before;
         assert!(examined <= NAMES_EXAMINED_MAX as u64);
@@ -273,7 +280,7 @@ fn values_that_expire_are_looked_up_and_a_damaged_row_starts_a_build() {
     }
     let bucket = "b".parse().unwrap();
     let list = || {
-        let range = NamesRange { bucket: &bucket, from: b"", to: None, reverse: false };
+        let range = NamesRange { bucket: &bucket, from: b"", to: None, reverse: false, now: NOW };
         let found = store.names(&range, 10, None).unwrap();
         let names = found.names.into_iter();
         names.map(|name| (String::from_utf8(name.key.to_vec()).unwrap(), name.living)).collect()

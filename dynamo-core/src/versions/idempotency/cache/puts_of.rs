@@ -73,6 +73,13 @@ impl<'m> PutsOf<'m> {
         entries.any(|found| now.plus(QUEUE_LEAD).since(found.arrival) < age)
     }
 
+    /// The versions that the replica first received at most `age` ago.
+    pub fn received(&self, age: Duration) -> impl Iterator<Item = AppliedPut> + '_ {
+        let now = self.memory.map_or(Mono(0), |memory| memory.now);
+        let recent = self.entries(None).filter(move |(found, _)| now.since(found.arrival) <= age);
+        recent.map(|(found, _)| found.applied)
+    }
+
     /// The entries that another replica can use. It would take one without a stamp for a new write.
     fn passed_on(&self) -> impl Iterator<Item = Found> + '_ {
         let retention = self.memory.map_or(MEMORY, DedupCache::retention);
