@@ -175,13 +175,17 @@ def test_redis(chart: Chart) -> None:
 
 
 def test_backup(chart: Chart) -> None:
-    """The CronJob takes a time zone, labels, annotations and arguments."""
+    """The CronJob takes a time zone, labels, annotations and arguments, and a frequent schedule."""
     spec = chart.render("-f", chart.path / "ci/insecure-values.yaml").one("CronJob")["spec"]
     pod = spec["jobTemplate"]["spec"]["template"]
     assert spec["timeZone"] == "Europe/Paris"
     assert pod["metadata"]["labels"].items() >= {"azure.workload.identity/use": "true", "app.kubernetes.io/component": "backup"}.items()
     assert pod["metadata"]["annotations"]["sidecar.istio.io/inject"] == "false"
     assert pod["spec"]["containers"][0]["args"][-1] == "--renew-within=7"
+    assert spec["schedule"] == "0 3 * * *"
+    spec = chart.render("-f", chart.path / "ci/insecure-values.yaml", "--set", "backup.everyMinutes=5").one("CronJob")["spec"]
+    assert (spec["schedule"], spec["concurrencyPolicy"]) == ("*/5 * * * *", "Forbid")
+    assert {"--renew-within-days=12", "--thin-after-days=2"} <= set(spec["jobTemplate"]["spec"]["template"]["spec"]["containers"][0]["args"])
 
 
 def test_replacement(chart: Chart) -> None:

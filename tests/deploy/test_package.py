@@ -190,12 +190,13 @@ def upgrade(lab: Lab) -> str:
 
 
 def scheduled_backup(lab: Lab) -> str:
-    """The timer can be enabled, and its service needs only a location."""
-    machine, unit = lab.machines[0], "atoll-scheduled-backup"
+    """Each timer can be enabled, and its service needs only a location."""
+    machine = lab.machines[0]
     machine.shell("install -d -o atoll /var/backups/atoll; echo LOCATION=/var/backups/atoll > /etc/atoll/secrets/backup.env")
-    machine.run("systemctl", "enable", "--now", f"{unit}.timer")
-    machine.shell(f"timeout 60 systemctl start {unit} || {{ journalctl --no-pager -u {unit}; exit 1; }}")
-    machine.run("systemctl", "disable", "--now", f"{unit}.timer")
+    for unit in ("atoll-scheduled-backup", "atoll-frequent-backup"):
+        machine.run("systemctl", "enable", "--now", f"{unit}.timer")
+        machine.shell(f"timeout 60 systemctl start {unit} || {{ journalctl --no-pager -u {unit}; exit 1; }}")
+        machine.run("systemctl", "disable", "--now", f"{unit}.timer")
     return machine.run("atoll", "backup", "verify", "/var/backups/atoll").split(",")[0]
 
 

@@ -41,7 +41,13 @@ metadata:
     app.kubernetes.io/component: backup
   {{- include "atoll.annotations" (dict "root" . "indent" 2) }}
 spec:
+  {{- with int $backup.everyMinutes }}
+  schedule: {{ printf "%s * * * *" (ternary "0" (printf "*/%d" .) (eq . 60)) | quote }}
+  # Without it, the controller counts every run that a long first backup has displaced.
+  startingDeadlineSeconds: {{ mul . 60 }}
+  {{- else }}
   schedule: {{ $backup.schedule | quote }}
+  {{- end }}
   {{- with $backup.timeZone }}
   timeZone: {{ . | quote }}
   {{- end }}
@@ -74,6 +80,10 @@ spec:
                 {{- end }}
                 {{- with int $backup.keepDays }}
                 - --keep-days={{ . }}
+                {{- end }}
+                {{- if int $backup.everyMinutes }}
+                - --renew-within-days=12
+                - --thin-after-days=2
                 {{- end }}
                 - --alert-after-hours={{ int $backup.alertAfterHours }}
                 - --timeout-ms=30000
