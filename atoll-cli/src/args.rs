@@ -155,7 +155,7 @@ pub enum Command {
     Verify(verify::Verify),
     /// Back up to object storage or a directory; list, verify and prune
     Backup(backup::Backup),
-    /// Merge a backup into the cluster, or roll a bucket back to it
+    /// Undo a span of time, roll a bucket back, or merge a backup
     Restore(restore::Restore),
     /// Check whether a node can be stopped safely
     SafeToStop(cmd::safe_to_stop::SafeToStop),

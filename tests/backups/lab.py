@@ -179,6 +179,17 @@ def minio(client, tls=False):
 def proxy(client, rule):
     """Puts a proxy before the client's MinIO. `rule(request)` returns the status of a refusal, or None."""
     upstream = client.env["AWS_ENDPOINT_URL"]
+    with relay(upstream, rule) as url:
+        client.env["AWS_ENDPOINT_URL"] = url
+        try:
+            yield
+        finally:
+            client.env["AWS_ENDPOINT_URL"] = upstream
+
+
+@contextlib.contextmanager
+def relay(upstream, rule):
+    """Yields the URL of a proxy for `upstream`. It calls `rule` before it passes a request on."""
 
     class Handler(http.server.BaseHTTPRequestHandler):
         protocol_version, disable_nagle_algorithm = "HTTP/1.1", True
@@ -206,9 +217,7 @@ def proxy(client, rule):
 
     with Server(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
-        client.env["AWS_ENDPOINT_URL"] = f"http://127.0.0.1:{server.server_port}"
         try:
-            yield
+            yield f"http://127.0.0.1:{server.server_port}"
         finally:
-            client.env["AWS_ENDPOINT_URL"] = upstream
             server.shutdown()

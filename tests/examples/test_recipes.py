@@ -179,10 +179,9 @@ def test_a_rollback_restores_what_the_backup_has(terminal):
     terminal.run(*rest)
     assert terminal.contents("orders") == saved
 
-    *damage, dry_run = commands("docs/backups.md", "garbage")
-    terminal.run(*damage, dry_run)
+    terminal.run("atoll put orders 1001 garbage --replace", "atoll put orders 1002 garbage", rest[-1].replace("--yes", "--dry-run"))
     assert terminal.contents("orders") == saved | {"1001": "garbage", "1002": "garbage"}
-    terminal.run(dry_run.replace("--dry-run", "--yes"))
+    terminal.run(rest[-1])
     assert terminal.contents("orders") == saved
 
 

@@ -33,7 +33,7 @@ pub(crate) struct Selection {
 }
 
 /// Times are printed without fractions, so such a time stands for the end of its second.
-fn time(text: &str) -> Result<SystemTime, &'static str> {
+pub(super) fn time(text: &str) -> Result<SystemTime, &'static str> {
     let time = human::parse_rfc3339(text).ok_or("expected a time such as 2030-01-31T12:00:00Z")?;
     Ok(if text.contains('.') { time } else { time + Duration::from_nanos(999_999_999) })
 }
@@ -65,6 +65,11 @@ impl Selection {
     /// True if the operator has not chosen at all.
     pub(super) fn is_default(&self) -> bool {
         self.backup.is_none() && self.before.is_none()
+    }
+
+    /// Selects the newest backup that was complete at `time`, unless one is named.
+    pub(super) fn set_before(&mut self, time: SystemTime) {
+        self.before = Some(time);
     }
 
     /// Runs `work` on the backup, and keeps a prune waiting meanwhile.
@@ -129,11 +134,9 @@ impl Selection {
         let fitting: Vec<_> = all.iter().filter(fits).collect();
         let is_own = |it: &&&Summary| Some(it.cluster) == target;
         let Some(&dated_last) = fitting.iter().rfind(is_own).or(fitting.last()) else {
-            let which = if self.before.is_some() {
-                "backup that was complete by then"
-            } else {
-                "such backup"
-            };
+            let which = self.before.map_or("such backup".to_owned(), |time| {
+                format!("backup that was complete by {}", seconds(&human::rfc3339(time)))
+            });
             let message = format!("{} has no {which}; see `atoll backup list`", self.location);
             return Err(Failure::new(exit::NOT_FOUND, message));
         };

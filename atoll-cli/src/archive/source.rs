@@ -21,7 +21,7 @@ use super::{CONCURRENCY_DEFAULT, failed, seconds};
 use crate::output::{Done, Failure, Output, complain};
 use crate::{exit, human};
 
-type Records<'a> = LocalBoxStream<'a, Result<(ObjectKey, Record), Failure>>;
+pub(super) type Records<'a> = LocalBoxStream<'a, Result<(ObjectKey, Record), Failure>>;
 
 /// Keys in scan order, each with its record unless that is lost.
 pub(super) type Entries<'a> = LocalBoxStream<'a, Result<(ObjectKey, Option<Record>), Failure>>;

@@ -55,6 +55,10 @@ pub struct Backup {
     /// This finds damage, and lets a prune remove deleted values. 0 turns it off.
     #[arg(long, value_name = "RUNS", default_value_t = RENEW_WITHIN_DEFAULT)]
     renew_within: u16,
+    /// The same by elapsed time, for frequent backups: each file is renewed once in this many days,
+    /// however many backups run.
+    #[arg(long, value_name = "DAYS", overrides_with = "renew_within", value_parser = clap::value_parser!(u16).range(1..))]
+    renew_within_days: Option<u16>,
     /// Save whatever is reachable, even if most or all replicas of a partition do not respond. Such
     /// a backup may lack data, and is restored only if it is named.
     #[arg(long)]
@@ -127,6 +131,7 @@ impl Backup {
             true => shards_of(repository, own.iter().rfind(|backup| !backup.partial)).await,
             false => last,
         };
+        let began = SystemTime::now();
         let job = Job {
             options: self,
             cluster,
@@ -134,6 +139,7 @@ impl Backup {
             id,
             partitions,
             run,
+            period: last_time(&own, began)..began,
             in_use,
             last_complete,
             replicas_min,
@@ -179,7 +185,7 @@ impl Backup {
         buckets: Buckets,
         earlier: &[Summary],
     ) -> Result<Snapshot, Failure> {
-        let began_at = rfc3339(SystemTime::now());
+        let began_at = rfc3339(job.period.end);
         let hints = undelivered_hints(job.cluster, self.hints_wait_s).await;
         let mut layers = shards(job, &[]).await?;
         // Damage seldom comes alone.
@@ -221,6 +227,12 @@ impl Backup {
             complain(format!("the backup metrics of the cluster were not updated: {error}"));
         }
     }
+}
+
+/// The start of the last backup that has renewed files, and whose time can be right.
+fn last_time(earlier: &[Summary], now: SystemTime) -> SystemTime {
+    let times = earlier.iter().filter(|backup| !backup.partial).map(Summary::began);
+    times.filter(|time| *time <= now).max().unwrap_or(now)
 }
 
 /// The layers of each shard of `backup`; none if it cannot be read.

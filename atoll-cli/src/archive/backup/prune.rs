@@ -17,6 +17,8 @@ use crate::archive::repository::snapshot::{READS_MAX, Summary, suggests_loss};
 use crate::output::{Failure, Output};
 use crate::{exit, human};
 
+const DAY: Duration = Duration::from_hours(24);
+
 #[derive(Debug, Clone, Copy, Args)]
 pub(super) struct Retention {
     /// Keep the newest N backups, and delete those that no --keep option keeps.
@@ -25,25 +27,39 @@ pub(super) struct Retention {
     /// Keep the backups of the last N days, and always the newest.
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     keep_days: Option<u32>,
+    /// Of the backups that are older than N days, keep only the first of each day (UTC), and those of
+    /// --keep-last.
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    thin_after_days: Option<u32>,
 }
 
 impl Retention {
     pub(super) fn is_set(self) -> bool {
-        self.keep_last.or(self.keep_days).is_some()
+        self.keep_last.or(self.keep_days).or(self.thin_after_days).is_some()
     }
 
     /// Selects the backups to delete from `all`, which is sorted oldest first. Retention applies
     /// per cluster. Incomplete and misdated backups do not count, so that the last good one is kept.
     fn expired(self, all: &[Summary], now: SystemTime) -> BTreeSet<String> {
+        let is_good = |backup: &Summary| {
+            backup.is_complete() && !backup.is_from_future(now) && !backup.is_overtaken(all)
+        };
+        let day_of = |backup: &Summary| {
+            let since = backup.ended().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+            (backup.cluster, since.as_secs() / DAY.as_secs())
+        };
+        let good = all.iter().rev().filter(|backup| is_good(backup));
+        let firsts: BTreeMap<_, _> = good.map(|backup| (day_of(backup), &backup.id)).collect();
         let mut newer = BTreeMap::new();
         let is_expired = |backup: &&Summary| {
             let age = now.duration_since(backup.ended()).unwrap_or_default();
             let count = newer.entry(backup.cluster).or_insert(0);
-            let is_kept = *count < self.keep_last.unwrap_or(1)
-                || self.keep_days.is_some_and(|days| age < Duration::from_hours(24) * days);
-            let is_misdated = backup.is_from_future(now) || backup.is_overtaken(all);
-            *count += u32::from(backup.is_complete() && !is_misdated);
-            self.is_set() && !is_kept
+            let is_young = self.keep_days.map_or(self.keep_last.is_none(), |days| age < DAY * days);
+            let is_thinned = self.thin_after_days.is_some_and(|days| age >= DAY * days)
+                && firsts.get(&day_of(backup)).is_some_and(|first| **first != backup.id);
+            let is_kept = *count < self.keep_last.unwrap_or(1) || (is_young && !is_thinned);
+            *count += u32::from(is_good(backup));
+            !is_kept
         };
         all.iter().rev().filter(is_expired).map(|backup| backup.id.clone()).collect()
     }
@@ -67,7 +83,7 @@ fn protected(all: &[Summary], expired: &BTreeSet<String>) -> BTreeSet<String> {
 
 #[derive(Debug, Args)]
 #[command(group(
-    clap::ArgGroup::new("which").required(true).multiple(true).args(["keep_last", "keep_days", "backup"])
+    clap::ArgGroup::new("which").required(true).multiple(true).args(["keep_last", "keep_days", "thin_after_days", "backup"])
 ))]
 pub(super) struct Prune {
     #[command(flatten)]
@@ -218,11 +234,31 @@ mod tests {
 
     #[test]
     fn a_misdated_backup_displaces_none() {
-        let keep_one = Retention { keep_last: Some(1), keep_days: None };
+        let keep_one = Retention { keep_last: Some(1), keep_days: None, thin_after_days: None };
         let mut all = [(1, 1, false), (2, 1, false), (400, 1, false)].map(backup);
         assert_eq!(String::from_iter(keep_one.expired(&all, day(2))), "1");
         all[1].follows.insert("400".to_owned());
         assert_eq!(String::from_iter(keep_one.expired(&all, day(401))), "1");
+    }
+
+    #[test]
+    fn thinning_keeps_the_first_complete_backup_of_each_day() {
+        let at = |(id, hours): (char, u64)| Summary {
+            id: id.to_string(),
+            ended_at: human::rfc3339(day(0) + Duration::from_hours(hours)),
+            ..backup((0, 1, id == 'c'))
+        };
+        let all: Vec<_> = ('a'..).zip([1, 9, 25, 30, 40, 50, 55, 70, 100]).map(at).collect();
+        for (keep_last, keep_days, expected) in [
+            (None, None, "bceg"),
+            (Some(1), Some(4), "abceg"),
+            (Some(3), Some(30), "bce"),
+            (Some(2), None, "abcdefg"),
+        ] {
+            let retention = Retention { keep_last, keep_days, thin_after_days: Some(2) };
+            let expired = retention.expired(&all, day(4) + Duration::from_hours(14));
+            assert_eq!(String::from_iter(expired), expected, "{keep_last:?} {keep_days:?}");
+        }
     }
 
     #[test]
@@ -245,7 +281,8 @@ mod tests {
         ] {
             let sized = |(at, records)| Summary { records, ..backup((at, 1, false)) };
             let all: Vec<_> = (1..).zip(records).map(sized).collect();
-            let retention = Retention { keep_last: Some(keep_last), keep_days: None };
+            let retention =
+                Retention { keep_last: Some(keep_last), keep_days: None, thin_after_days: None };
             let protected = protected(&all, &retention.expired(&all, day(9)));
             assert_eq!(String::from_iter(protected), expected, "{records:?}");
         }
@@ -261,7 +298,8 @@ mod tests {
             (Some(2), Some(1), "2"),
             (Some(1), Some(7), "2"),
         ] {
-            let expired = Retention { keep_last, keep_days }.expired(&all.map(backup), day(9));
+            let expired = Retention { keep_last, keep_days, thin_after_days: None }
+                .expired(&all.map(backup), day(9));
             assert_eq!(String::from_iter(expired), expected, "{keep_last:?} {keep_days:?}");
         }
     }

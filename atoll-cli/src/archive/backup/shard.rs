@@ -8,6 +8,8 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
+use std::time::{Duration, SystemTime};
 
 use atoll_client::{Cluster, Error, RecordsRequest};
 use dynamo_core::id::{ClusterId, PartitionId};
@@ -58,6 +60,8 @@ pub(super) struct Job<'a> {
     pub(super) partitions: u32,
     /// See [`Summary::run`](crate::archive::repository::snapshot::Summary::run).
     pub(super) run: u64,
+    /// From the start of the last backup to that of this one.
+    pub(super) period: Range<SystemTime>,
     /// The layers of the last backup.
     pub(super) in_use: BTreeSet<Uuid>,
     /// The shards of the last backup that is not partial.
@@ -85,6 +89,15 @@ impl From<Error> for Stop {
     fn from(error: Error) -> Self {
         Self::Failed(error.into())
     }
+}
+
+/// True if `period` has a moment that is `offset` before the end of a `cycle`.
+fn has_turn(period: &Range<SystemTime>, cycle: Duration, offset: Duration) -> bool {
+    let turns = |time: SystemTime| {
+        let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        (since + offset).as_secs() / cycle.as_secs()
+    };
+    turns(period.start) < turns(period.end)
 }
 
 impl Job<'_> {
@@ -129,6 +142,10 @@ impl Job<'_> {
     }
 
     fn renews(&self, shard: u32) -> bool {
+        if let Some(days) = self.options.renew_within_days {
+            let cycle = Duration::from_hours(24) * days.into();
+            return has_turn(&self.period, cycle, cycle * shard / self.shards());
+        }
         let runs = u64::from(self.options.renew_within);
         self.run.checked_rem(runs) == Some(u64::from(shard) * runs / u64::from(self.shards()))
     }

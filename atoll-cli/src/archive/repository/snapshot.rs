@@ -94,6 +94,10 @@ impl Summary {
         others.into_iter().any(|other| other.follows.contains(&self.id))
     }
 
+    pub(crate) fn began(&self) -> SystemTime {
+        parse_rfc3339(&self.began_at).unwrap_or(SystemTime::UNIX_EPOCH)
+    }
+
     pub(crate) fn ended(&self) -> SystemTime {
         parse_rfc3339(&self.ended_at).unwrap_or(SystemTime::UNIX_EPOCH)
     }

@@ -83,6 +83,12 @@ impl Job<'_> {
         let Some(bucket) = self.options.bucket.as_ref().filter(|_| !checked.has_values) else {
             return Ok(checked);
         };
+        // These delete only keys that were written in the span, or that the operator has listed.
+        let is_limited =
+            self.options.undoes() || (self.options.keys.is_some() && self.options.deletes());
+        if is_limited && self.has_objects(bucket.as_str()).await? {
+            return Ok(checked);
+        }
         let (id, what) = (&self.source.summary.id, self.options.describe(bucket));
         let message = format!(
             "backup {id} has no live object for {what}; nothing was changed. Check the name \
@@ -101,13 +107,16 @@ impl Job<'_> {
         let Some(mut entries) = checked.entries(self.source, part) else { return Ok(()) };
         while let Some((object, record)) = entries.try_next().await? {
             let is_selected = self.selects(&object);
+            if is_selected {
+                self.options.found(&object);
+            }
             let Some(record) = record else {
                 if is_selected {
                     checked.lost.add("damaged", &object, Some(self.output))?;
                 }
                 continue;
             };
-            if self.options.rollback {
+            if self.options.reverts() {
                 let sum = &mut checked.sums[usize::from(Leaf::of(object.position()).0)];
                 let digest = entry_digest(&object.storage_key(), RecordDigest::of(&record));
                 sum.0 = sum.0.wrapping_add(digest);

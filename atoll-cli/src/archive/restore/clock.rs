@@ -24,7 +24,14 @@ impl Clock {
     }
 
     pub(in crate::archive) fn now(&self) -> WallMs {
-        let since = self.began_at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        WallMs::default().plus(since + self.began.elapsed())
+        wall(self.time())
     }
+
+    pub(super) fn time(&self) -> SystemTime {
+        self.began_at + self.began.elapsed()
+    }
+}
+
+pub(super) fn wall(time: SystemTime) -> WallMs {
+    WallMs::default().plus(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default())
 }

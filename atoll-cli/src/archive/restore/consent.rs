@@ -6,9 +6,9 @@
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::cluster_view::ClusterView;
 
-use super::Job;
 use super::forgotten::Forgotten;
 use super::merge::count_unverified;
+use super::{Job, rollback, with_age};
 use crate::archive::failed;
 use crate::cmd::confirm::{can_ask, is_agreed};
 use crate::exit;
@@ -25,16 +25,15 @@ impl Job<'_> {
             || (view.links().next().is_some() && !is_local)
     }
 
-    /// Asks before a rollback, a revival, or a copy into a bucket that has objects. Only a new cluster
-    /// is filled without a question.
-    pub(super) async fn confirm_rewrite(
+    /// Refuses to overwrite objects with the backup of another cluster, unless it is named.
+    pub(super) async fn check_origin(
         &self,
         bucket: &Bucket,
         view: &ClusterView,
     ) -> Result<(), Failure> {
         let (options, backup) = (self.options, &self.source.summary);
         let (what, id) = (options.describe(bucket), &backup.id);
-        if options.rollback && backup.cluster != view.cluster() && !options.source.is_explicit() {
+        if options.reverts() && backup.cluster != view.cluster() && !options.source.is_explicit() {
             let why = format!("backup {id} is of another cluster, {}", backup.cluster);
             if self.has_objects(bucket.as_str()).await? {
                 let message = format!("{why}; to overwrite {what} with it, pass --backup {id}");
@@ -42,25 +41,36 @@ impl Job<'_> {
             }
             complain(why);
         }
-        if options.yes || options.dry_run {
+        Ok(())
+    }
+
+    /// Asks before an undo, a rollback, a revival, or a copy into a bucket that has objects. Only a new
+    /// cluster is filled without a question.
+    pub(super) async fn confirm_rewrite(
+        &self,
+        from: &Bucket,
+        view: &ClusterView,
+    ) -> Result<(), Failure> {
+        let (options, backup) = (self.options, with_age(&self.source.summary, &self.clock));
+        let bucket = options.into.as_ref().unwrap_or(from);
+        let what = options.describe(bucket);
+        let action = if options.yes || options.dry_run {
             return Ok(());
-        }
-        if options.only_revives() {
-            return ask(&format!(
-                "make the expired objects of {what} valid again, from backup {id}"
-            ));
-        }
-        if self.has_objects(bucket.as_str()).await? {
+        } else if let Some(span) = &self.span {
+            format!("undo the writes to {what} {}", span.describe(&backup, &self.clock))
+        } else if options.only_revives() {
+            format!("make the expired objects of {what} valid again, from {backup}")
+        } else if self.has_objects(bucket.as_str()).await? {
             let also = if options.deletes() { ", and delete the keys that it lacks" } else { "" };
-            return ask(&format!("overwrite {what} with backup {id}{also}"));
-        }
-        let is_in_place = options.bucket.as_ref() == Some(bucket);
-        if is_in_place
+            format!("overwrite {what} with {backup}{also}")
+        } else if bucket == from
             && (self.is_related(view) || Forgotten::new(self, view).await.is_possible().await)
         {
-            return ask(&format!("bring back the deleted objects of {what}, from backup {id}"));
-        }
-        Ok(())
+            format!("bring back the deleted objects of {what}, from {backup}")
+        } else {
+            return Ok(());
+        };
+        ask(&format!("{action}: {}", rollback::forecast(self, from, view).await?))
     }
 
     /// Asks if a merge would bring back values that may have been deleted. Returns true if it may.
@@ -91,7 +101,7 @@ impl Job<'_> {
 
 fn ask(action: &str) -> Result<(), Failure> {
     if !can_ask() {
-        let message = format!("this would {action}: confirm with --yes, or see --dry-run");
+        let message = format!("this would {action}; confirm with --yes, or see --dry-run");
         return Err(Failure::new(exit::USAGE, message));
     }
     if is_agreed(&format!("{action}?"))? { Ok(()) } else { Err(failed("nothing was restored")) }

@@ -2,15 +2,13 @@
 //! ([`dynamo_core::repair::survey::restore::forgotten`]).
 
 use std::cell::Cell;
-use std::time::SystemTime;
 
 use atoll_client::Cluster;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::repair::survey::restore::forgotten::Origin;
-use dynamo_core::time::WallMs;
 
 use super::Job;
-use crate::human::parse_rfc3339;
+use super::clock::wall;
 use crate::retry::with_retries;
 
 pub(super) struct Forgotten<'a> {
@@ -25,12 +23,10 @@ impl<'a> Forgotten<'a> {
     pub(super) async fn new(job: &'a Job<'a>, view: &ClusterView) -> Self {
         let backup = &job.source.summary;
         let cluster = job.client.cluster();
-        let began = parse_rfc3339(&backup.began_at).unwrap_or(SystemTime::UNIX_EPOCH);
-        let began = began.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         // A restore does not need the membership agent, which has this time.
         let founded_at = cluster.status().await.ok().and_then(|status| status.founded_at_ms);
         let origin = Origin {
-            began_at: WallMs::default().plus(began),
+            began_at: wall(backup.began()),
             is_complete: backup.is_complete() && backup.hints == Some(0),
             is_related: job.is_related(view) || may_have_later_backup(job, &cluster).await,
             founded_at,

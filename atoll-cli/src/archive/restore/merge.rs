@@ -111,7 +111,8 @@ pub(super) async fn run(job: &Job<'_>, view: &ClusterView, may_revive: bool) -> 
              merge them again"
         ));
     }
-    let left: Vec<_> = job.parts.clone().filter(|part| !journal.done.contains(part)).collect();
+    let left: Vec<_> =
+        job.parts.iter().copied().filter(|part| !journal.done.contains(part)).collect();
     let progress = output.progress(Some(left.len() as u64), "{bar:30} {elapsed} eta {eta}");
     let merge = Merge {
         may_revive,

@@ -1,4 +1,4 @@
-//! `atoll restore`: checks the backup, restores bucket properties, and then merges or rolls back.
+//! `atoll restore`: checks the backup, restores bucket properties, and then merges, rolls back or undoes.
 
 mod changes;
 mod check;
@@ -7,6 +7,7 @@ mod consent;
 mod findings;
 mod forgotten;
 mod journal;
+mod key_file;
 mod merge;
 pub(super) mod pages;
 mod properties;
@@ -14,14 +15,16 @@ mod revival;
 mod rollback;
 mod saved_keys;
 mod settled;
+mod undo;
+mod undone;
 
+use std::collections::BTreeSet;
 use std::future::ready;
-use std::ops::Range;
-use std::time::SystemTime;
+use std::path::PathBuf;
 
 use atoll_client::Client;
 use clap::builder::NonEmptyStringValueParser;
-use clap::{Args, value_parser};
+use clap::{ArgAction, Args, value_parser};
 use dynamo_core::id::PartitionId;
 use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::membership::cluster_view::ClusterView;
@@ -33,15 +36,17 @@ use request_router::limits::TTL_S_MAX;
 use serde_json::{Value, json};
 
 use self::check::Checked;
-use self::clock::Clock;
-use super::repository::snapshot::Buckets;
+use self::clock::{Clock, wall};
+use self::key_file::KeyFile;
+use self::undo::{Moment, Span};
+use super::repository::snapshot::{Buckets, Summary};
 use super::selection::{Purpose, Selection};
 use super::source::{Entries, Source};
 use super::{CONCURRENCY_DEFAULT, CONCURRENCY_MAX, failed};
-use crate::exit;
 use crate::output::{Done, Failure, Output, complain};
 use crate::retry::next_key;
 use crate::text::Key;
+use crate::{exit, human};
 
 /// Restores a backup into the running cluster. May be interrupted and run again.
 #[derive(Debug, Args)]
@@ -57,6 +62,18 @@ pub struct Restore {
     /// Restore only this key.
     #[arg(long, requires = "bucket", conflicts_with = "prefix")]
     key: Option<Key>,
+    /// Restore only the keys in this file; - is standard input. Each line has a key, a JSON string,
+    /// or a line of `--undo-between --dry-run --json`.
+    #[arg(long, value_name = "FILE", requires = "bucket", conflicts_with = "key")]
+    keys_from: Option<PathBuf>,
+    #[arg(skip)]
+    keys: Option<KeyFile>,
+    /// Revert what was written between these times, such as 2030-01-31T12:00:00Z, and keep earlier
+    /// and later writes. Lists the objects that it has to leave, and then exits with 4. With --dry-run
+    /// and --json, prints a line with each object's value before the span, after it, and now.
+    #[arg(long, value_names = ["FROM", "TO"], num_args = 2, action = ArgAction::Set, requires = "bucket",
+          conflicts_with_all = ["before", "rollback", "keep_new", "into", "revive_expired", "partitions"])]
+    undo_between: Vec<Moment>,
     /// Merge only the keys of these partitions of the cluster, after their loss.
     #[arg(long = "partition", value_name = "PARTITION", value_delimiter = ',',
           conflicts_with_all = ["key", "rollback", "into", "revive_expired", "check"])]
@@ -106,7 +123,7 @@ struct Job<'a> {
     options: &'a Restore,
     source: &'a Source,
     /// The parts that may have selected keys.
-    parts: Range<usize>,
+    parts: BTreeSet<usize>,
     client: &'a Client,
     /// The buckets of the cluster.
     target: Buckets,
@@ -114,6 +131,8 @@ struct Job<'a> {
     partitions: Partitions,
     checked: Checked,
     clock: Clock,
+    /// What `--undo-between` undoes.
+    span: Option<Span>,
     output: Output,
 }
 
@@ -123,30 +142,41 @@ fn time_to_live(text: &str) -> Result<u64, &'static str> {
 }
 
 impl Restore {
-    pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
+    pub(crate) async fn run(mut self, client: &Client, output: Output) -> Done {
         if self.check {
             return self
                 .source
                 .with(Purpose::Verify, output, async |it| it.verify(output).await)
                 .await;
         }
+        self.keys = self.keys_from.as_deref().map(KeyFile::read).transpose()?;
+        if let [from, to] = self.undo_between[..] {
+            undo::await_end(from, to, &Clock::of(&client.cluster()).await?).await?;
+            self.source.set_before(from.last);
+        }
         let restore = async |source: &Source| self.restore(source, client, output).await;
-        self.source.with(Purpose::Restore(client), output, restore).await
+        let exit = self.source.with(Purpose::Restore(client), output, restore).await?;
+        let has_unknown = self.keys.as_ref().is_some_and(KeyFile::warn_of_unknown);
+        Ok(if has_unknown && exit == exit::OK { exit::NOT_FOUND } else { exit })
     }
 
     async fn restore(&self, source: &Source, client: &Client, output: Output) -> Done {
         let (backup, ring) = (&source.summary, client.cluster().ring().await?);
         if self.deletes() && (backup.partial || backup.unreadable_keys.more) {
-            let message = "this backup is partial, and a rollback would delete the objects that \
-                           it lacks; add --keep-new";
+            let advice =
+                if self.undoes() { "choose another with --backup" } else { "add --keep-new" };
+            let message = format!(
+                "this backup is partial, and a rollback would delete the objects that it lacks; {advice}"
+            );
             return Err(Failure::new(exit::CONFLICT, message));
         }
-        output.note(format!("reading backup {}", backup.id));
+        let clock = Clock::of(&client.cluster()).await?;
+        output.note(format!("reading {}", with_age(backup, &clock)));
         if backup.partial {
             complain("this backup is partial, and may lack data");
         }
         source.warn_of_unreadable_keys();
-        if self.deletes() && backup.hints != Some(0) {
+        if self.rollback && self.deletes() && backup.hints != Some(0) {
             output.note(
                 "this backup lacks writes that existed only as hints; --keep-new keeps such keys",
             );
@@ -158,7 +188,7 @@ impl Restore {
             return Err(Failure::new(exit::USAGE, message));
         }
         let (parts, target) = (self.parts(source)?, Buckets::of(ring));
-        let (checked, clock) = (Checked::default(), Clock::of(&client.cluster()).await?);
+        let (checked, span) = (Checked::default(), None);
         let mut job = Job {
             options: self,
             source,
@@ -168,24 +198,19 @@ impl Restore {
             partitions,
             checked,
             clock,
+            span,
             output,
         };
-        let rewritten = self
-            .bucket
-            .as_ref()
-            .filter(|_| self.rollback || self.into.is_some() || self.only_revives());
-        if let Some(from) = rewritten {
-            job.confirm_rewrite(self.into.as_ref().unwrap_or(from), &view).await?;
-        }
-        job.checked = job.check(&view).await?;
-        let may_revive = rewritten.is_none() && job.confirm_merge(&view).await?;
-        if !self.no_buckets && !self.only_revives() {
-            job.restore_properties(view.members().count()).await?;
-        }
-        match rewritten {
-            Some(from) => rollback::run(&job, from, &view).await,
-            None => merge::run(&job, &view, may_revive).await,
-        }
+        job.run(&view).await
+    }
+
+    fn undoes(&self) -> bool {
+        !self.undo_between.is_empty()
+    }
+
+    /// True if it compares the cluster with the backup, and rewrites what differs.
+    fn reverts(&self) -> bool {
+        self.rollback || self.undoes()
     }
 
     fn only_revives(&self) -> bool {
@@ -194,7 +219,7 @@ impl Restore {
 
     /// True if keys that the backup lacks are deleted.
     fn deletes(&self) -> bool {
-        self.rollback && !self.keep_new && self.key.is_none()
+        self.undoes() || (self.rollback && !self.keep_new && self.key.is_none())
     }
 
     /// The object that `--key` selects.
@@ -203,19 +228,29 @@ impl Restore {
         Ok(name.map(|(bucket, key)| ObjectKey::new(bucket, key.0)).transpose()?)
     }
 
-    fn parts(&self, source: &Source) -> Result<Range<usize>, atoll_client::Error> {
+    fn parts(&self, source: &Source) -> Result<BTreeSet<usize>, atoll_client::Error> {
+        if let Some((bucket, keys)) = self.bucket.as_ref().zip(self.keys.as_ref()) {
+            return Ok(keys.objects(bucket).map(|object| source.part_of(&object)).collect());
+        }
         let part = self.only_object()?.map(|object| source.part_of(&object));
-        Ok(part.map_or(0..source.parts(), |part| part..part + 1))
+        Ok(part.map_or(0..source.parts(), |part| part..part + 1).collect())
     }
 
     fn selects(&self, object: &ObjectKey) -> bool {
         self.bucket.as_ref().is_none_or(|bucket| bucket == object.bucket())
             && self.prefix.as_ref().is_none_or(|prefix| object.key().starts_with(prefix.as_bytes()))
             && self.key.as_ref().is_none_or(|key| key.0 == object.key())
+            && self.keys.as_ref().is_none_or(|keys| keys.contains(object))
+    }
+
+    /// Notes that the backup or the cluster has a record of `object`.
+    fn found(&self, object: &ObjectKey) {
+        self.keys.iter().for_each(|keys| keys.found(object));
     }
 
     fn describe(&self, bucket: &Bucket) -> String {
         match (&self.key, &self.prefix) {
+            _ if self.keys.is_some() => format!("the listed keys of bucket {bucket}"),
             (Some(key), _) => format!("key {key} of bucket {bucket}"),
             (_, Some(prefix)) => format!("prefix {prefix} of bucket {bucket}"),
             _ => format!("bucket {bucket}"),
@@ -229,11 +264,42 @@ impl Restore {
     }
 }
 
+fn with_age(backup: &Summary, clock: &Clock) -> String {
+    let age = clock.now().0.saturating_sub(wall(backup.ended()).0);
+    format!("backup {} ({} old)", backup.id, human::time(age))
+}
+
 impl Job<'_> {
+    async fn run(&mut self, view: &ClusterView) -> Done {
+        let (options, hosts) = (self.options, view.members().count());
+        let rewrites = options.reverts() || options.into.is_some() || options.only_revives();
+        let Some(from) = options.bucket.as_ref().filter(|_| rewrites) else {
+            self.checked = self.check(view).await?;
+            let may_revive = self.confirm_merge(view).await?;
+            if !options.no_buckets {
+                self.restore_properties(hosts).await?;
+            }
+            return merge::run(self, view, may_revive).await;
+        };
+        self.check_origin(options.into.as_ref().unwrap_or(from), view).await?;
+        if let [from, to] = options.undo_between[..] {
+            self.span = Some(Span::new(self, from, to).await?);
+        }
+        self.checked = self.check(view).await?;
+        self.confirm_rewrite(from, view).await?;
+        // An undo needs the saved properties only if the whole bucket was deleted.
+        let keeps_properties = options.no_buckets
+            || options.only_revives()
+            || (options.undoes() && self.has_objects(from.as_str()).await?);
+        if !keeps_properties {
+            self.restore_properties(hosts).await?;
+        }
+        rollback::run(self, from, view).await
+    }
+
     /// The time at which the objects of the backup were current.
     fn saved_at(&self) -> WallMs {
-        let since = self.source.summary.ended().duration_since(SystemTime::UNIX_EPOCH);
-        WallMs::default().plus(since.unwrap_or_default()).min(self.clock.now())
+        wall(self.source.summary.ended()).min(self.clock.now())
     }
 
     fn selects(&self, object: &ObjectKey) -> bool {
@@ -266,12 +332,18 @@ impl Job<'_> {
             (_, true) => self.output.line(format!("dry run, nothing was changed. {text}"))?,
             _ => self.output.line(text)?,
         }
+        Ok(self.warn_of_damage())
+    }
+
+    /// False if the backup has lost a part of the selection.
+    fn warn_of_damage(&self) -> bool {
+        let Checked { lost, unnamed, .. } = &self.checked;
         if lost.count > 0 {
             complain(format!("damaged objects, which were left alone: {}", lost.count));
         }
         if *unnamed > 0 {
             complain(format!("{unnamed} records of any bucket are damaged, and so are their keys"));
         }
-        Ok(lost.count + unnamed == 0)
+        lost.count + unnamed == 0
     }
 }

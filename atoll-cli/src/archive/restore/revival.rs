@@ -28,6 +28,10 @@ impl Revived {
         self.changed += u64::from(fate == Fate::Changed);
     }
 
+    pub(super) fn skipped(&self) -> u64 {
+        self.live + self.changed
+    }
+
     pub(super) fn report(&self, job: &Job<'_>, bucket: &Bucket, failed: u64) -> Done {
         let (Self { restored, unverified, live, changed }, mut document) = (*self, json!(self));
         document["failed"] = json!(failed);

@@ -1,5 +1,5 @@
 //! Returns objects to their state in a backup. It reads those that may differ, and merges one record
-//! for each ([`dynamo_core::repair::survey::restore`]).
+//! for each ([`dynamo_core::repair::survey::restore`]). An undo does so for some of them.
 
 use std::cell::{Cell, RefCell};
 use std::ops::RangeInclusive;
@@ -14,6 +14,7 @@ use dynamo_core::repair::merkle::Leaf;
 use dynamo_core::repair::survey::restore::revival::Fate;
 use dynamo_core::repair::survey::restore::rollback::{Rollback, Step, has_taken_effect};
 use dynamo_core::repair::survey::restore::rollback_quorum;
+use dynamo_core::repair::survey::restore::undo::{Reason, Undo, Witness, has_raced};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::record::Record;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -29,15 +30,29 @@ use super::pages::{Batch, bytes_of, send};
 use super::revival::{Revived, unsettled};
 use super::saved_keys::SavedKeys;
 use super::settled::settled_hosts;
+use super::undo::Witnesses;
+use super::undone::{Judged, Undone};
 use crate::archive::unreadable::{Fetched, fetch_checked};
 use crate::archive::{failed, fetch_first};
 use crate::exit;
+use crate::human::counted;
 use crate::output::{Done, Failure, complain};
 use crate::retry::with_retries;
 use crate::text::Key;
 
 /// Attempts for an object that applications change at the same time.
 const ATTEMPTS_MAX: u32 = 8;
+
+/// Objects that an undo reads and writes at once. It reports those that change in between.
+const UNDO_BATCH_MAX: usize = 8;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Write,
+    /// Prints what it would write.
+    List,
+    Count,
+}
 
 #[derive(Debug, Default, Serialize)]
 struct Counts {
@@ -48,6 +63,8 @@ struct Counts {
     failed: u64,
     #[serde(skip)]
     revived: Revived,
+    #[serde(skip)]
+    undone: Undone,
 }
 
 /// An object of the target that may differ.
@@ -58,6 +75,9 @@ struct Item {
     present: Option<Fetched>,
     /// Set by a revival, once it is read.
     fate: Option<Fate>,
+    /// For an undo: its records in the later backups, and in the cluster once it is read.
+    later: Vec<Witness>,
+    judged: Option<Judged>,
 }
 
 struct Run<'a> {
@@ -66,6 +86,10 @@ struct Run<'a> {
     partitions: u32,
     into: &'a Bucket,
     rules: Rollback,
+    undo: Option<Undo>,
+    mode: Mode,
+    /// The number of hosts, if no earlier write can still arrive.
+    hosts: Option<usize>,
     /// False if all objects are read, and the bucket is listed.
     uses_trees: bool,
     counts: RefCell<Counts>,
@@ -74,64 +98,109 @@ struct Run<'a> {
 }
 
 pub(super) async fn run(job: &Job<'_>, from: &Bucket, view: &ClusterView) -> Done {
-    let (options, output) = (job.options, job.output);
-    let into = options.into.as_ref().unwrap_or(from);
-    let rules = Rollback {
-        saved_rule: job.source.buckets.props(from.as_str()).reconciliation,
-        rule: job.target.props(into.as_str()).reconciliation,
-        delete_wins: job.target.delete_wins.contains(into.as_str()),
-        saved_at: job.saved_at(),
-        is_in_place: into == from,
-        deletes: options.deletes(),
-        keeps_new: options.keep_new,
-        revival: options.revive_expired.map(Duration::from_secs),
-        rules: view.merge_rules(into),
-    };
-    let needs_all = options.rollback || options.only_revives();
-    let hosts = if needs_all { settled_hosts(job, view, into.as_str()).await } else { None };
-    let is_settled = hosts.is_some();
-    if options.only_revives() && !is_settled {
-        return Err(unsettled());
-    }
-    let cluster = job.client.cluster();
-    if !options.dry_run {
-        with_retries(|| cluster.audit_rollback(into.as_str())).await?;
-    }
-    let cluster = if is_settled { cluster.reading_all_replicas() } else { cluster };
-    let (partitions, counts) = (view.partitions().get(), RefCell::default());
-    let is_complete = Cell::new(is_settled);
-    // Another bucket has other hashes. And the trees need the replicas of all buckets. They show no
-    // expiry, which is all that a revival looks for.
-    let uses_trees = is_settled && into == from && !options.only_revives();
-    let run = Run { job, cluster, partitions, into, rules, uses_trees, counts, is_complete };
-    let progress = output.progress(Some(job.parts.len() as u64), "{bar:30} {elapsed} eta {eta}");
-    // A dry run prints its lines in a stable order.
-    let width = if options.dry_run { 1 } else { options.concurrency.into() };
-    let parts = stream::iter(job.parts.clone()).map(Ok);
-    let done = async {
-        let part = async |part| run.part(part).await.map(|()| progress.inc(1));
-        parts.try_for_each_concurrent(width, part).await?;
-        if uses_trees || !rules.deletes {
-            return Ok(());
-        }
-        run.delete_others(from, rollback_quorum(job.target.props(into.as_str()), hosts)).await
-    };
-    done.await.map_err(|failure| Failure {
-        message: format!("{}; the restore is incomplete: run it again", failure.message),
-        ..failure
+    let mode = if job.options.dry_run { Mode::List } else { Mode::Write };
+    let run = Run::new(job, from, view, mode).await?;
+    run.all_parts(from).await.map_err(|failure| match mode {
+        Mode::Write => Failure {
+            message: format!("{}; the restore is incomplete: run it again", failure.message),
+            ..failure
+        },
+        Mode::List | Mode::Count => failure,
     })?;
-    progress.finish_and_clear();
     run.report()
 }
 
-impl Run<'_> {
+/// What a run would do now, for the question before it.
+pub(super) async fn forecast(
+    job: &Job<'_>,
+    from: &Bucket,
+    view: &ClusterView,
+) -> Result<String, Failure> {
+    let run = Run::new(job, from, view, Mode::Count).await?;
+    run.all_parts(from).await?;
+    let Counts { restored, deleted, identical, expired, revived, undone, .. } = run.counts.take();
+    Ok(match run.undo {
+        Some(_) => undone.forecast(),
+        None => format!(
+            "restore {}, delete {deleted}, and leave {}",
+            counted(restored, "object"),
+            if job.options.only_revives() { revived.skipped() } else { identical + expired }
+        ),
+    })
+}
+
+impl<'a> Run<'a> {
+    async fn new(
+        job: &'a Job<'a>,
+        from: &'a Bucket,
+        view: &ClusterView,
+        mode: Mode,
+    ) -> Result<Self, Failure> {
+        let options = job.options;
+        let into = options.into.as_ref().unwrap_or(from);
+        let rules = Rollback {
+            saved_rule: job.source.buckets.props(from.as_str()).reconciliation,
+            rule: job.target.props(into.as_str()).reconciliation,
+            delete_wins: job.target.delete_wins.contains(into.as_str()),
+            saved_at: job.saved_at(),
+            is_in_place: into == from,
+            deletes: options.deletes(),
+            keeps_new: options.keep_new,
+            revival: options.revive_expired.map(Duration::from_secs),
+            rules: view.merge_rules(into),
+        };
+        let undo = job.span.as_ref().map(|span| span.rules(job, from, rules));
+        let needs_all = options.reverts() || options.only_revives();
+        let hosts = if needs_all { settled_hosts(job, view, into.as_str()).await } else { None };
+        let is_settled = hosts.is_some();
+        if options.only_revives() && !is_settled {
+            return Err(unsettled());
+        }
+        let cluster = job.client.cluster();
+        if mode == Mode::Write {
+            with_retries(|| cluster.audit_rollback(into.as_str())).await?;
+        }
+        Ok(Self {
+            job,
+            cluster: if is_settled { cluster.reading_all_replicas() } else { cluster },
+            partitions: view.partitions().get(),
+            into,
+            rules,
+            undo,
+            mode,
+            hosts,
+            // Another bucket has other hashes. And the trees need the replicas of all buckets. They
+            // show no expiry, which is all that a revival looks for. An undo needs their order.
+            uses_trees: undo.is_some() || (is_settled && into == from && !options.only_revives()),
+            counts: RefCell::default(),
+            is_complete: Cell::new(is_settled),
+        })
+    }
+
+    async fn all_parts(&self, from: &Bucket) -> Result<(), Failure> {
+        let job = self.job;
+        let progress =
+            job.output.progress(Some(job.parts.len() as u64), "{bar:30} {elapsed} eta {eta}");
+        // A dry run prints its lines in a stable order.
+        let width = if self.mode == Mode::List { 1 } else { job.options.concurrency.into() };
+        let part = async |part| self.part(part).await.map(|()| progress.inc(1));
+        stream::iter(job.parts.clone()).map(Ok).try_for_each_concurrent(width, part).await?;
+        if !self.uses_trees && self.rules.deletes {
+            let quorum = rollback_quorum(job.target.props(self.into.as_str()), self.hosts);
+            self.delete_others(from, quorum).await?;
+        }
+        progress.finish_and_clear();
+        Ok(())
+    }
+
     async fn part(&self, part: usize) -> Result<(), Failure> {
         let (job, mut batch) = (self.job, Batch::new());
         let Some(mut entries) = job.entries(part) else { return Ok(()) };
+        let witnesses = &mut Witnesses::new(job.span.as_ref(), part);
         if !self.uses_trees {
             while let Some((object, saved)) = entries.try_next().await? {
                 let Some(saved) = saved else { continue };
-                self.add(&mut batch, object, saved, Present::Unread).await?;
+                self.add(&mut batch, witnesses, object, saved, Present::Unread).await?;
             }
             return self.restore(batch.finish()).await;
         }
@@ -142,14 +211,14 @@ impl Run<'_> {
                 changes.before(entry.as_ref().map(|it| &it.0)).await?
             {
                 if self.rules.deletes && job.options.selects(&object) {
-                    self.add(&mut batch, object, Record::default(), present).await?;
+                    self.add(&mut batch, witnesses, object, Record::default(), present).await?;
                 }
             }
             let Some((object, saved)) = entry else { break };
             let present = changes.take(&object, saved.as_ref());
             // An object whose saved record is lost stays as it is.
             if let Some(saved) = saved {
-                self.add(&mut batch, object, saved, present).await?;
+                self.add(&mut batch, witnesses, object, saved, present).await?;
             }
         }
         self.restore(batch.finish()).await?;
@@ -162,7 +231,7 @@ impl Run<'_> {
     /// Deletes the keys that a listing has and the backup lacks.
     async fn delete_others(&self, from: &Bucket, quorum: u8) -> Result<(), Failure> {
         let (job, mut saved, mut batch) = (self.job, SavedKeys::new(), Batch::new());
-        for mut entries in job.parts.clone().filter_map(|part| job.entries(part)) {
+        for mut entries in job.parts.iter().filter_map(|part| job.entries(*part)) {
             while let Some((object, _)) = entries.try_next().await? {
                 saved.push(&object)?;
             }
@@ -171,13 +240,13 @@ impl Run<'_> {
         if let Some(prefix) = &job.options.prefix {
             keys = keys.prefix(prefix);
         }
-        let keys = &Mutex::new(keys);
+        let (keys, none) = (&Mutex::new(keys), &mut Witnesses::default());
         while let Some(key) = with_retries(|| async { keys.lock().await.next().await }).await? {
             let object = ObjectKey::new(from.clone(), key).map_err(failed)?;
             let is_unknown =
                 job.checked.damage.get(&job.source.part_of(&object)) == Some(&Damage::All);
-            if !is_unknown && !saved.contains(&object)? {
-                self.add(&mut batch, object, Record::default(), Present::Unread).await?;
+            if job.options.selects(&object) && !is_unknown && !saved.contains(&object)? {
+                self.add(&mut batch, none, object, Record::default(), Present::Unread).await?;
             }
         }
         self.restore(batch.finish()).await
@@ -196,6 +265,7 @@ impl Run<'_> {
     async fn add(
         &self,
         batch: &mut Batch<Item>,
+        witnesses: &mut Witnesses<'_>,
         object: ObjectKey,
         saved: Record,
         present: Present,
@@ -204,18 +274,26 @@ impl Run<'_> {
         if saved.is_empty() && self.job.source.summary.unreadable_keys.contains(&object) {
             return Ok(());
         }
-        let present = match present {
-            Present::Saved => match self.rules.step(&saved, &saved, self.job.clock.now(), 0) {
-                Step::Restore(_) | Step::Delete(_) => None,
-                step => return self.count(&object, &step, None),
-            },
-            Present::Unread => None,
-            Present::Read(record) => Some(record),
+        self.job.options.found(&object);
+        let present = match (present, &self.undo) {
+            (Present::Saved, Some(undo)) if !undo.is_misdated(&saved, &saved) => return Ok(()),
+            (Present::Saved, None) => {
+                match self.rules.step(&saved, &saved, self.job.clock.now(), 0) {
+                    Step::Restore(_) | Step::Delete(_) => None,
+                    step => return self.count_step(&object, &step, None),
+                }
+            }
+            (Present::Read(record), None) => Some(record),
+            (Present::Read(record), Some(_)) if record == saved => Some(record),
+            // An undo reads again just before it writes.
+            _ => None,
         };
-        let bytes = present.iter().chain([&saved]).map(|record| bytes_of(&object, record)).sum();
+        let later = witnesses.of(&object).await?;
+        let records = present.iter().chain([&saved]).chain(later.iter().map(|it| &it.record));
+        let bytes = records.map(|record| bytes_of(&object, record)).sum();
         let object = ObjectKey::new(self.into.clone(), object.key().clone()).map_err(failed)?;
         let present = present.map(Fetched::Record);
-        match batch.push(Item { object, saved, present, fate: None }, bytes) {
+        match batch.push(Item { object, saved, present, fate: None, later, judged: None }, bytes) {
             Some(full) => self.restore(full).await,
             None => Ok(()),
         }
@@ -251,6 +329,16 @@ impl Run<'_> {
             Some(Fetched::Record(record)) => record,
             _ => Record::default(),
         };
+        if let Some(undo) = &self.undo {
+            item.later.push(Witness {
+                record: present,
+                complete_until: read_at,
+                ended_at: WallMs(u64::MAX),
+            });
+            let judged = Judged::new(undo, &item.saved, &item.later, is_unreadable);
+            let step = judged.step().written_under(rules.rules, item.object.position());
+            return (Item { judged: Some(judged), ..item }, step);
+        }
         item.fate =
             self.job.options.only_revives().then(|| rules.fate(&present, &item.saved, read_at));
         let step = match item.fate {
@@ -270,7 +358,9 @@ impl Run<'_> {
         if known > 0 {
             return Ok(items.drain(..known).collect());
         }
-        let objects: Vec<_> = items.iter().map(|item| item.object.clone()).collect();
+        let is_narrow = self.undo.is_some() && self.mode == Mode::Write;
+        let first = items.iter().take(if is_narrow { UNDO_BATCH_MAX } else { usize::MAX });
+        let objects: Vec<_> = first.map(|item| item.object.clone()).collect();
         let (records, _) = fetch_checked(&self.cluster, &objects).await?;
         let read = items.drain(..records.len()).zip(records);
         Ok(read.map(|(item, present)| Item { present: Some(present), ..item }).collect())
@@ -281,10 +371,10 @@ impl Run<'_> {
         let (mut written, mut again) = (Vec::new(), Vec::new());
         for (item, step) in steps {
             match &step {
-                Step::Restore(record) | Step::Delete(record) if !self.job.options.dry_run => {
+                Step::Restore(record) | Step::Delete(record) if self.mode == Mode::Write => {
                     written.push((record.clone(), item, step));
                 }
-                _ => self.count(&item.object, &step, item.fate)?,
+                _ => self.count(&item, &step)?,
             }
         }
         let records = written.iter().map(|(record, item, _)| (item.object.clone(), record.clone()));
@@ -292,18 +382,62 @@ impl Run<'_> {
         while !written.is_empty() {
             let objects: Vec<_> = written.iter().map(|(_, item, _)| item.object.clone()).collect();
             let (found, _) = fetch_first(&self.cluster, &objects).await?;
-            for ((record, item, step), later) in written.drain(..found.len()).zip(found) {
-                if later.is_none_or(|later| has_taken_effect(&record, &later)) {
-                    self.count(&item.object, &step, item.fate)?;
-                } else {
-                    again.push(item);
+            for ((record, mut item, step), later) in written.drain(..found.len()).zip(found) {
+                let later = later.as_ref().unwrap_or(&record);
+                let is_done = has_taken_effect(&record, later);
+                match &self.undo {
+                    Some(undo) if !is_done || has_raced(&record, later) => {
+                        self.after_race(undo, &mut item, [&record, later]).await?;
+                    }
+                    None if !is_done => {
+                        again.push(item);
+                        continue;
+                    }
+                    _ => {}
                 }
+                self.count(&item, &step)?;
             }
         }
         Ok(again)
     }
 
-    fn count(&self, object: &ObjectKey, step: &Step, fate: Option<Fate>) -> Result<(), Failure> {
+    async fn after_race(
+        &self,
+        undo: &Undo,
+        item: &mut Item,
+        [written, later]: [&Record; 2],
+    ) -> Result<(), Failure> {
+        item.judged.iter_mut().for_each(|judged| judged.leave(Reason::Raced));
+        let (now, position) = (self.job.clock.now(), item.object.position());
+        let read = item.later.last().map_or(written, |it| &it.record);
+        let removal = undo.after_race([read, written, later], now, OsEntropy.next_u64());
+        let removal = removal.map(|it| it.written_under(self.rules.rules, position));
+        send(&self.cluster, removal.map(|it| (item.object.clone(), it))).await.map(drop)
+    }
+
+    fn count(&self, item: &Item, step: &Step) -> Result<(), Failure> {
+        let Some((undo, judged)) = self.undo.as_ref().zip(item.judged.as_ref()) else {
+            return self.count_step(&item.object, step, item.fate);
+        };
+        let key = Key(item.object.key().clone());
+        self.counts.borrow_mut().undone.count(&key, judged);
+        let (output, is_dry) = (self.job.output, self.mode == Mode::List);
+        match (self.mode, output.is_json()) {
+            (Mode::List, true) => {
+                judged.print_values(output, &key, undo, &item.saved, &item.later)?
+            }
+            (Mode::List | Mode::Write, false) => judged.print(output, &key, is_dry)?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn count_step(
+        &self,
+        object: &ObjectKey,
+        step: &Step,
+        fate: Option<Fate>,
+    ) -> Result<(), Failure> {
         let (counts, output) = (&mut *self.counts.borrow_mut(), self.job.output);
         fate.into_iter().for_each(|fate| counts.revived.count(fate));
         let (count, verb) = match step {
@@ -317,7 +451,7 @@ impl Run<'_> {
             Step::Delete(_) => (&mut counts.deleted, Some("delete")),
         };
         *count += 1;
-        if let Some(verb) = verb.filter(|_| self.job.options.dry_run && !output.is_json()) {
+        if let Some(verb) = verb.filter(|_| self.mode == Mode::List && !output.is_json()) {
             output.line(format!("{verb} {}", Key(object.key().clone())))?;
         }
         Ok(())
@@ -325,10 +459,27 @@ impl Run<'_> {
 
     fn report(&self) -> Done {
         let (counts, job) = (self.counts.take(), self.job);
-        let Counts { restored, deleted, identical, expired, failed, revived } = counts;
-        if job.options.only_revives() {
-            return revived.report(job, self.into, failed);
+        let exit = match &job.span {
+            Some(_) => counts.undone.report(job, self.into)?,
+            None if job.options.only_revives() => {
+                counts.revived.report(job, self.into, counts.failed)?
+            }
+            None => self.report_rollback(&counts)?,
+        };
+        if !job.options.reverts() || self.is_complete.get() {
+            return Ok(exit);
         }
+        complain(
+            "the result may be incomplete: later writes can still arrive from hints, unreachable \
+             hosts or regions, or rebalancing. Run this again when `atoll health --strict` and \
+             `atoll hints --wait` succeed",
+        );
+        Ok(if exit == exit::FAILURE { exit } else { exit::UNAVAILABLE })
+    }
+
+    fn report_rollback(&self, counts: &Counts) -> Done {
+        let Counts { restored, deleted, identical, expired, failed, .. } = *counts;
+        let job = self.job;
         let text = format!(
             "{}: {restored} restored, {deleted} deleted, {identical} identical, {expired} expired, \
              {failed} failed",
@@ -346,18 +497,6 @@ impl Run<'_> {
             job.output
                 .note(format!("nothing differs from this backup{}", advice.unwrap_or_default()));
         }
-        let is_unconfirmed = job.options.rollback && !self.is_complete.get();
-        if is_unconfirmed {
-            complain(
-                "the result may be incomplete: later writes can still arrive from hints, \
-                 unreachable hosts or regions, or rebalancing. Run this again when `atoll health \
-                 --strict` and `atoll hints --wait` succeed",
-            );
-        }
-        Ok(match is_whole {
-            true if is_unconfirmed => exit::UNAVAILABLE,
-            true => exit::OK,
-            false => exit::FAILURE,
-        })
+        Ok(if is_whole { exit::OK } else { exit::FAILURE })
     }
 }

@@ -29,6 +29,7 @@
 //! | [`void`] | second attempts of a put that do not count, where the last write wins |
 //! | `draft` | the next version of a CRDT |
 //! | `restore` | the state that returns to a saved value |
+//! | `history` | the times of the writes that have made it |
 
 pub mod action;
 mod canonical;
@@ -39,6 +40,7 @@ pub(crate) mod draft;
 mod field;
 mod floors;
 mod forgetting;
+pub(crate) mod history;
 mod life;
 mod naming;
 mod receipts;

@@ -15,6 +15,7 @@ pub mod forgotten;
 pub mod merge;
 pub mod revival;
 pub mod rollback;
+pub mod undo;
 
 use crate::id::{ActorId, PutId};
 use crate::membership::buckets::quorums::follow;
