@@ -10,6 +10,7 @@ import { originOf } from './connections.js';
 import { type Attempt, exchange, isUnanswered } from './exchange.js';
 import { ADDRESS_CHOICE_MS, ADDRESS_SEARCH_MS } from './limits.js';
 import type { HttpRequest, Network, Send } from './network.js';
+import { Cancellation } from './signals.js';
 
 export class Addresses {
   readonly #network: Network;
@@ -41,7 +42,7 @@ export class Addresses {
     const choice = this.#choices.get(origin);
     const isChosen = choice !== undefined && sentAt < choice.until;
     const attempt = await exchange(isChosen ? choice.send : this.#network.send, url, request);
-    if ('answer' in attempt || request.signal.aborted) return attempt;
+    if ('answer' in attempt || request.cancellation.isCancelled) return attempt;
     if (isChosen && isUnanswered(attempt)) choice.until = 0;
     // A router that has too many connections still serves those that it has accepted.
     if (attempt.source === 'network' && !attempt.isConnectionLimit) this.#network.closeIdle(origin, sentAt);
@@ -54,13 +55,13 @@ export class Addresses {
       this.#choices.delete(origin);
       return;
     }
-    const controller = new AbortController();
-    const timer = startTimer(() => controller.abort(), ADDRESS_SEARCH_MS);
+    const cancellation = new Cancellation();
+    const timer = startTimer(() => cancellation.cancel(), ADDRESS_SEARCH_MS);
     const ping = async (send: Send) => {
       const attempt = await exchange(send, `${endpoint}/v1/ping`, {
         method: 'GET',
         headers: this.#headers,
-        signal: controller.signal,
+        cancellation,
       });
       return 'answer' in attempt ? send : Promise.reject(attempt.failure);
     };
@@ -69,7 +70,7 @@ export class Addresses {
       this.#choices.set(origin, { send, until: monotonicMs() + ADDRESS_CHOICE_MS });
     } finally {
       stopTimer(timer);
-      controller.abort();
+      cancellation.cancel();
     }
   }
 }

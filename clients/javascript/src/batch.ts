@@ -173,7 +173,7 @@ async function sendLines(transport: Transport, lines: Line[], { name, isNamed, s
       throw badAnswer('the response does not have one line per operation', idempotencyKey);
     }
     line.inDoubt ||= answer.inDoubt;
-    line.result = decodeLine(line, { ...fields, status: fields.status }, idempotencyKey);
+    line.result = decodeLine(line, fields as AnswerLine, idempotencyKey);
     line.inDoubt ||= errorOf(line)?.outcome === 'unknown';
   }
 }
@@ -182,7 +182,11 @@ function encodeLine(operation: BatchOperation, defaultName: string): Line {
   const { op } = operation;
   checkLineSpelling[op]?.(operation);
   const object = { op, bucket: operation.bucket, key: percentEncode(operation.key) };
-  if (operation.op === 'get') return { op, text: stringify(object), idempotencyKey: undefined, inDoubt: false };
+  if (operation.op === 'get') {
+    // Strings lose nothing in JSON, and the check for that costs more than the rest of the line.
+    const text = typeof object.bucket === 'string' ? JSON.stringify(object) : stringify(object);
+    return { op, text, idempotencyKey: undefined, inDoubt: false };
+  }
   const { idempotencyKey = defaultName } = operation;
   const context = contextInBatch(operation.op === 'change' ? operation : operation.op, operation.context);
   return {

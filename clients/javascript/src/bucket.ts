@@ -15,10 +15,10 @@ import {
   type Value,
 } from './encoding.js';
 import { AtollError, invalid } from './error.js';
-import type { Answer } from './exchange.js';
 import { type FeedPage, feedPages } from './feed.js';
 import { UPDATE_RESENDS, UPDATE_ROUNDS } from './limits.js';
 import { listKeys, listValues } from './list.js';
+import type { Answer } from './network.js';
 import type {
   ChangeOptions,
   DeleteOptions,

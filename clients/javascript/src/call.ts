@@ -3,10 +3,10 @@
 // An attempt begins when it has a connection slot. Until then nothing is sent, and the endpoint cannot fail.
 
 import type { Access, RetryBudget } from './budget.js';
-import { monotonicMs } from './clock.js';
+import { monotonicMs, startTimer, stopTimer } from './clock.js';
 import { hasFreeSlot, type RequestKind, type Ticket, takeTicket } from './connections.js';
 import { AtollError, type Failure } from './error.js';
-import { type Answer, type Attempt, type FailedAttempt, isNotServing, isUnanswered, mayBeOutage } from './exchange.js';
+import { type Attempt, type FailedAttempt, isNotServing, isUnanswered, mayBeOutage } from './exchange.js';
 import {
   ATTEMPTS,
   HEDGE_RECHECK_MS,
@@ -17,9 +17,11 @@ import {
   UNANSWERED_PAUSE_MS,
   WAITING_MAX,
 } from './limits.js';
+import type { Answer } from './network.js';
 import { backoffMs, firstWithin } from './pause.js';
 import type { Regions, Target } from './regions.js';
 import { IS_WORKER } from './runtime.js';
+import { Cancellation, onAbort } from './signals.js';
 
 export interface CallPlan {
   kind: RequestKind;
@@ -37,7 +39,7 @@ export interface CallPlan {
   attempt(
     endpoint: string,
     options: { remainingMs: number; isRepeated: boolean; isHedge: boolean; requiresServing: boolean },
-    signal: AbortSignal,
+    cancellation: Cancellation,
   ): Promise<Attempt>;
 }
 
@@ -56,7 +58,7 @@ interface Flight extends Place {
   requiresServing: boolean;
   sentAt: number;
   silentAt: number;
-  controller: AbortController;
+  cancellation: Cancellation;
   result?: Attempt;
 }
 
@@ -114,6 +116,7 @@ export class Call {
     };
     // In a Worker, the call may be dropped before it removes its listener. It notices a failover at its next event.
     if (!IS_WORKER) this.#regions.onFailover.add(onFailover);
+    const stopListening = onAbort(signal, () => this.#resume());
     this.#budget.noteCall();
     try {
       this.#prepare();
@@ -124,24 +127,30 @@ export class Call {
         const event = new Promise<void>((resolve) => {
           this.#resume = resolve;
         });
-        await firstWithin([event], wakeAt - monotonicMs(), signal);
+        const timer = startTimer(this.#resume, Math.max(0, Math.ceil(wakeAt - monotonicMs())));
+        if (!signal?.aborted) await event;
+        stopTimer(timer);
+        signal?.throwIfAborted();
         const answer = this.#checkFlights();
-        if (answer) return await this.#afterProbe({ ...answer, inDoubt: this.#inDoubt() });
+        if (answer) {
+          const inDoubt = this.#inDoubt();
+          if (IS_WORKER && this.#probe) await this.#waitForProbe(this.#probe);
+          return { status: answer.status, headers: answer.headers, body: answer.body, inDoubt };
+        }
         if (this.#waiting) this.#checkWait(this.#waiting);
         if (!this.#waiting && this.#mayRepeat() && monotonicMs() >= this.#nextAttemptAt) this.#repeat();
       }
     } finally {
       this.#regions.onFailover.delete(onFailover);
+      stopListening();
       this.#stopWaiting();
       for (const flight of this.#flights) this.#cancel(flight);
     }
   }
 
   /** A Worker drops a probe with its request. A probe takes longer than a call, so the client would never fail back. */
-  async #afterProbe(answer: CallAnswer): Promise<CallAnswer> {
-    const patienceMs = Math.min(PING_PATIENCE_MS, this.#deadline - monotonicMs());
-    if (IS_WORKER && this.#probe) await firstWithin([this.#probe], patienceMs);
-    return answer;
+  async #waitForProbe(probe: Promise<void>): Promise<void> {
+    await firstWithin([probe], Math.min(PING_PATIENCE_MS, this.#deadline - monotonicMs()));
   }
 
   /** When to look at the call again if nothing happens, or `undefined` if it has failed. */
@@ -184,6 +193,7 @@ export class Call {
 
   /** The endpoints that may get another attempt. A single endpoint may be a load balancer, so it gets two. */
   #candidates(): string[] {
+    if (this.#flights.size === 0) return this.#order;
     const openMax = this.#order.length === 1 ? 2 : 1;
     return this.#order.filter((url) => [...this.#flights].filter(({ endpoint }) => endpoint === url).length < openMax);
   }
@@ -231,10 +241,10 @@ export class Call {
     const sentAt = monotonicMs();
     const silentAt = sentAt + this.#plan.hedgeMs;
     const requiresServing = this.#prefersServing || this.#target?.requiresServing === true;
-    const flight: Flight = { endpoint, ticket, requiresServing, sentAt, silentAt, controller: new AbortController() };
+    const flight: Flight = { endpoint, ticket, requiresServing, sentAt, silentAt, cancellation: new Cancellation() };
     const remainingMs = Math.max(1, Math.floor(Math.min(this.#deadline - sentAt, ticket.turnMs)));
     const options = { remainingMs, isRepeated: this.#inDoubt(), isHedge: this.#flights.size > 0, requiresServing };
-    void this.#plan.attempt(endpoint, options, flight.controller.signal).then((result) => {
+    void this.#plan.attempt(endpoint, options, flight.cancellation).then((result) => {
       flight.result = result;
       ticket.release('failure' in result && result.isConnectionLimit ? 'refused' : 'used');
       this.#resume();
@@ -252,7 +262,7 @@ export class Call {
   #cancel(flight: Flight): void {
     this.#flights.delete(flight);
     flight.ticket.release('used');
-    flight.controller.abort();
+    flight.cancellation.cancel();
   }
 
   /** Handles the attempts that have ended, lost their slot or become silent. Returns the first success. */

@@ -37,7 +37,8 @@ export function hasFreeSlot(endpoint: string, kind: RequestKind): boolean {
 }
 
 export function originOf(endpoint: string): string {
-  return endpoint.split('/', 3).join('/');
+  const end = endpoint.indexOf('/', endpoint.indexOf('//') + 2);
+  return end < 0 ? endpoint : endpoint.slice(0, end);
 }
 
 /** A place in a queue, and then a slot. Its owner must call `release`. */
@@ -118,7 +119,7 @@ class Router {
   }
 
   forgetIfIdle(): void {
-    if (Object.values(this.lanes).every((lane) => lane.isEmpty)) routers.delete(this.#origin);
+    if (this.users === 0 && Object.values(this.lanes).every((lane) => lane.isEmpty)) routers.delete(this.#origin);
   }
 }
 

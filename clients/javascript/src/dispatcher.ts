@@ -3,6 +3,7 @@
 
 import { buffer } from 'node:stream/consumers';
 import type { Send } from './network.js';
+import { Cancellation } from './signals.js';
 
 interface DispatchOptions {
   origin: string;
@@ -50,14 +51,14 @@ export function dispatcherOf(send: Send): object {
 
 async function relay(send: Send, options: DispatchOptions, handler: Handler): Promise<void> {
   const { origin, path, method, headers } = options;
-  const stop = new AbortController();
+  const cancellation = new Cancellation();
   // The response is passed on in one piece, so there is nothing to pause.
-  const controller: Controller = { abort: (reason) => stop.abort(reason), pause() {}, resume() {}, rawHeaders: [] };
+  const controller: Controller = { abort: () => cancellation.cancel(), pause() {}, resume() {}, rawHeaders: [] };
   try {
     handler.onRequestStart(controller);
     const body = options.body && new Uint8Array(await buffer(options.body));
-    const response = await send(origin + path, { method, headers, body, signal: stop.signal });
-    const content = Buffer.from(await response.arrayBuffer());
+    const response = await send(origin + path, { method, headers, body, cancellation });
+    const content = Buffer.from(response.body.buffer);
     controller.rawHeaders = [...response.headers].flat().map((text) => Buffer.from(text, 'latin1'));
     handler.onResponseStart(controller, response.status, Object.fromEntries(response.headers), '');
     if (content.length > 0) handler.onResponseData(controller, content);

@@ -38,20 +38,44 @@ export function parseObject<T extends object>(text: string | undefined): Partial
   }
 }
 
+/** Browsers and most Workers have none. */
+const NativeBuffer: typeof Buffer | undefined = Object(globalThis).Buffer;
+
+function bufferOver({ buffer, byteOffset, byteLength }: Uint8Array): Buffer | undefined {
+  return NativeBuffer?.from(buffer, byteOffset, byteLength);
+}
+
 export function toBase64(bytes: Uint8Array): string {
+  const buffer = bufferOver(bytes);
+  if (buffer) return buffer.toString('base64');
   return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''));
 }
 
+/** Throws if `text` is not base64. */
 export function fromBase64(text: string): Bytes {
+  // `Buffer` skips what it cannot decode, and knows more characters. Any such text is left to `atob`.
+  if (
+    NativeBuffer?.byteLength(text) === text.length &&
+    text.length % 4 === 0 &&
+    !text.includes('-') &&
+    !text.includes('_')
+  ) {
+    const padding = text.endsWith('==') ? 2 : Number(text.endsWith('='));
+    const bytes = new Uint8Array((text.length / 4) * 3 - padding);
+    if (bufferOver(bytes)?.write(text, 'base64') === bytes.length) return bytes;
+  }
   return bytesOfLatin1(atob(text));
 }
 
 function bytesOfLatin1(text: string): Bytes {
-  return Uint8Array.from(text, (character) => character.charCodeAt(0));
+  const bytes = new Uint8Array(text.length);
+  for (let index = 0; index < text.length; index++) bytes[index] = text.charCodeAt(index);
+  return bytes;
 }
 
 /** Escapes a key for a path, a query or a batch. Slashes stay. */
 export function percentEncode(key: Key): string {
+  if (typeof key === 'string' && /^[\w.~/-]*$/.test(key)) return key;
   if (typeof key !== 'string' && !isBytes(key)) throw invalid('a key must be a string or a Uint8Array');
   // All lone surrogates have the same UTF-8, so different keys would name one object.
   if (typeof key === 'string' && /\p{Surrogate}/u.test(key)) throw invalid('the key has a lone surrogate');
@@ -84,9 +108,11 @@ export function keyPath(key: Key): string {
 export type Query = Record<string, Key | number | boolean | undefined>;
 
 export function withQuery(path: string, query: Query): string {
-  const pairs = Object.entries(query).flatMap(([name, value]) =>
-    value === undefined ? [] : `${name}=${percentEncode(isBytes(value) ? value : String(value))}`,
-  );
+  const pairs: string[] = [];
+  for (const name of Object.keys(query)) {
+    const value = query[name];
+    if (value !== undefined) pairs.push(`${name}=${percentEncode(isBytes(value) ? value : String(value))}`);
+  }
   return pairs.length === 0 ? path : `${path}?${pairs.join('&')}`;
 }
 
@@ -138,5 +164,6 @@ export function encodeHeaders(headers: Record<string, string | undefined>): Reco
 
 /** A random idempotency key. Pages without TLS have no `crypto.randomUUID`. */
 export function randomName(): string {
+  if (crypto.randomUUID) return crypto.randomUUID().replaceAll('-', '');
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, '0')).join('');
 }

@@ -1,16 +1,10 @@
 // One request to one endpoint. Not here: retries and deadlines.
 
-import { type Bytes, parseObject, textOf } from './encoding.js';
+import { parseObject, textOf } from './encoding.js';
 import { type Failure, type Problem, refusal } from './error.js';
-import type { HttpRequest, Send } from './network.js';
+import type { Answer, HttpRequest, Send } from './network.js';
 import { apiKeyOf, mayReveal, withoutApiKey } from './secrets.js';
 import { untraced } from './tracing.js';
-
-export interface Answer {
-  status: number;
-  headers: Headers;
-  body: Bytes;
-}
 
 export interface FailedAttempt {
   failure: Failure;
@@ -45,8 +39,7 @@ export function mayBeOutage(code = ''): boolean {
 export async function exchange(send: Send, url: string, init: HttpRequest): Promise<Attempt> {
   let answer: Answer;
   try {
-    const response = await untraced(() => send(url, init));
-    answer = { status: response.status, headers: response.headers, body: new Uint8Array(await response.arrayBuffer()) };
+    answer = await untraced(() => send(url, init));
   } catch (error) {
     return unreachable(new URL(url), apiKeyOf(init), error);
   }
@@ -57,11 +50,11 @@ export async function exchange(send: Send, url: string, init: HttpRequest): Prom
   const problem = typeof parsed?.code === 'string' ? parsed : undefined;
   // A missing object is a result of a read or a touch. Any other 404 is about the route.
   if (problem?.code === 'not_found' && (init.method === 'GET' || init.method === 'PATCH')) return { answer };
-  const failure = refusal(status, { ...problem, retry_after_s: Math.max(0, Number(headers.get('retry-after'))) });
+  const failure = refusal(status, { ...problem, retry_after_s: Math.max(0, Number(headers.get('retry-after') ?? 0)) });
   failure.detail = withoutApiKey(String(failure.detail), apiKeyOf(init));
   if (problem) {
     const isConnectionLimit = failure.code === 'overloaded' && /connections/.test(failure.detail);
-    const isNotServing = status === 503 && headers.has('x-atoll-not-serving');
+    const isNotServing = status === 503 && headers.get('x-atoll-not-serving') != null;
     return { failure, source: 'router', isConnectionLimit, isNotServing };
   }
   return { failure, source: 'proxy', isConnectionLimit: false };

@@ -4,13 +4,19 @@ import dns from 'node:dns/promises';
 import http from 'node:http';
 import https from 'node:https';
 import type { Socket } from 'node:net';
-import { urlToHttpOptions } from 'node:url';
 import { monotonicMs, startTimer, stopTimer } from './clock.js';
+import { originOf } from './connections.js';
+import type { Bytes } from './encoding.js';
 import { CONNECT_TIMEOUT_MS, IDLE_CONNECTION_MS } from './limits.js';
-import type { HttpRequest, Network, Send } from './network.js';
+import type { Answer, AnswerHeaders, HttpRequest, Network, Send } from './network.js';
 
 interface Connections {
   agent: http.Agent;
+  protocol: string;
+  /** The name and the port, as in the header. */
+  host: string;
+  hostname: string;
+  port: number;
   closedAt: number;
 }
 
@@ -23,12 +29,12 @@ export class HttpPool implements Network {
     this.#ca = ca;
   }
 
-  readonly send: Send = (url, request) => this.#send(new URL(url), request, {});
+  readonly send: Send = (url, request) => this.#send(url, request, undefined);
 
   async byAddress(origin: string): Promise<Send[]> {
     const addresses = await dns.lookup(new URL(origin).hostname, { all: true });
     return addresses.map(({ address }) => {
-      return (url, request) => this.#send(new URL(url), request, { hostname: address });
+      return (url, request) => this.#send(url, request, address);
     });
   }
 
@@ -39,42 +45,71 @@ export class HttpPool implements Network {
     for (const socket of Object.values(connections.agent.freeSockets).flat()) socket?.destroy();
   }
 
-  #agentFor({ origin, protocol }: URL): http.Agent {
+  #connectionsTo(origin: string): Connections {
     const known = this.#byOrigin.get(origin);
-    if (known) return known.agent;
+    if (known) return known;
+    const { protocol, host, hostname, port } = new URL(origin);
+    const isSecure = protocol === 'https:';
     // Without `proxyEnv`, Deno would give the agent the proxy of `NODE_USE_ENV_PROXY`.
     const reuse = { keepAlive: true, timeout: IDLE_CONNECTION_MS, proxyEnv: {} };
     // `ca` may be an intermediate CA without its root, as the hosts allow.
     const trust = this.#ca === undefined ? {} : { ca: this.#ca, allowPartialTrustChain: true };
-    const agent = protocol === 'https:' ? new https.Agent({ ...reuse, ...trust }) : new http.Agent(reuse);
-    this.#byOrigin.set(origin, { agent, closedAt: -Infinity });
-    return agent;
+    const connections = {
+      agent: isSecure ? new https.Agent({ ...reuse, ...trust }) : new http.Agent(reuse),
+      protocol,
+      host,
+      hostname: hostname.replace(/^\[|]$/g, ''),
+      port: Number(port || (isSecure ? 443 : 80)),
+      closedAt: -Infinity,
+    };
+    this.#byOrigin.set(origin, connections);
+    return connections;
   }
 
-  #send(url: URL, { method, headers, body, signal }: HttpRequest, address: { hostname?: string }): ReturnType<Send> {
-    return new Promise((resolve, reject) => {
+  /** The client makes only URLs that are in their normal form, so the path is sent as it is. */
+  #send(url: string, { method, headers, body, cancellation }: HttpRequest, address: string | undefined) {
+    return new Promise<Answer>((resolve, reject) => {
+      const origin = originOf(url);
+      const { agent, protocol, host, hostname, port } = this.#connectionsTo(origin);
       // The same form as an error of `fetch`.
       const fail = (cause: unknown) => reject(new TypeError('the request failed', { cause }));
       // Libraries such as global-agent replace `http.request`, to send every request to a proxy.
       const request = new http.ClientRequest({
-        ...urlToHttpOptions(url),
-        ...address,
-        agent: this.#agentFor(url),
-        port: url.port || (url.protocol === 'https:' ? 443 : 80),
+        agent,
+        protocol,
+        hostname: address ?? hostname,
+        port,
         method,
+        path: url.slice(origin.length),
         // The agent takes the name for TLS from `host`.
-        headers: { ...headers, host: url.host, 'user-agent': 'atoll-client-javascript' },
-        signal,
+        headers: Object.assign({}, headers, { host, 'user-agent': 'atoll-client-javascript' }),
       });
+      let isComplete = false;
       request.on('error', fail);
       // After an earlier write, a failed handshake would be reported as a failed write, whose outcome is unknown.
-      request.once('socket', (socket) => whenConnected(socket, url, () => request.end(body ?? undefined)));
-      request.once('response', (response) => read(response).then(resolve, fail));
+      request.on('socket', (socket) => whenConnected(socket, protocol, () => request.end(body ?? undefined)));
+      request.on('response', (response) => {
+        const chunks: Buffer[] = [];
+        response.on('data', (chunk) => chunks.push(chunk));
+        response.on('error', fail);
+        response.on('close', () => isComplete || fail(new Error('the connection closed during the response')));
+        response.on('end', () => {
+          isComplete = true;
+          resolve({ status: response.statusCode ?? 0, headers: headersOf(response), body: joined(chunks) });
+        });
+      });
+      cancellation.whenCancelled(() => {
+        // The connection may already serve another request.
+        if (isComplete) return;
+        const error = new Error('the request was cancelled');
+        request.destroy(error);
+        fail(error);
+      });
     });
   }
 }
 
-function whenConnected(socket: Socket, url: URL, write: () => void): void {
+function whenConnected(socket: Socket, protocol: string, write: () => void): void {
   if (!socket.connecting) {
     write();
     return;
@@ -84,18 +119,25 @@ function whenConnected(socket: Socket, url: URL, write: () => void): void {
     socket.destroy(Object.assign(error, { code: 'CONNECT_TIMEOUT' }));
   }, CONNECT_TIMEOUT_MS);
   socket.once('close', () => stopTimer(timer));
-  socket.once(url.protocol === 'https:' ? 'secureConnect' : 'connect', () => {
+  socket.once(protocol === 'https:' ? 'secureConnect' : 'connect', () => {
     stopTimer(timer);
     write();
   });
 }
 
-async function read(response: http.IncomingMessage): ReturnType<Send> {
-  const chunks: Buffer[] = [];
-  for await (const chunk of response) chunks.push(chunk);
-  const headers = new Headers();
-  for (const [name, value] of Object.entries(response.headers)) headers.set(name, String(value));
-  // A small `Buffer` shares its memory with others.
-  const { buffer } = new Uint8Array(Buffer.concat(chunks));
-  return { status: response.statusCode ?? 0, headers, arrayBuffer: async () => buffer };
+function headersOf({ headers }: http.IncomingMessage): AnswerHeaders {
+  const all = new Map<string, string>();
+  for (const name in headers) all.set(name, String(headers[name]));
+  return all;
+}
+
+/** A small result of `Buffer.concat` would share its memory with others. */
+function joined(chunks: Buffer[]): Bytes {
+  const bytes = new Uint8Array(chunks.reduce((sum, { length }) => sum + length, 0));
+  let offset = 0;
+  for (const chunk of chunks) {
+    bytes.set(chunk, offset);
+    offset += chunk.length;
+  }
+  return bytes;
 }

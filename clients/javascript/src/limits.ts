@@ -135,3 +135,6 @@ export const ADDRESS_SEARCH_MS = 5_000;
 
 /** How long the address that answered first is used. The resolver's order then applies, so DNS changes take effect. */
 export const ADDRESS_CHOICE_MS = 30_000;
+
+/** Names of options whose spelling is remembered. An application's objects may have any number of names. */
+export const STEMS_MAX = 256;

@@ -2,20 +2,34 @@
 
 import { monotonicMs } from './clock.js';
 import { originOf } from './connections.js';
+import type { Bytes } from './encoding.js';
 import { invalid } from './error.js';
 import { IS_NODE, IS_WORKER } from './runtime.js';
+import type { Cancellation } from './signals.js';
 
 export interface HttpRequest {
   method: string;
   headers: Record<string, string>;
-  body?: Uint8Array<ArrayBuffer> | null;
-  signal: AbortSignal;
+  body?: Bytes | null;
+  cancellation: Cancellation;
   /** Makes Bun use a new connection, because it cannot close its idle ones. Elsewhere it is the default of `fetch`. */
   keepalive?: false;
 }
 
-/** The part of `fetch` that the client uses. It follows no redirect, and uses no cache. */
-export type Send = (url: string, request: HttpRequest) => Promise<Pick<Response, 'status' | 'headers' | 'arrayBuffer'>>;
+/** The part of `Headers` that the client uses. Names are in lower case. */
+export interface AnswerHeaders extends Iterable<[string, string]> {
+  get(name: string): string | null | undefined;
+}
+
+export interface Answer {
+  status: number;
+  headers: AnswerHeaders;
+  /** It shares its memory with nothing else. */
+  body: Bytes;
+}
+
+/** Sends a request, and reads the whole response. It follows no redirect, and uses no cache. */
+export type Send = (url: string, request: HttpRequest) => Promise<Answer>;
 
 export interface Network {
   send: Send;
@@ -34,12 +48,22 @@ export interface NetworkOptions {
 }
 
 /** Sends with the global `fetch` of the moment, so the application's stubs and wrappers apply. */
-export function sendWithFetch(url: string, request: HttpRequest, runtimeOptions: object): ReturnType<Send> {
+export async function sendWithFetch(url: string, request: HttpRequest, runtimeOptions: object): Promise<Answer> {
+  const { cancellation, ...message } = request;
+  const stop = new AbortController();
+  cancellation.whenCancelled(() => stop.abort());
   // Next.js replaces `fetch` with one that caches responses, and that throws at `no-store` in a static page. It exposes
   // the former `fetch`. If a wrapper hides that, `internal` makes Next.js pass the request on.
   const send: typeof fetch = Object(fetch)._nextOriginalFetch ?? fetch;
-  const init = { ...request, ...runtimeOptions, redirect: 'manual', next: { internal: true } } as const;
-  return send(url, acceptsNoStore(url) ? { ...init, cache: 'no-store' } : init);
+  const init = {
+    ...message,
+    ...runtimeOptions,
+    signal: stop.signal,
+    redirect: 'manual',
+    next: { internal: true },
+  } as const;
+  const response = await send(url, acceptsNoStore(url) ? { ...init, cache: 'no-store' } : init);
+  return { status: response.status, headers: response.headers, body: new Uint8Array(await response.arrayBuffer()) };
 }
 
 /** A Worker with an old compatibility date refuses the option. Its cache still observes the routers' `Cache-Control`. */

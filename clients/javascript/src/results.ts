@@ -4,7 +4,7 @@ import type { ValueType } from './change.js';
 import { checkContent } from './content.js';
 import { type Bytes, fromBase64, parseObject, percentDecode, textOf, utf8 } from './encoding.js';
 import { badAnswer, invalid } from './error.js';
-import type { Answer } from './exchange.js';
+import type { Answer, AnswerHeaders } from './network.js';
 
 const META = 'x-atoll-meta-';
 /** Precedes the token in the context of a read that found nothing. */
@@ -181,13 +181,14 @@ export function versionsOf(siblings: unknown, idempotencyKey: string | undefined
   }
 }
 
-function headerFields(headers: Headers): VersionFields {
+function headerFields(headers: AnswerHeaders): VersionFields {
   const header = (name: string) => headers.get(name) ?? undefined;
-  const meta = [...headers].filter(([name]) => name.startsWith(META));
+  const meta: [string, string][] = [];
+  for (const [name, value] of headers) if (name.startsWith(META)) meta.push([name.slice(META.length), value]);
   return {
     type: header('x-atoll-type') as ValueType | undefined,
     content_type: header('content-type'),
-    meta: Object.fromEntries(meta.map(([name, value]) => [name.slice(META.length), value])),
+    meta: Object.fromEntries(meta),
     etag: header('etag'),
     last_modified: header('last-modified'),
     expires_at: header('x-atoll-expires-at'),

@@ -19,3 +19,27 @@ export function onAbort(signal: AbortSignal | undefined, callback: () => void): 
     if (callbacks.size === 0) signal.removeEventListener('abort', notify);
   };
 }
+
+/** Ends requests early. Every attempt has one, and in Node.js an `AbortSignal` would add a fifth to its cost. */
+export class Cancellation {
+  isCancelled = false;
+  readonly #callbacks: (() => void)[] = [];
+
+  /** One that follows a signal of the client's own. It never stops listening. */
+  static at(signal: AbortSignal): Cancellation {
+    const cancellation = new Cancellation();
+    onAbort(signal, () => cancellation.cancel());
+    return cancellation;
+  }
+
+  cancel(): void {
+    this.isCancelled = true;
+    for (const callback of this.#callbacks.splice(0)) callback();
+  }
+
+  /** Runs `callback` at the cancellation, or at once after it. */
+  whenCancelled(callback: () => void): void {
+    if (this.isCancelled) callback();
+    else this.#callbacks.push(callback);
+  }
+}

@@ -5,6 +5,7 @@
 import type { BatchOperation, BatchOptions } from './batch.js';
 import { isRead } from './conditions.js';
 import { invalid } from './error.js';
+import { STEMS_MAX } from './limits.js';
 import type {
   ChangeOptions,
   DeleteOptions,
@@ -21,8 +22,19 @@ import type { ClientOptions } from './transport.js';
 /** Throws `invalid_argument` if a property is another spelling of an option that is not given, or would be dropped. */
 type Check = (options: object) => void;
 
+/** A batch asks for the same few names in each line. */
+const stems = new Map<string, string>();
+
 /** What all spellings of a name share. Case, separators and the unit of a TTL do not count. */
 function stem(name: string): string {
+  const known = stems.get(name);
+  if (known !== undefined) return known;
+  const found = computeStem(name);
+  if (stems.size < STEMS_MAX) stems.set(name, found);
+  return found;
+}
+
+function computeStem(name: string): string {
   return name
     .toLowerCase()
     .replace(/[_-]/g, '')

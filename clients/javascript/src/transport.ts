@@ -10,6 +10,7 @@ import { type HttpRequest, type NetworkOptions, openNetwork } from './network.js
 import type { CallOptions } from './options.js';
 import { Regions } from './regions.js';
 import { IS_NODE } from './runtime.js';
+import { Cancellation } from './signals.js';
 import type { CallSpan } from './tracing.js';
 import { RetryWarnings, type WarningHandler } from './warnings.js';
 
@@ -68,7 +69,11 @@ export class Transport {
     this.timeoutMs = checkedTimeout(timeoutMs);
     this.regions = new Regions(endpoints, fallbackEndpoints, async (url, required, signal) => {
       const headers = { ...this.#authorization, [REQUIRE_SERVING]: required };
-      return (await this.#open()).exchange(url, { method: 'GET', headers, signal }, true);
+      return (await this.#open()).exchange(
+        url,
+        { method: 'GET', headers, cancellation: Cancellation.at(signal) },
+        true,
+      );
     });
     this.#authorization = encodeHeaders({ authorization: apiKey ? `Bearer ${String(apiKey).trim()}` : undefined });
     if (ca !== undefined) {
@@ -89,7 +94,11 @@ export class Transport {
     const common = encodeHeaders({ ...request.headers, ...this.#authorization, 'idempotency-key': idempotencyKey });
     const addresses = await this.#open();
     let attempts = 0;
-    const attempt: CallPlan['attempt'] = (endpoint, { remainingMs, isRepeated, isHedge, requiresServing }, signal) => {
+    const attempt: CallPlan['attempt'] = (
+      endpoint,
+      { remainingMs, isRepeated, isHedge, requiresServing },
+      cancellation,
+    ) => {
       const headers: Record<string, string> = {
         ...common,
         ...span?.headers,
@@ -99,7 +108,7 @@ export class Transport {
       if (isHedge) headers['x-atoll-hedge'] = 'true';
       // The coordinator then asks the other replicas if they have the write.
       if (idempotencyKey !== undefined && (isRepeated || request.isRepeated)) headers['x-atoll-repeated'] = 'true';
-      const httpRequest: HttpRequest = { method, headers, body, signal };
+      const httpRequest: HttpRequest = { method, headers, body, cancellation };
       if (++attempts > 1) httpRequest.keepalive = false;
       const result = addresses.exchange(endpoint + target, httpRequest, isHedge);
       return span ? span.observe(endpoint, result) : result;

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
-import { Cluster } from './cluster.js';
+import { Cluster, NIGHTLY_ONLY } from './cluster.js';
 import { losingProxy } from './proxy.js';
 
 const cluster = await Cluster.start();
@@ -21,7 +21,7 @@ for (const [name, one, other, expected] of [
   ['checkout and book', checkOut, add('book'), { book: 1 }],
   ['drop and pen', dropBook, add('pen'), { pen: 1 }],
 ]) {
-  test(`two tabs change a cart at the same time: ${name}`, async () => {
+  test(`two tabs change a cart at the same time: ${name}`, NIGHTLY_ONLY, async () => {
     const hosts = cluster.viaEachHost('carts');
     const play = async (round) => {
       const [first, second, third] = [0, 1, 2].map((step) => hosts[(round + step) % 3]);
@@ -69,7 +69,7 @@ test('a context limits a removal', async () => {
 });
 
 test('an increment whose answer is lost counts once', async (t) => {
-  const [first, second] = cluster.endpoints;
+  const [first, second] = [cluster.endpoint(0), cluster.endpoint(1)];
   const proxy = await losingProxy(t, first);
   const via = (...endpoints) => cluster.client({ endpoints });
   const error = await via(proxy.url)

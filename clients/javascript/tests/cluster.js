@@ -16,6 +16,10 @@ export const run = promisify(execFile);
 /** For calls that shall succeed: long enough for a machine that stalls. */
 export const PATIENT_MS = 60_000;
 
+/** The nightly run has three hosts by default, and also the tests that take much CPU time. */
+export const IS_NIGHTLY = Boolean(process.env.NIGHTLY);
+export const NIGHTLY_ONLY = { skip: !IS_NIGHTLY && 'it is left to the nightly run' };
+
 export const BINARY = process.env.ATOLL_BINARY;
 const PORT_OFFSETS = [0, 1, 2, 3, 10, 11, 20, 21, 30, 31];
 // No host listens here. A test does, to reserve the ports of that host.
@@ -65,10 +69,22 @@ export async function eventually(check) {
   }
 }
 
+/** Repeats `call` while the router sheds it, as it does with a part of a burst on a busy machine. */
+export async function despiteShedding(call) {
+  for (let tries = 1; ; tries++) {
+    try {
+      return await call();
+    } catch (error) {
+      if (error.code !== 'overloaded' || error.httpStatus !== 429 || tries === 60) throw error;
+      await sleep(1000);
+    }
+  }
+}
+
 export const times = (count, make) => Array.from({ length: count }, (_, n) => make(n));
 
 export class Cluster {
-  static async start({ secure = false, twoRegions = false, oneHost = false, flags = [] } = {}) {
+  static async start({ secure = false, twoRegions = false, oneHost = !IS_NIGHTLY, flags = [] } = {}) {
     const cluster = new Cluster();
     cluster.folder = await mkdtemp(join(tmpdir(), 'atoll-js-'));
     cluster.data = join(cluster.folder, '.atoll-dev');
@@ -99,6 +115,11 @@ export class Cluster {
 
   client(options = {}) {
     return new Client({ endpoints: this.endpoints, timeoutMs: PATIENT_MS, ...this.access, ...options });
+  }
+
+  /** The router of a host, counted from 0. A single host stands for all. */
+  endpoint(host) {
+    return this.endpoints[host % this.endpoints.length];
   }
 
   /** The bucket as each host serves it. */

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { AtollError, Client, DELETE, KEEP } from 'atoll-client';
-import { Cluster, collect, texts } from './cluster.js';
+import { Cluster, collect, texts, times } from './cluster.js';
 import { runExamples } from './readme.js';
 
 const cluster = await Cluster.start();
@@ -58,7 +58,8 @@ test('conditions take the etag of a write or a read', async () => {
 });
 
 test('concurrent updates through different hosts lose nothing', async () => {
-  const writers = cluster.viaEachHost('objects').map(async (via, host) => {
+  const writers = times(3, async (host) => {
+    const via = cluster.client({ endpoints: [cluster.endpoint(host)] }).bucket('objects');
     for (let n = 0; n < 10; n++) await via.update('set', (all) => ({ json: [...union(all), `${host}/${n}`] }));
   });
   await Promise.all(writers);

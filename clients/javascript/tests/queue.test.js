@@ -4,7 +4,7 @@ import './clock.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import { eventually, PATIENT_MS, times } from './cluster.js';
+import { eventually, NIGHTLY_ONLY, PATIENT_MS, times } from './cluster.js';
 import { Client } from './ordered.js';
 import { Servers } from './scripted.js';
 
@@ -62,7 +62,7 @@ test('a call does not wait while another endpoint has a connection, and the busy
   });
 });
 
-test('the queue is bounded', async (t) => {
+test('the queue is bounded', NIGHTLY_ONLY, async (t) => {
   const bucket = clientOf([await busyServer(t)]).bucket('b');
   const stop = new AbortController();
   const waiting = Promise.allSettled(times(WAITING_MAX, () => bucket.get('k', { signal: stop.signal })));

@@ -27,7 +27,7 @@ export async function runExamples(cluster, { secure }) {
     for (const products of cluster.viaEachHost('products')) await products.feed().next();
   }
   const program = programOf({ secure })
-    .replace(/https?:\/\/127\.0\.0\.1:7([789])00/g, (_, digit) => cluster.endpoints[digit - 7])
+    .replace(/https?:\/\/127\.0\.0\.1:7([789])00/g, (_, digit) => cluster.endpoint(digit - 7))
     .replace('new Client({', `$& timeoutMs: ${PATIENT_MS},`);
   const expected = [...program.matchAll(/console\.log.* \/\/ (.*)/g)].map((match) => match[1]);
   assert.ok(expected.length > 0);

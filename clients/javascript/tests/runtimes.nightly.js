@@ -57,6 +57,11 @@ for (const [runtime, [name, version, program, ...words]] of Object.entries(RUNTI
 
     if (name.startsWith('node-')) {
       assert.deepEqual(await play('besideUndici', { endpoints, bypassProxy: false }), STORY_RESULT);
+      assert.deepEqual(await play('wrapped', { endpoints }), STORY_RESULT);
+      const witness = createServer(({ headers }, response) =>
+        response.writeHead(200, { 'x-atoll-context': 'c1' }).end('sec-fetch-mode' in headers ? 'fetch' : 'direct'),
+      );
+      assert.equal(await play('get', { endpoints: [`http://127.0.0.1:${await listen(t, witness)}`] }), 'direct');
     }
 
     const { url, forgetUrl } = await startBalancer(t, endpoints[0], identity);

@@ -22,6 +22,14 @@ const parts = {
     await import('undici');
     return story(options);
   },
+  async wrapped(options) {
+    const builtIn = fetch;
+    globalThis.fetch = (...all) => builtIn(...all);
+    return story(options);
+  },
+  async get(options) {
+    return (await new Client({ timeoutMs: 60_000, ...options }).bucket('shop').get('k')).text();
+  },
   /** The outcome of a write that cannot connect. */
   async refused(options) {
     const write = new Client(options).bucket('shop').put('k', 'v');

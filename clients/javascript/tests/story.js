@@ -15,7 +15,17 @@ export async function story(options) {
   const version = (await watched).value.only();
 
   const visit = { increment: 1 };
-  await Promise.all(Array.from({ length: 100 }, () => shop.change(visits, visit)));
+  async function count(idempotencyKey) {
+    try {
+      await shop.change(visits, visit, { idempotencyKey });
+    } catch (error) {
+      // On a busy machine the router sheds a part of this burst.
+      if (error.code !== 'overloaded' || error.httpStatus !== 429) throw error;
+      await new Promise((resolve) => setTimeout(resolve, 1000));
+      await count(idempotencyKey);
+    }
+  }
+  await Promise.all(Array.from({ length: 100 }, () => count(crypto.randomUUID())));
   const operations = [visits, note].map((key) => ({ op: 'change', bucket: 'shop', key, change: visit }));
   const failed = await client.batch(operations).catch((error) => error);
   const tooLarge = await shop.put(note, new Uint8Array(2 ** 20 + 1)).catch((error) => error);

@@ -5,7 +5,7 @@ import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { after, test } from 'node:test';
-import { BINARY, Cluster, eventually, PATIENT_MS, run, times } from './cluster.js';
+import { BINARY, Cluster, despiteShedding, eventually, PATIENT_MS, run, times } from './cluster.js';
 
 const INSIDE = 'in-own-network';
 if (!process.argv.includes(INSIDE)) {
@@ -72,7 +72,8 @@ async function takeConnections(t) {
 
 async function incrementTogether(key, count) {
   const buckets = times(5, remoteBucket);
-  await Promise.all(times(count, (n) => buckets[n % 5].change(key, { increment: 1 })));
+  const increment = (n) => buckets[n % 5].change(key, { increment: 1 }, { idempotencyKey: `${key}-${n}` });
+  await Promise.all(times(count, (n) => despiteShedding(() => increment(n))));
   assert.equal((await buckets[0].get(key)).json(), count);
 }
 

@@ -5,7 +5,7 @@ import { after, test } from 'node:test';
 import { Cluster, collect, eventually, texts } from './cluster.js';
 import { losingProxy } from './proxy.js';
 
-const cluster = await Cluster.start();
+const cluster = await Cluster.start({ oneHost: false });
 after(() => cluster.stop());
 const [first, second, third] = cluster.endpoints;
 const via = (...endpoints) => cluster.client({ endpoints }).bucket('failover');
