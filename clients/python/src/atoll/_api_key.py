@@ -19,6 +19,6 @@ class ApiKey:
             raise ValueError("api_key must be printable ASCII, and not empty")
         self._line += "\r\n"
 
-    def complete_request(self, head: bytes, body: bytes) -> memoryview:
-        """Adds the key to a head from h11, whose own variables would show it. The `repr` of a view shows no content."""
-        return memoryview(b"".join((head.removesuffix(b"\r\n"), self._line.encode(), b"\r\n", body)))
+    def complete_request(self, head: str, body: bytes) -> memoryview:
+        """Adds the key to the other lines of a head. The `repr` of a view shows no content."""
+        return memoryview(f"{head}{self._line}\r\n".encode() + body)

@@ -6,7 +6,7 @@ import json
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any, ClassVar, Generic, TypeVar
 
 from . import _clock as clock
@@ -39,6 +39,8 @@ from ._tracing import traced
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
+
+_JSON = json.JSONDecoder()
 
 
 @dataclass(frozen=True)
@@ -161,6 +163,10 @@ class Touch(_Named[bool]):
         raise refusal(line["status"], line)
 
 
+# The lines of a batch have few buckets.
+_encode_bucket = lru_cache(maxsize=16, typed=True)(encode_json)
+
+
 class _Line:
     """A pending operation. A write uses the same idempotency key in all attempts."""
 
@@ -172,8 +178,12 @@ class _Line:
             self.name = default_name if operation.idempotency_key is None else operation.idempotency_key
             self.is_repeated = (is_batch_named or operation.idempotency_key is not None) and not isinstance(operation, Change)
         self.object = operation.bucket, encode_key(operation.key)
-        fields = {"bucket": self.object[0], "key": self.object[1], "idempotency_key": self.name, **operation._fields()}
-        self.encoded = encode_json({name: value for name, value in fields.items() if value is not None}) + b"\n"
+        if type(operation) is Get:
+            # An encoded key needs no escapes in JSON.
+            self.encoded = b'{"bucket":%b,"key":"%b","op":"get"}\n' % (_encode_bucket(operation.bucket), self.object[1].encode())
+        else:
+            fields = {"bucket": self.object[0], "key": self.object[1], "idempotency_key": self.name, **operation._fields()}
+            self.encoded = encode_json({name: value for name, value in fields.items() if value is not None}) + b"\n"
         self.maybe_applied = False
         self.result: Any = None
 
@@ -278,7 +288,7 @@ def _parse_lines(lines: list[_Line], response: Response) -> list[object]:
     results = []
     for line, text in zip(lines, response.body.splitlines(), strict=True):
         try:
-            results.append(line.operation._parse(json.loads(text)))
+            results.append(line.operation._parse(_JSON.decode(text.decode())))
         except AtollError as error:
             results.append(error)
     return results

@@ -46,18 +46,29 @@ class _Job:
 
     def __init__(self, exchange: Exchange[None]) -> None:
         self.exchange = exchange
+        self.is_done = False
 
     def advance(self, reply: object) -> None:
-        while reply is not _BLOCKED and not isinstance(step := resume(self.exchange, reply), Done):
+        while reply is not _BLOCKED:
+            step = resume(self.exchange, reply)
+            if isinstance(step, Done):
+                self.is_done = True
+                return
             self.step = step
-            reply = _try(step, is_ready=False)
+            # A response is seldom there yet.
+            reply = _BLOCKED if isinstance(step, Read) else _try(step, is_ready=False)
 
 
 def _work(jobs: Sequence[_Job], wait: Wait) -> None:
-    while not any(send.reply for send in wait.sends):
-        steps = [job.step for job in jobs]
-        ready = _wait_for_any(steps, max(min([wait.until, *(step.until for step in steps)]) - clock.now(), 0))
-        for job, is_ready in zip(jobs, ready, strict=True):
+    while True:
+        steps = []
+        until = wait.until
+        for job in jobs:
+            if job.is_done:
+                return
+            steps.append(job.step)
+            until = min(until, job.step.until)
+        for job, is_ready in zip(jobs, _wait_for_any(steps, max(until - clock.now(), 0)), strict=True):
             if is_ready:
                 job.advance(_try(job.step, is_ready=True))
             elif clock.now() >= job.step.until:
@@ -70,6 +81,10 @@ def _try(step: Step, is_ready: bool) -> object:
     """The reply to a step, or `_BLOCKED`."""
     try:
         match step:
+            case Read():
+                return step.socket.recv(limits.CHUNK_BYTES)
+            case Write():
+                return step.socket.send(step.data)
             case Queue():
                 return None if is_ready else _BLOCKED
             case Resolve():
@@ -79,10 +94,6 @@ def _try(step: Step, is_ready: bool) -> object:
                 if code in (errno.EINPROGRESS, errno.EWOULDBLOCK, errno.EINTR):
                     return _BLOCKED
                 return OSError(code, os.strerror(code)) if code else None
-            case Write():
-                return step.socket.send(step.data)
-            case Read():
-                return step.socket.recv(limits.CHUNK_BYTES)
     except BlockingIOError:
         return _BLOCKED
     except OSError as error:
@@ -91,8 +102,10 @@ def _try(step: Step, is_ready: bool) -> object:
 
 def _wait_for_any(steps: Sequence[Step], seconds: float) -> list[bool]:
     """Which steps can go on."""
+    if len(steps) == 1 and isinstance(only := steps[0], Read):
+        return [bool(_poll({only.socket: False}, seconds))]
     tickets = [step.ticket for step in steps if isinstance(step, Queue)]
-    sockets = {step.socket: not isinstance(step, Read) for step in steps if isinstance(step, Connect | Write | Read)}
+    sockets = {step.socket: not isinstance(step, Read) for step in steps if isinstance(step, (Connect, Write, Read))}
     ready = []
     if sockets:
         # A thread cannot wait for both a socket and a lock.
@@ -116,14 +129,14 @@ def _release(lock: "threading.Lock") -> None:
 
 def _poll(sockets: dict[socket.socket, bool], seconds: float) -> list[socket.socket]:
     """The sockets that are ready, each for writing if its flag is set, otherwise for reading."""
+    by_descriptor = {one.fileno(): one for one in sockets}
     # The child of a fork closes the sockets that it inherits. Their next step reports that.
-    if closed := [one for one in sockets if one.fileno() < 0]:
-        return closed
+    if -1 in by_descriptor:
+        return [one for one in sockets if one.fileno() < 0]
     if not hasattr(select, "poll"):
         writers = [one for one, is_write in sockets.items() if is_write]
         return [one for some in select.select([one for one in sockets if one not in writers], writers, writers, seconds) for one in some]
     poll = select.poll()
-    by_descriptor = {one.fileno(): one for one in sockets}
     for descriptor, one in by_descriptor.items():
         poll.register(descriptor, select.POLLOUT if sockets[one] else select.POLLIN)
     return [by_descriptor[descriptor] for descriptor, _ in poll.poll(seconds * 1000)]

@@ -7,7 +7,6 @@ import math
 import random
 from collections import deque
 from collections.abc import Mapping
-from functools import partial
 from typing import Generic, TypeVar
 
 from . import _clock as clock
@@ -34,7 +33,7 @@ class Caller:
     def __init__(self, regions: Regions, headers: Mapping[str, str], timeout: float) -> None:
         self.timeout = _checked(timeout)
         self.regions = regions
-        self.headers = headers
+        self.headers = encode_headers(headers)
         self.budget = RetryBudget()
         self.warnings = RetryWarnings()
 
@@ -42,20 +41,20 @@ class Caller:
         return self.timeout if timeout is None else _checked(timeout)
 
     def call(self, call: Call[T], timeout: float | None = None) -> Plan[T]:
-        return (yield from _Attempts(self, call, self.timeout_or_default(timeout)).run())
+        return _Attempts(self, call, self.timeout_or_default(timeout)).run()
 
 
 class _Attempts(Generic[T]):
     def __init__(self, caller: Caller, call: Call[T], timeout: float) -> None:
         self._call = call
         self._regions = caller.regions
-        self._headers = encode_headers({**caller.headers, **call.headers})
+        self._probe_headers = caller.headers
+        self._headers = {**caller.headers, **encode_headers(call.headers)} if call.headers else caller.headers
         self._budget = caller.budget
         self._began_at = clock.now()
         self._deadline = self._began_at + timeout
         self._hedge_delay = timeout / 2 if call.is_batch else min(max(timeout / 10, limits.HEDGE_DELAY_MIN), timeout / 2)
-        time_for_pings = call.grace if call.lane is Lane.WATCH else timeout - self._hedge_delay
-        self._new_pings = partial(Pings, caller.regions, headers=caller.headers, time_left=time_for_pings)
+        self._time_for_pings = call.grace if call.lane is Lane.WATCH else timeout - self._hedge_delay
         self._open: list[Send] = []
         self._silent: set[Send] = set()
         self._failures: list[Failure] = []
@@ -66,8 +65,10 @@ class _Attempts(Generic[T]):
 
     def _enter(self, target: Target) -> None:
         self._target = target
-        self._route = deque(endpoint for region in self._regions.of_target(target) for endpoint in region.route())
-        self._pings = self._new_pings(target)
+        self._route: deque[Endpoint] = deque()
+        for region in self._regions.of_target(target):
+            self._route += region.route()
+        self._pings = Pings(self._regions, target, self._probe_headers, self._time_for_pings)
         # Until then the routers may still notice an outage. Attempts continue until one starts later.
         self._noticed_by = 0.0
         self._last_attempt_at = 0.0
@@ -118,11 +119,11 @@ class _Attempts(Generic[T]):
 
     def _due_at(self) -> float:
         """When the next attempt starts, unless something happens before."""
+        if self._final is not None or self._next_at >= self._deadline:
+            return math.inf
         may_fail_over = self._is_failing or self._target.is_failing or self._last_attempt_at < self._noticed_by
         is_exhausted = self._has_used_attempts() and not may_fail_over
-        if self._final is not None or is_exhausted or self._next_at >= self._deadline or not any(map(self._is_free, self._route)):
-            return math.inf
-        return self._next_at
+        return math.inf if is_exhausted or not any(map(self._is_free, self._route)) else self._next_at
 
     def _has_used_attempts(self) -> bool:
         return self._count >= max(limits.ATTEMPTS, len(self._route))
@@ -134,7 +135,7 @@ class _Attempts(Generic[T]):
     def _start(self) -> None:
         if self._prefers_serving != self._regions.prefers_serving:
             self._prefers_serving, self._route = not self._prefers_serving, deque(self._regions.first.route())
-        while not self._is_free(self._route[0]):
+        while self._open and not self._is_free(self._route[0]):
             self._route.rotate(-1)
         call = self._call
         # With this header the coordinator first asks the replicas whether they have the write.
@@ -178,8 +179,10 @@ class _Attempts(Generic[T]):
         end = self._deadline if now < self._deadline else self._deadline + self._call.grace
         if self._is_stuck():
             end = min(end, now + limits.UNANSWERED_PAUSE)
-        silences = (self._silent_at(send, now) for send in self._open if send not in self._silent and (send.started_at is not None or now < self._deadline))
-        return min(end, self._due_at() if now < self._deadline else end, self._pings.next_event(now), *silences)
+        for send in self._open:
+            if send not in self._silent and (send.started_at is not None or now < self._deadline):
+                end = min(end, self._silent_at(send, now))
+        return min(end, self._due_at() if now < self._deadline else end, self._pings.next_event(now))
 
     def _read_replies(self) -> Done[T] | None:
         done = None

@@ -3,7 +3,7 @@
 import json
 import math
 import re
-import uuid
+import secrets
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Any, Literal, TypeVar
@@ -19,6 +19,12 @@ Expiry = datetime | Literal["never"]
 Quorum = int | Literal["one", "quorum", "all"]
 WriteQuorum = Quorum | Literal["any"]
 Durability = Literal["fsync", "buffered"]
+
+
+_PLAIN_KEY = re.compile(r"[\w.~-]+", re.ASCII)
+_HEADER_NAME = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
+_HEADER_VALUE = re.compile(r"[\t -~]*")
+_JSON = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False)
 
 
 def without_content(convert: Callable[[S], T], content: S) -> T:
@@ -41,7 +47,7 @@ def key_bytes(key: Key) -> bytes:
 
 def encode_key(key: Key) -> str:
     """The key as one segment of a path. URLs drop the segments `.` and `..`, so these are escaped."""
-    text = quote(key_bytes(key), safe="")
+    text = key if type(key) is str and _PLAIN_KEY.fullmatch(key) else quote(key_bytes(key), safe="")
     return text.replace(".", "%2E") if text in (".", "..") else text
 
 
@@ -50,13 +56,13 @@ def decode_key(text: str) -> str:
 
 
 def encode_json(value: object) -> bytes:
-    text = json.dumps(value, separators=(",", ":"), ensure_ascii=False, allow_nan=False)
-    # `dumps` has refused any cycle.
+    text = _JSON.encode(value)
+    # The encoder has refused any cycle.
     pending = [value]
     while pending:
         part = pending.pop()
         if isinstance(part, dict):
-            # Like `dumps`, this uses `items`, which a subclass may override.
+            # Like the encoder, this uses `items`, which a subclass may override.
             fields = dict(part.items())
             _check_names(fields)
             pending.extend(fields.values())
@@ -114,8 +120,8 @@ def expiry_fields(ttl: Duration | None, expiry: str | None) -> dict[str, int | s
 
 
 def name_write(idempotency_key: str | None) -> str:
-    # `uuid4` reads the random source of the system, so forked processes never get the same keys.
-    return uuid.uuid4().hex if idempotency_key is None else idempotency_key
+    # It reads the random source of the system, so forked processes never get the same keys.
+    return secrets.token_hex(16) if idempotency_key is None else idempotency_key
 
 
 def encode_query(parameters: Mapping[str, object]) -> str:
@@ -128,10 +134,10 @@ def encode_headers(headers: Mapping[str, str | None]) -> dict[str, str]:
     """The headers that are not `None`. Errors never show a value: it may be a secret."""
     given = {name: value for name, value in headers.items() if value is not None}
     for name, value in given.items():
-        if not re.fullmatch(r"[\w!#$%&'*+.^`|~-]+", name, re.ASCII):
+        if not _HEADER_NAME.fullmatch(name):
             raise ValueError(f"{name!r} is not a valid header name")
         if not isinstance(value, str):
             raise TypeError(f"{name} must be str, not {type(value).__name__}")
-        if not re.fullmatch(r"[\t -~]*", value) or value != value.strip():
+        if not _HEADER_VALUE.fullmatch(value) or value != value.strip():
             raise ValueError(f"{name} must be printable ASCII, without leading or trailing spaces")
     return given

@@ -4,6 +4,7 @@ import math
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from functools import cached_property
 from urllib.parse import quote, urlsplit
 
 from . import _clock as clock
@@ -34,7 +35,7 @@ class Endpoint:
     addresses: Addresses = field(default_factory=Addresses, compare=False, repr=False)
     last_failure: LastFailure = field(default_factory=LastFailure, compare=False, repr=False)
 
-    @property
+    @cached_property
     def authority(self) -> str:
         host = f"[{self.host}]" if ":" in self.host else self.host
         return host if self.port == _DEFAULT_PORTS[self.scheme] else f"{host}:{self.port}"

@@ -1,4 +1,4 @@
-"""One HTTP/1.1 connection, on h11 and a non-blocking socket.
+"""One HTTP/1.1 connection on a non-blocking socket. h11 parses the responses.
 
 TLS runs in memory, and all waiting is left to a runner. So a connection belongs to no thread or event loop, and closing it sends nothing.
 
@@ -23,6 +23,11 @@ from ._process import current_process
 from ._steps import Connect, Exchange, NoResponse, Read, Resolve, Response, Send, Step, Write, from_system
 
 T = TypeVar("T")
+
+# h11 parses a response only after it has seen a request. Of that, it needs to know only whether it closes the connection.
+_REQUEST = h11.Request(method="GET", target="/", headers=[("host", "router")])
+_LAST_REQUEST = h11.Request(method="GET", target="/", headers=[("host", "router"), ("connection", "close")])
+_END = h11.EndOfMessage()
 
 
 class _Broken(Exception):
@@ -141,12 +146,9 @@ class Connection:
     def _send(self, send: Send, deadline: float) -> Exchange[bool]:
         """False if the connection broke. The endpoint may have sent an error before, for example because the body is too large."""
         timeout_ms = max(int((deadline - clock.now()) * 1000), 1)
-        headers = [("host", self._endpoint.authority), *send.headers.items(), ("x-atoll-timeout-ms", str(timeout_ms))]
-        if send.method in ("POST", "PUT", "PATCH"):
-            headers.append(("content-length", str(len(send.body or b""))))
-        head = self._http.send(h11.Request(method=send.method, target=self._endpoint.path + send.target, headers=headers))
-        body = self._http.send(h11.Data(send.body or b"")) + self._http.send(h11.EndOfMessage())
-        rest = self._key.complete_request(head, body)
+        rest = self._key.complete_request(request_head(send, timeout_ms), send.body or b"")
+        self._http.send(_LAST_REQUEST if "connection" in send.headers else _REQUEST)
+        self._http.send(_END)
         send.is_sent = True
         try:
             if self._tls is None:
@@ -158,14 +160,19 @@ class Connection:
         return True
 
     def _receive(self) -> Exchange[Response]:
-        status, headers, body = 0, dict[str, str](), list[bytes | bytearray]()
-        while not isinstance(event := self._http.next_event(), h11.EndOfMessage):
+        status = 0
+        headers: dict[str, str] = {}
+        body: list[bytes | bytearray] = []
+        event: object = h11.NEED_DATA
+        # The events are abstract classes, for which `isinstance` is slow.
+        while type(event) is not h11.EndOfMessage:
             if event is h11.NEED_DATA:
                 self._http.receive_data((yield from self._read() if self._tls is None else self._run_tls(self._decrypt)))
-            elif isinstance(event, h11.Response):
-                status, headers = event.status_code, {name.decode(): value.decode("latin-1") for name, value in event.headers}
-            elif isinstance(event, h11.Data):
+            elif type(event) is h11.Response:
+                status, headers = event.status_code, {name.lower().decode(): value.decode("latin-1") for name, value in event.headers.raw_items()}
+            elif type(event) is h11.Data:
                 body.append(event.data)
+            event = self._http.next_event()
         return Response(status, headers, b"".join(body))
 
     def _decrypt(self) -> bytes:
@@ -210,6 +217,17 @@ class Connection:
         if isinstance(reply, OSError):
             raise _Broken(str(reply) or "timed out", isinstance(reply, ConnectionError))
         return reply
+
+
+def request_head(send: Send, timeout_ms: int) -> str:
+    """The lines of the head, without the empty one. `_encoding` has escaped the target and checked the headers."""
+    head = f"{send.method} {send.endpoint.path}{send.target} HTTP/1.1\r\nhost: {send.endpoint.authority}\r\n"
+    for name, value in send.headers.items():
+        head += f"{name}: {value}\r\n"
+    head += f"x-atoll-timeout-ms: {timeout_ms}\r\n"
+    if send.method in ("POST", "PUT", "PATCH"):
+        head += f"content-length: {len(send.body or b'')}\r\n"
+    return head
 
 
 def _numeric(host: str, port: int) -> list[Any]:

@@ -72,8 +72,10 @@ class _Pool:
     def trim(self) -> None:
         """Closes the idle connections that the remaining requests are unlikely to need, and those beyond the share."""
         tickets = self.slots.tickets()
-        in_use = sum(ticket.has_connection for ticket in tickets)
         idle_max = limits.IDLE_MAX if self._is_for_calls else limits.WATCH_IDLE_MAX
+        if len(tickets) + len(self._idle) <= idle_max:
+            return
+        in_use = sum(ticket.has_connection for ticket in tickets)
         while len(self._idle) > max(idle_max, len(tickets)) and (oldest := self._idle[:1]):
             self._discard(oldest[0])
             if self._is_for_calls:
@@ -124,9 +126,9 @@ class Pools:
 
     def exchange(self, send: Send, loop: Loop) -> Exchange[None]:
         """Sets the reply of `send`. The runner must close the generator if it does not run it to its end."""
-        if send.lane is not Lane.WATCH:
-            yield from self._in_lane(send.lane, send, loop, math.inf)
-            return
+        return self._watch(send, loop) if send.lane is Lane.WATCH else self._in_lane(send.lane, send, loop, math.inf)
+
+    def _watch(self, send: Send, loop: Loop) -> Exchange[None]:
         yield from self._in_lane(Lane.WATCH, send, loop, clock.now() + limits.WATCH_CHECK_INTERVAL)
         if send.reply is None:
             yield from self._in_lane(Lane.WATCH_CHECK, send, loop, math.inf)
@@ -136,7 +138,8 @@ class Pools:
         pool = pools.get(key) or pools.setdefault(key, _Pool(lane))
         ticket = Ticket(loop)
         try:
-            if (yield from wait_for_slot(pool.slots, ticket, queue_until, limits.GROWTH_POLL_INTERVAL if pool.is_reduced else None)):
+            pool.slots.enter(ticket)
+            if ticket.is_admitted or (yield from _wait_in_queue(pool.slots, ticket, queue_until, limits.GROWTH_POLL_INTERVAL if pool.is_reduced else None)):
                 send.started_at = clock.now()
                 ticket.has_connection = True
                 yield from self._on_connection(pool, lane, send, loop)
@@ -153,8 +156,9 @@ class Pools:
         connection = pool.take(loop) or Connection(send.endpoint, self._tls, self._key, has_keepalive=lane is Lane.WATCH)
         is_kept = False
         opening = Ticket(loop)
+        opening.has_left = connection.idle_since is not None
         try:
-            if connection.idle_since is None:
+            if not opening.has_left:
                 yield from wait_for_slot(pool.openings, opening)
             if lane is Lane.WATCH:
                 pool.watching.append(connection)
@@ -179,9 +183,14 @@ class Pools:
             pool.close()
 
 
-def wait_for_slot(slots: Slots, ticket: Ticket, until: float = math.inf, first_look: float | None = None) -> Exchange[bool]:
-    """Whether the ticket was admitted in time. In either case it must leave afterwards."""
+def wait_for_slot(slots: Slots, ticket: Ticket) -> Exchange[None]:
+    """The ticket must leave afterwards, also if this is cancelled."""
     slots.enter(ticket)
+    yield from _wait_in_queue(slots, ticket, math.inf, None)
+
+
+def _wait_in_queue(slots: Slots, ticket: Ticket, until: float, first_look: float | None) -> Exchange[bool]:
+    """Whether the ticket was admitted in time."""
     patience = first_look or limits.SWEEP_INTERVAL
     while not ticket.is_admitted and (now := clock.now()) < until:
         yield Queue(ticket, min(now + patience, until))

@@ -52,17 +52,21 @@ class Region:
 
     def route(self) -> list[Endpoint]:
         """All endpoints, in the order in which the next call asks them."""
+        if len(self.endpoints) == 1:
+            return list(self.endpoints)
         now = clock.now()
-        healthy = [endpoint for endpoint, until in self._avoid_until.items() if until <= now]
-        others = (endpoint for endpoint in self._avoid_until if endpoint not in healthy)
-        avoided = sorted(others, key=lambda endpoint: (endpoint not in self.not_serving.refusing, self._avoid_until[endpoint]))
+        healthy: list[Endpoint] = []
+        avoided: list[Endpoint] = []
+        for endpoint, until in self._avoid_until.items():
+            (healthy if until <= now else avoided).append(endpoint)
+        avoided.sort(key=lambda endpoint: (endpoint not in self.not_serving.refusing, self._avoid_until[endpoint]))
         first = next(self._turns.get()) % max(len(healthy), 1)
         return healthy[first:] + healthy[:first] + avoided
 
     @property
     def is_last_resort(self) -> bool:
         """True if no router serves, but some respond."""
-        return self.not_serving.have_all_failed and self.not_serving.first_refusal_at > 0
+        return self.not_serving.first_refusal_at > 0 and self.not_serving.have_all_failed
 
     def next_to_probe(self) -> Endpoint:
         """Avoided endpoints have their turn too, since any router may be the first to serve again."""
@@ -114,6 +118,9 @@ class Target(NamedTuple):
         return (outage := self.outage) is not None and outage.have_all_failed
 
 
+_ANYWHERE = Target(None)
+
+
 class Regions:
     """Calls go to a region that serves, or else to one that responds, or else to both.
 
@@ -137,7 +144,7 @@ class Regions:
             for region in self.all:
                 if not region.not_responding.is_confirmed:
                     return Target(region)
-        return Target(None)
+        return _ANYWHERE
 
     @property
     def prefers_serving(self) -> bool:
@@ -150,10 +157,12 @@ class Regions:
 
     @property
     def needs_probes(self) -> bool:
+        if self.fallback is None:
+            return self.first.is_last_resort
         return self.is_first_behind or any(map(self.is_gone, self.all))
 
     def of(self, endpoint: Endpoint) -> Region:
-        return self.first if endpoint in self.first.endpoints else self.all[-1]
+        return self.first if self.fallback is None or endpoint in self.first.endpoints else self.fallback
 
     def of_target(self, target: Target) -> list[Region]:
         return [target.region] if target.region else self.all

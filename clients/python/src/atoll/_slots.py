@@ -5,7 +5,6 @@ operation on the list, and may be repeated. So an exception from a signal handle
 """
 
 import asyncio
-import contextlib
 from collections.abc import Callable
 
 from . import _clock as clock
@@ -54,10 +53,15 @@ class Slots:
         self._admit()
 
     def _remove(self, ticket: Ticket) -> None:
-        with contextlib.suppress(ValueError):
+        try:
             self._tickets.remove(ticket)
+        except ValueError:
+            # It has never entered, or has been removed already.
+            return
 
     def _admit(self) -> None:
+        if not self._tickets:
+            return
         front = self._tickets[: int(self._count())]
         # Tickets are admitted in their order, so those that still wait are the last ones.
         first = len(front)

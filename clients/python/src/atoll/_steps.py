@@ -31,7 +31,7 @@ class Lane(enum.Enum):
     PROBE = enum.auto()
 
 
-@dataclass(frozen=True, repr=False)
+@dataclass(slots=True, repr=False)
 class Response:
     status: int
     # The names are in lower case.
@@ -42,14 +42,14 @@ class Response:
         return json.loads(self.body)
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class NoResponse:
     reason: str
     is_closed_in_handshake: bool = False
     is_untrusted: bool = False
 
 
-@dataclass(eq=False, repr=False)
+@dataclass(slots=True, eq=False, repr=False)
 class Send:
     """One request. The runner fills in the last five fields. Times are those of `_clock`."""
 
@@ -76,7 +76,7 @@ class Send:
         self.endpoint.last_failure.note(self.started_at)
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Wait:
     """Works on `sends` until one has its reply, or the time has come. A request that the next `Wait` does not list is abandoned."""
 
@@ -87,7 +87,7 @@ class Wait:
 Plan = Generator[Wait, None, T]
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Queue:
     """Waits until the ticket is admitted, or the time has come."""
 
@@ -95,7 +95,7 @@ class Queue:
     until: float
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Resolve:
     """The reply is the result of `socket.getaddrinfo`."""
 
@@ -104,14 +104,14 @@ class Resolve:
     until: float = math.inf
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Connect:
     socket: socket.socket
     address: Any
     until: float
 
 
-@dataclass(frozen=True, repr=False)
+@dataclass(slots=True, repr=False)
 class Write:
     """The reply is the number of bytes that were written."""
 
@@ -120,7 +120,7 @@ class Write:
     until: float = math.inf
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Read:
     socket: socket.socket
     until: float = math.inf
@@ -132,7 +132,7 @@ Step = Queue | Resolve | Connect | Write | Read
 Exchange = Generator[Step, Any, T]
 
 
-@dataclass(frozen=True, repr=False)
+@dataclass(slots=True, repr=False)
 class Done(Generic[T]):
     result: T
 

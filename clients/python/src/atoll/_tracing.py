@@ -9,6 +9,7 @@ import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, TypeVar
 
+from ._encoding import encode_headers
 from ._errors import AtollError
 from ._steps import Done, Lane, Plan, Response, Send, resume
 
@@ -77,7 +78,7 @@ class _CallSpan:
                 self._start(server)
             else:
                 self._span.set_attributes(server)
-            send.headers = {**send.headers, **self._headers}
+            send.headers = {**send.headers, **encode_headers(self._headers)}
         self._known = attempts
 
     def note_replies(self, attempts: Sequence[Send]) -> None:
