@@ -22,7 +22,7 @@ func text(t *testing.T, b *Bucket, key string) string {
 	return must(get(t, b, key).Text())(t)
 }
 
-func testValues(t *testing.T, _ *cluster, b *Bucket) {
+func testValues(t *testing.T, c *cluster, b *Bucket) {
 	ctx := t.Context()
 	for want, value := range map[string]any{"": []byte(nil), "\xff\x00": []byte{255, 0}, "Zoë": "Zoë", `{"<":1}`: map[string]int{"<": 1}} {
 		must(b.Put(ctx, "k", value, WithCausalContext(get(t, b, "k").Context)))(t)
@@ -30,7 +30,7 @@ func testValues(t *testing.T, _ *cluster, b *Bucket) {
 	}
 	meta, expiry := map[string]string{"device-id": "phone"}, time.Now().Add(time.Hour).Truncate(time.Second).UTC()
 	written := must(b.Put(ctx, "full", "a,b", WithMeta(meta), WithContentType("text/csv"), WithExpiresAt(expiry), WithW(All), WithPW(One), WithDurability(Fsync)))(t)
-	version := must(must(b.Get(ctx, "full", WithR(Replicas(2)), WithPR(Majority), WithNotFoundOK()))(t).Version())(t)
+	version := must(must(b.Get(ctx, "full", WithR(Replicas(min(2, len(c.config.Endpoints)))), WithPR(Majority), WithNotFoundOK()))(t).Version())(t)
 	equal(t, version, Version{[]byte("a,b"), "text/csv", "", meta, written.ETag, version.LastModified, expiry})
 	equal(t, version.LastModified.IsZero(), false)
 

@@ -83,7 +83,7 @@ func (c *Client) call(ctx context.Context, span *span, r *request, parse func(re
 	state := &call{
 		client: c, request: r, span: span, parse: parse, finished: make(chan *attempt),
 		beganAt: now, deadline: now.Add(timeout), grace: responseGrace,
-		hedgeDelay: min(max(timeout/hedgeDelayDivisor, minHedgeDelay), timeout/2),
+		hedgeDelay: min(max(timeout/hedgeDelayDivisor, c.minHedgeDelay), timeout/2),
 	}
 	if r.isBulk || r.isWatch {
 		state.hedgeDelay, state.grace = timeout/2, longResponseGrace

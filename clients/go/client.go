@@ -76,6 +76,8 @@ type Client struct {
 	warnings      retryWarnings
 	tracer        Tracer
 	timeout       time.Duration
+	// minHedgeDelay is a field, so that tests can put it beyond a stall of the machine.
+	minHedgeDelay time.Duration
 	regions       *regions
 	budget        budget
 	isProbing     atomic.Bool
@@ -94,10 +96,11 @@ func New(config Config) (*Client, error) {
 		header.Set("Authorization", "Bearer "+key)
 	}
 	c := &Client{
-		timeout:  cmp.Or(config.Timeout, defaultTimeout),
-		header:   func() http.Header { return header },
-		warnings: retryWarnings{logger: config.Logger},
-		tracer:   config.Tracer,
+		timeout:       cmp.Or(config.Timeout, defaultTimeout),
+		header:        func() http.Header { return header },
+		warnings:      retryWarnings{logger: config.Logger},
+		tracer:        config.Tracer,
+		minHedgeDelay: minHedgeDelay,
 	}
 	if err := cmp.Or(checkTimeout(c.timeout), checkHeader(header), c.setRegions(config), c.setHTTP(config)); err != nil {
 		return nil, err

@@ -127,7 +127,11 @@ func (c *cluster) setBucket(t *testing.T, name, flags, property string) {
 // TestSecuredCluster runs the tests that share a cluster. Each has a bucket of its own name.
 func TestSecuredCluster(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, []int{0, 100, 200}, "--secure")
+	hosts := []int{0}
+	if isNightly {
+		hosts = []int{0, 100, 200}
+	}
+	c := startCluster(t, hosts, "--secure", "--hosts", fmt.Sprint(len(hosts)))
 	for name, test := range map[string]func(*testing.T, *cluster, *Bucket){
 		"values": testValues, "keys": testKeys, "siblings": testSiblings, "conditions": testConditions,
 		"changes": testChanges, "touches": testTouches, "credentials": testCredentials, "losses": testLosses,
@@ -142,6 +146,7 @@ func TestSecuredCluster(t *testing.T) {
 }
 
 func TestClientReturnsFromFallbackWithItsWrites(t *testing.T) {
+	skipUnlessNightly(t)
 	t.Parallel()
 	c := startCluster(t, []int{0, 2000}, "--regions", "2", "--hosts", "1")
 	client := connect(t, Config{Endpoints: c.config.Endpoints[:1], FallbackEndpoints: c.config.Endpoints[1:]})

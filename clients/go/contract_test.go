@@ -74,7 +74,7 @@ func TestRetryContract(t *testing.T) {
 func (c retryCase) play(t *testing.T, s *scene) error {
 	s.t, s.ctx = t, t.Context()
 	s.forgotten = c.Forgotten
-	client := connect(t, Config{Endpoints: s.start(c.Endpoints), FallbackEndpoints: s.start(c.Fallback), Timeout: time.Duration(c.TimeoutMs) * time.Millisecond})
+	client := connect(t, Config{Endpoints: s.start(c.Endpoints), FallbackEndpoints: s.start(c.Fallback), Timeout: time.Duration(cmp.Or(c.TimeoutMs, c.StallTimeoutMs)) * time.Millisecond})
 	transport := client.http.Transport.(*http.Transport)
 	if s.inMemory != nil {
 		transport.DialContext = s.dial

@@ -36,8 +36,6 @@ func TestFailureReplacesOnlyTheIdleConnectionsOfItsEndpoint(t *testing.T) {
 	put := func(key string) error {
 		r := objectRequest(forPut, http.MethodPut, "b", key, nil)
 		r.setValue("v")
-		// A stall of the machine must not cause a hedge.
-		r.isBulk = true
 		_, err := send(t.Context(), client, r, parseWrite)
 		return err.orNil()
 	}

@@ -39,7 +39,8 @@ func buildWithReadme(t *testing.T, c *cluster, main []byte) *exec.Cmd {
 		}
 	}
 	statements = strings.Replace(statements, "atoll.Config{", "atoll.Config{Timeout: time.Minute,", 1)
-	for i, endpoint := range c.config.Endpoints {
+	for i := range 3 {
+		endpoint := c.config.Endpoints[i%len(c.config.Endpoints)]
 		statements = strings.ReplaceAll(statements, fmt.Sprint("https://127.0.0.1:", 7700+100*i), endpoint)
 	}
 	module := t.TempDir()
@@ -69,6 +70,7 @@ func testReadme(t *testing.T, c *cluster) {
 }
 
 func testShopCountsOrdersOnce(t *testing.T, c *cluster) {
+	skipUnlessNightly(t)
 	shop := buildWithReadme(t, c, must(os.ReadFile("testdata/shop.go"))(t))
 	input, output := must(shop.StdinPipe())(t), bufio.NewScanner(must(shop.StdoutPipe())(t))
 	check(t, shop.Start())

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"iter"
+	"os"
 	"testing"
 	"time"
 )
@@ -14,10 +15,23 @@ const (
 	pollInterval = 50 * time.Millisecond
 )
 
-// connect returns a client that starts at its first endpoint.
+// isNightly adds the tests that take much CPU time, and gives the shared cluster three hosts instead of one.
+var isNightly = os.Getenv("NIGHTLY") != ""
+
+func skipUnlessNightly(t *testing.T) {
+	if !isNightly {
+		t.Skip("it is left to the nightly run")
+	}
+}
+
+// connect returns a client that starts at its first endpoint. Without a timeout, a stall causes no hedge.
 func connect(t *testing.T, config Config) *Client {
+	isPatient := config.Timeout == 0
 	config.Timeout = cmp.Or(config.Timeout, patience)
 	client := must(New(config))(t)
+	if isPatient {
+		client.minHedgeDelay = patience
+	}
 	t.Cleanup(func() { client.Close() })
 	for _, r := range client.regions.all {
 		r.turn = 0

@@ -15,6 +15,7 @@ CLUSTERS = f"CASES_FACTOR=4 {CARGO_TEST} --test smoke --test integration -- --in
 # These only compute, so they take the CPU time that the others leave.
 SIMULATION = f"nice -n 19 {CARGO_TEST} --test simulation --"
 RUNTIMES = f"python3 -m tests.support.tools chromium && ATOLL_BINARY={BIN}/atoll clients/javascript/check runtimes.nightly.js"
+CLIENTS = " && ".join(f"NIGHTLY=1 ATOLL_BINARY={BIN}/atoll clients/{name}/check" for name in ("python", "javascript", "go"))
 THREE_YEARS = f"ATOLL_SIM_DAYS=1095 ATOLL_SIM_COUNTERS=250 {SIMULATION}"
 
 
@@ -62,6 +63,7 @@ NIGHTLY = [
         system("openapi", 20),
         system("java", 40),
         Suite("runtimes", RUNTIMES, 20),
+        Suite("clients", CLIENTS, 40),
         system("mistakes", 20),
         system("upgrade", 25),
         # With a loopback of its own, because these tests ignore the port reservations of the others.

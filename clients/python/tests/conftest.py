@@ -9,12 +9,17 @@ import threading
 import uuid
 
 import pytest
-from atoll import AsyncBucket, AsyncClient, Client, _regions
+from atoll import AsyncBucket, AsyncClient, Client, _limits, _regions
 from clock import Clock
-from cluster import PATIENCE, Cluster
+from cluster import IS_NIGHTLY, PATIENCE, Cluster
 
 # Tests give each endpoint a part by its position.
 RANDOM_TURN, _regions.first_turn = _regions.first_turn, lambda: 0
+
+
+def pytest_runtest_setup(item):
+    if item.get_closest_marker("nightly") and not IS_NIGHTLY:
+        pytest.skip("it is left to the nightly run")
 
 
 class Awaited:
@@ -55,13 +60,20 @@ def clock():
 @pytest.fixture(scope="session")
 def shared_cluster(tmp_path_factory):
     with contextlib.ExitStack() as stack:
-        yield functools.cache(lambda secure: stack.enter_context(Cluster(tmp_path_factory.mktemp("shared"), secure)))
+        yield functools.cache(lambda secure: stack.enter_context(Cluster(tmp_path_factory.mktemp("shared"), secure, hosts=3 if IS_NIGHTLY else 1)))
 
 
 @pytest.fixture(scope="module")
 def cluster(request, shared_cluster):
     """A module that stops hosts replaces this with a cluster of its own."""
     return shared_cluster(getattr(request.module, "SECURE", False))
+
+
+@pytest.fixture(autouse=True)
+def late_hedges(request, monkeypatch):
+    """A real router that stalls must not cause a hedge, which would change what a test counts."""
+    if "cluster" in request.fixturenames:
+        monkeypatch.setattr(_limits, "HEDGE_DELAY_MIN", PATIENCE)
 
 
 @pytest.fixture(scope="session")

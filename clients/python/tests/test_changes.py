@@ -28,6 +28,7 @@ def days_left(read):
     return read.expires_at and round((read.expires_at - datetime.now(UTC)) / timedelta(days=1))
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize(
     ("one", "other", "expected"),
     [(add("book"), add("book"), {"book": 3}), (check_out, add("pen"), {"pen": 1}), (check_out, add("book"), {"book": 1}), (drop_book, add("pen"), {"pen": 1})],
@@ -85,11 +86,11 @@ def test_a_context_limits_a_removal(bucket):
 
 
 def test_an_increment_with_a_lost_response_counts_once(connect, cluster, bucket, name):
-    with Proxy(cluster.ports[0]) as proxy:
-        assert connect([proxy.endpoint, cluster.endpoints[1]]).bucket(name).change_and_get("k", {"increment": 1}).json() == 1
-    with Proxy(cluster.ports[1]) as proxy:
-        connect([proxy.endpoint, cluster.endpoints[2]]).batch([Change(name, "k", {"increment": 10})])
-    with Proxy(cluster.ports[2], losses=3) as proxy:
+    with Proxy(cluster.port(0)) as proxy:
+        assert connect([proxy.endpoint, cluster.endpoint(1)]).bucket(name).change_and_get("k", {"increment": 1}).json() == 1
+    with Proxy(cluster.port(1)) as proxy:
+        connect([proxy.endpoint, cluster.endpoint(2)]).batch([Change(name, "k", {"increment": 10})])
+    with Proxy(cluster.port(2), losses=3) as proxy:
         behind = connect(proxy.endpoint).bucket(name)
         with pytest.raises(AtollError) as raised:
             behind.change("k", {"increment": 100})

@@ -17,6 +17,7 @@ import pytest
 from atoll import AsyncBucket, AsyncClient, AtollError, Bucket, Client, _limits
 from cluster import PATIENCE, open_sockets, until
 from scripted import Scene
+from shedding import despite_shedding, despite_shedding_async
 
 SECURE = True
 
@@ -48,29 +49,24 @@ def one_slot(monkeypatch):
     monkeypatch.setattr(_limits, "ASYNC_CALLS_MAX", 2)
 
 
+@pytest.mark.nightly
 def test_hundreds_of_threads_stay_within_the_limit_of_a_router(settings, sessions, name):
     before, start = open_sockets(), threading.Barrier(400)
     with Client(**settings) as client, ThreadPoolExecutor(400) as pool:
 
         def read(user):
             start.wait()
-            return client.bucket(name).get(user).text
+            return despite_shedding(lambda: client.bucket(name).get(user)).text
 
         assert list(pool.map(read, ["alice", "bob"] * 200)) == ["alice", "bob"] * 200
         assert len(open_sockets() - before) <= _limits.CONNECTIONS_MAX
     assert open_sockets() == before
 
 
+@pytest.mark.nightly
 def test_hundreds_of_watches_leave_connections_for_calls(settings, sessions, name):
-    async def get(bucket):
-        # On a busy machine the router sheds part of this burst. A call without a connection has another code.
-        while True:
-            try:
-                return await bucket.get("bob")
-            except AtollError as error:
-                if error.code != "overloaded":
-                    raise
-                await asyncio.sleep(1)
+    def get(bucket):
+        return despite_shedding_async(lambda: bucket.get("bob"))
 
     async def main():
         before, context = open_sockets(), sessions.get("alice").context
@@ -79,7 +75,7 @@ def test_hundreds_of_watches_leave_connections_for_calls(settings, sessions, nam
             watches = asyncio.gather(*(anext(bucket.watch("alice", context=context)) for _ in range(300)))
             assert {read.text for read in await asyncio.gather(*(get(bucket) for _ in range(400)))} == {"bob"}
             assert len(open_sockets() - before) <= ROUTER_CONNECTIONS_MAX
-            await bucket.put("alice", "new", context=context)
+            await despite_shedding_async(lambda: bucket.put("alice", "new", context=context, idempotency_key=name))
             assert {state.text for state in await watches} == {"new"}
 
     asyncio.run(main())
@@ -249,6 +245,7 @@ def interrupt_at(line_count):
     return trace
 
 
+@pytest.mark.nightly
 # A socket that is between two owners at that moment is closed by the garbage collector.
 @pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
 def test_an_exception_at_any_line_leaves_the_client_usable(one_slot, sessions):

@@ -9,11 +9,13 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
 
+import pytest
 from atoll import AsyncClient, AtollError, _limits
 from atoll._endpoints import LastFailure
 from cluster import PATIENCE, open_sockets, until
 from proxy import Proxy
 from scripted import Scene
+from shedding import despite_shedding, despite_shedding_async
 
 CASES = json.loads((Path(__file__).parents[2] / "retry-cases.json").read_text())
 REFUSAL = CASES["steps"]["connection_limit"]
@@ -48,7 +50,7 @@ class Gate(Proxy):
 
 
 async def burst(client, count):
-    await asyncio.gather(*(client.bucket("b").get("k") for _ in range(count)))
+    await asyncio.gather(*(despite_shedding_async(lambda: client.bucket("b").get("k")) for _ in range(count)))
 
 
 def test_an_idle_client_keeps_few_connections(connect, cluster, name):
@@ -58,9 +60,9 @@ def test_an_idle_client_keeps_few_connections(connect, cluster, name):
 
     def work(_):
         start.wait()
-        bucket.get("k")
+        despite_shedding(lambda: bucket.get("k"))
         if start.wait() == 0:
-            bucket.put("k", "new", context=context)
+            despite_shedding(lambda: bucket.put("k", "new", context=context, idempotency_key=name))
         return next(bucket.watch("k", context=context)).text
 
     with ThreadPoolExecutor(40) as pool:
@@ -68,6 +70,7 @@ def test_an_idle_client_keeps_few_connections(connect, cluster, name):
     assert 0 < len(open_sockets() - before) <= 256 // 18
 
 
+@pytest.mark.nightly
 def test_bursts_that_follow_each_other_reuse_connections(cluster, monkeypatch):
     # So the result does not depend on the speed of the machine.
     monkeypatch.setattr(_limits, "GROWTH_INTERVAL", PATIENCE)

@@ -10,6 +10,8 @@ from atoll import AtollError, BatchError, Change, Client, Get, Put
 from cluster import PATIENCE, Cluster, until
 from proxy import Proxy
 
+pytestmark = pytest.mark.nightly
+
 LINE_IN_DOUBT = b'HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{"status":504,"code":"timeout","outcome":"unknown","retryable":true}\n'
 
 

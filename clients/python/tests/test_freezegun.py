@@ -21,7 +21,7 @@ with freezegun.freeze_time("2026-01-01"):
 CALLS = {"sync": "Client({!r}, timeout={}).bucket('b').get('k')", "async": "asyncio.run(AsyncClient({!r}, timeout={}).bucket('b').get('k'))"}
 CASES = {
     "a retry": ([{"fault": "reset"}, VALUE], PATIENCE, "v"),
-    "a hedge": ([{"fault": "hang"}, VALUE], 20, "v"),
+    "a hedge": ([{"fault": "hang"}, VALUE], 30, "v"),
     "a timeout": ([{"fault": "hang"}], 0.5, "timeout"),
 }
 

@@ -34,7 +34,7 @@ def test_the_examples_print_what_they_say(cluster, tmp_path, page):
     for bucket in ("products", "timers"):
         cluster.make_lww(bucket)
         cluster.enable_feed(bucket)
-    program = re.sub(r"http://127\.0\.0\.1:7([789])00", lambda port: cluster.endpoints[int(port[1]) - 7], "".join(blocks(page)))
+    program = re.sub(r"http://127\.0\.0\.1:7([789])00", lambda port: cluster.endpoint(int(port[1]) - 7), "".join(blocks(page)))
     program = re.sub(r"(Client\(.*)\)", rf"\1, timeout={PATIENCE})", program)
     printed = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, timeout=3 * PATIENCE, check=True, stdout=subprocess.PIPE, text=True).stdout
     assert printed.splitlines() == re.findall(r"print\(.*\)  # (.*)", program)

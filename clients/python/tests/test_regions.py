@@ -16,6 +16,8 @@ from cluster import PATIENCE, Cluster, until
 from proxy import Proxy, cut
 from scripted import Scene
 
+pytestmark = pytest.mark.nightly
+
 BAD_GATEWAY = b"HTTP/1.1 502 Bad Gateway\r\nconnection: close\r\nretry-after: 3600\r\n\r\n"
 
 
@@ -28,6 +30,11 @@ def cluster(tmp_path_factory):
             with Client(endpoint, timeout=PATIENCE) as client:
                 client.bucket("where").put("k", region)
         yield cluster
+
+
+@pytest.fixture
+def late_hedges():
+    """Here a hedge is what starts a failover."""
 
 
 @pytest.fixture

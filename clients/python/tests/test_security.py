@@ -6,7 +6,7 @@ import socket
 import certifi
 import pytest
 from atoll import AtollError, BatchError, Client, Get, Put
-from cluster import until
+from cluster import PATIENCE, until
 
 SECURE = True
 
@@ -98,8 +98,8 @@ def test_settings_that_cannot_work_are_refused(connect, cluster, tmp_path):
 
 def test_system_ca_trusts_only_the_store_of_the_system(cluster, monkeypatch):
     key = (cluster.data / "admin-key").read_text()
-    with Client(cluster.endpoints[0], api_key=key, system_ca=True) as client, pytest.raises(AtollError, match="CERTIFICATE_VERIFY_FAILED"):
+    with Client(cluster.endpoints[0], api_key=key, system_ca=True, timeout=PATIENCE) as client, pytest.raises(AtollError, match="CERTIFICATE_VERIFY_FAILED"):
         client.bucket("b").put("system", "v")
     monkeypatch.setenv("SSL_CERT_FILE", str(cluster.data / "ca.crt"))
-    with Client(cluster.endpoints[0], api_key=key, system_ca=True, timeout=30) as client:
+    with Client(cluster.endpoints[0], api_key=key, system_ca=True, timeout=PATIENCE) as client:
         client.bucket("b").put("system", "v")

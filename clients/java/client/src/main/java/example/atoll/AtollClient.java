@@ -40,7 +40,7 @@ public final class AtollClient implements AutoCloseable {
     var regions = new Regions(builder.endpoints, builder.fallbackEndpoints, builder.firstTurn);
     var transport =
         new Transport(regions, builder.apiKey, builder.sslContext, builder.httpCustomizer);
-    dispatcher = new Dispatcher(regions, transport, builder.tracing);
+    dispatcher = new Dispatcher(regions, transport, builder.tracing, builder.minHedgeDelay);
     json = builder.json;
     timeout = builder.timeout;
   }
@@ -99,6 +99,7 @@ public final class AtollClient implements AutoCloseable {
     private Json json = Json.DEFAULT;
     private Consumer<HttpClientBuilder> httpCustomizer = http -> {};
     private Tracing tracing = Tracing.global();
+    private long minHedgeDelay = Limits.MIN_HEDGE_DELAY;
     private int firstTurn = ThreadLocalRandom.current().nextInt();
 
     private Builder() {}
@@ -199,6 +200,14 @@ public final class AtollClient implements AutoCloseable {
     /** Makes the order of the endpoints predictable, for tests. */
     Builder startAtFirstEndpoint() {
       firstTurn = 0;
+      return this;
+    }
+
+    /**
+     * Hedges only after half the timeout, for tests that a stall of the machine must not change.
+     */
+    Builder hedgeLate() {
+      minHedgeDelay = Time.NEVER;
       return this;
     }
 

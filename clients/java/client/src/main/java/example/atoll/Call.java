@@ -101,7 +101,7 @@ final class Call<T> {
     deadline = beganAt + request.timeout;
     boolean isLong = request.isBulk || request.isWatch;
     long usualDelay =
-        Math.max(request.timeout / Limits.HEDGE_DELAY_DIVISOR, Limits.MIN_HEDGE_DELAY);
+        Math.max(request.timeout / Limits.HEDGE_DELAY_DIVISOR, dispatcher.minHedgeDelay());
     hedgeDelay = isLong ? request.timeout / 2 : Math.min(usualDelay, request.timeout / 2);
     grace = isLong ? Limits.LONG_RESPONSE_GRACE : Limits.RESPONSE_GRACE;
   }

@@ -9,15 +9,17 @@ record Dispatcher(
     Tracing tracing,
     Prober prober,
     RetryBudget budget,
-    RetryLog retryLog) {
-  Dispatcher(Regions regions, Transport transport, Tracing tracing) {
+    RetryLog retryLog,
+    long minHedgeDelay) {
+  Dispatcher(Regions regions, Transport transport, Tracing tracing, long minHedgeDelay) {
     this(
         regions,
         transport,
         tracing,
         new Prober(regions, transport),
         new RetryBudget(),
-        new RetryLog());
+        new RetryLog(),
+        minHedgeDelay);
   }
 
   <T> T send(Request request, Function<Response, T> parser) {

@@ -51,6 +51,7 @@ class AtollClientTest {
             .endpoints(scene.start(List.of(List.of(steps))))
             .apiKey(" secret\n")
             .timeout(Scene.PATIENCE)
+            .hedgeLate()
             .build();
     return client.bucket("b");
   }
@@ -81,6 +82,7 @@ class AtollClientTest {
             .endpoints(scene.start(List.of(List.of("stored"))))
             .apiKey("hush-api-key")
             .timeout(Scene.PATIENCE)
+            .hedgeLate()
             .build();
     String log = logOf("org.apache.hc", () -> client.bucket("logged").put("k", "hush-value"));
     assertTrue(log.contains("PUT /v1/kv/logged/k"), log);

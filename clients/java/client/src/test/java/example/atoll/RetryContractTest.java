@@ -80,9 +80,13 @@ class RetryContractTest {
 
   private static void play(Case scenario, int timeoutMs) throws Exception {
     Expectation expect = scenario.expect();
+    AtollClient.Builder builder = AtollClient.builder();
+    if (scenario.timeoutMs() == 0 && scenario.stallTimeoutMs() == 0) {
+      builder.hedgeLate();
+    }
     try (var scene = new Scene();
         AtollClient client =
-            AtollClient.builder()
+            builder
                 .endpoints(scene.start(scenario.endpoints()))
                 .fallbackEndpoints(
                     scene.start(Objects.requireNonNullElse(scenario.fallback(), List.of())))

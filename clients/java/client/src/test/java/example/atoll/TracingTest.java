@@ -44,7 +44,7 @@ class TracingTest {
   private AtollClient.Builder builder(Object... steps) throws IOException {
     List<String> urls = scene.start(List.of(List.of(steps)));
     port = URI.create(urls.get(0)).getPort();
-    return AtollClient.builder().endpoints(urls).timeout(Scene.PATIENCE);
+    return AtollClient.builder().endpoints(urls).timeout(Scene.PATIENCE).hedgeLate();
   }
 
   private Bucket connect(Object... steps) throws IOException {

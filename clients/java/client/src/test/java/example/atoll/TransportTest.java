@@ -77,6 +77,7 @@ class TransportTest {
         builder
             .endpoints(scheme + proxy.toHostString())
             .apiKey("key")
+            .hedgeLate()
             .httpCustomizer(http -> http.setProxy(proxy).setDefaultCredentialsProvider(password))
             .build();
   }
