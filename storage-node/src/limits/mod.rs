@@ -112,6 +112,10 @@ pub const NAMES_REQUESTS_MAX: usize = 64;
 /// most keys are deleted. More would be read in vain if few keys are wanted.
 pub const NAMES_ROWS_MIN: usize = 64;
 
+/// Bytes of records after which a page of a listing ends. It reads the record of every key with a TTL.
+/// This is enough for a full page of sessions of 16 KiB.
+pub const NAMES_RECORD_BYTES_MAX: usize = 16 * 1024 * 1024;
+
 /// Records of one step that builds the key index. The step is one job on the writer, which takes
 /// about a millisecond. Requests wait for it.
 pub const NAMES_BUILD_ROWS: usize = 256;

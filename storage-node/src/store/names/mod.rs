@@ -18,6 +18,8 @@
 
 mod build;
 pub mod page;
+#[cfg(test)]
+mod page_tests;
 mod row;
 #[cfg(test)]
 pub(in crate::store) mod tests;

@@ -1,4 +1,7 @@
 //! Reads the keys of a bucket for a listing.
+//!
+//! Invariant: a page that has begun in time returns what it has read. It examines at least one name,
+//! and ends early when it has used its [`Budget`], so a slow volume only makes pages shorter.
 
 use std::ops::Bound;
 
@@ -13,7 +16,7 @@ use super::super::Store;
 use super::super::tables::NAMES;
 use super::row;
 use crate::engine::error::StoreError;
-use crate::limits::{NAMES_ROWS_MIN, SCAN_BYTES_MAX};
+use crate::limits::{NAMES_RECORD_BYTES_MAX, NAMES_ROWS_MIN, SCAN_BYTES_MAX};
 
 /// The names to read.
 #[derive(Debug)]
@@ -37,11 +40,19 @@ pub struct NamesFound {
     pub end: Option<Bytes>,
 }
 
+/// What a page may still spend.
+struct Budget {
+    rows: usize,
+    record_bytes: usize,
+    /// Half of the request's time. The rest is for the response, and for the router's reads of keys.
+    until: Option<Mono>,
+}
+
 impl Store {
-    /// The first names of a range, with at most `living` living ones. Examines at most
-    /// [`NAMES_EXAMINED_MAX`] rows. Blocks; not for the async runtime.
+    /// The first names of a range, with at most `living` living ones. Blocks; not for the async
+    /// runtime.
     ///
-    /// Returns [`StoreError::Expired`] after `deadline`.
+    /// Returns [`StoreError::Expired`] if `deadline` has passed already.
     pub fn names(
         &self,
         range: &NamesRange<'_>,
@@ -51,12 +62,18 @@ impl Store {
         let bucket = range.bucket;
         let end = range.to.map_or_else(|| row::end_of(bucket), |to| row::row_key(bucket, to));
         let mut left = (Bound::Included(row::row_key(bucket, range.from)), Bound::Excluded(end));
-        let (mut found, mut examined, mut alive) = (NamesFound::default(), 0, 0);
-        while alive < living && examined < NAMES_EXAMINED_MAX {
-            if deadline.is_some_and(|at| at <= self.shared.clock.mono()) {
-                return Err(StoreError::Expired);
-            }
-            let rows = (living - alive).max(NAMES_ROWS_MIN).min(NAMES_EXAMINED_MAX - examined);
+        let began = self.shared.clock.mono();
+        if deadline.is_some_and(|at| at <= began) {
+            return Err(StoreError::Expired);
+        }
+        let mut budget = Budget {
+            rows: NAMES_EXAMINED_MAX,
+            record_bytes: NAMES_RECORD_BYTES_MAX,
+            until: deadline.map(|at| began.plus(at.since(began) / 2)),
+        };
+        let (mut found, mut alive) = (NamesFound::default(), 0);
+        'page: while alive < living {
+            let rows = (living - alive).max(NAMES_ROWS_MIN).min(budget.rows);
             let rows = match range.reverse {
                 true => self.engine.last_rows(NAMES, left.clone(), rows),
                 false => self.engine.page(NAMES, left.clone(), rows, SCAN_BYTES_MAX),
@@ -70,19 +87,29 @@ impl Store {
                 Bound::Excluded(last.to_vec());
             for (row_key, value) in rows {
                 let key = row_key.slice(bucket.as_str().len() + 1..);
-                examined += 1;
+                let state = row::decode(&row_key, &value);
+                budget.rows -= 1;
                 found.end = Some(key.clone());
-                if let Some(living) = self.is_living(range, &key, row::decode(&row_key, &value))? {
+                if let Some(living) = self.is_living(range, &key, state, &mut budget)? {
                     found.names.push(Name { key, living });
                     alive += usize::from(living);
                 }
-                if alive == living {
-                    break;
+                // Names that need no record take no time, so they are not left for the next page.
+                let is_late = state == Some(NameState::Expires) && self.is_late(&budget);
+                if alive == living || budget.rows == 0 || budget.record_bytes == 0 || is_late {
+                    break 'page;
                 }
             }
+            if self.is_late(&budget) {
+                break;
+            }
         }
-        self.shared.names.metrics.examined.inc_by(examined as u64);
+        self.shared.names.metrics.examined.inc_by((NAMES_EXAMINED_MAX - budget.rows) as u64);
         Ok(found)
+    }
+
+    fn is_late(&self, budget: &Budget) -> bool {
+        budget.until.is_some_and(|at| at <= self.shared.clock.mono())
     }
 
     /// True if a key has a value now, false if it is deleted, `None` if it has no record. `state`
@@ -92,6 +119,7 @@ impl Store {
         range: &NamesRange<'_>,
         key: &Bytes,
         state: Option<NameState>,
+        budget: &mut Budget,
     ) -> Result<Option<bool>, StoreError> {
         match state {
             Some(NameState::Alive) => return Ok(Some(true)),
@@ -105,7 +133,11 @@ impl Store {
             return Ok(Some(self.has_fragment(&object)));
         }
         match self.read(&object) {
-            Ok(record) => Ok(record.map(|record| !record.is_deleted(range.now))),
+            Ok(None) => Ok(None),
+            Ok(Some(record)) => {
+                budget.record_bytes = budget.record_bytes.saturating_sub(record.payload_bytes());
+                Ok(Some(!record.is_deleted(range.now)))
+            }
             // The key may have a value. If another replica says that it is deleted, the reader of
             // the listing asks further.
             Err(StoreError::Corrupt) => Ok(Some(true)),
