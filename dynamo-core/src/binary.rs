@@ -215,6 +215,20 @@ impl Reader {
         Ok(self.rest.split_to(length))
     }
 
+    /// Passes over the next `length` bytes.
+    pub fn skip(&mut self, length: usize) -> Result<(), DecodeError> {
+        if length > self.rest.len() {
+            return Err(DecodeError::Truncated);
+        }
+        self.rest.advance(length);
+        Ok(())
+    }
+
+    /// The bytes that have not been read yet.
+    pub fn unread(&self) -> &Bytes {
+        &self.rest
+    }
+
     /// Everything that is left.
     pub fn rest(self) -> Bytes {
         self.rest

@@ -383,6 +383,10 @@ pub const REDIS_QUEUED_MAX: usize = 16;
 /// largest `DEL`, and holds 10,000 deletes with keys of 128 bytes.
 pub const REDIS_QUEUED_DELETE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
+/// Bytes of the names of fields or members that a command passes to a coordinator, so that only these
+/// are returned. They travel in a message's header, like a context. A command with more reads all.
+pub const REDIS_ENTRY_NAMES_BYTES_MAX: usize = 2 * 1024;
+
 /// Keys that `KEYS` and `DBSIZE` look at; more: an error. They hold up their connection meanwhile.
 pub const REDIS_KEYS_MAX: usize = 100_000;
 

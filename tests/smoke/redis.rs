@@ -22,6 +22,7 @@ fn commands_mean_what_the_page_says() {
         a_pipeline_keeps_the_order_of_each_key,
         an_update_of_spring_loses_to_a_logout,
         saves_deletes_and_plain_reads,
+        commands_on_some_entries_mind_the_others,
         info_estimates_keys_and_clients
     );
     let metrics = cluster.http.get(&(cluster.url(1, 1) + "/metrics")).text();
@@ -198,6 +199,29 @@ fn an_update_of_spring_loses_to_a_logout(cluster: &Cluster) {
         }
     }
     redis.check(&[("HMSET shop:sessions:1 user ann", "+OK"), ("DEL shop:sessions:1", ":1")]);
+}
+
+fn commands_on_some_entries_mind_the_others(cluster: &Cluster) {
+    let redis = &mut Client::new(cluster, 1);
+    let long = ["x", "y", "z"].map(|letter| letter.repeat(1_000)).join(" ");
+    redis.check(&[
+        ("HSET some a 1 b 2 c 3", ":3"),
+        ("HSET some c 4 d 5", ":1"),
+        ("HMGET some d e b", "[5 nil 2]"),
+        (&format!("HMGET some c {long}"), "[4 nil nil nil]"),
+        ("HDEL some a b e", ":2"),
+        ("HDEL some d", ":1"),
+        ("HGETALL some", "[c 4]"),
+        ("HDEL some c", ":1"),
+        ("EXISTS some", ":0"),
+        ("SADD some a b c", ":3"),
+        ("SADD some c d", ":1"),
+        ("SREM some a b c", ":3"),
+        ("SISMEMBER some d", ":1"),
+        ("SREM some d e", ":1"),
+        ("EXISTS some", ":0"),
+    ]);
+    redis.check_bytes(&[b"HGET", b"some", b"\xac"], "nil");
 }
 
 fn saves_deletes_and_plain_reads(cluster: &Cluster) {

@@ -9,6 +9,7 @@ mod pauses;
 mod report;
 mod write;
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use bytes::Bytes;
@@ -126,18 +127,28 @@ pub struct Get {
     pub values: bool,
     /// The fastest reader that the client's context names.
     pub preferred: Option<NodeId>,
+    /// See [`GetMessage::entries`].
+    pub entries: Option<BTreeSet<String>>,
 }
 
 impl Get {
     /// A read of the values, with the options of the bucket.
     pub fn new(object: ObjectKey, deadline: Mono) -> Self {
-        Self { object, deadline, options: ReadOptions::default(), values: true, preferred: None }
+        Self {
+            object,
+            deadline,
+            options: ReadOptions::default(),
+            values: true,
+            preferred: None,
+            entries: None,
+        }
     }
 
     /// Its message, if there is `room` for the values.
     pub(crate) fn message(&self, room: &Room) -> GetMessage {
         GetMessage {
             values: self.values,
+            entries: self.entries.clone(),
             bytes_max: self.values.then_some(room.bytes),
             ..GetMessage::new(&self.object, self.options)
         }

@@ -1,5 +1,7 @@
 //! Puts, deletes, changes and touches.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use dynamo_core::id::PutId;
 use dynamo_core::key::{Bucket, ObjectKey};
@@ -34,6 +36,8 @@ pub struct Write {
     pub durability: Option<Durability>,
     /// True if the result shall have the values after the write.
     pub return_body: bool,
+    /// See [`EditMessage::entries`].
+    pub entries: Option<BTreeSet<String>>,
     /// True if its exact expiry counts as the bucket's.
     pub is_sliding: bool,
     /// The id, if the client has chosen one. Then this may be its retry.
@@ -99,6 +103,7 @@ impl Write {
             pw: None,
             durability: None,
             return_body: false,
+            entries: None,
             is_sliding: false,
             name: None,
             context: None,
@@ -142,6 +147,7 @@ impl Write {
             touch: json.is_none(),
             has_idempotency_key: self.name.is_some(),
             convert: false,
+            entries: self.entries.clone(),
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Hashes, sets and numbers as the maps, sets and counters of Atoll. Each write reads its key first:
-//! the reply depends on what is there.
+//! the reply depends on what is there. A command that names its entries asks only for these.
 //!
 //! The value of a field is a register with a JSON string, or with `{"base64":"…"}` if it is not
 //! UTF-8. Names of fields and members of sets are text.
@@ -18,15 +18,16 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 
-use super::command::{Addition, HashRead, SetRead};
+use super::command::{Addition, HashRead, SetRead, Verb};
 use super::failure::Failure;
 use super::reply::Reply;
 use super::run::{Found, Run};
 use super::spring;
 use super::wire::integer;
+use crate::limits::REDIS_ENTRY_NAMES_BYTES_MAX;
 use crate::operations::Action;
 
-/// The fields of a hash, each as the change that makes it.
+/// The fields of a hash that a read has returned, each as the change that makes it.
 type Fields = BTreeMap<Bytes, Change>;
 
 impl Found {
@@ -51,6 +52,27 @@ impl Found {
             problem.outcome(Outcome::NotApplied).into()
         })
     }
+}
+
+/// The fields or members on which the result of a command depends; `None` for all.
+pub(super) fn needed_entries(verb: &Verb) -> Option<BTreeSet<String>> {
+    let (names, step) = match verb {
+        Verb::ReadHash(HashRead::One(name) | HashRead::Has(name) | HashRead::Length(name))
+        | Verb::ReadSet(SetRead::Has(name))
+        | Verb::Add(Addition::FieldIncrement(name, _), _) => (std::slice::from_ref(name), 1),
+        Verb::ReadHash(HashRead::Some(names))
+        | Verb::ReadSet(SetRead::HasEach(names))
+        | Verb::Add(Addition::Members(names), _)
+        | Verb::RemoveFields(names)
+        | Verb::RemoveMembers(names) => (&names[..], 1),
+        Verb::Add(Addition::Fields { pairs, .. }, _) => (&pairs[..], 2),
+        _ => return None,
+    };
+    let names = names.iter().step_by(step);
+    let bytes: usize = names.clone().map(|name| 1 + name.len()).sum();
+    // No entry has a name that is not text.
+    let texts = names.filter_map(|name| std::str::from_utf8(name).ok());
+    (bytes <= REDIS_ENTRY_NAMES_BYTES_MAX).then(|| texts.map(str::to_owned).collect())
 }
 
 fn fields(found: Option<&Found>) -> Result<Fields, Failure> {

@@ -20,6 +20,7 @@ use service_kit::http::body::ByteReservation;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 
 use super::Redis;
+use super::collections::needed_entries;
 use super::command::{Command, Verb};
 use super::failure::Failure;
 use super::permit::Permit;
@@ -98,6 +99,9 @@ pub(super) struct Run<'a> {
     pub(super) trace: Option<&'a HeaderValue>,
     /// The rule of its writes. It is fixed before the first, because the cluster version may rise.
     pub(super) expiry_rule: ExpiryRule,
+    /// The fields or members that it needs; `None` for all. Its reads may return more, and return
+    /// another one if there is any.
+    pub(super) entries: Option<&'a BTreeSet<String>>,
 }
 
 impl<'a> Run<'a> {
@@ -107,7 +111,7 @@ impl<'a> Run<'a> {
         caller: Option<&'a Principal>,
         trace: Option<&'a HeaderValue>,
     ) -> Self {
-        Self { redis, job, caller, trace, expiry_rule: ExpiryRule::Replace }
+        Self { redis, job, caller, trace, expiry_rule: ExpiryRule::Replace, entries: None }
     }
 
     /// Makes its writes follow `expiry_rule`.
@@ -171,6 +175,7 @@ impl<'a> Run<'a> {
         let (origin, began) = (self.origin(), self.app().clock.wall());
         let mut get = Get { values, ..Get::new(object, origin.started.plus(self.timeout())) };
         (get.options.as_change, get.options.notfound_ok) = (values, Some(false));
+        get.entries = if values { self.entries.cloned() } else { Some(BTreeSet::new()) };
         let mut found = self.app().get(&get, origin).await.map_err(|e| self.read_failure(e))?;
         if self.job.command.observes() {
             let has_value = !found.versions.siblings.is_empty();
@@ -230,7 +235,9 @@ impl<'a> Run<'a> {
         let overlap_ms = alive_at.and(has_regions.then(|| overlap.try_into().unwrap_or(u16::MAX)));
         let expiry = self.expiry_rule;
         let session = SessionHints { alive_at, overlap_ms, is_partial, expiry, ..hints };
-        let write = Write { context, return_body, session, ..Write::new(object, deadline) };
+        let entries = self.entries.filter(|_| return_body).cloned();
+        let write =
+            Write { context, return_body, entries, session, ..Write::new(object, deadline) };
         let written = self.app().write(&write, action, origin).await.map_err(|e| self.problem(e));
         match &written {
             Ok(_) if is_delete => reads.note(key, connection, now, false),
@@ -337,6 +344,8 @@ impl<'a> Run<'a> {
     }
 
     async fn on_key(&self, key: &Bytes, verb: &Verb) -> Result<Reply, Failure> {
+        let entries = needed_entries(verb);
+        let narrow = Run { entries: entries.as_ref(), ..*self };
         Ok(match verb {
             Verb::Type => Reply::Status(self.type_name(key).await?),
             Verb::Length => Reply::count(self.string(key).await?.len()),
@@ -382,11 +391,11 @@ impl<'a> Run<'a> {
                 }
                 None => Reply::Nil,
             },
-            Verb::ReadHash(read) => self.read_hash(key, read).await?,
-            Verb::ReadSet(read) => self.read_set(key, read).await?,
-            Verb::Add(addition, expires_at) => self.add(key, addition, *expires_at).await?,
-            Verb::RemoveFields(names) => self.remove(key, Kind::Map, names).await?,
-            Verb::RemoveMembers(names) => self.remove(key, Kind::Set, names).await?,
+            Verb::ReadHash(read) => narrow.read_hash(key, read).await?,
+            Verb::ReadSet(read) => narrow.read_set(key, read).await?,
+            Verb::Add(addition, expires_at) => narrow.add(key, addition, *expires_at).await?,
+            Verb::RemoveFields(names) => narrow.remove(key, Kind::Map, names).await?,
+            Verb::RemoveMembers(names) => narrow.remove(key, Kind::Set, names).await?,
             Verb::Get | Verb::Set { .. } => unreachable!("`run` does these itself"),
         })
     }

@@ -15,7 +15,8 @@ use dynamo_core::requests::quorum::{
 use dynamo_core::requests::write::ReadNeeds;
 use dynamo_core::ring::Role;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::client_view::{read_view, show_as_change, show_custom_expiry};
+use dynamo_core::versions::client_view::{show_custom_expiry, styled_view};
+use dynamo_core::versions::crdt::printing::Style;
 use dynamo_core::versions::messages::coordinate::{Evidence, GetMessage, GetResponse, ReplicaView};
 use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult};
 use dynamo_core::versions::record::Record;
@@ -54,10 +55,7 @@ async fn answer(
 ) -> Result<(GetResponse, Vec<Bytes>), Problem> {
     let needs = needs_of(request, message)?;
     let outcome = read_for_client(node, request, needs).await?;
-    let (mut answer, mut values) = shown(node, request, &outcome, message.values)?;
-    if message.as_change {
-        show_as_change(&outcome.record, &mut answer.versions, &mut values);
-    }
+    let (mut answer, mut values) = shown(node, request, &outcome, message.values, message.style())?;
     message.fit(&mut answer.versions, &mut values);
     Ok((answer, values))
 }
@@ -92,6 +90,7 @@ pub(super) fn shown(
     request: &Request,
     outcome: &GetOutcome,
     values: bool,
+    style: Style<'_>,
 ) -> Result<(GetResponse, Vec<Bytes>), Problem> {
     let metrics = &node.metrics.coordinator;
     metrics.acks.observe(f64::from(outcome.acks));
@@ -101,8 +100,9 @@ pub(super) fn shown(
     }
     let token = |context: &_| node.token(&request.object, context);
     let now = node.clock.wall();
-    let (mut versions, values) = read_view(&outcome.record, now, values, outcome.fastest, token)
-        .map_err(|error| context_too_long(&error))?;
+    let (mut versions, values) =
+        styled_view(&outcome.record, now, (values, style), outcome.fastest, token)
+            .map_err(|error| context_too_long(&error))?;
     show_custom_expiry(&outcome.record, now, request.props.ttl_s, &mut versions);
     metrics.versions_per_read.observe(versions.sibling_count as f64);
     let replicas = outcome.replicas.iter().map(ReplicaView::from).collect();

@@ -54,7 +54,8 @@ pub async fn put(
     message: PutMessage,
     value: Bytes,
 ) -> Result<(OperationResult, Vec<Bytes>), Problem> {
-    coordinate(node, attempt, ClientWrite { kind: Kind::PutOrDelete, message, body: value }).await
+    let write = ClientWrite { kind: Kind::PutOrDelete, message, body: value, entries: None };
+    coordinate(node, attempt, write).await
 }
 
 /// Coordinates a change or a touch. The sender has checked that all hosts read states.
@@ -64,10 +65,10 @@ pub async fn edit(
     message: EditMessage,
     json: Bytes,
 ) -> Result<(OperationResult, Vec<Bytes>), Problem> {
-    let EditMessage { write, touch, has_idempotency_key, convert: converts } = message;
+    let EditMessage { write, touch, has_idempotency_key, convert: converts, entries } = message;
     let kind = if touch { Kind::Touch } else { Kind::Change { converts } };
     attempt.write.has_idempotency_key = has_idempotency_key;
-    coordinate(node, attempt, ClientWrite { kind, message: write, body: json }).await
+    coordinate(node, attempt, ClientWrite { kind, message: write, body: json, entries }).await
 }
 
 async fn coordinate(

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use dynamo_core::limits::TIMEOUT_MS_DEFAULT;
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::client_view::news::{KnownVersions, NextStep, next_expiry, next_step};
+use dynamo_core::versions::crdt::printing::Style;
 use dynamo_core::versions::messages::coordinate::{Evidence, GetMessage, VersionsView};
 use dynamo_core::versions::messages::watch::{WATCH_ANSWER_MS, WatchMessage, WatchResponse};
 use service_kit::http::error::{ErrorCode, Problem};
@@ -147,7 +148,7 @@ async fn read(
         let expiry = next_expiry(&found.record, now);
         return Ok(Read::Nothing { evidence: evidence(node, &request, &found), expiry });
     }
-    let (answer, mut values) = shown(node, &request, &found, get.values)?;
+    let (answer, mut values) = shown(node, &request, &found, get.values, Style::default())?;
     let (mut versions, evidence) = (answer.versions, answer.evidence);
     get.fit(&mut versions, &mut values);
     Ok(Read::News(Box::new((WatchResponse { news: true, versions, evidence }, values))))

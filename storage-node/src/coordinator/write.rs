@@ -1,15 +1,17 @@
 //! Puts, deletes, changes and touches as clients send them: their messages and their responses.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use dynamo_core::requests::quorum::{PutPlan, WriteGoal};
 use dynamo_core::requests::write::{Outranked, Write, WriteFailure, Written};
 use dynamo_core::versions::apply::command::{Action, Attempt};
-use dynamo_core::versions::client_view::{edit_view, put_view, tag_after};
+use dynamo_core::versions::client_view::{edit_view, put_view, styled_view, tag_after};
 use dynamo_core::versions::crdt::CRDT_CONTENT_TYPE;
 use dynamo_core::versions::crdt::action::ChangeAction;
 use dynamo_core::versions::crdt::change::Change;
+use dynamo_core::versions::crdt::printing::Style;
 use dynamo_core::versions::messages::coordinate::{ContentDto, Evidence, PutMessage, PutResponse};
 use dynamo_core::versions::messages::operations::{OperationResult, RankReport};
 use dynamo_core::versions::record::Value;
@@ -36,6 +38,8 @@ pub(super) struct ClientWrite {
     pub(super) message: PutMessage,
     /// The bytes of the value, or of the change.
     pub(super) body: Bytes,
+    /// The entries that the returned value of a change needs.
+    pub(super) entries: Option<BTreeSet<String>>,
 }
 
 /// Handles a client's write.
@@ -67,7 +71,7 @@ pub(super) async fn write(
 async fn answer(
     node: &Arc<Node>,
     request: &Arc<Request>,
-    ClientWrite { kind, message, body }: ClientWrite,
+    ClientWrite { kind, message, body, entries }: ClientWrite,
     attempt: Attempt,
 ) -> Result<(OperationResult, Vec<Bytes>), Problem> {
     let plan = plan(node, request, &message)?;
@@ -88,8 +92,10 @@ async fn answer(
         attempt,
         session: message.session,
     };
+    let returned =
+        message.return_body.then_some(Style { as_change: false, entries: entries.as_ref() });
     match steps::run(node, request, &plan, write).await {
-        Ok(written) => response(node, request, (kind, message.return_body), &plan, written),
+        Ok(written) => response(node, request, (kind, returned), &plan, written),
         Err(WriteFailure::Outranked(Outranked { rank, hinted, context })) => {
             // A delete must work even if the clock has outgrown a token.
             let context = context.and_then(|context| node.token(&request.object, &context).ok());
@@ -103,7 +109,7 @@ async fn answer(
 fn response(
     node: &Node,
     request: &Request,
-    (kind, return_body): (Kind, bool),
+    (kind, returned): (Kind, Option<Style<'_>>),
     plan: &PutPlan<'_>,
     Written { outcome, minted, context, checked, is_skipped }: Written,
 ) -> Result<(OperationResult, Vec<Bytes>), Problem> {
@@ -117,13 +123,15 @@ fn response(
     }
     let now = node.clock.wall();
     let token = |context: &_| node.token(&request.object, context);
-    let view = if kind != Kind::PutOrDelete && !return_body {
-        edit_view(&minted.record, context.as_ref(), now, token)
-    } else {
-        put_view(&minted, context.as_ref(), now, return_body, node.me, token)
+    let view = match (returned, kind) {
+        (Some(style), _) => styled_view(&minted.record, now, (true, style), Some(node.me), token),
+        (None, Kind::PutOrDelete) => {
+            put_view(&minted, context.as_ref(), now, false, node.me, token)
+        }
+        (None, _) => edit_view(&minted.record, context.as_ref(), now, token),
     };
     let (mut versions, values) = view.map_err(|error| context_too_long(&error))?;
-    if let Some(seen) = checked.filter(|_| !return_body && versions.etag.is_some()) {
+    if let Some(seen) = checked.filter(|_| returned.is_none() && versions.etag.is_some()) {
         versions.etag = tag_after(&seen, &minted, now).map(|etag| etag.to_string());
     }
     let evidence = Evidence {

@@ -219,6 +219,7 @@ impl Client {
             explain: ask.explain,
             as_change: false,
             bytes_max: None,
+            entries: None,
         };
         let body = encode_frame(&message, &[]).unwrap();
         let answer = self.frame(to, COORDINATE_GET_PATH, body, &ask).await?;

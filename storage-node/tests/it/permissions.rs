@@ -235,6 +235,7 @@ fn get(explain: bool) -> Message {
         explain,
         as_change: false,
         bytes_max: None,
+        entries: None,
     };
     (COORDINATE_GET_PATH, encode_frame(&message, &[]).unwrap(), false)
 }

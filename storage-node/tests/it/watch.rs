@@ -76,6 +76,7 @@ impl Watcher {
             explain: false,
             as_change: false,
             bytes_max: None,
+            entries: None,
         };
         let message = WatchMessage { get, context, etags: Vec::new() };
         let mut headers = HeaderMap::new();

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::KeyHash;
 use crate::time::WallMs;
-use crate::versions::crdt::stored::{has_several, is_crdt, joined};
+use crate::versions::crdt::stored::{current, has_several, is_crdt, is_made_by_delete};
 use crate::versions::record::{Content, Record};
 
 const SLICE_BITS: u32 = 10;
@@ -36,10 +36,12 @@ pub struct Footprint {
 impl Footprint {
     /// The footprint of a record; `None` if it is deleted. It lasts as long as the last sibling.
     pub fn of(record: &Record) -> Option<Self> {
-        // One state may have removed all that another has.
+        // A delete may have removed all that another state has. Only a join tells, and every merge of
+        // concurrent changes would pay for two.
         if has_several(record)
             && record.siblings().all(is_crdt)
-            && joined(record).is_some_and(|state| state.kind().is_none())
+            && record.siblings().any(is_made_by_delete)
+            && current(record).is_some_and(|state| state.kind().is_none())
         {
             return None;
         }

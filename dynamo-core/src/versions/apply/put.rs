@@ -11,10 +11,10 @@ use crate::versions::clock::actor::{Actor, lost_epoch};
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::{Dvv, Run};
 use crate::versions::clock::rank::Rank;
-use crate::versions::crdt::EditRefusal;
 use crate::versions::crdt::draft::{CrdtWrite, Draft, OnRestored, Operation};
 use crate::versions::crdt::stored::{self, fingerprint, has_receipt, is_crdt, is_deleted_as_crdt};
 use crate::versions::crdt::tombstones;
+use crate::versions::crdt::{Crdt, EditRefusal};
 use crate::versions::idempotency::cache::{AppliedPut, NO_VERSION, PutsOf};
 use crate::versions::idempotency::{duplicate, retry};
 use crate::versions::record::fingerprint::Fingerprint;
@@ -231,8 +231,8 @@ fn observes(command: &PutCommand) -> bool {
 /// Refuses a put without a context on a CRDT: it would break it as a sibling, or replace it unread.
 fn check_blind_put(local: &Record, command: &PutCommand, now: WallMs) -> Result<(), EditRefusal> {
     let is_blind = command.context.is_none() && matches!(command.action, Action::Put(_));
-    let live = is_blind.then(|| stored::joined(local)).flatten().filter(|s| s.is_live(now));
-    live.and_then(|state| state.kind()).map_or(Ok(()), |kind| Err(EditRefusal::BlindPut(kind)))
+    let live = is_blind.then(|| stored::current(local)).flatten().filter(|s| s.is_live(now));
+    live.and_then(Crdt::kind).map_or(Ok(()), |kind| Err(EditRefusal::BlindPut(kind)))
 }
 
 /// The result of a change, a touch, or the delete of a CRDT.

@@ -19,9 +19,9 @@ use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::names::NamedPuts;
-use crate::versions::crdt::Crdt;
+use crate::versions::crdt::printing::Style;
 use crate::versions::crdt::stored::fingerprint;
-use crate::versions::crdt::stored::{has_crdt, is_crdt, joined};
+use crate::versions::crdt::stored::{current, has_crdt, is_crdt};
 use crate::versions::crdt::tombstones::tombstones_in_value;
 use crate::versions::crdt::visible::distinct;
 use crate::versions::idempotency::cache::{AppliedPut, PutsOf};
@@ -155,10 +155,22 @@ pub fn read_view<E>(
     fastest: Option<NodeId>,
     token: impl FnOnce(&CausalContext) -> Result<String, E>,
 ) -> Result<(VersionsView, Vec<Bytes>), E> {
-    let state = joined(record);
-    let context = news::context_of(record, state.as_ref(), now, fastest);
+    styled_view(record, now, (values, Style::default()), fastest, token)
+}
+
+/// As [`read_view`], with a CRDT in this `style`. If that is a change, the view also tells whether
+/// the expiry was requested, which a copy needs.
+pub fn styled_view<E>(
+    record: &Record,
+    now: WallMs,
+    (values, style): (bool, Style<'_>),
+    fastest: Option<NodeId>,
+    token: impl FnOnce(&CausalContext) -> Result<String, E>,
+) -> Result<(VersionsView, Vec<Bytes>), E> {
+    let context = news::context_at(record, now, fastest);
     let context = context.as_ref().map(token).transpose()?;
-    Ok(view(record, now, Shown { context, siblings: true, values, state }))
+    let style = Style { as_change: style.as_change && values, ..style };
+    Ok(view(record, now, Shown { context, siblings: true, values, style }))
 }
 
 /// Adds the [`custom_expiry`] to the view of a read at `now`, in a bucket with `ttl_s`.
@@ -166,21 +178,6 @@ pub fn show_custom_expiry(record: &Record, now: WallMs, ttl_s: u64, view: &mut V
     if ttl_s > 0 && view.siblings.iter().all(|sibling| sibling.kind.is_none()) {
         let sources = record.visible(now).into_iter().map(|it| record.expiry_source(it));
         view.custom_expiry = custom_expiry(sources, ttl_s);
-    }
-}
-
-/// Makes a view of `record` show what a copy needs: a CRDT as the change that makes it, and whether
-/// the expiry was requested.
-pub fn show_as_change(record: &Record, view: &mut VersionsView, values: &mut [Bytes]) {
-    for (sibling, value) in view.siblings.iter_mut().zip(values) {
-        if sibling.kind.is_none() {
-            let mut sources = record.siblings().map(|it| record.expiry_source(it));
-            sibling.is_expiry_requested = sources.all(Sibling::has_requested_expiry);
-        } else if let Some(state) = joined(record) {
-            *value = state.to_change();
-            sibling.len = value.len();
-            sibling.is_expiry_requested = state.has_requested_expiry();
-        }
     }
 }
 
@@ -211,8 +208,7 @@ pub fn put_view<E>(
     }
     let known = write_context(before, minted, coordinator);
     let context = Some(token(&known)?);
-    let (mut versions, values) =
-        view(&minted.record, now, Shown { context, siblings: false, values: false, state: None });
+    let (mut versions, values) = view(&minted.record, now, Shown { context, ..Shown::default() });
     // The tag would name versions that the client has not read.
     let is_unread = |sibling: &Sibling| sibling.is_live(now) && !known.clock.covers(&sibling.dot);
     if versions.sibling_count > 1 || minted.record.siblings().any(is_unread) {
@@ -230,8 +226,7 @@ pub fn edit_view<E>(
     token: impl FnOnce(&CausalContext) -> Result<String, E>,
 ) -> Result<(VersionsView, Vec<Bytes>), E> {
     let context = before.map(token).transpose()?;
-    let (versions, values) =
-        view(record, now, Shown { context, siblings: false, values: false, state: None });
+    let (versions, values) = view(record, now, Shown { context, ..Shown::default() });
     Ok((VersionsView { etag: None, ..versions }, values))
 }
 
@@ -246,15 +241,15 @@ pub fn tag_after(seen: &Record, minted: &Minted, now: WallMs) -> Option<Etag> {
     etag_of(&minted.record, &Vec::from_iter(visible.filter(is_known)))
 }
 
-struct Shown {
+#[derive(Default)]
+struct Shown<'s> {
     context: Option<String>,
     siblings: bool,
     values: bool,
-    /// The join of the CRDTs, if the siblings are shown.
-    state: Option<Crdt>,
+    style: Style<'s>,
 }
 
-fn view(record: &Record, now: WallMs, shown: Shown) -> (VersionsView, Vec<Bytes>) {
+fn view(record: &Record, now: WallMs, shown: Shown<'_>) -> (VersionsView, Vec<Bytes>) {
     let visible = record.visible(now);
     let etag = etag_of(record, &visible).map(|etag| etag.to_string());
     let distinct = distinct(visible);
@@ -266,8 +261,7 @@ fn view(record: &Record, now: WallMs, shown: Shown) -> (VersionsView, Vec<Bytes>
             (Some(etag), 1) => etag.clone(),
             _ => Etag::of([*sibling]).to_string(),
         };
-        let Some((mut view, bytes)) = sibling_view(sibling, tag, record, shown.state.as_ref())
-        else {
+        let Some((mut view, bytes)) = sibling_view(sibling, tag, record, shown.style) else {
             continue;
         };
         if view.kind.is_some() && !shown.values {
@@ -298,7 +292,7 @@ fn sibling_view(
     sibling: &Sibling,
     etag: String,
     record: &Record,
-    state: Option<&Crdt>,
+    style: Style<'_>,
 ) -> Option<(SiblingView, Bytes)> {
     let Content::Value(value) = &sibling.content else { return None };
     let view = SiblingView {
@@ -312,16 +306,19 @@ fn sibling_view(
         kind: None,
         stored_len: None,
     };
-    let Some(state) = state.filter(|_| is_crdt(sibling)) else {
-        return Some((view, value.bytes.clone()));
+    let Some(state) = is_crdt(sibling).then(|| current(record)).flatten() else {
+        let mut sources = record.siblings().map(|it| record.expiry_source(it));
+        let is_expiry_requested = style.as_change && sources.all(Sibling::has_requested_expiry);
+        return Some((SiblingView { is_expiry_requested, ..view }, value.bytes.clone()));
     };
-    let json = state.to_json();
+    let json = state.print(style);
     let stamps = record.siblings().filter(|other| is_crdt(other)).map(|other| other.stamp);
     let view = SiblingView {
         last_modified: stamps.max().unwrap_or_default().wall(),
         len: json.len(),
         content_type: Some("application/json".to_owned()),
         expires_at: state.expires_at(),
+        is_expiry_requested: style.as_change && state.has_requested_expiry(),
         kind: state.kind(),
         ..view
     };

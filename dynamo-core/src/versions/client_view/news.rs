@@ -11,10 +11,8 @@ use crate::id::NodeId;
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::hlc::Hlc;
-use crate::versions::clock::seen::SeenDots;
-use crate::versions::crdt::Crdt;
-use crate::versions::crdt::stored::{has_several, is_crdt, joined};
-use crate::versions::crdt::visible::context_with;
+use crate::versions::crdt::stored::{current, has_several, is_crdt};
+use crate::versions::crdt::visible::{absent_context, read_context};
 use crate::versions::record::{Content, Record};
 
 /// The versions that a waiting client has seen. Without any, it waits until the key exists.
@@ -87,23 +85,9 @@ fn has_seen_void(context: &CausalContext, record: &Record) -> bool {
 /// The context of a reader who is shown `record` at `now`, with the expiries up to then. `None` if
 /// nothing was ever written.
 pub fn context_at(record: &Record, now: WallMs, fastest: Option<NodeId>) -> Option<CausalContext> {
-    context_of(record, joined(record).as_ref(), now, fastest)
-}
-
-/// As [`context_at`], for a caller that has the join of the record's CRDTs.
-pub(super) fn context_of(
-    record: &Record,
-    state: Option<&Crdt>,
-    now: WallMs,
-    fastest: Option<NodeId>,
-) -> Option<CausalContext> {
-    let mut context = context_with(record, state, fastest)?;
+    let context_of = if record.is_deleted(now) { absent_context } else { read_context };
+    let mut context = context_of(record, fastest)?;
     context.stamp = stamp_after_expiries(record, now).unwrap_or(context.stamp);
-    // The content of an expired CRDT is not shown, and may have been extended elsewhere.
-    if let Some(seen) = context.seen.as_mut().filter(|_| record.is_deleted(now)) {
-        **seen = SeenDots::default();
-        context.totals = None;
-    }
     Some(context)
 }
 
@@ -120,7 +104,7 @@ fn stamp_after_expiries(record: &Record, now: WallMs) -> Option<Hlc> {
 
 fn expiries(record: &Record) -> impl Iterator<Item = WallMs> {
     // Several CRDTs expire together, at a time that only their join tells.
-    let together = has_several(record).then(|| joined(record)?.expires_at());
+    let together = has_several(record).then(|| current(record)?.expires_at());
     let alone = record.siblings().filter(move |sibling| together.is_none() || !is_crdt(sibling));
     let alone = alone.filter(|sibling| !record.is_stale_touch(sibling));
     let alone = alone.filter_map(|sibling| match &record.expiry_source(sibling).content {
@@ -141,7 +125,6 @@ mod tests {
     use crate::versions::apply::command::PutCommand;
     use crate::versions::apply::put::coordinate_put;
     use crate::versions::clock::actor::Actor;
-    use crate::versions::crdt::visible::read_context;
     use crate::versions::record::Value;
 
     const NOW: WallMs = WallMs(1_000_000);

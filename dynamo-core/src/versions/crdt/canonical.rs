@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 
 use super::change::Change;
-use super::field::write_text;
+use super::printing::write_text;
 use crate::limits::CANONICAL_DEPTH_MAX;
 
 /// A whole number with up to this many trailing zeros has no exponent. It covers 64 bits.

@@ -168,6 +168,18 @@ impl Change {
         }
     }
 
+    /// The number of members and fields that its target has afterwards, at the least.
+    pub(super) fn least_entries(&self) -> usize {
+        match self {
+            Self::Counter(_) | Self::Register(_) => 0,
+            Self::Set { add, .. } => add.as_ref().map_or(0, BTreeSet::len),
+            Self::Map { update, .. } => {
+                let added = update.iter().flat_map(BTreeMap::values).filter(|field| field.adds());
+                added.map(|field| field.least_entries().max(1)).sum()
+            }
+        }
+    }
+
     /// True if it adds to a set.
     pub(super) fn adds_members(&self) -> bool {
         match self {

@@ -11,12 +11,13 @@
 //! The shares of a node's retired epochs are folded into one amount, which no removal can split. So a
 //! host that knows of the retirement refuses to split them, and they are folded once that has settled.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::floors::{Floor, Floors, Observed};
 use super::receipts::Duplicates;
 use super::retention::{Retention, seconds};
 use super::share::{Increment, Names, Point, Share, Write};
+use super::small::SmallMap;
 use super::{EditRefusal, Event, SeenDots, Side};
 use crate::id::NodeId;
 use crate::limits::{PUT_ID_MEMORY_S, SHARE_INCREMENTS_MAX};
@@ -46,8 +47,8 @@ pub(super) struct Folded {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Counter {
     /// By the first dot of their runs.
-    pub(super) shares: BTreeMap<Dot, Share>,
-    pub(super) folded: BTreeMap<NodeId, Folded>,
+    pub(super) shares: SmallMap<Dot, Share>,
+    pub(super) folded: SmallMap<NodeId, Folded>,
 }
 
 impl Counter {
@@ -55,19 +56,19 @@ impl Counter {
     pub(super) fn join(ours: Side<'_, Self>, theirs: Side<'_, Self>) -> Self {
         let mut joined = Self::default();
         for ((this, _), (that, that_saw)) in [(ours, theirs), (theirs, ours)] {
-            for (run, share) in &this.shares {
-                if let Some(other) = that.shares.get(run) {
-                    joined.shares.entry(*run).or_insert_with(|| share.join(other));
+            for (run, share) in this.shares.iter() {
+                if let Some(other) = that.shares.value(run) {
+                    joined.shares.value_or_insert(*run, || share.join(other));
                     continue;
                 }
                 let mut share = share.clone();
                 if share.cut(|counter| that_saw.covers(Dot { counter, ..*run })) {
-                    joined.shares.insert(*run, share);
+                    joined.shares.value_or_insert(*run, || share);
                 }
             }
-            for (node, folded) in &this.folded {
+            for (node, folded) in this.folded.iter() {
                 if !that_saw.covers(folded.last) || that.may_have(folded.last) {
-                    let known = joined.folded.entry(*node).or_insert(*folded);
+                    let known = joined.folded.value_or_insert(*node, || *folded);
                     *known = *folded.max(known);
                 }
             }
@@ -91,15 +92,15 @@ impl Counter {
 
     /// True if a share lists an increment with this dot.
     pub(super) fn lists(&self, dot: Dot) -> bool {
-        let mut runs = self.shares.range(Dot { counter: 0, ..dot }..=dot);
+        let mut runs = self.shares.range(Dot { counter: 0, ..dot }..=dot).iter();
         runs.any(|(_, share)| share.recent.iter().any(|increment| increment.at == dot.counter))
     }
 
     /// False if the increment with this dot was removed. A sum may have any within its range.
     pub(super) fn may_have(&self, dot: Dot) -> bool {
-        let mut runs = self.shares.range(Dot { counter: 0, ..dot }..=dot);
+        let mut runs = self.shares.range(Dot { counter: 0, ..dot }..=dot).iter();
         runs.next_back().is_some_and(|(_, share)| dot.counter >= share.first())
-            || self.folded.get(&dot.actor.node).is_some_and(|f| (f.first..=f.last).contains(&dot))
+            || self.folded.value(&dot.actor.node).is_some_and(|f| (f.first..=f.last).contains(&dot))
     }
 
     /// The sum of `base` and all increments. Those made at the same time may take it beyond 64 bits:
@@ -129,11 +130,11 @@ impl Counter {
         let mut lesser = Names::default();
         let mut greater = Names::default();
         if may_have_duplicates(self.shares.values()) {
-            lesser.add(self.shares.range(..run).flat_map(|(_, share)| share.counted()));
-            let later = self.shares.range(run..).filter(|(other, _)| **other != run);
+            lesser.add(self.shares.range(..run).iter().flat_map(|(_, share)| share.counted()));
+            let later = self.shares.range(run..).iter().filter(|(other, _)| *other != run);
             greater.add(later.flat_map(|(_, share)| share.named()));
         }
-        let share = self.shares.entry(run).or_default();
+        let share = self.shares.value_or_insert(run, Share::default);
         share.named_mut().for_each(|own| own.is_void |= lesser.has_duplicate(own));
         let write = Write { name, at_s, is_retry, has_idempotency_key };
         let increment = Increment { at: dot.counter, amount, write, is_void: false };
@@ -144,7 +145,7 @@ impl Counter {
 
     /// The named increments of all shares but one.
     fn names_beside(&self, run: Dot) -> Names {
-        let others = self.shares.iter().filter(|(other, _)| **other != run);
+        let others = self.shares.iter().filter(|(other, _)| *other != run);
         Names::of(others.flat_map(|(_, share)| share.named()))
     }
 
@@ -152,11 +153,10 @@ impl Counter {
     fn trim_doubted(&mut self, retention: Retention<'_>) {
         let none = Names::default();
         let long = self.shares.iter().filter(|(_, it)| !it.excess(&none, retention).is_empty());
-        let excess = |(run, share): (&Dot, &Share)| {
-            (*run, share.excess(&self.names_beside(*run), retention))
-        };
+        let excess =
+            |(run, share): &(Dot, Share)| (*run, share.excess(&self.names_beside(*run), retention));
         for (run, counters) in long.map(excess).collect::<Vec<_>>() {
-            if let Some(sum) = self.shares.get_mut(&run).and_then(|share| share.older.as_mut()) {
+            if let Some(sum) = self.shares.value_mut(&run).and_then(|share| share.older.as_mut()) {
                 sum.doubted.retain(|own| counters.binary_search(&own.at).is_err());
             }
         }
@@ -178,8 +178,8 @@ impl Counter {
         let named: Vec<_> = named.chain(removed).collect();
         for (dot, own) in named.iter().filter(|(_, own)| own.amount != 0) {
             for duplicate in duplicates.of(*dot) {
-                let mut runs = self.shares.range_mut(Dot { counter: 0, ..duplicate }..=duplicate);
-                if let Some((_, share)) = runs.next_back() {
+                let runs = Dot { counter: 0, ..duplicate }..=duplicate;
+                if let Some(share) = self.shares.last_value_mut(runs) {
                     share.note(Increment { at: duplicate.counter, is_void: false, ..*own });
                 }
             }
@@ -271,7 +271,9 @@ impl Counter {
         let long = self.shares.iter().filter_map(|(run, share)| Some((*run, kept(run, share)?)));
         for (run, kept) in long.collect::<Vec<_>>() {
             let others = self.names_beside(run);
-            self.shares.entry(run).and_modify(|share| share.sum_up(kept, &others));
+            if let Some(share) = self.shares.value_mut(&run) {
+                share.sum_up(kept, &others);
+            }
         }
     }
 
@@ -284,14 +286,13 @@ impl Counter {
         if retired.flat_map(|(_, share)| share.counted()).any(|own| others.has_duplicate(own)) {
             return;
         }
-        let retired: Vec<(Dot, Share)> =
-            self.shares.extract_if(.., |run, _| is_retired(run)).collect();
+        let retired = self.shares.extract(is_retired);
         let amounts = amounts(retired.iter().map(|(_, share)| share));
         for ((run, share), amount) in retired.iter().zip(amounts) {
             let [first, last] =
                 [share.first(), share.last()].map(|counter| Dot { counter, ..*run });
             let all =
-                self.folded.entry(run.actor.node).or_insert(Folded { last, first, amount: 0 });
+                self.folded.value_or_insert(run.actor.node, || Folded { last, first, amount: 0 });
             (all.last, all.amount) = (all.last.max(last), all.amount.saturating_add(amount));
         }
     }

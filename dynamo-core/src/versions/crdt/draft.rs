@@ -62,7 +62,7 @@ pub fn check_first_change(change: &Change, bytes_max: usize) -> Result<(), EditR
     let attempt = Attempt { name: u64::MAX, at_s: event.at_s, alias: Some(u64::MAX) };
     life.take(change, event, (PutId(0), attempt))?;
     let value = Expiry { at: Some(stamp.wall()), written: stamp.wall() };
-    life.expiry = [Mark { stamp, dot, value }].into();
+    life.set_expiry(Mark { stamp, dot, value }, false);
     life.seen.insert_up_to(dot);
     if codec::encode(&Crdt { format: Format::Third, life, ..Crdt::default() }, u128::MAX).len()
         > bytes_max
@@ -186,8 +186,8 @@ impl<'a> Draft<'a> {
             let past = std::mem::replace(&mut state.life, new);
             state.past.extend(Some(past).filter(|past| !past.seen.is_empty()));
         } else if state.kind().is_none() && adds {
-            let last = std::mem::take(&mut state.life.expiry).pop_last();
-            self.least_stamp = last.map_or(self.least_stamp, |mark| mark.stamp.next());
+            let marks = std::mem::take(&mut state.life.expiry);
+            self.least_stamp = marks.last().map_or(self.least_stamp, |mark| mark.stamp.next());
         }
     }
 

@@ -1,6 +1,7 @@
 //! One value of a type: a whole object, or a field of a map.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
@@ -10,7 +11,9 @@ use super::floors::{Floors, Observed};
 use super::receipts::Duplicates;
 use super::removal::Part;
 use super::retention::Retention;
+use super::small::SmallSet;
 use super::{EditRefusal, Event, Mark, RESTORER, SeenDots, Side, join_entries};
+use crate::id::{ActorId, NodeId};
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::totals::Place;
@@ -34,11 +37,20 @@ pub(super) enum Shape {
 /// to which its increments are added.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Field {
-    pub(super) marks: BTreeSet<Mark<Shape>>,
+    pub(super) marks: SmallSet<Mark<Shape>>,
     /// A member has several dots if it was added several times at once.
     pub(super) members: BTreeSet<(Bytes, Dot)>,
     pub(super) counter: Counter,
-    pub(super) fields: BTreeMap<Bytes, Field>,
+    pub(super) fields: Fields,
+}
+
+/// The fields of a map, by their names.
+pub(super) type Fields = BTreeMap<Bytes, Field>;
+
+/// The entries of [`Field::members`] that `member` can have.
+pub(super) fn entries_of(member: &Bytes) -> RangeInclusive<(Bytes, Dot)> {
+    let dot = |node, number| Dot { actor: ActorId { node, epoch: number }, counter: number };
+    (member.clone(), dot(NodeId(0), 0))..=(member.clone(), dot(NodeId(u128::MAX), u64::MAX))
 }
 
 /// What a change leaves beside its field.
@@ -59,7 +71,8 @@ impl Field {
             let [ours, theirs] = [ours, theirs].map(|map| map.fields.get(name).unwrap_or(&none));
             (name.clone(), Self::join((ours, we_saw), (theirs, they_saw)))
         });
-        let mut marks = join_entries((&ours.marks, we_saw), (&theirs.marks, they_saw), |m| m.dot);
+        let mut marks: SmallSet<_> =
+            join_entries((ours.marks.iter(), we_saw), (theirs.marks.iter(), they_saw), |m| m.dot);
         // A conversion made an increment in the first format, and makes a base now. If one
         // version was converted both ways, each side lacks the entry of the other. The base stays.
         for (this, that) in [(ours, theirs), (theirs, ours)] {
@@ -67,15 +80,29 @@ impl Field {
                 matches!(mark.value, Shape::Register(_)) && that.counter.lists(mark.dot)
             };
             for base in this.marks.iter().filter(is_base) {
-                marks.extend([base.clone(), Mark { value: Shape::Number, ..*base }]);
+                marks.insert(base.clone());
+                marks.insert(Mark { value: Shape::Number, ..*base });
             }
         }
         Self {
             marks,
-            members: join_entries((&ours.members, we_saw), (&theirs.members, they_saw), |m| m.1),
+            members: join_entries(
+                (ours.members.iter(), we_saw),
+                (theirs.members.iter(), they_saw),
+                |m| m.1,
+            ),
             counter: Counter::join((&ours.counter, we_saw), (&theirs.counter, they_saw)),
-            fields: fields.filter(|(_, field)| *field != none).collect(),
+            fields: fields.filter(|(_, field)| !field.is_empty()).collect(),
         }
+    }
+
+    /// True if nothing is left of it.
+    fn is_empty(&self) -> bool {
+        self.marks.is_empty() && self.has_no_content()
+    }
+
+    fn has_no_content(&self) -> bool {
+        self.fields.is_empty() && self.members.is_empty() && self.counter == Counter::default()
     }
 
     /// Removes the increments under `floors` from the field at `place`.
@@ -83,7 +110,7 @@ impl Field {
         self.counter.cut_at_floors(place, floors);
         self.fields.retain(|name, field| {
             field.cut_at_floors(place.of_field(name), floors);
-            *field != Self::default()
+            !field.is_empty()
         });
     }
 
@@ -99,7 +126,7 @@ impl Field {
 
     /// The latest mark. But a register that is no number wins over increments at the same time: it
     /// has replaced their base.
-    fn shown_mark(&self) -> Option<&Mark<Shape>> {
+    pub(super) fn shown_mark(&self) -> Option<&Mark<Shape>> {
         let last = self.marks.last()?;
         let has_no_base = last.value == Shape::Number && self.base().is_none();
         Some(self.register().filter(|_| has_no_base).map_or(last, |(mark, _)| mark))
@@ -183,16 +210,7 @@ impl Field {
                 counter.into_iter().chain([mark(Shape::Register(json.clone()))]).collect()
             }
             Change::Set { add, remove } => {
-                let is_added = |member| add.as_ref().is_some_and(|add| add.contains(member));
-                let is_removed =
-                    |member, dot| remove.contains(member) && (event.observed.has_seen)(dot);
-                let old = std::mem::take(&mut self.members);
-                traces
-                    .replaced
-                    .extend(old.iter().filter(|(m, _)| is_added(m)).map(|(_, dot)| *dot));
-                let kept = old.iter().filter(|(m, dot)| !is_added(m) && !is_removed(m, *dot));
-                let added = add.iter().flatten().map(|member| (member.clone(), event.dot));
-                self.members = kept.cloned().chain(added).collect();
+                self.apply_to_members(add.as_ref(), remove, event, traces);
                 vec![mark(Shape::Set)]
             }
             Change::Map { update, drop } => {
@@ -201,7 +219,7 @@ impl Field {
             }
         };
         if change.adds() {
-            self.marks = marks.into_iter().collect();
+            self.marks = marks.into();
         }
         Ok(())
     }
@@ -252,6 +270,28 @@ impl Field {
         }
     }
 
+    fn apply_to_members(
+        &mut self,
+        add: Option<&BTreeSet<Bytes>>,
+        remove: &BTreeSet<Bytes>,
+        event: Event<'_>,
+        traces: &mut Traces<'_>,
+    ) {
+        for member in remove.iter().filter(|member| add.is_none_or(|add| !add.contains(*member))) {
+            self.remove_member(member, event.observed);
+        }
+        for member in add.into_iter().flatten() {
+            let replaced = self.members.extract_if(entries_of(member), |_| true);
+            traces.replaced.extend(replaced.map(|(_, dot)| dot));
+            self.members.insert((member.clone(), event.dot));
+        }
+    }
+
+    fn remove_member(&mut self, member: &Bytes, observed: Observed<'_>) {
+        let is_seen = |(_, dot): &(Bytes, Dot)| (observed.has_seen)(*dot);
+        self.members.extract_if(entries_of(member), is_seen).for_each(drop);
+    }
+
     fn apply_to_fields(
         &mut self,
         update: Option<&BTreeMap<Bytes, Change>>,
@@ -271,7 +311,11 @@ impl Field {
             let event = Event { observed: event.observed.in_field(name), ..event };
             self.fields.entry(name.clone()).or_default().apply(change, event, traces, &subject)?;
         }
-        self.fields.retain(|_, field| *field != Self::default());
+        for name in drop.iter().chain(update.into_iter().flat_map(BTreeMap::keys)) {
+            if self.fields.get(name).is_some_and(Self::is_empty) {
+                self.fields.remove(name);
+            }
+        }
         Ok(())
     }
 
@@ -287,7 +331,7 @@ impl Field {
         is_exact &= before.is_none_or(|total| total == self.counter.total(0));
         self.fields.retain(|name, field| {
             is_exact &= field.forget(observed.in_field(name), floors);
-            *field != Self::default()
+            !field.is_empty()
         });
         is_exact
     }
@@ -305,7 +349,7 @@ impl Field {
             (Some((name, rest)), _) => {
                 let Some(field) = self.fields.get_mut(name) else { return };
                 field.remove(rest, part, observed.in_field(name), floors);
-                if *field == Self::default() {
+                if field.is_empty() {
                     self.fields.remove(name);
                 }
                 // An assignment also replaces the marks on its path, unless other fields need them.
@@ -314,9 +358,7 @@ impl Field {
                 }
             }
             (None, Part::All | Part::Number) => drop(self.forget(observed, floors)),
-            (None, Part::Member(name)) => {
-                self.members.retain(|(member, dot)| member != name || !has_seen(*dot));
-            }
+            (None, Part::Member(name)) => self.remove_member(name, observed),
         }
     }
 
@@ -330,7 +372,7 @@ impl Field {
     ) {
         self.fields.retain(|name, field| {
             field.settle(duplicates, (place.of_field(name), removed_s), floors);
-            *field != Self::default()
+            !field.is_empty()
         });
         let is_outdone = |(member, dot): &&(Bytes, Dot)| {
             duplicates
@@ -340,8 +382,7 @@ impl Field {
             self.members.remove(&entry);
         }
         self.counter.settle(duplicates, (place, removed_s), floors);
-        let is_empty =
-            self.fields.is_empty() && self.members.is_empty() && self.counter == Counter::default();
+        let is_empty = self.has_no_content();
         let dots: Vec<Dot> = self.marks.iter().map(|mark| mark.dot).collect();
         self.marks.retain(|mark| {
             let may_go = is_empty || matches!(mark.value, Shape::Register(_));
@@ -357,7 +398,9 @@ impl Field {
         retention: Retention<'_>,
     ) {
         self.counter.compact(retired, clock, retention);
-        self.fields.values_mut().for_each(|field| field.compact(retired, clock, retention));
+        if !self.fields.is_empty() {
+            self.fields.values_mut().for_each(|field| field.compact(retired, clock, retention));
+        }
     }
 
     /// Makes all counters list no more than `retention` needs, and nothing in flight.
@@ -368,67 +411,16 @@ impl Field {
 
     /// The number of members and fields in it.
     pub(super) fn entries(&self) -> usize {
+        if self.fields.is_empty() && self.members.is_empty() {
+            return 0;
+        }
         let fields = self.fields.values().map(|field| field.entries().max(1));
         self.distinct_members().count() + fields.sum::<usize>()
     }
 
-    fn distinct_members(&self) -> impl Iterator<Item = &Bytes> {
+    pub(super) fn distinct_members(&self) -> impl Iterator<Item = &Bytes> {
         let mut last = None;
         let members = self.members.iter().map(|(member, _)| member);
         members.filter(move |member| last.replace(*member) != Some(*member))
     }
-
-    pub(super) fn write_json(&self, out: &mut Vec<u8>) {
-        match (self.kind(), self.shown_mark().map(|mark| &mark.value)) {
-            (Some(Kind::Counter), _) => out.extend(self.count().to_string().bytes()),
-            (_, Some(Shape::Register(json))) => out.extend_from_slice(json),
-            (_, Some(Shape::Set)) => {
-                out.push(b'[');
-                for (index, member) in self.distinct_members().enumerate() {
-                    if index > 0 {
-                        out.push(b',');
-                    }
-                    write_text(member, out);
-                }
-                out.push(b']');
-            }
-            (_, Some(Shape::Map)) => self.write_fields(Self::write_json, out),
-            _ => out.extend_from_slice(b"null"),
-        }
-    }
-
-    /// Writes the change that makes this value of an absent field.
-    pub(super) fn write_change(&self, out: &mut Vec<u8>) {
-        let word = match self.kind() {
-            Some(Kind::Counter) => "increment",
-            Some(Kind::Set) => "add",
-            Some(Kind::Map) => "update",
-            Some(Kind::Register) | None => "set",
-        };
-        out.extend(format!("{{\"{word}\":").bytes());
-        match self.kind() {
-            Some(Kind::Map) => self.write_fields(Self::write_change, out),
-            _ => self.write_json(out),
-        }
-        out.push(b'}');
-    }
-
-    fn write_fields(&self, write: fn(&Self, &mut Vec<u8>), out: &mut Vec<u8>) {
-        out.push(b'{');
-        let shown = self.fields.iter().filter(|(_, field)| !field.marks.is_empty());
-        for (index, (name, field)) in shown.enumerate() {
-            if index > 0 {
-                out.push(b',');
-            }
-            write_text(name, out);
-            out.push(b':');
-            write(field, out);
-        }
-        out.push(b'}');
-    }
-}
-
-/// Writes a name or a member as a JSON string.
-pub(super) fn write_text(text: &[u8], out: &mut Vec<u8>) {
-    serde_json::to_writer(out, &String::from_utf8_lossy(text)).expect("a vector takes any string");
 }

@@ -36,13 +36,13 @@ impl Crdt {
         let mut entries = Vec::new();
         for field in found.into_iter().flat_map(Field::with_inner) {
             let mut add = |first, last, effect| entries.push(Entry { first, last, effect });
-            for mark in &field.marks {
+            for mark in field.marks.iter() {
                 let assigns = matches!(mark.value, Shape::Register(_));
                 let effect = if assigns { Effect::Assignment } else { Effect::Type };
                 add(mark.dot, mark.dot.counter, effect);
             }
             field.members.iter().for_each(|(_, dot)| add(*dot, dot.counter, Effect::Addition));
-            for (run, share) in &field.counter.shares {
+            for (run, share) in field.counter.shares.iter() {
                 let sum = share.older.iter().map(|sum| (sum.first, sum.at));
                 for (counter, last) in sum.chain(share.recent.iter().map(|it| (it.at, it.at))) {
                     add(Dot { counter, ..*run }, last, Effect::Addition);
@@ -58,7 +58,7 @@ impl Crdt {
     /// The writes whose times it knows. An exact time comes after one in whole seconds.
     pub(crate) fn dated_writes(&self) -> Vec<Dated> {
         let fields = self.life.root.with_inner();
-        let shares = fields.iter().flat_map(|field| &field.counter.shares);
+        let shares = fields.iter().flat_map(|field| field.counter.shares.iter());
         let increments = shares.flat_map(|(run, share)| {
             share.recent.iter().map(|it| (Dot { counter: it.at, ..*run }, it.write.at_s))
         });
@@ -68,7 +68,7 @@ impl Crdt {
             let first = at_s.saturating_mul(1_000);
             (dot, (WallMs(first), WallMs(first.saturating_add(999))))
         });
-        let marks = fields.iter().flat_map(|field| &field.marks);
+        let marks = fields.iter().flat_map(|field| field.marks.iter());
         let marks = marks.map(|it| (it.dot, it.stamp.wall()));
         // The version of a touch has nearly the stamp of the one that it copies.
         let expiries = self.life.expiry.iter().map(|it| (it.dot, it.value.written));

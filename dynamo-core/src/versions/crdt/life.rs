@@ -17,6 +17,7 @@ use super::change::Change;
 use super::field::{Field, Traces};
 use super::floors::{Floors, Observed};
 use super::receipts::{Attempt, Receipts, Retry};
+use super::small::SmallSet;
 use super::{EditRefusal, Event, Mark, SeenDots, join_entries};
 use crate::id::PutId;
 use crate::limits::CRDT_ENTRIES_MAX;
@@ -32,7 +33,7 @@ pub(super) struct Life {
     pub(super) seen: SeenDots,
     pub(super) root: Field,
     /// A requested expiry has a second mark with the same dot and stamp 0.
-    pub(super) expiry: BTreeSet<Mark<Expiry>>,
+    pub(super) expiry: SmallSet<Mark<Expiry>>,
     pub(super) receipts: Receipts,
     pub(super) floors: Floors,
     /// The times of the last removal from it, and of the last retirement of an epoch.
@@ -59,8 +60,8 @@ impl Life {
     pub(super) fn join(&self, other: &Self) -> Self {
         let mut seen = self.seen.clone();
         seen.merge(&other.seen);
-        let (ours, theirs) = ((&self.expiry, &self.seen), (&other.expiry, &other.seen));
-        let mut expiry = join_entries(ours, theirs, |mark| mark.dot);
+        let [ours, theirs] = [self, other].map(|life| (life.expiry.iter(), &life.seen));
+        let mut expiry: SmallSet<_> = join_entries(ours, theirs, |mark| mark.dot);
         if self.since != other.since {
             // An expiry that was set for one life must not end the other early.
             let is_endless = self.adds_without_expiry(other) || other.adds_without_expiry(self);
@@ -197,14 +198,18 @@ impl Life {
         change: &Change,
         event: Event<'_>,
     ) -> Result<BTreeSet<Dot>, EditRefusal> {
-        let before = self.root.entries();
+        // A join may have left more than the limit. Such an object takes changes that add nothing to it.
+        let entries_max = CRDT_ENTRIES_MAX.max(self.root.entries());
+        if change.least_entries() > entries_max {
+            return Err(EditRefusal::TooManyEntries);
+        }
         let replaced = self.remove(event.observed, |root, observed, floors| {
             let mut traces = Traces { replaced: BTreeSet::new(), floors };
             let subject = || "the object".to_owned();
             root.apply(change, Event { observed, ..event }, &mut traces, &subject)?;
             Ok::<_, EditRefusal>(traces.replaced)
         })?;
-        if self.root.entries() > CRDT_ENTRIES_MAX.max(before) {
+        if self.root.entries() > entries_max {
             return Err(EditRefusal::TooManyEntries);
         }
         Ok(replaced)

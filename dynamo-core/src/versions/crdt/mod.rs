@@ -13,7 +13,9 @@
 //! | `canonical` | one text for all ways to write a change |
 //! | `life` | the content of a CRDT until its expiry |
 //! | `field` | one value of a type |
+//! | [`printing`] | its JSON |
 //! | `counter`, `share` | a counter, and the increments of one actor in it |
+//! | `small` | the sets and maps inside a field |
 //! | `floors` | how much a removal has taken from a counter |
 //! | `receipts` | writes that several coordinators took |
 //! | `removal` | removals that wait for what they have seen |
@@ -43,12 +45,14 @@ mod forgetting;
 pub(crate) mod history;
 mod life;
 mod naming;
+pub mod printing;
 mod receipts;
 mod removal;
 pub(crate) mod restore;
 mod retention;
 mod share;
 mod shown;
+mod small;
 pub mod stored;
 #[cfg(test)]
 mod tests;
@@ -58,9 +62,7 @@ mod version7;
 pub mod visible;
 pub mod void;
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use bytes::Bytes;
+use std::collections::BTreeMap;
 
 use self::change::Kind;
 pub use self::codec::CRDT_CONTENT_TYPE;
@@ -68,6 +70,7 @@ pub use self::draft::check_first_change;
 // For tests/fuzz.
 #[doc(hidden)]
 pub use self::codec::{decode, encode};
+use self::field::Fields;
 use self::floors::Observed;
 use self::life::Life;
 use self::removal::Removal;
@@ -194,14 +197,22 @@ struct Mark<T> {
 /// The part of a CRDT in a join, with all that the CRDT has seen.
 type Side<'a, T> = (&'a T, &'a SeenDots);
 
-/// Joins entries: each stays unless the other side has seen it and lacks it.
-fn join_entries<T: Ord + Clone>(
-    (ours, we_saw): Side<'_, BTreeSet<T>>,
-    (theirs, they_saw): Side<'_, BTreeSet<T>>,
+/// Joins entries, which ascend: each stays unless the other side has seen it and lacks it.
+fn join_entries<'e, T: Ord + Clone + 'e, C: FromIterator<T>>(
+    (ours, we_saw): (impl Iterator<Item = &'e T>, &SeenDots),
+    (theirs, they_saw): (impl Iterator<Item = &'e T>, &SeenDots),
     dot: impl Fn(&T) -> Dot,
-) -> BTreeSet<T> {
-    let kept = ours.iter().filter(|entry| !they_saw.covers(dot(entry)) || theirs.contains(entry));
-    kept.chain(theirs.iter().filter(|entry| !we_saw.covers(dot(entry)))).cloned().collect()
+) -> C {
+    let mut theirs = theirs.peekable();
+    let is_new = |entry: &&T| !we_saw.covers(dot(entry));
+    let mut kept: Vec<&T> = Vec::new();
+    for entry in ours {
+        kept.extend(std::iter::from_fn(|| theirs.next_if(|other| *other < entry)).filter(is_new));
+        if theirs.next_if_eq(&entry).is_some() || !they_saw.covers(dot(entry)) {
+            kept.push(entry);
+        }
+    }
+    kept.into_iter().chain(theirs.filter(is_new)).cloned().collect()
 }
 
 /// The write that applies a change.
@@ -245,10 +256,11 @@ pub struct Crdt {
 impl Crdt {
     /// Joins two CRDTs. Commutative and idempotent.
     pub fn join(&self, other: &Self) -> Self {
-        Self::join_all(vec![self.clone(), other.clone()])
+        Self::join_all(vec![self.clone(), other.clone()], Fields::new())
     }
 
-    fn join_all(mut states: Vec<Self>) -> Self {
+    /// Joins `states`. If they are versions of one life, they may lack the fields that they have in `common`.
+    fn join_all(mut states: Vec<Self>, mut common: Fields) -> Self {
         if states.iter().all(|state| state.format == Format::First) {
             let lives = states.into_iter().map(|state| state.life);
             let life = lives.reduce(|all, life| all.join(&life)).unwrap_or_default();
@@ -262,6 +274,10 @@ impl Crdt {
         let format = states.iter().map(|state| state.format).max().unwrap_or_default();
         let lives = states.into_iter().flat_map(|state| state.past.into_iter().chain([state.life]));
         let mut lives = Life::join_overlapping(lives.collect());
+        if let Some(life) = lives.last_mut().filter(|_| !common.is_empty()) {
+            common.extend(std::mem::take(&mut life.root.fields));
+            life.root.fields = common;
+        }
         for life in &mut lives {
             waiting.values().for_each(|removal| removal.apply(life));
         }
@@ -313,20 +329,5 @@ impl Crdt {
     /// True if it is neither deleted nor expired.
     pub fn is_live(&self, now: WallMs) -> bool {
         self.kind().is_some() && !self.life.has_expired(now)
-    }
-
-    /// The value that a client is shown. Members and fields are in the order of their bytes.
-    pub fn to_json(&self) -> Bytes {
-        let mut out = Vec::new();
-        self.life.root.write_json(&mut out);
-        out.into()
-    }
-
-    /// The JSON of the change that makes this value of an absent key. Unlike the value, it tells the
-    /// types of fields.
-    pub fn to_change(&self) -> Bytes {
-        let mut out = Vec::new();
-        self.life.root.write_change(&mut out);
-        out.into()
     }
 }

@@ -12,7 +12,7 @@ use super::change::Kind;
 use super::codec::{self, CRDT_CONTENT_TYPE};
 use super::counter::Counter;
 use super::draft::creation;
-use super::field::{Field, Shape};
+use super::field::{Field, Shape, entries_of};
 use super::life::Expiry;
 use super::removal::{Part, Target};
 use super::retention::seconds;
@@ -151,7 +151,9 @@ impl Field {
         let field = target.path.iter().try_fold(self, |field, name| field.fields.get(name));
         field.is_some_and(|field| match &target.part {
             Part::Number => false,
-            Part::Member(name) => field.members.iter().any(|(it, dot)| it == name && matches(*dot)),
+            Part::Member(name) => {
+                field.members.range(entries_of(name)).any(|(_, dot)| matches(*dot))
+            }
             Part::All => field.any(&Self::default(), &|field, _| {
                 let marks = field.marks.iter().map(|mark| mark.dot);
                 let members = field.members.iter().map(|(_, dot)| *dot);

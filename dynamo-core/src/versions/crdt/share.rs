@@ -142,7 +142,8 @@ impl Sum {
 /// The increments of one run. Invariant: `recent` is not empty, and ascends after `older`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(super) struct Share {
-    pub(super) older: Option<Sum>,
+    /// Most shares have none.
+    pub(super) older: Option<Box<Sum>>,
     pub(super) recent: Vec<Increment>,
     /// The running total at the last increment. The first two formats have none, and rewrite amounts.
     /// So their shares count from the dot after their last.
@@ -305,7 +306,8 @@ impl Share {
     /// shares.
     pub(super) fn sum_up(&mut self, kept: usize, shared: &Names) {
         for oldest in self.recent.drain(..self.recent.len().saturating_sub(kept)) {
-            let sum = self.older.get_or_insert_with(|| Sum { first: oldest.at, ..Sum::default() });
+            let begin = || Box::new(Sum { first: oldest.at, ..Sum::default() });
+            let sum = self.older.get_or_insert_with(begin);
             sum.at = oldest.at;
             sum.amount = sum.amount.wrapping_add(oldest.amount.into());
             let is_doubted =

@@ -1,11 +1,18 @@
 //! Finds the CRDTs among a record's siblings, and merges them for a reader.
 //!
 //! Invariant: a join is never stored under an old dot.
+//!
+//! A record and its copies decode and join their states once, however often a request asks for
+//! [`current`].
+
+use bytes::Bytes;
 
 use super::codec::{self, CRDT_CONTENT_TYPE};
+use super::field::Fields;
 use super::receipts::Attempt;
 use super::tombstones::joins_crdts;
 use super::{Crdt, Format};
+use crate::binary::DecodeError;
 use crate::id::PutId;
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
@@ -81,17 +88,45 @@ pub(super) fn crdts(record: &Record) -> Vec<(Dot, Crdt)> {
 
 /// The join of the CRDTs of a record, without what its tombstones remove; `None` if it has none.
 pub fn joined(record: &Record) -> Option<Crdt> {
-    let mut state = join_of_states(record)?;
+    // Of a single state, only the current life is remembered.
+    let has_several_states = record.siblings().filter(|it| is_crdt(it)).nth(1).is_some();
+    match record.sibling_list().remembered::<Option<Crdt>>() {
+        Some(state) if has_several_states => state.clone(),
+        _ => join_with(record, codec::decode),
+    }
+}
+
+/// As [`joined`], for a reader. It may lack the earlier lives and the waiting removals, so no write
+/// may begin with it.
+pub(crate) fn current(record: &Record) -> Option<&Crdt> {
+    let derive = || join_with(record, codec::decode_current);
+    has_crdt(record).then(|| record.sibling_list().remember(derive).as_ref()).flatten()
+}
+
+/// The join, with `decode_single` for a state that is alone.
+fn join_with(
+    record: &Record,
+    decode_single: fn(Bytes) -> Result<Crdt, DecodeError>,
+) -> Option<Crdt> {
+    let bytes_of = |sibling: &Sibling| match &sibling.content {
+        Content::Value(value) if is_crdt(sibling) => Some(value.bytes.clone()),
+        _ => None,
+    };
+    let mut stored: Vec<Bytes> = record.siblings().filter_map(bytes_of).collect();
+    let mut state = match stored.len() {
+        0 | 1 => decode_single(stored.pop()?).ok()?,
+        _ => {
+            let (states, common) = codec::decode_together(&stored).ok()?;
+            join_of_states(states, common)
+        }
+    };
     state.add_tombstones(record);
     state.add_renewal(record);
     Some(state)
 }
 
-fn join_of_states(record: &Record) -> Option<Crdt> {
-    let mut states: Vec<Crdt> = crdts(record).into_iter().map(|(_, state)| state).collect();
-    if states.len() < 2 {
-        return states.pop();
-    }
+/// The join of several states, and of the fields that they have in `common`.
+pub(super) fn join_of_states(states: Vec<Crdt>, common: Fields) -> Crdt {
     // The first format has one life. It leaves out a CRDT that had expired before another began:
     // the coordinator of the other may not have known it.
     let latest = states.iter().filter_map(|state| state.life.began()).max();
@@ -100,10 +135,10 @@ fn join_of_states(record: &Record) -> Option<Crdt> {
         let has_expired = latest.is_some_and(|latest| state.life.has_expired(latest));
         is_first && has_expired && state.life.began() != latest
     });
-    let mut joined = Crdt::join_all(alive);
+    let mut joined = Crdt::join_all(alive, common);
     joined.life.settle();
     over.iter().for_each(|state| joined.life.seen.merge(&state.life.seen));
-    Some(joined)
+    joined
 }
 
 /// True if a CRDT of `record` has a receipt that this write made the version `dot`.
@@ -124,5 +159,5 @@ pub(crate) fn is_deleted_as_crdt(
     let Some(context) = context else { return has_crdt(local) };
     let is_unseen =
         |s: &Sibling| !is_joined(local, s) && s.is_live(now) && !context.clock.covers(&s.dot);
-    !local.siblings().any(is_unseen) && (context.seen.is_some() || joined(local).is_some())
+    !local.siblings().any(is_unseen) && (context.seen.is_some() || current(local).is_some())
 }

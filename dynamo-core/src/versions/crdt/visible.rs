@@ -2,7 +2,7 @@
 
 use super::Crdt;
 use super::shown::shows_crdt;
-use super::stored::{has_several, is_crdt, is_delete, joined};
+use super::stored::{current, has_several, is_crdt, is_delete};
 use super::tombstones::merges_with;
 use super::void::without_void;
 use crate::id::NodeId;
@@ -10,6 +10,8 @@ use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::names::NamedPuts;
+use crate::versions::clock::seen::SeenDots;
+use crate::versions::clock::totals::Totals;
 use crate::versions::record::{Content, Record, Sibling, Value};
 
 impl Record {
@@ -38,7 +40,7 @@ impl Record {
 
     /// The siblings that have a value at `now`. Several CRDTs live and end together.
     fn live(&self, now: WallMs) -> impl Iterator<Item = &Sibling> {
-        let joined = has_several(self).then(|| joined(self)).flatten();
+        let joined = has_several(self).then(|| current(self)).flatten();
         let together = joined.map(|state| state.is_live(now));
         self.siblings().filter(move |sibling| {
             together.filter(|_| is_crdt(sibling)).unwrap_or_else(|| self.has_live(sibling, now))
@@ -82,7 +84,7 @@ impl Record {
 
 /// The times at which values of `record` expire, or have expired.
 pub fn expiries(record: &Record) -> impl Iterator<Item = WallMs> + '_ {
-    let together = has_several(record).then(|| joined(record)).flatten();
+    let together = has_several(record).then(|| current(record)).flatten();
     let together = together.map(|state| state.kind().and(state.expires_at()));
     let values = record.siblings().filter(|it| !is_delete(it) && !record.is_stale_touch(it));
     values.filter_map(move |sibling| {
@@ -93,7 +95,7 @@ pub fn expiries(record: &Record) -> impl Iterator<Item = WallMs> + '_ {
 /// True if a client has requested the expiry of `version`, a sibling of `record`.
 pub(crate) fn has_requested_expiry(record: &Record, version: &Sibling) -> bool {
     if is_crdt(version) {
-        joined(record).is_some_and(|state| state.has_requested_expiry())
+        current(record).is_some_and(Crdt::has_requested_expiry)
     } else {
         record.expiry_source(version).has_requested_expiry()
     }
@@ -101,16 +103,21 @@ pub(crate) fn has_requested_expiry(record: &Record, version: &Sibling) -> bool {
 
 /// The context of a reader who is shown all of `record`; `None` if nothing was ever written.
 pub fn read_context(record: &Record, fastest: Option<NodeId>) -> Option<CausalContext> {
-    context_with(record, joined(record).as_ref(), fastest)
+    let state = shows_crdt(record).then(|| current(record)).flatten();
+    context_with(record, state.map(|state| state.shown(record)), fastest)
 }
 
-/// As [`read_context`], for a caller that has the join of the record's CRDTs.
-pub(crate) fn context_with(
+/// The context of a reader who is shown that `record` has no value. The content of an expired CRDT
+/// is not shown, and may have been extended elsewhere.
+pub(crate) fn absent_context(record: &Record, fastest: Option<NodeId>) -> Option<CausalContext> {
+    context_with(record, shows_crdt(record).then(Default::default), fastest)
+}
+
+fn context_with(
     record: &Record,
-    state: Option<&Crdt>,
+    shown: Option<(SeenDots, Option<Totals>)>,
     fastest: Option<NodeId>,
 ) -> Option<CausalContext> {
-    let shown = state.filter(|_| shows_crdt(record)).map(|state| state.shown(record));
     let (seen, totals) = shown.unzip();
     (!record.is_empty()).then(|| CausalContext {
         clock: record.shown_clock(),

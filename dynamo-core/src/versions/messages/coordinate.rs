@@ -1,6 +1,8 @@
 //! Router (or client library) to coordinator: one client request, parsed and validated, as a
 //! frame. The coordinator answers with a frame, or with the problem document of the failure.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +12,7 @@ use crate::params::{Durability, Quorum, Reconciliation, WriteQuorum};
 use crate::time::WallMs;
 use crate::versions::apply::delete_wins::SessionHints;
 use crate::versions::crdt::change::Kind;
+use crate::versions::crdt::printing::Style;
 use crate::versions::record::expiry::ExactExpiry;
 use crate::wire::key_text;
 
@@ -63,6 +66,9 @@ pub struct GetMessage {
     /// releases send them anyway.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_max: Option<usize>,
+    /// The [entries](Style::entries) of a CRDT that the sender needs. Earlier releases send all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entries: Option<BTreeSet<String>>,
 }
 
 impl GetMessage {
@@ -70,7 +76,23 @@ impl GetMessage {
     pub fn new(object: &ObjectKey, options: ReadOptions) -> Self {
         let ReadOptions { r, pr, notfound_ok, explain, as_change } = options;
         let (bucket, key) = (object.bucket().as_str().to_owned(), object.key().clone());
-        Self { bucket, key, r, pr, notfound_ok, values: true, explain, as_change, bytes_max: None }
+        Self {
+            bucket,
+            key,
+            r,
+            pr,
+            notfound_ok,
+            values: true,
+            explain,
+            as_change,
+            bytes_max: None,
+            entries: None,
+        }
+    }
+
+    /// How its sender wants a CRDT to be shown.
+    pub fn style(&self) -> Style<'_> {
+        Style { as_change: self.as_change, entries: self.entries.as_ref() }
     }
 
     /// Drops the `values` of `versions` if they exceed [`Self::bytes_max`].
@@ -171,6 +193,9 @@ pub struct EditMessage {
     /// True if a plain JSON value becomes a CRDT before the change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub convert: bool,
+    /// As [`GetMessage::entries`], for the returned value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entries: Option<BTreeSet<String>>,
 }
 
 /// One sibling as clients see it.

@@ -65,6 +65,7 @@ mod tests {
             explain: false,
             as_change: false,
             bytes_max: None,
+            entries: None,
         };
         let plain = WatchMessage { get, context: None, etags: Vec::new() };
         check(

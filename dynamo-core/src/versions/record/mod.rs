@@ -14,6 +14,7 @@
 //! | [`fingerprint`] | the identity of a write's content |
 //! | [`provenance`] | the mark of a version that was written under cluster version 8 |
 //! | [`reserve`] | the losers of a last-write-wins record that may win again |
+//! | `siblings` | the list of the siblings, which remembers the join of their CRDTs |
 //! | [`expiry`] | the time at which a written value expires |
 //! | [`expired`] | the marker that is left of an expired value |
 //! | [`version7`] | the truncation of a clock, which hosts of release 0.9.0 order |
@@ -28,12 +29,14 @@ pub mod expiry;
 pub mod fingerprint;
 pub mod provenance;
 pub mod reserve;
+mod siblings;
 pub mod version7;
 
 use bytes::Bytes;
 
 use self::fingerprint::Fingerprint;
 use self::provenance::Provenance;
+use self::siblings::Siblings;
 use crate::id::PutId;
 use crate::limits::{CONTENT_TYPE_BYTES_MAX, META_BYTES_MAX, META_ENTRIES_MAX};
 use crate::time::WallMs;
@@ -171,8 +174,7 @@ impl Sibling {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Record {
     clock: Dvv,
-    /// In dot order. There is nearly always one.
-    siblings: Vec<Sibling>,
+    siblings: Siblings,
     /// In dot order, see [`reserve`]. It is nearly always empty.
     reserve: Box<[Sibling]>,
 }
@@ -180,15 +182,14 @@ pub struct Record {
 impl Record {
     /// A record of `siblings` whose causal past is `clock`. The siblings' own dots are added to
     /// the clock, so the invariant holds by construction.
-    pub fn new(clock: Dvv, siblings: impl IntoIterator<Item = Sibling>) -> Self {
-        let siblings = siblings.into_iter().collect();
-        let mut record = Self { clock, siblings, reserve: Box::default() };
-        for sibling in &record.siblings {
-            record.clock.insert(sibling.dot, sibling.stamp.wall());
+    pub fn new(mut clock: Dvv, siblings: impl IntoIterator<Item = Sibling>) -> Self {
+        let mut siblings = Vec::from_iter(siblings);
+        for sibling in &siblings {
+            clock.insert(sibling.dot, sibling.stamp.wall());
         }
-        record.siblings.sort_by_key(|sibling| sibling.dot);
-        record.siblings.dedup_by_key(|sibling| sibling.dot);
-        record
+        siblings.sort_by_key(|sibling| sibling.dot);
+        siblings.dedup_by_key(|sibling| sibling.dot);
+        Self { clock, siblings: siblings.into(), reserve: Box::default() }
     }
 
     /// Everything that this record has seen, superseded versions included.
@@ -206,6 +207,11 @@ impl Record {
     /// All siblings in dot order: tombstones, expired values and duplicates of one put included.
     pub fn siblings(&self) -> impl Iterator<Item = &Sibling> + '_ {
         self.siblings.iter()
+    }
+
+    /// The siblings, with what is remembered about them.
+    pub(crate) fn sibling_list(&self) -> &Siblings {
+        &self.siblings
     }
 
     /// Number of siblings as stored.
@@ -232,7 +238,7 @@ impl Record {
         clock.merge(&other.clock);
         for (from, to) in [(self, other), (other, self)] {
             let mut is_whole = true;
-            for sibling in &from.siblings {
+            for sibling in from.siblings() {
                 if to.supersedes(&sibling.dot) {
                     // Only its entry keeps a copy in a snapshot from coming back. So the entry is as
                     // young as this change, and is not truncated yet.
@@ -256,6 +262,9 @@ impl Record {
             versions.dedup_by_key(|version| version.dot);
         }
         reserve.retain(|loser| siblings.iter().all(|sibling| sibling.dot != loser.dot));
+        // The copy keeps the join of the CRDTs.
+        let is_unchanged = siblings.len() > 1 && siblings == *self.siblings;
+        let siblings = if is_unchanged { self.siblings.clone() } else { siblings.into() };
         Self { clock, siblings, reserve: reserve.into() }
     }
 

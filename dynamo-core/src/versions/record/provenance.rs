@@ -109,7 +109,7 @@ impl Record {
     /// Gives its provenance to a record whose versions are all new, as those of a rollback are.
     #[must_use]
     pub fn written_under(mut self, rules: MergeRules, key: KeyHash) -> Self {
-        for sibling in &mut self.siblings {
+        for sibling in self.siblings.to_mut() {
             sibling.provenance = Provenance::under(rules, key);
         }
         self

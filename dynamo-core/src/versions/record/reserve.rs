@@ -86,8 +86,11 @@ impl Record {
 
     /// The record with all its versions as siblings, before they are ranked again.
     pub(crate) fn with_reserve_as_siblings(mut self) -> Self {
-        self.siblings.extend(std::mem::take(&mut self.reserve));
-        self.siblings.sort_by_key(|version| version.dot);
+        if !self.reserve.is_empty() {
+            let siblings = self.siblings.to_mut();
+            siblings.extend(std::mem::take(&mut self.reserve));
+            siblings.sort_by_key(|version| version.dot);
+        }
         self
     }
 

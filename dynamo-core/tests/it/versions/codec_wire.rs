@@ -433,6 +433,7 @@ fn damaged_frames_give_precise_errors() {
             explain: false,
             as_change: false,
             bytes_max: None,
+            entries: None,
         },
         &[],
     )

@@ -413,6 +413,7 @@ fn coordinate_messages_v1() {
         explain: true,
         as_change: false,
         bytes_max: None,
+        entries: None,
     };
     check_message("get_message_v1", &get, &[]);
     let body = Bytes::from_static(b"\x00value");

@@ -88,7 +88,6 @@ impl GetOp {
                 Vec::from_iter(attempt.and_then(|it| it.stamp_as_attempt_of(version)))
             };
             self.merged = without_void(std::mem::take(&mut self.merged), known);
-            self.has_value = self.has_value_now();
         }
         true
     }

@@ -125,8 +125,6 @@ pub struct GetOp {
     /// The nodes that were asked with the digest of the local record.
     asked_unless: Vec<NodeId>,
     merged: Record,
-    /// True if `merged` is neither empty, deleted nor expired at `wall`.
-    has_value: bool,
     wall: WallMs,
     fastest: Option<NodeId>,
     phase: Phase,
@@ -186,7 +184,6 @@ impl GetOp {
             local: None,
             asked_unless: Vec::new(),
             merged: Record::default(),
-            has_value: false,
             wall: plan.wall,
             fastest: None,
             phase: Phase::Open,
@@ -281,7 +278,6 @@ impl GetOp {
             } else if self.merged.sibling_count() > 1 || !self.merged.contains(record) {
                 self.merged = joined(&self.merged, record, self.reconciliation);
             }
-            self.has_value = self.has_value_now();
             if from == self.me {
                 self.local = Some(RecordDigest::of(record));
             }
@@ -308,21 +304,26 @@ impl GetOp {
             // "Absent" from a fallback proves nothing, but the node itself may be back.
             self.participants.recall(place);
         }
-        if !absent && !self.has_value && self.phase == Phase::Open {
-            // Now the records of fallbacks prove nothing either.
+        if !absent && self.phase == Phase::Open {
+            // Without a value, the records of fallbacks prove nothing either.
             for place in self.participants.places().to_vec() {
-                if self.tally.is_filled(place) && !self.confirmed.is_filled(place) {
+                if self.tally.is_filled(place)
+                    && !self.confirmed.is_filled(place)
+                    && !self.has_value()
+                {
                     self.participants.recall(place);
                 }
             }
         }
     }
 
-    fn has_value_now(&self) -> bool {
+    /// True if `merged` is neither empty, deleted nor expired at `wall`. That may take a join of
+    /// CRDTs, so callers ask last.
+    fn has_value(&self) -> bool {
         if self.merged.sibling_count() > 1 {
             return !reconciled(self.merged.clone(), self.reconciliation).is_deleted(self.wall);
         }
-        !self.merged.is_deleted(self.wall)
+        !self.merged.is_empty() && !self.merged.is_deleted(self.wall)
     }
 
     /// True if `answer` says the same as those before it.

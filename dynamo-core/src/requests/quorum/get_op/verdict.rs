@@ -49,15 +49,18 @@ impl GetOp {
             return self.verdict_of_quorum(late);
         }
         let possible = counted.is_possible(|place| self.open(place));
+        let replied = self.replied.is_reached();
+        if possible && !late && !replied {
+            return None;
+        }
         // A write must not need more than its put: any replies make up its sloppy quorum.
-        if self.has_value && !(self.is_for_write && self.notfound_ok) {
+        if !(self.is_for_write && self.notfound_ok) && self.has_value() {
             return match (possible, late) {
                 (false, _) => Some(GetDecision::Fail(GetFailureKind::QuorumUnavailable)),
                 (true, true) => Some(GetDecision::Fail(GetFailureKind::Deadline)),
                 (true, false) => None,
             };
         }
-        let replied = self.replied.is_reached();
         if self.notfound_ok && replied && (late || !self.participants.is_waiting_patiently()) {
             return Some(GetDecision::Answer);
         }
@@ -98,7 +101,7 @@ impl GetOp {
             return Some(GetDecision::Answer);
         }
         let is_sloppy_enough = self.replied.is_reached() && (self.pr == 0 || is_heard(self.pr));
-        let kind = match (!self.has_value && !self.notfound_ok, is_sloppy_enough) {
+        let kind = match (!self.notfound_ok && !self.has_value(), is_sloppy_enough) {
             (true, _) => GetFailureKind::AbsenceUnconfirmed,
             (false, false) if late => GetFailureKind::Deadline,
             (false, false) => GetFailureKind::QuorumUnavailable,
@@ -113,7 +116,7 @@ impl GetOp {
     /// The replies that count. Once a value was found, they include fallbacks that have nothing,
     /// as in any sloppy quorum. Until then only replies that confirm absence count.
     pub(super) fn counted(&self) -> &Tally {
-        if self.has_value { &self.found } else { &self.confirmed }
+        if self.found != self.confirmed && self.has_value() { &self.found } else { &self.confirmed }
     }
 
     pub(super) fn open(&self, place: NodeId) -> Open {

@@ -45,9 +45,12 @@
 //! A receipt with an alias is listed twice: first with the alias as its name, then with its own name.
 
 mod read;
+mod together;
 mod write;
 
 pub use self::read::decode;
+pub(super) use self::read::decode_current;
+pub(super) use self::together::decode_together;
 pub use self::write::encode;
 use super::Format;
 

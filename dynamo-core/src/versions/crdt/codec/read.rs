@@ -1,7 +1,5 @@
 //! Decodes a CRDT, see [the module](super).
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 
 use super::{HAS_TOTAL, HAS_VOIDED, IS_LASTING, IS_RETRY, format_of};
@@ -15,24 +13,55 @@ use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::seen::SeenDots;
 use crate::versions::clock::totals::{Place, Total, Totals};
 use crate::versions::crdt::counter::{Counter, Folded};
-use crate::versions::crdt::field::{Field, Shape};
+use crate::versions::crdt::field::{Field, Fields, Shape};
 use crate::versions::crdt::floors::{Floor, Floors};
 use crate::versions::crdt::life::{Expiry, Life};
 use crate::versions::crdt::receipts::{Attempt, Receipt, Receipts, Retry};
 use crate::versions::crdt::removal::{Part, Removal, Target};
 use crate::versions::crdt::share::{Increment, Point, Share, Sum, Voided, Write};
+use crate::versions::crdt::small::{SmallMap, SmallSet};
 use crate::versions::crdt::{Crdt, Format, Mark};
 
-type Decoded<T> = Result<T, DecodeError>;
+pub(super) type Decoded<T> = Result<T, DecodeError>;
 
 /// Items for which a list allocates room before it has read them.
-const LIST_ITEMS_USUAL: usize = 64;
+const LIST_ITEMS_USUAL: usize = 1_024;
+
+/// How much of a state is decoded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Extent {
+    All,
+    CurrentLife,
+}
+
+/// A place where the content refers to a table of its state.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Reference {
+    /// The index of an actor, which begins this many bytes before the end of the state.
+    Actor { unread: usize },
+    /// An increment has used the write with this index.
+    Write(usize),
+}
 
 pub fn decode(bytes: Bytes) -> Result<Crdt, DecodeError> {
+    decode_with(bytes, Extent::All, |form| form.fields(1))
+}
+
+/// Decodes a state without its earlier lives and its waiting removals.
+pub(in crate::versions::crdt) fn decode_current(bytes: Bytes) -> Decoded<Crdt> {
+    decode_with(bytes, Extent::CurrentLife, |form| form.fields(1))
+}
+
+/// Decodes a state. `fields` reads the list of the object's own fields in the current life.
+pub(super) fn decode_with(
+    bytes: Bytes,
+    extent: Extent,
+    fields: impl FnOnce(&mut Decoder) -> Decoded<Fields>,
+) -> Decoded<Crdt> {
     let (mut form, seen) = Decoder::start(bytes)?;
     let mut state = Crdt { format: form.format, ..Crdt::default() };
     if form.format == Format::First {
-        state.life = form.content(WallMs::default(), seen)?;
+        state.life = form.life(seen, fields)?;
         return form.input.finish().map(|()| state);
     }
     let nodes = NodeTable::read(&mut form.input)?;
@@ -42,21 +71,30 @@ pub fn decode(bytes: Bytes) -> Result<Crdt, DecodeError> {
     if !form.writes.is_sorted_by(|one, next| one.0 < next.0) {
         return Err(DecodeError::Invalid("order of writes"));
     }
-    state.life = form.life(seen)?;
-    state.past = form.list(|form| form.seen().and_then(|seen| form.life(seen)))?;
-    state.waiting = form.list(|form| form.removal(&state.life.seen))?;
+    state.life = form.life(seen, fields)?;
+    if extent == Extent::CurrentLife {
+        return Ok(state);
+    }
+    state.past = form.list(|form| {
+        let seen = form.seen()?;
+        form.life(seen, |form| form.fields(1))
+    })?;
+    state.waiting = form.tree(|form| form.removal(&state.life.seen))?;
     form.input.finish().map(|()| state)
 }
 
-struct Decoder {
+pub(super) struct Decoder {
     format: Format,
-    input: Reader,
+    pub(super) input: Reader,
     /// The last possible dot of each actor.
-    actors: Vec<Dot>,
+    pub(super) actors: Vec<Dot>,
     /// Sorted by dot.
-    writes: Vec<(Dot, Write)>,
-    /// The index after the last write that an increment has used: usually the next one.
-    next_write: usize,
+    pub(super) writes: Vec<(Dot, Write)>,
+    /// The index of the write that the last increment has used. Usually the next has the same, or
+    /// the one after it.
+    last_write: usize,
+    /// The references that were read, if they are wanted.
+    pub(super) references: Option<Vec<Reference>>,
 }
 
 impl Decoder {
@@ -65,8 +103,14 @@ impl Decoder {
         let (format, mut input) = (format_of(&bytes), Reader::new(bytes));
         let format = format.ok_or(DecodeError::Version(input.u8()?))?;
         input.u128()?;
-        let mut form =
-            Self { format, input, actors: Vec::new(), writes: Vec::new(), next_write: 0 };
+        let mut form = Self {
+            format,
+            input,
+            actors: Vec::new(),
+            writes: Vec::new(),
+            last_write: 0,
+            references: None,
+        };
         if format != Format::First {
             return form.seen().map(|seen| (form, seen));
         }
@@ -84,24 +128,47 @@ impl Decoder {
         Ok((form, seen))
     }
 
-    fn list<T, C: FromIterator<T>>(
+    #[inline]
+    fn list<T>(&mut self, read: impl FnMut(&mut Self) -> Decoded<T>) -> Decoded<Vec<T>> {
+        match self.input.items("length of a list")? {
+            0 => Ok(Vec::new()),
+            count => self.items(count, read),
+        }
+    }
+
+    /// Reads a list into a B-tree. Most are empty.
+    #[inline]
+    fn tree<T, C: FromIterator<T> + Default>(
         &mut self,
-        read: impl Fn(&mut Self) -> Decoded<T>,
+        read: impl FnMut(&mut Self) -> Decoded<T>,
     ) -> Decoded<C> {
-        let count = self.input.items("length of a list")?;
+        match self.input.items("length of a list")? {
+            0 => Ok(C::default()),
+            count => self.items(count, read).map(C::from_iter),
+        }
+    }
+
+    pub(super) fn items<T>(
+        &mut self,
+        count: usize,
+        mut read: impl FnMut(&mut Self) -> Decoded<T>,
+    ) -> Decoded<Vec<T>> {
         let mut items = Vec::with_capacity(count.min(LIST_ITEMS_USUAL));
         for _ in 0..count {
             items.push(read(self)?);
         }
-        Ok(items.into_iter().collect())
+        Ok(items)
     }
 
-    fn name(&mut self) -> Decoded<Bytes> {
+    pub(super) fn name(&mut self) -> Decoded<Bytes> {
         self.input.bytes(CRDT_NAME_BYTES_MAX, "name")
     }
 
     /// The last possible dot of an actor.
     fn actor(&mut self) -> Decoded<Dot> {
+        if let Some(references) = &mut self.references {
+            references.push(Reference::Actor { unread: self.input.unread().len() });
+        }
         let index = self.input.count(self.actors.len(), "actor")?;
         self.actors.get(index).copied().ok_or(DecodeError::Invalid("actor"))
     }
@@ -116,13 +183,14 @@ impl Decoder {
         SeenDots::read(&NodeTable::read(&mut self.input)?, &mut self.input)
     }
 
-    fn life(&mut self, seen: SeenDots) -> Decoded<Life> {
-        let since = WallMs(self.input.varint()?);
-        self.content(since, seen)
-    }
-
-    fn content(&mut self, since: WallMs, seen: SeenDots) -> Decoded<Life> {
-        let root = self.field(0)?;
+    fn life(
+        &mut self,
+        seen: SeenDots,
+        fields: impl FnOnce(&mut Self) -> Decoded<Fields>,
+    ) -> Decoded<Life> {
+        let since = WallMs(if self.format == Format::First { 0 } else { self.input.varint()? });
+        let mut root = self.field_head()?;
+        root.fields = fields(self)?;
         let is_third = self.format == Format::Third;
         let expiry = self.marks(|input| {
             let at = input.varint()?.checked_sub(1).map(WallMs);
@@ -158,18 +226,33 @@ impl Decoder {
     fn marks<T: Ord>(
         &mut self,
         read: impl Fn(&mut Reader) -> Decoded<T>,
-    ) -> Decoded<BTreeSet<Mark<T>>> {
-        self.list(|form| {
+    ) -> Decoded<SmallSet<Mark<T>>> {
+        let marks = self.list(|form| {
             let (stamp, dot) = (Hlc(form.input.varint()?), form.dot()?);
             Ok(Mark { stamp, dot, value: read(&mut form.input)? })
-        })
+        });
+        marks.map(SmallSet::from)
     }
 
-    /// Reads a field that is inside `depth` maps.
-    fn field(&mut self, depth: usize) -> Decoded<Field> {
+    /// Reads the list of the fields that are inside `depth` maps.
+    fn fields(&mut self, depth: usize) -> Decoded<Fields> {
+        self.tree(|form| Ok((form.name()?, form.field(depth)?)))
+    }
+
+    /// Reads a field that is inside `depth` maps, from 1.
+    pub(super) fn field(&mut self, depth: usize) -> Decoded<Field> {
         if depth > CRDT_DEPTH_MAX {
             return Err(DecodeError::Invalid("depth"));
         }
+        let mut field = self.field_head()?;
+        if self.format != Format::First {
+            field.fields = self.fields(depth + 1)?;
+        }
+        Ok(field)
+    }
+
+    /// Reads a field up to the list of its own fields.
+    fn field_head(&mut self) -> Decoded<Field> {
         let is_later = self.format != Format::First;
         let marks = self.marks(|input| match input.u8()? {
             0 => Ok(Shape::Counter),
@@ -179,20 +262,18 @@ impl Decoder {
             4 if is_later => Ok(Shape::Number),
             _ => Err(DecodeError::Invalid("type")),
         })?;
-        let members = self.list(|form| Ok((form.name()?, form.dot()?)))?;
-        let mut counter = Counter { shares: self.list(Self::share)?, folded: BTreeMap::new() };
+        let members = self.tree(|form| Ok((form.name()?, form.dot()?)))?;
+        let shares = self.list(Self::share)?.into();
+        let mut counter = Counter { shares, folded: SmallMap::default() };
         if is_later {
-            counter.folded = self.list(|form| {
+            let folded = self.list(|form| {
                 let folded =
                     Folded { last: form.dot()?, first: form.dot()?, amount: form.amount()? };
                 Ok((folded.last.actor.node, folded))
             })?;
+            counter.folded = folded.into();
         }
-        let mut fields = BTreeMap::new();
-        if depth == 0 || is_later {
-            fields = self.list(|form| Ok((form.name()?, form.field(depth + 1)?)))?;
-        }
-        Ok(Field { marks, members, counter, fields })
+        Ok(Field { marks, members, counter, fields: Fields::new() })
     }
 
     fn share(&mut self) -> Decoded<(Dot, Share)> {
@@ -202,8 +283,8 @@ impl Decoder {
         let mut older = None;
         if at > 0 {
             let (first, amount) = (self.first()?, self.amount()?);
-            older =
-                Some(Sum { first, at, amount, doubted: self.list(increment)?, ..Sum::default() });
+            let doubted = self.list(increment)?;
+            older = Some(Box::new(Sum { first, at, amount, doubted, ..Sum::default() }));
         }
         let recent: Vec<Increment> = self.list(increment)?;
         let places = [at].into_iter().chain(recent.iter().map(|increment| increment.at));
@@ -274,12 +355,14 @@ impl Decoder {
     }
 
     fn write_of(&mut self, dot: Dot) -> Decoded<Write> {
-        if self.writes.get(self.next_write).is_none_or(|(next, _)| *next != dot) {
-            self.next_write = self.writes.partition_point(|(other, _)| *other < dot);
+        let has_dot = |index: &usize| self.writes.get(*index).is_some_and(|(own, _)| *own == dot);
+        let search = || self.writes.binary_search_by_key(&dot, |(own, _)| *own).ok();
+        let index = (self.last_write..self.last_write + 2).find(has_dot).or_else(search);
+        self.last_write = index.ok_or(DecodeError::Invalid("write of an increment"))?;
+        if let Some(references) = &mut self.references {
+            references.push(Reference::Write(self.last_write));
         }
-        let found = self.writes.get(self.next_write).filter(|(next, _)| *next == dot);
-        self.next_write += 1;
-        found.map(|(_, write)| *write).ok_or(DecodeError::Invalid("write of an increment"))
+        Ok(self.writes[self.last_write].1)
     }
 
     fn receipts(&mut self) -> Decoded<Receipts> {

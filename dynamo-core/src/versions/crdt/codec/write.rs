@@ -1,6 +1,6 @@
 //! Encodes a CRDT, see [the module](super).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
@@ -26,7 +26,8 @@ pub fn encode(state: &Crdt, request: u128) -> Bytes {
     let seen = &state.life.seen;
     let is_third = state.format == Format::Third;
     let out = Writer::with_capacity(256);
-    let mut form = Encoder { is_third, out, actors: BTreeMap::new(), writes: Vec::new() };
+    let mut form =
+        Encoder { is_third, out, actors: BTreeMap::new(), last_actor: None, writes: Vec::new() };
     form.out.u8(if is_third { 3 } else { 2 });
     form.out.u128(request);
     form.seen(seen);
@@ -55,6 +56,8 @@ struct Encoder {
     out: Writer,
     /// The index of each actor.
     actors: BTreeMap<ActorId, usize>,
+    /// The last actor that was looked up there. The next dot usually has the same.
+    last_actor: Option<(ActorId, usize)>,
     writes: Vec<(Dot, Write)>,
 }
 
@@ -73,12 +76,20 @@ impl Encoder {
     ) {
         let items = items.into_iter();
         self.out.len(items.len());
-        items.for_each(|item| write(self, item));
+        // Most are empty, and an empty B-tree takes time to walk.
+        if items.len() > 0 {
+            items.for_each(|item| write(self, item));
+        }
     }
 
     fn index(&mut self, actor: ActorId) -> usize {
+        if let Some((_, index)) = self.last_actor.filter(|(last, _)| *last == actor) {
+            return index;
+        }
         let next = self.actors.len();
-        *self.actors.entry(actor).or_insert(next)
+        let index = *self.actors.entry(actor).or_insert(next);
+        self.last_actor = Some((actor, index));
+        index
     }
 
     fn actor_table(&mut self) {
@@ -142,7 +153,7 @@ impl Encoder {
         self.out.signed(total.amount);
     }
 
-    fn marks<T>(&mut self, marks: &BTreeSet<Mark<T>>, write: impl Fn(&mut Writer, &T)) {
+    fn marks<T>(&mut self, marks: &[Mark<T>], write: impl Fn(&mut Writer, &T)) {
         self.list(marks, |form, mark| {
             form.out.varint(mark.stamp.0);
             form.dot(mark.dot);
@@ -173,8 +184,8 @@ impl Encoder {
     }
 
     fn counter(&mut self, counter: &Counter) {
-        self.list(&counter.shares, |form, (run, share)| form.share(*run, share));
-        self.list(counter.folded.values(), |form, folded| {
+        self.list(counter.shares.iter(), |form, (run, share)| form.share(*run, share));
+        self.list(counter.folded.iter(), |form, (_, folded)| {
             form.dot(folded.last);
             form.dot(folded.first);
             form.out.signed(folded.amount);
@@ -220,7 +231,10 @@ impl Encoder {
         self.out.varint(if self.is_third { at << 1 | u64::from(is_void) } else { at });
         // Small amounts of both signs take one byte.
         self.out.varint(((amount << 1) ^ (amount >> 63)).cast_unsigned());
-        self.writes.push((Dot { actor, counter: at }, write));
+        let dot = Dot { actor, counter: at };
+        if self.writes.last().is_none_or(|(last, _)| *last != dot) {
+            self.writes.push((dot, write));
+        }
     }
 
     fn write(&mut self, (dot, write): (Dot, Write)) {

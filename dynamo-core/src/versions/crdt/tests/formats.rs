@@ -54,7 +54,8 @@ fn a_counter_of_the_first_format_is_compacted_only_when_idle() {
         all.now.0 += idle_s * 1_000;
         all.count(0, 1);
         let shares = all.state(0).life.root.counter.shares;
-        assert_eq!(shares[&Dot { actor: all.actors[2].id(), counter: 1 }].recent.len(), listed);
+        let share = shares.value(&Dot { actor: all.actors[2].id(), counter: 1 }).unwrap();
+        assert_eq!(share.recent.len(), listed);
     }
 }
 

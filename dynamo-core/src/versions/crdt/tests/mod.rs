@@ -12,6 +12,7 @@ mod known;
 mod past;
 mod retries;
 mod second;
+mod shortcuts;
 mod third;
 mod tombstones;
 
