@@ -7,7 +7,8 @@ from tests.support.tools import require
 
 # The programs that each benchmark needs besides wrk and gcc.
 BENCHMARKS: dict[str, tuple[str, ...]] = {
-    **dict.fromkeys(("buckets", "changes", "cold", "feed", "hosts", "large", "paper", "rebuild", "redis", "regions", "secure", "spike", "tail"), ()),
+    **dict.fromkeys(("buckets", "carts", "changes", "clients", "cold", "feed", "hosts", "large"), ()),
+    **dict.fromkeys(("paper", "rebuild", "redis", "regions", "secure", "spike", "tail"), ()),
     **dict.fromkeys(("controller", "idle", "upkeep"), ("ip",)),
     "instructions": ("valgrind",),
     "lives": (),

@@ -1,7 +1,8 @@
 """What a request costs: CPU time of all server processes, of systems that are loaded in turns on one machine.
 
 `cost` is the median over the rounds of the first system's time for a request, divided by that of this one: the figure to
-compare between machines. Microseconds vary threefold from one machine to another."""
+compare between machines. Microseconds vary threefold from one machine to another. `reads` are those of the disk
+for one request. They include the reads of other programs, and are `nan` if the temporary directory is on no block device."""
 
 import argparse
 import contextlib
@@ -11,6 +12,7 @@ import statistics
 import tempfile
 import time
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from bench.cost import chart, cold, hosts, rebuild, spike
 from bench.cost.atoll import Atoll, executable
@@ -46,8 +48,13 @@ ROWS = {
     "put, 500/s": Row("put", 10, pause_ms=20),
 }
 
-# Seen of one load, and the microseconds of CPU time that a request took.
-Measured = tuple[Seen, float]
+
+class Measured(NamedTuple):
+    """What the clients saw of one load, and what a request took."""
+
+    seen: Seen
+    cpu_us: float
+    reads: float
 
 
 def settle(systems: Sequence[System]) -> None:
@@ -68,20 +75,23 @@ def fill(system: System, operation: str) -> None:
 
 def measure(system: System, row: Row) -> Measured:
     """One turn of one system."""
-    before = system.cpu_s()
+    cpu_before = system.cpu_s()
+    reads_before = system.disk_reads()
     seen = system.load(row, SECONDS)
-    return seen, 1_000_000 * (system.cpu_s() - before) / max(1, seen.requests)
+    requests = max(1, seen.requests)
+    return Measured(seen, 1_000_000 * (system.cpu_s() - cpu_before) / requests, (system.disk_reads() - reads_before) / requests)
 
 
 def table(first: list[Measured], turns: list[Measured]) -> dict[str, float]:
     """The medians of one load, beside the first system."""
-    middle = {name: statistics.median(getattr(seen, name) for seen, _ in turns) for name in ("p50_ms", "p99_ms", "p999_ms")}
+    middle = {name: statistics.median(getattr(turn.seen, name) for turn in turns) for name in ("p50_ms", "p99_ms", "p999_ms")}
     return {
-        "cost": statistics.median(ours / theirs for (_, ours), (_, theirs) in zip(first, turns, strict=True)),
-        "cpu_us": statistics.median(cpu for _, cpu in turns),
-        "per_s": statistics.median(seen.requests for seen, _ in turns) / SECONDS,
+        "cost": statistics.median(ours.cpu_us / theirs.cpu_us for ours, theirs in zip(first, turns, strict=True)),
+        "cpu_us": statistics.median(turn.cpu_us for turn in turns),
+        "reads": statistics.median(turn.reads for turn in turns),
+        "per_s": statistics.median(turn.seen.requests for turn in turns) / SECONDS,
         **middle,
-        "errors": sum(seen.errors for seen, _ in turns),
+        "errors": sum(turn.seen.errors for turn in turns),
     }
 
 
@@ -113,15 +123,23 @@ def compare(systems: Sequence[System], rows: dict[str, Row], rounds: int) -> dic
 
 def show(tables: dict[str, dict[str, dict[str, float]]]) -> None:
     """The tables as text."""
-    print(f"{'':20}{'cost':>7}{'us CPU':>8}{'per s':>8}{'p50 ms':>8}{'p99 ms':>8}{'p99.9':>8}{'errors':>8}")
+    print(f"{'':20}{'cost':>7}{'us CPU':>8}{'reads':>8}{'per s':>8}{'p50 ms':>8}{'p99 ms':>8}{'p99.9':>8}{'errors':>8}")
     for system, loads in tables.items():
         memory = loads.pop("memory")
         print(f"{system}: {memory['idle_mb']:.0f} MB of memory idle, {memory['loaded_mb']:.0f} MB after the loads")
         for name, row in loads.items():
-            cells = (
-                f"{row['cost']:7.2f}{row['cpu_us']:8.0f}{row['per_s']:8.0f}{row['p50_ms']:8.1f}{row['p99_ms']:8.1f}{row['p999_ms']:8.1f}{row['errors']:8.0f}"
-            )
-            print(f"  {name:18}{cells}")
+            costs = f"{row['cost']:7.2f}{row['cpu_us']:8.0f}{row['reads']:8.3f}"
+            seen = f"{row['per_s']:8.0f}{row['p50_ms']:8.1f}{row['p99_ms']:8.1f}{row['p999_ms']:8.1f}{row['errors']:8.0f}"
+            print(f"  {name:18}{costs}{seen}")
+
+
+def number_namesakes(systems: Sequence[System]) -> None:
+    """The tables are kept by name, but two builds often have the same file name."""
+    taken: set[str] = set()
+    for place, system in enumerate(systems, 1):
+        while system.name in taken:
+            system.name += f" ({place})"
+        taken.add(system.name)
 
 
 def main() -> None:
@@ -145,6 +163,7 @@ def main() -> None:
         first, *others = (InstalledAtoll(binary.resolve(), folder / str(place)) for place, binary in enumerate([args.atoll, *args.beside]))
         systems: list[System] = [first, *others]
         systems += [known[peer]() for peer in args.peers.split(",") if peer]
+        number_namesakes(systems)
         for system in systems:
             running.enter_context(system)
         tables = compare(systems, {name: row for name, row in ROWS.items() if args.rows in name}, args.rounds)

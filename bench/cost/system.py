@@ -16,6 +16,8 @@ import time
 from typing import Self
 
 SECTOR_BYTES = 512
+# Fields of a block device's `stat`.
+READS, SECTORS_WRITTEN = 0, 6
 # The Go and Maven projects that fetch etcd and Cassandra.
 PEERS = pathlib.Path(__file__).with_name("peers")
 KEYS, VALUE_BYTES = 10_000, 1024
@@ -123,9 +125,16 @@ class System(abc.ABC):
     def disk_bytes(self) -> float:
         """Bytes that the disk of their folder has taken, from whatever program; no number if the folder is on none."""
         os.sync()
+        return self._disk_counter(SECTORS_WRITTEN) * SECTOR_BYTES
+
+    def disk_reads(self) -> float:
+        """Reads that this disk has completed, also for whatever program. A read from the page cache is none."""
+        return self._disk_counter(READS)
+
+    def _disk_counter(self, field: int) -> float:
         device = self.folder.stat().st_dev
         counters = pathlib.Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")
-        return int(counters.read_text().split()[6]) * SECTOR_BYTES if counters.exists() else math.nan
+        return int(counters.read_text().split()[field]) if counters.exists() else math.nan
 
 
 def cpu_s(pids: list[int]) -> float:
