@@ -20,6 +20,8 @@ pub enum Mutant {
     TransferIgnoresLoss,
     /// A replica that has lost a record counts again before the others have a write that it has stored.
     InquiryAwaitsNoWrite,
+    /// A node never looks for copies of which it is no replica.
+    StraysStay,
     /// A replica acknowledges before its disk has the record.
     AckBeforeStore,
     /// A hint is dropped when it is sent, not when it is acknowledged.
@@ -174,13 +176,14 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 80] = [
+    pub const ALL: [Self; 81] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
         Self::MergeEndsLoss,
         Self::TransferIgnoresLoss,
         Self::InquiryAwaitsNoWrite,
+        Self::StraysStay,
         Self::AckBeforeStore,
         Self::DropHintBeforeAck,
         Self::DropChangedHint,

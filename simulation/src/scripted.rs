@@ -225,6 +225,17 @@ pub fn read_of_superseded_duplicate() {
     world.run_until_covered("superseded duplicate on a fallback confirmed no absence");
 }
 
+/// A fallback has the only copy of a write, and has failed to store its hint. Returns true if the owners get
+/// the write.
+#[must_use]
+pub fn write_without_its_hint(mutant: Option<Mutant>) -> bool {
+    let mut world = World::started(SimConfig { mutant, nodes: 4, ..SimConfig::calm(0) });
+    world.put_alone(index_of(world.sets(0, KEY).fallbacks[0]), 1);
+    let end = world.now.plus(Duration::from_secs(20));
+    world.run_until("the time passes", |world| world.now >= end);
+    world.owners(KEY).iter().all(|at| world.has_key(*at))
+}
+
 /// A key is written in many epochs, and all clocks jump ahead. Its vector clock must be shortened.
 pub fn retirement_after_clock_jump() {
     let mut world = World::started(SimConfig { nodes: 3, reap: REAP_GRACE, ..SimConfig::calm(0) });

@@ -24,7 +24,6 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::background::age::AgeKeeper;
-use crate::background::strays;
 use crate::host::AgentContact;
 use crate::limits::{ADVERTISE_INTERVAL, AGENT_RETRY, AGENT_TIMEOUT, RING_CATCH_UP, SIZE_INTERVAL};
 use crate::node::Node;
@@ -148,12 +147,7 @@ pub async fn follow(
             node.epochs.raise_version(view.cluster_version());
             identity.set_cluster(view.cluster(), view.cluster_version());
             if let Some((prober, _)) = &unready {
-                let checking = async {
-                    if let Err(error) = strays::delete_all(&node).await {
-                        tracing::warn!(%error, "stray copies could not be deleted");
-                    }
-                    AgeKeeper::start(Arc::clone(&node), prober.client.clone(), &view).await
-                };
+                let checking = AgeKeeper::start(Arc::clone(&node), prober.client.clone(), &view);
                 let Some(keeper) = shutdown.unless_requested(checking).await else { return Ok(()) };
                 tasks.spawn(keeper.run());
             }

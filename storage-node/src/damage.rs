@@ -65,6 +65,7 @@ impl Node {
             view.zip(self.possession.inventory()).ok_or(StoreError::Unavailable)?;
         let partition = view.ring().partition_of(object.position());
         let stake = Stake::of(&inventory, partition, object.bucket());
+        let lost_for = loss.found.elapsed();
         let mut inquiry =
             LossInquiry::new(self.me, &view.replica_sets(object), stake, loss.fragment);
         let peers = self.health.with(|health| inquiry.to_ask(|peer| health.reachable(peer)));
@@ -74,7 +75,7 @@ impl Node {
             inquiry.on_placement(placement);
             inquiry.on_reply(peer, reply);
         }
-        let finding = inquiry.finish(self.store.dedup_cache().of(object.position()));
+        let finding = inquiry.finish(self.store.dedup_cache().of(object.position()), lost_for);
         let Finding::Repair(records) = finding else { return Ok(()) };
         let merges = records.into_iter().map(|record| self.merge_of(object.clone(), record));
         self.store.merge(merges.collect(), Durability::Buffered, None).await?;

@@ -375,6 +375,7 @@ fn spawn_background(
     tasks.spawn(infallible(log_deletes(Arc::clone(node), stop.clone())));
     tasks.spawn(infallible(measure::count_load(Arc::clone(node), stop.clone())));
     tasks.spawn(infallible(crate::damage::run(Arc::clone(node), stop.clone())));
+    tasks.spawn(infallible(crate::background::strays::run(Arc::clone(node), stop.clone())));
     let interval = Duration::from_secs(settings.scrub_interval_s);
     tasks.spawn(infallible(background::scrub::run(Arc::clone(node), interval, stop.clone())));
 }

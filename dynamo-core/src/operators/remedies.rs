@@ -74,7 +74,7 @@ impl Diagnosis<'_> {
             ),
             Problem::RecordsUnreadable => format!(
                 "{name} has damaged records that no other replica has repaired: start any host that \
-                 is down, and run `atoll verify`, which names the keys that are lost"
+                 is down, wait a minute, and run `atoll verify`, which names the keys that are lost"
             ),
             Problem::StoreReplaced => format!(
                 "{name} has a new store, and has not announced it yet: it then copies its data \

@@ -3,7 +3,7 @@
 //! Invariant: it counts as failed for that key until it has compared with enough holders, as after a
 //! lost disk. No merge ends that, because the merged copy may lack a write that this replica has
 //! acknowledged. Such a write may still be on its way to the others, so their copies must also have
-//! every version that the replica remembers, until no attempt of its put can be acknowledged any more.
+//! every version that the replica remembers, until the requests that began before the loss have ended.
 //!
 //! It keeps storing merges, so that writes stay possible. Their join is a *fragment*, which may lack
 //! anything. It coordinates no write of the key, and its record is not reaped. No transfer of the
@@ -30,6 +30,9 @@ use crate::versions::record::Record;
 
 /// The time after the arrival of a version in which an attempt of its put can be acknowledged.
 const IN_FLIGHT_MAX: Duration = Duration::from_millis(1_000 * PUT_ID_MEMORY_S + TIMEOUT_MS_MAX);
+
+/// The time within which every request ends.
+const REQUEST_MAX: Duration = Duration::from_millis(TIMEOUT_MS_MAX);
 
 /// What has taken the place of an unreadable record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -174,8 +177,9 @@ impl LossInquiry {
         }
     }
 
-    /// The result, once no more replies are expected. `puts` are those that this node remembers of the key.
-    pub fn finish(self, puts: PutsOf<'_>) -> Finding {
+    /// The result, once no more replies are expected. `puts` are those that this node remembers of the key,
+    /// and `lost_for` is the time from the finding of the loss to the start of this inquiry.
+    pub fn finish(self, puts: PutsOf<'_>, lost_for: Duration) -> Finding {
         let known = self.holders.iter().copied().collect();
         let silent = self.peers.difference(&self.replied).copied().collect();
         if !self.suffice(&Holders { known, silent, ..Holders::default() }) {
@@ -184,7 +188,7 @@ impl LossInquiry {
             Finding::Repair(self.records)
         } else if !self.has_intact_copy && self.stake == Stake::Holder {
             Finding::NoCopy
-        } else if self.lacks_any(puts) {
+        } else if lost_for < REQUEST_MAX && self.lacks_any(puts) {
             Finding::Open
         } else {
             Finding::Repair(self.records)

@@ -32,11 +32,11 @@ fn inquiry(peers: &str, stake: Stake, fragment: Option<Fragment>) -> LossInquiry
 }
 
 fn finding(inquiry: LossInquiry) -> String {
-    finding_with(inquiry, PutsOf::default())
+    finding_with(inquiry, PutsOf::default(), 0)
 }
 
-fn finding_with(inquiry: LossInquiry, puts: PutsOf<'_>) -> String {
-    match inquiry.finish(puts) {
+fn finding_with(inquiry: LossInquiry, puts: PutsOf<'_>, lost_s: u64) -> String {
+    match inquiry.finish(puts, Duration::from_secs(lost_s)) {
         Finding::Open => "open".to_owned(),
         Finding::NoCopy => "no copy".to_owned(),
         Finding::Repair(records) => format!("merge {}", records.len()),
@@ -77,13 +77,14 @@ fn a_write_that_no_peer_has_is_awaited_while_it_can_be_acknowledged() {
     let (key, mut cache) = (KeyHash(1), DedupCache::default());
     cache.follow(MergeRules::Version8 { settled: WallMs(0) }, Mono(0), WallMs(3_600_000));
     let found = |cache: &DedupCache, fragment| {
-        finding_with(inquiry("ii", Stake::Holder, fragment), cache.of(key))
+        finding_with(inquiry("ii", Stake::Holder, fragment), cache.of(key), 59)
     };
     cache.learn(key, &blind_delete(WallMs(1), 1), &[], Mono(0));
     assert_eq!(found(&cache, None), "merge 2");
     cache.learn(key, &blind_delete(WallMs(2), 2), &[], Mono(0));
     assert_eq!(found(&cache, None), "open");
     assert_eq!(found(&cache, Some(Fragment::Restored)), "merge 2");
+    assert_eq!(finding_with(inquiry("ii", Stake::Holder, None), cache.of(key), 60), "merge 2");
     cache.expire(Mono(0).plus(Duration::from_secs(661)));
     assert!(!cache.of(key).is_empty());
     assert_eq!(found(&cache, None), "merge 2");

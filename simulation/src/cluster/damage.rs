@@ -1,13 +1,14 @@
 //! Records that become unreadable, and the inquiries that repair them
 //! ([`dynamo_core::replica::damage`]).
 
+use std::time::Duration;
+
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Durability;
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::replica::damage::{Finding, INQUIRY_PUT, LossInquiry, Stake, shows_losses};
 use dynamo_core::requests::quorum::{ReplicaReply, reported_owners};
-use dynamo_core::versions::idempotency::cache::PutsOf;
 use dynamo_core::versions::record::Record;
 
 use crate::cluster::founding::{object, partition_of};
@@ -119,7 +120,8 @@ impl World {
         let is_over = self.healed && !puts.any(|put| put.key == key);
         let awaits_writes = !is_over && !self.config.is(Mutant::InquiryAwaitsNoWrite);
         let remembered = self.nodes[at].memory.of(object(key).position());
-        match run.inquiry.finish(if awaits_writes { remembered } else { PutsOf::default() }) {
+        let lost_for = if awaits_writes { Duration::ZERO } else { Duration::MAX };
+        match run.inquiry.finish(remembered, lost_for) {
             Finding::Open => return self.covered("inquiry lacked replies"),
             // An operator gives the key up.
             Finding::NoCopy if self.healed => {}

@@ -157,7 +157,6 @@ impl World {
         if !clean {
             self.covered("epoch ended: unclean start");
         }
-        self.delete_strays(at);
         self.note_clock_at_start(at);
         self.start_ticking(at);
         self.restart_agent(at);

@@ -35,6 +35,7 @@ impl World {
             return self.report(at);
         }
         self.inquire(at);
+        self.find_strays(at);
         self.deliver_due(at);
         self.expire_hints(at);
         self.report(at);

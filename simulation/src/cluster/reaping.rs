@@ -209,13 +209,16 @@ impl World {
         !self.stray_targets(at, key, ReapPresence { digest, hint, ..Default::default() }).is_empty()
     }
 
-    /// Deletes the stray copies of a node that starts.
-    pub(crate) fn delete_strays(&mut self, at: usize) {
-        let Some(inventory) = &self.nodes[at].inventory else { return };
-        let is_stray = |key: &Key| stray::is_stray(inventory, object(*key), self.owes(at, *key));
-        for key in self.nodes[at].store.keys().filter(is_stray).collect::<Vec<_>>() {
-            self.covered("stray copy deleted at a start");
-            self.remove_record(at, key);
+    /// Hands over the stray copies of a node that has no hints. That would also repair what many mutants
+    /// do to hints, so it is left out with any of them.
+    pub(crate) fn find_strays(&mut self, at: usize) {
+        let store = &self.nodes[at].store;
+        if self.config.mutant.is_some() || store.hints().next().is_some() {
+            return;
+        }
+        for key in store.keys().filter(|key| !self.nodes[at].accepts(*key)).collect::<Vec<_>>() {
+            let digest = Some(RecordDigest::of(&self.nodes[at].store.peek(key)));
+            self.hand_over_stray(at, key, ReapPresence { digest, ..ReapPresence::default() });
         }
     }
 

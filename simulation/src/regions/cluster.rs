@@ -14,8 +14,6 @@ use dynamo_core::membership::links::Link;
 use dynamo_core::params::{BucketProps, Reconciliation};
 use dynamo_core::regions::far;
 use dynamo_core::regions::restore::{DataStatus, RestoreCheck, UseTimes};
-use dynamo_core::repair::reap::stray::is_stray;
-use dynamo_core::repair::transfer::Inventory;
 use dynamo_core::ring::{PartitionSet, Partitions, RingVersion};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::record::Record;
@@ -45,8 +43,6 @@ pub(crate) struct Region {
     pub(crate) nodes: Vec<Node>,
     /// The writes that it has coordinated, if the run checks the settled time.
     pub(super) log: Option<Vec<LoggedWrite>>,
-    /// A mutant: stray copies outlast a start.
-    pub(super) keeps_strays: bool,
 }
 
 fn cluster_id(region: usize) -> ClusterId {
@@ -120,7 +116,7 @@ impl Region {
                 holds.insert(partition);
             }
         }
-        Self { view: viewed(snapshot), nodes, log: None, keeps_strays: false }
+        Self { view: viewed(snapshot), nodes, log: None }
     }
 
     /// Gives the cluster version 8, or version 7.
@@ -263,20 +259,9 @@ impl Region {
             (node.check, node.status, node.disk.recovery.gap) =
                 (Some(check), DataStatus::Checking, gap);
             node.start(now);
-            self.delete_strays(*index);
             self.publish(*index, None);
         }
         self.continue_checks(now)
-    }
-
-    fn delete_strays(&mut self, at: usize) {
-        let node = &mut self.nodes[at];
-        let inventory = Inventory::founding(&self.view, node.id());
-        let objects = node.disk.records.keys().filter(|_| !self.keeps_strays);
-        let strays = objects.filter(|object| is_stray(&inventory, object, node.owes(object)));
-        for object in strays.cloned().collect::<Vec<_>>() {
-            node.remove(&object);
-        }
     }
 
     /// Lets every node ask the peers that have yet to say whether its disk is too old. Returns true

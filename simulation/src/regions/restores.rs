@@ -45,8 +45,6 @@ pub enum RestoreMutant {
     OnlyReplicasAreTold,
     /// A new store knows of no earlier removal.
     NothingInherited,
-    /// A start keeps the records of which the host is no replica.
-    StraysOutlastStart,
 }
 
 /// Runs one seed.
@@ -70,20 +68,6 @@ pub fn run(seed: u64, mutant: Option<RestoreMutant>) -> Result<(), String> {
         }
     }
     run.restore(host, snapshot, peer)
-}
-
-/// Runs one seed in which a fallback has kept a copy of the value, as after a write that it has refused.
-/// Its snapshot is from long after the delete had reached all replicas.
-pub fn run_with_stray_copy(seed: u64, mutant: Option<RestoreMutant>) -> Result<(), String> {
-    let mut run = Run::new(seed, mutant);
-    let (owner, object) = (run.any_owner(), run.object.clone());
-    let fallback = Region::index(run.region().view.replica_sets(&object).fallbacks[0]);
-    let copy = run.region().nodes[owner].disk.records[&object].clone();
-    run.write(0, 0, Action::Delete);
-    let mut snapshot = run.until_reaped()?.swap_remove(fallback);
-    snapshot.records.insert(object, copy);
-    run.region().keeps_strays = mutant == Some(RestoreMutant::StraysOutlastStart);
-    run.restore(fallback, snapshot, owner)
 }
 
 /// Runs one seed without any sweep. The tombstone must be reaped all the same.

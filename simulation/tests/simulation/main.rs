@@ -382,6 +382,7 @@ fn every_mutant_is_noticed() {
         Mutant::MergeEndsLoss,
         Mutant::TransferIgnoresLoss,
         Mutant::InquiryAwaitsNoWrite,
+        Mutant::StraysStay,
         Mutant::ReadersAloneConfirm,
     ];
     let has_script = |mutant| scripted.contains(&mutant) || put_ids::catches(mutant);

@@ -61,8 +61,8 @@ const REGRESSIONS: &[Regression] = &[
     (STRICT, 89, &["supposed holder returned a record of an incomplete partition"]),
     (STRICT, 2, &["strict read learns of a holder from a replica"]),
     (REBUILDING, 29, &["receiver of a running hint passed its record on"]),
-    (REBUILDING, 0, &["strict write reaches only half of the old and new replicas"]),
-    (REAPING, 104, &["stray copy handed over", REAPED]),
+    (REBUILDING, 368_902_582, &["strict write reaches only half of the old and new replicas"]),
+    (REAPING, 15, &["stray copy handed over", REAPED]),
     (REAPING, 47, &["older by its stamp than it is"]),
     (ONE_EPOCH, 2, &["first dot follows the reaped counters of another key"]),
     (BUFFERED, 414, &["hint flushed for a disk that loses data", BUFFER_LOST]),
@@ -74,7 +74,7 @@ const REGRESSIONS: &[Regression] = &[
     (RETRIES_AFTER_POWER_LOSS, 404, &["retry missed the node that had learned its put again"]),
     (RETRIES_AFTER_RESTART, 30, &["retry while all nodes that remember it are down"]),
     (COPIES, 23, &["hinted copy left during a comparison"]),
-    (COPIES, 115, &["strict write without a known holder"]),
+    (COPIES, 110, &["strict write without a known holder"]),
     (COPIES, 2, &["strict write misses a quorum of former holders"]),
 ];
 
@@ -133,6 +133,12 @@ fn a_strict_read_asks_a_leaving_holder() {
     assert_eq!(scripted::read_after_a_drain_is_undone(None, true), None);
     let noticed = scripted::read_after_a_drain_is_undone(Some(Mutant::ReadersAloneConfirm), true);
     assert!(noticed.is_some_and(|what| what.starts_with("strict reads")));
+}
+
+#[test]
+fn a_write_at_a_fallback_reaches_the_owners_without_its_hint() {
+    assert!(scripted::write_without_its_hint(None));
+    assert!(!scripted::write_without_its_hint(Some(Mutant::StraysStay)));
 }
 
 #[test]

@@ -1,8 +1,6 @@
 //! Runs in which hosts return from snapshots. The settings of the other runs count here too.
 
-use simulation::regions::restores::{
-    RestoreMutant, run, run_with_stray_copy, run_without_settling,
-};
+use simulation::regions::restores::{RestoreMutant, run, run_without_settling};
 
 use super::{SEEDS, setting};
 
@@ -18,12 +16,6 @@ fn any_current_peer_detects_a_snapshot() {
             format!("ATOLL_SIM_SEED={seed} cargo test --workspace --test simulation restores");
         run(seed, None).unwrap_or_else(|broken| panic!("{broken}\n{replay}"));
     }
-}
-
-#[test]
-fn a_snapshot_brings_back_no_stray_copy() {
-    assert_eq!(run_with_stray_copy(0, None), Ok(()));
-    assert!(run_with_stray_copy(0, Some(RestoreMutant::StraysOutlastStart)).is_err());
 }
 
 #[test]

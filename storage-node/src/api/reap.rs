@@ -8,13 +8,11 @@ use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use dynamo_core::membership::cluster_view::ClusterView;
-use dynamo_core::params::Durability;
 use dynamo_core::repair::messages::reap::{
     CandidatesRequest, CandidatesResponse, HorizonResponse, ReapCheckRequest, ReapCheckResponse,
     ReapMessageError, ReapPresence, ReapQuery, ReapRequest, ReapResponse,
 };
 use dynamo_core::repair::messages::tree::KeysResponse;
-use dynamo_core::repair::reap::stray;
 use dynamo_core::requests::feed::message::Layout;
 use dynamo_core::versions::record::digest::RecordDigest;
 use http::HeaderMap;
@@ -23,9 +21,9 @@ use service_kit::http::json::{JsonResponse, parse_strict, require_json};
 use service_kit::peer::gate::PeerContext;
 
 use super::{Api, blocking, only_nodes};
+use crate::background::strays;
 use crate::node::{Node, store_problem};
 use crate::store::StoreError;
-use crate::store::hints::{KeepRequest, KeepWhat};
 
 /// `POST /v1/reap/candidates`.
 pub async fn candidates(
@@ -91,7 +89,8 @@ pub async fn check(
     })
     .await?
     .map_err(store_problem)?;
-    hand_over_strays(&api.node, &view, &queries, &presence).await;
+    let found = queries.iter().map(|query| &query.object).zip(presence.iter().copied());
+    strays::hand_over(&api.node, &view, found.collect()).await;
     let (store, epoch) = (api.node.epochs.file().store_id, api.node.epochs.actor().epoch);
     Ok(JsonResponse(ReapCheckResponse { ring, store, epoch, presence, actors: Vec::new() }))
 }
@@ -113,27 +112,6 @@ fn presence_at(
         node.store.presence(object, Layout::of(view, object.bucket()))?
     };
     Ok(ReapPresence { hint: node.hints.owes(object)?, ..found })
-}
-
-/// Stores hints for [`stray`] copies. If that fails, the next round tries again.
-async fn hand_over_strays(
-    node: &Node,
-    view: &ClusterView,
-    queries: &[ReapQuery],
-    presence: &[ReapPresence],
-) {
-    let Some(inventory) = node.possession.inventory() else { return };
-    let mut hints = Vec::new();
-    for (ReapQuery { object, .. }, presence) in queries.iter().zip(presence) {
-        for target in stray::hint_targets(node.me, view, &inventory, object, *presence) {
-            let (what, reconciliation) =
-                (KeepWhat::Reference, node.reconciliation(object.bucket()));
-            hints.push(KeepRequest { object: object.clone(), target, what, reconciliation });
-        }
-    }
-    if !hints.is_empty() {
-        node.hints.keep(hints, Durability::Fsync, None).await;
-    }
 }
 
 /// `GET /v1/reap/horizon`.

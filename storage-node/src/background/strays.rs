@@ -1,67 +1,89 @@
-//! Deletes the [stray copies](dynamo_core::repair::reap::stray) that a start finds. The Merkle tree
-//! shows which partitions have records that do not belong here, so only those are read.
+//! Hands [stray copies](dynamo_core::repair::reap::stray) over to their replicas. The Merkle tree shows
+//! which partitions have records that do not belong here, so only those are read.
 
+use std::error::Error;
 use std::sync::Arc;
 
 use dynamo_core::class::Class;
 use dynamo_core::id::PartitionId;
 use dynamo_core::key::ObjectKey;
+use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::params::Durability;
+use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::merkle::{Prefix, TreeDigest};
-use dynamo_core::repair::reap::stray::{is_stray, may_be_stray};
-use dynamo_core::repair::transfer::Inventory;
+use dynamo_core::repair::messages::reap::ReapPresence;
+use dynamo_core::repair::reap::stray::{hint_targets, may_be_stray};
 use dynamo_core::versions::record::digest::RecordDigest;
+use service_kit::shutdown::Shutdown;
 use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 
+use crate::limits::{SLICE_WAIT_MAX, STRAY_INTERVAL};
 use crate::node::Node;
-use crate::store::StoreError;
+use crate::store::hints::{KeepRequest, KeepWhat};
 
-/// The stray copies of one page of records, and the start of the next page.
-type StrayPage = (Vec<(ObjectKey, RecordDigest)>, Option<Vec<u8>>);
-
-/// Call it before the node takes its first ring, and so before it coordinates a write.
-pub(crate) async fn delete_all(node: &Arc<Node>) -> Result<(), StoreError> {
-    let Some(inventory) = node.possession.inventory() else { return Ok(()) };
-    for partition in inventory.partitions().iter() {
-        let mut next = has_suspects(node, &inventory, partition).then_some(None);
-        while let Some(cursor) = next {
-            let (reading, inventory) = (Arc::clone(node), Arc::clone(&inventory));
-            let page = spawn_blocking(move || page(&reading, &inventory, partition, cursor));
-            let (strays, cursor) = page.await.unwrap_or(Err(StoreError::Closed))?;
-            if !strays.is_empty() {
-                node.metrics.store.partitions.dropped.inc_by(node.store.clear_away(strays).await?);
+/// Runs until shutdown.
+pub(crate) async fn run(node: Arc<Node>, shutdown: Shutdown) {
+    let passes = async {
+        loop {
+            sleep(STRAY_INTERVAL).await;
+            if let Err(error) = pass(&node).await {
+                tracing::debug!(%error, "the search for stray copies is postponed");
             }
-            next = cursor.map(Some);
+        }
+    };
+    shutdown.unless_requested(passes).await;
+}
+
+async fn pass(node: &Arc<Node>) -> Result<(), Box<dyn Error + Send + Sync>> {
+    // With hints, the tree would also show their records.
+    let is_due = node.hints.totals().is_empty() && node.data_status.read().is_checked();
+    let Some(view) = node.view.load_full().filter(|_| is_due) else { return Ok(()) };
+    for partition in view.partitions().iter().filter(|it| has_suspects(node, &view, *it)) {
+        let (first, last) = view.partitions().range(partition);
+        let mut next = Some(None);
+        while let Some(cursor) = next {
+            let _permit = node.slices.take(Kind::Hints, SLICE_WAIT_MAX).await?;
+            let reading = Arc::clone(node);
+            let page = spawn_blocking(move || reading.store.scan(first, last, cursor)).await??;
+            let found = page.records.iter().map(|(object, record)| {
+                let digest = record.as_ref().map(RecordDigest::of);
+                (object, ReapPresence { digest, ..ReapPresence::default() })
+            });
+            let found =
+                found.filter(|(object, _)| node.check_fence(&view, object.bucket()).is_ok());
+            hand_over(node, &view, found.collect()).await;
+            next = page.next.map(Some);
         }
     }
     Ok(())
 }
 
-fn has_suspects(node: &Node, inventory: &Inventory, partition: PartitionId) -> bool {
-    let prefix = [Prefix::of_partition(inventory.partitions(), partition)];
-    Class::all().filter(|class| may_be_stray(inventory, partition, *class)).any(|class| {
+fn has_suspects(node: &Node, view: &ClusterView, partition: PartitionId) -> bool {
+    let Some(inventory) = node.possession.inventory() else { return false };
+    let prefix = [Prefix::of_partition(view.partitions(), partition)];
+    Class::all().filter(|class| may_be_stray(&inventory, partition, *class)).any(|class| {
         let (_, digests) = node.store.tree_digests(class, &prefix);
         digests.iter().any(|digest| *digest != TreeDigest::default())
     })
 }
 
-/// Blocks.
-fn page(
+/// Stores hints for the stray copies among the records that were `found`. If that fails, they are found again.
+pub(crate) async fn hand_over(
     node: &Node,
-    inventory: &Inventory,
-    partition: PartitionId,
-    cursor: Option<Vec<u8>>,
-) -> Result<StrayPage, StoreError> {
-    let (first, last) = inventory.partitions().range(partition);
-    let page = node.store.scan(first, last, cursor)?;
-    let mut strays = Vec::new();
-    for (object, record) in page.records {
-        let Some(record) = record else { continue };
-        // The first check spares most records the lookup of a hint.
-        if is_stray(inventory, &object, false)
-            && is_stray(inventory, &object, node.hints.owes(&object)?)
-        {
-            strays.push((object, RecordDigest::of(&record)));
+    view: &ClusterView,
+    found: Vec<(&ObjectKey, ReapPresence)>,
+) {
+    let Some(inventory) = node.possession.inventory() else { return };
+    let mut hints = Vec::new();
+    for (object, presence) in found {
+        let reconciliation = node.reconciliation(object.bucket());
+        for target in hint_targets(node.me, view, &inventory, object, presence) {
+            let what = KeepWhat::Reference;
+            hints.push(KeepRequest { object: object.clone(), target, what, reconciliation });
         }
     }
-    Ok((strays, page.next))
+    if !hints.is_empty() {
+        node.hints.keep(hints, Durability::Fsync, None).await;
+    }
 }

@@ -29,6 +29,9 @@ pub const LOSS_READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// returns.
 pub const LOSS_RETRY: Duration = Duration::from_secs(2);
 
+/// Time between two searches for stray copies. It is far below the interval of the settled time's sweeps.
+pub const STRAY_INTERVAL: Duration = Duration::from_secs(5);
+
 /// Shortest time between two passes over the lost records, however fast the store finds more.
 pub const LOSS_PAUSE: Duration = Duration::from_millis(200);
 

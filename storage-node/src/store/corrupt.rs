@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Instant;
 
 use dynamo_core::class::Class;
 use dynamo_core::key::ObjectKey;
@@ -66,6 +67,8 @@ pub struct Loss {
     is_unreadable: bool,
     /// It changes with further damage, for which an earlier inquiry does not count.
     number: u64,
+    /// The time at which this process learned of the last damage.
+    pub found: Instant,
 }
 
 /// The known bad keys of one file.
@@ -86,8 +89,9 @@ impl CorruptKeys {
         result
     }
 
-    fn next_number(&self) -> u64 {
-        self.last_number.fetch_add(1, Ordering::Relaxed)
+    fn new_loss(&self, fragment: Option<Fragment>) -> Loss {
+        let number = self.last_number.fetch_add(1, Ordering::Relaxed);
+        Loss { fragment, is_unreadable: true, number, found: Instant::now() }
     }
 
     /// Notes an unreadable record. True if it was not known yet, so that the loss counts once.
@@ -97,8 +101,7 @@ impl CorruptKeys {
                 return false;
             }
             if keys.len() < CORRUPT_KEYS_MAX {
-                let loss = Loss { fragment: None, is_unreadable: true, number: self.next_number() };
-                keys.insert(key.to_vec(), loss);
+                keys.insert(key.to_vec(), self.new_loss(None));
                 self.wake.notify_one();
             }
             true
@@ -109,16 +112,15 @@ impl CorruptKeys {
     /// any other reader may still see the record that the fragment replaces.
     pub(super) fn note_lost_fragment(&self, key: &[u8]) {
         if let Some(loss) = self.keys.lock().get_mut(key).filter(|loss| !loss.is_unreadable) {
-            let fragment = Some(Fragment::Partial);
-            *loss = Loss { fragment, is_unreadable: true, number: self.next_number() };
+            *loss = self.new_loss(Some(Fragment::Partial));
         }
     }
 
     /// Notes that a readable fragment is stored under `key`.
     fn note_fragment(&self, key: &[u8], fragment: Fragment) {
         self.change(|keys| {
-            let number = keys.get(key).map_or_else(|| self.next_number(), |loss| loss.number);
-            let loss = Loss { fragment: Some(fragment), is_unreadable: false, number };
+            let known = keys.get(key).copied().unwrap_or_else(|| self.new_loss(None));
+            let loss = Loss { fragment: Some(fragment), is_unreadable: false, ..known };
             keys.insert(key.to_vec(), loss);
         });
         self.wake.notify_one();

@@ -280,18 +280,15 @@ async fn with_stray_copy(client: &Client, cluster: &Cluster, key: &str) -> usize
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_deletes_stray_copies_and_nothing_else() {
-    let mut cluster = Cluster::start(5).await;
+#[ignore = "slow: `just test-full`"]
+async fn a_stray_copy_reaches_the_owners_by_itself() {
+    let cluster = Cluster::start(5).await;
     let (client, key) = (Client::new(77), cluster.key_of(1));
     let outsider = with_stray_copy(&client, &cluster, &key).await;
-    let own = cluster.key_of(outsider);
-    client.put(cluster.address(outsider), &own, "v", w(3)).await.unwrap();
-    assert_eq!(client.replica(cluster.address(outsider), &key).await.len(), 1);
-    cluster.stop(outsider).await.unwrap();
-    cluster.start_node(outsider).await.unwrap();
-    cluster.ready(outsider).await;
-    assert_eq!(client.replica(cluster.address(outsider), &key).await, [""; 0]);
-    assert_eq!(client.replica(cluster.address(outsider), &own).await, ["v"]);
+    client.until_replica(cluster.address(outsider), &key, &[]).await;
+    for owner in &cluster.replicas(&key).owners {
+        assert_eq!(client.replica(cluster.address(number(*owner)), &key).await.len(), 1);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -305,10 +302,12 @@ async fn a_reap_check_hands_a_stray_copy_to_the_owners() {
             client.ask(cluster.address(id), REAP_CHECK_PATH, &check).await.unwrap();
         answer.presence[0].digest
     };
-    let stray = digest_at(outsider).await.unwrap();
+    let stray = digest_at(outsider).await;
     eventually("the copy is gone", async || digest_at(outsider).await.is_none()).await;
     for owner in &cluster.replicas(&key).owners {
-        assert_eq!(digest_at(number(*owner)).await, Some(stray));
+        let copy = digest_at(number(*owner)).await;
+        // The node may have found its copy before the first check.
+        assert!(copy.is_some() && stray.is_none_or(|stray| copy == Some(stray)));
     }
 }
 

@@ -12,9 +12,9 @@
 //! worker is down. After a whole grace period of that, a tombstone counts as spread once it is a grace
 //! period old. An outage that stops the rounds as well does not count toward the limit.
 //!
-//! The invariant does not cover what is reaped beyond that limit or under version 7, nor a snapshot from
-//! the moment in which a round has a [stray copy](super::stray) handed over. There, a snapshot is
-//! detected because it has missed a round, which needs all peers.
+//! The invariant does not cover what is reaped beyond that limit or under version 7. There, a snapshot is
+//! detected because it has missed a round, which needs all peers. A [stray copy](super::stray) is handed
+//! over long before a sweep ends, so a snapshot that has one is older than the `spread_by` of its tombstone.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,13 +1,12 @@
 //! Stray copies: records on a node that is no replica of their key.
 //!
 //! A node that coordinates a write in place of the replicas stores a copy, and deletes it when it
-//! delivers a hint for the key. If no hint was needed, the copy stays and becomes outdated. It would
-//! then block the removal of the key's tombstone and the retirement of its epochs. So a node that a
-//! reaping round asks about such a copy stores hints for it.
+//! delivers a hint for the key. A copy stays without a hint if none was needed, or if the hint could not
+//! be stored in time or at all. It may be the only copy of a write. It may also become outdated, block
+//! the removal of the key's tombstone, and return with a snapshot.
 //!
-//! Invariant: no stray copy outlasts a start. The settled time says nothing of such a copy, so a
-//! snapshot could bring one back after the tombstone of its value is gone. A start can delete them all:
-//! it ends the epoch and every running write, and no write was acknowledged with a copy that has no hint.
+//! Invariant: a stray copy is handed over to the replicas, and never just deleted. A node looks for such
+//! copies whenever it has no hints. One that always has some finds them when a reaping round asks.
 
 use crate::class::Class;
 use crate::id::{NodeId, PartitionId};
@@ -25,17 +24,14 @@ pub fn hint_targets(
     object: &ObjectKey,
     presence: ReapPresence,
 ) -> Vec<NodeId> {
+    let partition = view.partitions().of(object.position());
     let targets = view.replica_sets(object).write_targets();
-    let is_due = presence.digest.is_some() && !targets.contains(&me);
-    if is_due && is_stray(inventory, object, presence.hint) { targets } else { Vec::new() }
-}
-
-/// True if a record of `object` is a stray copy in a store with this inventory.
-pub fn is_stray(inventory: &Inventory, object: &ObjectKey, has_hint: bool) -> bool {
-    let partition = inventory.partitions().of(object.position());
-    let has_place =
-        inventory.accepts(partition, object.bucket()) || inventory.is_leftover(partition);
-    inventory.knows_buckets() && !has_place && !has_hint
+    let is_stray = presence.digest.is_some()
+        && !presence.hint
+        && !targets.contains(&me)
+        && !inventory.accepts(partition, object.bucket())
+        && !inventory.is_leftover(partition);
+    if is_stray { targets } else { Vec::new() }
 }
 
 /// True if records of `class` in `partition` can be stray copies.

@@ -145,11 +145,6 @@ impl Inventory {
         self.shares.values().any(|share| share.n == n && !self.keeps(partition, share))
     }
 
-    /// The size of its ring.
-    pub fn partitions(&self) -> Partitions {
-        self.leftover.partitions()
-    }
-
     fn keeps(&self, partition: PartitionId, share: &Share) -> bool {
         self.needs(partition, share) || share.held.contains(partition)
     }
@@ -160,12 +155,7 @@ impl Inventory {
 
     /// The partitions that are held of each bucket; `None` until that is known.
     pub fn held(&self) -> Option<ByBucket<PartitionSet>> {
-        self.knows_buckets().then(|| self.shares.map(|share| share.held.clone()))
-    }
-
-    /// False if only the first form was stored, until it has adopted a view.
-    pub(crate) fn knows_buckets(&self) -> bool {
-        self.depths.is_none()
+        self.depths.is_none().then(|| self.shares.map(|share| share.held.clone()))
     }
 
     /// The partitions of which the node holds all that it needs, and those of which it needs
