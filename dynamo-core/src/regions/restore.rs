@@ -17,7 +17,7 @@ use crate::id::NodeId;
 use crate::limits::RESTORED_MS;
 use crate::membership::cluster_view::ClusterView;
 use crate::repair::messages::reap::HorizonResponse;
-use crate::repair::reap::age::AgeCheck;
+use crate::repair::reap::age::{AgeCheck, SetBack};
 use crate::time::{Mono, WallMs};
 
 /// What is known about the age of a store.
@@ -46,6 +46,7 @@ pub struct UseTimes {
     pub in_use: Option<WallMs>,
     /// Later than `in_use` if it has served while it was [`DataStatus::Checking`].
     pub served: Option<WallMs>,
+    pub set_back: Option<SetBack>,
 }
 
 /// See [the module](self).
@@ -55,6 +56,7 @@ pub struct RestoreCheck {
     responses: Vec<HorizonResponse>,
     restored_until: Mono,
     grace_ms: Option<u64>,
+    set_back: Option<SetBack>,
 }
 
 impl RestoreCheck {
@@ -66,14 +68,18 @@ impl RestoreCheck {
         view: &ClusterView,
         now: WallMs,
     ) -> (Self, Option<Gap>) {
-        let served = times.served.or(times.in_use);
-        let age = times.in_use.and_then(|in_use| AgeCheck::start(me, in_use, now));
+        let has_spread = view.cluster_version().allows(Format::SettledMerges);
+        let set_back = times.set_back.filter(|_| has_spread && times.in_use.is_some());
+        let corrected = set_back.map(|it| it.in_use);
+        let served = corrected.or(times.served).or(times.in_use);
+        let age = corrected.or(times.in_use).and_then(|in_use| AgeCheck::start(me, in_use, now));
         let age = age.zip(served).map(|(age, served)| age.served_until(served));
         let check = Self {
             age,
             responses: Vec::new(),
             restored_until: Mono(0),
             grace_ms: recovery.grace_ms,
+            set_back,
         };
         (check, recovery.gap_at_start(view, served, now))
     }
@@ -93,6 +99,7 @@ impl RestoreCheck {
         view: &ClusterView,
         now: WallMs,
     ) -> bool {
+        let response = self.set_back.map_or(response, |it| it.evidence(response));
         let responses = &mut self.responses;
         let is_outdated = |age: &mut AgeCheck| {
             if !response.is_damaged {

@@ -253,7 +253,11 @@ impl Region {
     pub(crate) fn start(&mut self, started: &[usize], now: WallMs) -> bool {
         for index in started {
             let node = &mut self.nodes[*index];
-            let times = UseTimes { in_use: Some(node.disk.in_use), served: node.disk.served };
+            let times = UseTimes {
+                in_use: Some(node.disk.in_use),
+                served: node.disk.served,
+                set_back: None,
+            };
             let (check, gap) =
                 RestoreCheck::start(node.id(), times, &node.disk.recovery, &self.view, now);
             (node.check, node.status, node.disk.recovery.gap) =

@@ -10,7 +10,7 @@ use dynamo_core::key::Bucket;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::restore::{DataStatus, RestoreCheck, UseTimes, sources_of_spread};
 use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
-use dynamo_core::repair::reap::age::is_note_due;
+use dynamo_core::repair::reap::age::{SetBack, is_note_due};
 use dynamo_core::repair::reap::spread::inherited;
 use dynamo_core::time::WallMs;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
@@ -72,8 +72,11 @@ impl Node {
         if !self.data_status.read().is_checked() {
             return Err(StoreError::Unavailable);
         }
-        if is_note_due(self.store.in_use()?, now) {
+        let in_use = self.store.in_use()?;
+        if is_note_due(in_use, now) {
             self.store.note_in_use(now).await?;
+        } else if SetBack::is_due(in_use.unwrap_or_default(), self.store.set_back()?, now) {
+            self.store.note_set_back(now).await?;
         }
         Ok(())
     }
@@ -90,7 +93,10 @@ impl AgeKeeper {
     /// Asks the nodes of `view` once, if the store has data and was not in use for a while.
     pub(crate) async fn start(node: Arc<Node>, client: PeerClient, view: &ClusterView) -> Self {
         let has_data = node.possession.inventory().is_some_and(|all| !all.is_empty());
+        let spread_by = node.store.spread_by().ok().flatten();
+        let set_back = node.store.set_back().ok().flatten();
         let times = UseTimes {
+            set_back: set_back.map(|in_use| SetBack { in_use, spread_by }),
             in_use: node.store.in_use().ok().flatten().filter(|_| has_data),
             served: node.store.last_served().ok().flatten().filter(|_| has_data),
         };

@@ -22,6 +22,8 @@ use crate::engine::{Newest, Snapshot, Tables};
 const IN_USE_KEY: &[u8] = b"in_use";
 /// The last time at which the store served, while `in_use` could not advance.
 const SERVED_KEY: &[u8] = b"served";
+/// The last time at which the store was in use, while `in_use` was in the future.
+const SET_BACK_KEY: &[u8] = b"set_back";
 const HORIZON_KEY: &[u8] = b"horizon";
 const SPREAD_KEY: &[u8] = b"spread_by";
 const REAPED_KEY: &[u8] = b"reaped";
@@ -89,9 +91,20 @@ impl Store {
             shared.write_recovery(tables, |_| {})?;
             let latest = in_use(tables)?.unwrap_or_default().max(now);
             tables.remove(META, SERVED_KEY)?;
+            tables.remove(META, SET_BACK_KEY)?;
             write(tables, IN_USE_KEY, latest)
         });
         noted.await
+    }
+
+    /// The time from [`Self::note_set_back`], unless [`Self::in_use`] has advanced since.
+    pub(crate) fn set_back(&self) -> Result<Option<WallMs>, StoreError> {
+        self.time_row(SET_BACK_KEY)
+    }
+
+    /// Notes durably that the store is in use at `now`, which is before [`Self::in_use`].
+    pub(crate) async fn note_set_back(&self, now: WallMs) -> Result<(), StoreError> {
+        self.writer.run(JobOptions::DURABLE, move |tables| write(tables, SET_BACK_KEY, now)).await
     }
 
     /// Like [`Self::in_use`], but includes the times from [`Self::note_served`].

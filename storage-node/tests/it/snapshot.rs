@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::operators::messages::peers::PeerMark;
 use dynamo_core::repair::messages::reap::{
@@ -21,13 +22,14 @@ use crate::cluster::Cluster;
 const DAY_MS: u64 = 86_400_000;
 
 /// Makes a time in a stopped store earlier.
-fn age(data_dir: &Path, key: &[u8], days: u64) {
+fn age(data_dir: &Path, key: &[u8], days: i64) {
     let database = redb::Database::open(data_dir.join(RECORDS_FILE)).unwrap();
     let transaction = database.begin_write().unwrap();
     let mut meta = transaction.open_table(TableDefinition::<&[u8], &[u8]>::new("meta")).unwrap();
     let row = meta.get(key).unwrap().expect("the store has the time").value().to_vec();
     let words: Vec<&str> = str::from_utf8(&row).unwrap().split(' ').collect();
-    let text = format!("1 {} {}", words[1], words[2].parse::<u64>().unwrap() - days * DAY_MS);
+    let time = words[2].parse::<i64>().unwrap() - days * DAY_MS.cast_signed();
+    let text = format!("1 {} {time}", words[1]);
     let row = format!("{text} {:08x}", crc32c::crc32c(text.as_bytes()));
     meta.insert(key, row.as_bytes()).unwrap();
     drop(meta);
@@ -136,10 +138,10 @@ async fn a_store_that_starts_alone_is_checked_when_another_node_replys() {
 /// peers are told `spread_by`, as they are from cluster version 8 on.
 async fn restore_lagging_snapshot(
     client: &Client,
+    mut cluster: Cluster,
     peers: &[usize],
     spread_by: Option<WallMs>,
 ) -> Cluster {
-    let mut cluster = cluster_with_an_old_store(client).await;
     delete_and_go_back(client, &mut cluster).await;
     for id in [1, 2] {
         let request = ReapRequest::new(check(client, &cluster, id).await.ring, []);
@@ -158,7 +160,8 @@ async fn restore_lagging_snapshot(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_of_a_lagging_node_is_set_aside() {
     let client = Client::new(36);
-    let cluster = restore_lagging_snapshot(&client, &[1, 2], None).await;
+    let cluster = cluster_with_an_old_store(&client).await;
+    let cluster = restore_lagging_snapshot(&client, cluster, &[1, 2], None).await;
     eventually("the store is set aside", async || {
         cluster.metric(3, "atoll_store_quarantines_total") > 0.0
     })
@@ -170,7 +173,27 @@ async fn a_snapshot_of_a_lagging_node_is_set_aside() {
 async fn a_snapshot_of_a_lagging_node_is_detected_while_a_peer_is_down() {
     let client = Client::new(37);
     let yesterday = WallMs(Clock::system().wall().0 - DAY_MS);
-    let cluster = restore_lagging_snapshot(&client, &[1], Some(yesterday)).await;
+    let cluster = cluster_with_an_old_store(&client).await;
+    let cluster = restore_lagging_snapshot(&client, cluster, &[1], Some(yesterday)).await;
+    assert_eq!(client.replica(cluster.address(3), "k").await, [""; 0]);
+    assert!(cluster.metric(3, "atoll_store_quarantines_total") > 0.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_is_detected_after_the_time_was_set_back() {
+    let client = Client::new(39);
+    let mut cluster = cluster_with_an_old_store(&client).await;
+    let mut ring = cluster.agents.snapshot();
+    ring.cluster_version = ClusterVersion::V0_10;
+    ring.version.number += 1;
+    cluster.agents.publish(&ring);
+    age(&cluster.data_dir(3), b"in_use", -30);
+    cluster.start_node(3).await.unwrap();
+    check(&client, &cluster, 3).await;
+    cluster.stop(3).await.unwrap();
+    age(&cluster.data_dir(3), b"set_back", 2);
+    let yesterday = WallMs(Clock::system().wall().0 - DAY_MS);
+    let cluster = restore_lagging_snapshot(&client, cluster, &[1], Some(yesterday)).await;
     assert_eq!(client.replica(cluster.address(3), "k").await, [""; 0]);
     assert!(cluster.metric(3, "atoll_store_quarantines_total") > 0.0);
 }
@@ -209,7 +232,8 @@ async fn is_complete(client: &Client, cluster: &Cluster, id: usize) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn hosts_that_are_restored_together_keep_their_data() {
     let client = Client::new(39);
-    let mut cluster = restore_lagging_snapshot(&client, &[1], None).await;
+    let cluster = cluster_with_an_old_store(&client).await;
+    let mut cluster = restore_lagging_snapshot(&client, cluster, &[1], None).await;
     age(&cluster.data_dir(2), b"in_use", 1);
     cluster.start_node(2).await.unwrap();
     for id in [2, 3] {

@@ -16,6 +16,10 @@
 //! and that time counts like a horizon. For the cases that this does not cover, a store that has missed
 //! any round is rebuilt too, provided that the peers have all its data.
 //!
+//! The last-use time never goes back, or a store could be taken for older than a horizon that it has
+//! seen. After the cluster's time was set back, it therefore says nothing of a snapshot. The store then
+//! notes the [right time](SetBack) too, until that has caught up.
+//!
 //! A peer with a damaged store is asked until that opens or is set aside, because it may know of a
 //! removal. But it does not keep this store from vouching, or the two would wait for each other.
 
@@ -30,6 +34,30 @@ use crate::limits::{
 use crate::membership::cluster_view::ClusterView;
 use crate::repair::messages::reap::HorizonResponse;
 use crate::time::WallMs;
+
+/// The state of a store whose last-use time is in the future.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SetBack {
+    /// The time at which it was last in use, by the corrected clock.
+    pub in_use: WallMs,
+    /// The last `spread_by` that it was told.
+    pub spread_by: Option<WallMs>,
+}
+
+impl SetBack {
+    /// True if a store with the last-use time `in_use`, which has last `noted` the right time, must note `now`.
+    pub fn is_due(in_use: WallMs, noted: Option<WallMs>, now: WallMs) -> bool {
+        in_use.since(now) >= Duration::from_millis(TOMBSTONE_GRACE_MS_MIN)
+            && is_note_due(noted.filter(|noted| *noted <= now), now)
+    }
+
+    /// The part of `response` that is evidence against the store: a `spread_by` which it was not told. The
+    /// other times may be from the wrong clock.
+    pub fn evidence(self, response: HorizonResponse) -> HorizonResponse {
+        let spread_by = response.spread_by.filter(|time| Some(*time) != self.spread_by);
+        HorizonResponse { horizon: None, reaped_at: None, spread_by, ..response }
+    }
+}
 
 /// The peer queries made by a store that has not been in use for a while.
 #[derive(Debug, Clone)]
@@ -148,6 +176,24 @@ mod tests {
         assert!(!is_too_old(None));
         assert!(!is_too_old(Some(400 * DAY)), "a wrong clock");
         assert!(AgeCheck::start(NodeId(1), in_use, WallMs(10 * DAY + 60_000)).is_none());
+    }
+
+    #[test]
+    fn times_from_a_wrong_clock_prove_nothing_against_a_store_that_was_set_back() {
+        let (wrong, now) = (Some(WallMs(20 * DAY)), WallMs(40 * DAY));
+        let store = SetBack { in_use: WallMs(10 * DAY), spread_by: wrong };
+        let is_too_old = |spread_by| {
+            let response = HorizonResponse {
+                horizon: wrong,
+                reaped_at: wrong,
+                spread_by,
+                ..Default::default()
+            };
+            let mut check = AgeCheck::start(NodeId(1), store.in_use, now).unwrap();
+            check.on_horizon(NodeId(2), store.evidence(response), now)
+        };
+        assert!(!is_too_old(wrong) && !is_too_old(Some(WallMs(9 * DAY))));
+        assert!(is_too_old(Some(WallMs(11 * DAY))));
     }
 
     #[test]
