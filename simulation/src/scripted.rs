@@ -231,6 +231,7 @@ pub fn read_of_superseded_duplicate() {
 pub fn write_without_its_hint(mutant: Option<Mutant>) -> bool {
     let mut world = World::started(SimConfig { mutant, nodes: 4, ..SimConfig::calm(0) });
     world.put_alone(index_of(world.sets(0, KEY).fallbacks[0]), 1);
+    world.healed = true;
     let end = world.now.plus(Duration::from_secs(20));
     world.run_until("the time passes", |world| world.now >= end);
     world.owners(KEY).iter().all(|at| world.has_key(*at))

@@ -209,11 +209,11 @@ impl World {
         !self.stray_targets(at, key, ReapPresence { digest, hint, ..Default::default() }).is_empty()
     }
 
-    /// Hands over the stray copies of a node that has no hints. That would also repair what many mutants
-    /// do to hints, so it is left out with any of them.
+    /// Hands over the stray copies of a node that has no hints. That repairs what other faults leave
+    /// behind, so it waits until these have ended, and would hide the mutants of hints.
     pub(crate) fn find_strays(&mut self, at: usize) {
         let store = &self.nodes[at].store;
-        if self.config.mutant.is_some() || store.hints().next().is_some() {
+        if !self.healed || self.config.mutant.is_some() || store.hints().next().is_some() {
             return;
         }
         for key in store.keys().filter(|key| !self.nodes[at].accepts(*key)).collect::<Vec<_>>() {
