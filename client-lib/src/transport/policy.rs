@@ -58,8 +58,14 @@ pub(super) fn asked_pause(error: &Error, has_tried_all: bool) -> Duration {
 
 /// True if `kept` is reported rather than the `later` error.
 pub(super) fn says_more(kept: &Error, later: &Error) -> bool {
-    let rank = |error: &Error| error.code().map(|code| !code.starts_with("http_"));
+    let rank =
+        |error: &Error| (error.code().map(|code| !code.starts_with("http_")), is_untrusted(error));
     rank(kept) > rank(later)
+}
+
+/// True if the endpoint's certificate was rejected. The words are those of rustls.
+fn is_untrusted(error: &Error) -> bool {
+    matches!(error, Error::Unreachable { reason, .. } if reason.contains("invalid peer certificate"))
 }
 
 #[cfg(test)]
@@ -67,6 +73,20 @@ mod tests {
     use http::Method;
 
     use super::*;
+
+    #[test]
+    fn a_rejected_certificate_says_more_than_a_later_broken_connection() {
+        let failed = |reason: String| Error::Unreachable {
+            endpoint: String::new(),
+            reason,
+            attempts: 1,
+            outcome: Outcome::NotApplied,
+        };
+        let rejected =
+            failed(rustls::Error::from(rustls::CertificateError::UnknownIssuer).to_string());
+        let broken = failed("connection reset".to_owned());
+        assert!(says_more(&rejected, &broken) && !says_more(&broken, &rejected));
+    }
 
     #[test]
     fn the_hedge_delay_follows_the_timeout() {
