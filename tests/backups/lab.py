@@ -31,9 +31,10 @@ class Cluster:
     def __init__(self, binary, folder, port):
         self.binary, self.folder, self.port = binary, folder, port
         self.url, self.env = f"http://127.0.0.1:{port}", dict(CLEAN)
+        self.prefix = []
 
     def start(self, *words):
-        command = [str(self.binary), "--endpoint", self.url, "--timeout-ms", "30000", *map(str, words)]
+        command = [*self.prefix, str(self.binary), "--endpoint", self.url, "--timeout-ms", "30000", *map(str, words)]
         if any(word.startswith("s3:") for word in command):
             assert {"AWS_ENDPOINT_URL", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"} <= self.env.keys()
         return subprocess.Popen(command, env=self.env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
@@ -96,9 +97,9 @@ class Cluster:
         response = fetch("GET", f"http://127.0.0.1:{self.port + offset}/metrics", timeout=30)
         return float(re.search(rf"^{name} (\S+)", response.text, re.MULTILINE)[1])
 
-    def usage(self):
-        """The CPU seconds of three hosts, and the operations on their replicas."""
-        ports = [self.port + PORTS_PER_HOST * host + offset for host in range(3) for offset in (1, 11, 21, 31)]
+    def usage(self, hosts=3):
+        """The CPU seconds of the hosts, and the operations on their replicas."""
+        ports = [self.port + PORTS_PER_HOST * host + offset for host in range(hosts) for offset in (1, 11, 21, 31)]
         pages = "".join(fetch("GET", f"http://127.0.0.1:{port}/metrics", timeout=30).text for port in ports)
         return [sum(map(float, re.findall(rf"^{name}\S* (\S+)", pages, re.MULTILINE))) for name in ("process_cpu_seconds_total", "atoll_replica_ops_total")]
 

@@ -89,7 +89,7 @@ NIGHTLY = [
 RELEASE_CHECK = [
     [
         system("scale", 60),
-        Suite("large-backups", f"{PYTEST} --bin={BIN} -m backups -k 'test_scale or test_rollback_cost' --set=objects=1000000", 90),
+        Suite("large-backups", f"{PYTEST} --bin={BIN} -m backups -k 'test_scale or test_rollback_cost or test_frequent_cost' --set=objects=1000000", 120),
         Suite("all-aged-sims", f"{THREE_YEARS} aged_runs", 60),
         search("long-search", 60),
         properties("long-properties", 20, 90),

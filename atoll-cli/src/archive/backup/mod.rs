@@ -118,7 +118,7 @@ impl Backup {
         let ring = cluster.ring().await?;
         let repository = &Repository::create(out, &self.encryption).await?;
         let (id, partitions, counts) = (ring.cluster, ring.partitions.get(), Counts::default());
-        let (own, others): (Vec<_>, Vec<_>) =
+        let (mut own, others): (Vec<_>, Vec<_>) =
             repository.summaries().await?.0.into_iter().partition(|backup| backup.cluster == id);
         let run = own.iter().map(|backup| backup.run).max().unwrap_or(0) + 1;
         let view = ClusterView::from_snapshot(ring.clone()).map_err(failed)?;
@@ -162,7 +162,8 @@ impl Backup {
                 human::counted(others.len() as u64, "backup")
             ));
         }
-        if self.retention.is_set() && summary.unreadable_keys.is_empty() {
+        own.push(summary.clone());
+        if self.retention.is_due(&own) && summary.unreadable_keys.is_empty() {
             let prune = Prune::after(self.retention, id);
             let pruned = prune.run(repository, output).await.map_err(|failure| Failure {
                 message: format!(

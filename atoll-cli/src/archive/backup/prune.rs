@@ -27,8 +27,7 @@ pub(super) struct Retention {
     /// Keep the backups of the last N days, and always the newest.
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     keep_days: Option<u32>,
-    /// Of the backups that are older than N days, keep only the first of each day (UTC), and those of
-    /// --keep-last.
+    /// Keep all backups for N days, and then the first of each day (UTC), until --keep-days ends.
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     thin_after_days: Option<u32>,
 }
@@ -36,6 +35,12 @@ pub(super) struct Retention {
 impl Retention {
     pub(super) fn is_set(self) -> bool {
         self.keep_last.or(self.keep_days).or(self.thin_after_days).is_some()
+    }
+
+    /// True if a prune follows the last of `all`. Most frequent backups have nothing to delete.
+    pub(super) fn is_due(self, all: &[Summary]) -> bool {
+        let expired = self.expired(all, SystemTime::now());
+        self.is_set() && (self.thin_after_days.is_none() || expired != protected(all, &expired))
     }
 
     /// Selects the backups to delete from `all`, which is sorted oldest first. Retention applies
@@ -50,12 +55,16 @@ impl Retention {
         };
         let good = all.iter().rev().filter(|backup| is_good(backup));
         let firsts: BTreeMap<_, _> = good.map(|backup| (day_of(backup), &backup.id)).collect();
+        // Backups are thinned out once an hour, because a prune reads all that stay.
+        let since = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let into_hour = Duration::from_secs(since.as_secs() % 3_600);
         let mut newer = BTreeMap::new();
         let is_expired = |backup: &&Summary| {
             let age = now.duration_since(backup.ended()).unwrap_or_default();
             let count = newer.entry(backup.cluster).or_insert(0);
-            let is_young = self.keep_days.map_or(self.keep_last.is_none(), |days| age < DAY * days);
-            let is_thinned = self.thin_after_days.is_some_and(|days| age >= DAY * days)
+            let has_no_end = self.keep_last.is_none() || self.thin_after_days.is_some();
+            let is_young = self.keep_days.map_or(has_no_end, |days| age < DAY * days);
+            let is_thinned = self.thin_after_days.is_some_and(|days| age >= DAY * days + into_hour)
                 && firsts.get(&day_of(backup)).is_some_and(|first| **first != backup.id);
             let is_kept = *count < self.keep_last.unwrap_or(1) || (is_young && !is_thinned);
             *count += u32::from(is_good(backup));
@@ -253,7 +262,7 @@ mod tests {
             (None, None, "bceg"),
             (Some(1), Some(4), "abceg"),
             (Some(3), Some(30), "bce"),
-            (Some(2), None, "abcdefg"),
+            (Some(2), None, "bceg"),
         ] {
             let retention = Retention { keep_last, keep_days, thin_after_days: Some(2) };
             let expired = retention.expired(&all, day(4) + Duration::from_hours(14));

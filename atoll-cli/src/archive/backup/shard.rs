@@ -7,7 +7,7 @@
 //! The shards take turns at being *renewed*: their layers are checked, and rewritten as one.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
@@ -16,7 +16,7 @@ use dynamo_core::id::{ClusterId, PartitionId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{REPLICA_BATCH_MAX, TREE_LEAF_BITS, TREE_LEAVES_MAX};
 use dynamo_core::operators::messages::backup::{LeafKeysRequest, LeafSums, SumsRequest};
-use dynamo_core::repair::merkle::{Leaf, TreeDigest, entry_digest, scan_order};
+use dynamo_core::repair::merkle::{Leaf, scan_order};
 use dynamo_core::repair::messages::partition::Page;
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
@@ -24,7 +24,9 @@ use uuid::Uuid;
 
 use super::Backup;
 use super::copies::Copies;
-use crate::archive::repository::layer::{Layer, LayerWriter, ShardReader, Total, layers_to_keep};
+use crate::archive::repository::layer::{
+    Layer, LayerWriter, ShardReader, Total, is_outdated, layers_to_keep,
+};
 use crate::archive::repository::{Repository, is_damage};
 use crate::archive::unreadable::{Fetched, UnreadableKeys, fetch_checked};
 use crate::archive::{failed, leaf_sums};
@@ -91,6 +93,12 @@ impl From<Error> for Stop {
     }
 }
 
+/// True if the cluster has exactly the records of this `total`.
+fn has_sum(trees: &LeafSums, total: Total) -> bool {
+    let sum = trees.sums.iter().try_fold(0u128, |all, sum| Some(all.wrapping_add((*sum)?.0)));
+    trees.classes.is_some() && sum == Some(total.sum.0)
+}
+
 /// True if `period` has a moment that is `offset` before the end of a `cycle`.
 fn has_turn(period: &Range<SystemTime>, cycle: Duration, offset: Duration) -> bool {
     let turns = |time: SystemTime| {
@@ -121,13 +129,13 @@ impl Job<'_> {
             None => {
                 let earlier =
                     if self.options.full { Vec::new() } else { self.earlier(&head).await? };
-                (self.build_on(&earlier, range, self.renews(shard)).await, earlier)
+                (self.build_on(&earlier, shard, range, self.renews(shard)).await, earlier)
             }
         };
         let layers = match built {
             Err(failure) if is_damage(&failure) => {
                 self.counts.damage.borrow_mut().push(failure.message);
-                self.build_on(&[], range, false).await?
+                self.build_on(&[], shard, range, false).await?
             }
             layers => layers?,
         };
@@ -154,15 +162,18 @@ impl Job<'_> {
     async fn build_on(
         &self,
         earlier: &[Layer],
+        shard: u32,
         range: SumsRequest,
         renews: bool,
     ) -> Result<Vec<Layer>, Failure> {
         let (trees, mut layers, mut added) = (self.sums(range).await?, earlier.to_vec(), None);
-        let sum = trees.sums.iter().try_fold(0u128, |all, sum| Some(all.wrapping_add((*sum)?.0)));
-        if trees.classes.is_none() || sum != Some(Total::of(&layers).sum.0) {
-            layers.truncate(layers_to_keep(&layers));
-            let known = self.known_sums(&layers).await?;
-            added = match self.by_trees(range, &layers, &trees, &known).await {
+        if !has_sum(&trees, Total::of(&layers)) {
+            if is_outdated(&layers) {
+                layers.clear();
+            }
+            let upper = layers.split_off(layers_to_keep(&layers, shard));
+            layers.extend(self.repository.merge(&upper).await?);
+            added = match self.by_trees(range, &layers, &trees).await {
                 Ok(layer) => layer,
                 Err(Stop::NoTrees) => self.by_scan(range, &layers).await?,
                 Err(Stop::Failed(failure)) => return Err(failure),
@@ -200,33 +211,28 @@ impl Job<'_> {
         leaf_sums(self.cluster, range).await
     }
 
-    async fn known_sums(&self, layers: &[Layer]) -> Result<BTreeMap<u16, TreeDigest>, Failure> {
-        let (mut keys, mut sums) = (ShardReader::new(self.repository, layers), BTreeMap::new());
-        while let Some((object, digest)) = keys.next_key().await? {
-            let sum: &mut TreeDigest = sums.entry(Leaf::of(object.position()).0).or_default();
-            sum.0 = sum.0.wrapping_add(entry_digest(&object.storage_key(), digest));
-        }
-        Ok(sums)
-    }
-
     async fn by_trees(
         &self,
         range: SumsRequest,
         layers: &[Layer],
         trees: &LeafSums,
-        known: &BTreeMap<u16, TreeDigest>,
     ) -> Result<Option<Layer>, Stop> {
         let width = (1 << TREE_LEAF_BITS) / self.partitions;
         let leaves = range.first.0 * width..(range.last.0 + 1) * width;
         if trees.classes.is_none() || trees.sums.len() != leaves.len() {
             return Err(Stop::NoTrees);
         }
+        let present =
+            |leaf: u16| trees.sums.get(usize::from(leaf).wrapping_sub(leaves.start as usize));
+        let has_changed = |leaf, sum| present(leaf).is_some_and(|it| *it != Some(sum));
+        let known = ShardReader::new(self.repository, layers).leaves(has_changed).await?;
         let sums = leaves.filter_map(|leaf| u16::try_from(leaf).ok()).zip(&trees.sums);
         let changed: Vec<u16> = sums
-            .filter(|(leaf, sum)| **sum != Some(known.get(leaf).copied().unwrap_or_default()))
+            .filter(|(leaf, sum)| **sum != Some(known.sums.get(leaf).copied().unwrap_or_default()))
             .map(|(leaf, _)| leaf)
             .collect();
         let mut diff = Diff::new(self, range, layers, Some(&changed));
+        diff.ready = known.changed_keys;
         let partition_of = |leaf: &u16| PartitionId(u32::from(*leaf) / width);
         for leaves in changed.chunk_by(|a, b| partition_of(a) == partition_of(b)) {
             let partition = partition_of(&leaves[0]);
@@ -242,8 +248,9 @@ impl Job<'_> {
             diff.want(object, Some(old)).await?;
         }
         diff.fetch().await?;
+        let is_exact = layers.is_empty() || has_sum(trees, diff.writer.total());
         // A bucket that has moved to another class meanwhile may have been in no listing.
-        if !layers.is_empty() && self.sums(range).await?.classes != trees.classes {
+        if !is_exact && self.sums(range).await?.classes != trees.classes {
             return Err(Stop::NoTrees);
         }
         Ok(diff.writer.finish().await?)
@@ -301,6 +308,8 @@ impl Job<'_> {
 struct Diff<'a> {
     job: &'a Job<'a>,
     known: ShardReader<'a>,
+    /// The keys of `known` in the compared leaves, if they have been read already.
+    ready: Option<VecDeque<(ObjectKey, RecordDigest)>>,
     next_known: Option<(ObjectKey, RecordDigest)>,
     /// The leaves that are compared, ascending; `None` for all.
     leaves: Option<&'a [u16]>,
@@ -320,7 +329,16 @@ impl<'a> Diff<'a> {
         let known = ShardReader::new(job.repository, layers);
         let writer = LayerWriter::new(job.repository, layers);
         let copies = Copies::new(job, range.first);
-        Self { job, known, next_known: None, leaves, wanted: Vec::new(), writer, copies }
+        Self {
+            job,
+            known,
+            ready: None,
+            next_known: None,
+            leaves,
+            wanted: Vec::new(),
+            writer,
+            copies,
+        }
     }
 
     /// Takes the next earlier key, if it is before `end`.
@@ -328,9 +346,12 @@ impl<'a> Diff<'a> {
         &mut self,
         end: Option<&ObjectKey>,
     ) -> Result<Option<(ObjectKey, RecordDigest)>, Failure> {
-        while self.next_known.is_none()
-            && let Some(entry) = self.known.next_key().await?
-        {
+        while self.next_known.is_none() {
+            let entry = match &mut self.ready {
+                Some(ready) => ready.pop_front(),
+                None => self.known.next_key().await?,
+            };
+            let Some(entry) = entry else { break };
             let leaf = Leaf::of(entry.0.position()).0;
             let is_compared = self.leaves.is_none_or(|leaves| leaves.binary_search(&leaf).is_ok());
             self.next_known = is_compared.then_some(entry);

@@ -80,10 +80,21 @@ pub(super) fn seal(
     Ok(file)
 }
 
+#[cfg(test)]
 pub(super) fn open(
     name: &str,
     file: &[u8],
     secret: Option<&[u8]>,
+) -> Result<Vec<u8>, EnvelopeError> {
+    open_start(name, file, secret, FILE_BYTES_MAX)
+}
+
+/// Checks the whole file, and returns at most `length` bytes of its content.
+pub(super) fn open_start(
+    name: &str,
+    file: &[u8],
+    secret: Option<&[u8]>,
+    length: u64,
 ) -> Result<Vec<u8>, EnvelopeError> {
     use EnvelopeError::{Damaged, NeedsKey, NotEncrypted, Version, WrongKey};
     let checked = file.split_last_chunk().filter(|(rest, sum)| checksum(name, rest) == **sum);
@@ -93,21 +104,24 @@ pub(super) fn open(
         return Err(Version(*version));
     }
     match (rest, secret) {
-        ([0, body @ ..], None) => inflate(body),
+        ([0, body @ ..], None) => inflate(body, length),
         ([0, ..], Some(_)) => Err(NotEncrypted),
         ([1, ..], None) => Err(NeedsKey),
         ([1, rest @ ..], Some(secret)) => {
             let (salt, body) = rest.split_at_checked(SALT_BYTES).ok_or(Damaged)?;
             let ((key, nonce), mut body) = (file_key(secret, salt), body.to_vec());
-            inflate(key.open_in_place(nonce, Aad::from(name), &mut body).map_err(|_| WrongKey)?)
+            inflate(
+                key.open_in_place(nonce, Aad::from(name), &mut body).map_err(|_| WrongKey)?,
+                length,
+            )
         }
         _ => Err(Damaged),
     }
 }
 
-fn inflate(body: &[u8]) -> Result<Vec<u8>, EnvelopeError> {
+fn inflate(body: &[u8], length: u64) -> Result<Vec<u8>, EnvelopeError> {
     let mut content = Vec::new();
-    let read = DeflateDecoder::new(body).take(FILE_BYTES_MAX).read_to_end(&mut content);
+    let read = DeflateDecoder::new(body).take(length).read_to_end(&mut content);
     content.shrink_to_fit();
     let is_whole = read.is_ok_and(|bytes| (bytes as u64) < FILE_BYTES_MAX);
     is_whole.then_some(content).ok_or(EnvelopeError::Damaged)

@@ -7,12 +7,15 @@
 //! ```
 //! Readers and writers hold one chunk for each layer, whatever the size of the shard.
 
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
 
 use bytes::Bytes;
 use dynamo_core::binary::{Reader, Writer};
-use dynamo_core::key::ObjectKey;
-use dynamo_core::repair::merkle::{TreeDigest, entry_delta, scan_order};
+use dynamo_core::id::KeyHash;
+use dynamo_core::key::{ObjectKey, key_hash};
+use dynamo_core::repair::merkle::{Leaf, TreeDigest, entry_delta, scan_order};
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::codec::{decode_record, encode_record};
 use dynamo_core::versions::record::digest::RecordDigest;
@@ -30,6 +33,9 @@ pub(super) const LAYERS_MAX: usize = 12;
 
 /// Files that are deleted within one step of a lock.
 const DELETES_MAX: usize = 100;
+
+/// Keys of changed leaves that stay in memory. With more, a backup reads the keys of the shard twice.
+const CHANGED_KEYS_MAX: usize = 4_096;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Column {
@@ -86,17 +92,21 @@ fn chunk_name(layer: Uuid, column: Column, chunk: u32) -> String {
     format!("{}/{}-{chunk}", folder(layer), ["keys", "records"][column as usize])
 }
 
-/// The number of layers that the next one builds on. It replaces the others.
-pub(crate) fn layers_to_keep(layers: &[Layer]) -> usize {
-    let entries = |from: usize| layers[from..].iter().map(|layer| layer.entries).sum::<u64>();
-    if entries(0) > 2 * Total::of(layers).records {
-        // Most of what a restore would read is outdated.
-        return 0;
-    }
-    if layers.len() < LAYERS_MAX {
+/// True if most of what a restore would read is outdated.
+pub(crate) fn is_outdated(layers: &[Layer]) -> bool {
+    layers.iter().map(|layer| layer.entries).sum::<u64>() > 2 * Total::of(layers).records
+}
+
+/// The number of layers that stay as they are. The others are merged, to make room for a new one. The
+/// limits differ between shards, so that no single backup merges the large layers of all.
+pub(crate) fn layers_to_keep(layers: &[Layer], shard: u32) -> usize {
+    if layers.len() + (shard as usize) % 4 < LAYERS_MAX {
         return layers.len();
     }
-    (1..LAYERS_MAX).rev().find(|kept| layers[kept - 1].entries > 2 * entries(*kept)).unwrap_or(1)
+    let entries = |from: usize| layers[from..].iter().map(|layer| layer.entries).sum::<u64>();
+    let is_small =
+        |at: &usize| 16 * layers[*at].entries <= u64::from(16 + shard / 4) * entries(at + 1);
+    (1..layers.len() - 2).find(is_small).unwrap_or(layers.len() - 2)
 }
 
 impl Repository {
@@ -137,6 +147,20 @@ impl Repository {
         writer.finish().await
     }
 
+    /// Writes one layer that can take the place of the `upper` ones of a shard.
+    pub(crate) async fn merge(&self, upper: &[Layer]) -> Result<Option<Layer>, Failure> {
+        let mut writer = LayerWriter::new(self, upper);
+        for column in [Column::Keys, Column::Records] {
+            let mut reader = ShardReader::new(self, upper);
+            writer.layer.entries = 0;
+            while let Some(Entry { bucket, key, payload, .. }) = reader.next_entry(column).await? {
+                writer.layer.entries += 1;
+                writer.push(column, [&bucket, &key, &payload]).await?;
+            }
+        }
+        writer.finish().await
+    }
+
     pub(crate) async fn delete_layer(&self, layer: Uuid, lock: &Lock) -> Result<(), Failure> {
         let name = folder(layer);
         let mut batches = pin!(self.files(&name).try_chunks(DELETES_MAX));
@@ -166,6 +190,10 @@ impl<'a> LayerWriter<'a> {
         Self { repository, layer, buffers: [0; 2].map(Writer::with_capacity), last: None }
     }
 
+    pub(crate) fn total(&self) -> Total {
+        self.layer.total
+    }
+
     /// Adds a key, unless its record is the `old` one of the layers below.
     pub(crate) async fn add(
         &mut self,
@@ -186,13 +214,17 @@ impl<'a> LayerWriter<'a> {
         let digest = new.map(|digest| Bytes::copy_from_slice(&digest.0.to_be_bytes()));
         let record = record.map(|record| encode_record(&key, record));
         for (column, payload) in [(Column::Keys, digest), (Column::Records, record)] {
-            let buffer = &mut self.buffers[column as usize];
-            buffer.bytes(object.bucket().as_str().as_bytes());
-            buffer.bytes(object.key());
-            buffer.bytes(&payload.unwrap_or_default());
-            if buffer.as_slice().len() >= column.chunk_bytes() {
-                self.flush(column).await?;
-            }
+            let bucket = object.bucket().as_str().as_bytes();
+            self.push(column, [bucket, object.key(), &payload.unwrap_or_default()]).await?;
+        }
+        Ok(())
+    }
+
+    async fn push(&mut self, column: Column, entry: [&[u8]; 3]) -> Result<(), Failure> {
+        let buffer = &mut self.buffers[column as usize];
+        entry.into_iter().for_each(|field| buffer.bytes(field));
+        if buffer.as_slice().len() >= column.chunk_bytes() {
+            self.flush(column).await?;
         }
         Ok(())
     }
@@ -216,25 +248,72 @@ impl<'a> LayerWriter<'a> {
     }
 }
 
+/// An entry as it is stored. A backup passes over most keys, so it makes no [`ObjectKey`] of them.
+struct Entry {
+    position: KeyHash,
+    bucket: Bytes,
+    key: Bytes,
+    payload: Bytes,
+}
+
+impl Entry {
+    /// Compares like [`scan_order`].
+    fn order(&self, other: &Self) -> Ordering {
+        let rest = || {
+            (self.bucket.len(), &self.bucket, &self.key).cmp(&(
+                other.bucket.len(),
+                &other.bucket,
+                &other.key,
+            ))
+        };
+        self.position.cmp(&other.position).then_with(rest)
+    }
+
+    fn object(&self) -> Result<ObjectKey, Failure> {
+        let bucket = str::from_utf8(&self.bucket).map_err(failed)?.parse().map_err(failed)?;
+        // A copy, so that a key that is kept does not keep its chunk.
+        ObjectKey::new(bucket, Bytes::copy_from_slice(&self.key)).map_err(failed)
+    }
+
+    fn digest(&self) -> Result<RecordDigest, Failure> {
+        Ok(RecordDigest(u128::from_be_bytes(self.payload[..].try_into().map_err(failed)?)))
+    }
+
+    /// Replaces `out` by its [`ObjectKey::storage_key`].
+    fn write_storage_key(&self, out: &mut Vec<u8>) {
+        out.clear();
+        out.extend_from_slice(&self.position.0.to_be_bytes());
+        out.push(u8::try_from(self.bucket.len()).unwrap_or(u8::MAX));
+        out.extend_from_slice(&self.bucket);
+        out.extend_from_slice(&self.key);
+    }
+}
+
 /// A position in one column of one layer.
 #[derive(Default)]
 struct Cursor {
     chunks_read: u32,
     rest: Bytes,
-    head: Option<(ObjectKey, Bytes)>,
+    head: Option<Entry>,
 }
 
 impl Cursor {
     fn parse(&mut self) -> Option<()> {
         let mut reader = Reader::new(std::mem::take(&mut self.rest));
         let mut field = || reader.bytes(usize::MAX, "entry").ok();
-        let bucket = str::from_utf8(&field()?).ok()?.parse().ok()?;
-        // A copy, so that a key that is kept does not keep its chunk.
-        let object = ObjectKey::new(bucket, Bytes::copy_from_slice(&field()?)).ok()?;
-        self.head = Some((object, field()?));
+        let (bucket, key, payload) = (field()?, field()?, field()?);
+        let position = key_hash(str::from_utf8(&bucket).ok()?, &key);
+        self.head = Some(Entry { position, bucket, key, payload });
         self.rest = reader.rest();
         Some(())
     }
+}
+
+/// The sums of the leaves of a shard.
+pub(crate) struct Leaves {
+    pub(crate) sums: BTreeMap<u16, TreeDigest>,
+    /// The keys of the leaves that have changed; `None` if they are too many to keep.
+    pub(crate) changed_keys: Option<VecDeque<(ObjectKey, RecordDigest)>>,
 }
 
 /// Reads one column of a shard in scan order. The last layer that has a key decides. At the end
@@ -259,40 +338,78 @@ impl<'a> ShardReader<'a> {
         Ok(())
     }
 
+    /// Sums up the keys of each leaf. `has_changed` gets a leaf and its sum.
+    pub(crate) async fn leaves(
+        mut self,
+        has_changed: impl Fn(u16, TreeDigest) -> bool,
+    ) -> Result<Leaves, Failure> {
+        let mut leaves = Leaves { sums: BTreeMap::new(), changed_keys: Some(VecDeque::new()) };
+        let (mut entries, mut key) = (Vec::new(), Vec::new());
+        let mut next = self.next(Column::Keys).await?;
+        while let Some(leaf) = next.as_ref().map(|entry| Leaf::of(entry.position)) {
+            let before = self.seen.sum;
+            while let Some(entry) = next.take_if(|entry| Leaf::of(entry.position) == leaf) {
+                entry.write_storage_key(&mut key);
+                self.seen.change(&key, None, Some(entry.digest()?));
+                entries.push(entry);
+                next = self.next(Column::Keys).await?;
+            }
+            let sum = TreeDigest(self.seen.sum.0.wrapping_sub(before.0));
+            leaves.sums.insert(leaf.0, sum);
+            leaves.changed_keys.take_if(|keys| keys.len() > CHANGED_KEYS_MAX);
+            if let Some(keys) = leaves.changed_keys.as_mut().filter(|_| has_changed(leaf.0, sum)) {
+                for entry in &entries {
+                    keys.push_back((entry.object()?, entry.digest()?));
+                }
+            }
+            entries.clear();
+        }
+        Ok(leaves)
+    }
+
     pub(crate) async fn next_key(&mut self) -> Result<Option<(ObjectKey, RecordDigest)>, Failure> {
-        let Some((object, payload)) = self.next(Column::Keys).await? else { return Ok(None) };
-        let digest = RecordDigest(u128::from_be_bytes(payload[..].try_into().map_err(failed)?));
+        let Some(entry) = self.next(Column::Keys).await? else { return Ok(None) };
+        let (object, digest) = (entry.object()?, entry.digest()?);
         self.seen.change(&object.storage_key(), None, Some(digest));
         Ok(Some((object, digest)))
     }
 
     pub(crate) async fn next_record(&mut self) -> Result<Option<(ObjectKey, Record)>, Failure> {
-        let Some((object, payload)) = self.next(Column::Records).await? else { return Ok(None) };
+        let Some(entry) = self.next(Column::Records).await? else { return Ok(None) };
+        let object = entry.object()?;
         let key = object.storage_key();
-        let record = decode_record(&key, Bytes::copy_from_slice(&payload)).map_err(failed)?;
+        let record = decode_record(&key, Bytes::copy_from_slice(&entry.payload)).map_err(failed)?;
         self.seen.change(&key, None, Some(RecordDigest::of(&record)));
         Ok(Some((object, record)))
     }
 
-    async fn next(&mut self, column: Column) -> Result<Option<(ObjectKey, Bytes)>, Failure> {
-        loop {
-            self.fill(column).await?;
-            let heads = self.cursors.iter().rev().filter_map(|cursor| cursor.head.as_ref());
-            let Some((object, payload)) = heads.min_by(|a, b| scan_order(&a.0, &b.0)).cloned()
-            else {
-                if self.seen != Total::of(self.layers) && !self.skips_damage {
-                    let why = "records do not match their backup";
-                    return Err(damage(self.repository.error("data", why)));
-                }
-                return Ok(None);
-            };
-            for cursor in &mut self.cursors {
-                cursor.head.take_if(|(other, _)| *other == object);
-            }
-            if !payload.is_empty() {
-                return Ok(Some((object, payload)));
+    /// The next key that has not been removed.
+    async fn next(&mut self, column: Column) -> Result<Option<Entry>, Failure> {
+        while let Some(entry) = self.next_entry(column).await? {
+            if !entry.payload.is_empty() {
+                return Ok(Some(entry));
             }
         }
+        if self.seen != Total::of(self.layers) && !self.skips_damage {
+            return Err(damage(self.repository.error("data", "records do not match their backup")));
+        }
+        Ok(None)
+    }
+
+    async fn next_entry(&mut self, column: Column) -> Result<Option<Entry>, Failure> {
+        self.fill(column).await?;
+        let heads = self.cursors.iter().enumerate().rev();
+        let heads = heads.filter_map(|(at, cursor)| Some((at, cursor.head.as_ref()?)));
+        let first = heads.min_by(|a, b| a.1.order(b.1)).map(|(at, _)| at);
+        let Some(entry) = first.and_then(|at| self.cursors[at].head.take()) else {
+            return Ok(None);
+        };
+        for cursor in &mut self.cursors {
+            cursor
+                .head
+                .take_if(|other| other.position == entry.position && other.order(&entry).is_eq());
+        }
+        Ok(Some(entry))
     }
 
     async fn fill(&mut self, column: Column) -> Result<(), Failure> {

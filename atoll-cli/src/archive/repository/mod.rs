@@ -180,6 +180,10 @@ impl Repository {
     }
 
     async fn read(&self, name: &str) -> Result<Option<Bytes>, Failure> {
+        self.read_start(name, envelope::FILE_BYTES_MAX).await
+    }
+
+    async fn read_start(&self, name: &str, length: u64) -> Result<Option<Bytes>, Failure> {
         let found = match self.answer(self.store.get(&name.into())).await {
             Err(Error::NotFound { .. }) => return Ok(None),
             found => found.map_err(|error| self.error(name, error))?,
@@ -189,7 +193,8 @@ impl Repository {
         }
         let file = found.bytes().await.map_err(|error| self.error(name, error))?;
         let (own, secret) = (name.to_owned(), self.secret.clone());
-        let opened = spawn_blocking(move || envelope::open(&own, &file, secret.as_deref()));
+        let opened =
+            spawn_blocking(move || envelope::open_start(&own, &file, secret.as_deref(), length));
         match opened.await.map_err(failed)? {
             Ok(content) => Ok(Some(content.into())),
             Err(error @ EnvelopeError::Damaged) => Err(damage(self.error(name, error))),

@@ -24,6 +24,9 @@ use crate::output::Failure;
 /// Snapshots that a listing reads at once, to hide the latency of the store.
 pub(crate) const READS_MAX: usize = 16;
 
+/// The size of a summary that names no keys, with room to spare.
+const SUMMARY_BYTES: u64 = 1_024;
+
 /// The factor by which backups may shrink. Expiry and deletes seldom explain more, and data loss does.
 const SHRINK_FACTOR_MAX: u64 = 2;
 
@@ -235,14 +238,27 @@ impl Repository {
         failures
     }
 
+    /// The summary comes first in a snapshot. Decoding only that keeps hundreds of backups cheap.
+    async fn summary(&self, id: &str) -> Result<Summary, Failure> {
+        let start = match self.read_start(&format!("{}/{id}", FOLDERS[0]), SUMMARY_BYTES).await {
+            Err(failure) if is_damage(&failure) => None,
+            start => start?,
+        };
+        let json = start.as_ref().and_then(|start| start.strip_prefix(br#"{"summary":"#));
+        match json.and_then(|json| serde_json::Deserializer::from_slice(json).into_iter().next()) {
+            Some(Ok(summary)) => Ok(summary),
+            _ => Ok(self.snapshot(id).await?.summary),
+        }
+    }
+
     /// The backups from old to new, and the failures to read others.
     pub(crate) async fn summaries(&self) -> Result<(Vec<Summary>, Vec<Unreadable>), Failure> {
         let (ids, mut all, mut failures) = (self.snapshot_ids().await?, Vec::new(), Vec::new());
         let mut reads =
-            stream::iter(&ids).map(async |id| (id, self.snapshot(id).await)).buffered(READS_MAX);
+            stream::iter(&ids).map(async |id| (id, self.summary(id).await)).buffered(READS_MAX);
         while let Some((id, read)) = reads.next().await {
             match read {
-                Ok(snapshot) => all.push(snapshot.summary),
+                Ok(summary) => all.push(summary),
                 Err(pruned) if pruned.exit == exit::NOT_FOUND => {}
                 Err(failure) => failures.push((id.clone(), failure)),
             }

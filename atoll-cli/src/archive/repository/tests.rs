@@ -87,16 +87,19 @@ fn a_file_opens_only_undamaged_under_its_name_and_key() {
 
 #[test]
 fn a_year_of_small_changes_has_few_layers_and_few_uploads() {
-    let total = Total { records: 10_000, ..Total::default() };
-    let (mut layers, mut uploaded) = (Vec::<Layer>::new(), 0);
-    for _ in 0..365 {
-        let replaced: u64 = layers.drain(layers_to_keep(&layers)..).map(|it| it.entries).sum();
-        let entries = if layers.is_empty() { total.records } else { replaced + 100 };
-        layers.push(Layer { entries, total, ..Layer::default() });
-        uploaded += entries;
-        assert!(layers.len() <= LAYERS_MAX);
+    let total = Total { records: 100_000, ..Total::default() };
+    let mut uploaded = [0; 365];
+    for shard in 0..64 {
+        let mut layers = vec![Layer { entries: total.records, total, ..Layer::default() }];
+        for day in &mut uploaded {
+            let merged = layers.drain(layers_to_keep(&layers, shard)..).map(|it| it.entries).sum();
+            let new = [merged, 100].into_iter().filter(|entries| *entries > 0);
+            layers.extend(new.map(|entries| Layer { entries, total, ..Layer::default() }));
+            *day += merged + 100;
+            assert!(layers.len() <= LAYERS_MAX);
+        }
     }
-    assert!(uploaded / 365 < total.records / 15, "{uploaded}");
+    assert!(uploaded.iter().all(|day| *day < 64 * total.records / 20), "{uploaded:?}");
 }
 
 #[tokio::test]
@@ -135,6 +138,12 @@ async fn check_layers(states: Vec<BTreeMap<u8, Record>>) {
             writer.add(name(*key), old, state.get(key)).await.unwrap();
         }
         layers.extend(writer.finish().await.unwrap());
+        if layers.len() > 2 {
+            let upper = layers.split_off(1);
+            layers.extend(at.merge(&upper).await.unwrap());
+        }
+        let all = ShardReader::new(&at, &layers).leaves(|_, _| true).await.unwrap();
+        assert_eq!(all.changed_keys.unwrap().len(), state.len());
         let [mut index, mut records] = [(); 2].map(|()| ShardReader::new(&at, &layers));
         let expected = keys.iter().filter_map(|key| Some((name(*key), digests[key]?)));
         for entry in expected.map(Some).chain([None]) {
