@@ -346,7 +346,7 @@ backup:
   enabled: false
   ## @param backup.schedule When it runs, in cron syntax
   schedule: "0 3 * * *"
-  ## @param backup.everyMinutes Run this often instead, such as 5, and keep one backup a day after two days; 0 for `schedule`
+  ## @param backup.everyMinutes Run this often instead, in a divisor of 60, and keep one backup a day after two days; 0 for `schedule`
   everyMinutes: 0
   ## @param backup.timeZone Time zone of the schedule, such as `Europe/Paris`; empty for that of the cluster
   timeZone: ""

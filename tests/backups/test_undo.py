@@ -15,12 +15,14 @@ KINDS_OF_DAMAGE = {"line", "quantity", "delete", "key"}
 
 @pytest.mark.ci
 @pytest.mark.needs("jq")
-def test_a_day_with_frequent_backups(binary):
+def test_a_short_day(binary):
     with cluster(binary, 1) as live:
         shop = Shop(live, 60)
         shop.night()
-        shop.day(is_frequent=True)
-        assert shop.recover().keys() == KINDS_OF_DAMAGE
+        shop.day(is_frequent=False)
+        before, listed = shop.carts(), shop.select()
+        shop.repair()
+        assert shop.check(before, listed).keys() == KINDS_OF_DAMAGE
 
 
 @pytest.mark.backups
@@ -44,13 +46,12 @@ def test_a_day_with_a_host_down(binary, seed):
         live.dev("stop", 3, "--kill")
         shop.shop(0.1)
         before = shop.carts()
-        listed = shop.select(code=75)
-        shop.repair(code=75)
+        shop.select(code=75)
+        assert (shop.undo("--yes", code=75), shop.carts()) == ("", before)
         live.dev("start", 3)
         eventually("the cluster is healthy", lambda: live.start("health", "--strict").wait() == 0, 180)
         live.run("hints", "--wait")
-        assert {it["key"] for it in shop.repair()["remaining"]} <= listed
-        assert shop.check(before, listed).keys() == KINDS_OF_DAMAGE
+        assert shop.recover().keys() == KINDS_OF_DAMAGE
 
 
 @pytest.mark.backups
@@ -72,6 +73,8 @@ def test_a_day_in_two_regions(binary, seed):
         shop.day(is_frequent=True)
         assert shop.recover().keys() == KINDS_OF_DAMAGE
         eventually("the regions agree", lambda: other.state("carts") == live.state("carts"), 120)
+        live.dev("cut")
+        assert shop.undo("--yes", code=75) == ""
 
 
 @pytest.mark.upgrade
@@ -85,7 +88,7 @@ def test_a_day_after_a_backup_of_the_last_release(binary, old_binary, tmp_path, 
     live.binary = binary
     with Dev(binary, tmp_path / "data", "--base-port", live.port):
         if is_finalized:
-            live.run("upgrade", "finalize", "--yes")
+            eventually("the upgrade is finalized", lambda: live.start("upgrade", "finalize", "--yes").wait() == 0, 180)
         shop.day(is_frequent=False)
         shop.back_up()
         assert shop.recover().keys() == KINDS_OF_DAMAGE
@@ -105,6 +108,9 @@ class Incident:
 
     def __exit__(self, *_):
         self.span.append(stamp(next_second() - 1))
+
+    def begin_at_backup(self):
+        self.span[0] = self.backup["ended_at"].split(".")[0] + "Z"
 
     def words(self, bucket, *more):
         return ["restore", self.out, "--bucket", bucket, "--undo-between", *self.span, *more]
@@ -133,11 +139,11 @@ def test_every_kind_of_object_gets_its_earlier_state(binary):
         with Incident(live) as incident:
             for bucket in saved:
                 live.damage(bucket, 10)
-        incident.span[0] = incident.backup["ended_at"].split(".")[0] + "Z"
+        incident.begin_at_backup()
         question = live.run(*incident.words("plain"), code=2)
         assert re.search(r"backup \S+ \(\d+ .* old\).*restore 20 objects, delete 2, restore 0 in part, and leave 0", question), question
         question = live.run("restore", incident.out, "--bucket", "plain", "--rollback", code=2)
-        assert re.search(r"backup \S+ \(\d+ .* old\).*restore 20 objects, delete 2, and leave 5", question), question
+        assert re.search(r"backup \S+ \(\d+ .* old\).*restore 20 objects, delete 2, and leave 5 unchanged", question), question
         for bucket, state in [*saved.items()] * 2:
             assert incident.undo(bucket) == {}
             live.expect(bucket, state)
@@ -177,10 +183,8 @@ def test_other_writes_stay(binary, has_later_backup):
         change("hit", n={"increment": 1})
         time.sleep(1)
         remaining = incident.undo("b")
-        later = "changed" if has_later_backup else "maybe_changed"
-        assert remaining == {"earlier": "too_far_apart", "outdated": "too_far_apart", "counter": "changed", "hit": "changed", "later": later} | (
-            {} if has_later_backup else {"later": "too_far_apart"}
-        )
+        later = "changed" if has_later_backup else "too_far_apart"
+        assert remaining == {"earlier": "too_far_apart", "outdated": "too_far_apart", "counter": "changed", "hit": "changed", "later": later}
         first = {"n": 1, "name": "a", "tags": ["a"], "inner": {"x": 1, "y": 1}}
         expected = {"earlier": 666, "later": 3, "outside": 2, "new": 3, "short": 1, "counter": 668, "map": first | {"pen": 1}}
         expected["hit"] = first | {"n": 668, "inner": {"x": 1}}
@@ -188,6 +192,47 @@ def test_other_writes_stay(binary, has_later_backup):
         for _ in range(2):
             assert {key: value(live, "b", key) for key in expected} == expected
             incident.undo("b")
+
+
+@pytest.mark.backups
+def test_what_remains_of_a_map_is_listed(binary):
+    with cluster(binary, 1) as live:
+        def change(key, it, **more):
+            live.write("change", "carts", [key], change=it, **more)
+
+        keys, drop = ["member", "again", "stale", "expiry"], {"update": {"lines": {"drop": ["pen"]}}}
+        live.write("change", "carts", keys, change={"update": add("pen", 2)["update"] | {"orders": {"add": ["a", "b"]}}})
+        (page,) = live.send([{"op": "get", "bucket": "carts", "key": "stale"}])
+        with Incident(live) as incident:
+            live.write("change", "carts", ["member", "again"], change=add("junk", 999))
+            change("member", {"update": {"orders": {"remove": ["a"]}}})
+            change("again", drop)
+            change("stale", add("pen", 999))
+            change("expiry", add("junk", 999), ttl_s=600)
+        incident.begin_at_backup()
+        change("again", add("pen", 1))
+        live.run("backup", "--out", incident.out)
+        change("stale", drop, context=page["context"])
+        live.write("change", "carts", keys, change=add("mug", 1))
+        assert incident.undo("carts") == {"member": "changed", "again": "changed", "stale": "changed", "expiry": "earlier_expiry"}
+        assert [value(live, "carts", key)["lines"] for key in keys] == [{"pen": pens, "mug": 1} for pens in (2, 1, 999, 2)]
+
+
+@pytest.mark.backups
+def test_another_undo_does_not_hide_damage(binary):
+    with cluster(binary, 1) as live:
+        live.write("change", "carts", ["cart"], change=add("pen", 2))
+        with Incident(live) as first:
+            live.write("change", "carts", ["cart"], change=add("pen", 999))
+        with Incident(live) as second:
+            live.write("change", "carts", ["cart"], change=add("junk", 999))
+        with Incident(live) as undoing:
+            assert second.undo("carts") == {}
+        first.span[1] = second.span[1]
+        assert first.undo("carts").keys() == {"cart"}
+        assert undoing.undo("carts") == {}
+        assert value(live, "carts", "cart") == {"lines": {"pen": 1001, "junk": 999}}
+        assert second.undo("carts").keys() == {"cart"}
 
 
 @pytest.mark.backups
@@ -201,12 +246,25 @@ def test_no_session_is_revived(binary):
             live.write("put", "s", ["login", "wrong", "renewed", "new", "used"], value="666")
             live.write("touch", "s", ["idle"], ttl_s=90_000)
             live.write("change", "s", ["hash"], change={"update": {"theme": {"set": "junk"}}, "drop": ["user"]})
-        incident.span[0] = incident.backup["ended_at"].split(".")[0] + "Z"
+        incident.begin_at_backup()
         live.write("touch", "s", ["renewed", "used"], ttl_s=100 * 3600)
-        assert incident.undo("s") == {"logout": "session", "login": "session", "hash": "session", "used": "maybe_changed"}
+        assert incident.undo("s") == {"logout": "session", "login": "session", "hash": "session", "used": "changed"}
         expected = {"logout": None, "login": 666, "wrong": 1, "renewed": 1, "idle": 1, "new": None, "used": 666, "hash": {"theme": "dark"}}
         assert {key: value(live, "s", key) for key in expected} == expected
         assert [it["expires_at"] for it in map(json.loads, live.state("s")) if it["key"] == "renewed"] == [100]
+
+
+@pytest.mark.backups
+def test_a_later_touch_of_a_map_stays(binary):
+    with cluster(binary, 1) as live:
+        live.run("bucket", "set", "carts", "--reconciliation", "lww", "--wait")
+        live.write("change", "carts", ["cart"], change=add("pen", 2), ttl_s=3600)
+        with Incident(live) as incident:
+            live.write("change", "carts", ["cart"], change=add("junk", 999))
+        live.write("touch", "carts", ["cart"], ttl_s=0)
+        assert incident.undo("carts") == {}
+        assert value(live, "carts", "cart") == {"lines": {"pen": 2}}
+        assert "expires_at" not in json.loads(*live.state("carts"))
 
 
 @pytest.mark.backups

@@ -34,7 +34,8 @@ pub(crate) struct Selection {
 
 /// Times are printed without fractions, so such a time stands for the end of its second.
 pub(super) fn time(text: &str) -> Result<SystemTime, &'static str> {
-    let time = human::parse_rfc3339(text).ok_or("expected a time such as 2030-01-31T12:00:00Z")?;
+    let time = human::parse_rfc3339(text)
+        .ok_or("expected a time such as 2030-01-31T12:00:00Z (UTC) or 2030-01-31T13:00:00+01:00")?;
     Ok(if text.contains('.') { time } else { time + Duration::from_nanos(999_999_999) })
 }
 

@@ -90,6 +90,13 @@ impl Job<'_> {
             return Ok(checked);
         }
         let (id, what) = (&self.source.summary.id, self.options.describe(bucket));
+        if self.options.undoes() {
+            let message = format!(
+                "neither backup {id} nor the cluster has an object for {what}; nothing was changed. \
+                 Check the name with `atoll bucket list`"
+            );
+            return Err(Failure::new(exit::NOT_FOUND, message));
+        }
         let message = format!(
             "backup {id} has no live object for {what}; nothing was changed. Check the name \
              (a prefix has no wildcards), or choose an earlier backup with --backup or --before"

@@ -57,7 +57,10 @@ impl Job<'_> {
         let action = if options.yes || options.dry_run {
             return Ok(());
         } else if let Some(span) = &self.span {
-            format!("undo the writes to {what} {}", span.describe(&backup, &self.clock))
+            format!(
+                "undo all writes to {what}, good ones too, {}",
+                span.describe(&backup, &self.clock)
+            )
         } else if options.only_revives() {
             format!("make the expired objects of {what} valid again, from {backup}")
         } else if self.has_objects(bucket.as_str()).await? {

@@ -4,6 +4,7 @@ mod changes;
 mod check;
 pub(super) mod clock;
 mod consent;
+mod counts;
 mod findings;
 mod forgotten;
 mod journal;
@@ -282,8 +283,9 @@ impl Job<'_> {
             return merge::run(self, view, may_revive).await;
         };
         self.check_origin(options.into.as_ref().unwrap_or(from), view).await?;
-        if let [from, to] = options.undo_between[..] {
-            self.span = Some(Span::new(self, from, to).await?);
+        if let [first, last] = options.undo_between[..] {
+            let may_lag = view.links().next().is_some() && !self.target.is_local(from.as_str());
+            self.span = Some(Span::new(self, first, last, may_lag).await?);
         }
         self.checked = self.check(view).await?;
         self.confirm_rewrite(from, view).await?;

@@ -56,7 +56,7 @@ impl Revived {
     }
 }
 
-/// A write that has not reached the replicas would lose against the revived value.
+/// A write that has not reached the replicas would lose against the restored value.
 pub(super) fn unsettled() -> Failure {
     let message = "nothing was restored: later writes and deletes can still arrive from hints, \
                    unreachable hosts or regions, or rebalancing. Run this again when `atoll health \

@@ -18,24 +18,22 @@ use dynamo_core::repair::survey::restore::undo::{Reason, Undo, Witness, has_race
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::record::Record;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use serde::Serialize;
-use serde_json::json;
+use indicatif::ProgressBar;
 use service_kit::rng::OsEntropy;
 use tokio::sync::Mutex;
 
 use super::Job;
 use super::changes::{Changes, Present};
 use super::check::Damage;
+use super::counts::Counts;
 use super::pages::{Batch, bytes_of, send};
-use super::revival::{Revived, unsettled};
+use super::revival::unsettled;
 use super::saved_keys::SavedKeys;
 use super::settled::settled_hosts;
 use super::undo::Witnesses;
-use super::undone::{Judged, Undone};
+use super::undone::Judged;
 use crate::archive::unreadable::{Fetched, fetch_checked};
 use crate::archive::{failed, fetch_first};
-use crate::exit;
-use crate::human::counted;
 use crate::output::{Done, Failure, complain};
 use crate::retry::with_retries;
 use crate::text::Key;
@@ -52,19 +50,6 @@ enum Mode {
     /// Prints what it would write.
     List,
     Count,
-}
-
-#[derive(Debug, Default, Serialize)]
-struct Counts {
-    restored: u64,
-    deleted: u64,
-    identical: u64,
-    expired: u64,
-    failed: u64,
-    #[serde(skip)]
-    revived: Revived,
-    #[serde(skip)]
-    undone: Undone,
 }
 
 /// An object of the target that may differ.
@@ -88,10 +73,13 @@ struct Run<'a> {
     rules: Rollback,
     undo: Option<Undo>,
     mode: Mode,
+    /// The replicas have all earlier writes, also of other regions. An undo loses to later ones.
+    began_at: WallMs,
     /// The number of hosts, if no earlier write can still arrive.
     hosts: Option<usize>,
     /// False if all objects are read, and the bucket is listed.
     uses_trees: bool,
+    progress: ProgressBar,
     counts: RefCell<Counts>,
     /// False if a write that is to be undone may have been missed.
     is_complete: Cell<bool>,
@@ -100,14 +88,19 @@ struct Run<'a> {
 pub(super) async fn run(job: &Job<'_>, from: &Bucket, view: &ClusterView) -> Done {
     let mode = if job.options.dry_run { Mode::List } else { Mode::Write };
     let run = Run::new(job, from, view, mode).await?;
-    run.all_parts(from).await.map_err(|failure| match mode {
-        Mode::Write => Failure {
+    if mode == Mode::List {
+        run.all_parts(from).await?;
+    } else {
+        let done = tokio::select! {
+            done = run.all_parts(from) => done,
+            Ok(()) = tokio::signal::ctrl_c() => Err(failed("interrupted")),
+        };
+        done.map_err(|failure| Failure {
             message: format!("{}; the restore is incomplete: run it again", failure.message),
             ..failure
-        },
-        Mode::List | Mode::Count => failure,
-    })?;
-    run.report()
+        })?;
+    }
+    run.counts.take().report(job, run.into, run.is_complete.get())
 }
 
 /// What a run would do now, for the question before it.
@@ -118,15 +111,7 @@ pub(super) async fn forecast(
 ) -> Result<String, Failure> {
     let run = Run::new(job, from, view, Mode::Count).await?;
     run.all_parts(from).await?;
-    let Counts { restored, deleted, identical, expired, revived, undone, .. } = run.counts.take();
-    Ok(match run.undo {
-        Some(_) => undone.forecast(),
-        None => format!(
-            "restore {}, delete {deleted}, and leave {}",
-            counted(restored, "object"),
-            if job.options.only_revives() { revived.skipped() } else { identical + expired }
-        ),
-    })
+    Ok(run.counts.take().forecast(job))
 }
 
 impl<'a> Run<'a> {
@@ -151,9 +136,10 @@ impl<'a> Run<'a> {
         };
         let undo = job.span.as_ref().map(|span| span.rules(job, from, rules));
         let needs_all = options.reverts() || options.only_revives();
+        let began_at = job.clock.now();
         let hosts = if needs_all { settled_hosts(job, view, into.as_str()).await } else { None };
         let is_settled = hosts.is_some();
-        if options.only_revives() && !is_settled {
+        if !is_settled && (options.only_revives() || (undo.is_some() && mode != Mode::List)) {
             return Err(unsettled());
         }
         let cluster = job.client.cluster();
@@ -168,19 +154,21 @@ impl<'a> Run<'a> {
             rules,
             undo,
             mode,
+            began_at,
             hosts,
             // Another bucket has other hashes. And the trees need the replicas of all buckets. They
             // show no expiry, which is all that a revival looks for. An undo needs their order.
             uses_trees: undo.is_some() || (is_settled && into == from && !options.only_revives()),
+            progress: job
+                .output
+                .progress(Some(job.parts.len() as u64), "{bar:30} {elapsed} eta {eta}"),
             counts: RefCell::default(),
             is_complete: Cell::new(is_settled),
         })
     }
 
     async fn all_parts(&self, from: &Bucket) -> Result<(), Failure> {
-        let job = self.job;
-        let progress =
-            job.output.progress(Some(job.parts.len() as u64), "{bar:30} {elapsed} eta {eta}");
+        let (job, progress) = (self.job, &self.progress);
         // A dry run prints its lines in a stable order.
         let width = if self.mode == Mode::List { 1 } else { job.options.concurrency.into() };
         let part = async |part| self.part(part).await.map(|()| progress.inc(1));
@@ -332,7 +320,7 @@ impl<'a> Run<'a> {
         if let Some(undo) = &self.undo {
             item.later.push(Witness {
                 record: present,
-                complete_until: read_at,
+                complete_until: self.began_at,
                 ended_at: WallMs(u64::MAX),
             });
             let judged = Judged::new(undo, &item.saved, &item.later, is_unreadable);
@@ -426,7 +414,9 @@ impl<'a> Run<'a> {
             (Mode::List, true) => {
                 judged.print_values(output, &key, undo, &item.saved, &item.later)?
             }
-            (Mode::List | Mode::Write, false) => judged.print(output, &key, is_dry)?,
+            (Mode::List | Mode::Write, false) => {
+                self.progress.suspend(|| judged.print(output, &key, is_dry))?
+            }
             _ => {}
         }
         Ok(())
@@ -438,65 +428,12 @@ impl<'a> Run<'a> {
         step: &Step,
         fate: Option<Fate>,
     ) -> Result<(), Failure> {
-        let (counts, output) = (&mut *self.counts.borrow_mut(), self.job.output);
-        fate.into_iter().for_each(|fate| counts.revived.count(fate));
-        let (count, verb) = match step {
-            Step::Absent => return Ok(()),
-            Step::Identical => (&mut counts.identical, None),
-            Step::Expired => (&mut counts.expired, None),
-            Step::Restore(_) if fate == Some(Fate::Reaped) => {
-                (&mut counts.restored, Some("restore-unverified"))
-            }
-            Step::Restore(_) => (&mut counts.restored, Some("restore")),
-            Step::Delete(_) => (&mut counts.deleted, Some("delete")),
-        };
-        *count += 1;
-        if let Some(verb) = verb.filter(|_| self.mode == Mode::List && !output.is_json()) {
-            output.line(format!("{verb} {}", Key(object.key().clone())))?;
+        let verb = self.counts.borrow_mut().count(step, fate);
+        if let Some(verb) = verb.filter(|_| self.mode == Mode::List && !self.job.output.is_json()) {
+            self.progress.suspend(|| {
+                self.job.output.line(format!("{verb} {}", Key(object.key().clone())))
+            })?;
         }
         Ok(())
-    }
-
-    fn report(&self) -> Done {
-        let (counts, job) = (self.counts.take(), self.job);
-        let exit = match &job.span {
-            Some(_) => counts.undone.report(job, self.into)?,
-            None if job.options.only_revives() => {
-                counts.revived.report(job, self.into, counts.failed)?
-            }
-            None => self.report_rollback(&counts)?,
-        };
-        if !job.options.reverts() || self.is_complete.get() {
-            return Ok(exit);
-        }
-        complain(
-            "the result may be incomplete: later writes can still arrive from hints, unreachable \
-             hosts or regions, or rebalancing. Run this again when `atoll health --strict` and \
-             `atoll hints --wait` succeed",
-        );
-        Ok(if exit == exit::FAILURE { exit } else { exit::UNAVAILABLE })
-    }
-
-    fn report_rollback(&self, counts: &Counts) -> Done {
-        let Counts { restored, deleted, identical, expired, failed, .. } = *counts;
-        let job = self.job;
-        let text = format!(
-            "{}: {restored} restored, {deleted} deleted, {identical} identical, {expired} expired, \
-             {failed} failed",
-            self.into
-        );
-        let is_whole = job.report(json!(counts), &text)? && failed == 0;
-        if expired > 0 {
-            job.output.note(format!(
-                "the keys of values that have expired since the backup ({expired}) were left alone; \
-                 --revive-expired restores them"
-            ));
-        } else if restored + deleted == 0 && is_whole {
-            let advice =
-                job.options.source.is_default().then_some("; --before selects an earlier one");
-            job.output
-                .note(format!("nothing differs from this backup{}", advice.unwrap_or_default()));
-        }
-        Ok(if is_whole { exit::OK } else { exit::FAILURE })
     }
 }

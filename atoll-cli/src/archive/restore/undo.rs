@@ -60,7 +60,7 @@ pub(super) async fn await_end(from: Moment, to: Moment, clock: &Clock) -> Result
         let (to, now) = (shown(to.last), shown(clock.time()));
         format!("TO, {to}, is in the future: the cluster's time is {now}. Z means UTC")
     } else {
-        tokio::time::sleep(ahead).await;
+        tokio::time::sleep(ahead + Duration::from_millis(1)).await;
         return Ok(());
     };
     Err(Failure::new(exit::USAGE, format!("--undo-between: {why}")))
@@ -71,11 +71,18 @@ pub(super) struct Span {
     to: Moment,
     /// The first backup that began in the span, and the first after it.
     witnesses: Vec<Source>,
+    /// True if a backup may lack writes that another region has taken before it.
+    may_lag: bool,
 }
 
 impl Span {
     /// Chooses the witnesses, and checks their files.
-    pub(super) async fn new(job: &Job<'_>, from: Moment, to: Moment) -> Result<Self, Failure> {
+    pub(super) async fn new(
+        job: &Job<'_>,
+        from: Moment,
+        to: Moment,
+        may_lag: bool,
+    ) -> Result<Self, Failure> {
         let (earlier, repository) = (&job.source.summary, &job.source.repository);
         if earlier.ended() > from.last {
             let message = format!("backup {} was completed after {}", earlier.id, shown(from.last));
@@ -108,7 +115,7 @@ impl Span {
                 checked => witnesses.push(checked.map(|()| source)?),
             }
         }
-        Ok(Self { from, to, witnesses })
+        Ok(Self { from, to, witnesses, may_lag })
     }
 
     pub(super) fn rules(&self, job: &Job<'_>, bucket: &Bucket, rollback: Rollback) -> Undo {
@@ -161,7 +168,7 @@ impl<'a> Witnesses<'a> {
             // One that began in the last second of the span counts as the backup after it.
             let is_after = source.summary.began() >= span.to.first;
             let least = WallMs(if is_after { wall(span.to.last).0 + 1 } else { 0 });
-            let has_all = source.summary.hints == Some(0);
+            let has_all = source.summary.hints == Some(0) && !span.may_lag;
             Cursor {
                 records: source.records(part).fuse().boxed_local(),
                 next: None,

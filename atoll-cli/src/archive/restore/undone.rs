@@ -1,6 +1,8 @@
 //! What an undo prints: a line for each object, and a summary.
 
+use std::cell::LazyCell;
 use std::io;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -11,10 +13,12 @@ use dynamo_core::repair::survey::restore::rollback::Step;
 use dynamo_core::repair::survey::restore::undo::{Reason, Undo, Verdict, Witness};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::crdt::stored::{is_crdt, joined};
+use dynamo_core::versions::crdt::visible::expiries;
 use dynamo_core::versions::record::{Content, Record};
 use serde::Serialize;
 use serde_json::{Value, json};
 use service_kit::rng::OsEntropy;
+use service_kit::time::rfc3339_since_epoch;
 
 use super::Job;
 use crate::archive::seconds;
@@ -27,9 +31,10 @@ use crate::text::Key;
 fn words(reason: Reason) -> (&'static str, &'static str) {
     match reason {
         Reason::Changed => ("changed", "it was changed after the span"),
-        Reason::EarlierWrites => {
-            ("too_far_apart", "the backups are too far apart to tell its state before the span")
-        }
+        Reason::EarlierWrites => (
+            "too_far_apart",
+            "the backups are too far apart to tell if it was also written before the span",
+        ),
         Reason::LaterWrites => (
             "maybe_changed",
             "it was changed after the span, and the backups are too far apart to tell if also in it",
@@ -38,35 +43,52 @@ fn words(reason: Reason) -> (&'static str, &'static str) {
             ("wrong_clock", "its saved write is later than the backup: a clock was wrong")
         }
         Reason::Session => ("session", "nothing is revived in a session bucket"),
+        Reason::Forgotten => {
+            ("forgotten", "its tombstone is gone, so it may have been deleted after the span")
+        }
         Reason::Expired => ("expired", "its earlier value has expired"),
+        Reason::EarlierExpiry => ("earlier_expiry", "it expires earlier than before the span"),
         Reason::Raced => ("raced", "it was changed while it was being restored"),
         Reason::Unreadable => ("unreadable", "no replica can read it"),
     }
 }
 
-/// The verdict on one object, and the time before which it was read.
-pub(super) struct Judged(Verdict, WallMs);
+/// The verdict on one object.
+pub(super) struct Judged {
+    verdict: Verdict,
+    /// The bad fields that are no longer there. The application may have used them.
+    gone: Vec<Vec<Bytes>>,
+    now: WallMs,
+}
 
 impl Judged {
     pub(super) fn new(undo: &Undo, saved: &Record, later: &[Witness], is_unreadable: bool) -> Self {
         let now = later.last().map(|it| it.complete_until).unwrap_or_default();
-        match is_unreadable {
-            true => Self(Verdict::leave(Reason::Unreadable), now),
-            false => Self(undo.verdict(saved, later, now, OsEntropy.next_u64()), now),
-        }
+        let mut verdict = match is_unreadable {
+            true => Verdict::leave(Reason::Unreadable),
+            false => undo.verdict(saved, later, now, OsEntropy.next_u64()),
+        };
+        let before = LazyCell::new(|| value(saved, undo.from));
+        let is_new = |path: &mut Vec<Bytes>| {
+            path.iter()
+                .try_fold(&*before, |map, name| map.get(&*String::from_utf8_lossy(name)))
+                .is_none()
+        };
+        let gone = verdict.missing.extract_if(.., is_new).collect();
+        Self { verdict, gone, now }
     }
 
     pub(super) fn step(&self) -> Step {
-        self.0.step.clone()
+        self.verdict.step.clone()
     }
 
     pub(super) fn leave(&mut self, reason: Reason) {
-        self.0.left = Some(reason);
+        self.verdict.left = Some(reason);
     }
 
     /// `None` if there is nothing to undo.
     fn action(&self) -> Option<&'static str> {
-        match (&self.0.step, self.0.left) {
+        match (&self.verdict.step, self.verdict.left) {
             (Step::Restore(_), None) => Some("restore"),
             (Step::Delete(_), None) => Some("delete"),
             (Step::Restore(_) | Step::Delete(_), Some(_)) => Some("restore-part"),
@@ -76,12 +98,17 @@ impl Judged {
 
     /// Only a dry run prints the objects that get their whole earlier state.
     pub(super) fn print(&self, output: Output, key: &Key, is_dry: bool) -> io::Result<()> {
-        let Some(action) = self.action().filter(|_| is_dry || self.0.left.is_some()) else {
+        let Some(action) = self.action().filter(|_| is_dry || self.verdict.left.is_some()) else {
             return Ok(());
         };
         let mut text = format!("{action} {key}");
-        text.extend(self.0.left.map(|reason| format!(": {}", words(reason).1)));
-        for (word, paths) in [("missing", &self.0.missing), ("not reset", &self.0.changed)] {
+        text.extend(self.verdict.left.map(|reason| format!(": {}", words(reason).1)));
+        let Verdict { missing, changed, .. } = &self.verdict;
+        for (word, paths) in [
+            ("missing", missing),
+            ("not reset", changed),
+            ("added in the span, and gone since", &self.gone),
+        ] {
             let names: Vec<_> = names(paths).iter().map(|path| path.join(".")).collect();
             text.extend((!names.is_empty()).then(|| format!("; {word}: {}", names.join(", "))));
         }
@@ -91,10 +118,12 @@ impl Judged {
     fn document(&self, key: &Key) -> Option<Value> {
         Some(key.added_to(json!({
             "action": self.action()?,
-            "reason": self.0.left.map(|reason| words(reason).0),
-            "missing": names(&self.0.missing),
-            "not_reset": names(&self.0.changed),
-            "writes": self.0.writes,
+            "reason": self.verdict.left.map(|reason| words(reason).0),
+            "missing": names(&self.verdict.missing),
+            "gone": names(&self.gone),
+            "not_reset": names(&self.verdict.changed),
+            "writes": self.verdict.writes,
+            "brings_back": self.verdict.brings_back,
         })))
     }
 
@@ -109,7 +138,12 @@ impl Judged {
         let Some(mut line) = self.document(key) else { return Ok(()) };
         line["before"] = value(saved, undo.from);
         line["after"] = json!(undo.after(later).map(|record| value(record, undo.to)));
-        line["now"] = json!(later.last().map(|it| value(&it.record, self.1)));
+        line["now"] = json!(later.last().map(|it| value(&it.record, self.now)));
+        let expiry = |record| {
+            expiries(record).min().map(|at| rfc3339_since_epoch(Duration::from_millis(at.0)))
+        };
+        line["expires_before"] = json!(expiry(saved));
+        line["expires_now"] = json!(later.last().and_then(|it| expiry(&it.record)));
         output.line(line)
     }
 }
@@ -159,7 +193,7 @@ pub(super) struct Undone {
 
 impl Undone {
     pub(super) fn count(&mut self, key: &Key, judged: &Judged) {
-        match (&judged.0.step, judged.0.left) {
+        match (&judged.verdict.step, judged.verdict.left) {
             (Step::Restore(_), None) => self.restored += 1,
             (Step::Delete(_), None) => self.deleted += 1,
             (Step::Restore(_) | Step::Delete(_), Some(_)) => self.partly_restored += 1,
@@ -167,10 +201,10 @@ impl Undone {
             (Step::Identical, None) => self.identical += 1,
             (Step::Absent | Step::Expired, None) => {}
         }
-        if judged.0.left.is_some() && self.remaining.len() < NAMED_MAX {
+        if judged.verdict.left.is_some() && self.remaining.len() < NAMED_MAX {
             self.remaining.extend(judged.document(key));
         }
-        self.lacks_earlier_states |= judged.0.left == Some(Reason::EarlierWrites);
+        self.lacks_earlier_states |= judged.verdict.left == Some(Reason::EarlierWrites);
     }
 
     pub(super) fn forecast(&self) -> String {
@@ -195,12 +229,15 @@ impl Undone {
             job.report(json!(self), &text)?
         };
         if restored + deleted + partly_restored + left + identical == 0 {
-            complain("no selected object was written in this span; check the times and their zone");
+            let keys = if job.options.keys.is_some() { "the keys, " } else { "" };
+            complain(format!(
+                "nothing to undo was written in this span; check {keys}the times and their zone"
+            ));
         }
         if self.lacks_earlier_states {
             job.output.note(format!(
-                "some objects may have been written between the earlier backup and the span. To undo \
-                 those writes too, use the time of that backup as FROM: {}",
+                "some objects may also have good writes between the earlier backup and the span. With \
+                 {} as FROM, those would be reverted too: repeat the dry run, and select the keys again",
                 seconds(&job.source.summary.ended_at)
             ));
         }

@@ -76,6 +76,12 @@ impl Crdt {
         rough.chain(exact.map(|(dot, at)| (dot, (at, at)))).collect()
     }
 
+    /// The time of the last write that has set or confirmed its expiry, or an earlier one.
+    pub(crate) fn expiry_set_at(&self) -> WallMs {
+        let times = self.life.expiry.iter().map(|it| it.value.written.max(it.stamp.wall()));
+        times.max().unwrap_or_default()
+    }
+
     /// True if it has seen this write, in any of its lives.
     pub(crate) fn has_seen(&self, dot: Dot) -> bool {
         self.lives().any(|life| life.seen.covers(dot))

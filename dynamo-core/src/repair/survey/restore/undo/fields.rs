@@ -9,9 +9,9 @@ use bytes::Bytes;
 
 use super::timeline::Timeline;
 use crate::versions::clock::dot::Dot;
+use crate::versions::crdt::Crdt;
 use crate::versions::crdt::change::Change;
 use crate::versions::crdt::history::{Effect, Entry};
-use crate::versions::crdt::{Crdt, RESTORER};
 use crate::versions::record::Record;
 
 /// A field before the span, after it, and now. Each is the change that creates its value.
@@ -30,8 +30,6 @@ pub(super) struct Fields<'a> {
     pub(super) states: [Option<&'a Crdt>; 3],
     /// True if the backup may lack writes from before the span.
     pub(super) is_outdated: bool,
-    /// True if a restore has written the object since the span.
-    pub(super) was_restored: bool,
     pub(super) missing: Vec<Vec<Bytes>>,
     pub(super) changed: Vec<Vec<Bytes>>,
 }
@@ -96,16 +94,21 @@ impl Fields<'_> {
         let [before, after, now] = values;
         let [old, then, entries] =
             self.states.map(|state| state.map(|it| it.entries_at(&path)).unwrap_or_default());
-        let was_hit =
-            after != before && (after.is_none() || self.timeline.of_entries(&then).possible > 0);
+        // A removal leaves no entry, and so no time.
+        let lacks_members = before.is_some_and(|before| removals(before, after).is_some());
+        let has_lost = (lacks_members || !keeps(&old, &then)) && !self.assigns(&then);
+        let was_hit = after != before
+            && (after.is_none() || has_lost || self.timeline.of_entries(&then).possible > 0);
         if now.is_none() {
-            if was_hit && (before.is_some() || !self.was_restored) {
-                self.missing.push(path);
-            }
+            self.missing.extend(was_hit.then_some(path));
             return None;
         }
         let position = self.timeline.of_entries(&entries);
-        let is_bad = position.is_inside() && (!self.is_outdated || self.only_adds(&old, &entries));
+        let (is_kept, assigns) = (keeps(&old, &entries), self.assigns(&entries));
+        // Only additions are sure to hide no write that the backup lacks.
+        let is_bad = position.is_inside() && (!self.is_outdated || (is_kept && !assigns));
+        // Otherwise the application may have removed the saved value after the span.
+        let is_own_loss = is_kept || assigns || before.map(Change::kind) != now.map(Change::kind);
         let is_map = |value| fields_of(value).is_some();
         match (before, now) {
             (None, _) if is_bad => return Some(Fix::Drop),
@@ -117,31 +120,28 @@ impl Fields<'_> {
                 self.missing.extend(removals(old, now).map(|_| path));
                 return removals(new, before).map(Fix::Update);
             }
-            (Some(before), _) if is_bad => return Some(Fix::Replace(before.clone())),
-            _ => {
-                let is_undone = |it: &Entry| it.first.actor.node == RESTORER && self.is_new(it);
-                if position.possible > 0 || (was_hit && !entries.iter().any(is_undone)) {
-                    self.changed.push(path);
-                }
+            (Some(before), _) if is_bad && is_own_loss && after == now => {
+                return Some(Fix::Replace(before.clone()));
             }
+            _ => self.changed.extend((was_hit || position.possible > 0).then_some(path)),
         }
         None
     }
 
-    fn is_new(&self, entry: &Entry) -> bool {
-        !self.saved.clock().covers(&Dot { counter: entry.last, ..entry.first })
+    /// True if a write since the backup has replaced the value.
+    fn assigns(&self, entries: &[Entry]) -> bool {
+        let mut assignments = entries.iter().filter(|it| it.effect == Effect::Assignment);
+        assignments.any(|it| !self.saved.clock().covers(&it.first))
     }
+}
 
-    /// True if the writes since the backup have replaced nothing, so that none of them is hidden.
-    fn only_adds(&self, old: &[Entry], entries: &[Entry]) -> bool {
-        let firsts: BTreeSet<Dot> = entries.iter().map(|it| it.first).collect();
-        let is_summed = |dot: Dot| {
-            entries
-                .iter()
-                .any(|it| (it.first..=Dot { counter: it.last, ..it.first }).contains(&dot))
-        };
-        let stays = |it: &Entry| firsts.contains(&it.first) || is_summed(it.first);
-        old.iter().filter(|it| it.effect != Effect::Type).all(stays)
-            && !entries.iter().any(|it| it.effect == Effect::Assignment && self.is_new(it))
-    }
+/// True if no content of the `old` entries has been removed from the `new` ones.
+fn keeps(old: &[Entry], new: &[Entry]) -> bool {
+    let content = |it: &&Entry| it.effect != Effect::Type;
+    let lasts: BTreeMap<Dot, u64> =
+        new.iter().filter(content).map(|it| (it.first, it.last)).collect();
+    old.iter().filter(content).all(|Entry { first, .. }| {
+        let mut earlier = lasts.range(Dot { counter: 0, ..*first }..=*first).rev();
+        earlier.any(|(_, last)| *last >= first.counter)
+    })
 }

@@ -1,7 +1,7 @@
 //! The undo of a span of time: a rollback of only what was written in it.
 //!
 //! Invariants:
-//! - It reverts no write that is known to be outside the span, or that may be.
+//! - It reverts no write that may be outside the span.
 //! - An object that may have been written in the span gets its earlier state, or is reported.
 //! - It writes values, never differences, so a second undo doubles nothing.
 //! - Where deletes win, it brings back no object and no field.
@@ -10,6 +10,7 @@ mod fields;
 mod timeline;
 
 use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64;
 
 use self::fields::{Fields, removals, value_of};
 use self::timeline::{Position, Timeline, last_write};
@@ -20,16 +21,20 @@ use crate::versions::apply::command::PutCommand;
 use crate::versions::apply::merge::reconciled;
 use crate::versions::apply::put::coordinate_put;
 use crate::versions::clock::actor::Actor;
+use crate::versions::clock::hlc::Hlc;
 use crate::versions::crdt::RESTORER;
 use crate::versions::crdt::action::ChangeAction;
 use crate::versions::crdt::change::{Change, Kind};
-use crate::versions::crdt::stored::{has_crdt, is_crdt, is_delete, joined};
+use crate::versions::crdt::stored::{has_crdt, is_crdt, joined};
 use crate::versions::crdt::visible::{expiries, read_context};
 use crate::versions::record::expiry::ExpiryRule;
 use crate::versions::record::{Content, Record, Sibling};
 
-/// The bits of a put id's random part that name the span, if the put has undone all of it.
-const SPAN_BITS: u64 = (1 << 32) - 1;
+/// The bits of a restorer's epoch that name the span, if its write has undone all of it.
+const SPAN_BITS: u64 = 0xffff;
+
+/// The place of the bits that [`Author`] adds to an epoch, in its random number.
+const EPOCH_SHIFT: u32 = 40;
 
 /// What is equal for all objects of an undo.
 #[derive(Debug, Clone, Copy)]
@@ -67,8 +72,12 @@ pub enum Reason {
     WrongClock,
     /// The undo would bring back a session, or a field of one.
     Session,
+    /// Its tombstone has been removed, so it may have been deleted after the span.
+    Forgotten,
     /// Its earlier value has expired.
     Expired,
+    /// It was written after the span, and expires earlier than it did before the span.
+    EarlierExpiry,
     /// It was written while the undo wrote it.
     Raced,
     /// No replica can read it.
@@ -85,11 +94,13 @@ pub struct Verdict {
     pub changed: Vec<Vec<Bytes>>,
     /// The writes that may be in the span.
     pub writes: u64,
+    /// True if the step brings back an object, a field or a member that is gone.
+    pub brings_back: bool,
 }
 
 impl Verdict {
     fn of(step: Step, left: Option<Reason>) -> Self {
-        Self { step, left, missing: Vec::new(), changed: Vec::new(), writes: 0 }
+        Self { step, left, missing: Vec::new(), changed: Vec::new(), writes: 0, brings_back: false }
     }
 
     pub fn leave(reason: Reason) -> Self {
@@ -109,12 +120,13 @@ struct Case<'a> {
 }
 
 impl Undo {
-    /// `later` has the object in later backups, oldest first, and then in the cluster. That was read
-    /// after `now`.
+    /// `later` has the object in later backups, oldest first, and then in the cluster. That must have
+    /// every write before `now`, which is after the span. Later writes win over the undo.
     pub fn verdict(&self, saved: &Record, later: &[Witness], now: WallMs, random: u64) -> Verdict {
         let present = later.last().map(|it| it.record.clone()).unwrap_or_default();
         let present = &reconciled(present, self.rollback.rule);
-        if !present.is_empty() && present.siblings().all(|version| self.has_written(version)) {
+        let restores = present.clock().vector().filter(|(actor, _)| actor.node == RESTORER);
+        if restores.last().is_some_and(|(actor, _)| self.has_finished(actor.epoch)) {
             return Verdict::of(Step::Identical, None);
         }
         let timeline = &Timeline::new(self, saved, later);
@@ -147,39 +159,43 @@ impl Undo {
 
     /// True for a plain value whose expiry has been extended, and that has no other write in the span.
     fn is_only_renewed(&self, case: &Case<'_>) -> bool {
-        let end = |record| expiries(record).min().unwrap_or(WallMs(u64::MAX));
         let is_old = |it: &Sibling| !is_crdt(it) && it.stamp.wall() < self.from;
         !case.present.is_empty()
             && case.present.siblings().all(is_old)
-            && (case.saved.visible(self.from).is_empty() || end(case.present) >= end(case.saved))
+            && (case.saved.visible(self.from).is_empty()
+                || end_of(case.present) >= end_of(case.saved))
     }
 
     fn decide(&self, case: &Case<'_>) -> Verdict {
         let Case { saved, after, present, position, now, .. } = *case;
         let was_live = !saved.visible(self.from).is_empty();
         let is_live = !present.visible(now).is_empty();
-        // A renewal is no change of a value, but shows that a new key is in use.
+        // A renewal is no change of a plain value, but shows that a new key is in use.
         let written = if was_live { present.latest_stamp().wall() } else { last_write(present) };
-        let is_changed = match present.is_empty() {
-            true => !after.siblings().all(is_delete) || last_write(after) > self.to,
-            false => written > self.to,
-        };
-        let random = self.marked(case.random);
-        let step = self.rollback.step(present, &self.with_renewal(saved, present), now, random);
+        let is_changed =
+            written > self.to || joined(present).is_some_and(|it| it.expiry_set_at() > self.to);
+        let wanted = self.with_renewal(saved, present);
+        let random = self.marked([present, &wanted], now, case.random, true);
+        let step = self.rollback.step(present, &wanted, now, random);
         let is_logged_out = !is_live || present.generation() != saved.generation();
         let [old, new] = [saved, present].map(|it| joined(it).as_ref().and_then(value_of));
         let adds_fields = old.is_some_and(|old| removals(&old, new.as_ref()).is_some());
         let is_session = self.rollback.delete_wins && was_live;
+        let is_dated_inside = (self.from..=self.to).contains(&after.latest_stamp().wall());
         let reason = match step {
             _ if position.may_precede => Reason::EarlierWrites,
             Step::Absent | Step::Identical => return Verdict::of(Step::Identical, None),
             Step::Expired if !is_live => return Verdict::of(Step::Identical, None),
             _ if is_session && is_logged_out => Reason::Session,
-            _ if is_changed && position.has_inside => Reason::Changed,
+            _ if present.is_empty() => Reason::Forgotten,
+            _ if is_changed && (position.has_inside || is_dated_inside) => Reason::Changed,
             _ if is_changed => Reason::LaterWrites,
             Step::Expired => Reason::Expired,
             _ if is_session && adds_fields => Reason::Session,
-            step => return Verdict::of(step, None),
+            step => {
+                let brings_back = was_live && (adds_fields || !is_live);
+                return Verdict { brings_back, ..Verdict::of(step, None) };
+            }
         };
         let is_map = |record: &Record, at| {
             record.visible(at).into_iter().all(is_crdt)
@@ -209,29 +225,30 @@ impl Undo {
         let Case { saved, after, present, timeline, position, now, random } = *case;
         let before = joined(saved).filter(|state| state.is_live(self.from));
         let states = [before, joined(after), joined(present)];
-        let mut restores = present.clock().vector().filter(|(actor, _)| actor.node == RESTORER);
         let mut fields = Fields {
             timeline,
             saved,
             states: states.each_ref().map(Option::as_ref),
             is_outdated: position.may_precede,
-            was_restored: restores.any(|(actor, _)| after.clock().highest(actor) == 0),
             missing: Vec::new(),
             changed: Vec::new(),
         };
         let change = fields.change();
-        let Fields { missing, changed, was_restored, .. } = fields;
+        let Fields { missing, changed, .. } = fields;
         let is_whole = missing.is_empty()
             && changed.is_empty()
-            && !matches!(reason, Reason::EarlierWrites | Reason::Session)
-            && (change.is_some() || was_restored);
-        let random = if is_whole { self.marked(random) } else { random };
+            && change.is_some()
+            && !matches!(reason, Reason::EarlierWrites | Reason::Session);
+        let ends_early = states[0].is_some() && end_of(present) < end_of(saved);
+        let left =
+            if is_whole { ends_early.then_some(Reason::EarlierExpiry) } else { Some(reason) };
+        let random = self.marked([present, present], now, random, left.is_none());
         let step = match change.map(|change| self.changed(present, present, change, now, random)) {
             Some(Some(record)) => Step::Restore(record),
             Some(None) => return Verdict::leave(reason),
             None => Step::Identical,
         };
-        Verdict { missing, changed, ..Verdict::of(step, (!is_whole).then_some(reason)) }
+        Verdict { missing, changed, ..Verdict::of(step, left) }
     }
 
     /// `local` after an ordinary change with the context of `seen`; `None` if that is refused.
@@ -274,16 +291,26 @@ impl Undo {
         self.changed(later, written, change, now, random)
     }
 
-    fn marked(&self, random: u64) -> u64 {
-        let span = self.from.0.wrapping_mul(1_000_003) ^ self.to.0;
-        (random & !SPAN_BITS) | (span & SPAN_BITS)
+    fn name(&self) -> u64 {
+        xxh3_64(&[self.from.0, self.to.0].map(u64::to_be_bytes).concat()) & SPAN_BITS
     }
 
-    /// True if an undo of this span has written the version, and has left nothing.
-    fn has_written(&self, version: &Sibling) -> bool {
-        let random = u64::try_from(version.put_id.0 >> 64).unwrap_or_default();
-        version.dot.actor.node == RESTORER && self.marked(random) == random
+    /// The random number with which the author after `records` gets an epoch that names the span, or one
+    /// that does not. The clock keeps the epoch, so a repeated undo knows the objects that are done.
+    fn marked(&self, records: [&Record; 2], now: WallMs, random: u64, is_finished: bool) -> u64 {
+        let random = random >> 1;
+        let wanted = self.name() ^ u64::from(!is_finished);
+        let epoch = Author::after(records, now, random).epoch;
+        random + ((wanted.wrapping_sub(epoch) & SPAN_BITS) << EPOCH_SHIFT)
     }
+
+    fn has_finished(&self, epoch: u64) -> bool {
+        Hlc(epoch).wall() > self.to && epoch & SPAN_BITS == self.name()
+    }
+}
+
+fn end_of(record: &Record) -> WallMs {
+    expiries(record).min().unwrap_or(WallMs(u64::MAX))
 }
 
 /// True if the object that an undo has `written` has `later` had a write that the undo has not read.
