@@ -85,7 +85,9 @@ class Cluster:
         """Every version of every object, with the hours until its expiry."""
         versions = [json.loads(line) for line in self.run("export", bucket, "-o", "-").splitlines()]
         for version in versions:
-            if "expires_at" in version:
+            if version.get("expires_at") == "never":
+                del version["expires_at"]
+            elif "expires_at" in version:
                 version["expires_at"] = round((datetime.fromisoformat(version["expires_at"]).timestamp() - time.time()) / 3600)
         return sorted(json.dumps(version, sort_keys=True) for version in versions)
 
