@@ -72,10 +72,7 @@ impl Diagnosis<'_> {
                 "the store of {name} has failed, so it stores no writes: {}",
                 finding.store_obstacle().unwrap_or(STORE_RETRIES)
             ),
-            Problem::RecordsUnreadable => format!(
-                "{name} has damaged records that no other replica has repaired: start any host that \
-                 is down, wait a minute, and run `atoll verify`, which names the keys that are lost"
-            ),
+            Problem::RecordsUnreadable => records_unreadable(name),
             Problem::StoreReplaced => format!(
                 "{name} has a new store, and has not announced it yet: it then copies its data \
                  from the other hosts"
@@ -167,6 +164,13 @@ impl Diagnosis<'_> {
             |old: &&NodeInfo| old.status == MemberStatus::Member && !self.is_reachable(old.id);
         self.former_nodes().filter(is_lost).map(|old| old.name.as_str()).collect()
     }
+}
+
+fn records_unreadable(name: &str) -> String {
+    format!(
+        "{name} has damaged records that no other replica has repaired: start any host that \
+         is down, wait a minute, and run `atoll verify`, which names the keys that are lost"
+    )
 }
 
 fn worker_unresponsive(node: &NodeInfo) -> String {

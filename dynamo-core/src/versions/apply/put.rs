@@ -102,7 +102,7 @@ pub enum PutRefusal {
     )]
     TooManySiblings {
         /// The current record, whose context resolves the siblings.
-        record: Record,
+        record: Box<Record>,
     },
     /// The stored value does not take this change or touch.
     #[error(transparent)]
@@ -207,7 +207,7 @@ pub fn coordinate_put_in(
         growth::absorb_dead(local, delta.clock_mut(), now);
         record = local.sync(&delta);
         if growth::outgrows_limits(local, &record, now) {
-            return Err(PutRefusal::TooManySiblings { record: local.clone() });
+            return Err(PutRefusal::TooManySiblings { record: Box::new(local.clone()) });
         }
     }
     actor.mark_used();

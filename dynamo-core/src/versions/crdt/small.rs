@@ -3,6 +3,8 @@
 //!
 //! Invariant: the items ascend strictly.
 
+#![expect(clippy::indexing_slicing, reason = "indexes come from a search of the same vector")]
+
 use std::ops::{Bound, Deref, Range, RangeBounds};
 
 #[derive(Debug, Clone, PartialEq, Eq)]

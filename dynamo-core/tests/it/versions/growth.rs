@@ -85,7 +85,7 @@ fn a_record_is_bounded_in_bytes_and_a_larger_one_can_be_resolved() {
     };
     for record in [filled(1), filled(1).sync(&filled(2))] {
         let refusal = blind(&record, 1, 100, text("x")).unwrap_err();
-        assert_eq!(refusal, PutRefusal::TooManySiblings { record: record.clone() });
+        assert_eq!(refusal, PutRefusal::TooManySiblings { record: Box::new(record.clone()) });
         assert!(blind(&record, 1, 101, quarter(4)).is_ok(), "an equal value adds nothing");
         assert!(blind(&record, 1, 102, Content::Tombstone).is_ok(), "nor does a delete");
         let merge = put(103, Some(context_of(&record)));

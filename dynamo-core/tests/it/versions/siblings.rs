@@ -196,7 +196,7 @@ fn blind_writers_are_capped() {
     else {
         panic!("the cap holds");
     };
-    assert_eq!(refused, record, "the stored data is unchanged");
+    assert_eq!(*refused, record, "the stored data is unchanged");
     // A put that supersedes one sibling and adds one is permitted. A put with the full context
     // resolves all.
     let first = record.siblings().next().expect("full").dot;

@@ -358,11 +358,13 @@ impl Decoder {
         let has_dot = |index: &usize| self.writes.get(*index).is_some_and(|(own, _)| *own == dot);
         let search = || self.writes.binary_search_by_key(&dot, |(own, _)| *own).ok();
         let index = (self.last_write..self.last_write + 2).find(has_dot).or_else(search);
-        self.last_write = index.ok_or(DecodeError::Invalid("write of an increment"))?;
+        let found = index.and_then(|index| Some((index, self.writes.get(index)?.1)));
+        let (index, write) = found.ok_or(DecodeError::Invalid("write of an increment"))?;
+        self.last_write = index;
         if let Some(references) = &mut self.references {
             references.push(Reference::Write(self.last_write));
         }
-        Ok(self.writes[self.last_write].1)
+        Ok(write)
     }
 
     fn receipts(&mut self) -> Decoded<Receipts> {

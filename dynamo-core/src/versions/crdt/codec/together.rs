@@ -8,6 +8,11 @@
 //! Equal fields need not have equal bytes, because they refer to the tables of their state. So the
 //! references are compared by what they stand for, and the other bytes as they are.
 
+#![expect(
+    clippy::indexing_slicing,
+    reason = "indexes were recorded while the first state was decoded"
+)]
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 
