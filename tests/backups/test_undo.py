@@ -110,7 +110,7 @@ class Incident:
         self.span.append(stamp(next_second() - 1))
 
     def begin_at_backup(self):
-        self.span[0] = self.backup["ended_at"].split(".")[0] + "Z"
+        self.span[0] = self.backup["ended_at"]
 
     def words(self, bucket, *more):
         return ["restore", self.out, "--bucket", bucket, "--undo-between", *self.span, *more]

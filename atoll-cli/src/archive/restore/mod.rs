@@ -153,7 +153,7 @@ impl Restore {
         self.keys = self.keys_from.as_deref().map(KeyFile::read).transpose()?;
         if let [from, to] = self.undo_between[..] {
             undo::await_end(from, to, &Clock::of(&client.cluster()).await?).await?;
-            self.source.set_before(from.last);
+            self.source.set_before(from.first);
         }
         let restore = async |source: &Source| self.restore(source, client, output).await;
         let exit = self.source.with(Purpose::Restore(client), output, restore).await?;

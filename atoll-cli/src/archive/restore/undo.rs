@@ -34,8 +34,8 @@ const STAMP_LEAD_MAX: Duration = Duration::from_millis(50);
 /// A time on the command line. Without a fraction, it stands for a whole second.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Moment {
-    first: SystemTime,
-    pub(super) last: SystemTime,
+    pub(super) first: SystemTime,
+    last: SystemTime,
 }
 
 impl FromStr for Moment {
@@ -84,8 +84,9 @@ impl Span {
         may_lag: bool,
     ) -> Result<Self, Failure> {
         let (earlier, repository) = (&job.source.summary, &job.source.repository);
-        if earlier.ended() > from.last {
-            let message = format!("backup {} was completed after {}", earlier.id, shown(from.last));
+        if earlier.ended() > from.first {
+            let message =
+                format!("backup {} was completed after {}", earlier.id, shown(from.first));
             return Err(Failure::new(exit::USAGE, message));
         }
         let (all, now) = (repository.summaries().await?.0, job.clock.time());

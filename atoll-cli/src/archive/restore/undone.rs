@@ -21,7 +21,6 @@ use service_kit::rng::OsEntropy;
 use service_kit::time::rfc3339_since_epoch;
 
 use super::Job;
-use crate::archive::seconds;
 use crate::exit;
 use crate::human::counted;
 use crate::output::{Done, Output, complain};
@@ -238,7 +237,7 @@ impl Undone {
             job.output.note(format!(
                 "some objects may also have good writes between the earlier backup and the span. With \
                  {} as FROM, those would be reverted too: repeat the dry run, and select the keys again",
-                seconds(&job.source.summary.ended_at)
+                job.source.summary.ended_at
             ));
         }
         Ok(match is_whole {
