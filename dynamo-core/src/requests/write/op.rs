@@ -269,6 +269,9 @@ impl WriteOp {
             self.command.base = Some(Box::new(Base { record: seen.clone(), rank: self.read_rank }));
         }
         self.is_refusal_final = self.need == Need::Value || needs == self.ask_all(id);
+        if seen.is_empty() {
+            return self.apply(seen, own, now);
+        }
         // A delete supersedes plain values by their dots. Copying them could overflow a full disk.
         let local = own.record();
         let needs_no_copy = self.is_delete()

@@ -34,6 +34,7 @@ mod index;
 mod puts_of;
 mod queue;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use self::index::Search;
@@ -152,6 +153,8 @@ pub struct DedupCache {
     /// The settled time, as a time of the queues. `None` before cluster version 8.
     settled: Option<Mono>,
     unsaved: Option<Vec<CacheChange>>,
+    /// The last time at which a put gained a second version, by the [class](class_of) of its object.
+    repeated: BTreeMap<u16, Mono>,
 }
 
 impl Default for DedupCache {
@@ -165,6 +168,7 @@ impl Default for DedupCache {
             reading: (Mono(0).plus(QUEUE_LEAD), WallMs(0)),
             settled: None,
             unsaved: None,
+            repeated: BTreeMap::new(),
         };
         cache.set_bytes_max(DEDUP_BYTES_DEFAULT);
         cache
@@ -298,6 +302,9 @@ impl DedupCache {
     }
 
     fn push(&mut self, search: Search, change: CacheChange, arrival: Mono) {
+        if self.find(search).next().is_some() {
+            self.repeated.insert(class_of(change.key), self.now);
+        }
         let queue = if change.age() > MEMORY { &mut self.old } else { &mut self.recent };
         queue.push(search, change.put, change.applied, change.age_s, arrival);
     }
@@ -416,6 +423,14 @@ impl DedupCache {
         self.find(search).any(|found| found.applied.dot == dot && counts(&found))
     }
 
+    /// False if no put of the object has two versions that are still passed on. That is the usual case, and
+    /// spares a write the search through all its object's puts.
+    fn may_have_repeats(&self, key: KeyHash) -> bool {
+        // The time of an arrival is rounded, by far less than this margin.
+        let is_recent = |at: &Mono| self.now.since(*at) <= self.retention() + MEMORY;
+        self.repeated.get(&class_of(key)).is_some_and(is_recent)
+    }
+
     fn entry(&self, key: KeyHash, put: PutId, dot: Dot) -> Option<Found> {
         self.find(self.search(key, Some(put))).find(|found| found.applied.dot == dot)
     }
@@ -428,6 +443,11 @@ impl DedupCache {
     fn age_of(&self, found: &Found) -> Duration {
         self.now.since(found.arrival) + found.delay
     }
+}
+
+/// One of 4,096 classes of objects. Their number bounds the memory of what is kept for each.
+fn class_of(key: KeyHash) -> u16 {
+    key.0 as u16 & 0xfff
 }
 
 fn before(time: Mono, by: Duration) -> Mono {

@@ -103,11 +103,16 @@ impl<'m> PutsOf<'m> {
     /// Of the last [`FORWARDED_IDS_MAX`] versions, those that make another void. A new write takes them along,
     /// because its coordinator may have dropped a void version that outranks it at other replicas.
     pub(crate) fn lower_attempts(&self) -> Vec<(PutId, AppliedPut)> {
-        let dated = || self.passed_on().take(FORWARDED_IDS_MAX).filter(|it| it.applied.is_dated());
-        if dated().nth(1).is_none() {
-            return Vec::new();
+        if self.memory.is_some_and(|memory| memory.may_have_repeats(self.key)) {
+            return self.find_lower_attempts();
         }
-        let mut all: Vec<_> = dated().map(|found| (found.put, found.applied)).collect();
+        debug_assert_eq!(self.find_lower_attempts(), []);
+        Vec::new()
+    }
+
+    fn find_lower_attempts(&self) -> Vec<(PutId, AppliedPut)> {
+        let dated = self.passed_on().take(FORWARDED_IDS_MAX).filter(|it| it.applied.is_dated());
+        let mut all: Vec<_> = dated.map(|found| (found.put, found.applied)).collect();
         all.sort_unstable_by_key(|(put, applied)| (*put, applied.stamp));
         let attempts = all.chunk_by(|one, next| one.0 == next.0);
         let ends = attempts.filter_map(|of_put| of_put.first().zip(of_put.last()));
