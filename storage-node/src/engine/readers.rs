@@ -4,12 +4,18 @@
 //! reads them and throws them away. The caller's own read then finds their pages in a cache.
 //!
 //! Switching threads costs more than a cached read, so requests preload only while the file is
-//! *cold*: for [`COLD_TIME`] after a request or the writer had a cache miss. Background work always
-//! preloads, with fewer readers. Preloading is only an optimization: no result depends on it.
+//! *cold*. Background work always preloads, with fewer readers. Preloading is only an optimization: no
+//! result depends on it.
+//!
+//! Invariant: requests and the writer wait for the disk for about one part in [`INLINE_WAIT_PART`] of the
+//! time at most. Each wait adds that multiple of its time to a *debt*, which passing time pays off. So does
+//! a reader's wait for a request. The file is cold while the debt exceeds that of [`INLINE_WAIT_BURST`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 
+use dynamo_core::time::Mono;
 use prometheus::Histogram;
 use service_kit::disk::misses::{self, Misses};
 use service_kit::time::Clock;
@@ -17,8 +23,8 @@ use tokio::sync::Semaphore;
 
 use super::{Engine, TableId};
 use crate::limits::{
-    BACKGROUND_READERS_MAX, COLD_TIME, INLINE_READS_COLD, INLINE_READS_MAX, PRELOADED_ROWS,
-    PRELOADED_TIME, READER_WAIT, READERS_MAX,
+    BACKGROUND_READERS_MAX, COLD_TIME, INLINE_READS_COLD, INLINE_READS_MAX, INLINE_WAIT_BURST,
+    INLINE_WAIT_PART, PRELOADED_ROWS, PRELOADED_TIME, READER_WAIT, READERS_MAX,
 };
 use crate::metrics::FileMetrics;
 
@@ -42,8 +48,8 @@ struct Pool {
     clock: Clock,
     for_requests: Arc<Semaphore>,
     for_background: Arc<Semaphore>,
-    /// The end of the cold time in microseconds; 0 if it is over.
-    cold_until: AtomicU64,
+    /// The time in microseconds at which the debt is paid; 0 if there is none.
+    paid_at: AtomicU64,
     /// Calls of [`Readers::inline`] that are under way.
     inline: AtomicUsize,
     /// Marks of the rows that were preloaded lately, see [`Pool::mark`].
@@ -60,7 +66,7 @@ impl Readers {
             clock,
             for_requests: Arc::new(Semaphore::new(READERS_MAX)),
             for_background: Arc::new(Semaphore::new(BACKGROUND_READERS_MAX)),
-            cold_until: AtomicU64::new(0),
+            paid_at: AtomicU64::new(0),
             inline: AtomicUsize::new(0),
             preloaded: (0..PRELOADED_ROWS).map(|_| AtomicU64::new(0)).collect(),
             wait_us: AtomicU64::new(READER_WAIT.as_micros() as u64),
@@ -70,14 +76,9 @@ impl Readers {
 
     /// True if work of this kind should preload its rows now.
     pub(crate) fn are_wanted(&self, urgency: Urgency) -> bool {
-        let (cold_until, order) = (&self.0.cold_until, Ordering::Relaxed);
-        let until = cold_until.load(order);
-        let is_cold = until > 0 && until > self.0.clock.mono().0;
-        if until > 0 && !is_cold {
-            // Spares the next callers the clock. It fails if there was a miss meanwhile.
-            cold_until.compare_exchange(until, 0, order, order).ok();
-        }
-        is_cold || urgency == Urgency::Background || self.0.inline.load(order) >= INLINE_READS_COLD
+        urgency == Urgency::Background
+            || self.0.debt() > INLINE_WAIT_BURST * INLINE_WAIT_PART
+            || self.0.inline.load(Ordering::Relaxed) >= INLINE_READS_COLD
     }
 
     /// True if so many threads of requests wait for the disk that no further one may.
@@ -85,13 +86,13 @@ impl Readers {
         self.0.inline.load(Ordering::Relaxed) >= INLINE_READS_MAX
     }
 
-    /// Runs `work` on a thread that must not wait for the disk. If it did, the file is cold.
+    /// Runs `work` on a thread that should not wait for the disk. If it did, that adds to the debt.
     pub(crate) fn inline<T>(&self, work: impl FnOnce() -> T) -> T {
         self.0.inline.fetch_add(1, Ordering::Relaxed);
         let (result, misses) = counted(&self.0.metrics.blocking_miss_seconds, work);
         self.0.inline.fetch_sub(1, Ordering::Relaxed);
         if misses.count > 0 {
-            self.0.chill();
+            self.0.add_debt(misses.time);
         }
         result
     }
@@ -151,7 +152,7 @@ impl Pool {
         let (before, wait) = (self.wait_us.load(Ordering::Relaxed), misses.time.as_micros() as u64);
         self.wait_us.store((before * (SAMPLES - 1) + wait) / SAMPLES, Ordering::Relaxed);
         if misses.count > 0 && urgency == Urgency::Request {
-            self.chill();
+            self.add_debt(misses.time);
         }
         let (slot, mark) = self.mark(hash);
         slot.store(mark, Ordering::Relaxed);
@@ -163,8 +164,20 @@ impl Pool {
         (READER_WAIT.as_micros() as u64 / wait).min(SAMPLES) as usize
     }
 
-    fn chill(&self) {
-        self.cold_until.store(self.clock.deadline(COLD_TIME).0, Ordering::Relaxed);
+    fn debt(&self) -> Duration {
+        let paid_at = self.paid_at.load(Ordering::Relaxed);
+        let debt = if paid_at == 0 { Duration::ZERO } else { self.clock.remaining(Mono(paid_at)) };
+        if paid_at > 0 && debt.is_zero() {
+            // Spares the next callers the clock. It fails if there was a miss meanwhile.
+            self.paid_at.compare_exchange(paid_at, 0, Ordering::Relaxed, Ordering::Relaxed).ok();
+        }
+        debt
+    }
+
+    /// Concurrent calls may lose a wait.
+    fn add_debt(&self, wait: Duration) {
+        let debt = (self.debt() + wait * INLINE_WAIT_PART).min(COLD_TIME);
+        self.paid_at.store(self.clock.deadline(debt).0, Ordering::Relaxed);
     }
 
     /// The slot of a row, and what it holds if the row was preloaded in the current period of
@@ -229,6 +242,22 @@ mod tests {
         assert_eq!(within(&readers, INLINE_READS_MAX), (true, true));
         assert_eq!(within(&readers, INLINE_READS_COLD), (true, false));
         assert_eq!(within(&readers, 1), (false, false));
+    }
+
+    #[test]
+    fn the_file_is_cold_only_while_misses_take_much_of_the_time() {
+        let metrics = Metrics::register(&Registry::new()).unwrap().records_file;
+        let (clock, time) = Clock::manual(Clock::system().wall());
+        let readers = Readers::new(FaultyDisk::default().open().unwrap(), clock, metrics);
+        let is_cold_after = |wait_us, pause_us| {
+            readers.0.add_debt(Duration::from_micros(wait_us));
+            time.advance(Duration::from_micros(pause_us));
+            readers.are_wanted(Urgency::Request)
+        };
+        assert!(!(0..1_000).any(|_| is_cold_after(200, 5_000)), "rare misses");
+        assert!((0..1_000).filter(|_| is_cold_after(200, 2_000)).count() > 990, "frequent ones");
+        assert!(is_cold_after(60_000_000, 4_000_000), "a stall");
+        assert!(!is_cold_after(0, 1_000_000));
     }
 
     #[tokio::test]

@@ -200,8 +200,14 @@ pub const INLINE_READS_COLD: usize = 16;
 /// Such reads from which further ones are refused. Each has a thread, and the runtime has only 512.
 pub const INLINE_READS_MAX: usize = 128;
 
-/// Time after a page miss for which requests leave their reads to the readers. So a thread of
-/// requests, or the writer, waits for the disk at most once in this time.
+/// Largest part of the time for which the threads of requests and the writer wait for the disk together.
+/// Beyond it the file is cold. Rarer misses cost less than a switch of threads for every request.
+pub const INLINE_WAIT_PART: u32 = 20;
+
+/// Time for which they may wait at once, after a time without misses. One read of a cloud volume takes longer.
+pub const INLINE_WAIT_BURST: Duration = Duration::from_micros(800);
+
+/// Longest time for which the file stays cold after its last miss.
 pub const COLD_TIME: Duration = Duration::from_secs(5);
 
 /// Time for which the pages of a preloaded row are taken to stay in a cache.
