@@ -33,6 +33,9 @@ pub(crate) const LOGGED_TABLES: &[&str] =
 /// The table with the facts about the store.
 const META: TableId = TableId(1);
 
+/// The key index, see [`names`](crate::store::names). The commit log carries its changes across checkpoints.
+pub(crate) const NAMES: TableId = TableId(3);
+
 /// Name of the main file in the data directory.
 pub const RECORDS_FILE: &str = "records.redb";
 

@@ -133,6 +133,19 @@ pub trait Tables: Snapshot {
         self.put(table, key, value)
     }
 
+    /// Changes the row of `key`, which must exist, or removes it. Saves the search for it.
+    fn replace(
+        &mut self,
+        table: TableId,
+        key: &[u8],
+        to: Option<&[u8]>,
+    ) -> Result<(), EngineError> {
+        match to {
+            Some(value) => self.put(table, key, value),
+            None => self.remove(table, key),
+        }
+    }
+
     /// Adds new `rows`, which ascend, and between which the table has no row.
     fn insert_run(&mut self, table: TableId, rows: &[(&[u8], &[u8])]) -> Result<(), EngineError> {
         rows.iter().try_for_each(|(key, value)| self.insert(table, key, value))
@@ -278,6 +291,11 @@ pub trait Engine: Debug + Send + Sync {
     ///
     /// Returns [`EngineError`], if the engine accepts no writes.
     fn flush(&self) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    /// As [`Self::flush`], but changes of the key index may stay in the log while more of them arrive.
+    fn checkpoint(&self) -> Result<(), EngineError> {
         Ok(())
     }
 

@@ -52,6 +52,14 @@ pub const MEMTABLE_EXCESS_PART: u64 = 2;
 /// map, and the rounding of two allocations.
 pub const MEMTABLE_ROW_BYTES: u64 = 160;
 
+/// Most memory for the changes of the key index that are carried across checkpoints: about 150,000 names.
+/// Otherwise they get as much as the memtable. Writes pause while they are logged again, which takes
+/// 80 ms at the 125 MB/s of a cloud volume.
+pub const CARRY_BYTES_MAX: u64 = 32 * 1024 * 1024;
+
+/// Largest part of a generation's log that they may take.
+pub const CARRY_PART_OF_LOG: u64 = 4;
+
 /// Size of the commit log at which a checkpoint begins, as a multiple of the memtable. So many writes
 /// of a row can share one write of its page.
 pub const LOG_TIMES_MEMTABLE: u64 = 8;

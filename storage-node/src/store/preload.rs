@@ -44,6 +44,15 @@ impl Access {
     }
 }
 
+/// A record to preload.
+struct Wanted {
+    object: ObjectKey,
+    access: Access,
+    in_feed: bool,
+    /// True if the key index is complete. Its rows are then changed without a search.
+    has_names: bool,
+}
+
 impl Store {
     /// True if requests should preload their records now.
     pub fn is_cold(&self) -> bool {
@@ -61,6 +70,7 @@ impl Store {
         if !readers.are_wanted(urgency) {
             return;
         }
+        let has_names = self.has_names();
         let row = |(object, access): (&ObjectKey, Access)| {
             let purpose = match access {
                 Access::Read => 0,
@@ -68,10 +78,13 @@ impl Store {
                 Access::Remove => u64::MAX,
             };
             let in_feed = access != Access::Read && self.shared.feeds.may_have(object.bucket());
-            (hash_of(object) ^ purpose, (object.clone(), access, in_feed))
+            (
+                hash_of(object) ^ purpose,
+                Wanted { object: object.clone(), access, in_feed, has_names },
+            )
         };
         let rows: Vec<_> = objects.into_iter().map(row).collect();
-        if rows.iter().any(|(_, (_, access, _))| *access != Access::Read) {
+        if rows.iter().any(|(_, row)| row.access != Access::Read) {
             self.preload_tree();
         }
         // Boxed because it would enlarge every request's future.
@@ -136,12 +149,11 @@ fn hash_of(object: &ObjectKey) -> u64 {
 
 // The functions below ignore errors. The read that they prepare reports them.
 
-fn record(engine: &dyn Engine, (object, access, in_feed): &(ObjectKey, Access, bool)) {
+fn record(engine: &dyn Engine, Wanted { object, access, in_feed, has_names }: &Wanted) {
     if *in_feed {
         Committed(engine).preload(object);
     }
     let key = object.storage_key();
-    // The name of a new record is inserted without a search.
     let Ok(Some(stored)) = engine.get(RECORDS, &key) else { return };
     if *access == Access::Read {
         return;
@@ -150,7 +162,9 @@ fn record(engine: &dyn Engine, (object, access, in_feed): &(ObjectKey, Access, b
     if *access == Access::Write(NameState::of(&record)) {
         return;
     }
-    engine.get(NAMES, &row_key(object.bucket(), object.key())).ok();
+    if !has_names {
+        engine.get(NAMES, &row_key(object.bucket(), object.key())).ok();
+    }
     // Its rows before and after its death.
     let schedule = Schedule::of(&record);
     for row in schedule.rows(&key, WallMs(0)).chain(schedule.candidates(&key, WallMs(u64::MAX))) {

@@ -1,6 +1,7 @@
 //! The tables of the main file.
 
 use crate::engine::TableId;
+pub(crate) use crate::engine::files::NAMES;
 
 /// Records by [`ObjectKey::storage_key`](dynamo_core::key::ObjectKey::storage_key).
 pub(crate) const RECORDS: TableId = TableId(0);
@@ -9,9 +10,6 @@ pub(crate) const META: TableId = TableId(1);
 
 /// The Merkle tree, see [`tree`](super::tree).
 pub(crate) const TREE: TableId = TableId(2);
-
-/// The key index, see [`names`](super::names).
-pub(crate) const NAMES: TableId = TableId(3);
 
 /// The expiry index, see [`expiries`](super::expiries).
 pub(crate) const EXPIRIES: TableId = TableId(4);

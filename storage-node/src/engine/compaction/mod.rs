@@ -76,6 +76,9 @@ pub struct CompactionStatus {
     pub last: Option<CompactionOutcome>,
 }
 
+/// [`Engine::flush`] or [`Engine::checkpoint`].
+type Flush = fn(&dyn Engine) -> Result<(), EngineError>;
+
 /// The handle on the thread.
 #[derive(Debug)]
 pub struct Compactor {
@@ -178,7 +181,9 @@ impl Upkeep {
                 let is_at_rest = unflushed == before && unflushed >= USAGE_FLUSH_BYTES_MIN;
                 let is_old = is_at_rest || flushed.elapsed() >= USAGE_FLUSH_INTERVAL;
                 (measured, flushed) = (Some(begun), if is_old { begun } else { flushed });
-                let usage = self.measure(is_old || self.space.level() != Level::Ample);
+                let is_pressing = is_at_rest || self.space.level() != Level::Ample;
+                let flush: Flush = if is_pressing { |it| it.flush() } else { |it| it.checkpoint() };
+                let usage = self.measure((is_old || is_pressing).then_some(flush));
                 if let Err(error) = usage.and_then(|usage| self.relieve(usage)) {
                     // The writer reports a file that fails, and reopens it.
                     tracing::debug!(%error, "free pages could not be counted");
@@ -227,8 +232,8 @@ impl Upkeep {
         Ok(room.free + room.reserve >= bytes && self.space.level() != Level::Exhausted)
     }
 
-    /// Measures all files and shows the result. With `flushes` it includes the latest deletes.
-    fn measure(&self, flushes: bool) -> Result<Usage, EngineError> {
+    /// Measures all files and shows the result. With a `flush` it includes the latest deletes.
+    fn measure(&self, flush: Option<Flush>) -> Result<Usage, EngineError> {
         let room = self.headroom()?;
         let working = self.working_room(&room);
         self.space.keep_free(working);
@@ -236,10 +241,12 @@ impl Upkeep {
         for engine in &self.engines {
             let Some(file) = engine.file() else { continue };
             // Measuring may write. It must not be the write that finds the disk full.
-            if flushes && self.has_room(engine.unflushed() + working / 2)? {
-                engine.flush()?;
+            if let Some(flush) = flush
+                && self.has_room(engine.unflushed() + working / 2)?
+            {
+                flush(engine.as_ref())?;
             }
-            let usage = file.usage(flushes, self.has_room(working / 2)?)?;
+            let usage = file.usage(flush.is_some(), self.has_room(working / 2)?)?;
             all.allocated += usage.allocated;
             all.used += usage.used.min(usage.allocated);
             needed = needed.max(if file.can_release() { working } else { usage.used + room.low });
@@ -270,7 +277,7 @@ impl Upkeep {
             file.release(&|| !self.is_stopped())?;
         }
         self.space.check_now();
-        let bytes = usage.allocated.saturating_sub(self.measure(false)?.allocated);
+        let bytes = usage.allocated.saturating_sub(self.measure(None)?.allocated);
         if bytes > 0 {
             tracing::info!(bytes, "the disk is nearly full: free pages were returned to it");
         }

@@ -34,15 +34,15 @@ impl Upkeep {
         let begun = Instant::now();
         self.control.lock().is_requested = false;
         self.metrics.compacting.set(1);
-        let bytes = |flushes| {
+        let bytes = |flush| {
             let measured =
-                self.measure(flushes).map(|usage| usage.allocated + self.space.log_bytes());
+                self.measure(flush).map(|usage| usage.allocated + self.space.log_bytes());
             measured.unwrap_or_else(|_| self.control.lock().status.file_bytes)
         };
-        let bytes_before = bytes(true);
+        let bytes_before = bytes(Some(|engine| engine.flush()));
         tracing::info!(bytes = bytes_before, "compaction begins");
         let error = self.compact_files().err();
-        let bytes_after = bytes(false);
+        let bytes_after = bytes(None);
         match &error {
             None => tracing::info!(bytes_before, bytes_after, "compaction is done"),
             Some(error) => {
@@ -97,7 +97,7 @@ impl Upkeep {
         }
         self.release(file)?;
         // The latest deletes may have lacked room until now.
-        self.measure(true)?;
+        self.measure(Some(|engine| engine.flush()))?;
         match self.copy(file, span) {
             Err(CompactionError::NoRoom { .. }) => {}
             copied => return copied,

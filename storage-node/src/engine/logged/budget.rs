@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use crate::limits::{
-    CHECKPOINT_STOP_TIME, LOG_BYTES_MAX, LOG_PART_OF_DISK, LOG_TIMES_MEMTABLE, MEMTABLE_BYTES,
-    MEMTABLE_EXCESS_PART, MEMTABLE_PART_OF_CACHE, MEMTABLE_PART_OF_DISK,
-    SHORT_LOG_PART_OF_MEMTABLE,
+    CARRY_BYTES_MAX, CARRY_PART_OF_LOG, CHECKPOINT_STOP_TIME, LOG_BYTES_MAX, LOG_PART_OF_DISK,
+    LOG_TIMES_MEMTABLE, MEMTABLE_BYTES, MEMTABLE_EXCESS_PART, MEMTABLE_PART_OF_CACHE,
+    MEMTABLE_PART_OF_DISK, SHORT_LOG_PART_OF_MEMTABLE,
 };
 
 /// The limits of one engine.
@@ -21,6 +21,8 @@ pub(crate) struct Budget {
     /// Bytes of the frames of one generation.
     pub(crate) long_log_bytes: u64,
     pub(crate) short_log_bytes: u64,
+    /// Memory of the changes of the key index that are [carried](super::carry). They fill no generation.
+    pub(crate) carry_bytes: u64,
     /// Time for which a stop writes the memtable into the main file.
     pub(crate) stop_time: Duration,
 }
@@ -50,11 +52,15 @@ impl Budget {
         let fit = |bytes: u64| bytes.min(disk_bytes / MEMTABLE_PART_OF_DISK).max(least);
         let memtable_bytes = fit(wanted);
         let longest = (disk_bytes / LOG_PART_OF_DISK).clamp(least, LOG_BYTES_MAX);
+        let long_log_bytes = longest.min(LOG_TIMES_MEMTABLE * memtable_bytes);
         Self {
             memtable_bytes,
             excess_bytes: fit(excess),
-            long_log_bytes: longest.min(LOG_TIMES_MEMTABLE * memtable_bytes),
+            long_log_bytes,
             short_log_bytes: fit(excess / SHORT_LOG_PART_OF_MEMTABLE),
+            carry_bytes: memtable_bytes
+                .min(CARRY_BYTES_MAX)
+                .min(long_log_bytes / CARRY_PART_OF_LOG),
             stop_time: CHECKPOINT_STOP_TIME,
         }
     }
@@ -90,18 +96,24 @@ mod tests {
 
     #[test]
     fn the_sizes_follow_the_cache_and_the_volume() {
-        // In MiB: cache, setting, volume; memtable, its bound, long log, short log.
+        // In MiB: cache, setting, volume; memtable, its bound, long log, short log, carried names.
         let rows = [
-            (64, 0, 10_240, [16, 32, 128, 8]),
-            (192, 0, 10_240, [48, 96, 256, 24]),
-            (192, 0, 1_024, [16, 32, 64, 16]),
-            (4_096, 0, 1 << 20, [128, 256, 256, 64]),
-            (96, 128, 10_240, [128, 192, 256, 32]),
-            (4_096, 16, 10_240, [16, 32, 128, 8]),
+            (64, 0, 10_240, [16, 32, 128, 8, 16]),
+            (192, 0, 10_240, [48, 96, 256, 24, 32]),
+            (192, 0, 1_024, [16, 32, 64, 16, 16]),
+            (4_096, 0, 1 << 20, [128, 256, 256, 64, 32]),
+            (96, 128, 10_240, [128, 192, 256, 32, 32]),
+            (4_096, 16, 10_240, [16, 32, 128, 8, 16]),
         ];
         for (cache, setting, disk, expected) in rows {
             let it = Budget::new(cache << 20, setting << 20, disk << 20);
-            let sizes = [it.memtable_bytes, it.memory_max(), it.long_log_bytes, it.short_log_bytes];
+            let sizes = [
+                it.memtable_bytes,
+                it.memory_max(),
+                it.long_log_bytes,
+                it.short_log_bytes,
+                it.carry_bytes,
+            ];
             assert_eq!(sizes.map(|bytes| bytes >> 20), expected, "{cache} {setting} {disk}");
         }
     }

@@ -13,6 +13,7 @@ use service_kit::disk::synced_file::IfMissing;
 
 use super::super::error::EngineError;
 use super::super::redb_engine::RedbEngine;
+use super::budget::Fill;
 use super::checkpoint::{Next, POSITION_KEY, Position};
 use super::log::{Log, Tip};
 use super::memtable::{Generation, Memtable};
@@ -64,7 +65,7 @@ impl LoggedEngine {
                 let table = TableId(self.tables);
                 self.base.transact(Commit::Durable, &mut |tables| position.write(tables, table))?;
                 // A full generation must not grow with every start.
-                let fill = self.budget.fill(journal.is_long, memtable.memory(), log.unmarked());
+                let fill = self.fill_of(journal, &log, &memtable);
                 if fill.bytes >= fill.full && !log.needs_other_file() {
                     log.turn();
                     memtable.turn(self.next_generation());
@@ -79,8 +80,12 @@ impl LoggedEngine {
         Ok(())
     }
 
+    fn fill_of(&self, journal: &Journal, log: &Log, memtable: &Memtable) -> Fill {
+        self.budget.fill(journal.is_long, memtable.memory(self.budget.carry_bytes), log.unmarked())
+    }
+
     fn can_append(&self, journal: &Journal, log: &Log, memtable: &Memtable) -> bool {
-        let fill = self.budget.fill(journal.is_long, memtable.memory(), log.unmarked());
+        let fill = self.fill_of(journal, log, memtable);
         let is_at_bound = log.needs_other_file() && fill.room() == 0;
         !is_at_bound && self.base.room() >= memtable.page_bytes() + COMPACTION_ROOM_BYTES
     }
@@ -179,7 +184,7 @@ impl LoggedEngine {
         let log = std::mem::replace(&mut journal.log, Err(EngineError::Closed));
         let drained = synced.and(log).and_then(|mut log| {
             let position = Position { log: log.id, next: log.next, is_closed: true };
-            let checkpoint = self.checkpoint(memtable?.into_changes(), position);
+            let checkpoint = self.checkpoint_of(memtable?.into_changes(), position);
             checkpoint.run(|_| deadline.map_or(Next::Hurry, Next::until))?;
             self.release_log(&mut log)
         });

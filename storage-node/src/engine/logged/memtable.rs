@@ -11,14 +11,16 @@
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
-use std::ops::Bound;
+use std::ops::{AddAssign, Bound, SubAssign};
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::super::error::EngineError;
+use super::super::files::NAMES;
 use super::super::memory::is_empty_range;
 use super::super::space::page_bytes_of_row;
+use super::carry::Carried;
 use crate::engine::{KeyRange, Rows, Snapshot, TableId};
 use crate::limits::MEMTABLE_ROW_BYTES;
 
@@ -47,43 +49,86 @@ impl RowKey {
 /// The changed rows of a table: the new value, or `None` if the key is removed.
 pub(super) type Changes = BTreeMap<RowKey, Option<Bytes>>;
 
+/// Estimated bytes that changes take in memory, and as pages of the main file.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Size {
+    pub(super) memory: u64,
+    pub(super) page_bytes: u64,
+}
+
+impl Size {
+    pub(super) fn of_row(key_length: usize, to: Option<&Bytes>) -> Self {
+        let length = key_length + to.map_or(0, Bytes::len);
+        Self { memory: length as u64 + MEMTABLE_ROW_BYTES, page_bytes: page_bytes_of_row(length) }
+    }
+
+    /// Adds a change to `changes`, which have this size.
+    pub(super) fn insert(&mut self, changes: &mut Changes, row: RowKey, to: Option<Bytes>) {
+        let key_length = row.key.len();
+        *self += Self::of_row(key_length, to.as_ref());
+        if let Some(replaced) = changes.insert(row, to) {
+            *self -= Self::of_row(key_length, replaced.as_ref());
+        }
+    }
+}
+
+impl AddAssign for Size {
+    fn add_assign(&mut self, other: Self) {
+        self.memory += other.memory;
+        self.page_bytes += other.page_bytes;
+    }
+}
+
+impl SubAssign for Size {
+    fn sub_assign(&mut self, other: Self) {
+        self.memory -= other.memory;
+        self.page_bytes -= other.page_bytes;
+    }
+}
+
 /// The changes between the beginnings of two checkpoints.
 #[derive(Debug, Clone)]
 pub(super) struct Generation {
     pub(super) tables: Vec<Arc<Changes>>,
-    /// Estimated bytes that the changes take in memory, and as pages of the main file.
-    pub(super) memory: u64,
-    pub(super) page_bytes: u64,
-    /// Number of rows by table at its end. Empty if that is not known.
-    final_rows: Vec<u64>,
+    /// The size of the changes of the key index, and that of the others.
+    names: Size,
+    others: Size,
+    /// Number of rows by table that the main file has after its checkpoint, as far as that is known.
+    final_rows: Vec<Option<u64>>,
 }
 
 impl Generation {
     pub(super) fn new(tables: usize) -> Self {
         let tables = (0..tables).map(|_| Arc::default()).collect();
-        Self { tables, memory: 0, page_bytes: 0, final_rows: Vec::new() }
+        Self { tables, names: Size::default(), others: Size::default(), final_rows: Vec::new() }
     }
 
     /// Adds a change. The log may have changes of unknown tables, which are ignored.
     pub(super) fn set(&mut self, table: TableId, row: RowKey, to: Option<Bytes>) {
         let Some(changes) = self.tables.get_mut(table.0) else { return };
-        let key = row.key.len();
-        let length = |to: &Option<Bytes>| key + to.as_ref().map_or(0, Bytes::len);
-        self.memory += length(&to) as u64 + MEMTABLE_ROW_BYTES;
-        self.page_bytes += page_bytes_of_row(length(&to));
-        if let Some(replaced) = Arc::make_mut(changes).insert(row, to) {
-            self.memory -= length(&replaced) as u64 + MEMTABLE_ROW_BYTES;
-            self.page_bytes -= page_bytes_of_row(length(&replaced));
-        }
+        let size = if table == NAMES { &mut self.names } else { &mut self.others };
+        size.insert(Arc::make_mut(changes), row, to);
+    }
+
+    /// Bytes of memory that it takes. Changes of the key index count only beyond `carry_bytes`.
+    pub(super) fn memory(&self, carry_bytes: u64) -> u64 {
+        self.others.memory + self.names.memory.saturating_sub(carry_bytes)
+    }
+
+    /// Bytes by which its changes may make the main file grow.
+    pub(super) fn page_bytes(&self) -> u64 {
+        self.others.page_bytes + self.names.page_bytes
     }
 }
 
-/// The memtable. A copy is cheap, but the next change must then copy all changes in memory.
+/// The memtable. A copy is cheap, but the next change must then copy the current generation.
 #[derive(Debug, Clone)]
 pub(super) struct Memtable {
     /// Changes with every checkpoint and every opening.
     pub(super) generation: u64,
     new: Generation,
+    /// Older than the current generation, and newer than the previous one.
+    pub(super) carried: Carried,
     /// The previous generation, until the main file has it.
     pub(super) old: Option<Generation>,
     /// Number of rows by table, including those in the main file.
@@ -93,13 +138,31 @@ pub(super) struct Memtable {
 impl Memtable {
     /// A memtable whose `rows` are yet to be set.
     pub(super) fn new(generation: u64, new: Generation, old: Option<Generation>) -> Self {
-        Self { generation, new, old, rows: Vec::new() }
+        Self { generation, new, carried: Carried::default(), old, rows: Vec::new() }
+    }
+
+    /// Decides which changes of the key index are carried when this generation ends: up to `bytes` of
+    /// memory, or none if it has changed no name. The others become part of the generation.
+    pub(super) fn carry(&mut self, bytes: u64) {
+        let Some(names) = self.new.tables.get_mut(NAMES.0) else { return };
+        let bytes = if names.is_empty() { 0 } else { bytes };
+        if bytes == 0 && self.carried.rows.is_empty() {
+            return;
+        }
+        let written = self.carried.exchange(Arc::unwrap_or_clone(std::mem::take(names)), bytes);
+        self.new.names = Size::default();
+        for (row, to) in &written {
+            self.new.names += Size::of_row(row.key.len(), to.as_ref());
+        }
+        *names = Arc::new(written);
     }
 
     /// Begins the next generation. The changes of this one are read until [`Self::forget_old`].
     pub(super) fn turn(&mut self, generation: u64) {
         self.generation = generation;
-        self.new.final_rows.clone_from(&self.rows);
+        let is_known = |table| table != NAMES.0 || self.carried.rows.is_empty();
+        let rows = self.rows.iter().enumerate();
+        self.new.final_rows = rows.map(|(table, rows)| is_known(table).then_some(*rows)).collect();
         self.old = Some(std::mem::replace(&mut self.new, Generation::new(self.rows.len())));
     }
 
@@ -108,13 +171,14 @@ impl Memtable {
     pub(super) fn forget_old(&mut self, stored: &[u64]) -> Option<Generation> {
         let old = self.old.take()?;
         for ((rows, stored), expected) in self.rows.iter_mut().zip(stored).zip(&old.final_rows) {
-            *rows = rows.saturating_add(*stored).saturating_sub(*expected);
+            *rows = rows.saturating_add(*stored).saturating_sub(expected.unwrap_or(*stored));
         }
         Some(old)
     }
 
     /// The newest change of each row, by table.
-    pub(super) fn into_changes(self) -> Vec<Arc<Changes>> {
+    pub(super) fn into_changes(mut self) -> Vec<Arc<Changes>> {
+        self.carry(0);
         let Some(Generation { mut tables, .. }) = self.old else { return self.new.tables };
         for (all, newer) in tables.iter_mut().zip(self.new.tables) {
             Arc::make_mut(all).extend(Arc::unwrap_or_clone(newer));
@@ -122,18 +186,15 @@ impl Memtable {
         tables
     }
 
-    fn generations(&self) -> impl Iterator<Item = &Generation> {
-        std::iter::once(&self.new).chain(&self.old)
-    }
-
-    /// Bytes of memory that the current generation takes.
-    pub(super) fn memory(&self) -> u64 {
-        self.new.memory
+    /// Bytes of memory that the current generation takes, beyond the `carry_bytes` of the key index.
+    pub(super) fn memory(&self, carry_bytes: u64) -> u64 {
+        self.new.memory(carry_bytes.saturating_sub(self.carried.size.memory))
     }
 
     /// Bytes by which the changes may make the main file grow.
     pub(super) fn page_bytes(&self) -> u64 {
-        self.generations().map(|generation| generation.page_bytes).sum()
+        let old = self.old.as_ref().map_or(0, Generation::page_bytes);
+        self.new.page_bytes() + self.carried.size.page_bytes + old
     }
 
     /// A value that differs if changes were dropped since. It may also differ without that.
@@ -143,7 +204,9 @@ impl Memtable {
 
     /// The changes of a table, the newest first.
     pub(super) fn layers(&self, table: TableId) -> impl Iterator<Item = &Changes> {
-        self.generations().filter_map(move |all| all.tables.get(table.0)).map(Arc::as_ref)
+        let carried = (table == NAMES).then_some(&self.carried.rows);
+        let old = self.old.as_ref().and_then(|old| old.tables.get(table.0));
+        [self.new.tables.get(table.0), carried, old].into_iter().flatten().map(Arc::as_ref)
     }
 
     /// Applies the changes to `below`, which are the last `rows` of `range` in the main file. Returns the
@@ -180,12 +243,12 @@ impl Memtable {
     /// Takes over the changes of a transaction, after which the tables have so many `rows`.
     /// Returns the bytes of memory that this adds.
     pub(super) fn apply(&mut self, changes: Vec<Changes>, rows: Vec<u64>) -> u64 {
-        let before = self.memory();
+        let before = self.new.memory(0);
         for (table, changes) in changes.into_iter().enumerate() {
             changes.into_iter().for_each(|(row, to)| self.new.set(TableId(table), row, to));
         }
         self.rows = rows;
-        self.memory().saturating_sub(before)
+        self.new.memory(0).saturating_sub(before)
     }
 }
 

@@ -11,6 +11,7 @@
 //! | `memtable` | the memtable: changes that are not in the main file yet, and reads over both |
 //! | `transaction` | the changes of a write until it is committed |
 //! | `checkpoint` | writing the memtable into the main file |
+//! | `carry` | the changes of the key index that a checkpoint leaves for a later one |
 //! | `plan`, `window` | its commits; their size on a nearly full disk |
 //! | `schedule`, `budget` | the times of checkpoints; the sizes that cause them |
 //! | `lifecycle`, `replay` | start and stop; reading the log into the memtable |
@@ -30,11 +31,13 @@
 //! - A log is replayed only over the main file it was written for, without looking up its rows there.
 //!   They count as [`Engine::unflushed`], for which the writer reserves space before its first job.
 //! - The memtable has at most two generations, each within the [`Budget`] and one commit, however
-//!   often the process crashes. Writes slow down before that bound, and wait at it.
+//!   often the process crashes. Writes slow down before that bound, and wait at it. The carried changes
+//!   have a budget of their own.
 //!
 //! After a failure the engine accepts no writes until it is reopened, as with redb alone.
 
 mod budget;
+mod carry;
 mod checkpoint;
 mod counts;
 mod frame;
@@ -356,20 +359,24 @@ impl Engine for LoggedEngine {
         let grown =
             self.base.allocated().zip(before).map_or(0, |(now, then)| now.saturating_sub(then));
         let left = self.with(|memtable| {
-            let written = memtable.old.as_ref().map_or(0, |old| old.page_bytes.min(grown));
+            let written = memtable.old.as_ref().map_or(0, |old| old.page_bytes().min(grown));
             Ok(memtable.page_bytes() - written)
         });
         left.unwrap_or(0)
     }
 
     fn flush(&self) -> Result<(), EngineError> {
-        self.checkpoint_now()
+        self.checkpoint_now(0)
+    }
+
+    fn checkpoint(&self) -> Result<(), EngineError> {
+        self.checkpoint_now(self.budget.carry_bytes)
     }
 
     fn empty_log(&self) -> Result<(), EngineError> {
         let withdrawals = self.withdrawals.load(Ordering::SeqCst);
         self.journal().must_turn = true;
-        self.checkpoint_now()?;
+        self.checkpoint_now(0)?;
         let mut journal = self.journal();
         // A reopening has abandoned the checkpoint.
         if self.withdrawals.load(Ordering::SeqCst) != withdrawals {

@@ -54,7 +54,7 @@ impl LoggedEngine {
         let mut fits = true;
         let read = log.read(tip, &mut |file, frame| {
             is_needed = true;
-            fits &= files[file].memory <= self.budget.memory_max();
+            fits &= files[file].memory(self.budget.carry_bytes) <= self.budget.memory_max();
             if fits {
                 let changes = frame.changes()?;
                 counted[file] = changes.last().and_then(|last| counts::read(last, self.tables));
@@ -100,7 +100,7 @@ impl LoggedEngine {
         log.read_again(spans, |frame, read| {
             let position = Position { log: log.id, next: frame.number + 1, is_closed: false };
             add(&mut part, frame.changes()?);
-            if part.memory >= self.budget.memtable_bytes || position.next == log.next {
+            if part.memory(0) >= self.budget.memtable_bytes || position.next == log.next {
                 let full = std::mem::replace(&mut part, Generation::new(self.tables));
                 self.write_part(full.tables, position, written..read)?;
                 written = read;
@@ -124,7 +124,7 @@ impl LoggedEngine {
         if between(0.0) == Next::Abandon {
             return Err(EngineError::Closed);
         }
-        self.checkpoint(changes, position).run(between)
+        self.checkpoint_of(changes, position).run(between)
     }
 
     /// The number of rows of each table in the main file.

@@ -31,7 +31,11 @@ fn wait_of_commit(bytes: u64, room: u64, left: Duration) -> Duration {
 
 impl LoggedEngine {
     /// A checkpoint that ends durably.
-    pub(super) fn checkpoint(&self, changes: Vec<Arc<Changes>>, position: Position) -> Checkpoint {
+    pub(super) fn checkpoint_of(
+        &self,
+        changes: Vec<Arc<Changes>>,
+        position: Position,
+    ) -> Checkpoint {
         let commit_bytes = self.budget.short_log_bytes.min(CHECKPOINT_BYTES);
         Checkpoint {
             base: Arc::clone(&self.base),
@@ -58,7 +62,8 @@ impl LoggedEngine {
     }
 
     fn fill(&self, journal: &Journal) -> Fill {
-        let memory = self.with(|memtable| Ok(memtable.memory())).unwrap_or(0);
+        let memory =
+            self.with(|memtable| Ok(memtable.memory(self.budget.carry_bytes))).unwrap_or(0);
         self.budget.fill(journal.is_long, memory, journal.unmarked() + journal.frame.len() as u64)
     }
 
@@ -92,7 +97,7 @@ impl LoggedEngine {
         let is_due = journal.is_long && journal.unmarked() >= self.budget.short_log_bytes;
         if is_due && journal.checkpoint.is_none() {
             self.sync_log(journal)?;
-            self.begin_checkpoint(journal, Duration::ZERO);
+            self.begin_checkpoint(journal, Duration::ZERO, 0);
         }
         Ok(())
     }
@@ -136,7 +141,7 @@ impl LoggedEngine {
         self.yield_to_checkpoint(journal, fill, bytes);
         let Ok(log) = &journal.log else { return };
         let time = (log.age() / CHECKPOINT_PART_OF_TIME).min(CHECKPOINT_TIME_MAX);
-        self.begin_checkpoint(journal, time);
+        self.begin_checkpoint(journal, time, self.budget.carry_bytes);
     }
 
     /// Repeats the checkpoint that the last process did not finish. It follows the first commit,
@@ -148,7 +153,8 @@ impl LoggedEngine {
     }
 
     /// Begins a generation, and a checkpoint that is spread over `time`, unless one is unfinished.
-    fn begin_checkpoint(&self, journal: &mut Journal, time: Duration) {
+    /// It may [carry](super::carry) `carry_bytes`.
+    fn begin_checkpoint(&self, journal: &mut Journal, time: Duration, carry_bytes: u64) {
         self.resume_checkpoint(journal);
         if journal.checkpoint.is_some() {
             return;
@@ -164,10 +170,17 @@ impl LoggedEngine {
             }
             log.shorten(kept)
         });
-        if marked.is_ok() {
+        let carry_bytes = if journal.is_long && !must_turn { carry_bytes } else { 0 };
+        if marked.and_then(|()| self.carry(journal, carry_bytes)).is_ok() {
             self.recent_mut().iter_mut().for_each(|memtable| memtable.turn(self.next_generation()));
             self.spawn_checkpoint(journal, time);
         }
+    }
+
+    /// Logs up to `bytes` of the key index's changes again, which the next checkpoint then leaves out.
+    fn carry(&self, journal: &mut Journal, bytes: u64) -> Result<(), EngineError> {
+        self.recent_mut().iter_mut().for_each(|memtable| memtable.carry(bytes));
+        self.with(|memtable| journal.append_carried(&memtable.carried.rows, &memtable.rows))
     }
 
     /// Starts to write the previous generation, unless a checkpoint runs.
@@ -176,7 +189,7 @@ impl LoggedEngine {
         let Ok(Some(old)) = self.with(|memtable| Ok(memtable.old.clone())) else { return };
         let position = Position { log: log.id, next: log.marked_frame, is_closed: false };
         let ends_durably = log.needs_other_file();
-        let work = Checkpoint { ends_durably, ..self.checkpoint(old.tables, position) };
+        let work = Checkpoint { ends_durably, ..self.checkpoint_of(old.tables, position) };
         journal.allocated_before = self.base.allocated();
         match Running::start(work, time) {
             Ok(running) => *checkpoint = Some(running),
@@ -184,14 +197,14 @@ impl LoggedEngine {
         }
     }
 
-    /// See [`Engine::flush`](crate::engine::Engine::flush).
-    pub(super) fn checkpoint_now(&self) -> Result<(), EngineError> {
+    /// See [`Engine::flush`](crate::engine::Engine::flush). It leaves out up to `carry_bytes`.
+    pub(super) fn checkpoint_now(&self, carry_bytes: u64) -> Result<(), EngineError> {
         self.resume_checkpoint(&mut self.journal());
         self.await_checkpoint()?;
         let mut journal = self.journal();
         self.sync_log(&mut journal)?;
         if journal.unmarked() > 0 || journal.must_turn {
-            self.begin_checkpoint(&mut journal, Duration::ZERO);
+            self.begin_checkpoint(&mut journal, Duration::ZERO, carry_bytes);
         }
         drop(journal);
         self.await_checkpoint()

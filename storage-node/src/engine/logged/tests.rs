@@ -19,6 +19,7 @@ const BUDGET: Budget = Budget {
     excess_bytes: 64 * KIB,
     long_log_bytes: 512 * KIB,
     short_log_bytes: 32 * KIB,
+    carry_bytes: 32 * KIB,
     stop_time: Duration::ZERO,
 };
 
@@ -278,7 +279,7 @@ fn a_log_beyond_the_budget_is_written_in_parts_that_survive_power_cuts() {
         }
         let started = crash(&disk, BUDGET);
         let old = started.with(|memtable| Ok(memtable.old.clone())).unwrap();
-        assert!(old.is_none_or(|old| old.memory < BUDGET.memory_max() + 8 * KIB), "seed {seed}");
+        assert!(old.is_none_or(|old| old.memory(0) < BUDGET.memory_max() + 8 * KIB), "seed {seed}");
         assert!(content(&started) == expected, "seed {seed}");
     }
 }
@@ -347,7 +348,7 @@ fn repeated_power_cuts_lose_nothing_and_keep_the_bounds() {
             assert!(content(&engine) == content(&model), "seed {seed}, life {life}");
             let memtable = engine.with(|memtable| Ok(memtable.clone())).unwrap();
             resumed += u32::from(memtable.old.is_some());
-            assert!(memtable.memory() < 2 * BUDGET.memtable_bytes, "seed {seed}");
+            assert!(memtable.memory(0) < 2 * BUDGET.memtable_bytes, "seed {seed}");
             assert!(longest_file(&disk) <= if is_large { 1_024 } else { 768 } * KIB, "seed {seed}");
             disk.fail_power_after(random.below(if life % 4 == 0 { 200 } else { 20 }));
             for _ in 0..random.below(100) {

@@ -128,6 +128,16 @@ impl Tables for Transaction<'_> {
         self.write(table, RowKey::of(key), false, Some(Bytes::copy_from_slice(value)))
     }
 
+    fn replace(
+        &mut self,
+        table: TableId,
+        key: &[u8],
+        to: Option<&[u8]>,
+    ) -> Result<(), EngineError> {
+        self.seen.take();
+        self.write(table, RowKey::of(key), true, to.map(Bytes::copy_from_slice))
+    }
+
     fn remove(&mut self, table: TableId, key: &[u8]) -> Result<(), EngineError> {
         self.set(table, key, None)
     }

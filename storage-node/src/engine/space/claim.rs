@@ -140,6 +140,16 @@ impl Tables for Metered<'_> {
         self.tables.insert(table, key, value)
     }
 
+    fn replace(
+        &mut self,
+        table: TableId,
+        key: &[u8],
+        to: Option<&[u8]>,
+    ) -> Result<(), EngineError> {
+        self.count(key, to.unwrap_or_default());
+        self.tables.replace(table, key, to)
+    }
+
     fn remove(&mut self, table: TableId, key: &[u8]) -> Result<(), EngineError> {
         self.count(key, &[]);
         self.tables.remove(table, key)

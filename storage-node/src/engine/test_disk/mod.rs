@@ -115,6 +115,7 @@ fn budget(bytes: u64) -> Budget {
         excess_bytes: bytes,
         long_log_bytes: 2 * bytes,
         short_log_bytes: bytes,
+        carry_bytes: bytes / 2,
         stop_time: Duration::MAX,
     }
 }

@@ -108,12 +108,15 @@ impl NamesKeeper {
             return Ok(());
         }
         let key = row::row_key(object.bucket(), object.key());
-        match after {
-            None => tables.remove(NAMES, &key),
-            Some(state) if is_new && self.is_complete() => {
-                tables.insert(NAMES, &key, &row::encode(&key, state))
+        let value = after.map(|state| row::encode(&key, state));
+        // A complete index has a row exactly if there was a record. Looking it up would read its leaf.
+        match (&value, self.is_complete()) {
+            (_, true) if before.is_some() => {
+                tables.replace(NAMES, &key, value.as_ref().map(|it| &it[..]))
             }
-            Some(state) => tables.put(NAMES, &key, &row::encode(&key, state)),
+            (Some(value), true) if is_new => tables.insert(NAMES, &key, value),
+            (Some(value), _) => tables.put(NAMES, &key, value),
+            (None, _) => tables.remove(NAMES, &key),
         }
     }
 

@@ -82,7 +82,7 @@ fn a_key_in_use_is_read_while_a_bounded_number_of_others_wait_for_the_disk() {
 }
 
 #[test]
-fn the_writer_finds_records_and_names_preloaded() {
+fn the_writer_finds_records_preloaded_and_reads_no_names() {
     let Cold { store, reads, deletes, .. } = &cold();
     let merge = |(key, record): (usize, &Record)| MergeRequest {
         object: object(&key.to_string()),

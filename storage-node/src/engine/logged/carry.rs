@@ -1,0 +1,214 @@
+//! Carries the changes of the key index across checkpoints.
+//!
+//! Names arrive in random order, and a generation has fewer of them than the index has leaves. So a
+//! checkpoint would rewrite a leaf for each name. Instead, the changes stay in the memtable, and are
+//! logged again in the next generation. The checkpoint gets only the excess over a budget, taken at a
+//! cursor that goes round the keys. The changes there have gathered longest, so many share a leaf.
+//!
+//! Invariant: a carried row is synced in the first frames of its new generation, before the checkpoint
+//! starts and before any later change. These are ordinary frames, and a replay treats them like any other.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use super::super::error::EngineError;
+use super::super::files::NAMES;
+use super::journal::Journal;
+use super::memtable::{Changes, RowKey, Size};
+use crate::limits::COMMIT_BYTES_MAX;
+
+/// Changes of the key index from earlier generations. Writes leave them alone, so a snapshot of the
+/// memtable does not make the next write copy them.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Carried {
+    pub(super) rows: Arc<Changes>,
+    pub(super) size: Size,
+    /// The last row that was given to a checkpoint.
+    cursor: Option<RowKey>,
+}
+
+impl Carried {
+    /// Takes the `newer` changes. Returns those that must be written, so that the others need at most
+    /// `bytes` of memory.
+    pub(super) fn exchange(&mut self, newer: Changes, bytes: u64) -> Changes {
+        let rows = Arc::make_mut(&mut self.rows);
+        for (row, to) in newer {
+            self.size.insert(rows, row, to);
+        }
+        if bytes == 0 {
+            self.size = Size::default();
+            return std::mem::take(rows);
+        }
+        let mut written = Changes::new();
+        while self.size.memory > bytes {
+            let after = self.cursor.take().map_or(Bound::Unbounded, Bound::Excluded);
+            let mut next = rows.extract_if((after, Bound::Unbounded), |_, _| true);
+            while self.size.memory > bytes
+                && let Some((row, to)) = next.next()
+            {
+                self.size -= Size::of_row(row.key.len(), to.as_ref());
+                self.cursor = Some(row.clone());
+                written.insert(row, to);
+            }
+        }
+        written
+    }
+}
+
+impl Journal {
+    /// Writes and syncs the `carried` changes again. The tables have so many `rows`.
+    pub(super) fn append_carried(
+        &mut self,
+        carried: &Changes,
+        rows: &[u64],
+    ) -> Result<(), EngineError> {
+        for (row, to) in carried {
+            self.change_log(|_, frame| frame.add(NAMES, &row.key, to.as_deref()))?;
+            if self.frame.len() >= COMMIT_BYTES_MAX {
+                self.append(rows)?;
+            }
+        }
+        if self.frame.len() == 0 { Ok(()) } else { self.append(rows) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dynamo_core::entropy::{Entropy, SplitMix};
+    use simulation::strategy::count;
+
+    use super::super::super::files::LOGGED_TABLES;
+    use super::super::{Budget, LoggedEngine, SEGMENTS};
+    use super::*;
+    use crate::engine::memory::MemoryEngine;
+    use crate::engine::test_disk::{FaultyDisk, places};
+    use crate::engine::{Commit, Engine, Rows, TableId};
+
+    const KIB: u64 = 1024;
+
+    /// About 20 records fill the memtable, and about 190 names are carried.
+    const BUDGET: Budget = Budget {
+        memtable_bytes: 64 * KIB,
+        excess_bytes: 64 * KIB,
+        long_log_bytes: 512 * KIB,
+        short_log_bytes: 32 * KIB,
+        carry_bytes: 32 * KIB,
+        stop_time: std::time::Duration::ZERO,
+    };
+
+    /// An engine that carries nothing, like that of release 0.9.0.
+    const EARLIER: Budget = Budget { carry_bytes: 0, ..BUDGET };
+
+    fn open(disk: &FaultyDisk, budget: Budget) -> LoggedEngine {
+        disk.open_logged(LOGGED_TABLES, budget).unwrap()
+    }
+
+    /// Writes a record, and changes three names. The same `seed` gives the same changes.
+    fn change(engine: &dyn Engine, seed: u64) -> Result<(), EngineError> {
+        let mut random = SplitMix::new(seed);
+        engine.transact(Commit::Durable, &mut |tables| {
+            let mut name = || random.below(600).to_be_bytes();
+            tables.put(TableId(0), &name(), &[0; 3_000])?;
+            tables.remove(NAMES, &name())?;
+            tables.put(NAMES, &name(), &seed.to_be_bytes())?;
+            tables.put(NAMES, &name(), &seed.to_be_bytes())
+        })
+    }
+
+    fn names(engine: &dyn Engine) -> (u64, Rows) {
+        let all = (Bound::Unbounded, Bound::Unbounded);
+        (engine.rows(NAMES).unwrap(), engine.page(NAMES, all, usize::MAX, usize::MAX).unwrap())
+    }
+
+    fn carried(engine: &LoggedEngine) -> Carried {
+        engine.with(|memtable| Ok(memtable.carried.clone())).unwrap()
+    }
+
+    #[test]
+    fn the_excess_is_taken_in_turn_from_all_keys() {
+        let rows = |keys: &[u8]| keys.iter().map(|key| (RowKey::of(&[*key]), None)).collect();
+        let three = 3 * Size::of_row(1, None).memory;
+        let mut carried = Carried::default();
+        assert_eq!(carried.exchange(rows(&[2, 4, 6]), three), rows(&[]));
+        assert_eq!(carried.exchange(rows(&[3, 4, 8]), three), rows(&[2, 3]));
+        assert_eq!(carried.exchange(rows(&[1, 2]), three), rows(&[4, 6]));
+        assert_eq!(carried.exchange(rows(&[3, 5]), three), rows(&[8, 1]));
+        assert_eq!(carried.exchange(rows(&[]), 0), rows(&[2, 3, 5]));
+        assert_eq!(carried.size.memory, 0);
+    }
+
+    #[test]
+    fn names_wait_for_a_flush_or_for_a_generation_that_changes_none() {
+        let ends: [fn(&LoggedEngine); 3] = [
+            |engine| engine.flush().unwrap(),
+            |engine| engine.checkpoint().unwrap(),
+            |engine| engine.close_by(None).unwrap(),
+        ];
+        for end in ends {
+            let disk = FaultyDisk::default();
+            let engine = open(&disk, BUDGET);
+            (0..50).for_each(|seed| change(&engine, seed).unwrap());
+            engine.checkpoint().unwrap();
+            let expected = names(&engine);
+            assert_eq!(engine.base.rows(TableId(0)), engine.rows(TableId(0)));
+            assert!(engine.base.rows(NAMES) == Ok(0) && expected.0 > 50);
+            end(&engine);
+            assert_eq!(engine.unflushed(), 0);
+            disk.lose_power(&mut SplitMix::new(1));
+            assert!(names(&disk.open_alone(LOGGED_TABLES).unwrap()) == expected);
+        }
+    }
+
+    #[test]
+    fn nothing_is_carried_on_a_low_disk() {
+        let engine = open(&FaultyDisk::default(), BUDGET);
+        (0..50).for_each(|seed| change(&engine, seed).unwrap());
+        engine.fit_log(0);
+        engine.checkpoint().unwrap();
+        assert_eq!(engine.unflushed(), 0);
+    }
+
+    #[test]
+    fn an_emptied_log_has_no_carried_name() {
+        let disk = FaultyDisk::default();
+        let engine = open(&disk, BUDGET);
+        engine.transact(Commit::Durable, &mut |it| it.remove(NAMES, b"a deleted name")).unwrap();
+        engine.checkpoint().unwrap();
+        change(&engine, 1).unwrap();
+        engine.empty_log().unwrap();
+        for file in 0..SEGMENTS {
+            disk.change_log(file, |log| assert!(places(log, b"a deleted name").is_empty()));
+        }
+    }
+
+    #[test]
+    fn a_power_cut_at_any_point_leaves_exactly_the_committed_names() {
+        let mut most = 0;
+        for seed in 0..u64::from(count(8)) {
+            let mut random = SplitMix::new(seed);
+            let disk = FaultyDisk::default();
+            disk.claim_length(if seed % 3 == 0 { 2 << 30 } else { 0 });
+            let model = MemoryEngine::new(NAMES.0 + 1);
+            let mut failed = None;
+            for life in 0..30 {
+                let engine = open(&disk, if random.chance(1, 6) { EARLIER } else { BUDGET });
+                // The commit that failed may have happened.
+                if let Some(changes) = failed.take().filter(|_| names(&engine) != names(&model)) {
+                    change(&model, changes).unwrap();
+                }
+                assert!(names(&engine) == names(&model), "seed {seed}, life {life}");
+                disk.fail_power_after(random.below(if life % 3 == 0 { 600 } else { 100 }));
+                while failed.is_none() {
+                    let changes = random.next_u64();
+                    match change(&engine, changes) {
+                        Ok(()) => change(&model, changes).unwrap(),
+                        Err(_) => failed = Some(changes),
+                    }
+                    most = most.max(carried(&engine).size.memory);
+                }
+                disk.lose_power(&mut random);
+            }
+        }
+        assert!((31 * KIB..=BUDGET.carry_bytes).contains(&most), "{most} bytes were carried");
+    }
+}
