@@ -50,9 +50,26 @@ public final class Keys {
     if (key.equals(".") || key.equals("..")) {
       return "%2E".repeat(key.length());
     }
+    return needsEscapes(key) ? escapeBytes(toBytes(key)) : key;
+  }
+
+  private static boolean needsEscapes(String key) {
+    for (int i = 0; i < key.length(); i++) {
+      if (!isUnreserved(key.charAt(i))) {
+        return true;
+      }
+    }
+    return false;
+  }
+
+  private static boolean isUnreserved(int c) {
+    return c > 0 && c < 0x80 && (Character.isLetterOrDigit(c) || "-._~".indexOf(c) >= 0);
+  }
+
+  static String escapeBytes(byte[] key) {
     var escaped = new StringBuilder();
-    for (byte b : toBytes(key)) {
-      if (b > 0 && (Character.isLetterOrDigit(b) || "-._~".indexOf(b) >= 0)) {
+    for (byte b : key) {
+      if (isUnreserved(b)) {
         escaped.append((char) b);
       } else {
         escaped.append('%').append(HEX.toHexDigits(b));
