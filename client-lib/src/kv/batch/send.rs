@@ -21,7 +21,7 @@ use crate::kv::operation::{GetOperation, PutOperation};
 use crate::kv::query::Query;
 use crate::limits::{ALONE_MAX, BATCH_ROUNDS_MAX, OUTAGE_NOTICE_TIME};
 use crate::trace::Trace;
-use crate::transport::exchange::{Answer, DeadlineHeader, Kind, Pace, Request};
+use crate::transport::exchange::{DeadlineHeader, Kind, Pace, Request};
 
 /// Responses by the index of their call.
 type Answers = [Option<Result<BatchAnswer, Error>>];
@@ -103,7 +103,7 @@ async fn attempt(
     if answer.status != StatusCode::OK {
         return Err(Error::refused(&answer, request.kind).or_unknown(answer.in_doubt));
     }
-    let lines = lines(&answer);
+    let lines = lines(&answer.body);
     if lines.len() == calls.len() {
         return Ok((lines, answer.in_doubt));
     }
@@ -122,15 +122,21 @@ fn request(calls: &[Planned], parameters: Parameters) -> Result<Request, Error> 
     request.deadline = DeadlineHeader::Client;
     request.pace = Pace::Batch;
     request.header("content-type", "application/x-ndjson")?;
-    request.body =
-        calls.iter().filter_map(|call| call.line.as_deref()).flatten().copied().collect();
+    let lines: Vec<&[u8]> = calls.iter().filter_map(|call| call.line.as_deref()).collect();
+    request.body = lines.concat().into();
     Ok(request)
 }
 
-fn lines(answer: &Answer) -> Vec<Bytes> {
-    let body = &answer.body;
+/// The lines of `body`, without their ends. The last one needs none.
+fn lines(body: &Bytes) -> Vec<Bytes> {
     let text = body.strip_suffix(b"\n").unwrap_or(body);
-    text.split(|byte| *byte == b'\n').map(|line| body.slice_ref(line)).collect()
+    let mut lines = Vec::new();
+    let mut start = 0;
+    for end in memchr::memchr_iter(b'\n', text).chain([text.len()]) {
+        lines.push(body.slice(start..end));
+        start = end + 1;
+    }
+    lines
 }
 
 fn error_of<'a>(call: &Planned, answers: &'a Answers) -> Option<&'a Error> {
@@ -190,6 +196,24 @@ async fn make(client: &Client, operation: Operation, trace: Trace) -> Result<Bat
         }
         Operation::Put(put) => {
             client.put(PutOperation { trace, ..put }).await.map(BatchAnswer::Put)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
+        #[test]
+        fn a_body_is_split_at_each_line_feed(text in "[\n\ra{é]{0,100}") {
+            let plain: Vec<&str> = text.strip_suffix('\n').unwrap_or(&text).split('\n').collect();
+            prop_assert_eq!(lines(&Bytes::from(text.clone())), plain);
         }
     }
 }
