@@ -7,6 +7,7 @@ import argparse
 import base64
 import contextlib
 import json
+import os
 import random
 import shutil
 import statistics
@@ -35,6 +36,18 @@ ROWS = {
 }
 # Unmeasured rounds, in which the runtimes compile the code.
 WARM_ROUNDS = {"javascript": 2, "java": 8}
+RUST_MANIFEST = """
+workspace = {{}}
+package = {{ name = "driver", edition = "2024" }}
+bin = [{{ name = "driver", path = "driver.rs" }}]
+
+[dependencies]
+atoll-client.path = "{source}"
+http-body-util = "0.1"
+hyper = "1"
+hyper-util = "0.1"
+tokio = "1"
+"""
 
 Command = list[str | Path]
 # Takes an operation and a count. Returns the microseconds of CPU time for one call.
@@ -45,27 +58,36 @@ def build(folder: Path, *command: str | Path) -> None:
     subprocess.run(command, cwd=folder, check=True)
 
 
-def python(source: Path, _: Path, url: str) -> Command:
+def copy_client(checkout: Path, language: str, folder: Path) -> Path:
+    """Returns a copy to build in, so that the checkout stays as it is."""
+    source = folder / "source"
+    shutil.copytree(checkout / "clients" / language, source, ignore=shutil.ignore_patterns(".venv", "node_modules", "target"))
+    return source
+
+
+def python(checkout: Path, _: Path, url: str) -> Command:
     build(ROOT, "clients/python/check-venv")
-    return ["env", f"PYTHONPATH={source}/src", ROOT / "clients/python/.venv/bin/python", "-B", DRIVERS / "driver.py", url]
+    return ["env", f"PYTHONPATH={checkout}/clients/python/src", ROOT / "clients/python/.venv/bin/python", "-B", DRIVERS / "driver.py", url]
 
 
-def javascript(source: Path, _: Path, url: str) -> Command:
+def javascript(checkout: Path, folder: Path, url: str) -> Command:
+    source = copy_client(checkout, "javascript", folder)
     build(source, "npm", "ci", "--loglevel=error", "--no-audit", "--no-fund", "--ignore-scripts", "--prefer-offline", "--silent")
     build(source, "node_modules/.bin/tsc")
     return ["node", DRIVERS / "driver.mjs", url, source / "dist/index.js"]
 
 
-def go(source: Path, folder: Path, url: str) -> Command:
+def go(checkout: Path, folder: Path, url: str) -> Command:
     shutil.copy(DRIVERS / "driver.go", folder)
     module = "atoll.example/source/clients/go"
-    (folder / "go.mod").write_text(f"module driver\ngo 1.24\nrequire {module} v0.0.0\nreplace {module} => {source}\n")
+    (folder / "go.mod").write_text(f"module driver\ngo 1.24\nrequire {module} v0.0.0\nreplace {module} => {checkout}/clients/go\n")
     build(folder, ROOT / ".ci/tool", "go", "build", "-o", "driver")
     return [folder / "driver", url]
 
 
-def java(source: Path, folder: Path, url: str) -> Command:
+def java(checkout: Path, folder: Path, url: str) -> Command:
     require("javac", "mvn")
+    source = copy_client(checkout, "java", folder)
     listing = folder / "classpath"
     build(source, "mvn", "--quiet", "--batch-mode", "--projects=client", "compile", "dependency:build-classpath", f"-Dmdep.outputFile={listing}")
     classpath = f"{folder}:{source}/client/target/classes:{listing.read_text()}"
@@ -73,16 +95,25 @@ def java(source: Path, folder: Path, url: str) -> Command:
     return ["java", "-cp", classpath, "Driver", url]
 
 
-BUILDERS = {"python": python, "javascript": javascript, "go": go, "java": java}
+def rust(checkout: Path, folder: Path, url: str) -> Command:
+    """Builds with Cargo's default release profile, as an application would."""
+    shutil.copy(DRIVERS / "driver.rs", folder)
+    shutil.copy(checkout / "Cargo.lock", folder)
+    (folder / "Cargo.toml").write_text(RUST_MANIFEST.format(source=checkout / "client-lib"))
+    target = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
+    build(ROOT, "cargo", "build", "--quiet", "--release", "--manifest-path", folder / "Cargo.toml", "--target-dir", target)
+    # The build for the next checkout replaces the file.
+    return [shutil.copy(target / "release/driver", folder), url]
+
+
+BUILDERS = {"python": python, "javascript": javascript, "go": go, "java": java, "rust": rust}
 
 
 @contextlib.contextmanager
 def driver(language: str, checkout: Path, url: str) -> Iterator[Turn]:
-    """Builds a copy of the client, and starts its driver."""
+    """Builds the client, and starts its driver."""
     with tempfile.TemporaryDirectory(prefix="atoll-driver-") as name:
-        source = Path(name, "source")
-        shutil.copytree(checkout / "clients" / language, source, ignore=shutil.ignore_patterns(".venv", "node_modules", "target"))
-        command = BUILDERS[language](source, Path(name), url)
+        command = BUILDERS[language](checkout, Path(name), url)
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
             for operation, count in list(ROWS.values()) * WARM_ROUNDS.get(language, 0):
                 driver_turn(process, operation, count)
