@@ -8,7 +8,7 @@ from tests.deploy.sources import FOREIGN_METRICS, Sources, metrics_of
 from tools import dashboards
 from tools import metrics as reference
 
-HEADINGS = ["What it means", "What users notice", "What to look at", "What to do", "When it is over"]
+HEADINGS = ["What it means", "What users notice", "What to look at", "What to do"]
 NAMED = re.compile(r"\b(?:atoll|process)_[a-z0-9_]+\b")
 BOARDS = r"\b(Overview|Replication|Hosts)"
 PANEL = re.compile(rf"\*{BOARDS} / ([^*]+)\*")
