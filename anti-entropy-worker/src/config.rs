@@ -42,13 +42,13 @@ pub struct WorkerConfig {
     pub storage: String,
     /// Anti-entropy interval: seconds between repairs of a pair of nodes.
     pub exchange_interval_s: u64,
-    /// Grace period: minimum seconds to keep a tombstone or an expired object. At least 90.
+    /// Grace period: minimum seconds to keep a tombstone, or an expired object other than a session. At least 90.
     pub tombstone_grace_s: u64,
     /// Seconds between anti-entropy repairs with another region. Losing a host triggers a repair
     /// immediately, and so does each advance of the settled time.
     pub region_interval_s: u64,
     /// For tests: seconds between two advances of the settled time, the same on all hosts of all
-    /// regions. Below 62, a slow write may count as settled too early. A value below the default also limits
+    /// regions. Below 62, a slow write may count as settled too early, and the retry of a login as a new one. A value below the default also limits
     /// `exchange_interval_s`.
     pub settle_interval_s: u64,
     /// Remote regions: one `[regions.NAME]` table each, with `routers`, `ca_file`, `key_file` and

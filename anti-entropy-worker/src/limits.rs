@@ -85,6 +85,9 @@ pub const REAP_TICK: Duration = Duration::from_secs(5);
 /// at every replica, so it should find many.
 pub const DEAD_INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
 
+/// The same limit in intervals of the settled time, so that the scans keep up with a test's faster pace.
+pub const DEAD_INTERVAL_SWEEPS_MAX: u32 = 12;
+
 /// Pause between two scans of a partition for long clocks. A clock grows by about one entry per
 /// restart of a node, and no entry is retired before it is a day old.
 pub const CLOCKS_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);

@@ -150,6 +150,8 @@ metrics! {
             "Keys that were old enough to be removed.";
         pub removed: IntCounter = "atoll_reap_removed_keys_total",
             "Deleted or expired keys purged on all replicas.";
+        pub removed_early: IntCounter = "atoll_reap_early_keys_total",
+            "Expired sessions purged without a grace period. They also count as removed keys.";
         pub truncated: IntCounter = "atoll_reap_truncated_keys_total",
             "Keys whose vector clock was shortened.";
         pub postponed: IntCounter = "atoll_reap_postponed_keys_total",

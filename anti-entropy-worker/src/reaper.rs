@@ -18,17 +18,19 @@ use dynamo_core::repair::merkle::exchange::{ReadResponse, RecordRead};
 use dynamo_core::repair::merkle::led;
 use dynamo_core::repair::messages::reap::{CandidateKind, CandidatesRequest};
 use dynamo_core::repair::reap::{Candidate, NotNow, ReapEffect, ReapEvent, ReapRound};
-use dynamo_core::repair::settling::{Scope, scopes};
+use dynamo_core::repair::settling::{Pace, Scope, scopes};
 use dynamo_core::time::{Mono, WallMs};
 use service_kit::ring_watch::OwnStatus;
 use service_kit::rng::{OsEntropy, jittered};
 use service_kit::shutdown::Shutdown;
 use tokio::task::JoinSet;
 
+use crate::config::WorkerConfig;
 use crate::exchange::rounds::Rounds;
 use crate::exchange::run::Runner;
 use crate::limits::{
-    CLOCKS_INTERVAL, DEAD_INTERVAL_MAX, REAP_RETRY, REAP_TICK, VISIT_JITTER_PERCENT,
+    CLOCKS_INTERVAL, DEAD_INTERVAL_MAX, DEAD_INTERVAL_SWEEPS_MAX, FRESH_INTERVALS, REAP_RETRY,
+    REAP_TICK, VISIT_JITTER_PERCENT,
 };
 use crate::metrics::ReapMetrics;
 use crate::peers::call::CallError;
@@ -74,6 +76,7 @@ pub struct Reaper {
     /// True if the current scan kept a deleted or expired record that no change feed retains.
     has_left_dead: AtomicBool,
     grace: Duration,
+    pace: Pace,
     spread: Spread,
     /// Maximum age of the comparison that found the owners equal.
     fresh: Duration,
@@ -82,17 +85,15 @@ pub struct Reaper {
 }
 
 impl Reaper {
-    /// Removes records that have been deleted or expired for `grace`, if the owners were in sync at
-    /// most `fresh` ago.
     pub fn new(
         runner: Runner,
         status: OwnStatus,
         rounds: Arc<Rounds>,
         regions: Arc<Regions>,
-        grace: Duration,
-        fresh: Duration,
+        config: &WorkerConfig,
         metrics: ReapMetrics,
     ) -> Self {
+        let grace = config.tombstone_grace();
         Self {
             runner,
             status,
@@ -103,7 +104,8 @@ impl Reaper {
             has_left_dead: AtomicBool::new(false),
             grace,
             spread: Spread::new(grace),
-            fresh,
+            pace: config.pace(),
+            fresh: config.exchange_interval() * FRESH_INTERVALS,
             metrics,
             visits: BTreeMap::new(),
         }
@@ -234,7 +236,7 @@ impl Reaper {
     /// Pause between two scans for deleted or expired records: short, so that they are removed soon
     /// after the grace period.
     fn dead_interval(&self) -> Duration {
-        (self.grace / 4).min(DEAD_INTERVAL_MAX)
+        (self.grace / 4).min(DEAD_INTERVAL_MAX).min(self.pace.interval * DEAD_INTERVAL_SWEEPS_MAX)
     }
 
     async fn visit(&mut self, view: &Arc<ClusterView>, partition: PartitionId) {
@@ -284,6 +286,10 @@ impl Reaper {
         let mut scan = std::pin::pin!(async {
             let before = self.scan_bound(view);
             self.reap_all(view, partition, CandidateKind::DeadBefore(before)).await?;
+            if view.has_session_buckets() && !scopes(view).is_empty() {
+                let expired = CandidateKind::Expired { retry_period: self.pace.retry_period() };
+                self.reap_all(view, partition, expired).await?;
+            }
             if clocks {
                 self.reap_all(view, partition, CandidateKind::LongClock).await?;
             }
@@ -316,6 +322,7 @@ impl Reaper {
                     CandidateKind::DeadBefore(_) => {
                         Candidate::of_entry(&entry, self.runner.clock.wall(), self.grace)
                     }
+                    CandidateKind::Expired { .. } => Candidate::of_expired(&entry),
                     CandidateKind::LongClock => {
                         let now = self.runner.clock.wall();
                         let candidate = self.read_candidate(&entry.object).await?;
@@ -421,6 +428,7 @@ impl Reaper {
         match result {
             Ok(counts) => {
                 self.metrics.removed.inc_by(counts.removed as u64);
+                self.metrics.removed_early.inc_by(counts.removed_early as u64);
                 self.metrics.truncated.inc_by(counts.shortened as u64);
                 let left = counts.candidates.saturating_sub(counts.allowed);
                 self.metrics.postponed.inc_by(left as u64);

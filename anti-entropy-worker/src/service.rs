@@ -27,7 +27,7 @@ use crate::agent::{Follower, RING_READY, learn_node, parse_view};
 use crate::config::WorkerConfig;
 use crate::exchange::rounds::Rounds;
 use crate::exchange::run::Runner;
-use crate::limits::{FRESH_INTERVALS, SHOW_INTERVAL};
+use crate::limits::SHOW_INTERVAL;
 use crate::metrics::Metrics;
 use crate::movement::Movement;
 use crate::pause::PauseSwitch;
@@ -151,8 +151,7 @@ impl Parts {
             status.clone(),
             Arc::clone(&rounds),
             Arc::clone(&regions),
-            config.tombstone_grace(),
-            config.exchange_interval() * FRESH_INTERVALS,
+            config,
             metrics.reap.clone(),
         );
         let worker = Arc::new(Worker {

@@ -4,10 +4,14 @@ use std::time::{Duration, Instant};
 
 use tests::harness::{Cluster, LIMIT, Process, Service, Writers, eventually, eventually_within};
 
+use super::commands::set_bucket;
 use super::scene::scene;
 
 /// The offset of the port with the metrics of a storage node.
 const STORAGE_METRICS: u16 = 11;
+
+/// The same for a worker.
+const WORKER_METRICS: u16 = 31;
 
 /// A cluster whose workers sweep every second.
 struct Region {
@@ -30,13 +34,22 @@ impl Region {
         self.cluster.atoll_ok(&["region", "link", "us", &url, "--local-name", "eu"]);
     }
 
+    fn metric(&self, k: u16, port: u16, series: &str) -> Option<f64> {
+        let url = format!("{}/metrics", self.cluster.url(k, port));
+        let page = self.cluster.http.send("GET", &url, &[], b"").ok()?.text();
+        page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())
+    }
+
+    /// The sum of a counter over all hosts.
+    fn total(&self, port: u16, series: &str) -> u64 {
+        let counts = (1..=self.cluster.hosts()).filter_map(|k| self.metric(k, port, series));
+        counts.sum::<f64>() as u64
+    }
+
     /// The age of a settled time at host `k`; `None` while it knows none.
     fn age(&self, k: u16, buckets: &str) -> Option<Duration> {
-        let url = format!("{}/metrics", self.cluster.url(k, STORAGE_METRICS));
-        let page = self.cluster.http.send("GET", &url, &[], b"").ok()?.text();
-        let series = format!("atoll_settled_age_seconds{{buckets=\"{buckets}\"}} ");
-        let seconds = page.lines().find_map(|line| line.strip_prefix(&series))?;
-        Duration::try_from_secs_f64(seconds.parse().unwrap()).ok()
+        let series = format!("atoll_settled_age_seconds{{buckets=\"{buckets}\"}}");
+        Duration::try_from_secs_f64(self.metric(k, STORAGE_METRICS, &series)?).ok()
     }
 
     /// Waits until the present moment has settled at every host.
@@ -75,6 +88,49 @@ fn the_settled_time_advances_in_busy_regions_and_outlasts_a_restart() {
     eu.cluster.kill(2, Service::Storage);
     eu.cluster.revive(2, Service::Storage);
     eventually("the restarted node knows it", || eu.age(2, "shared").is_some());
+}
+
+#[test]
+#[ignore = "slow: `just nightly cluster`"]
+fn only_sessions_whose_versions_have_all_expired_are_removed_early() {
+    const SESSIONS: u16 = 12;
+    let region = Region::start(3);
+    let cluster = &region.cluster;
+    set_bucket(cluster, "logins", &["--delete-wins"]);
+    set_bucket(cluster, "followed", &["--delete-wins", "--feed-s", "1d"]);
+    set_bucket(cluster, "carts", &["--reconciliation", "lww"]);
+    region.settles("local");
+    let write = |k, method, target: &str| {
+        let url = cluster.object(k, &format!("{target}&timeout_ms=30000"));
+        let body: &[u8] = if method == "PUT" { &[b'x'; 200] } else { b"" };
+        assert_eq!(cluster.http.call(method, &url, &[], body).status, 204, "{method} {target}");
+    };
+    write(1, "PUT", "logins/shortened?ttl_s=50m");
+    write(2, "PUT", "logins/shortened?ttl_s=1");
+    write(1, "PUT", "logins/ended?ttl_s=50m");
+    write(2, "DELETE", "logins/ended?w=2");
+    write(1, "PUT", "followed/session?ttl_s=1");
+    write(1, "PUT", "carts/cart?ttl_s=1");
+    for session in 0..SESSIONS {
+        for k in 1..=1 + session % 3 {
+            write(k, "PUT", &format!("logins/{session}?ttl_s=1&w=3"));
+        }
+    }
+    eventually_within("the sessions are removed", 3 * LIMIT, || {
+        region.total(WORKER_METRICS, "atoll_reap_early_keys_total") >= SESSIONS.into()
+    });
+    let kept = ["logins/shortened", "logins/ended", "followed/session", "carts/cart"];
+    let has_record = |key: &str| {
+        let read = cluster.http.get(&cluster.object(1, &format!("{key}?r=3")));
+        assert_eq!(read.status, 404, "{key}");
+        !read.header("x-atoll-context").is_empty()
+    };
+    assert_eq!(kept.map(has_record), [true; 4]);
+    eventually("no replica has a session", || {
+        (0..SESSIONS).all(|session| !has_record(&format!("logins/{session}")))
+    });
+    let removed = region.total(STORAGE_METRICS, "atoll_reap_orders_total{result=\"removed\"}");
+    assert!(removed >= 3 * u64::from(SESSIONS), "{removed}");
 }
 
 #[test]

@@ -59,6 +59,14 @@ pub const TOMBSTONE_GRACE_MS_DEFAULT: u64 = 24 * 60 * 60 * 1000;
 /// record if the clock of its writer was behind.
 pub const TOMBSTONE_GRACE_MS_MIN: u64 = TIMEOUT_MS_MAX + HINT_BACKOFF_MS_MAX;
 
+/// Time after its expiry in which a session may be removed early, and keeps its bytes for that. It covers
+/// [`LIFESPAN_EXCESS_MAX`] and one of the hourly scans, with room for a retry.
+pub const EARLY_REMOVAL_PERIOD: std::time::Duration = std::time::Duration::from_secs(3 * 60 * 60);
+
+/// The most by which a replaced version may outlive a session that is removed early. Beyond it, the bytes of
+/// the session would stay too long.
+pub const LIFESPAN_EXCESS_MAX: std::time::Duration = std::time::Duration::from_secs(60 * 60);
+
 /// A store notes this often that it is in use. It is well below [`TOMBSTONE_GRACE_MS_MIN`], so that a
 /// store that was only stopped is never taken for an old snapshot.
 pub const IN_USE_INTERVAL_MS: u64 = TOMBSTONE_GRACE_MS_MIN / 3;

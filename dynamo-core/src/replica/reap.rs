@@ -16,7 +16,7 @@ pub struct Reaped {
     /// The record that replaces it. `None` if it is removed, of which the node's actor must learn.
     pub left: Option<Record>,
     /// The time at which the forgotten versions died. The store's horizon must reach it. `None` if
-    /// nothing is forgotten.
+    /// nothing is forgotten that a snapshot could bring back to life.
     pub died: Option<WallMs>,
 }
 
@@ -30,12 +30,18 @@ pub fn reap(
     now: WallMs,
 ) -> Result<Reaped, ReapResult> {
     match &item.action {
-        ReapAction::Remove | ReapAction::Truncate(_) if has_hint => Err(ReapResult::Changed),
+        ReapAction::Remove | ReapAction::RemoveExpired | ReapAction::Truncate(_) if has_hint => {
+            Err(ReapResult::Changed)
+        }
         _ if stored.is_empty() => Err(ReapResult::Absent),
         _ if item.query().digest(stored) != Some(item.digest) => Err(ReapResult::Changed),
         ReapAction::Remove => {
             let died = dead_since(stored, now).ok_or(ReapResult::Changed)?;
             Ok(Reaped { left: retired(stored, now), died: Some(died) })
+        }
+        // The lifespan is not checked again, because an equal copy may lack it.
+        ReapAction::RemoveExpired if stored.has_expired(now) && stored.generation().is_first() => {
+            Ok(Reaped { left: None, died: None })
         }
         ReapAction::Retire(epochs) => {
             let mut shorter = stored.clone();
@@ -48,6 +54,6 @@ pub fn reap(
             let died = superseded_at(stored, actors).unwrap_or_default();
             Ok(Reaped { left: Some(shorter), died: Some(died) })
         }
-        ReapAction::Truncate(_) => Err(ReapResult::Changed),
+        ReapAction::RemoveExpired | ReapAction::Truncate(_) => Err(ReapResult::Changed),
     }
 }

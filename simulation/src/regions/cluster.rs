@@ -71,6 +71,18 @@ pub(crate) fn viewed(snapshot: RingSnapshot) -> Arc<ClusterView> {
     Arc::new(ClusterView::from_snapshot(snapshot).expect("the ring of a simulated region"))
 }
 
+/// The view in which every node holds the partitions that it owns.
+fn with_holders(mut snapshot: RingSnapshot) -> Arc<ClusterView> {
+    let ring = viewed(snapshot.clone());
+    for node in &mut snapshot.nodes {
+        let holds = node.holds.insert(PartitionSet::empty(ring.partitions()));
+        for partition in ring.partitions().iter().filter(|p| ring.wants(node.id, *p)) {
+            holds.insert(partition);
+        }
+    }
+    viewed(snapshot)
+}
+
 /// The ring.
 impl Region {
     /// The region `index` of `count`, with `hosts` nodes.
@@ -94,7 +106,7 @@ impl Region {
             reads_second_crdt: true,
         };
         let lww = BucketProps { reconciliation: Reconciliation::Lww, ..BucketProps::default() };
-        let mut snapshot = RingSnapshot {
+        let snapshot = RingSnapshot {
             cluster_version: ClusterVersion::LATEST,
             regions_finalized: true,
             nodes: nodes.iter().map(Node::id).map(info).collect(),
@@ -109,14 +121,18 @@ impl Region {
                 partitions,
             )
         };
-        let empty = viewed(snapshot.clone());
-        for node in &mut snapshot.nodes {
-            let holds = node.holds.insert(PartitionSet::empty(partitions));
-            for partition in partitions.iter().filter(|p| empty.wants(node.id, *p)) {
-                holds.insert(partition);
-            }
+        Self { view: with_holders(snapshot), nodes, log: None }
+    }
+
+    /// Gives every partition to the next node. A node that is no owner any more hands its copy over.
+    pub(super) fn rebalance(&mut self, now: WallMs) {
+        let mut snapshot = self.view.to_snapshot();
+        snapshot.version.number += 1;
+        for owner in snapshot.owners.iter_mut().flatten() {
+            *owner = (*owner + 1) % self.nodes.len() as u32;
         }
-        Self { view: viewed(snapshot), nodes, log: None }
+        self.view = Arc::new(with_holders(snapshot).with_settled(self.view.settled()));
+        self.hand_over_strays(now);
     }
 
     /// Gives the cluster version 8, or version 7.
@@ -227,6 +243,20 @@ impl Region {
             }
         }
         self.note_repair(&refused);
+    }
+
+    /// Lets every node give the records of which it is no owner to the owners.
+    pub(super) fn hand_over_strays(&mut self, now: WallMs) {
+        for at in 0..self.nodes.len() {
+            for object in Vec::from_iter(self.nodes[at].disk.records.keys().cloned()) {
+                let owners = self.owners(&object);
+                let rule = self.rule(&object);
+                for owner in owners.iter().filter(|_| !owners.contains(&at)) {
+                    self.nodes[at].keep_reference(*owner, &object, rule);
+                }
+            }
+            self.deliver_hints(at, now);
+        }
     }
 
     pub(crate) fn deliver_hints(&mut self, at: usize, now: WallMs) {

@@ -12,6 +12,7 @@
 
 mod clients;
 pub(crate) mod cluster;
+pub mod lifespans;
 pub(crate) mod node;
 mod recovery;
 mod requests;
@@ -65,6 +66,8 @@ pub enum RegionMutant {
     SettlesAfterOneSweep,
     /// A sweep assumes that the outboxes have delivered everything.
     SettlesWithoutComparingRegions,
+    /// A session is removed as soon as its own expiry has settled. Only [`lifespans`] notices that.
+    RemovesBySettledTimeAlone,
 }
 
 /// Behaviours that every batch of runs must reach.

@@ -127,7 +127,7 @@ impl Node {
         }
     }
 
-    /// Decides on a record that another node sends. The ring of these runs never changes.
+    /// Decides on a record that another node sends. All nodes of these runs have the same ring.
     pub(super) fn accept(
         &self,
         view: &ClusterView,

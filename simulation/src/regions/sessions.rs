@@ -21,7 +21,7 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::{Action, Attempt};
 use dynamo_core::versions::apply::delete_wins::SessionHints;
 use dynamo_core::versions::apply::shed::{
-    KEPT_BYTES_MAX, SHED_DELAY, next_shed, settled_for_shedding, shed, unsettled_write,
+    KEPT_BYTES_MAX, SHED_DELAY, awaited_time, next_shed, settled_for_shedding, shed,
 };
 use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::record::{Content, Record, Value};
@@ -158,7 +158,7 @@ impl Run {
             let rules = region.view.merge_rules(object.bucket());
             let reconciliation = region.view.bucket(object.bucket()).reconciliation;
             let settled = settled_for_shedding(rules, reconciliation, is_hasty);
-            if unsettled_write(&stored.record, until, settled).is_some() {
+            if awaited_time(&stored.record, until, settled, false).is_some() {
                 self.world.covered.insert("expired value waited");
             } else {
                 self.world.covered.insert("expired value shed");

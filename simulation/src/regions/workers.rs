@@ -13,9 +13,7 @@ use dynamo_core::repair::merkle::exchange::{
     Exchange, ExchangeEffect, ExchangeEnd, ExchangeEvent, MergeResponse, ReadResponse, RecordRead,
     Side,
 };
-use dynamo_core::repair::messages::reap::{
-    ReapAction, ReapCheckResponse, ReapItem, ReapQuery, ReapResult,
-};
+use dynamo_core::repair::messages::reap::{ReapCheckResponse, ReapItem, ReapQuery, ReapResult};
 use dynamo_core::repair::messages::tree::TreeState;
 use dynamo_core::repair::reap::{Candidate, ReapEffect, ReapEvent, ReapRound};
 use dynamo_core::time::WallMs;
@@ -24,6 +22,7 @@ use dynamo_core::versions::record::Record;
 
 use super::RegionMutant;
 use super::cluster::{Region, viewed};
+use super::lifespans::REMOVED_EARLY;
 use super::node::{Node, mono};
 use super::world::World;
 
@@ -364,6 +363,8 @@ impl World {
                     let has_removed = result.is_ok_and(|counts| counts.removed > 0);
                     let (done, not) = ("dead record removed in all regions", "removal put off");
                     self.covered.insert(if has_removed { done } else { not });
+                    let is_early = result.is_ok_and(|counts| counts.removed_early > 0);
+                    self.covered.extend(is_early.then_some(REMOVED_EARLY));
                     return None;
                 }
                 ReapEffect::Check { node, queries } => {
@@ -433,8 +434,8 @@ impl World {
             }
         };
         for ((item, record), result) in items.iter().zip(&records).zip(&results) {
-            match (&item.action, result) {
-                (ReapAction::Remove, ReapResult::Done) => self.unlog(&item.object, record.clock()),
+            match (item.action.removes(), result) {
+                (true, ReapResult::Done) => self.unlog(&item.object, record.clock()),
                 (_, ReapResult::Done) => self.covered.extend(["clock shortened"]),
                 _ => {}
             }
@@ -451,6 +452,7 @@ impl World {
             if view.wanting(partition)[0] == node.id()
                 && let Some(due) =
                     Candidate::of_record(object, &stored.record, self.now, self.grace)
+                        .or_else(|| self.early_candidate(view, object, stored))
             {
                 found.entry(partition).or_default().push(due);
             }

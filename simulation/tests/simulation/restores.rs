@@ -1,6 +1,9 @@
 //! Runs in which hosts return from snapshots. The settings of the other runs count here too.
 
+use std::collections::BTreeSet;
+
 use simulation::regions::restores::{RestoreMutant, run, run_without_settling};
+use simulation::regions::{RegionMutant, lifespans};
 
 use super::{SEEDS, setting};
 
@@ -33,4 +36,28 @@ fn bugs_of_restores_are_noticed() {
         println!("{mutant:?}, seed {seed}: {broken}");
         assert_eq!(run(seed, None), Ok(()), "seed {seed} fails without {mutant:?} too");
     }
+}
+
+#[test]
+fn no_session_returns_after_an_early_removal() {
+    let count = setting("ATOLL_SIM_SEEDS").unwrap_or(0).max(SEEDS) / ONE_OF;
+    let base = setting("ATOLL_SIM_BASE").unwrap_or(0);
+    let seeds = setting("ATOLL_SIM_SEED").map_or(base..base + count, |seed| seed..seed + 1);
+    let reached = |seed| {
+        let replay =
+            format!("ATOLL_SIM_SEED={seed} cargo test --workspace --test simulation early_removal");
+        lifespans::run(seed, None).unwrap_or_else(|broken| panic!("{broken}\n{replay}"))
+    };
+    let covered: BTreeSet<_> = seeds.clone().flat_map(reached).collect();
+    let missed = Vec::from_iter(lifespans::MUST_COVER.iter().filter(|it| !covered.contains(**it)));
+    assert!(seeds.count() == 1 || missed.is_empty(), "never reached: {missed:?}");
+}
+
+#[test]
+fn by_the_settled_time_alone_a_snapshot_brings_a_session_back() {
+    let mutant = Some(RegionMutant::RemovesBySettledTimeAlone);
+    let noticed = (0..SEEDS).find_map(|seed| Some((seed, lifespans::run(seed, mutant).err()?)));
+    let (seed, broken) = noticed.expect("the mutant is noticed");
+    assert!(broken.starts_with("an ended session has returned"), "seed {seed}: {broken}");
+    assert_eq!(lifespans::run(seed, None).err(), None, "seed {seed} fails with the full rule too");
 }

@@ -38,16 +38,14 @@ pub async fn candidates(
     api.node.status.require_cluster_time()?;
     let CandidatesRequest { partition, kind, cursor } = parse_strict(held.bytes())?;
     let (node, view) = (Arc::clone(&api.node), api.node.ring()?);
-    let (partitions, now) = (view.partitions(), node.clock.wall());
+    let partitions = view.partitions();
     if !partitions.contains(partition) {
         return Err(Problem::new(ErrorCode::NotFound, "there is no such partition"));
     }
     let slice = node.slices.admit(&headers, peer.deadline).await?;
     let page = blocking(move || {
         let _slice = slice;
-        node.store.candidates(kind, partitions.range(partition), cursor, |bucket, died| {
-            view.feed(bucket).is_some_and(|feed| now.since(died) <= feed.retention())
-        })
+        node.store.candidates(kind, partitions.range(partition), cursor, &view)
     });
     let page = page.await?.map_err(store_problem)?;
     let found = KeysResponse::new(&page.keys, None);

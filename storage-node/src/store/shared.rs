@@ -98,7 +98,8 @@ impl StoreShared {
         let digest = |derived: Option<Derived>| derived.map(|derived| derived.digest);
         self.tree.change(key, object.bucket().as_str(), digest(before), digest(after));
         let schedule = |derived: Option<Derived>| derived.map(|it| it.schedule).unwrap_or_default();
-        expiries::change(key, (schedule(before), schedule(after)), self.clock.wall(), tables)?;
+        let schedules = (schedule(before), schedule(after));
+        expiries::change((object, key), schedules, self.clock.wall(), tables)?;
         let footprint = |derived: Option<Derived>| derived?.footprint;
         self.usage.change(object, key, footprint(before), footprint(after), tables)?;
         let name = |derived: Option<Derived>| derived.map(|derived| derived.name);

@@ -224,6 +224,11 @@ impl ClusterView {
         self.delete_wins.contains(bucket.as_str())
     }
 
+    /// True if some bucket has `delete_wins`.
+    pub fn has_session_buckets(&self) -> bool {
+        !self.delete_wins.is_empty()
+    }
+
     /// The bucket's `touch_interval_s`; 0 if every touch writes.
     pub fn touch_interval_s(&self, bucket: &Bucket) -> u32 {
         self.touch_interval_s.get(bucket.as_str()).copied().unwrap_or(0)

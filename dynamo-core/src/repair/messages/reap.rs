@@ -2,6 +2,8 @@
 //! worker queries every node for each key, and requests only the removals that all responses allow
 //! ([`crate::repair::reap`]).
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +34,10 @@ pub const REAP_HORIZON_PATH: &str = "/v1/reap/horizon";
 pub enum CandidateKind {
     /// Those that were deleted or expired before this time.
     DeadBefore(WallMs),
+    /// The sessions that may be removed [early](crate::repair::reap::early). It needs cluster version 8.
+    Expired {
+        retry_period: Duration,
+    },
     LongClock,
 }
 
@@ -244,10 +250,19 @@ impl ReapCheckResponse {
 pub enum ReapAction {
     /// Delete it.
     Remove,
+    /// Delete an expired session [early](crate::repair::reap::early). It needs cluster version 8.
+    RemoveExpired,
     /// Add markers for these last epochs to its clock. It needs cluster version 8.
     Retire(Vec<ActorId>),
     /// Drop these actors from its clock ([`crate::versions::record::version7`]).
     Truncate(Vec<ActorId>),
+}
+
+impl ReapAction {
+    /// False if it only shortens a clock.
+    pub fn removes(&self) -> bool {
+        matches!(self, Self::Remove | Self::RemoveExpired)
+    }
 }
 
 /// An order for one record. It is carried out only if the record still has this digest.
@@ -264,7 +279,7 @@ impl ReapItem {
     pub fn query(&self) -> ReapQuery {
         let epochs = match &self.action {
             ReapAction::Retire(epochs) => epochs.clone(),
-            ReapAction::Remove | ReapAction::Truncate(_) => Vec::new(),
+            ReapAction::Remove | ReapAction::RemoveExpired | ReapAction::Truncate(_) => Vec::new(),
         };
         ReapQuery { object: self.object.clone(), epochs }
     }
@@ -274,6 +289,7 @@ impl ReapItem {
 #[serde(rename_all = "snake_case")]
 enum ActionDto {
     Remove,
+    RemoveExpired,
     Retire(Vec<(NodeId, u64)>),
     Truncate(Vec<(NodeId, u64)>),
 }
@@ -307,6 +323,7 @@ impl ReapRequest {
             digest: item.digest,
             action: match &item.action {
                 ReapAction::Remove => ActionDto::Remove,
+                ReapAction::RemoveExpired => ActionDto::RemoveExpired,
                 ReapAction::Retire(epochs) => ActionDto::Retire(pairs(epochs)),
                 ReapAction::Truncate(actors) => ActionDto::Truncate(pairs(actors)),
             },
@@ -330,6 +347,7 @@ fn item(dto: ItemDto) -> Result<ReapItem, ReapMessageError> {
     let object = ObjectKey::new(dto.bucket.parse()?, dto.key)?;
     let action = match dto.action {
         ActionDto::Remove => ReapAction::Remove,
+        ActionDto::RemoveExpired => ReapAction::RemoveExpired,
         ActionDto::Retire(list) | ActionDto::Truncate(list) if list.is_empty() => {
             return Err(ReapMessageError::NoActors);
         }

@@ -8,6 +8,7 @@ use crate::limits::CLOCK_ACTORS_THRESHOLD;
 use crate::membership::cluster_view::ClusterView;
 use crate::repair::merkle::KeyEntry;
 use crate::repair::messages::reap::{ReapAction, ReapItem};
+use crate::repair::reap::early;
 use crate::repair::reap::retirement::proposal;
 use crate::repair::reap::spread::Cutoff;
 use crate::time::WallMs;
@@ -22,6 +23,8 @@ use crate::versions::record::expired::written_expiry;
 enum Reason {
     /// With the time at which it was deleted or expired.
     Dead(RecordDigest, WallMs),
+    /// A session that is removed [`early`].
+    Expired(RecordDigest),
     LongClock(Dvv),
 }
 
@@ -40,6 +43,12 @@ impl Candidate {
             object: entry.object.clone(),
             reason: Reason::Dead(entry.digest, since),
         })
+    }
+
+    /// The listed key, which its store has found [due](early::EarlyRemoval::is_due).
+    pub fn of_expired(entry: &KeyEntry) -> Option<Self> {
+        let reason = entry.dead_since.map(|_| Reason::Expired(entry.digest))?;
+        Some(Self { object: entry.object.clone(), reason })
     }
 
     /// The record, if it has been deleted or expired for longer than `grace` at `now`, or if it
@@ -69,7 +78,7 @@ impl Candidate {
         view.links().next().is_some() && !view.class(self.object.bucket()).is_local()
     }
 
-    /// True if it is to be removed, not shortened.
+    /// True if it is to be removed because its grace period is over.
     pub fn is_dead(&self) -> bool {
         matches!(self.reason, Reason::Dead(..))
     }
@@ -83,6 +92,8 @@ impl Candidate {
     pub fn order(&self, view: &ClusterView, now: WallMs) -> Option<ReapItem> {
         let (digest, action) = match &self.reason {
             Reason::Dead(digest, _) => (*digest, ReapAction::Remove),
+            Reason::Expired(digest) => early::is_allowed(view, self.object.bucket())
+                .then_some((*digest, ReapAction::RemoveExpired))?,
             Reason::LongClock(clock) => {
                 let has_markers = view.merge_rules(self.object.bucket()).allows_new_formats();
                 let epochs = has_markers.then(|| proposal(clock, view, now))?;

@@ -8,9 +8,9 @@
 //! or behind, nothing is removed. So a leftover or outdated copy blocks the removal, and cannot
 //! bring back deleted data.
 //!
-//! Records younger than the grace period always stay, as requests and hints that are in flight are
-//! not on any disk. The age of a record is judged by the stamp of the write, and so by the clock
-//! of its coordinator. If that clock was far behind, a second, shorter period still protects the
+//! Apart from [expired sessions](early), records younger than the grace period stay, as requests and
+//! hints that are in flight are not on any disk. The age of a record is judged by the stamp of the write, and
+//! so by the clock of its coordinator. If that clock was far behind, a second, shorter period protects the
 //! record. It is not removed if any node remembers a write of it in the last
 //! [`TOMBSTONE_GRACE_MS_MIN`](crate::limits::TOMBSTONE_GRACE_MS_MIN)
 //! ([`crate::versions::idempotency::cache`]).
@@ -21,6 +21,7 @@
 //! | module | subject |
 //! |---|---|
 //! | [`candidate`] | records that may be removed or shortened if all nodes agree |
+//! | [`early`] | expired sessions, which need no grace period |
 //! | [`retirement`] | the old epochs that a marker replaces in a long clock |
 //! | [`age`] | stores from old snapshots, which have not taken part in a removal |
 //! | [`spread`] | the time from which the grace period counts |
@@ -31,6 +32,7 @@
 
 pub mod age;
 pub mod candidate;
+pub mod early;
 pub mod retirement;
 pub mod round;
 pub mod spread;

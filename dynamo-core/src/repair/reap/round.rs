@@ -101,6 +101,8 @@ pub struct ReapCounts {
     pub allowed: usize,
     /// Records gone from every node.
     pub removed: usize,
+    /// Those of them that were removed [early](super::early).
+    pub removed_early: usize,
     /// Clocks that have got markers.
     pub shortened: usize,
 }
@@ -266,11 +268,11 @@ impl ReapRound {
             self.having.push(match &item.action {
                 ReapAction::Retire(epochs) if !self.are_over(epochs) => continue,
                 ReapAction::Retire(_) => BTreeSet::from([self.me]),
-                ReapAction::Remove | ReapAction::Truncate(_) => having,
+                ReapAction::Remove | ReapAction::RemoveExpired | ReapAction::Truncate(_) => having,
             });
             self.items.push(item);
         }
-        if !is_repeated && self.items.iter().any(|item| item.action != ReapAction::Remove) {
+        if !is_repeated && self.items.iter().any(|item| !item.action.removes()) {
             return self.ask(self.answers.keys().copied().collect(), true);
         }
         self.counts.allowed = self.items.len();
@@ -307,15 +309,17 @@ impl ReapRound {
     }
 
     /// The nodes that have the item's digest. `None` unless every owner has it, and no node has
-    /// another. If the record is to be removed, no node may have a hint, or have received it only
-    /// recently.
+    /// another. If the record is to be removed, no node may have a hint. Nor may it have received the
+    /// record only recently, unless that is removed early.
     fn evidence(&self, index: usize, item: &ReapItem) -> Option<BTreeSet<NodeId>> {
         let n = self.view.bucket(item.object.bucket()).n;
         let owners = self.view.ring().preference_list(self.partition).primaries(n);
         let mut having = BTreeSet::new();
         for (node, answer) in &self.answers {
             let presence = answer.presence.get(index)?;
-            if item.action == ReapAction::Remove && (presence.hint || presence.recent) {
+            let is_early = item.action == ReapAction::RemoveExpired;
+            let is_needed = if is_early { presence.retained } else { presence.recent };
+            if item.action.removes() && (presence.hint || is_needed) {
                 return None;
             }
             match presence.digest {
@@ -382,8 +386,10 @@ impl ReapRound {
             self.step = RoundPhase::Ordering { current: node, left };
             return vec![ReapEffect::Reap { node, ring: self.view.version(), items }];
         }
-        let removes = |item: &&ReapItem| item.action == ReapAction::Remove;
-        self.counts.removed = self.items.iter().filter(removes).count();
+        let actions = || self.items.iter().map(|item| &item.action);
+        self.counts.removed = actions().filter(|action| action.removes()).count();
+        self.counts.removed_early =
+            actions().filter(|it| **it == ReapAction::RemoveExpired).count();
         self.counts.shortened = self.items.len() - self.counts.removed;
         let none = self.counts.allowed == 0;
         self.over(if none { Err(NotNow::NothingAllowed) } else { Ok(self.counts) })

@@ -53,8 +53,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::cluster_version::Format;
 use crate::id::NodeId;
 use crate::limits::{
-    SETTLE_INTERVAL_S_DEFAULT, SETTLE_LATE_INTERVALS, SETTLE_LATE_MIN, SETTLE_MARGIN,
-    SETTLE_TICK_MIN, SETTLE_TICKS,
+    PUT_ID_MEMORY_S, SETTLE_INTERVAL_S_DEFAULT, SETTLE_LATE_INTERVALS, SETTLE_LATE_MIN,
+    SETTLE_MARGIN, SETTLE_TICK_MIN, SETTLE_TICKS,
 };
 use crate::membership::cluster_view::ClusterView;
 pub use crate::membership::settled_times::{Scope, SettledTimes};
@@ -92,6 +92,13 @@ impl Pace {
     /// The pause between two messages of a worker.
     pub fn tick(self) -> Duration {
         (self.interval / SETTLE_TICKS).max(SETTLE_TICK_MIN)
+    }
+
+    /// The time after a write in which it may be retried. It shrinks with an interval that is its own
+    /// margin, which only suits tests.
+    pub fn retry_period(self) -> Duration {
+        let whole = Duration::from_secs(PUT_ID_MEMORY_S);
+        if self.margin < SETTLE_MARGIN { whole.min(2 * self.interval) } else { whole }
     }
 
     /// The age beyond which a settled time is clearly late.

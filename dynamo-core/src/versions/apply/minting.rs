@@ -10,8 +10,10 @@ use crate::versions::apply::command::PutCommand;
 use crate::versions::apply::put::{Minted, PutRefusal, coordinate_put_in};
 use crate::versions::clock::actor::Actor;
 use crate::versions::clock::dvv::Dvv;
+use crate::versions::crdt::stored::is_crdt;
 use crate::versions::idempotency::cache::{AppliedPut, DedupCache, PutsOf};
 use crate::versions::record::Record;
+use crate::versions::record::expired::written_expiry;
 
 /// The actor of a node, and the place where its epoch is persisted.
 pub trait Epochs {
@@ -52,10 +54,27 @@ pub fn apply_put<E: Epochs>(
     }
     if !minted.replayed {
         cache.insert(command.put_id, key, minted.applied(), mono);
+        let lifespan = lifespan_after(local, command, &minted);
+        minted.record = minted.record.with_lifespan(lifespan);
+        minted.delta = minted.delta.with_lifespan(lifespan);
     } else if command.rules.allows_new_formats() {
         minted.told.extend(first_attempt(&minted, command.put_id, cache.of(key)));
     }
     Ok(minted)
+}
+
+/// The [lifespan](crate::versions::record::lifespan) of the record and the delta of a new version.
+fn lifespan_after(local: &Record, command: &PutCommand, minted: &Minted) -> Option<WallMs> {
+    if !command.deletes.wins || !command.rules.allows_new_formats() {
+        return None;
+    }
+    let version = minted.delta.sibling(&minted.dot)?;
+    let is_plain = version.generation.is_first() && !is_crdt(version);
+    let expiry = written_expiry(&version.content).filter(|_| is_plain)?;
+    let earlier = if local.is_empty() { expiry } else { local.lifespan()? };
+    // A context may cover versions that this node has never seen. Its own are in `local`, or were reaped.
+    let of_others = minted.delta.clock().part(|actor| actor != minted.dot.actor);
+    local.clock().descends(&of_others).then_some(expiry.max(earlier))
 }
 
 /// The version of a replayed put, if its record does not show it. The acknowledgement then means that W

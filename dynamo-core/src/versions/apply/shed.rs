@@ -4,6 +4,9 @@
 //! replica with the marker equals a replica with the value, and nothing is repaired. A merge keeps
 //! whichever is local. The record is reaped after the grace period, like a tombstone.
 //!
+//! A session that is to be [removed early](crate::repair::reap::early) keeps its bytes for some hours, because
+//! a marker would cost as many disk operations as the removal.
+//!
 //! CRDTs keep their bytes. A concurrent change may extend their life, and its join needs them.
 //!
 //! Invariant: while its disk is less than half full, a replica keeps the bytes of a value as long as a
@@ -12,12 +15,12 @@
 
 use std::time::Duration;
 
-use crate::limits::CLOCK_TOLERANCE_MS;
+use crate::limits::{CLOCK_TOLERANCE_MS, EARLY_REMOVAL_PERIOD, LIFESPAN_EXCESS_MAX};
 use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::crdt::stored::fingerprint;
 use crate::versions::crdt::stored::is_crdt;
-use crate::versions::record::expired::ExpiredMark;
+use crate::versions::record::expired::{ExpiredMark, written_expiry};
 use crate::versions::record::{Content, Record, Sibling};
 use crate::versions::rules::MergeRules;
 
@@ -50,16 +53,32 @@ pub fn settled_for_shedding(
     rules.settled().filter(|_| reconciliation == Reconciliation::Lww && !is_disk_half_full)
 }
 
-/// The time of the write that must settle before `record` is shed at `until`; `None` if it need not
-/// wait. `settled` is from [`settled_for_shedding`].
-pub fn unsettled_write(record: &Record, until: WallMs, settled: Option<WallMs>) -> Option<WallMs> {
+/// The time after which an early removal of `record` is no longer awaited. `None` if it has no lifespan, or
+/// if a version that it has replaced would have lived much longer.
+pub fn early_removal_limit(record: &Record) -> Option<WallMs> {
+    let end = record.lifespan()?;
+    let expiry = record.siblings().filter_map(|sibling| written_expiry(&sibling.content)).max()?;
+    (end.since(expiry) <= LIFESPAN_EXCESS_MAX).then(|| expiry.plus(EARLY_REMOVAL_PERIOD))
+}
+
+/// The time that must settle before `record` is shed at `until`; `None` if it need not wait. That is the
+/// time of its write, or its [`early_removal_limit`] unless its bucket `has_feed`. `settled` is from
+/// [`settled_for_shedding`].
+pub fn awaited_time(
+    record: &Record,
+    until: WallMs,
+    settled: Option<WallMs>,
+    has_feed: bool,
+) -> Option<WallMs> {
     let settled = settled?;
     let last = record.siblings().max_by_key(|sibling| sibling.rank())?;
     let written = last.stamp.wall();
     let is_due = shed_time(record, last).is_some_and(|at| at <= until);
     // The store lists a waiting record as dead, which it is not before its stamp.
     let is_dead = written <= until && record.is_deleted(until);
-    (is_due && is_dead && written >= settled).then_some(written)
+    let limit = early_removal_limit(record).filter(|_| !has_feed);
+    let awaited = written.max(limit.unwrap_or_default());
+    (is_due && is_dead && awaited >= settled).then_some(awaited)
 }
 
 /// Replaces the values that have expired at `until` with markers. `until` is a [`shed_horizon`].
@@ -73,6 +92,7 @@ pub fn shed(record: &Record, until: WallMs) -> Record {
     };
     Record::new(record.clock().clone(), record.siblings().map(marked))
         .with_reserve(record.reserve().to_vec())
+        .with_lifespan(record.lifespan())
 }
 
 /// What becomes of the [reserve](crate::versions::record::reserve) of a record.
@@ -121,7 +141,6 @@ mod tests {
     use crate::versions::idempotency::duplicate;
     use crate::versions::record::Value;
     use crate::versions::record::digest::RecordDigest;
-    use crate::versions::record::expired::written_expiry;
 
     const WRITTEN: WallMs = WallMs(1_000_000);
     const EXPIRY: WallMs = WallMs(1_001_000);

@@ -74,6 +74,9 @@ pub struct RecordDto {
     pub clock: ClockDto,
     /// Its siblings in dot order, and then its reserve.
     pub siblings: Vec<SiblingDto>,
+    /// The end of its lifespan. It needs cluster version 8.
+    #[serde(rename = "l", default, skip_serializing_if = "Option::is_none")]
+    pub lifespan: Option<WallMs>,
 }
 
 /// Splits a record into metadata and the values that go into the frame's body, in order.
@@ -113,7 +116,7 @@ pub fn record_to_wire(record: &Record) -> (RecordDto, Vec<Bytes>) {
         })
         .collect();
     clock.n = nodes.0;
-    (RecordDto { clock, siblings }, values)
+    (RecordDto { clock, siblings, lifespan: record.lifespan() }, values)
 }
 
 /// Puts a record together from its metadata and the values at the front of `parts`.
@@ -152,7 +155,8 @@ pub fn record_from_wire(dto: RecordDto, parts: &mut Parts) -> Result<Record, Fra
         let version = Sibling { dot, put_id, stamp, generation, provenance, content };
         if is_in_reserve { reserve.push(version) } else { siblings.push(version) }
     }
-    Record::of_parts(clock, siblings, reserve).ok_or(FrameError::Body)
+    let record = Record::of_parts(clock, siblings, reserve).ok_or(FrameError::Body)?;
+    Ok(record.with_lifespan(dto.lifespan))
 }
 
 /// The message form of a clock alone.

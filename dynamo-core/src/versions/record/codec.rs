@@ -2,14 +2,15 @@
 //!
 //! ```text
 //! version u8 │ CRC32C u32 big-endian │ payload
-//! payload: node table │ clock with times │ sibling count │ siblings
+//! payload: node table │ clock with times │ sibling count │ siblings │ lifespan?
 //! sibling: actor │ counter │ put id u128 │ stamp │ generation? │ kind │ generation? │ key tag u64? │ clock? │ observed clock? │ copied dot? │ retried? │ value?
 //! value:   content type │ metadata count │ (name, text)* │ expires_at + 1, or 0 │ bytes
 //! ```
 //! A record has the lowest version that can hold it. In version 1, the kind is 0 for a tombstone and 1
 //! for a value. Version 2 has a generation before each kind. Version 3 has provenances and the markers of
 //! clocks. Its kind is a varint of flags, which say what follows. A key tag is left out if the storage key
-//! contains it. The versions in reserve follow the siblings, and count as such.
+//! contains it. The versions in reserve follow the siblings, and count as such. Only version 3 can end
+//! with a lifespan.
 //!
 //! The checksum covers the key under which the record is stored as well as the payload: a record
 //! that turns up under another key is corrupt too. The storage engine does not verify its pages on
@@ -73,6 +74,9 @@ pub fn encode_record(key: &[u8], record: &Record) -> Bytes {
         let is_in_reserve = index >= record.sibling_count();
         write_sibling((version, is_in_reserve), format, key, &table, &mut out);
     }
+    if let Some(end) = record.lifespan().filter(|_| format == WITH_FLAGS) {
+        out.varint(end.0);
+    }
     let (_, payload) = out.as_slice().split_at(start);
     out.fill_in(size_of_val(&RECORD_FORMAT), &checksum(format, key, payload).to_be_bytes());
     out.finish()
@@ -106,8 +110,11 @@ pub fn decode_record(key: &[u8], stored: Bytes) -> Result<Record, DecodeError> {
         }
         if is_in_reserve { reserve.push(sibling) } else { siblings.push(sibling) }
     }
+    let has_lifespan = format == WITH_FLAGS && !input.unread().is_empty();
+    let lifespan = has_lifespan.then(|| input.varint()).transpose()?.map(WallMs);
     input.finish()?;
-    Record::of_parts(clock, siblings, reserve).ok_or(DecodeError::Invalid("dot"))
+    let record = Record::of_parts(clock, siblings, reserve).ok_or(DecodeError::Invalid("dot"))?;
+    Ok(record.with_lifespan(lifespan))
 }
 
 fn format_of(record: &Record) -> u8 {

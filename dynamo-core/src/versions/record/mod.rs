@@ -14,6 +14,7 @@
 //! | [`fingerprint`] | the identity of a write's content |
 //! | [`provenance`] | the mark of a version that was written under cluster version 8 |
 //! | [`reserve`] | the losers of a last-write-wins record that may win again |
+//! | [`lifespan`] | the time by which all versions of a session have expired |
 //! | `siblings` | the list of the siblings, which remembers the join of their CRDTs |
 //! | [`expiry`] | the time at which a written value expires |
 //! | [`expired`] | the marker that is left of an expired value |
@@ -27,6 +28,7 @@ pub mod digest;
 pub mod expired;
 pub mod expiry;
 pub mod fingerprint;
+pub mod lifespan;
 pub mod provenance;
 pub mod reserve;
 mod siblings;
@@ -35,6 +37,7 @@ pub mod version7;
 use bytes::Bytes;
 
 use self::fingerprint::Fingerprint;
+use self::lifespan::Lifespan;
 use self::provenance::Provenance;
 use self::siblings::Siblings;
 use crate::id::PutId;
@@ -177,6 +180,7 @@ pub struct Record {
     siblings: Siblings,
     /// In dot order, see [`reserve`]. It is nearly always empty.
     reserve: Box<[Sibling]>,
+    lifespan: Lifespan,
 }
 
 impl Record {
@@ -189,7 +193,7 @@ impl Record {
         }
         siblings.sort_by_key(|sibling| sibling.dot);
         siblings.dedup_by_key(|sibling| sibling.dot);
-        Self { clock, siblings: siblings.into(), reserve: Box::default() }
+        Self { clock, siblings: siblings.into(), ..Self::default() }
     }
 
     /// Everything that this record has seen, superseded versions included.
@@ -265,7 +269,8 @@ impl Record {
         // The copy keeps the join of the CRDTs.
         let is_unchanged = siblings.len() > 1 && siblings == *self.siblings;
         let siblings = if is_unchanged { self.siblings.clone() } else { siblings.into() };
-        Self { clock, siblings, reserve: reserve.into() }
+        Self { clock, siblings, reserve: reserve.into(), lifespan: Lifespan::default() }
+            .with_lifespan(self.joint_lifespan(other))
     }
 
     /// True if each record supersedes all of the other, and this one has the higher rank. That happens when
@@ -325,7 +330,9 @@ impl Record {
         self.versions().map(of).sum()
     }
 
+    /// The clock may cover other versions afterwards, so the record loses its lifespan.
     pub(crate) fn clock_mut(&mut self) -> &mut Dvv {
+        self.lifespan = Lifespan::default();
         &mut self.clock
     }
 }

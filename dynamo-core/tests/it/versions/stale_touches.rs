@@ -15,7 +15,7 @@ use dynamo_core::versions::apply::delete_wins::DeleteRule;
 use dynamo_core::versions::apply::merge::merge;
 use dynamo_core::versions::apply::proposal::{Proposal, Round};
 use dynamo_core::versions::apply::put::{PutRefusal, coordinate_put};
-use dynamo_core::versions::apply::shed::{next_shed, settled_for_shedding, shed, unsettled_write};
+use dynamo_core::versions::apply::shed::{awaited_time, next_shed, settled_for_shedding, shed};
 use dynamo_core::versions::client_view::news::next_expiry;
 use dynamo_core::versions::client_view::{read_view, show_custom_expiry, version_set_etag};
 use dynamo_core::versions::clock::actor::Actor;
@@ -213,8 +213,8 @@ fn only_an_unsettled_last_write_waits_with_shedding() {
     ];
     for (rules, reconciliation, is_half_full, expected) in cases {
         let settled = settled_for_shedding(rules, reconciliation, is_half_full);
-        assert_eq!(unsettled_write(&saved(), second(70), settled), expected);
-        assert_eq!(unsettled_write(&saved(), second(69), settled), None);
+        assert_eq!(awaited_time(&saved(), second(70), settled, false), expected);
+        assert_eq!(awaited_time(&saved(), second(69), settled, false), None);
     }
 }
 

@@ -5,13 +5,18 @@ use std::ops::Bound;
 use dynamo_core::id::KeyHash;
 use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::limits::REAP_KEYS_MAX;
+use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::repair::merkle::KeyEntry;
 use dynamo_core::repair::messages::reap::CandidateKind;
 use dynamo_core::repair::reap::candidate::dead_since;
+use dynamo_core::repair::reap::early::EarlyRemoval;
 use dynamo_core::time::WallMs;
+use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
 
-use super::{DEAD, LONG_CLOCK, STEP_BYTES, STEP_ROWS, Schedule, candidate_prefix, record_key};
+use super::{
+    DEAD, EXPIRED, LONG_CLOCK, STEP_BYTES, STEP_ROWS, Schedule, candidate_prefix, record_key,
+};
 use crate::engine::Rows;
 use crate::engine::error::StoreError;
 use crate::engine::readers::read_ahead;
@@ -31,21 +36,45 @@ pub struct Page {
 
 impl Store {
     /// A page of the candidates with positions from `first` to `last`. While the index is being built,
-    /// it lacks some. It leaves out, unread, the records that died so recently that a feed `retains` them.
-    /// Blocks; not for the async runtime.
+    /// it lacks some. Blocks; not for the async runtime.
     pub fn candidates(
+        &self,
+        kind: CandidateKind,
+        range: (KeyHash, KeyHash),
+        cursor: Option<Vec<u8>>,
+        view: &ClusterView,
+    ) -> Result<Page, StoreError> {
+        let now = self.shared.clock.wall();
+        let CandidateKind::Expired { retry_period } = kind else {
+            let retains = |bucket: &Bucket, died| {
+                view.feed(bucket).is_some_and(|feed| now.since(died) <= feed.retention())
+            };
+            return self.listed(kind, range, cursor, retains, |_, _| true);
+        };
+        let early = EarlyRemoval { view, retry_period };
+        let skips = |bucket: &Bucket, died| !early.may_be_due(bucket, died);
+        let takes = |bucket: &Bucket, record: &Record| early.is_due(bucket, record);
+        Ok(Page { retained: 0, ..self.listed(kind, range, cursor, skips, takes)? })
+    }
+
+    /// A page of the listed records that it `takes`. The dead records that it `skips` are not read, and
+    /// count as retained.
+    pub(in crate::store) fn listed(
         &self,
         kind: CandidateKind,
         (first, last): (KeyHash, KeyHash),
         cursor: Option<Vec<u8>>,
-        retains: impl Fn(&Bucket, WallMs) -> bool,
+        skips: impl Fn(&Bucket, WallMs) -> bool,
+        takes: impl Fn(&Bucket, &Record) -> bool,
     ) -> Result<Page, StoreError> {
-        let (kind, before) = match kind {
-            CandidateKind::DeadBefore(time) => (DEAD, time),
-            CandidateKind::LongClock => (LONG_CLOCK, WallMs(1)),
+        let (kinds, before): (&[u8], _) = match kind {
+            CandidateKind::DeadBefore(time) => (&[DEAD, EXPIRED], time),
+            CandidateKind::Expired { .. } => (&[EXPIRED], WallMs(u64::MAX)),
+            CandidateKind::LongClock => (&[LONG_CLOCK], WallMs(1)),
         };
         let (first, last) = (first.0.to_be_bytes(), last.0.to_be_bytes());
-        for position in first[0]..=last[0] {
+        let parts = kinds.iter().flat_map(|kind| (first[0]..=last[0]).map(|at| (*kind, at)));
+        for (kind, position) in parts {
             let from = vec![kind, position].max(cursor.clone().unwrap_or_default());
             let to = candidate_prefix(kind, position, before);
             if from >= to {
@@ -59,13 +88,13 @@ impl Store {
                 record_key(row).first_chunk().is_none_or(|at| (first..=last).contains(at))
             });
             let (retained, due): (Rows, Rows) = rows.into_iter().partition(|(row, _)| {
-                let died = row.get(2..).and_then(<[u8]>::first_chunk).filter(|_| kind == DEAD);
+                let died =
+                    row.get(2..).and_then(<[u8]>::first_chunk).filter(|_| kind != LONG_CLOCK);
                 let found = ObjectKey::from_storage_key(record_key(row)).ok().zip(died);
-                found.is_some_and(|(it, died)| {
-                    retains(it.bucket(), WallMs(u64::from_be_bytes(*died)))
-                })
+                found
+                    .is_some_and(|(it, died)| skips(it.bucket(), WallMs(u64::from_be_bytes(*died))))
             });
-            let Page { keys, cursor, .. } = self.read_candidates(&due)?;
+            let Page { keys, cursor, .. } = self.read_candidates(&due, takes)?;
             let end = cursor.unwrap_or(end);
             let retained = retained.iter().filter(|(row, _)| *row <= end).count() as u64;
             return Ok(Page { keys, cursor: Some(end), retained });
@@ -74,14 +103,18 @@ impl Store {
     }
 
     /// Reads the records of `rows`, and removes stale rows. Returns a cursor if it has ended early.
-    fn read_candidates(&self, rows: &Rows) -> Result<Page, StoreError> {
+    fn read_candidates(
+        &self,
+        rows: &Rows,
+        takes: impl Fn(&Bucket, &Record) -> bool,
+    ) -> Result<Page, StoreError> {
         if self.is_cold() {
             let records: Vec<_> =
                 rows.iter().take(STEP_ROWS).map(|(row, _)| (RECORDS, record_key(row))).collect();
             read_ahead(self.engine.as_ref(), &records, BACKGROUND_READERS_MAX);
         }
         let (mut keys, mut stale, mut cursor, mut bytes) = (Vec::new(), Vec::new(), None, 0);
-        for (row, _) in rows {
+        for (count, (row, _)) in (1..).zip(rows) {
             let object = ObjectKey::from_storage_key(record_key(row)).ok();
             let record = match object.as_ref().map_or(Ok(None), |object| self.read_stored(object)) {
                 Err(StoreError::Corrupt) => continue,
@@ -91,11 +124,17 @@ impl Store {
                 Some((object, record)) => {
                     bytes += record.payload_bytes();
                     let dead_since = dead_since(&record, self.shared.clock.wall());
-                    keys.push(KeyEntry { object, digest: RecordDigest::of(&record), dead_since });
+                    if takes(object.bucket(), &record) {
+                        keys.push(KeyEntry {
+                            object,
+                            digest: RecordDigest::of(&record),
+                            dead_since,
+                        });
+                    }
                 }
                 None => stale.push(row.to_vec()),
             }
-            if bytes >= SCAN_BYTES_MAX || keys.len() + stale.len() == STEP_ROWS {
+            if bytes >= SCAN_BYTES_MAX || count >= STEP_ROWS {
                 cursor = Some(row.to_vec());
                 break;
             }

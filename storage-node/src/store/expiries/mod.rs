@@ -7,6 +7,7 @@
 //! | dead record | `0xF0`, the first byte of its position, the time of its death |
 //! | long clock | `0xF1`, the first byte of its position, the time 0 |
 //! | expired value or reserve that waits | `0xF2`, its bucket, the time that must settle |
+//! | dead record that may be [removed early](dynamo_core::repair::reap::early) | `0xF3`, and then as for `0xF0` |
 //!
 //! Times are milliseconds as a big-endian `u64`, and the value is the version of this form. New rows
 //! therefore gather in few pages. Earlier releases take dead records and long clocks, the *candidates*, for
@@ -38,7 +39,7 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::CLOCK_TOLERANCE_MS;
 use dynamo_core::repair::reap::candidate::{dead_at, has_long_clock};
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::apply::shed::next_shed;
+use dynamo_core::versions::apply::shed::{early_removal_limit, next_shed};
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::codec::decode_record;
 
@@ -55,6 +56,7 @@ const FORMAT: u8 = 1;
 /// The first bytes of candidates.
 const DEAD: u8 = 0xF0;
 const LONG_CLOCK: u8 = 0xF1;
+const EXPIRED: u8 = 0xF3;
 
 /// The first byte of the row that replaces the timer of a dead record until its write has settled.
 const WAITING: u8 = 0xF2;
@@ -94,6 +96,7 @@ fn record_key(row: &[u8]) -> &[u8] {
 pub(super) struct Schedule {
     shed_at: Option<WallMs>,
     dead_at: Option<WallMs>,
+    early_removal_limit: Option<WallMs>,
     reserve_until: Option<WallMs>,
     has_long_clock: bool,
 }
@@ -103,6 +106,7 @@ impl Schedule {
         Self {
             shed_at: next_shed(record),
             dead_at: dead_at(record),
+            early_removal_limit: early_removal_limit(record),
             reserve_until: record.reserve_until(),
             has_long_clock: has_long_clock(record),
         }
@@ -123,7 +127,8 @@ impl Schedule {
     }
 
     fn dead_row(self, key: &[u8]) -> Option<Vec<u8>> {
-        self.dead_at.map(|at| candidate_key(DEAD, at, key))
+        let kind = if self.early_removal_limit.is_some() { EXPIRED } else { DEAD };
+        self.dead_at.map(|at| candidate_key(kind, at, key))
     }
 
     fn clock_row(self, key: &[u8]) -> Option<Vec<u8>> {
@@ -153,7 +158,7 @@ impl Schedule {
 
 /// Updates the rows of the record under `key`, which the current transaction changes.
 pub(super) fn change(
-    key: &[u8],
+    (object, key): (&ObjectKey, &[u8]),
     (before, after): (Schedule, Schedule),
     now: WallMs,
     tables: &mut dyn Tables,
@@ -169,6 +174,10 @@ pub(super) fn change(
     let (old, new) = (before.timer(listed.is_some()), after.timer(is_dead));
     // A dead record may be waiting, without a timer.
     let keeps_timer = listed.is_none() && old.zip(new).is_some_and(|(old, new)| old <= new);
+    // The row that waits for the removal would cost a read.
+    let is_removed = listed.is_some() && after == Schedule::default();
+    let awaited = before.shed_at.and(before.early_removal_limit).filter(|_| is_removed);
+    replace(awaited.map(|limit| waiting::row(object, limit)), None, tables)?;
     replace(listed, is_dead.then(|| after.dead_row(key)).flatten(), tables)?;
     replace(before.clock_row(key), after.clock_row(key), tables)?;
     if !keeps_timer {
@@ -265,6 +274,7 @@ mod tests {
         let schedule = Schedule {
             shed_at: Some(WallMs(0x0102)),
             dead_at: Some(WallMs(3)),
+            early_removal_limit: None,
             reserve_until: None,
             has_long_clock: true,
         };
@@ -275,6 +285,8 @@ mod tests {
             b"\0\0\0\0\0\0\x01\x02key",
         ];
         assert_eq!(rows, golden);
+        let session = Schedule { early_removal_limit: Some(WallMs(9)), ..schedule };
+        assert_eq!(session.dead_row(b"key").unwrap(), b"\xF3k\0\0\0\0\0\0\0\x03key");
         assert!(rows.iter().all(|row| record_key(row) == b"key"));
         assert!(is_timer(&timer_key(WallMs(u64::MAX), b"key")));
     }

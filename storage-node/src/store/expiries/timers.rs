@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::apply::shed::{ReserveStep, reserve_step, shed, unsettled_write};
+use dynamo_core::versions::apply::shed::{ReserveStep, awaited_time, reserve_step, shed};
 use dynamo_core::versions::record::codec::encode_record;
 
 use super::{
@@ -40,7 +40,7 @@ impl StoreShared {
         let Ok(record) = self.decode(key, stored) else { return Ok(0) };
         let now = until.max(self.clock.wall());
         let settled = settled(object.bucket());
-        let unsettled = unsettled_write(&record, until, settled);
+        let unsettled = awaited_time(&record, until, settled, self.feeds.may_have(object.bucket()));
         let marked = if unsettled.is_some() { record.clone() } else { shed(&record, until) };
         let step = reserve_step(&record, until, settled);
         let (marked, reserve_waits) = match step {

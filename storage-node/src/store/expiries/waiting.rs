@@ -1,5 +1,5 @@
-//! The rows of expired values that keep their bytes until their write has
-//! [settled](dynamo_core::versions::apply::shed::unsettled_write). A reserve waits in the same way.
+//! The rows of expired values that keep their bytes until
+//! [some time](dynamo_core::versions::apply::shed::awaited_time) has settled. A reserve waits in the same way.
 //!
 //! ```text
 //! 0xF2 │ bucket │ 0 │ time that must settle │ storage key

@@ -2,14 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
+use std::time::Duration;
 
 use dynamo_core::id::{ActorId, KeyHash};
+use dynamo_core::params::Reconciliation;
 use dynamo_core::repair::merkle::Leaf;
 use dynamo_core::repair::messages::reap::CandidateKind;
 use dynamo_core::repair::reap::candidate::{dead_at, has_long_clock};
 use dynamo_core::ring::Partitions;
 use dynamo_core::time::WallMs;
+use dynamo_core::versions::apply::shed::early_removal_limit;
 use dynamo_core::versions::record::digest::RecordDigest;
+use dynamo_core::versions::rules::MergeRules;
 use proptest::prelude::*;
 
 use super::expiries::shed_all;
@@ -39,7 +43,9 @@ impl Scene {
     }
 
     /// Steps 0 to 3 remove, delete, put, and put with a long clock. The others put a value that expires.
+    /// Every second key is a session.
     fn write(&mut self, key: u16, step: u64) {
+        let is_session = key.is_multiple_of(2);
         let key = key.to_string();
         let stored = self.store.read(&object(&key)).unwrap().unwrap_or_default();
         if step == 0 {
@@ -56,7 +62,12 @@ impl Scene {
         let value = Content::Value(Value { bytes, expires_at, ..Value::default() });
         let action = if step == 1 { Content::Tombstone } else { value }.into();
         self.writes += 1;
-        let command = PutCommand { action, ..command(self.writes, "", Some(seen)) };
+        let mut command = PutCommand { action, ..command(self.writes, "", Some(seen)) };
+        if is_session {
+            command.reconciliation = Reconciliation::Lww;
+            command.rules = MergeRules::UNSETTLED;
+            command.deletes.wins = step != 1;
+        }
         put(&self.store, &key, command, Durability::Buffered).unwrap();
     }
 
@@ -67,7 +78,7 @@ impl Scene {
             while cursor.is_some() {
                 let page = self
                     .store
-                    .candidates(kind, partitions.range(partition), cursor, |_, _| false)
+                    .listed(kind, partitions.range(partition), cursor, |_, _| false, |_, _| true)
                     .unwrap();
                 cursor = page.cursor;
                 assert!(page.keys.into_iter().all(|key| all.insert(key.object)), "listed twice");
@@ -110,6 +121,11 @@ impl Scene {
             assert_eq!(self.listed(ALL_DEAD, partitions), dead);
             assert_eq!(self.listed(CandidateKind::LongClock, partitions), long);
         }
+        let sessions = self.scanned(|it| early_removal_limit(it).is_some());
+        assert_eq!(
+            self.listed(CandidateKind::Expired { retry_period: Duration::ZERO }, 64),
+            sessions
+        );
         let before = WallMs(self.now + 6 * HOUR);
         let early = self.scanned(|it| dead_at(it).is_some_and(|at| at < before));
         assert_eq!(self.listed(CandidateKind::DeadBefore(before), 64), early);
@@ -175,8 +191,10 @@ fn each_retained_record_is_counted_once() {
     let mut retained = 0;
     while cursor.is_some() {
         let all = (KeyHash(0), KeyHash(u128::MAX));
-        let page =
-            scene.store.candidates(ALL_DEAD, all, cursor, |_, died| is_retained(died)).unwrap();
+        let page = scene
+            .store
+            .listed(ALL_DEAD, all, cursor, |_, died| is_retained(died), |_, _| true)
+            .unwrap();
         retained += page.retained;
         cursor = page.cursor;
     }

@@ -3,6 +3,7 @@
 use std::ops::Bound;
 
 use dynamo_core::params::Reconciliation;
+use dynamo_core::repair::messages::reap::{ReapAction, ReapItem, ReapResult};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::record::digest::RecordDigest;
 use dynamo_core::versions::rules::MergeRules;
@@ -100,6 +101,37 @@ fn write_for_an_hour(store: &Store, key: &str, id: u128) -> u64 {
 
 fn settled_at(time: u64) -> SettledTimes {
     Arc::new(move |_| Some(WallMs(time)))
+}
+
+#[test]
+fn a_session_keeps_its_bytes_for_an_early_removal_which_leaves_no_trace() {
+    for is_removed in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = Arc::new(MemoryEngine::new(MAIN_TABLES.len()));
+        let (store, metrics) = store(engine.clone(), dir.path(), Actor::resumed(ME, 1));
+        let expiry = store.shared.clock.wall().0;
+        let expires_at = Some(WallMs(expiry));
+        let value = Value { bytes: vec![b'x'; LARGE].into(), expires_at, ..Value::default() };
+        let mut login = PutCommand::new(PutId(1), Content::Value(value));
+        login.reconciliation = Reconciliation::Lww;
+        login.rules = MergeRules::UNSETTLED;
+        login.deletes.wins = true;
+        let record = put(&store, "k", login, Durability::Fsync).unwrap().record;
+        shed_settled(&store, expiry + 2 * HOUR, &settled_at(expiry + 2 * HOUR));
+        assert_eq!(metrics.store.shed_bytes.get(), 0);
+
+        if is_removed {
+            let digest = RecordDigest::of(&record);
+            let item = ReapItem { object: object("k"), digest, action: ReapAction::RemoveExpired };
+            let results = block_on(store.reap(vec![item], Default::default()));
+            assert_eq!(results, Ok(vec![ReapResult::Done]));
+            assert_eq!(engine.rows(EXPIRIES).unwrap(), 0);
+            assert_eq!((store.horizon(), store.reaped_at()), (Ok(None), Ok(None)));
+        } else {
+            shed_settled(&store, expiry + 4 * HOUR, &settled_at(expiry + 4 * HOUR));
+            assert_eq!(metrics.store.shed_bytes.get(), (LARGE - MARK) as u64);
+        }
+    }
 }
 
 #[test]
