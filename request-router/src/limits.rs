@@ -269,7 +269,7 @@ pub const BATCH_SMALL_LINE_BYTES: usize = BATCH_WAITING_BYTES_MAX / BATCH_PARALL
 /// their turn. A value that does not fit is dropped, and read again in its turn.
 pub const BATCH_READ_AHEAD_DIVISOR: usize = 4;
 
-/// Bytes from which on lines are sent without waiting for more, so that small lines share a write.
+/// Bytes of the lines that a streamed response gathers for one write.
 pub const BATCH_WRITE_BYTES: usize = 64 * 1024;
 
 /// Bytes of the response to a batch that is sent as a whole, with its length. A longer one is

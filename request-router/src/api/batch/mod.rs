@@ -13,7 +13,7 @@ mod run;
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
@@ -33,7 +33,7 @@ use self::parse::{BATCH_PARAMETERS, Parser};
 use self::run::Batch;
 use super::call::Call;
 use super::kv::write::InFlight;
-use crate::limits::{BATCH_BODY_BYTES_MAX, BATCH_WHOLE_BYTES_MAX};
+use crate::limits::{BATCH_BODY_BYTES_MAX, BATCH_WHOLE_BYTES_MAX, BATCH_WRITE_BYTES};
 use crate::openapi::documents::{BatchAnswerLine, BatchLine};
 use crate::openapi::headers::{DigestHeaders, RepeatedHeader, TimeoutHeader};
 use crate::operations::Operation;
@@ -114,16 +114,11 @@ pub async fn batch(State(app): State<App>, request: Request) -> Response {
     };
     audit_deletes(&call, &items).await;
     let mut batch = Batch::new(app.clone(), call.into_head(), timeout, items, memory);
-    let (mut first, mut bytes) = (Vec::new(), 0);
-    let body = loop {
-        let Some(lines) = poll_fn(|cx| batch.poll_lines(cx)).await else {
-            break Body::from(joined(first));
-        };
-        bytes += lines.iter().map(Vec::len).sum::<usize>();
-        first.extend(lines);
-        if bytes > BATCH_WHOLE_BYTES_MAX {
-            break Body::new(Streamed { first: Some(first), batch });
-        }
+    let first = poll_fn(|cx| batch.poll_chunk(cx, BATCH_WHOLE_BYTES_MAX)).await;
+    let body = if batch.is_done() {
+        Body::from(first)
+    } else {
+        Body::new(Streamed { first: Some(first), batch })
     };
     let mut response = Response::new(body);
     let headers = response.headers_mut();
@@ -195,14 +190,9 @@ fn check_head(headers: &HeaderMap) -> Result<(), Problem> {
     }
 }
 
-/// Lines as one piece. A lone one may be large, and is not copied.
-fn joined(mut lines: Vec<Vec<u8>>) -> Bytes {
-    if lines.len() > 1 { lines.concat() } else { lines.pop().unwrap_or_default() }.into()
-}
-
 /// A response that is too long to be held in memory.
 struct Streamed {
-    first: Option<Vec<Vec<u8>>>,
+    first: Option<Bytes>,
     batch: Batch,
 }
 
@@ -214,11 +204,12 @@ impl HttpBody for Streamed {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        let lines = match self.first.take() {
-            Some(first) => Poll::Ready(Some(first)),
-            None => self.batch.poll_lines(cx),
+        let chunk = match self.first.take() {
+            Some(first) => first,
+            None if self.batch.is_done() => return Poll::Ready(None),
+            None => ready!(self.batch.poll_chunk(cx, BATCH_WRITE_BYTES)),
         };
-        lines.map(|lines| lines.map(|lines| Ok(Frame::data(joined(lines)))))
+        Poll::Ready(Some(Ok(Frame::data(chunk))))
     }
 }
 

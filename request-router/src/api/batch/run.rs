@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::StatusCode;
 use service_kit::auth::api_keys::Admitted;
 use service_kit::http::admission::Slot;
@@ -22,9 +23,7 @@ use super::answer;
 use crate::answer::read::absent;
 use crate::api::call::{Call, Head};
 use crate::api::kv::write::InFlight;
-use crate::limits::{
-    BATCH_PARALLEL_MAX, BATCH_SMALL_LINE_BYTES, BATCH_WAITING_BYTES_MAX, BATCH_WRITE_BYTES,
-};
+use crate::limits::{BATCH_PARALLEL_MAX, BATCH_SMALL_LINE_BYTES, BATCH_WAITING_BYTES_MAX};
 use crate::metrics::OperationKind;
 use crate::operations::{Get, Operation, Origin};
 use crate::outcomes::{Measurement, Protocol};
@@ -62,7 +61,10 @@ pub(super) struct Batch {
     /// True once an item has begun or was refused.
     has_begun: bool,
     running: JoinSet<(usize, Progress)>,
-    /// Number of lines that were sent.
+    /// The lines of the next chunk, and their bytes.
+    chunk: Vec<Vec<u8>>,
+    chunk_bytes: usize,
+    /// Number of lines that were sent, or are in that chunk.
     sent: usize,
     /// The places of all other lines.
     lines: VecDeque<Option<Line>>,
@@ -115,6 +117,8 @@ impl Batch {
             waiting,
             has_begun: false,
             running: JoinSet::new(),
+            chunk: Vec::new(),
+            chunk_bytes: 0,
             sent: 0,
             lines,
             bytes: 0,
@@ -123,21 +127,29 @@ impl Batch {
         }
     }
 
-    /// The next lines; `None` after the last.
-    pub(super) fn poll_lines(&mut self, cx: &mut Context<'_>) -> Poll<Option<Vec<Vec<u8>>>> {
+    /// True once all lines were taken.
+    pub(super) fn is_done(&self) -> bool {
+        self.lines.is_empty() && self.chunk.is_empty()
+    }
+
+    /// The next lines, once they have `bytes` or include the last one. Each chunk costs the router and
+    /// the client a system call.
+    pub(super) fn poll_chunk(&mut self, cx: &mut Context<'_>, bytes: usize) -> Poll<Bytes> {
         loop {
             while let Poll::Ready(Some(ended)) = self.running.poll_join_next(cx) {
                 self.keep(ended);
             }
             let was_idle = self.running.is_empty();
             self.begin_more();
-            if let Some(lines) = self.take_lines() {
-                return Poll::Ready(Some(lines));
+            let has_grown = self.fill_chunk(bytes);
+            if self.chunk_bytes >= bytes || self.lines.is_empty() {
+                return Poll::Ready(self.take_chunk());
+            }
+            if has_grown {
+                // Another item has its turn now.
+                continue;
             }
             if self.running.is_empty() {
-                if self.lines.is_empty() {
-                    return Poll::Ready(None);
-                }
                 self.fill_gaps();
             } else if !was_idle {
                 return Poll::Pending;
@@ -223,23 +235,30 @@ impl Batch {
         }
     }
 
-    /// The finished lines that are next, once all writes are done.
-    fn take_lines(&mut self) -> Option<Vec<Vec<u8>>> {
+    /// Adds the finished lines that are next to the chunk, once all writes are done. False if there are none.
+    fn fill_chunk(&mut self, bytes: usize) -> bool {
         if self.writes_left > 0 {
-            return None;
+            return false;
         }
         self.body = None;
-        let (mut taken, mut bytes) = (Vec::new(), 0);
-        while bytes < BATCH_WRITE_BYTES
+        let sent = self.sent;
+        while self.chunk_bytes < bytes
             && let Some(Some(line)) = self.lines.pop_front_if(|line| line.is_some())
         {
-            bytes += line.text.len();
-            taken.push(line.text);
+            self.sent += 1;
+            self.bytes -= line.text.len();
+            self.chunk_bytes += line.text.len();
+            self.chunk.push(line.text);
             drop(line.memory);
         }
-        self.sent += taken.len();
-        self.bytes -= bytes;
-        (!taken.is_empty()).then_some(taken)
+        self.sent > sent
+    }
+
+    /// The chunk as one piece. A lone line may be large, and is not copied.
+    fn take_chunk(&mut self) -> Bytes {
+        self.chunk_bytes = 0;
+        let mut lines = std::mem::take(&mut self.chunk);
+        if lines.len() > 1 { lines.concat() } else { lines.pop().unwrap_or_default() }.into()
     }
 }
 
