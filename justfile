@@ -10,7 +10,7 @@ check:
 lint:
     cargo fmt --all --check
     cargo fmt --manifest-path tests/fuzz/Cargo.toml --check
-    rustfmt --check --edition 2024 tests/examples/drivers/*.rs
+    rustfmt --check --edition 2024 tests/examples/drivers/*.rs bench/cost/drivers/*.rs
     .ci/venv ruff check --quiet
     .ci/venv mypy
     npx --yes @biomejs/biome@2.6.11 lint request-router/assets tests
