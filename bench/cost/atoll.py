@@ -3,6 +3,7 @@ the table would show those."""
 
 import argparse
 import collections
+import contextlib
 import dataclasses
 import math
 import os
@@ -113,24 +114,26 @@ class Atoll(System):
     def parts(self, row: Row) -> dict[str, float]:
         """Shares of the CPU time of a load, by what takes it."""
         before = self.threads()
+        total = sum(ticks(pathlib.Path(f"/proc/{pid}")) for pid in self.pids())
         self.load(row, 3)
+        total = sum(ticks(pathlib.Path(f"/proc/{pid}")) for pid in self.pids()) - total
         took: collections.Counter[str] = collections.Counter()
-        for (pid, part), now in self.threads().items():
-            took[part] += now - before[pid, part]
-        return {part: share / max(1, took.total()) for part, share in took.most_common()}
+        for (thread, part), now in self.threads().items():
+            took[part] += now - before.get((thread, part), 0)
+        # Each checkpoint has a thread of its own, which may have ended.
+        took["checkpoints"] += total - took.total()
+        return {part: share / max(1, total) for part, share in took.most_common()}
 
-    def threads(self) -> dict[tuple[int, str], int]:
-        """CPU time so far: of each process, and apart from it that of its store. Checkpoints have threads that end."""
+    def threads(self) -> dict[tuple[str, str], int]:
+        """CPU time so far, by the ID of each thread and the part that it belongs to."""
         found = {}
         for pid in self.pids():
             service = pathlib.Path(f"/proc/{pid}/cmdline").read_text().split("\0")[1]
-            living = {"": 0, "writer of the store": 0}
             for task in pathlib.Path(f"/proc/{pid}/task").iterdir():
-                is_writer = (task / "comm").read_text().startswith("store-")
-                living["writer of the store" if is_writer else ""] += ticks(task)
-            found[pid, service] = living[""]
-            found[pid, "writer of the store"] = living["writer of the store"]
-            found[pid, "checkpoints"] = ticks(pathlib.Path(f"/proc/{pid}")) - sum(living.values())
+                with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                    name = (task / "comm").read_text()
+                    of_store = "checkpoints" if name.startswith("store-check") else "writer of the store"
+                    found[task.name, of_store if name.startswith("store-") else service] = ticks(task)
         return found
 
     def load(self, row: Row, seconds: float) -> Seen:
