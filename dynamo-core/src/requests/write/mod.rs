@@ -209,7 +209,7 @@ pub enum WriteFailure {
     Read(GetFailure),
     /// The condition does not hold for the versions `seen`.
     Condition {
-        seen: Record,
+        seen: Box<Record>,
         failed: ConditionFailed,
     },
     /// There is no value that can be touched.

@@ -294,7 +294,8 @@ impl WriteOp {
         if let Err(failed) = own.with_cache(check) {
             let doubted = doubted_puts(seen);
             if std::mem::replace(&mut self.is_refusal_final, true) || doubted.is_empty() {
-                return Some(self.fail(WriteFailure::Condition { seen: seen.clone(), failed }));
+                let seen = Box::new(seen.clone());
+                return Some(self.fail(WriteFailure::Condition { seen, failed }));
             }
             return Some(self.doubt(doubted));
         }
