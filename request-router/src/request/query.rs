@@ -27,12 +27,8 @@ impl<'a> Query<'a> {
     ///
     /// Fails with 400 `unknown_parameter`, `duplicate_parameter` or `bad_percent_encoding`.
     pub fn parse(raw: Option<&'a str>, known: &[&'static str]) -> Result<Self, Problem> {
-        let raw = match raw {
-            None | Some("") => return Ok(Self::default()),
-            Some(raw) => raw,
-        };
         let mut pairs: Vec<(&'static str, Cow<'a, [u8]>)> = Vec::new();
-        for pair in raw.split('&') {
+        for pair in raw.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name = decode(name)?;
             let Some(name) = known.iter().copied().find(|known| known.as_bytes() == &*name) else {
@@ -169,8 +165,8 @@ mod tests {
             (Some("R=1"), Err(ErrorCode::UnknownParameter)),
             (Some("n=3"), Err(ErrorCode::UnknownParameter)),
             (Some("token=x"), Err(ErrorCode::UnknownParameter)),
-            (Some("r=1&"), Err(ErrorCode::UnknownParameter)),
-            (Some("&"), Err(ErrorCode::UnknownParameter)),
+            (Some("&r=1&"), Ok(1)),
+            (Some("&"), Ok(0)),
             (Some("=1"), Err(ErrorCode::UnknownParameter)),
             (Some("r=%zz"), Err(ErrorCode::BadPercentEncoding)),
             (Some("r=%4"), Err(ErrorCode::BadPercentEncoding)),

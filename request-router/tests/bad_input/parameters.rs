@@ -61,7 +61,7 @@ fn names() -> Vec<Row> {
         Row::refused("58 typo", get("rr=1"), 400, unknown).naming("rr"),
         Row::refused("58 of another method", get("w=1"), 400, unknown),
         Row::refused("58 of another method, PUT", put("r=1"), 400, unknown),
-        Row::refused("58 empty name", get("r=1&"), 400, unknown),
+        Row::refused("58 empty name", get("r=1&=1"), 400, unknown),
         Row::refused("60 n", put("n=3"), 400, unknown),
         Row::refused("101 token", get("token=hunter2"), 400, unknown),
         Row::refused("101 access_token", get("access_token=hunter2"), 400, unknown),
