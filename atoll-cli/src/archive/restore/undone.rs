@@ -230,7 +230,8 @@ impl Undone {
         if restored + deleted + partly_restored + left + identical == 0 {
             let keys = if job.options.keys.is_some() { "the keys, " } else { "" };
             complain(format!(
-                "nothing to undo was written in this span; check {keys}the times and their zone"
+                "nothing to undo was written in this span, or it has expired since; check {keys}the \
+                 times and their zone"
             ));
         }
         if self.lacks_earlier_states {
