@@ -25,6 +25,8 @@ Each service reads its settings from these sources, in increasing precedence:
 3. the environment: `ATOLL_LISTEN`, and `ATOLL_LIMITS__VALUE_BYTES` for `value_bytes` of the table `limits`;
 4. flags: `--set limits.value_bytes=65536`.
 
+`atoll dev` configures its services itself, and does not pass these variables on.
+
 `atoll SERVICE --print-config` shows the effective configuration. An unknown or invalid setting aborts startup with exit code 78 and one line that names
 it. The suffix of a name is its unit: `_s` seconds, `_ms` milliseconds, `bytes`. `just generate settings` writes this page from the code.
 """
