@@ -31,10 +31,13 @@ pub(crate) const LOGGED_TABLES: &[&str] =
     &["records", "meta", "tree", "names", "expiries", "outbox", "feed", "puts", "log"];
 
 /// The table with the facts about the store.
-const META: TableId = TableId(1);
+pub(crate) const META: TableId = TableId(1);
 
 /// The key index, see [`names`](crate::store::names). The commit log carries its changes across checkpoints.
 pub(crate) const NAMES: TableId = TableId(3);
+
+/// The key of the row in [`META`] that says that the key index is complete.
+pub(crate) const COMPLETE_KEY: &[u8] = b"names";
 
 /// Name of the main file in the data directory.
 pub const RECORDS_FILE: &str = "records.redb";

@@ -1,12 +1,10 @@
 //! The tables of the main file.
 
 use crate::engine::TableId;
-pub(crate) use crate::engine::files::NAMES;
+pub(crate) use crate::engine::files::{META, NAMES};
 
 /// Records by [`ObjectKey::storage_key`](dynamo_core::key::ObjectKey::storage_key).
 pub(crate) const RECORDS: TableId = TableId(0);
-/// Facts about the store itself, see [`meta`](super::meta).
-pub(crate) const META: TableId = TableId(1);
 
 /// The Merkle tree, see [`tree`](super::tree).
 pub(crate) const TREE: TableId = TableId(2);

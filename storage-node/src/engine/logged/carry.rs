@@ -7,14 +7,20 @@
 //!
 //! Invariant: a carried row is synced in the first frames of its new generation, before the checkpoint
 //! starts and before any later change. These are ordinary frames, and a replay treats them like any other.
+//!
+//! Invariant: the main file says that the index is complete only if it lacks no carried row. So the
+//! checkpoint removes that note, and the last carried frame restores it. If damage takes the end of the log,
+//! the index is built again.
 
 use std::ops::Bound;
 use std::sync::Arc;
 
 use super::super::error::EngineError;
-use super::super::files::NAMES;
+use super::super::files::{COMPLETE_KEY, META, NAMES};
+use super::LoggedEngine;
 use super::journal::Journal;
-use super::memtable::{Changes, RowKey, Size};
+use super::memtable::{Changes, Memtable, RowKey, Size};
+use crate::engine::Engine;
 use crate::limits::COMMIT_BYTES_MAX;
 
 /// Changes of the key index from earlier generations. Writes leave them alone, so a snapshot of the
@@ -55,18 +61,50 @@ impl Carried {
     }
 }
 
-impl Journal {
-    /// Writes and syncs the `carried` changes again. The tables have so many `rows`.
-    pub(super) fn append_carried(
-        &mut self,
-        carried: &Changes,
-        rows: &[u64],
+impl LoggedEngine {
+    /// Begins a generation of the memtable. Up to `bytes` of the key index's changes are logged again, and the
+    /// next checkpoint leaves them out.
+    pub(super) fn turn_memtable(
+        &self,
+        journal: &mut Journal,
+        bytes: u64,
     ) -> Result<(), EngineError> {
-        for (row, to) in carried {
+        let carry = |bytes| self.recent_mut().iter_mut().for_each(|memtable| memtable.carry(bytes));
+        carry(bytes);
+        let mut note = None;
+        if self.with(|memtable| Ok(!memtable.carried.rows.is_empty()))? {
+            match self.get(META, COMPLETE_KEY) {
+                Ok(stored) => note = stored,
+                Err(_) => carry(0),
+            }
+        }
+        self.with(|memtable| journal.append_carried(memtable, note.as_deref()))?;
+        if let Some(memtable) = self.recent_mut().as_mut() {
+            match note {
+                Some(note) => memtable.turn_with_note(self.next_generation(), note),
+                None => memtable.turn(self.next_generation()),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Journal {
+    /// Writes and syncs the carried changes again, and after them the `note` that the index is complete.
+    fn append_carried(
+        &mut self,
+        memtable: &Memtable,
+        note: Option<&[u8]>,
+    ) -> Result<(), EngineError> {
+        let rows = &memtable.rows;
+        for (row, to) in memtable.carried.rows.iter() {
             self.change_log(|_, frame| frame.add(NAMES, &row.key, to.as_deref()))?;
             if self.frame.len() >= COMMIT_BYTES_MAX {
                 self.append(rows)?;
             }
+        }
+        if note.is_some() {
+            self.change_log(|_, frame| frame.add(META, COMPLETE_KEY, note))?;
         }
         if self.frame.len() == 0 { Ok(()) } else { self.append(rows) }
     }
@@ -78,11 +116,11 @@ mod tests {
     use simulation::strategy::count;
 
     use super::super::super::files::LOGGED_TABLES;
-    use super::super::{Budget, LoggedEngine, SEGMENTS};
+    use super::super::{Budget, SEGMENTS};
     use super::*;
     use crate::engine::memory::MemoryEngine;
     use crate::engine::test_disk::{FaultyDisk, places};
-    use crate::engine::{Commit, Engine, Rows, TableId};
+    use crate::engine::{Commit, Rows, TableId};
 
     const KIB: u64 = 1024;
 
@@ -156,6 +194,36 @@ mod tests {
             assert_eq!(engine.unflushed(), 0);
             disk.lose_power(&mut SplitMix::new(1));
             assert!(names(&disk.open_alone(LOGGED_TABLES).unwrap()) == expected);
+        }
+    }
+
+    #[test]
+    fn the_index_is_not_complete_if_the_log_has_lost_carried_names() {
+        const NAME: &[u8] = b"a carried name";
+        for is_damaged in [false, true] {
+            let disk = FaultyDisk::default();
+            let engine = open(&disk, BUDGET);
+            let write = &mut |tables: &mut dyn crate::engine::Tables| {
+                tables.put(META, COMPLETE_KEY, b"complete")?;
+                tables.put(NAMES, NAME, b"alive")
+            };
+            engine.transact(Commit::Durable, write).unwrap();
+            engine.checkpoint().unwrap();
+            engine.base.transact(Commit::Durable, &mut |_| Ok(())).unwrap();
+            assert!(engine.get(META, COMPLETE_KEY).unwrap().is_some());
+            assert_eq!(engine.rows(META), Ok(1));
+            let current = engine.journal().log.as_ref().unwrap().current();
+            disk.lose_power(&mut SplitMix::new(1));
+            drop(engine);
+            if is_damaged {
+                disk.change_log(current, |log| {
+                    let last = *places(log, NAME).last().unwrap();
+                    log[last] ^= 1;
+                });
+            }
+            let engine = open(&disk, BUDGET);
+            assert_eq!(engine.get(NAMES, NAME).unwrap().is_none(), is_damaged);
+            assert_eq!(engine.get(META, COMPLETE_KEY).unwrap().is_none(), is_damaged);
         }
     }
 

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::super::error::EngineError;
-use super::super::files::NAMES;
+use super::super::files::{COMPLETE_KEY, META, NAMES};
 use super::super::memory::is_empty_range;
 use super::super::space::page_bytes_of_row;
 use super::carry::Carried;
@@ -160,10 +160,17 @@ impl Memtable {
     /// Begins the next generation. The changes of this one are read until [`Self::forget_old`].
     pub(super) fn turn(&mut self, generation: u64) {
         self.generation = generation;
-        let is_known = |table| table != NAMES.0 || self.carried.rows.is_empty();
+        let is_known = |table| ![NAMES.0, META.0].contains(&table) || self.carried.rows.is_empty();
         let rows = self.rows.iter().enumerate();
         self.new.final_rows = rows.map(|(table, rows)| is_known(table).then_some(*rows)).collect();
         self.old = Some(std::mem::replace(&mut self.new, Generation::new(self.rows.len())));
+    }
+
+    /// Does the same, and moves the `note` that the key index is complete into the next generation.
+    pub(super) fn turn_with_note(&mut self, generation: u64, note: Bytes) {
+        self.new.set(META, RowKey::of(COMPLETE_KEY), None);
+        self.turn(generation);
+        self.new.set(META, RowKey::of(COMPLETE_KEY), Some(note));
     }
 
     /// Drops the previous generation, after which the main file has `stored` rows. These correct

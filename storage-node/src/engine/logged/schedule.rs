@@ -171,16 +171,9 @@ impl LoggedEngine {
             log.shorten(kept)
         });
         let carry_bytes = if journal.is_long && !must_turn { carry_bytes } else { 0 };
-        if marked.and_then(|()| self.carry(journal, carry_bytes)).is_ok() {
-            self.recent_mut().iter_mut().for_each(|memtable| memtable.turn(self.next_generation()));
+        if marked.and_then(|()| self.turn_memtable(journal, carry_bytes)).is_ok() {
             self.spawn_checkpoint(journal, time);
         }
-    }
-
-    /// Logs up to `bytes` of the key index's changes again, which the next checkpoint then leaves out.
-    fn carry(&self, journal: &mut Journal, bytes: u64) -> Result<(), EngineError> {
-        self.recent_mut().iter_mut().for_each(|memtable| memtable.carry(bytes));
-        self.with(|memtable| journal.append_carried(&memtable.carried.rows, &memtable.rows))
     }
 
     /// Starts to write the previous generation, unless a checkpoint runs.

@@ -36,10 +36,9 @@ pub(super) use self::row::row_key;
 use super::seal_row::life_of;
 use super::tables::{META, NAMES, RECORDS};
 use crate::engine::error::EngineError;
+use crate::engine::files::COMPLETE_KEY;
 use crate::engine::{Engine, Newest, Snapshot, Tables};
 use crate::metrics::NamesMetrics;
-
-const COMPLETE_KEY: &[u8] = b"names";
 
 /// The version of the form of the row in `meta`, and of the rows of the index.
 const FORMAT: u8 = 1;
