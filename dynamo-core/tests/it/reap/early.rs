@@ -5,6 +5,7 @@ use dynamo_core::id::{KeyHash, PutId};
 use dynamo_core::repair::messages::reap::{CandidateKind, ReapItem, ReapRequest};
 use dynamo_core::repair::reap::early::EarlyRemoval;
 use dynamo_core::repair::settling::{Pace, SettledTimes};
+use dynamo_core::repair::survey::restore::merge::plan_merge;
 use dynamo_core::replica::reap::{Reaped, reap};
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::Action;
@@ -171,6 +172,17 @@ fn a_replica_removes_only_an_expired_session_and_raises_no_horizon() {
     assert_eq!(removal(&history([save(30)]), minute(29)), Err(ReapResult::Changed));
     let logout = history([save(30), session(Action::Delete)]);
     assert_eq!(removal(&logout, minute(31)), Err(ReapResult::Changed));
+}
+
+#[test]
+fn the_merge_of_a_backup_does_not_bring_back_the_record_of_a_removed_session() {
+    let saved = history([save(90), save(30)]);
+    let is_sent = |present: &Record, now| {
+        plan_merge(present, &saved, Reconciliation::Lww, minute(now), 1).record.is_some()
+    };
+    assert!(!is_sent(&Record::default(), 91));
+    assert!(is_sent(&Record::default(), 89), "an older backup may have the replaced version");
+    assert!(is_sent(&history([save(90)]), 91));
 }
 
 #[test]

@@ -72,6 +72,9 @@ pub fn plan_merge(
     };
     let is_conflict = is_conflict(present, saved, &result, now);
     let brings_back = effect == MergeEffect::Changed && !saved.is_deleted(now);
+    // Such a session hides no live version. A revival would take it for proof that nothing has replaced it.
+    let is_over = present.is_empty() && saved.lifespan().is_some_and(|end| end < now);
+    let record = record.filter(|_| !is_over);
     MergePlan { effect, is_conflict, brings_back, record }
 }
 
