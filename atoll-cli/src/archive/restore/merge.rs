@@ -183,7 +183,8 @@ impl<'a> Merge<'a> {
             if withholds && !record.is_deleted(self.job.clock.now()) {
                 self.counts.borrow_mut().withheld.add("withheld", &object, self.output)?;
             } else if is_safe_unseen(&record) {
-                records.push((object, record));
+                let (object, plan) = self.plan((object, record), None);
+                records.extend(plan.record.map(|record| (object, record)));
             } else {
                 self.counts.borrow_mut().refused.add("refused", &object, self.output)?;
             }
