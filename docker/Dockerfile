@@ -6,7 +6,7 @@
 #
 # Both contain static binaries on an empty base, for a user that is not root, with the licences and the
 # bill of materials. The first needs only Docker. Before the second, run docker/supply_chain.py.
-ARG RUST_IMAGE=rust:1.95-bookworm
+ARG RUST_IMAGE=rust:1.100-bookworm
 
 # What both have besides binaries.
 FROM scratch AS base

@@ -32,7 +32,9 @@ impl Tls {
         for ca in CertificateDer::pem_slice_iter(&pem) {
             roots.add(ca.map_err(|error| bad(&error))?).map_err(|error| bad(&error))?;
         }
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        #[expect(deprecated, reason = "the servers use ring too")]
+        let provider = Arc::new(ring::default_provider());
+        let config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .map_err(|error| bad(&error))?;
         let config = config.with_root_certificates(roots).with_no_client_auth();

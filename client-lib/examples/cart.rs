@@ -5,7 +5,7 @@
 //! cargo run -p atoll-client --example cart -- http://127.0.0.1:7700
 //! ```
 
-#![expect(clippy::print_stdout, reason = "the example prints its result")]
+#![allow(clippy::print_stdout, reason = "the example prints its result")]
 
 use atoll_client::{Bucket, Change, Client, GetResult, PutId};
 use sha2::{Digest, Sha256};

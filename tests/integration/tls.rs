@@ -9,7 +9,6 @@ use service_kit::disk::datadir::write_atomic;
 use service_kit::tls::authority::{Authority, Issued};
 use tests::checks;
 use tests::harness::{Cluster, Http, Service, command, eventually};
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
@@ -154,7 +153,7 @@ fn client(
 ) -> Http {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(ca.as_bytes()).unwrap()).unwrap();
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let builder = ClientConfig::builder_with_provider(service_kit::tls::provider())
         .with_protocol_versions(&[version])
         .unwrap()
         .with_root_certificates(roots);

@@ -25,7 +25,6 @@ use service_kit::tls::authority::{Authority, Issued};
 use test_support::wait::LIMIT;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::version::TLS13;
@@ -79,7 +78,7 @@ impl Shown {
         }
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(files.ca.pem().as_bytes()).unwrap()).unwrap();
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let builder = ClientConfig::builder_with_provider(service_kit::tls::provider())
             .with_protocol_versions(&[&TLS13])
             .unwrap()
             .with_root_certificates(roots);

@@ -34,7 +34,7 @@ impl Bench {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         let report = runtime.block_on(async {
             // Building the client also validates the URLs.
-            let direct = Some(client(&global)?).filter(|_| is_direct);
+            let direct = is_direct.then_some(client(&global)?);
             let targets =
                 global.endpoints.iter().map(|url| address(url)).collect::<Result<_, _>>()?;
             let (api_key, ca) = (global.api_key.clone(), global.ca.clone());

@@ -47,6 +47,7 @@ pub(super) fn connector(roots: RootCertStore) -> Result<TlsConnector, Error> {
 }
 
 /// `aws-lc-rs` comes first, because `ring` may be enabled only by default.
+#[allow(deprecated, reason = "for post-quantum key exchange, an application enables `aws-lc-rs`")]
 fn provider() -> Option<Arc<CryptoProvider>> {
     cfg_select! {
         feature = "aws-lc-rs" => { Some(Arc::new(rustls::crypto::aws_lc_rs::default_provider())) }

@@ -150,10 +150,10 @@ fn plan(addition: &Addition, found: Option<&Found>) -> Result<(Value, Reply), Fa
         Addition::Fields { pairs, replies_number } => {
             let present = fields(found)?;
             let (mut update, mut drop) = (Map::new(), BTreeSet::new());
-            for pair in pairs.chunks_exact(2) {
-                update.insert(name(&pair[0])?.to_owned(), json!({"set": register(&pair[1])}));
-                if present.get(&pair[0]).is_some_and(|field| field.kind() != Kind::Register) {
-                    drop.insert(name(&pair[0])?);
+            for [field, value] in pairs.as_chunks().0 {
+                update.insert(name(field)?.to_owned(), json!({"set": register(value)}));
+                if present.get(field).is_some_and(|field| field.kind() != Kind::Register) {
+                    drop.insert(name(field)?);
                 }
             }
             let new = update.keys().filter(|name| !present.contains_key(name.as_bytes())).count();

@@ -139,8 +139,8 @@ fn unhex(text: &str) -> Option<[u8; 32]> {
 /// Makes a new key of `id`. The secret exists only in this text.
 pub fn mint(id: &KeyId, entropy: &mut impl Entropy) -> String {
     let mut secret = [0u8; SECRET_BYTES];
-    for part in secret.chunks_exact_mut(8) {
-        part.copy_from_slice(&entropy.next_u64().to_le_bytes());
+    for part in secret.as_chunks_mut().0 {
+        *part = entropy.next_u64().to_le_bytes();
     }
     format!("{KEY_PREFIX}{id}_{}", URL_SAFE_NO_PAD.encode(secret))
 }

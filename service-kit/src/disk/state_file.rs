@@ -20,8 +20,8 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 use redb::backends::InMemoryBackend;
 use redb::{
-    Builder, Database, DatabaseError, ReadTransaction, ReadableDatabase, StorageBackend,
-    TableDefinition, TableError, WriteTransaction,
+    Builder, Database, DatabaseError, ReadTransaction, ReadableDatabase, ReadableTable,
+    StorageBackend, TableDefinition, TableError, WriteTransaction,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -274,7 +274,8 @@ impl StateFile {
         let io = |error| StateFileError::Io { path: self.path.clone(), error };
         let bytes = std::fs::read(&self.path).map_err(io)?;
         let copy = InMemoryBackend::new();
-        copy.set_len(bytes.len() as u64).and_then(|()| copy.write(0, &bytes)).map_err(io)?;
+        let copied = copy.set_len(bytes.len() as u64).and_then(|()| copy.write(0, &bytes));
+        copied.map_err(|error| io(error.into()))?;
         Ok(Opened { database: self.builder().create_with_backend(copy)?, is_copy: true })
     }
 }

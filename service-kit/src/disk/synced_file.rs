@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 use redb::backends::FileBackend;
-use redb::{Builder, Database, DatabaseError, StorageBackend};
+use redb::{BackendError, Builder, Database, DatabaseError, StorageBackend};
 
 use super::damage::read_naming_block;
 use crate::limits::UNSYNCED_BYTES_MAX;
@@ -61,11 +61,11 @@ impl Kept {
         let length = file.len()?;
         let is_inside = |at: u64, bytes: &[u8]| at.saturating_add(bytes.len() as u64) <= length;
         let mut writes = self.writes.iter().filter(|(at, bytes)| is_inside(*at, bytes));
-        writes.try_for_each(|(at, bytes)| file.write(*at, bytes))
+        Ok(writes.try_for_each(|(at, bytes)| file.write(*at, bytes))?)
     }
 
     fn sync(&mut self, file: &impl StorageBackend) -> io::Result<()> {
-        let synced = self.restore(file).and_then(|()| file.sync_data()).map_err(write_error);
+        let synced = self.restore(file).and_then(|()| Ok(file.sync_data()?)).map_err(write_error);
         match synced {
             Ok(()) => self.clear(),
             Err(_) => self.is_lost = true,
@@ -76,7 +76,8 @@ impl Kept {
 
 /// Hides the error number of a failed write or sync. Callers take `EIO` for a file that cannot be
 /// read, but this file is intact.
-fn write_error(error: io::Error) -> io::Error {
+fn write_error(error: impl Into<io::Error>) -> io::Error {
+    let error = error.into();
     let is_eio = error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error());
     if is_eio { io::Error::other(error) } else { error }
 }
@@ -107,7 +108,7 @@ impl Unsynced {
         if_missing: IfMissing,
     ) -> Result<SyncedFile<FileBackend>, DatabaseError> {
         let file = open_private(path, if_missing)?;
-        Ok(self.guard(FileBackend::new(file)?)?)
+        Ok(self.guard(FileBackend::new(file))?)
     }
 
     /// Opens the database at `path`.
@@ -135,7 +136,7 @@ impl Unsynced {
         // busy. A file system that takes no advice works all the same.
         #[cfg(target_os = "linux")]
         rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::Random).ok();
-        Ok(self.guard(FileBackend::new(file)?)?)
+        Ok(self.guard(FileBackend::new(file))?)
     }
 
     fn kept(&self) -> MutexGuard<'_, Kept> {
@@ -176,7 +177,7 @@ macro_rules! forward_locks {
         $crate::forward_locks!($file: try_lock_range bool, try_lock_shared_range bool, lock_range (),
             lock_shared_range (), unlock_range (), query_lock_range bool);
 
-        fn close(&self) -> std::io::Result<()> {
+        fn close(&self) -> Result<(), redb::BackendError> {
             self.$file.close()
         }
     };
@@ -199,20 +200,20 @@ pub struct SyncedFile<F> {
 }
 
 impl<F: StorageBackend> StorageBackend for SyncedFile<F> {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let read = || read_naming_block(offset, out, |at, out| self.file.read(at, out));
-        super::blocking::read(|| super::misses::tallied(read))
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        let read = || read_naming_block(offset, out, |at, out| Ok(self.file.read(at, out)?));
+        Ok(super::blocking::read(|| super::misses::tallied(read))?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file.set_len(len).map_err(write_error)
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.file.set_len(len).map_err(write_error)?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut kept = self.unsynced.kept();
         let Err(error) = kept.sync(&self.file) else { return Ok(()) };
         // A disk often fails once. If it keeps failing, the store handles that.
@@ -221,13 +222,13 @@ impl<F: StorageBackend> StorageBackend for SyncedFile<F> {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.file.write(offset, data).map_err(write_error)?;
         let mut kept = self.unsynced.kept();
         kept.writes.push((offset, data.into()));
         kept.bytes += data.len();
         if kept.bytes > UNSYNCED_BYTES_MAX {
-            return kept.sync(&self.file);
+            kept.sync(&self.file)?;
         }
         Ok(())
     }
@@ -253,17 +254,17 @@ mod tests {
     }
 
     impl StorageBackend for Linux {
-        fn len(&self) -> io::Result<u64> {
+        fn len(&self) -> Result<u64, BackendError> {
             Ok(self.0.lock().cache.len() as u64)
         }
 
-        fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
             let from = usize::try_from(offset).unwrap();
             out.copy_from_slice(&self.0.lock().cache[from..from + out.len()]);
             Ok(())
         }
 
-        fn set_len(&self, len: u64) -> io::Result<()> {
+        fn set_len(&self, len: u64) -> Result<(), BackendError> {
             let mut pages = self.0.lock();
             let len = usize::try_from(len).unwrap();
             pages.cache.resize(len, 0);
@@ -271,12 +272,12 @@ mod tests {
             Ok(())
         }
 
-        fn sync_data(&self) -> io::Result<()> {
+        fn sync_data(&self) -> Result<(), BackendError> {
             let pages = &mut *self.0.lock();
             let dirty = std::mem::take(&mut pages.dirty);
             if pages.failures > 0 {
                 pages.failures -= 1;
-                return Err(io::Error::from_raw_os_error(5));
+                return Err(io::Error::from_raw_os_error(5).into());
             }
             for (from, to) in dirty {
                 pages.disk[from..to].copy_from_slice(&pages.cache[from..to]);
@@ -284,7 +285,7 @@ mod tests {
             Ok(())
         }
 
-        fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
             let mut pages = self.0.lock();
             let (from, to) = (offset as usize, offset as usize + data.len());
             pages.cache[from..to].copy_from_slice(data);

@@ -195,7 +195,7 @@ impl BodyReader {
                 first = data;
             } else {
                 if rest.is_empty() {
-                    rest.reserve(announced.map_or(first.len() + data.len(), |all| all));
+                    rest.reserve(announced.unwrap_or(first.len() + data.len()));
                     rest.extend_from_slice(&first);
                     first = Bytes::new();
                 }

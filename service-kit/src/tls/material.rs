@@ -123,7 +123,11 @@ fn server_config(
 }
 
 /// The one provider of cryptography.
-pub(super) fn provider() -> Arc<CryptoProvider> {
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but spares us building AWS-LC"
+)]
+pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 

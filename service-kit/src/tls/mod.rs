@@ -33,6 +33,8 @@ mod chain;
 mod handshake;
 mod material;
 
+pub use self::material::provider;
+
 pub(crate) use handshake::{Handshakes, Listener, Opened};
 
 use std::path::Path;

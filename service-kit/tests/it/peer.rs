@@ -78,7 +78,7 @@ pub(crate) async fn odd_peer<F: Future<Output = ()> + Send>(
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move {
-        for number in 0.. {
+        for number in 0..usize::MAX {
             let (stream, _) = listener.accept().await.unwrap();
             act(number, stream).await;
         }

@@ -29,7 +29,8 @@ pub fn check(weeks: &[usize]) -> Result<(), String> {
         return Err(format!("the counters have grown from {first} to {last} bytes"));
     }
     // Single weeks vary with the faults. The medians of years show a far slower leak.
-    let years: Vec<usize> = weeks.chunks_exact(WEEKS_OF_A_YEAR).map(median).collect();
+    let (years, _) = weeks.as_chunks::<WEEKS_OF_A_YEAR>();
+    let years: Vec<usize> = years.iter().map(|year| median(year)).collect();
     match *years {
         [first, .., last] if last > first + first * LONG_TERM_GROWTH_PERCENT_MAX / 100 => {
             Err(format!("the counters have grown from year to year: {years:?} bytes"))

@@ -102,10 +102,6 @@ impl Event {
             Self::GossipTick { node, generation } => (16, *node as u64, *generation),
             Self::GossipTimeout { node, number, .. } => (17, *node as u64, *number),
         };
-        let mut form = [0u8; 40];
-        for (to, from) in form.chunks_exact_mut(8).zip([trace, now.0, kind, a, b]) {
-            to.copy_from_slice(&from.to_be_bytes());
-        }
-        xxh3_64(&form)
+        xxh3_64([trace, now.0, kind, a, b].map(u64::to_be_bytes).as_flattened())
     }
 }

@@ -4,11 +4,10 @@
 //! late, and neither is an idle file.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 /// The pending calls of some files. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -86,27 +85,27 @@ pub(super) struct TimedFile<F> {
 }
 
 impl<F: StorageBackend> StorageBackend for TimedFile<F> {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         let _call = self.calls.reads.begin();
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let _call = self.calls.reads.begin();
         self.file.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let _call = self.calls.writes.begin();
         self.file.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let _call = self.calls.writes.begin();
         self.file.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let _call = self.calls.writes.begin();
         self.file.write(offset, data)
     }

@@ -197,7 +197,9 @@ fn decode(rest: &mut &[u8]) -> Option<(WallMs, Vec<CacheChange>)> {
     if version != VERSION || rest.try_get_u64().ok()? != xxh3_64(block) {
         return None;
     }
-    let entries = block.get(HEAD_BYTES..)?.chunks_exact(ENTRY_BYTES).map(|mut bytes| {
+    let (entries, _) = block.get(HEAD_BYTES..)?.as_chunks::<ENTRY_BYTES>();
+    let entries = entries.iter().map(|entry| {
+        let mut bytes = entry.as_slice();
         let is_removed = bytes.get_u8() != 0;
         let (key, put) = (KeyHash(bytes.get_u128()), PutId(bytes.get_u128()));
         let actor = ActorId { node: NodeId(bytes.get_u128()), epoch: bytes.get_u64() };

@@ -353,7 +353,7 @@ impl Cluster {
     }
 
     /// Prints the end of every process's log, which is the first thing to read after a failure.
-    #[expect(clippy::print_stdout, reason = "a failed test shows it, a passed one does not")]
+    #[allow(clippy::print_stdout, reason = "a failed test shows it, a passed one does not")]
     fn print_warnings(&self) {
         println!("--- what atoll dev printed stays in {}", self.log_file().display());
         for k in 1..=self.hosts {

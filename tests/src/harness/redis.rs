@@ -5,13 +5,12 @@
 //! `DEL` or `SADD` can find its own work done, and count nothing. A test that checks such a count
 //! gives the router more time, with [`Process::replace_router`](super::Process::replace_router).
 
-#![expect(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
+#![allow(clippy::unwrap_used, reason = "a test that fails should panic, also in its helpers")]
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
 
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -57,7 +56,7 @@ impl Client {
     pub fn with_tls(cluster: &Cluster) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(cluster.ca_file()).unwrap()).unwrap();
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let config = ClientConfig::builder_with_provider(service_kit::tls::provider())
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_root_certificates(roots)

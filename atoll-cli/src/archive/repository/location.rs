@@ -150,7 +150,7 @@ fn s3(bucket: &str, has_checksums: bool) -> Result<AmazonS3, Failure> {
         ));
     }
     // It fails only if a provider is installed already.
-    drop(rustls::crypto::ring::default_provider().install_default());
+    drop(std::sync::Arc::unwrap_or_clone(service_kit::tls::provider()).install_default());
     let roots = match variables.get("AWS_CA_BUNDLE") {
         Some(file) => Certificate::from_pem_bundle(
             &std::fs::read(file).map_err(|error| invalid(&format!("{file}: {error}")))?,

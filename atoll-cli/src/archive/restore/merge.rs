@@ -94,7 +94,7 @@ pub(super) async fn run(job: &Job<'_>, view: &ClusterView, may_revive: bool) -> 
     let (options, output) = (job.options, job.output);
     let forgotten = &Forgotten::new(job, view).await;
     let is_whole = options.bucket.is_none() && options.partitions.is_empty();
-    let target = Some(view.cluster()).filter(|_| is_whole && !options.dry_run);
+    let target = (is_whole && !options.dry_run).then(|| view.cluster());
     let mut journal = Journal::open(job.source, target, options.again).await;
     for part in journal.done.clone() {
         // The cluster may have lost it since, for example by a return to disk snapshots.

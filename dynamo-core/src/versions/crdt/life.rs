@@ -186,7 +186,7 @@ impl Life {
         if change.adds() {
             let is_lasting = event.is_retry || change.adds_members();
             let retry =
-                event.is_retry.then(|| Retry::new(put, Some(change).filter(|_| !event.is_initial)));
+                event.is_retry.then(|| Retry::new(put, (!event.is_initial).then_some(change)));
             self.receipts.insert(event.dot, attempt, &replaced, is_lasting, retry);
         }
         Ok(())

@@ -104,8 +104,8 @@ fn holdings_of_buckets_reach_an_agent_that_has_the_state_without_them() {
 /// Both sides of a partition commit; after it heals all agree in time.
 fn heals_in_time(count: usize, loss_one_in: u64, seed: u64) {
     let mut sim = cluster(count, 5, seed);
-    for index in 0..count {
-        sim.side[index] = (index % 2) as u8;
+    for (index, side) in sim.side[..count].iter_mut().enumerate() {
+        *side = (index % 2) as u8;
     }
     for (index, joining) in [(0, 6), (1, 7), (2, 8), (3, 9)] {
         sim.stage(index, join(joining));

@@ -11,12 +11,11 @@
 mod pace;
 mod pending;
 
-use std::io;
 use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use service_kit::limits::UNSYNCED_BYTES_MAX;
 
 use self::pace::Pace;
@@ -37,7 +36,7 @@ impl PacedFile {
     }
 
     /// Writes and syncs one slice. Returns true if no write was left.
-    fn sync_slice(&self) -> io::Result<bool> {
+    fn sync_slice(&self) -> Result<bool, BackendError> {
         let mut pace = self.pace.lock();
         let (slice, cost) = self.pending.lock().slice(pace.budget(Instant::now()));
         slice.iter().try_for_each(|(offset, data)| self.file.write(*offset, data))?;
@@ -50,11 +49,11 @@ impl PacedFile {
 }
 
 impl StorageBackend for PacedFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let newer = self.pending.lock().within(offset..offset + out.len() as u64);
         if newer.iter().map(|(_, data)| data.len()).sum::<usize>() < out.len() {
             self.file.read(offset, out)?;
@@ -65,19 +64,19 @@ impl StorageBackend for PacedFile {
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let _alone = self.pace.lock();
         self.file.set_len(len)?;
         self.pending.lock().cut(len..u64::MAX);
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         while !self.sync_slice()? {}
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let data = Bytes::copy_from_slice(data);
         self.pending.lock().insert(offset, data);
         while self.pending.lock().bytes() > UNSYNCED_BYTES_MAX {

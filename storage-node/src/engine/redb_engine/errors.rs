@@ -34,7 +34,8 @@ pub(in super::super) fn storage_error(error: &StorageError) -> EngineError {
     }
 }
 
-pub(in super::super) fn write_error(error: std::io::Error) -> EngineError {
+pub(in super::super) fn write_error(error: impl Into<std::io::Error>) -> EngineError {
+    let error = error.into();
     if is_full(&error) {
         EngineError::Full(error.to_string())
     } else {
@@ -43,8 +44,8 @@ pub(in super::super) fn write_error(error: std::io::Error) -> EngineError {
 }
 
 /// A file that ends early is damaged.
-pub(in super::super) fn read_error(error: std::io::Error) -> EngineError {
-    storage_error(&StorageError::Io(error))
+pub(in super::super) fn read_error(error: impl Into<std::io::Error>) -> EngineError {
+    storage_error(&StorageError::Io(error.into()))
 }
 
 pub(super) fn transaction_error(error: &redb::TransactionError) -> EngineError {

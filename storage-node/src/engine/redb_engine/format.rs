@@ -223,7 +223,7 @@ impl<'a> DurableCommit<'a> {
         }
         let root = self.reference(&self.slot, at, at + 8).ok_or_else(|| damaged("the header"))?;
         self.walk(root, Widths::default(), &mut |name, table| {
-            let width = |at: usize| Some(size_at(table, at + 1)?).filter(|_| table[at] != 0);
+            let width = |at: usize| size_at(table, at + 1).filter(|_| table[at] != 0);
             if *table.get(9)? != 0 {
                 let widths = Widths { key: width(42), value: width(47) };
                 let root = self.reference(table, 10, 18)?;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 use super::super::error::EngineError;
 use super::errors::write_error;
@@ -148,7 +148,7 @@ pub(super) struct WatchedFile {
 }
 
 impl StorageBackend for WatchedFile {
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         if let Some(punchable) = self.punchable.lock().as_mut() {
             let bytes: Range<u64> = offset..offset + data.len() as u64;
             punchable.remove(&pages_of(&bytes));
@@ -157,21 +157,21 @@ impl StorageBackend for WatchedFile {
         self.file.write(offset, data)
     }
 
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file
             .read(offset, out)
             .inspect_err(|_| *self.failed_read.lock() = Some((offset, out.len())))
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.file.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.file.sync_data()
     }
 

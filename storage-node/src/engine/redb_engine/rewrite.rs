@@ -182,8 +182,8 @@ impl RedbEngine {
                 }
             }
             commit(begin(&copy.open.database, Commit::Durable, true)?)?;
-            // The caller holds the lock for reading already, so the file is open.
-            let slot = self.open.read_recursive();
+            // The caller holds the lock for reading, so waiting behind a reopening would deadlock.
+            let slot = self.open.try_read().ok_or(EngineError::Closed)?;
             let slot = slot.as_ref().ok_or(EngineError::Closed)?;
             self.file.adopt_copy().map_err(write_error)?;
             let copy = std::mem::take(writing).copy.unwrap_or(Err(EngineError::Closed))?;

@@ -29,7 +29,7 @@ pub(super) fn page_of(
     if is_empty_range(range) {
         return Ok(page);
     }
-    let found = table.range::<&[u8]>(bounds(range)).map_err(|error| storage_error(&error))?;
+    let found = table.range(bounds(range)).map_err(|error| storage_error(&error))?;
     let mut size = 0usize;
     for row in found.take(rows) {
         let (key, value) = row.map_err(|error| storage_error(&error))?;
@@ -62,7 +62,7 @@ pub(super) fn last_rows_of(
     if is_empty_range(range) {
         return Ok(page);
     }
-    let found = table.range::<&[u8]>(bounds(range)).map_err(|error| storage_error(&error))?;
+    let found = table.range(bounds(range)).map_err(|error| storage_error(&error))?;
     for row in found.rev().take(rows) {
         let (key, value) = row.map_err(|error| storage_error(&error))?;
         let key = key.value().to_vec();
@@ -201,7 +201,7 @@ pub(super) fn remove_range(
     if is_empty_range(range) {
         return Ok(());
     }
-    table.retain_in::<&[u8], _>(bounds(range), |_, _| false).map_err(|error| storage_error(&error))
+    table.retain_in(bounds(range), |_, _| false).map_err(|error| storage_error(&error))
 }
 
 /// A change of a table.

@@ -4,7 +4,7 @@
 
 use std::io;
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 pub(crate) use service_kit::disk::damage::is_full;
 
 use super::volume::Volume;
@@ -34,24 +34,24 @@ pub(crate) struct ReservedFile<F, V> {
 }
 
 impl<F: StorageBackend, V: Volume + 'static> StorageBackend for ReservedFile<F, V> {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        with_reserve(&self.volume, 0, || self.file.set_len(len))
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(with_reserve(&self.volume, 0, || Ok(self.file.set_len(len)?))?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        with_reserve(&self.volume, 0, || self.file.sync_data())
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(with_reserve(&self.volume, 0, || Ok(self.file.sync_data()?))?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        with_reserve(&self.volume, data.len() as u64, || self.file.write(offset, data))
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(with_reserve(&self.volume, data.len() as u64, || Ok(self.file.write(offset, data)?))?)
     }
 
     service_kit::forward_locks!(file);

@@ -100,11 +100,11 @@ impl DataFile for TestFile {
 
 impl Blocks for Session {
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        StorageBackend::read(self, offset, out)
+        Ok(StorageBackend::read(self, offset, out)?)
     }
 
     fn length(&self) -> io::Result<u64> {
-        self.len()
+        Ok(self.len()?)
     }
 
     fn allocated(&self) -> io::Result<u64> {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::time::Mono;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use service_kit::disk::synced_file::Unsynced;
 
 use self::content::Content;
@@ -404,11 +404,11 @@ impl Session {
 }
 
 impl StorageBackend for Session {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.lock()?.files[self.file].current.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let slow = self.lock()?.slow.clone();
         slow.iter().for_each(|slow| slow.wait(offset));
         let mut disk = self.lock()?;
@@ -416,14 +416,14 @@ impl StorageBackend for Session {
         let from = usize::try_from(offset).unwrap();
         let is_hit = |(file, at)| file == self.file && (from..from + out.len()).contains(&at);
         if disk.bad_sector.is_some_and(is_hit) {
-            return Err(rustix::io::Errno::IO.into());
+            return Err(io::Error::from(rustix::io::Errno::IO).into());
         }
         let bytes = disk.files[self.file].current.get(from..from + out.len());
         out.copy_from_slice(bytes.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let mut disk = self.lock()?;
         disk.check(&[Fault::Full])?;
         disk.spend_write()?;
@@ -431,17 +431,17 @@ impl StorageBackend for Session {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut disk = self.lock()?;
         if let Err(error) = disk.check(&[Fault::Sync]) {
             disk.files[self.file].dirty.clear();
-            return Err(error);
+            return Err(error.into());
         }
         disk.files[self.file].keep_dirty();
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut disk = self.lock()?;
         disk.check(&[Fault::Full])?;
         let from = usize::try_from(offset).unwrap();
@@ -455,10 +455,10 @@ impl StorageBackend for Session {
                 file.current[from..from + part].copy_from_slice(&data[..part]);
                 file.dirty.push(from / SECTOR..(from + part) / SECTOR + 1);
             }
-            return torn;
+            return Ok(torn?);
         }
         if disk.files[self.file].current.len() < to {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
         disk.allocate(self.file, from, to)?;
         let file = &mut disk.files[self.file];

@@ -128,8 +128,8 @@ pub fn decode_hint(key: &[u8], stored: Bytes) -> Result<Hint, DecodeError> {
 pub fn encode_entry(entry: &HintEntry) -> [u8; 32] {
     let mut out = [0u8; 32];
     let numbers = [entry.kept_at.0, entry.born, entry.generation, entry.bytes];
-    for (to, number) in out.chunks_exact_mut(8).zip(numbers) {
-        to.copy_from_slice(&number.to_be_bytes());
+    for (to, number) in out.as_chunks_mut().0.iter_mut().zip(numbers) {
+        *to = number.to_be_bytes();
     }
     out
 }

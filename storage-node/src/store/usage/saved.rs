@@ -36,7 +36,7 @@ pub(super) fn encode(life: u64, tally: &Tally) -> Option<Vec<u8>> {
 pub(super) fn decode(life: u64, stored: &[u8]) -> Option<Tally> {
     let (form, crc) = stored.split_last_chunk()?;
     let json = form.strip_prefix(&[FORMAT])?.strip_prefix(&life.to_be_bytes())?;
-    let json = Some(json).filter(|_| crc32c::crc32c(form).to_be_bytes() == *crc)?;
+    let json = (crc32c::crc32c(form).to_be_bytes() == *crc).then_some(json)?;
     Some(Tally { buckets: serde_json::from_slice(json).ok()?, truncated: false })
 }
 
