@@ -59,7 +59,7 @@ def respond(environ: WSGIEnvironment) -> Response:
     if environ["REQUEST_METHOD"] == "POST":
         try:
             return act(environ["PATH_INFO"], read_form(environ), session)
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             return Response(400, page.message("This form is not valid."))
         except AtollError as error:
             # A reload cures none of these.

@@ -3,12 +3,9 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from atoll import AtollError
 from cluster import PATIENCE
-
-T = TypeVar("T")
 
 
 def _raise_unless_shed(error: AtollError) -> None:
@@ -16,7 +13,7 @@ def _raise_unless_shed(error: AtollError) -> None:
         raise error
 
 
-def despite_shedding(call: Callable[[], T]) -> T:
+def despite_shedding[T](call: Callable[[], T]) -> T:
     for _ in range(PATIENCE):
         try:
             return call()
@@ -26,7 +23,7 @@ def despite_shedding(call: Callable[[], T]) -> T:
     return call()
 
 
-async def despite_shedding_async(call: Callable[[], Awaitable[T]]) -> T:
+async def despite_shedding_async[T](call: Callable[[], Awaitable[T]]) -> T:
     for _ in range(PATIENCE):
         try:
             return await call()

@@ -3,7 +3,7 @@
 import asyncio
 import functools
 from collections.abc import AsyncIterator, Callable, Coroutine
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, Self
 
 from . import _asyncio, _batch, _changes, _objects, _streams, _update
 from ._client import BaseClient
@@ -13,13 +13,10 @@ from ._slots import Ticket
 from ._steps import Plan
 from ._streams import Stream
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
-
-def _method(make_plan: Callable[Concatenate[Any, P], Plan[T]]) -> Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]:
+def _method[**P, T](make_plan: Callable[Concatenate[Any, P], Plan[T]]) -> Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]:
     @functools.wraps(make_plan)
-    async def method(self: "AsyncClient | AsyncBucket", /, *args: P.args, **kwargs: P.kwargs) -> T:
+    async def method(self: AsyncClient | AsyncBucket, /, *args: P.args, **kwargs: P.kwargs) -> T:
         client = self if isinstance(self, AsyncClient) else self._client
         pools = client._pools
         slots, ticket = client._call_slots.get(), Ticket(asyncio.get_running_loop())
@@ -32,9 +29,9 @@ def _method(make_plan: Callable[Concatenate[Any, P], Plan[T]]) -> Callable[Conca
     return method
 
 
-def _iterator(make_stream: Callable[Concatenate[Any, P], Stream[T]]) -> Callable[Concatenate[Any, P], AsyncIterator[T]]:
+def _iterator[**P, T](make_stream: Callable[Concatenate[Any, P], Stream[T]]) -> Callable[Concatenate[Any, P], AsyncIterator[T]]:
     @functools.wraps(make_stream)
-    def method(self: "AsyncBucket", /, *args: P.args, **kwargs: P.kwargs) -> AsyncIterator[T]:
+    def method(self: AsyncBucket, /, *args: P.args, **kwargs: P.kwargs) -> AsyncIterator[T]:
         return _Items(self._client, make_stream(self, *args, **kwargs))
 
     return method
@@ -45,7 +42,7 @@ class AsyncClient(BaseClient):
 
     batch = _method(_batch.batch)
 
-    def bucket(self, name: str) -> "AsyncBucket":
+    def bucket(self, name: str) -> AsyncBucket:
         """The bucket of this name. Buckets need not be created."""
         return AsyncBucket(self, name)
 
@@ -63,7 +60,7 @@ class AsyncClient(BaseClient):
     async def __aexit__(self, *_: object) -> None:
         await self.aclose()
 
-    async def _run(self, plan: Plan[T], pools: Pools) -> T:
+    async def _run[T](self, plan: Plan[T], pools: Pools) -> T:
         return await _asyncio.run(self._with_way_back(plan, pools), pools)
 
 
@@ -89,7 +86,7 @@ class AsyncBucket(BaseBucket):
     watch = _iterator(_streams.watch)
 
 
-class _Items(AsyncIterator[T]):
+class _Items[T](AsyncIterator[T]):
     """Unlike a generator, it does not look finished after an error or a cancellation."""
 
     def __init__(self, client: AsyncClient, stream: Stream[T]) -> None:

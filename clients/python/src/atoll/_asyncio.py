@@ -7,17 +7,14 @@ import socket
 import threading
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 
 from . import _clock as clock
 from . import _limits as limits
 from ._pool import Pools
 from ._steps import Connect, Done, Exchange, Plan, Queue, Read, Resolve, Send, Step, Write, from_system, resume
 
-T = TypeVar("T")
 
-
-async def run(plan: Plan[T], pools: Pools) -> T:
+async def run[T](plan: Plan[T], pools: Pools) -> T:
     loop = asyncio.get_running_loop()
     tasks: dict[Send, asyncio.Task[None]] = {}
     try:
@@ -71,7 +68,7 @@ async def _cancel(tasks: list[asyncio.Task[None]]) -> None:
         await asyncio.wait(running)
 
 
-async def drive(exchange: Exchange[T]) -> T:
+async def drive[T](exchange: Exchange[T]) -> T:
     with contextlib.closing(exchange):
         step = resume(exchange)
         while not isinstance(step, Done):

@@ -3,14 +3,11 @@
 import enum
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
 
 from . import _limits as limits
 from ._errors import AtollError, Outcome, refusal
 from ._results import CONTEXT
 from ._steps import Done, Lane, NoResponse, Response, Send
-
-T = TypeVar("T")
 
 HEDGE = "x-atoll-hedge"
 REPEATED = "x-atoll-repeated"
@@ -18,7 +15,7 @@ REQUIRE_SERVING = "x-atoll-require-serving"
 
 
 @dataclass(repr=False)
-class Call(Generic[T]):
+class Call[T]:
     """A request that can be sent to any endpoint, any number of times."""
 
     method: str
@@ -67,7 +64,7 @@ class Failure:
         return self.source < Source.PROXY or (self.source is Source.PROXY and self.error.status in (502, 503, 504))
 
 
-def judge(call: Call[T], send: Send) -> Done[T] | Failure:
+def judge[T](call: Call[T], send: Send) -> Done[T] | Failure:
     reply = send.reply
     assert reply is not None
     outcome: Outcome = "unknown" if call.is_write and send.is_sent else "not_applied"
@@ -80,7 +77,7 @@ def judge(call: Call[T], send: Send) -> Done[T] | Failure:
             return failure
     try:
         return Done(call.parse(reply))
-    except (ValueError, LookupError, TypeError, AttributeError):
+    except ValueError, LookupError, TypeError, AttributeError:
         # The cause is left out, as it may quote the response.
         detail = f"the response of {send.endpoint} is not from an Atoll router (status {reply.status})"
         return Failure(AtollError(detail, "bad_answer", outcome=outcome), Source.PROXY, is_retried=False)
@@ -100,7 +97,7 @@ def is_connection_limit(reply: Response | NoResponse) -> bool:
     return problem is not None and problem.code == "overloaded" and "connections" in str(problem.detail)
 
 
-def _refused(call: Call[T], response: Response) -> Failure:
+def _refused[T](call: Call[T], response: Response) -> Failure:
     status = response.status
     problem = _problem(response)
     detail = "the response has no problem document; is the endpoint an Atoll router?"

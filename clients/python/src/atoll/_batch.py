@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass
 from functools import lru_cache, partial
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar
 
 from . import _clock as clock
 from . import _limits as limits
@@ -37,14 +37,11 @@ from ._results import GetResult, WriteResult, context_of_read, parse_version
 from ._steps import Plan, Response
 from ._tracing import traced
 
-T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
-
 _JSON = json.JSONDecoder()
 
 
 @dataclass(frozen=True)
-class Operation(ABC, Generic[T_co]):
+class Operation[T](ABC):
     """One operation of a batch. Its fields mean the same as the arguments of the single call."""
 
     bucket: str
@@ -55,7 +52,7 @@ class Operation(ABC, Generic[T_co]):
         """The fields of its line, other than bucket and key."""
 
     @abstractmethod
-    def _parse(self, line: Mapping[str, Any]) -> T_co:
+    def _parse(self, line: Mapping[str, Any]) -> T:
         """The result in its response line. Raises `AtollError` for a refusal."""
 
 
@@ -76,7 +73,7 @@ class Get(Operation[GetResult]):
 
 
 @dataclass(frozen=True)
-class _Named(Operation[T_co]):
+class _Named[T](Operation[T]):
     _: KW_ONLY
     idempotency_key: str | None = None
 
@@ -196,7 +193,7 @@ class _Line:
         self.result = result
 
 
-def batch(
+def batch[T](
     client: BaseClient,
     operations: Iterable[Operation[T]],
     *,

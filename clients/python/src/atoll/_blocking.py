@@ -9,19 +9,16 @@ import threading
 import time
 from collections.abc import Sequence
 from functools import partial
-from typing import TypeVar
 
 from . import _clock as clock
 from . import _limits as limits
 from ._pool import Pools
 from ._steps import Connect, Done, Exchange, Plan, Queue, Read, Resolve, Send, Step, Wait, Write, from_system, resume
 
-T = TypeVar("T")
-
 _BLOCKED = object()
 
 
-def run(plan: Plan[T], pools: Pools) -> T:
+def run[T](plan: Plan[T], pools: Pools) -> T:
     jobs: dict[Send, _Job] = {}
     try:
         while not isinstance(wait := resume(plan), Done):
@@ -122,7 +119,7 @@ def _wait_for_any(steps: Sequence[Step], seconds: float) -> list[bool]:
     return [step.ticket.is_admitted if isinstance(step, Queue) else not isinstance(step, Resolve) and step.socket in ready for step in steps]
 
 
-def _release(lock: "threading.Lock") -> None:
+def _release(lock: threading.Lock) -> None:
     with contextlib.suppress(RuntimeError):
         lock.release()
 

@@ -7,7 +7,6 @@ import math
 import random
 from collections import deque
 from collections.abc import Mapping
-from typing import Generic, TypeVar
 
 from . import _clock as clock
 from . import _limits as limits
@@ -20,8 +19,6 @@ from ._probes import Pings, note_result
 from ._regions import Regions, Target
 from ._steps import Done, Lane, Plan, Send, Wait
 from ._warnings import RetryWarnings
-
-T = TypeVar("T")
 
 # It has no state that a fork could copy, or that the application could seed.
 _random = random.SystemRandom()
@@ -40,11 +37,11 @@ class Caller:
     def timeout_or_default(self, timeout: float | None) -> float:
         return self.timeout if timeout is None else _checked(timeout)
 
-    def call(self, call: Call[T], timeout: float | None = None) -> Plan[T]:
+    def call[T](self, call: Call[T], timeout: float | None = None) -> Plan[T]:
         return _Attempts(self, call, self.timeout_or_default(timeout)).run()
 
 
-class _Attempts(Generic[T]):
+class _Attempts[T]:
     def __init__(self, caller: Caller, call: Call[T], timeout: float) -> None:
         self._call = call
         self._regions = caller.regions

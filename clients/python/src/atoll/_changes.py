@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from datetime import timedelta
-from typing import Any, TypedDict, TypeVar, Unpack
+from typing import Any, TypedDict, Unpack
 
 from ._attempt import REPEATED, Call
 from ._conditions import Seen, condition_headers, context_for_change, needs_absent_key, require_value
@@ -10,8 +10,6 @@ from ._encoding import Durability, Duration, Key, Quorum, WriteQuorum, encode_js
 from ._objects import BaseBucket, write_headers
 from ._results import GetResult, WriteResult, parse_state, parse_touch, parse_write
 from ._steps import Plan, Response
-
-T = TypeVar("T")
 
 
 class CounterChange(TypedDict):
@@ -28,7 +26,7 @@ class RegisterChange(TypedDict):
 
 
 class MapChange(TypedDict, total=False):
-    update: Mapping[str, "AnyChange"]
+    update: Mapping[str, AnyChange]
     drop: list[str]
 
 
@@ -89,7 +87,7 @@ def encode_touch_ttl(ttl: Duration | None) -> int | None:
     return 0 if ttl in (0, timedelta()) else encode_ttl(ttl)
 
 
-def _change(
+def _change[T](
     bucket: BaseBucket,
     key: Key,
     change: AnyChange,
@@ -109,7 +107,7 @@ def _change(
     return _send(bucket, key, body, parse, query, context_for_change(change, context, options.get("if_match")), if_absent, **options)
 
 
-def _send(
+def _send[T](
     bucket: BaseBucket,
     key: Key,
     body: bytes | None,

@@ -7,7 +7,6 @@ import threading
 import time
 import weakref
 from collections.abc import Iterable
-from typing import TypeVar
 
 from . import _blocking
 from . import _limits as limits
@@ -20,8 +19,6 @@ from ._process import PerProcess
 from ._regions import Regions
 from ._slots import Slots
 from ._steps import Done, Plan, resume
-
-T = TypeVar("T")
 
 
 class BaseClient:
@@ -73,7 +70,7 @@ class BaseClient:
         self._pools = pools.successor()
         pools.close()
 
-    def _with_way_back(self, plan: Plan[T], pools: Pools) -> Plan[T]:
+    def _with_way_back[T](self, plan: Plan[T], pools: Pools) -> Plan[T]:
         """The same plan. While a region does not serve or is behind, it makes sure that a thread probes it."""
         try:
             while True:

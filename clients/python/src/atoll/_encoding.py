@@ -6,11 +6,8 @@ import re
 import secrets
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime, timedelta
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 from urllib.parse import quote, unquote, urlencode
-
-S = TypeVar("S")
-T = TypeVar("T")
 
 Key = str | bytes
 Value = bytes | str | float | Mapping[str, Any] | list[Any] | tuple[Any, ...]
@@ -27,7 +24,7 @@ _HEADER_VALUE = re.compile(r"[\t -~]*")
 _JSON = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False)
 
 
-def without_content(convert: Callable[[S], T], content: S) -> T:
+def without_content[S, T](convert: Callable[[S], T], content: S) -> T:
     """`convert(content)`. The `repr` of a Unicode error has the whole key or value, so the error is raised again without it."""
     error: UnicodeError
     try:

@@ -11,7 +11,7 @@ import ssl
 from collections.abc import Callable
 from functools import partial
 from ipaddress import ip_address
-from typing import Any, TypeVar
+from typing import Any
 
 import h11
 
@@ -21,8 +21,6 @@ from ._api_key import ApiKey
 from ._endpoints import Endpoint
 from ._process import current_process
 from ._steps import Connect, Exchange, NoResponse, Read, Resolve, Response, Send, Step, Write, from_system
-
-T = TypeVar("T")
 
 # h11 parses a response only after it has seen a request. Of that, it needs to know only whether it closes the connection.
 _REQUEST = h11.Request(method="GET", target="/", headers=[("host", "router")])
@@ -179,11 +177,11 @@ class Connection:
         assert self._tls is not None
         try:
             return self._tls.read(limits.CHUNK_BYTES)
-        except (ssl.SSLEOFError, ssl.SSLZeroReturnError):
+        except ssl.SSLEOFError, ssl.SSLZeroReturnError:
             # h11 knows whether the response is complete.
             return b""
 
-    def _run_tls(self, operation: Callable[[], T]) -> Exchange[T]:
+    def _run_tls[T](self, operation: Callable[[], T]) -> Exchange[T]:
         """Repeats a TLS operation until it has the bytes that it needs, and sends the bytes that it produces."""
         while True:
             try:

@@ -1,7 +1,6 @@
 """The calls about one object, as plans. Their signatures and docstrings are those of the methods of a bucket."""
 
 from collections.abc import Mapping
-from typing import TypeVar
 
 from ._attempt import REPEATED, Call
 from ._call import Caller
@@ -24,8 +23,6 @@ from ._results import META_PREFIX, GetResult, WriteResult, parse_get, parse_writ
 from ._steps import Plan
 from ._tracing import traced
 
-T = TypeVar("T")
-
 
 class BaseBucket:
     """The common part of the synchronous and the asynchronous bucket."""
@@ -40,7 +37,7 @@ class BaseBucket:
     def _object_path(self, key: Key) -> str:
         return f"{self._path}/{encode_key(key)}"
 
-    def _call(self, operation: str, call: Call[T], timeout: float | None) -> Plan[T]:
+    def _call[T](self, operation: str, call: Call[T], timeout: float | None) -> Plan[T]:
         return traced(self._caller.call(call, timeout), operation, self.name)
 
 

@@ -114,7 +114,7 @@ class Pools:
         self._key = key
         self._pools = PerProcess(dict[tuple[Endpoint, Lane], _Pool])
 
-    def successor(self) -> "Pools":
+    def successor(self) -> Pools:
         """Empty pools with the same settings."""
         return Pools(self._tls, self._key)
 

@@ -8,9 +8,6 @@ import socket
 import threading
 import weakref
 from collections.abc import Callable
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 
 class Process:
@@ -47,7 +44,7 @@ if hasattr(os, "register_at_fork"):
     )
 
 
-class PerProcess(Generic[T]):
+class PerProcess[T]:
     """A value that each process makes for itself on first use."""
 
     def __init__(self, make: Callable[[], T]) -> None:

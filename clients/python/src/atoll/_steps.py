@@ -12,13 +12,10 @@ import math
 import socket
 from collections.abc import Generator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from ._endpoints import Endpoint
 from ._slots import Ticket
-
-T = TypeVar("T")
-S = TypeVar("S")
 
 
 class Lane(enum.Enum):
@@ -84,7 +81,7 @@ class Wait:
     sends: Sequence[Send] = ()
 
 
-Plan = Generator[Wait, None, T]
+type Plan[T] = Generator[Wait, None, T]
 
 
 @dataclass(slots=True)
@@ -129,15 +126,15 @@ class Read:
 Step = Queue | Resolve | Connect | Write | Read
 
 # If a step fails or is late, its reply is an `OSError`.
-Exchange = Generator[Step, Any, T]
+type Exchange[T] = Generator[Step, Any, T]
 
 
 @dataclass(slots=True, repr=False)
-class Done(Generic[T]):
+class Done[T]:
     result: T
 
 
-def resume(steps: Generator[S, Any, T], reply: object = None) -> S | Done[T]:
+def resume[S, T](steps: Generator[S, Any, T], reply: object = None) -> S | Done[T]:
     """Gives a generator the reply to its last step, and returns its next step."""
     try:
         return steps.send(reply)

@@ -3,7 +3,7 @@
 import itertools
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from . import _clock as clock
 from . import _limits as limits
@@ -17,12 +17,9 @@ from ._results import CONTEXT, Entry, FeedPage, GetResult, KeyDetails, parse_det
 from ._steps import Lane, Plan, Response
 from ._tracing import traced
 
-T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
 
-
-class Stream(Protocol[T_co]):
-    def advance(self) -> Plan[T_co | None]:
+class Stream[T](Protocol):
+    def advance(self) -> Plan[T | None]:
         """The next item, or `None` at the end."""
 
 
@@ -100,7 +97,7 @@ def watch(bucket: BaseBucket, key: Key, *, context: Seen | None = None, r: Quoru
     return _Watch(bucket, key, context, r)
 
 
-class _Listing(Generic[T]):
+class _Listing[T]:
     def __init__(self, bucket: BaseBucket, query: dict[str, object], timeout: float | None, entries: Callable[[Any], Iterable[T]]) -> None:
         self._bucket = bucket
         self._query = query

@@ -2,7 +2,7 @@
 
 import functools
 from collections.abc import Callable, Iterator
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, Self
 
 from . import _batch, _blocking, _changes, _objects, _streams, _update
 from ._client import BaseClient
@@ -11,22 +11,19 @@ from ._pool import Pools
 from ._steps import Plan
 from ._streams import Stream
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
-
-def _method(make_plan: Callable[Concatenate[Any, P], Plan[T]]) -> Callable[Concatenate[Any, P], T]:
+def _method[**P, T](make_plan: Callable[Concatenate[Any, P], Plan[T]]) -> Callable[Concatenate[Any, P], T]:
     @functools.wraps(make_plan)
-    def method(self: "Client | Bucket", /, *args: P.args, **kwargs: P.kwargs) -> T:
+    def method(self: Client | Bucket, /, *args: P.args, **kwargs: P.kwargs) -> T:
         client = self if isinstance(self, Client) else self._client
         return client._run(make_plan(self, *args, **kwargs), client._pools)
 
     return method
 
 
-def _iterator(make_stream: Callable[Concatenate[Any, P], Stream[T]]) -> Callable[Concatenate[Any, P], Iterator[T]]:
+def _iterator[**P, T](make_stream: Callable[Concatenate[Any, P], Stream[T]]) -> Callable[Concatenate[Any, P], Iterator[T]]:
     @functools.wraps(make_stream)
-    def method(self: "Bucket", /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
+    def method(self: Bucket, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
         return _Items(self._client, make_stream(self, *args, **kwargs))
 
     return method
@@ -37,7 +34,7 @@ class Client(BaseClient):
 
     batch = _method(_batch.batch)
 
-    def bucket(self, name: str) -> "Bucket":
+    def bucket(self, name: str) -> Bucket:
         """The bucket of this name. Buckets need not be created."""
         return Bucket(self, name)
 
@@ -51,7 +48,7 @@ class Client(BaseClient):
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _run(self, plan: Plan[T], pools: Pools) -> T:
+    def _run[T](self, plan: Plan[T], pools: Pools) -> T:
         return _blocking.run(self._with_way_back(plan, pools), pools)
 
 
@@ -77,7 +74,7 @@ class Bucket(BaseBucket):
     watch = _iterator(_streams.watch)
 
 
-class _Items(Iterator[T]):
+class _Items[T](Iterator[T]):
     """Unlike a generator, it does not look finished after an error."""
 
     def __init__(self, client: Client, stream: Stream[T]) -> None:

@@ -7,7 +7,7 @@ import contextlib
 import functools
 import sys
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from ._encoding import encode_headers
 from ._errors import AtollError
@@ -16,10 +16,8 @@ from ._steps import Done, Lane, Plan, Response, Send, resume
 if TYPE_CHECKING:
     from opentelemetry.trace import Span, Tracer, TracerProvider
 
-T = TypeVar("T")
 
-
-def traced(plan: Plan[T], operation: str, bucket: str | None, batch_size: int | None = None) -> Plan[T]:
+def traced[T](plan: Plan[T], operation: str, bucket: str | None, batch_size: int | None = None) -> Plan[T]:
     """The same plan, with one span for all its attempts."""
     trace = sys.modules.get("opentelemetry.trace")
     # Another thread may still be importing the module.
@@ -32,11 +30,11 @@ def traced(plan: Plan[T], operation: str, bucket: str | None, batch_size: int | 
 
 
 @functools.lru_cache(maxsize=1)
-def _tracer(provider: "TracerProvider") -> "Tracer":
+def _tracer(provider: TracerProvider) -> Tracer:
     return provider.get_tracer("atoll-client")
 
 
-def _in_span(plan: Plan[T], span: "_CallSpan") -> Plan[T]:
+def _in_span[T](plan: Plan[T], span: _CallSpan) -> Plan[T]:
     with contextlib.closing(span), contextlib.closing(plan):
         try:
             while not isinstance(wait := resume(plan), Done):
@@ -56,7 +54,7 @@ def _in_span(plan: Plan[T], span: "_CallSpan") -> Plan[T]:
 class _CallSpan:
     """It starts with the first attempt, so a call with invalid arguments has none. It never becomes the current span, because plans interleave."""
 
-    def __init__(self, tracer: "Tracer", operation: str, bucket: str | None, batch_size: int | None) -> None:
+    def __init__(self, tracer: Tracer, operation: str, bucket: str | None, batch_size: int | None) -> None:
         self._tracer = tracer
         self._name = operation if bucket is None else f"{operation} {bucket}"
         self._attributes: dict[str, str | int] = {"db.system.name": "atoll", "db.operation.name": operation}

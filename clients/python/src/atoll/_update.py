@@ -168,7 +168,7 @@ def _suits(content_type: str, value: Value) -> bool:
     if _is_json(content_type):
         try:
             json.loads(value if isinstance(value, str) else str(value, "utf-8"), parse_int=str, parse_constant=_refuse_constant)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return False
     return True
 
