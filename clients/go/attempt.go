@@ -153,8 +153,7 @@ func (c *Client) newHTTPRequest(ctx context.Context, r *request, a *attempt) (*h
 
 // withoutURL keeps the key, which may be a session ID, out of the application's logs.
 func withoutURL(err error) error {
-	var withURL *url.Error
-	if errors.As(err, &withURL) {
+	if withURL, ok := errors.AsType[*url.Error](err); ok {
 		return withURL.Err
 	}
 	return err

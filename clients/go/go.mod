@@ -1,3 +1,3 @@
 module atoll.example/source/clients/go
 
-go 1.24
+go 1.27

@@ -60,7 +60,7 @@ type outageStatus struct {
 	haveAllFailed bool
 }
 
-func (o *outage) end() { *o = outage{outageStatus: outageStatus{lastSuccessAt: time.Now()}} }
+func (o *outage) end() { *o = outage{lastSuccessAt: time.Now()} }
 
 func (o *outage) noteFailure(e *endpoint, since time.Time) {
 	if since.Before(o.lastSuccessAt) {
