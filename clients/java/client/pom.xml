@@ -14,15 +14,15 @@
     <module.name>example.atoll</module.name>
     <!-- Applications get these classes from ../client-shaded. -->
     <maven.install.skip>true</maven.install.skip>
-    <jackson.version>2.23.0</jackson.version>
-    <opentelemetry.version>1.68.0</opentelemetry.version>
+    <jackson.version>2.23.1</jackson.version>
+    <opentelemetry.version>1.69.1</opentelemetry.version>
   </properties>
 
   <dependencies>
     <dependency>
       <groupId>org.apache.httpcomponents.client5</groupId>
       <artifactId>httpclient5</artifactId>
-      <version>5.6.5</version>
+      <version>5.7</version>
     </dependency>
     <dependency>
       <groupId>com.fasterxml.jackson.core</groupId>
@@ -37,7 +37,7 @@
     <dependency>
       <groupId>tools.jackson.core</groupId>
       <artifactId>jackson-databind</artifactId>
-      <version>3.0.4</version>
+      <version>3.3.1</version>
       <scope>provided</scope>
     </dependency>
     <dependency>

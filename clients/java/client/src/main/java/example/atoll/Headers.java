@@ -37,12 +37,11 @@ final class Headers {
 
   static Map<String, String> metadata(Map<String, String> headers) {
     Map<String, String> metadata = new HashMap<>();
-    headers.forEach(
-        (name, value) -> {
-          if (name.startsWith(META_PREFIX)) {
-            metadata.put(name.substring(META_PREFIX.length()), value);
-          }
-        });
+    headers.forEach((name, value) -> {
+      if (name.startsWith(META_PREFIX)) {
+        metadata.put(name.substring(META_PREFIX.length()), value);
+      }
+    });
     return metadata;
   }
 }

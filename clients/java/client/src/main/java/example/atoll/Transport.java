@@ -125,7 +125,7 @@ final class Transport implements AutoCloseable {
         .setDefaultTlsConfig(TlsConfig.custom().setHandshakeTimeout(HANDSHAKE_TIMEOUT).build())
         .setTlsSocketStrategy(
             new DefaultClientTlsStrategy(
-                tls == null ? SSLContexts.createSystemDefault() : tls,
+                tls == null ? SSLContexts.createDefault() : tls,
                 HostnameVerificationPolicy.BOTH,
                 new DefaultHostnameVerifier()))
         .build();
@@ -156,15 +156,14 @@ final class Transport implements AutoCloseable {
       attempt.markStarted();
     }
     Runnable work =
-        attempt.span.wrap(
-            () -> {
-              if (needsSlot) {
-                exchangeInSlot(attempt, wasAvoided);
-              } else {
-                exchange(attempt);
-              }
-              finished.accept(attempt);
-            });
+        attempt.span.wrap(() -> {
+          if (needsSlot) {
+            exchangeInSlot(attempt, wasAvoided);
+          } else {
+            exchange(attempt);
+          }
+          finished.accept(attempt);
+        });
     Slots slots = attempt.endpoint.slots;
     if (!needsSlot) {
       dispatch(work);

@@ -175,12 +175,11 @@ class AtollClientTest {
             "redis://db:7702", "endpoint 2 (redis://db:7702) must",
             "redis://:secret@db:7702", "endpoint 2 must",
             "http://db:7700?key=secret", "endpoint 2 must")
-        .forEach(
-            (url, expected) -> {
-              Executable mistake = () -> AtollClient.builder().endpoints("http://db:7700", url);
-              String message = assertThrows(IllegalArgumentException.class, mistake).getMessage();
-              assertTrue(message.startsWith(expected), message);
-            });
+        .forEach((url, expected) -> {
+          Executable mistake = () -> AtollClient.builder().endpoints("http://db:7700", url);
+          String message = assertThrows(IllegalArgumentException.class, mistake).getMessage();
+          assertTrue(message.startsWith(expected), message);
+        });
   }
 
   @Test
@@ -234,12 +233,11 @@ class AtollClientTest {
   void interruptedWriteHasUnknownOutcome() throws IOException {
     Bucket bucket = connect("hang");
     Thread caller = Thread.currentThread();
-    scene.threads.submit(
-        () -> {
-          Scene.await(() -> !scene.requests.isEmpty());
-          caller.interrupt();
-          return null;
-        });
+    scene.threads.submit(() -> {
+      Scene.await(() -> !scene.requests.isEmpty());
+      caller.interrupt();
+      return null;
+    });
     AtollException error = assertThrows(AtollException.class, () -> bucket.put("k", "v"));
     assertTrue(Thread.interrupted());
     assertEquals("canceled", error.code());

@@ -82,13 +82,12 @@ class ClusterTest {
 
   /** Repeats the call, because a stalled router shows no certificate in time. */
   private static void awaitUntrusted(String code, AtollClient.Builder builder) throws Exception {
-    Scene.await(
-        () -> {
-          try (AtollClient untrusting = builder.startAtFirstEndpoint().build()) {
-            var error = assertThrows(AtollException.class, () -> untrusting.bucket("b").get("k"));
-            return error.hasCode(code) && error.detail().contains("certification path");
-          }
-        });
+    Scene.await(() -> {
+      try (AtollClient untrusting = builder.startAtFirstEndpoint().build()) {
+        var error = assertThrows(AtollException.class, () -> untrusting.bucket("b").get("k"));
+        return error.hasCode(code) && error.detail().contains("certification path");
+      }
+    });
   }
 
   @Test
@@ -108,15 +107,14 @@ class ClusterTest {
         var relay = new ServerSocket(0, 8, InetAddress.getByName("127.0.0.99"));
         AtollClient misled =
             trusting().endpoints("https://127.0.0.99:" + relay.getLocalPort()).build()) {
-      scene.threads.submit(
-          () -> {
-            while (true) {
-              Socket near = relay.accept();
-              var far = new Socket(router.getHost(), router.getPort());
-              scene.threads.submit(() -> copy(near, far));
-              scene.threads.submit(() -> copy(far, near));
-            }
-          });
+      scene.threads.submit(() -> {
+        while (true) {
+          Socket near = relay.accept();
+          var far = new Socket(router.getHost(), router.getPort());
+          scene.threads.submit(() -> copy(near, far));
+          scene.threads.submit(() -> copy(far, near));
+        }
+      });
       AtollException error = assertThrows(AtollException.class, () -> misled.bucket("b").get("k"));
       assertTrue(error.detail().contains("subject alternative names"), error.detail());
     }

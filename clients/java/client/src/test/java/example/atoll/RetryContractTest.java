@@ -49,11 +49,10 @@ class RetryContractTest {
     long began = System.nanoTime();
     while (true) {
       var run =
-          new FutureTask<Void>(
-              () -> {
-                play(scenario, scenario.stallTimeoutMs());
-                return null;
-              });
+          new FutureTask<Void>(() -> {
+            play(scenario, scenario.stallTimeoutMs());
+            return null;
+          });
       new Thread(run).start();
       if (endsWithoutStall(run) || System.nanoTime() - began > PATIENCE.toNanos()) {
         return run;
@@ -144,9 +143,8 @@ class RetryContractTest {
         null,
         null,
         results.stream()
-            .map(
-                result ->
-                    result instanceof OperationResult.Failed failed ? facts(failed.error()) : "ok")
+            .map(result ->
+                result instanceof OperationResult.Failed failed ? facts(failed.error()) : "ok")
             .toList());
   }
 

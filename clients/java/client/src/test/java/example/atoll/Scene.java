@@ -104,13 +104,12 @@ final class Scene implements AutoCloseable {
   private int listen(int server, Object script) throws IOException {
     var listener = new ServerSocket(0, 256, InetAddress.getByName("127.0.0.1"));
     sockets.add(listener);
-    threads.submit(
-        () -> {
-          while (true) {
-            Socket socket = listener.accept();
-            threads.submit(() -> serve(socket, server, script));
-          }
-        });
+    threads.submit(() -> {
+      while (true) {
+        Socket socket = listener.accept();
+        threads.submit(() -> serve(socket, server, script));
+      }
+    });
     return listener.getLocalPort();
   }
 

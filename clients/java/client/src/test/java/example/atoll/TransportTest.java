@@ -44,13 +44,12 @@ class TransportTest {
     var closed = new AtomicInteger();
     for (int i = 0; i < 3 * Limits.MAX_IN_FLIGHT; i++) {
       callers.add(
-          new Thread(
-              () -> {
-                assertEquals(
-                    "closed",
-                    assertThrows(AtollException.class, () -> client.bucket("b").get("k")).code());
-                closed.incrementAndGet();
-              }));
+          new Thread(() -> {
+            assertEquals(
+                "closed",
+                assertThrows(AtollException.class, () -> client.bucket("b").get("k")).code());
+            closed.incrementAndGet();
+          }));
     }
     callers.forEach(Thread::start);
     Scene.await(

@@ -312,13 +312,12 @@ public final class AtollSession implements Session {
     // This read notices a logout, and finds the attributes that parallel requests have saved.
     Optional<StoredSession> moved =
         StoredSession.read(bucket, id)
-            .flatMap(
-                current ->
-                    write(
-                        newId,
-                        StoredSession.creation(creationTime, current.ttl(), current.attributes()),
-                        "",
-                        current.ttl()));
+            .flatMap(current ->
+                write(
+                    newId,
+                    StoredSession.creation(creationTime, current.ttl(), current.attributes()),
+                    "",
+                    current.ttl()));
     bucket.delete(id);
     hasEnded = moved.isEmpty();
     moved.ifPresent(this::refresh);
@@ -368,11 +367,8 @@ public final class AtollSession implements Session {
    */
   private void followStoredTtl(String key, KeyState state, Duration sent) {
     StoredSession.of(state)
-        .filter(
-            stored ->
-                stored.ttl().isNegative()
-                    ? stored.expiresAt().isPresent()
-                    : !stored.ttl().equals(sent))
+        .filter(stored ->
+            stored.ttl().isNegative() ? stored.expiresAt().isPresent() : !stored.ttl().equals(sent))
         .ifPresent(stored -> touch(key, stored.ttl()));
   }
 

@@ -104,10 +104,9 @@ public final class AtollSessionAutoConfiguration {
         .map(type -> context.getBeanProvider(type).getIfAvailable())
         .filter(Objects::nonNull)
         .findFirst()
-        .orElseThrow(
-            () ->
-                new IllegalStateException(
-                    USE_MAPPER + " is set, but the application has no Jackson mapper bean"));
+        .orElseThrow(() ->
+            new IllegalStateException(
+                USE_MAPPER + " is set, but the application has no Jackson mapper bean"));
   }
 
   @Configuration(proxyBeanMethods = false)
