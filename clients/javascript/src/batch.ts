@@ -13,7 +13,6 @@ import {
   randomName,
   stringify,
   textOf,
-  toBase64,
   utf8,
   type Value,
 } from './encoding.js';
@@ -207,7 +206,7 @@ function valueFields(value: Value, options: ValueOptions): object {
   const { bytes, contentType } = encodeValue(value);
   const text = textOf(bytes);
   return {
-    ...(text === undefined ? { value_base64: toBase64(bytes) } : { value: text }),
+    ...(text === undefined ? { value_base64: bytes.toBase64() } : { value: text }),
     content_type: options.contentType ?? contentType,
     meta: options.meta,
     ...expiryFields(options.ttlSeconds, encodeExpiry(options.expiresAt)),

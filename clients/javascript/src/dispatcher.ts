@@ -21,7 +21,7 @@ interface Controller {
   rawHeaders: Buffer[];
 }
 
-/** What `fetch` passes from Node.js 26 on. */
+/** What `fetch` passes. */
 interface Handler {
   onRequestStart(controller: Controller): void;
   onResponseStart(controller: Controller, status: number, headers: Record<string, string>, statusText: string): void;
@@ -30,20 +30,11 @@ interface Handler {
   onResponseError(controller: Controller, error: unknown): void;
 }
 
-/** What it passes up to Node.js 25. */
-interface FormerHandler {
-  onConnect(abort: Controller['abort']): void;
-  onHeaders(status: number, rawHeaders: Buffer[], resume: () => void, statusText: string): void;
-  onData(chunk: Buffer): void;
-  onComplete(trailers: Buffer[]): void;
-  onError(error: unknown): void;
-}
-
 /** A value for the option `dispatcher` of `fetch`. */
 export function dispatcherOf(send: Send): object {
   return {
-    dispatch(options: DispatchOptions, handler: Handler | FormerHandler): boolean {
-      void relay(send, options, 'onConnect' in handler ? adapt(handler) : handler);
+    dispatch(options: DispatchOptions, handler: Handler): boolean {
+      void relay(send, options, handler);
       return true;
     },
   };
@@ -67,14 +58,4 @@ async function relay(send: Send, options: DispatchOptions, handler: Handler): Pr
     // `fetch` wraps the cause itself.
     handler.onResponseError(controller, Object(error).cause ?? error);
   }
-}
-
-function adapt(former: FormerHandler): Handler {
-  return {
-    onRequestStart: ({ abort }) => former.onConnect(abort),
-    onResponseStart: ({ rawHeaders, resume }, status, _, text) => former.onHeaders(status, rawHeaders, resume, text),
-    onResponseData: (_, chunk) => former.onData(chunk),
-    onResponseEnd: () => former.onComplete([]),
-    onResponseError: (_, error) => former.onError(error),
-  };
 }

@@ -38,35 +38,6 @@ export function parseObject<T extends object>(text: string | undefined): Partial
   }
 }
 
-/** Browsers and most Workers have none. */
-const NativeBuffer: typeof Buffer | undefined = Object(globalThis).Buffer;
-
-function bufferOver({ buffer, byteOffset, byteLength }: Uint8Array): Buffer | undefined {
-  return NativeBuffer?.from(buffer, byteOffset, byteLength);
-}
-
-export function toBase64(bytes: Uint8Array): string {
-  const buffer = bufferOver(bytes);
-  if (buffer) return buffer.toString('base64');
-  return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''));
-}
-
-/** Throws if `text` is not base64. */
-export function fromBase64(text: string): Bytes {
-  // `Buffer` skips what it cannot decode, and knows more characters. Any such text is left to `atob`.
-  if (
-    NativeBuffer?.byteLength(text) === text.length &&
-    text.length % 4 === 0 &&
-    !text.includes('-') &&
-    !text.includes('_')
-  ) {
-    const padding = text.endsWith('==') ? 2 : Number(text.endsWith('='));
-    const bytes = new Uint8Array((text.length / 4) * 3 - padding);
-    if (bufferOver(bytes)?.write(text, 'base64') === bytes.length) return bytes;
-  }
-  return bytesOfLatin1(atob(text));
-}
-
 function bytesOfLatin1(text: string): Bytes {
   const bytes = new Uint8Array(text.length);
   for (let index = 0; index < text.length; index++) bytes[index] = text.charCodeAt(index);

@@ -75,11 +75,10 @@ function acceptsNoStore(url: string): boolean {
   }
 }
 
-/** The application's dispatcher, if it prefers HTTP/2, as from Node.js 26 on. It would never give up that connection. */
+/** The application's dispatcher without HTTP/2, whose connection it would never give up. */
 function withoutHttp2(): object | undefined {
   const dispatcher = Object(globalThis)[Symbol.for('undici.globalDispatcher.2')];
-  // An earlier `fetch` does not use this dispatcher, which a newer undici package may have set.
-  if (!dispatcher || Number.parseInt(process.versions.node, 10) < 26) return undefined;
+  if (!dispatcher) return undefined;
   return {
     isMockActive: dispatcher.isMockActive,
     dispatch: (options: object, handler: object) => dispatcher.dispatch({ ...options, allowH2: false }, handler),

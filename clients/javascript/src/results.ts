@@ -2,7 +2,7 @@
 
 import type { ValueType } from './change.js';
 import { checkContent } from './content.js';
-import { type Bytes, fromBase64, parseObject, percentDecode, textOf, utf8 } from './encoding.js';
+import { type Bytes, parseObject, percentDecode, textOf, utf8 } from './encoding.js';
 import { badAnswer, invalid } from './error.js';
 import type { Answer, AnswerHeaders } from './network.js';
 
@@ -201,7 +201,7 @@ export function metaHeaders(meta: Record<string, string> = {}): Record<string, s
 
 function bytesOf({ value, value_base64 }: VersionFields): Bytes {
   if (value !== undefined) return utf8(value);
-  if (value_base64 !== undefined) return fromBase64(value_base64);
+  if (value_base64 !== undefined) return Uint8Array.fromBase64(value_base64);
   throw badAnswer('a version has no value');
 }
 

@@ -1,5 +1,5 @@
 // An application may pass one signal to all its calls. The client adds a single listener to that signal, because
-// Node.js warns at eleven. It does not use `AbortSignal.any`, whose results Node.js 20 keeps as long as their source.
+// Node.js warns at eleven.
 
 const callbacksOf = new WeakMap<AbortSignal, Set<() => void>>();
 

@@ -13,8 +13,8 @@ import { install, STORY_RESULT, start } from './real-runtimes.js';
 
 const { arch } = process;
 const BUN_ARCH = arch.replace('arm64', 'aarch64');
-// Each major release has another undici, whose interface for dispatchers has changed several times.
-const NODE_VERSIONS = ['20.3.0', '21.7.3', '22.24.0', '23.11.1', '24.24.0', '25.9.0', '26.0.0', '26.15.1'];
+// The oldest supported release and the latest.
+const NODE_VERSIONS = ['26.0.0', '26.15.1'];
 const node = (version) => [`Node.js ${version}`, [`node-linux-${arch}`, version, 'bin/node']];
 /** The package, its version, and the command in it. */
 const RUNTIMES = {

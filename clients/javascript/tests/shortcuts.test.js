@@ -20,50 +20,18 @@ const oneOf = (choices) => choices[below(choices.length)];
 const someBytes = (max) => Uint8Array.from(times(below(max), () => below(256)));
 const someText = (characters, max) => times(below(max), () => oneOf(characters)).join('');
 
-function outcomeOf(run) {
-  try {
-    return run();
-  } catch {
-    return 'throws';
-  }
-}
-
-const ENCODING = './node_modules/atoll-client/dist/encoding.js';
-const withBuffer = await import(ENCODING);
-const descriptor = Object.getOwnPropertyDescriptor(globalThis, 'Buffer');
-delete globalThis.Buffer;
-const withoutBuffer = await import(`${ENCODING}?browser`);
-Object.defineProperty(globalThis, 'Buffer', descriptor);
-
-for (const [name, { toBase64, fromBase64 }] of Object.entries({ with: withBuffer, without: withoutBuffer })) {
-  test(`base64 ${name} Buffer is that of btoa and atob`, () => {
-    for (let n = 0; n < CASES; n++) {
-      const bytes = someBytes(100).subarray(below(3));
-      const text = btoa(String.fromCharCode(...bytes));
-      assert.equal(toBase64(bytes), text);
-      const decoded = fromBase64(text);
-      assert.deepEqual([decoded, decoded.buffer.byteLength], [bytes, bytes.length]);
-
-      const at = below(text.length + 1);
-      const damaged = text.slice(0, at) + someText([...'Az9+/=-_ \n*éŁ'], 5) + text.slice(at + below(5));
-      const expected = outcomeOf(() => Uint8Array.from(atob(damaged), (character) => character.charCodeAt(0)));
-      assert.deepEqual(
-        outcomeOf(() => fromBase64(damaged)),
-        expected,
-        damaged,
-      );
-    }
-  });
-}
+const { keyPath, percentDecode, percentEncode, withQuery } = await import(
+  './node_modules/atoll-client/dist/encoding.js'
+);
 
 test('a key is escaped like its bytes, into a path that a URL leaves as it is', () => {
   for (let n = 0; n < CASES; n++) {
     const key = someText([...'aZ0_.~/-..//', ...(n % 2 ? '' : ' %2e?#\\\né😀')], 8);
     const bytes = new TextEncoder().encode(key);
-    assert.equal(withBuffer.percentEncode(key), withBuffer.percentEncode(bytes));
-    assert.deepEqual(withBuffer.percentDecode(withBuffer.percentEncode(key)), bytes);
+    assert.equal(percentEncode(key), percentEncode(bytes));
+    assert.deepEqual(percentDecode(percentEncode(key)), bytes);
     if (['', '.', '..'].includes(key)) continue;
-    const url = withBuffer.withQuery(`http://router/v1/kv/b/${withBuffer.keyPath(key)}`, { prefix: key });
+    const url = withQuery(`http://router/v1/kv/b/${keyPath(key)}`, { prefix: key });
     assert.equal(new URL(url).href, url);
   }
 });
