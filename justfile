@@ -13,7 +13,7 @@ lint:
     rustfmt --check --edition 2024 tests/examples/drivers/*.rs bench/cost/drivers/*.rs
     .ci/venv ruff check --quiet
     .ci/venv mypy
-    npx --yes @biomejs/biome@2.6.11 lint request-router/assets tests
+    npx --yes @biomejs/biome@2.6.13 lint request-router/assets tests
     .ci/venv cargo deny --log-level error --locked check licenses bans sources
     cargo clippy --workspace --all-targets --locked -- -D warnings
     cargo clippy --workspace --test integration --test simulation --locked -- -D warnings

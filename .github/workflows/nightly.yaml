@@ -17,7 +17,7 @@ jobs:
   advisories:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
         with:
@@ -30,7 +30,7 @@ jobs:
     timeout-minutes: 360
     # The tests need Debian, namespaces and mounts, and a /tmp that is not on overlayfs.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --volume /tmp
     env:
       RECIPE: ${{ inputs.recipe || 'nightly' }}

@@ -35,7 +35,7 @@ jobs:
     timeout-minutes: 60
     # The tests need Debian, namespaces and mounts, and a /tmp that is not on overlayfs.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --volume /tmp
     steps:
       - uses: actions/checkout@v5

@@ -32,7 +32,7 @@ jobs:
     continue-on-error: ${{ endsWith(matrix.runner, '-arm') }}
     runs-on: ${{ matrix.runner }}
     # The oldest supported Debian determines the required glibc.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/setup
@@ -48,7 +48,7 @@ jobs:
   clients-chart-site:
     needs: check
     runs-on: ubuntu-24.04
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/setup
@@ -82,7 +82,7 @@ jobs:
       packages: write
     steps:
       - uses: actions/checkout@v5
-      - run: rustup default 1.95
+      - run: rustup default 1.100
       - uses: docker/login-action@v3
         with:
           registry: ghcr.io
@@ -132,12 +132,12 @@ jobs:
           name: release-clients-chart
           path: target/packages
       - if: matrix.registry == 'crates'
-        run: rustup default 1.95
+        run: rustup default 1.100
       - if: matrix.registry == 'maven'
         uses: actions/setup-java@v5
         with:
           distribution: temurin
-          java-version: "17"
+          java-version: "25"
           server-id: central
           server-username: MAVEN_USERNAME
           server-password: TOKEN
@@ -153,7 +153,7 @@ jobs:
           MAVEN_GPG_KEY: ${{ matrix.registry == 'maven' && secrets.MAVEN_GPG_KEY || '' }}
           MAVEN_GPG_PASSPHRASE: ${{ matrix.registry == 'maven' && secrets.MAVEN_GPG_PASSPHRASE || '' }}
 
-  # npm trusts this workflow's identity instead of a token. That needs npm 11.5.1, which Node.js 24 includes.
+  # npm trusts this workflow's identity instead of a token.
   npm:
     needs: publish
     runs-on: ubuntu-24.04
@@ -168,7 +168,7 @@ jobs:
           path: target/packages
       - uses: actions/setup-node@v5
         with:
-          node-version: "24"
+          node-version: "26"
           registry-url: https://registry.npmjs.org
       - run: .ci/release upload npm
 

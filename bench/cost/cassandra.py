@@ -30,7 +30,7 @@ class Cassandra(System):
 
     def __init__(self, folder: pathlib.Path):
         super().__init__("cassandra", folder)
-        require("javac", "mvn")
+        require("openjdk-17-jdk-headless", "mvn")
         cache = cached("cassandra", "go build -o load .; mvn --quiet --batch-mode dependency:copy-dependencies -DoutputDirectory=cassandra", PEERS)
         self.jars, self.client = cache / "cassandra", cache / "load"
 
@@ -52,8 +52,10 @@ class Cassandra(System):
         opened = [
             f"--add-{how}={module}/{package}=ALL-UNNAMED" for module, all_of in OPENED.items() for package in all_of.split() for how in ("exports", "opens")
         ]
+        # Cassandra 5.0 runs on no later Java.
+        java = next(pathlib.Path("/usr/lib/jvm").glob("java-17-openjdk-*/bin/java"))
         return [
-            "java", f"-Xms{HEAP}", f"-Xmx{HEAP}", *opened, f"-javaagent:{next(self.jars.glob('jamm-*.jar'))}",
+            java, f"-Xms{HEAP}", f"-Xmx{HEAP}", *opened, f"-javaagent:{next(self.jars.glob('jamm-*.jar'))}",
             f"-Dcassandra.config=file://{folder}/cassandra.yaml", f"-Dcassandra.storagedir={folder}", "-Dcassandra-foreground=yes",
             "-Dcassandra.ring_delay_ms=5000", "-cp", f"{self.jars}/*", "org.apache.cassandra.service.CassandraDaemon",
         ]  # fmt: skip

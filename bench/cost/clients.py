@@ -80,7 +80,7 @@ def javascript(checkout: Path, folder: Path, url: str) -> Command:
 def go(checkout: Path, folder: Path, url: str) -> Command:
     shutil.copy(DRIVERS / "driver.go", folder)
     module = "atoll.example/source/clients/go"
-    (folder / "go.mod").write_text(f"module driver\ngo 1.24\nrequire {module} v0.0.0\nreplace {module} => {checkout}/clients/go\n")
+    (folder / "go.mod").write_text(f"module driver\ngo 1.27\nrequire {module} v0.0.0\nreplace {module} => {checkout}/clients/go\n")
     build(folder, ROOT / ".ci/tool", "go", "build", "-o", "driver")
     return [folder / "driver", url]
 

@@ -46,7 +46,7 @@ def decode(body: bytes) -> Iterator[Span]:
 
 
 class Handler(BaseHTTPRequestHandler):
-    server: "Collector"
+    server: Collector
     protocol_version = "HTTP/1.1"
 
     def do_POST(self) -> None:

@@ -55,7 +55,7 @@ func main() {
 def test_a_trace_runs_from_go_to_a_replica(traced: Traced, tmp_path: Path) -> None:
     (setup,) = re.findall(r"^```go\n(.*atollotel.*)\n```", README, re.MULTILINE)
     (tmp_path / "main.go").write_text(PROGRAM.replace("MODULE", MODULE).replace("EXPORTER", EXPORTER).replace("SETUP", setup))
-    (tmp_path / "go.mod").write_text(f"module shop\ngo 1.24.0\nrequire {EXPORTER} v1.41.0\n")
+    (tmp_path / "go.mod").write_text(f"module shop\ngo 1.27.0\nrequire {EXPORTER} v1.48.0\n")
     commands = "".join(re.findall(r"^```sh\n(.*?)^```", README, re.MULTILINE | re.DOTALL))
     script = 'go() { "$ATOLL/.ci/tool" go "$@"; }\n' + commands + "go build -buildvcs=false"
     subprocess.run(["bash", "-ec", script], cwd=tmp_path, env=os.environ | {"ATOLL": str(ROOT), "CGO_ENABLED": "0"}, check=True)

@@ -101,7 +101,7 @@ class Regions:
 
     @classmethod
     @contextlib.contextmanager
-    def started(cls, binary: str, folder: Path) -> Iterator["Regions"]:
+    def started(cls, binary: str, folder: Path) -> Iterator[Regions]:
         """Founds both clusters, and links them."""
         calendar = Calendar(folder)
         environment = {(k, service): calendar.environment for k in range(1, 6) for service in SERVICES}

@@ -37,7 +37,7 @@ class Place(NamedTuple):
     cut: Cut | None = None
     side: int = 0
 
-    def is_cut_from(self, other: "Place") -> bool:
+    def is_cut_from(self, other: Place) -> bool:
         """True if both are in the same network partition, on different sides."""
         return self.cut is not None and self.cut == other.cut and self.side != other.side
 

@@ -19,14 +19,14 @@ if TYPE_CHECKING:
 WATCH_S = 30
 
 
-def endpoints(release: "Release") -> set[str]:
+def endpoints(release: Release) -> set[str]:
     """The pods to which the Service sends clients."""
     slices = json.loads(release.kubectl("get", "endpointslices", "-l", "kubernetes.io/service-name=atoll", "-o", "json"))["items"]
     return {e["targetRef"]["name"] for one in slices for e in one["endpoints"] or [] if e["conditions"]["ready"]}
 
 
 @contextlib.contextmanager
-def cut_off(release: "Release", *names: str) -> Iterator[None]:
+def cut_off(release: Release, *names: str) -> Iterator[None]:
     pods = release.pods()
 
     def rules(action: str) -> None:
@@ -43,7 +43,7 @@ def cut_off(release: "Release", *names: str) -> Iterator[None]:
         rules("-D")
 
 
-def pod_cut_off(release: "Release") -> None:
+def pod_cut_off(release: Release) -> None:
     """Redis clients and HTTP clients with open connections leave the pod."""
     door, node = release.door(), next(iter(release.nodes))
     port = int(release.kubectl("get", "service", "atoll", "-o", "jsonpath={.spec.ports[?(@.name=='redis')].nodePort}"))
@@ -80,7 +80,7 @@ def pod_cut_off(release: "Release") -> None:
     until("the pod returns", 60, lambda: len(endpoints(release)) == 3)
 
 
-def all_cut_off(release: "Release") -> None:
+def all_cut_off(release: Release) -> None:
     """No pod can serve. The Service is never empty, and takes writes with w=1."""
     door = release.door()
     with cut_off(release, "atoll-0", "atoll-1"):
@@ -94,7 +94,7 @@ def all_cut_off(release: "Release") -> None:
     release.settled()
 
 
-def all_restart(release: "Release") -> None:
+def all_restart(release: Release) -> None:
     """All pods stop. One alone becomes ready, and then the others return."""
     release.kubectl("scale", "statefulset", "atoll", "--replicas=0")
     until("all pods are gone", 300, lambda: not release.pods())

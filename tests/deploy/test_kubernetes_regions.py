@@ -54,7 +54,7 @@ class Site(Release):
 
         until(f"{words} shows {text} in {self.namespace}", 300, look)
 
-    def is_blocked(self, other: "Site", port: int) -> bool:
+    def is_blocked(self, other: Site, port: int) -> bool:
         """Whether a connection from a pod to this port of the other release gets no response at all."""
         url = f"http://{other.pods()[0]['status']['podIP']}:{port}"
         try:

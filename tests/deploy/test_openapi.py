@@ -71,7 +71,7 @@ def test_go(folder, url):
     module = folder / "go"
     (module / "generated").mkdir(parents=True)
     shutil.copy(STORIES / "story.go", module)
-    (module / "go.mod").write_text("module atoll.example\n\ngo 1.24\n")
+    (module / "go.mod").write_text("module atoll.example\n\ngo 1.27\n")
     target = module / "generated/client.go"
     run(folder / "bin/oapi-codegen", "-generate", "types,client", "-package", "atoll", "-o", target, "openapi.json", cwd=folder)
     run("go", "mod", "tidy", cwd=module)

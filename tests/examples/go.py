@@ -49,7 +49,7 @@ def build_writes(folder: Path) -> list[str]:
 
 def compile_driver(name: str, folder: Path) -> list[str]:
     shutil.copy(Path(__file__).parent / "drivers" / name, folder)
-    (folder / "go.mod").write_text(f'module driver\ngo 1.24\nrequire {MODULE} v0.0.0\nreplace {MODULE} => "{ROOT / "clients/go"}"\n')
+    (folder / "go.mod").write_text(f'module driver\ngo 1.27\nrequire {MODULE} v0.0.0\nreplace {MODULE} => "{ROOT / "clients/go"}"\n')
     # With the settings of clients/go/check, Go's cache already has the standard library.
     settings = {} if shutil.which("go") else {"CC": "cc", "CGO_ENABLED": "1"}
     subprocess.run([ROOT / ".ci/tool", "go", "build", "-race", "-buildvcs=false"], cwd=folder, env=os.environ | settings, check=True)

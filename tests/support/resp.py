@@ -15,7 +15,7 @@ class Reply(NamedTuple):
     """The first byte of a reply, and its text or its items. A null of RESP2 has neither."""
 
     kind: str
-    body: "bytes | tuple[Reply, ...] | None"
+    body: bytes | tuple[Reply, ...] | None
 
     def __str__(self) -> str:
         if isinstance(self.body, tuple):

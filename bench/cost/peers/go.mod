@@ -1,10 +1,10 @@
 module atoll.example/source/tests/cost/peers
 
-go 1.26.0
+go 1.27.0
 
 tool go.etcd.io/etcd/server/v3
 
-require github.com/apache/cassandra-gocql-driver/v2 v2.1.2
+require github.com/apache/cassandra-gocql-driver/v2 v2.2.0
 
 require (
 	github.com/beorn7/perks v1.0.1 // indirect

@@ -67,7 +67,7 @@ async def python(endpoints: list[str]) -> AsyncIterator[Client]:
 def build_go(folder: Path) -> Path:
     """Builds calls.go without the race detector, which would take the processor from the cluster."""
     shutil.copy(Path(__file__).with_name("calls.go"), folder)
-    (folder / "go.mod").write_text(f'module calls\ngo 1.24\nrequire {MODULE} v0.0.0\nreplace {MODULE} => "{ROOT / "clients/go"}"\n')
+    (folder / "go.mod").write_text(f'module calls\ngo 1.27\nrequire {MODULE} v0.0.0\nreplace {MODULE} => "{ROOT / "clients/go"}"\n')
     subprocess.run([ROOT / ".ci/tool", "go", "build", "-buildvcs=false"], cwd=folder, check=True)
     return folder / "calls"
 
