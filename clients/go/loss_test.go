@@ -58,7 +58,7 @@ func testLosses(t *testing.T, _ *cluster, b *Bucket) {
 		`{"Empty":{}}`:                cycle,
 		`[{},7,[8],null,"/w=="]`:      []any{struct{}{}, big.NewInt(7), []big.Int{*big.NewInt(8)}, nil, []byte{255}},
 		`["1970-01-01T00:00:01Z",{}]`: []any{time.Unix(1, 0).UTC(), map[int]int{}},
-		`["{}\ufffd"]`:                []string{"{}\xff"},
+		"[\"{}\ufffd\"]":              []string{"{}\xff"},
 	} {
 		must(b.Put(ctx, want, value))(t)
 		equal(t, text(t, b, want), want)

@@ -54,9 +54,9 @@ def options(manifest: str, folder: Path) -> list[str]:
     found = ["--edition=2024", "--cap-lints=allow", "--out-dir", str(folder)]
     for name, dependency in tomllib.loads(manifest)["dependencies"].items():
         crate = name.replace("-", "_")
-        path = library(crate, dependency)
-        found += [f"--extern={crate}={path}", f"-Ldependency={path.parent}"]
-    return found
+        found.append(f"--extern={crate}={library(crate, dependency)}")
+    # Cargo builds each library in a folder of its own.
+    return found + sorted({f"-Ldependency={Path(name).parent}" for one in artifacts() for name in one["filenames"]})
 
 
 def build(text: str, folder: Path) -> list[str]:

@@ -9,7 +9,6 @@ use super::scene::scene;
 use super::security::METRICS;
 
 #[path = "../../request-router/tests/bad_input/mod.rs"]
-#[expect(clippy::unwrap_used, reason = "a broken assumption is a failed test")]
 mod rows;
 
 #[test]

@@ -3,7 +3,6 @@
 
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::Arc;
 
 use service_kit::disk::datadir::write_atomic;
 use service_kit::tls::authority::{Authority, Issued};

@@ -29,7 +29,7 @@ async function useProxy(t) {
     socket.pipe(upstream).pipe(socket);
   });
   const former = getGlobalDispatcher();
-  setGlobalDispatcher(new ProxyAgent(await urlOf(t, server)));
+  setGlobalDispatcher(new ProxyAgent({ uri: await urlOf(t, server), proxyTunnel: true }));
   t.after(() => setGlobalDispatcher(former));
   return targets;
 }
