@@ -46,7 +46,7 @@ def builds(suites: list[Suite]) -> list[str]:
         steps.append("cargo build --release --locked -p atoll-cli -p tests --bin atoll --bin atoll-workload")
     if CARGO_TEST in commands:
         steps += ["python3 -m tests.support.tools ip unshare", f"{CARGO_TEST} --no-run", f"{CARGO_TEST} --no-run --test integration --test simulation"]
-    if markers := re.findall(r" -m (\w+)", commands):
+    if markers := re.findall(r" -m (\w+)", " ".join(suite.command for suite in suites if PYTEST in suite.command)):
         steps.append(f".ci/venv pytest --quiet --prepare -m '{' or '.join(markers)}'")
     return steps
 
