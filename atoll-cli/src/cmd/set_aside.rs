@@ -8,7 +8,7 @@
 //! Invariants: nothing is deleted. The agent's directory is moved last. Until then the next run
 //! still finds the node removed, and continues.
 
-use std::fs::{File, TryLockError};
+use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -16,6 +16,7 @@ use clap::Args;
 use dynamo_core::id::NodeId;
 use serde_json::json;
 use service_kit::disk::datadir::create_private_dir;
+use service_kit::disk::synced_file::is_in_use;
 
 use crate::exit;
 use crate::output::{Done, Failure, Output};
@@ -95,7 +96,7 @@ fn check_movable(dir: &Path) -> io::Result<()> {
         )));
     }
     for path in entries(dir)?.iter().filter(|path| path.extension() == Some("redb".as_ref())) {
-        if let Err(TryLockError::WouldBlock) = File::open(path)?.try_lock() {
+        if is_in_use(path)? {
             let reason = format!("{} is in use: stop the host first", path.display());
             return Err(io::Error::other(reason));
         }
@@ -129,6 +130,9 @@ fn set_aside(data: &Path, aside: &Path) -> io::Result<Vec<&'static str>> {
 
 #[cfg(test)]
 mod tests {
+    use storage_node::config::StoreSettings;
+    use storage_node::store::open_records;
+
     use super::*;
 
     #[test]
@@ -146,11 +150,11 @@ mod tests {
         let (aside, storage) = (data.path().join("removed-1"), data.path().join("storage"));
         for moved in ["storage/records.redb", "storage-2/records.redb"] {
             create_private_dir(&storage).unwrap();
-            let database = File::create(storage.join("records.redb")).unwrap();
-            database.lock().unwrap();
+            let database =
+                open_records(&StoreSettings::default(), &storage, None, &|_| Ok(())).unwrap();
             let error = set_aside(data.path(), &aside).unwrap_err();
             assert!(error.to_string().contains("is in use") && storage.exists(), "{error}");
-            database.unlock().unwrap();
+            drop(database);
             assert_eq!(set_aside(data.path(), &aside).unwrap(), ["storage"]);
             assert!(aside.join(moved).exists() && !storage.exists());
         }

@@ -10,6 +10,7 @@
 
 use std::fs::{File, OpenOptions, Permissions};
 use std::io;
+use std::ops::Bound;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
@@ -153,6 +154,14 @@ pub fn drop_cached_pages(path: &Path) {
     file.sync_data().ok();
     #[cfg(target_os = "linux")]
     rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).ok();
+}
+
+/// True if a database is open on the file at `path`, in any process.
+///
+/// Fails if the file cannot be opened, or its locks cannot be read.
+pub fn is_in_use(path: &Path) -> io::Result<bool> {
+    let file = FileBackend::new(File::open(path)?);
+    Ok(file.query_lock_range(Bound::Unbounded, Bound::Unbounded)?)
 }
 
 /// Opens or creates a file with access for its owner only. Earlier releases left the mode to the
