@@ -1,6 +1,8 @@
 //! The files of a store, and the engines that open them.
 
+use std::fs::File;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -76,8 +78,24 @@ fn open_redb(
     tables: &'static [&'static str],
     checked: Option<&Gauge>,
 ) -> Result<RedbEngine, EngineError> {
-    let mark = Some(Mark::of(file.path()));
-    RedbEngine::open(Box::new(file), cache_bytes, tables, mark, checked.cloned())
+    let path = file.path().to_owned();
+    let mark = Some(Mark::of(&path));
+    let open = || RedbEngine::open(Box::new(file), cache_bytes, tables, mark, checked.cloned());
+    unless_replaced(&path, open)
+}
+
+/// Runs `open`, which opens and locks the file at `path`. If a compaction by another process has
+/// replaced the file meanwhile, the lock is that of the old file, and the store is in use.
+fn unless_replaced<T>(
+    path: &Path,
+    open: impl FnOnce() -> Result<T, EngineError>,
+) -> Result<T, EngineError> {
+    let before = File::open(path);
+    let opened = open();
+    match before.and_then(|file| file.metadata()) {
+        Ok(metadata) if metadata.nlink() == 0 => Err(EngineError::Locked),
+        _ => opened,
+    }
 }
 
 /// Opens the main file of a data directory, if it passes `check`. `checked` shows the finished fraction of its checks.
@@ -155,4 +173,24 @@ pub(crate) fn log_path(data_dir: &Path, segment: usize) -> PathBuf {
 /// All files of the commit log.
 pub(crate) fn log_paths(data_dir: &Path) -> impl Iterator<Item = PathBuf> {
     (0..SEGMENTS).map(|segment| log_path(data_dir, segment))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_is_replaced_while_it_is_opened_is_in_use() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(RECORDS_FILE);
+        let copy = directory.path().join("copy");
+        let replace = || {
+            std::fs::write(&copy, "").unwrap();
+            std::fs::rename(&copy, &path).unwrap();
+            Ok(())
+        };
+        assert_eq!(unless_replaced(&path, replace), Ok(()), "there was no file");
+        assert_eq!(unless_replaced(&path, || Ok(())), Ok(()));
+        assert_eq!(unless_replaced(&path, replace), Err(EngineError::Locked));
+    }
 }
