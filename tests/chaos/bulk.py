@@ -149,11 +149,12 @@ class Bulk:
         began, keys, cursor = time.monotonic(), [], ""
         while cursor is not None:
             status, _, body = door.ask("GET", f"/v1/kv/{bucket}?limit=30&timeout_ms={TIMEOUT_MS}&cursor={cursor}")
-            if status != 200 or not (page := json.loads(body))["complete"]:
+            if status != 200:
                 return False
+            page = json.loads(body)
             keys += page["keys"]
             cursor = page.get("cursor")
-        return self._listed(bucket, keys, began)
+        return page["complete"] and self._listed(bucket, keys, began)
 
     def list_stream(self, door: Door, bucket: str) -> bool:
         """The same in one answer."""
