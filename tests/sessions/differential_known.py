@@ -77,10 +77,10 @@ def is_one_write(queued: tuple[Command, ...]) -> bool:
     return first in ADDITIONS and set(others) <= EXPIRES and all(map(is_future, queued[1:]))
 
 
-# The same for the commands between MULTI and EXEC, and the text of an EXECABORT.
+# The same for the commands between MULTI and EXEC, and the text of the error.
 ABORTS: dict[str, Callable[[tuple[Command, ...], bytes], bool]] = {
     "a transaction that is not one write is aborted": lambda queued, text: NOT_ONE_WRITE in text and not is_one_write(queued),
-    "a wrong argument or type aborts a whole transaction, and EXECABORT says why": lambda _, text: NOT_ONE_WRITE not in text and bool(WRONG.search(text)),
+    "a wrong argument or type aborts a whole transaction, and the error says why": lambda _, text: NOT_ONE_WRITE not in text and bool(WRONG.search(text)),
 }
 # The same for the commands between MULTI and DISCARD, and their replies.
 EARLY_ABORTS: dict[str, Callable[[tuple[Command, ...], list[Reply]], bool]] = {

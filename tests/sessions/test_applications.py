@@ -138,8 +138,15 @@ def divided(hosts: Hosts, app: App, ask: Ask, each_way: int) -> dict[int, list[U
     raise AssertionError(f"{app.name}: too few sessions lie on both sides: {found}")
 
 
+def set_primaries(hosts: Hosts, apps: list[App], count: int) -> None:
+    """Sets `pr` and `pw` of the applications' databases."""
+    for app in apps:
+        hosts.atoll("bucket", "set", f"redis-{app.database}", "--delete-wins", "--pr", str(count), "--pw", str(count), "--timeout-ms", "60000")
+
+
 def with_fallbacks(hosts: Hosts, apps: list[App], asks: list[Ask]) -> None:
-    """With the default quorums both sides serve a session. No later write of it undoes a logout."""
+    """With sloppy quorums both sides serve a session. No later write of it undoes a logout."""
+    set_primaries(hosts, apps, 0)
     found = each(apps, lambda app: divided(hosts, app, asks[0], 2))
     # Spring reads a session again after it has deleted it. One replica cannot confirm that it is gone, so there its logout fails.
     pairs = [users for sides in found for side, users in sides.items() if side == NEAR or users[0].app.name != "spring"]
@@ -149,11 +156,12 @@ def with_fallbacks(hosts: Hosts, apps: list[App], asks: list[Ask]) -> None:
     each(readers + writers, lambda user: user.log_out(NEAR, asks[0]))
     each(readers, lambda user: user.is_known(FAR))
     each(writers, lambda user: user.write(FAR, "late"))
-    passed("default quorums: the other side of a cut does not see a logout", apps)
+    passed("sloppy quorums: the other side of a cut does not see a logout", apps)
     hosts.heal()
     settled(hosts)
     each(readers + writers, lambda user: user.is_gone(asks))
     passed("after the cut every logout holds, whatever the other side has saved", apps)
+    set_primaries(hosts, apps, 2)
 
 
 def without_fallbacks(hosts: Hosts, apps: list[App], asks: list[Ask]) -> None:

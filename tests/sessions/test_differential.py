@@ -127,6 +127,9 @@ class Checker:
         if queued and replies[0] == OK and all(one == QUEUED or one.is_error() for one in replies[1:-1]):
             if reply.is_error(b"EXECABORT "):
                 return self.tolerates(known.ABORTS, queued, reply.body)
+            # A transaction that fails while it runs gives its error once for each command.
+            if len(queued) > 1 and reply.kind == "*" and reply.body and reply.body[0].is_error() and reply.body == (reply.body[0],) * len(queued):
+                return self.tolerates(known.ABORTS, queued, reply.body[0].body)
             if step.commands[-1] == (b"DISCARD",) and reply == OK:
                 cases = [Case(*pair) for pair in zip(queued, replies[1:-1], strict=True) if is_refusal(pair[1])]
                 return any(self.tolerates(known.REFUSALS, case) for case in cases) or self.tolerates(known.EARLY_ABORTS, queued, replies[1:-1])
