@@ -136,7 +136,7 @@ class Shop:
             if key not in self.damaged:
                 assert now.get(key) == before.get(key), key
             elif key not in listed:
-                assert (cart.get("lines", {}), orders) == (+self.ideal[key], self.orders[key]), (key, before.get(key))
+                assert (cart.get("lines", {}), orders) == (+self.ideal[key], self.orders[key]), (key, before.get(key), cart, self.ideal[key])
                 assert (key in now) == (key in self.keys), key
                 repaired[self.damaged[key]] += 1
         print(f"     {len(self.damaged)} of {len(self.keys)} carts were damaged; repaired: {dict(repaired)}")

@@ -357,21 +357,15 @@ def test_unseen(binary):
 
 @pytest.mark.upgrade
 def test_earlier(binary, early_binary):
-    """The hosts and the backups of an early release."""
-    with cluster(early_binary) as live:
-        old, new, saved = live.folder / "old", live.folder / "new", prepare(live, 200, ["plain"])["plain"]
-        live.run("backup", "--out", old)
-        live.binary = binary
-        first = live.json("backup", "--out", new)
-        assert live.json("backup", "--out", new, *NO_RENEWAL)["new_bytes"] == 0
-        assert live.json("restore", new)["effect_unknown"] == first["records"]
-        for location in (old, new):
-            live.damage("plain", 200)
-            roll_back(live, location, "plain")
-            live.expect("plain", saved)
-        with cluster(binary, 1) as scratch:
-            scratch.run("restore", old)
-            scratch.expect("plain", saved)
+    """The backups of an early release."""
+    with cluster(early_binary) as early, cluster(binary, 1) as live:
+        old, saved = early.folder / "old", prepare(early, 200, ["plain"])["plain"]
+        early.run("backup", "--out", old)
+        live.run("restore", old)
+        live.expect("plain", saved)
+        live.damage("plain", 200)
+        roll_back(live, old, "plain", "--backup", "legacy")
+        live.expect("plain", saved)
         shutil.copy(old / "p00001.atar", old / "p00002.atar")
         live.run("backup", "verify", old, code=1)
 

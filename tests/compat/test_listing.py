@@ -45,6 +45,8 @@ def test_a_listing_has_exactly_the_live_keys_after_kills_and_downgrades(binary, 
     draw, live = random.Random(seed), set()
     with Hosts(old_binary, 1, environment=SMALL_MEMTABLE) as hosts:
         url = hosts.url(1)
+        for bucket in ("probe", "shop"):
+            hosts.atoll("bucket", "set", bucket, "--n", "1", "--r", "1", "--w", "1")
         hosts.kill(1)
         for turn in range(12):
             hosts.binary = str(binary)

@@ -119,14 +119,13 @@ export function typeSteps(browser, cluster) {
       assert.equal(await merged('lines'), '{"update":{"shirt":{"update":{"quantity":{"increment":3},"size":{"set":"M"}}}}}');
       browser.forgive();
     }],
-    ['a counter that is too busy to be assigned is changed by the difference', async () => {
+    ['the assignment of a busy counter keeps the increments since its read', async () => {
       // In many steps, so that the read has seen a part of each coordinator's share.
       for (let count = 0; count < 25; count += 1) await write('POST', 'busy', '{"increment":4}');
       await edit('busy', '0');
       for (let count = 0; count < 60; count += 1) await write('POST', 'busy', '{"increment":1}');
       assert.equal(await merged('busy'), '{"increment":60}');
-      assert.match(complaints.join(), /status of 409/);
-      browser.forgive();
+      assert.deepEqual(complaints, []);
     }],
     ['a map with a plain value beside it is not offered for a merge', async () => {
       const context = (await cluster.request('/v1/kv/typed/map')).headers.get('x-atoll-context');

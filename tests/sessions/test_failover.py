@@ -209,6 +209,8 @@ def test_minority(binary: Path, cache: Path) -> None:
     """Two of five hosts are cut off. They keep the clients that know no other router."""
     with Hosts(binary, 5, settings=SETTINGS) as hosts, Connection(hosts.ip(1), REDIS) as direct:
         eventually("a write succeeds", lambda: direct.ask("SET", "k", "v") == OK)
+        # With strict quorums, the majority cannot serve a key that has two replicas on the other side.
+        hosts.atoll("bucket", "set", "redis-0", "--delete-wins", "--pr", "0", "--pw", "0")
         hosts.cut([1, 2], [3, 4, 5])
         for k in hosts.numbers():
             reports(hosts, k, "minority: 2 of 5" if k < 3 else "ok\n")
