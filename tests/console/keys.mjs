@@ -115,6 +115,14 @@ export function keySteps(browser) {
       assert.equal(await page.evaluate(() => document.activeElement.closest('.names') !== null), true);
       assert.deepEqual(complaints, []);
     }],
+    ['details are complete although their pages end early', async () => {
+      const withDetails = (url) => url.searchParams.has('details');
+      await page.route(withDetails, (route) => route.continue({ url: route.request().url().replace(/limit=\d+/, 'limit=20') }));
+      await open('/photos?prefix=2026%2F11%2F');
+      await browser.sees('.names tbody tr:last-child', /049\.jpg.*never/s);
+      assert.doesNotMatch(await browser.text('#key-list'), /not read|could not be read/);
+      await page.unroute(withDetails);
+    }],
     ['a listing that is refused says why, and what to do', async () => {
       const cases = [
         [503, 'absence_unconfirmed', /keys could be missing/], [503, 'not_ready', /not built yet/],

@@ -64,12 +64,10 @@ function askForKeys({ bucket, prefix, incompleteOk }, parameters) {
 async function describe(listed, page, wanted) {
   try {
     for (const run of page.runs) {
-      await seen();
+      const byName = await detailsOf(listed, run, wanted);
       if (!wanted()) return;
-      const { details = [] } = await askForKeys(listed, { start: run[0].name, limit: run.length, details: true, notfound_ok: true });
-      const byName = new Map(details.map((one) => [decode(one.key), one]));
       for (const entry of run) entry.details = byName.get(entry.name) ?? {};
-      if (wanted()) draw();
+      draw();
     }
     const unread = page.runs.flat().filter(({ details }) => details.siblings === undefined).length;
     if (unread > 0) throw new Failure(`${plural(unread, 'key')} could not be read`);
@@ -78,6 +76,22 @@ async function describe(listed, page, wanted) {
     page.undescribed = error;
     if (wanted()) draw();
   }
+}
+
+// A page can end before the run does: if it has read enough, or if keys have been added since the run was listed.
+async function detailsOf(listed, run, wanted) {
+  const byName = new Map();
+  const last = run.at(-1).name;
+  let position = {};
+  for (let request = 0; request < REQUESTS_MAX && position; request += 1) {
+    await seen();
+    if (!wanted()) break;
+    const range = { start: run[0].name, limit: run.length, ...position };
+    const { keys, details = [], cursor } = await askForKeys(listed, { ...range, details: true, notfound_ok: true });
+    for (const one of details) byName.set(decode(one.key), one);
+    position = cursor && !keys.some((key) => decode(key) >= last) ? { cursor } : null;
+  }
+  return byName;
 }
 
 // Reads one page: `names`, and `next` if there is more. Ends early once `wanted()` is false.
