@@ -33,8 +33,9 @@ impl Tls {
             roots.add(ca.map_err(|error| bad(&error))?).map_err(|error| bad(&error))?;
         }
         #[expect(deprecated, reason = "the servers use ring too")]
-        let provider = Arc::new(ring::default_provider());
-        let config = ClientConfig::builder_with_provider(provider)
+        let mut provider = ring::default_provider();
+        provider.kx_groups = vec![ring::kx_group::X25519, ring::kx_group::SECP256R1];
+        let config = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_protocol_versions(&[&TLS13])
             .map_err(|error| bad(&error))?;
         let config = config.with_root_certificates(roots).with_no_client_auth();

@@ -51,7 +51,12 @@ pub(super) fn connector(roots: RootCertStore) -> Result<TlsConnector, Error> {
 fn provider() -> Option<Arc<CryptoProvider>> {
     cfg_select! {
         feature = "aws-lc-rs" => { Some(Arc::new(rustls::crypto::aws_lc_rs::default_provider())) }
-        feature = "ring" => { Some(Arc::new(rustls::crypto::ring::default_provider())) }
+        feature = "ring" => {{
+            let mut provider = rustls::crypto::ring::default_provider();
+            // rustls prefers P-384, which takes ring many times as long as X25519.
+            provider.kx_groups.sort_by_key(|group| group.name() == rustls::NamedGroup::secp384r1);
+            Some(Arc::new(provider))
+        }}
         _ => { CryptoProvider::get_default().cloned() }
     }
 }
@@ -59,6 +64,11 @@ fn provider() -> Option<Arc<CryptoProvider>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_slow_key_exchange_is_not_preferred() {
+        assert_ne!(provider().unwrap().kx_groups[0].name(), rustls::NamedGroup::secp384r1);
+    }
 
     #[test]
     fn no_provider_is_installed_for_the_process() {

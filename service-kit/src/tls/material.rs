@@ -128,7 +128,10 @@ fn server_config(
     reason = "ring has no post-quantum key exchange, but spares us building AWS-LC"
 )]
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    let mut provider = ring::default_provider();
+    // rustls prefers P-384, which takes ring many times as long as X25519.
+    provider.kx_groups.sort_by_key(|group| group.name() == rustls::NamedGroup::secp384r1);
+    Arc::new(provider)
 }
 
 /// The configuration of a client that trusts only `roots`.

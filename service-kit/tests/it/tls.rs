@@ -506,3 +506,8 @@ fn flags(dir: &Path) -> CommonFlags {
     let set = files.map(|(key, file)| set(key, file)).to_vec();
     CommonFlags { set, ..CommonFlags::default() }
 }
+
+#[test]
+fn the_fastest_key_exchange_is_preferred() {
+    assert_eq!(service_kit::tls::provider().kx_groups[0].name(), rustls::NamedGroup::X25519);
+}
