@@ -214,7 +214,7 @@ impl Run<'_> {
             HashRead::One(name) => one(name),
             HashRead::Some(names) => {
                 // One name may be asked for many times.
-                let mut replies = super::run::Replies::new(self.app());
+                let mut replies = super::replies::Replies::new(self.app());
                 names.iter().try_for_each(|name| replies.push(one(name)))?;
                 replies.into_array()
             }

@@ -34,6 +34,7 @@ mod permit;
 mod pipeline;
 mod reads;
 mod refusals;
+mod replies;
 mod reply;
 mod run;
 mod scan;

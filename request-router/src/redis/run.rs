@@ -16,7 +16,6 @@ use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use http::HeaderValue;
 use service_kit::auth::api_keys::{ApiKeys, Principal};
 use service_kit::auth::scope::Scope;
-use service_kit::http::body::ByteReservation;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 
 use super::Redis;
@@ -24,11 +23,12 @@ use super::collections::needed_entries;
 use super::command::{Command, Verb};
 use super::failure::Failure;
 use super::permit::Permit;
+use super::replies::Replies;
 use super::reply::Reply;
 use super::session::Job;
 use super::strings::range;
 use crate::answer::{Coordinated, refusal};
-use crate::limits::{REDIS_PARALLEL_MAX, REDIS_PIPELINE_BYTES_MAX, REDIS_REPLY_BYTES_MAX};
+use crate::limits::REDIS_PARALLEL_MAX;
 use crate::metrics::OperationKind;
 use crate::operations::{Action, Get, Origin, Value, Write};
 use crate::refused::Refused;
@@ -465,37 +465,4 @@ pub(super) fn each<F: Future>(
     work: impl FnMut(usize) -> F,
 ) -> impl Stream<Item = F::Output> {
     stream::iter(0..count).map(work).buffered(REDIS_PARALLEL_MAX)
-}
-
-/// A reply of many parts that is being collected, within its limit and the memory of the router.
-#[derive(Debug)]
-pub(super) struct Replies<'a> {
-    app: &'a App,
-    all: Vec<Reply>,
-    bytes: usize,
-    memory: Vec<ByteReservation>,
-}
-
-impl<'a> Replies<'a> {
-    pub(super) fn new(app: &'a App) -> Self {
-        Self { app, all: Vec::new(), bytes: 0, memory: Vec::new() }
-    }
-
-    pub(super) fn push(&mut self, reply: Reply) -> Result<(), Failure> {
-        self.bytes += reply.size();
-        if self.bytes > REDIS_REPLY_BYTES_MAX {
-            return Err(Failure::unsupported(format_args!(
-                "the reply would have more than {REDIS_REPLY_BYTES_MAX} bytes; ask for fewer keys"
-            )));
-        }
-        if self.bytes > 2 * REDIS_PIPELINE_BYTES_MAX {
-            self.memory.push(self.app.read_ahead.reserve(reply.size())?);
-        }
-        self.all.push(reply);
-        Ok(())
-    }
-
-    pub(super) fn into_array(self) -> Reply {
-        Reply::Array(self.all)
-    }
 }

@@ -8,8 +8,9 @@ use futures_util::TryStreamExt;
 
 use super::failure::Failure;
 use super::glob::Pattern;
+use super::replies::Replies;
 use super::reply::Reply;
-use super::run::{Replies, Run, each};
+use super::run::{Run, each};
 use super::table::is;
 use crate::limits::REDIS_KEYS_MAX;
 use crate::listing;
