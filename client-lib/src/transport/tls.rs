@@ -47,11 +47,11 @@ pub(super) fn connector(roots: RootCertStore) -> Result<TlsConnector, Error> {
 }
 
 /// `aws-lc-rs` comes first, because `ring` may be enabled only by default.
-#[allow(deprecated, reason = "for post-quantum key exchange, an application enables `aws-lc-rs`")]
 fn provider() -> Option<Arc<CryptoProvider>> {
     cfg_select! {
         feature = "aws-lc-rs" => { Some(Arc::new(rustls::crypto::aws_lc_rs::default_provider())) }
         feature = "ring" => {{
+            #[expect(deprecated, reason = "for post-quantum key exchange, enable `aws-lc-rs`")]
             let mut provider = rustls::crypto::ring::default_provider();
             // rustls prefers P-384, which takes ring many times as long as X25519.
             provider.kx_groups.sort_by_key(|group| group.name() == rustls::NamedGroup::secp384r1);
