@@ -146,8 +146,8 @@ pub async fn follow(
             node.epochs.join_cluster(view.cluster())?;
             node.epochs.raise_version(view.cluster_version());
             identity.set_cluster(view.cluster(), view.cluster_version());
-            if let Some((prober, _)) = &unready {
-                let checking = AgeKeeper::start(Arc::clone(&node), prober.client.clone(), &view);
+            if unready.is_some() {
+                let checking = AgeKeeper::start(Arc::clone(&node), &view);
                 let Some(keeper) = shutdown.unless_requested(checking).await else { return Ok(()) };
                 tasks.spawn(keeper.run());
             }

@@ -89,8 +89,11 @@ impl Node {
 
     /// Marks partitions as complete, on the word of the worker.
     ///
-    /// Returns 409 and holds none if any partition is not wanted or the ring version differs.
+    /// Returns 409 and holds none if any partition is not wanted or the ring version differs, and
+    /// `not_ready` if a new store cannot learn of earlier removals.
     pub async fn hold(&self, request: &PartitionsRequest) -> Result<(), Problem> {
+        let view = self.same_ring(request.ring)?;
+        self.inherit_before_holding(&view, &request.partitions).await?;
         self.change_inventory(request, Inventory::hold).await
     }
 

@@ -67,8 +67,6 @@ known_issues! {
     WrongExpiryAfterStart = "wrong-expiry-after-start",
     /// Hosts that were restored from old snapshots confirm each other.
     SnapshotServesDeletedValues = "snapshot-serves-deleted-values",
-    /// A rebuilt host confirms an old snapshot before it has learned of earlier removals.
-    RebuiltHostConfirmsSnapshot = "rebuilt-host-confirms-snapshot",
     /// A force-removed node that still coordinates acknowledges writes that the cluster refuses.
     RemovedHostAcknowledgesWrites = "removed-host-acknowledges-writes",
     /// A partitioned host changes a CRDT that has expired by a TTL which it has not received.

@@ -5,10 +5,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use dynamo_core::id::NodeId;
+use dynamo_core::id::{NodeId, PartitionId};
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::cluster_view::ClusterView;
-use dynamo_core::regions::restore::{DataStatus, RestoreCheck, UseTimes, sources_of_spread};
+use dynamo_core::regions::restore::{
+    DataStatus, RestoreCheck, UseTimes, are_lost, must_inherit, sources_of_spread,
+};
 use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
 use dynamo_core::repair::reap::age::{SetBack, is_note_due};
 use dynamo_core::repair::reap::spread::inherited;
@@ -20,7 +22,7 @@ use tokio::task::JoinSet;
 
 use crate::last_copy::empty_horizon;
 use crate::limits::{AGE_INTERVAL, AGENT_RETRY, PROBE_TIMEOUT};
-use crate::node::Node;
+use crate::node::{Node, store_problem};
 use crate::store::StoreError;
 
 const FENCED: &str = "the data of this host is older than the tombstone grace period, so it serves a \
@@ -29,6 +31,9 @@ const FENCED: &str = "the data of this host is older than the tombstone grace pe
 const UNVERIFIED: &str = "the data of this host is older than the tombstone grace period and may \
     contain deleted values, so it is not served until another host with data responds; start one, or remove \
     lost hosts with `atoll stage force-remove`";
+
+const UNINFORMED: &str =
+    "no host with data has told this new store which tombstones it has removed";
 
 impl Node {
     /// Refuses to give records to clients or peers while the store may be an old snapshot.
@@ -65,6 +70,35 @@ impl Node {
         })
     }
 
+    /// Takes over what the `peers` know of earlier removals. Returns false if no source has responded.
+    async fn inherit(&self, view: &ClusterView, peers: &[NodeId]) -> Result<bool, StoreError> {
+        let answers = ask_all(self.peers.client(), view, peers).join_all().await;
+        let responses: Vec<_> = answers.into_iter().flatten().map(|(_, it)| it).collect();
+        match inherited(&responses, peers.len(), self.clock.wall()) {
+            Some(spread_by) => self.store.note_spread(spread_by).await.map(|()| true),
+            None => Ok(false),
+        }
+    }
+
+    /// Inherits, if the store must do so before it holds the `partitions`.
+    ///
+    /// Returns `not_ready` if no source has responded.
+    pub(crate) async fn inherit_before_holding(
+        &self,
+        view: &ClusterView,
+        partitions: &[PartitionId],
+    ) -> Result<(), Problem> {
+        let is_empty = self.possession.inventory().is_none_or(|all| all.is_empty());
+        if must_inherit(self.store.spread_by().map_err(store_problem)?, is_empty)
+            && let Some(peers) = sources_of_spread(self.me, view)
+            && !self.inherit(view, &peers).await.map_err(store_problem)?
+            && !are_lost(partitions, &peers, view)
+        {
+            return Err(Problem::new(ErrorCode::NotReady, UNINFORMED));
+        }
+        Ok(())
+    }
+
     /// Notes that the store is in use at `now`, if that is due.
     ///
     /// Also fails while some node has not yet reported whether the store is too old.
@@ -85,13 +119,12 @@ impl Node {
 /// Checks the age of the store, and then keeps its time in use up to date.
 pub(crate) struct AgeKeeper {
     node: Arc<Node>,
-    client: PeerClient,
     check: RestoreCheck,
 }
 
 impl AgeKeeper {
     /// Asks the nodes of `view` once, if the store has data and was not in use for a while.
-    pub(crate) async fn start(node: Arc<Node>, client: PeerClient, view: &ClusterView) -> Self {
+    pub(crate) async fn start(node: Arc<Node>, view: &ClusterView) -> Self {
         let has_data = node.possession.inventory().is_some_and(|all| !all.is_empty());
         let spread_by = node.store.spread_by().ok().flatten();
         let set_back = node.store.set_back().ok().flatten();
@@ -106,7 +139,7 @@ impl AgeKeeper {
         if gap.is_some_and(|gap| gap.is_fenced) {
             tracing::warn!("{FENCED}");
         }
-        let mut keeper = Self { node, client, check };
+        let mut keeper = Self { node, check };
         keeper.ask(view).await;
         keeper
     }
@@ -140,37 +173,19 @@ impl AgeKeeper {
         }
     }
 
-    /// Lets a new store take over what its peers know of earlier removals.
+    /// Inherits early, for a store that gets leftovers before it holds a partition.
     async fn inherit(&self, view: &ClusterView) -> Result<(), StoreError> {
-        let store = &self.node.store;
-        if store.spread_by()?.is_some() {
-            return Ok(());
+        if self.node.store.spread_by()?.is_none()
+            && let Some(peers) = sources_of_spread(self.node.me, view)
+        {
+            self.node.inherit(view, &peers).await?;
         }
-        let Some(peers) = sources_of_spread(self.node.me, view) else { return Ok(()) };
-        let answers = self.ask_all(view, &peers).join_all().await;
-        let responses: Vec<_> = answers.into_iter().flatten().map(|(_, it)| it).collect();
-        match inherited(&responses, peers.len(), self.node.clock.wall()) {
-            Some(spread_by) => store.note_spread(spread_by).await,
-            None => Ok(()),
-        }
-    }
-
-    fn ask_all(
-        &self,
-        view: &ClusterView,
-        peers: &[NodeId],
-    ) -> JoinSet<Option<(NodeId, HorizonResponse)>> {
-        let mut asked = JoinSet::new();
-        for peer in peers {
-            let address = view.node(*peer).and_then(|info| info.addresses.storage.clone());
-            asked.spawn(horizon_of(self.client.clone(), *peer, address));
-        }
-        asked
+        Ok(())
     }
 
     async fn ask(&mut self, view: &ClusterView) {
         let node = Arc::clone(&self.node);
-        let mut asked = self.ask_all(view, &self.check.open(view));
+        let mut asked = ask_all(node.peers.client(), view, &self.check.open(view));
         while let Some(answer) = asked.join_next().await {
             let Ok(Some((peer, response))) = answer else { continue };
             if self.check.on_response(peer, response, view, node.clock.wall()) {
@@ -186,6 +201,19 @@ impl AgeKeeper {
             tracing::warn!("{UNVERIFIED}");
         }
     }
+}
+
+fn ask_all(
+    client: &PeerClient,
+    view: &ClusterView,
+    peers: &[NodeId],
+) -> JoinSet<Option<(NodeId, HorizonResponse)>> {
+    let mut asked = JoinSet::new();
+    for peer in peers {
+        let address = view.node(*peer).and_then(|info| info.addresses.storage.clone());
+        asked.spawn(horizon_of(client.clone(), *peer, address));
+    }
+    asked
 }
 
 /// The horizon of a node; `None` if it does not respond.

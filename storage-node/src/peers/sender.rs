@@ -180,6 +180,11 @@ impl Peers {
         Self(Arc::new(Inner { client, clock, view, health, metrics, peers, ring }))
     }
 
+    /// The client, for requests that are not operations on a replica.
+    pub(crate) fn client(&self) -> &PeerClient {
+        &self.0.client
+    }
+
     /// Queues an operation for `node`. `reply` is called by `deadline` or soon after.
     pub fn send(
         &self,

@@ -11,6 +11,7 @@ mod late;
 mod load;
 mod movement;
 mod names;
+mod new_store;
 mod objects;
 mod operations;
 mod permissions;

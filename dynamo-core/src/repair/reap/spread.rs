@@ -3,8 +3,8 @@
 //!
 //! Invariant: a snapshot that lacks a reaped tombstone was last used before the `spread_by` of that
 //! round, which was then a whole grace period ago. A round tells that time to every node before it
-//! removes anything, and a new store [inherits](inherited) it. So such a snapshot waits for a peer, and
-//! any peer detects it ([`super::age`]). Snapshots from within one grace period never detect each other.
+//! removes anything, and a new store [inherits](inherited) it before it holds a partition. So such a
+//! snapshot waits for a peer, and any peer with data detects it ([`super::age`]). Snapshots from within one grace period never detect each other.
 //!
 //! The settled time is not stored, so each store keeps samples of it in a [`SpreadLog`].
 //!

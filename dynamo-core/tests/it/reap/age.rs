@@ -1,6 +1,5 @@
 //! A snapshot that has missed a round is rebuilt only if its peers have all its data.
 
-use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::repair::messages::reap::HorizonResponse;
 use dynamo_core::repair::reap::age::AgeCheck;
 
@@ -44,17 +43,4 @@ fn a_damaged_peer_is_asked_again_and_does_not_keep_the_store_from_vouching() {
     assert!(check.must_wait(&view, Some(0)), "it may be an old snapshot");
     let reaped = HorizonResponse { horizon: Some(now()), ..Default::default() };
     assert!(check.on_horizon(peers[0], reaped, now()));
-}
-
-/// An expected failure, see docs/known-issues.md.
-#[test]
-#[should_panic(expected = "rebuilt-host-confirms-snapshot")]
-fn a_snapshot_waits_for_a_peer_that_knows_of_removals() {
-    let mut snapshot = view(&[1, 2, 3]).to_snapshot();
-    snapshot.cluster_version = ClusterVersion::V0_10;
-    let view = ClusterView::from_snapshot(snapshot).unwrap();
-    let mut check = AgeCheck::start(node(1), THEN, now()).unwrap();
-    let rebuilt = HorizonResponse { is_complete: true, spread_by: None, ..Default::default() };
-    assert!(!check.on_horizon(node(2), rebuilt, now()));
-    assert!(check.must_wait(&view, Some(0)), "rebuilt-host-confirms-snapshot");
 }

@@ -1,0 +1,93 @@
+//! A new store learns of earlier removals before it holds a partition, so that it can detect a snapshot.
+
+use dynamo_core::by_bucket::ByBucket;
+use dynamo_core::cluster_version::ClusterVersion;
+use dynamo_core::id::PartitionId;
+use dynamo_core::repair::messages::partition::{PARTITIONS_HOLD_PATH, PartitionsRequest};
+use dynamo_core::repair::messages::reap::{
+    HorizonResponse, REAP_HORIZON_PATH, REAP_PATH, ReapRequest, ReapResponse,
+};
+use dynamo_core::time::WallMs;
+use service_kit::http::error::ErrorCode;
+use test_support::wait::eventually;
+
+use crate::client::Client;
+use crate::cluster::{Cluster, node};
+
+const TOLD: WallMs = WallMs(1_700_000_000_000);
+
+/// Only node 1 knows of a removal. Node 2 runs alone, with a new store.
+async fn cluster_with_a_new_store(client: &Client) -> Cluster {
+    let mut cluster = Cluster::start(3).await;
+    let mut ring = cluster.agents.snapshot();
+    ring.cluster_version = ClusterVersion::V0_10;
+    ring.version.number += 1;
+    cluster.agents.publish(&ring);
+    cluster.all_have_latest_ring().await;
+    let request = ReapRequest::new(ring.version, []).announcing(Some(TOLD));
+    eventually("node 3 has inherited", async || spread_by(client, &cluster, 3).await.is_some())
+        .await;
+    let _: ReapResponse = client.ask(cluster.address(1), REAP_PATH, &request).await.unwrap();
+    for id in 1..=3 {
+        cluster.stop(id).await.unwrap();
+    }
+    std::fs::remove_dir_all(cluster.data_dir(2)).unwrap();
+    cluster.start_node(2).await.unwrap();
+    cluster.all_have_latest_ring().await;
+    cluster
+}
+
+async fn spread_by(client: &Client, cluster: &Cluster, id: usize) -> Option<WallMs> {
+    let response = client.json::<HorizonResponse>(cluster.address(id), REAP_HORIZON_PATH).await;
+    response.unwrap().spread_by
+}
+
+/// Tells node 2 to hold a partition, as its worker does after a copy.
+async fn hold(cluster: &Cluster) -> Result<(), ErrorCode> {
+    let ring = cluster.agents.view().version();
+    let request =
+        PartitionsRequest { ring, partitions: vec![PartitionId(0)], buckets: ByBucket::all(true) };
+    let worker = Client::worker(node(2));
+    let held = worker.post(cluster.address(2), PARTITIONS_HOLD_PATH, &request, None).await;
+    held.map(drop).map_err(|problem| problem.code())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_store_holds_nothing_until_a_peer_has_responded() {
+    let client = Client::new(41);
+    let mut cluster = cluster_with_a_new_store(&client).await;
+    assert_eq!(hold(&cluster).await, Err(ErrorCode::NotReady));
+    cluster.start_node(1).await.unwrap();
+    eventually("it holds the partition", async || hold(&cluster).await.is_ok()).await;
+    assert_eq!(spread_by(&client, &cluster, 2).await, Some(TOLD));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_store_that_has_met_a_snapshot_first_asks_again() {
+    let client = Client::new(42);
+    let mut cluster = cluster_with_a_new_store(&client).await;
+    cluster.start_node(3).await.unwrap();
+    eventually("it inherits", async || spread_by(&client, &cluster, 2).await.is_some()).await;
+    assert_eq!(spread_by(&client, &cluster, 2).await, Some(WallMs(0)));
+    cluster.stop(3).await.unwrap();
+    cluster.start_node(1).await.unwrap();
+    eventually("it holds the partition", async || hold(&cluster).await.is_ok()).await;
+    assert_eq!(spread_by(&client, &cluster, 2).await, Some(TOLD));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_store_holds_a_lost_partition_although_no_peer_responds() {
+    let client = Client::new(43);
+    let mut cluster = cluster_with_a_new_store(&client).await;
+    for id in [1, 3] {
+        std::fs::remove_dir_all(cluster.data_dir(id)).unwrap();
+        cluster.start_node(id).await.unwrap();
+    }
+    let is_held =
+        |id| cluster.agents.view().replication().get(None).holds(node(id), PartitionId(0));
+    eventually("nobody has the partition", async || !is_held(1) && !is_held(3)).await;
+    for id in [1, 3] {
+        cluster.stop(id).await.unwrap();
+    }
+    eventually("it holds the partition", async || hold(&cluster).await.is_ok()).await;
+}
