@@ -89,11 +89,11 @@ impl Node {
 
     /// Marks partitions as complete, on the word of the worker.
     ///
-    /// Returns 409 and holds none if any partition is not wanted or the ring version differs, and
-    /// `not_ready` if a new store cannot learn of earlier removals.
+    /// Returns 409 and holds none if any partition is not wanted or the ring version differs.
     pub async fn hold(&self, request: &PartitionsRequest) -> Result<(), Problem> {
         let view = self.same_ring(request.ring)?;
-        self.inherit_before_holding(&view, &request.partitions).await?;
+        // The source of the data may be the last host that knows of earlier removals.
+        self.inherit(&view).await.map_err(store_problem)?;
         self.change_inventory(request, Inventory::hold).await
     }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::recovery::{Gap, Recovery};
 use crate::cluster_version::Format;
-use crate::id::{NodeId, PartitionId};
+use crate::id::NodeId;
 use crate::limits::RESTORED_MS;
 use crate::membership::cluster_view::ClusterView;
 use crate::repair::messages::reap::HorizonResponse;
@@ -131,23 +131,10 @@ impl RestoreCheck {
     }
 }
 
-/// The peers from which the store of `me` [inherits](crate::repair::reap::spread::inherited), if it
-/// [must](must_inherit). `None` under cluster version 7, and while rounds leave the node out.
+/// The peers from which the store of `me` [inherits](crate::repair::reap::spread::inherited), if it has no
+/// `spread_by`. `None` under cluster version 7, and while rounds leave the node out.
 pub fn sources_of_spread(me: NodeId, view: &ClusterView) -> Option<Vec<NodeId>> {
     let nodes = view.nodes().filter(|node| node.status.may_hold()).map(|node| node.id);
     let (own, peers): (Vec<NodeId>, Vec<NodeId>) = nodes.partition(|node| *node == me);
     (view.cluster_version().allows(Format::SettledMerges) && !own.is_empty()).then_some(peers)
-}
-
-/// True if a store must inherit before it holds a partition, which makes it a witness for snapshots.
-/// An empty one asks again, because its earlier source may have been a snapshot itself.
-pub fn must_inherit(spread_by: Option<WallMs>, is_empty: bool) -> bool {
-    spread_by.is_none() || is_empty
-}
-
-/// True if none of the `peers` has any of the `partitions`. Their loss was accepted then, so a store
-/// holds them although it has found nobody to inherit from.
-pub fn are_lost(partitions: &[PartitionId], peers: &[NodeId], view: &ClusterView) -> bool {
-    let is_held = |peer, partition| view.replication().values().any(|of| of.holds(peer, partition));
-    !peers.iter().any(|peer| partitions.iter().any(|partition| is_held(*peer, *partition)))
 }

@@ -123,6 +123,7 @@ impl Node {
             reaped_at: *reaped_at,
             spread_by: self.disk.spread_by,
             is_complete,
+            is_unverified: status == DataStatus::Unverified,
             ..Default::default()
         }
     }

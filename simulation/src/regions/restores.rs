@@ -45,6 +45,8 @@ pub enum RestoreMutant {
     OnlyReplicasAreTold,
     /// A new store knows of no earlier removal.
     NothingInherited,
+    /// A new store inherits from a snapshot that waits for a peer.
+    InheritsFromSnapshot,
 }
 
 /// Runs one seed.
@@ -57,6 +59,9 @@ pub fn run(seed: u64, mutant: Option<RestoreMutant>) -> Result<(), String> {
         return run.restore_all(&earlier);
     }
     let peer = (host + 1 + run.world.below(HOSTS - 1)) % HOSTS;
+    if seed % 5 == 3 {
+        return run.restore_beside_new_store(host, snapshot, peer, mutant);
+    }
     if mutant == Some(RestoreMutant::OnlyReplicasAreTold) && !run.owners().contains(&peer) {
         run.region().nodes[peer].disk.spread_by = Some(WallMs(0));
     }
@@ -206,6 +211,33 @@ impl Run {
         region.start(&[peer], now);
         if has_value(region) {
             return Err("a current peer has not detected a snapshot".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Starts `host` from its `snapshot`, and `peer` with a new disk whose loss is accepted. Then `host`
+    /// restarts, and asks `peer` again.
+    fn restore_beside_new_store(
+        &mut self,
+        host: usize,
+        snapshot: Disk,
+        peer: usize,
+        mutant: Option<RestoreMutant>,
+    ) -> Result<(), String> {
+        self.stop_all();
+        let now = self.world.now;
+        let region = &mut self.world.regions[0];
+        region.nodes[host].disk = snapshot;
+        region.start(&[host], now);
+        region.lose_disk(peer, true, now);
+        if mutant == Some(RestoreMutant::InheritsFromSnapshot) {
+            region.nodes[peer].disk.spread_by = region.nodes[host].disk.spread_by;
+        }
+        region.nodes[host].stop(now);
+        region.start(&[host], now);
+        let node = &region.nodes[host];
+        if !node.record(&self.object).visible(now).is_empty() && !node.is_fenced() {
+            return Err("a new store has confirmed a snapshot".to_owned());
         }
         Ok(())
     }

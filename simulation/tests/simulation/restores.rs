@@ -29,8 +29,10 @@ fn tombstones_go_although_the_settled_time_stands_still() {
 
 #[test]
 fn bugs_of_restores_are_noticed() {
-    use RestoreMutant::{GraceFromDelete, NothingInherited, OnlyReplicasAreTold};
-    for mutant in [GraceFromDelete, OnlyReplicasAreTold, NothingInherited] {
+    use RestoreMutant::{
+        GraceFromDelete, InheritsFromSnapshot, NothingInherited, OnlyReplicasAreTold,
+    };
+    for mutant in [GraceFromDelete, OnlyReplicasAreTold, NothingInherited, InheritsFromSnapshot] {
         let noticed = (0..SEEDS).find_map(|seed| Some((seed, run(seed, Some(mutant)).err()?)));
         let (seed, broken) = noticed.unwrap_or_else(|| panic!("{mutant:?} was not noticed"));
         println!("{mutant:?}, seed {seed}: {broken}");

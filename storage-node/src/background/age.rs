@@ -5,12 +5,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use dynamo_core::id::{NodeId, PartitionId};
+use dynamo_core::id::NodeId;
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::cluster_view::ClusterView;
-use dynamo_core::regions::restore::{
-    DataStatus, RestoreCheck, UseTimes, are_lost, must_inherit, sources_of_spread,
-};
+use dynamo_core::regions::restore::{DataStatus, RestoreCheck, UseTimes, sources_of_spread};
 use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
 use dynamo_core::repair::reap::age::{SetBack, is_note_due};
 use dynamo_core::repair::reap::spread::inherited;
@@ -22,7 +20,7 @@ use tokio::task::JoinSet;
 
 use crate::last_copy::empty_horizon;
 use crate::limits::{AGE_INTERVAL, AGENT_RETRY, PROBE_TIMEOUT};
-use crate::node::{Node, store_problem};
+use crate::node::Node;
 use crate::store::StoreError;
 
 const FENCED: &str = "the data of this host is older than the tombstone grace period, so it serves a \
@@ -31,9 +29,6 @@ const FENCED: &str = "the data of this host is older than the tombstone grace pe
 const UNVERIFIED: &str = "the data of this host is older than the tombstone grace period and may \
     contain deleted values, so it is not served until another host with data responds; start one, or remove \
     lost hosts with `atoll stage force-remove`";
-
-const UNINFORMED: &str =
-    "no host with data has told this new store which tombstones it has removed";
 
 impl Node {
     /// Refuses to give records to clients or peers while the store may be an old snapshot.
@@ -67,36 +62,22 @@ impl Node {
             is_empty: self.possession.inventory().is_none_or(|all| all.is_empty()),
             is_damaged: false,
             is_checked: self.can_vouch.load(Ordering::Relaxed),
+            is_unverified: *self.data_status.read() == DataStatus::Unverified,
         })
     }
 
-    /// Takes over what the `peers` know of earlier removals. Returns false if no source has responded.
-    async fn inherit(&self, view: &ClusterView, peers: &[NodeId]) -> Result<bool, StoreError> {
-        let answers = ask_all(self.peers.client(), view, peers).join_all().await;
+    /// Lets a new store take over what its peers know of earlier removals, if a source responds.
+    pub(crate) async fn inherit(&self, view: &ClusterView) -> Result<(), StoreError> {
+        if self.store.spread_by()?.is_some() {
+            return Ok(());
+        }
+        let Some(peers) = sources_of_spread(self.me, view) else { return Ok(()) };
+        let answers = ask_all(self.peers.client(), view, &peers).join_all().await;
         let responses: Vec<_> = answers.into_iter().flatten().map(|(_, it)| it).collect();
         match inherited(&responses, peers.len(), self.clock.wall()) {
-            Some(spread_by) => self.store.note_spread(spread_by).await.map(|()| true),
-            None => Ok(false),
+            Some(spread_by) => self.store.note_spread(spread_by).await,
+            None => Ok(()),
         }
-    }
-
-    /// Inherits, if the store must do so before it holds the `partitions`.
-    ///
-    /// Returns `not_ready` if no source has responded.
-    pub(crate) async fn inherit_before_holding(
-        &self,
-        view: &ClusterView,
-        partitions: &[PartitionId],
-    ) -> Result<(), Problem> {
-        let is_empty = self.possession.inventory().is_none_or(|all| all.is_empty());
-        if must_inherit(self.store.spread_by().map_err(store_problem)?, is_empty)
-            && let Some(peers) = sources_of_spread(self.me, view)
-            && !self.inherit(view, &peers).await.map_err(store_problem)?
-            && !are_lost(partitions, &peers, view)
-        {
-            return Err(Problem::new(ErrorCode::NotReady, UNINFORMED));
-        }
-        Ok(())
     }
 
     /// Notes that the store is in use at `now`, if that is due.
@@ -150,7 +131,7 @@ impl AgeKeeper {
             if let Some(view) = self.node.view.load_full() {
                 self.ask(&view).await;
                 self.node.store.change_gap(|gap| Some(gap?.under(&view)));
-                if let Err(error) = self.inherit(&view).await {
+                if let Err(error) = self.node.inherit(&view).await {
                     tracing::debug!(%error, "failed to record how far the other hosts have reaped");
                 }
             }
@@ -171,16 +152,6 @@ impl AgeKeeper {
             }
             DataStatus::Checking | DataStatus::Unverified => Ok(()),
         }
-    }
-
-    /// Inherits early, for a store that gets leftovers before it holds a partition.
-    async fn inherit(&self, view: &ClusterView) -> Result<(), StoreError> {
-        if self.node.store.spread_by()?.is_none()
-            && let Some(peers) = sources_of_spread(self.node.me, view)
-        {
-            self.node.inherit(view, &peers).await?;
-        }
-        Ok(())
     }
 
     async fn ask(&mut self, view: &ClusterView) {

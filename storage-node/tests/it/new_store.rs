@@ -8,7 +8,6 @@ use dynamo_core::repair::messages::reap::{
     HorizonResponse, REAP_HORIZON_PATH, REAP_PATH, ReapRequest, ReapResponse,
 };
 use dynamo_core::time::WallMs;
-use service_kit::http::error::ErrorCode;
 use test_support::wait::eventually;
 
 use crate::client::Client;
@@ -25,8 +24,6 @@ async fn cluster_with_a_new_store(client: &Client) -> Cluster {
     cluster.agents.publish(&ring);
     cluster.all_have_latest_ring().await;
     let request = ReapRequest::new(ring.version, []).announcing(Some(TOLD));
-    eventually("node 3 has inherited", async || spread_by(client, &cluster, 3).await.is_some())
-        .await;
     let _: ReapResponse = client.ask(cluster.address(1), REAP_PATH, &request).await.unwrap();
     for id in 1..=3 {
         cluster.stop(id).await.unwrap();
@@ -43,51 +40,34 @@ async fn spread_by(client: &Client, cluster: &Cluster, id: usize) -> Option<Wall
 }
 
 /// Tells node 2 to hold a partition, as its worker does after a copy.
-async fn hold(cluster: &Cluster) -> Result<(), ErrorCode> {
-    let ring = cluster.agents.view().version();
-    let request =
-        PartitionsRequest { ring, partitions: vec![PartitionId(0)], buckets: ByBucket::all(true) };
+async fn hold(cluster: &Cluster) {
     let worker = Client::worker(node(2));
-    let held = worker.post(cluster.address(2), PARTITIONS_HOLD_PATH, &request, None).await;
-    held.map(drop).map_err(|problem| problem.code())
+    // The ring changes when it lists the new store.
+    eventually("it holds the partition", async || {
+        let ring = cluster.agents.view().version();
+        let partitions = vec![PartitionId(0)];
+        let request = PartitionsRequest { ring, partitions, buckets: ByBucket::all(true) };
+        worker.post(cluster.address(2), PARTITIONS_HOLD_PATH, &request, None).await.is_ok()
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_store_holds_nothing_until_a_peer_has_responded() {
+async fn a_new_store_inherits_before_it_holds_a_partition() {
     let client = Client::new(41);
     let mut cluster = cluster_with_a_new_store(&client).await;
-    assert_eq!(hold(&cluster).await, Err(ErrorCode::NotReady));
     cluster.start_node(1).await.unwrap();
-    eventually("it holds the partition", async || hold(&cluster).await.is_ok()).await;
+    cluster.ready(1).await;
+    hold(&cluster).await;
     assert_eq!(spread_by(&client, &cluster, 2).await, Some(TOLD));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_store_that_has_met_a_snapshot_first_asks_again() {
+async fn a_new_store_holds_a_lost_partition_alone_and_inherits_later() {
     let client = Client::new(42);
     let mut cluster = cluster_with_a_new_store(&client).await;
-    cluster.start_node(3).await.unwrap();
-    eventually("it inherits", async || spread_by(&client, &cluster, 2).await.is_some()).await;
-    assert_eq!(spread_by(&client, &cluster, 2).await, Some(WallMs(0)));
-    cluster.stop(3).await.unwrap();
+    hold(&cluster).await;
+    assert_eq!(spread_by(&client, &cluster, 2).await, None);
     cluster.start_node(1).await.unwrap();
-    eventually("it holds the partition", async || hold(&cluster).await.is_ok()).await;
-    assert_eq!(spread_by(&client, &cluster, 2).await, Some(TOLD));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_new_store_holds_a_lost_partition_although_no_peer_responds() {
-    let client = Client::new(43);
-    let mut cluster = cluster_with_a_new_store(&client).await;
-    for id in [1, 3] {
-        std::fs::remove_dir_all(cluster.data_dir(id)).unwrap();
-        cluster.start_node(id).await.unwrap();
-    }
-    let is_held =
-        |id| cluster.agents.view().replication().get(None).holds(node(id), PartitionId(0));
-    eventually("nobody has the partition", async || !is_held(1) && !is_held(3)).await;
-    for id in [1, 3] {
-        cluster.stop(id).await.unwrap();
-    }
-    eventually("it holds the partition", async || hold(&cluster).await.is_ok()).await;
+    eventually("it inherits", async || spread_by(&client, &cluster, 2).await == Some(TOLD)).await;
 }

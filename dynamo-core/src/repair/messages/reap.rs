@@ -99,6 +99,9 @@ pub struct HorizonResponse {
     /// True if its age check awaits no host but damaged ones, and has not found it restored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_checked: bool,
+    /// True if the store may be an old snapshot, and is not served. A new store inherits nothing from it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unverified: bool,
 }
 
 impl HorizonResponse {

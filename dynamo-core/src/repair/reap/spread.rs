@@ -3,8 +3,8 @@
 //!
 //! Invariant: a snapshot that lacks a reaped tombstone was last used before the `spread_by` of that
 //! round, which was then a whole grace period ago. A round tells that time to every node before it
-//! removes anything, and a new store [inherits](inherited) it before it holds a partition. So such a
-//! snapshot waits for a peer, and any peer with data detects it ([`super::age`]). Snapshots from within one grace period never detect each other.
+//! removes anything, and a new store [inherits](inherited) it. So such a snapshot waits for a peer that
+//! has a `spread_by`, and any of those detects it ([`super::age`]). Snapshots from within one grace period never detect each other.
 //!
 //! The settled time is not stored, so each store keeps samples of it in a [`SpreadLog`].
 //!
@@ -132,10 +132,10 @@ pub fn raised(stored: Option<WallMs>, told: WallMs, now: WallMs) -> WallMs {
 }
 
 /// The `spread_by` that a store without one takes from the `responses` of its `peers`. `None` if it must
-/// ask again, because only other new stores have responded.
+/// ask again, because only other new stores and possible snapshots have responded.
 pub fn inherited(responses: &[HorizonResponse], peers: usize, now: WallMs) -> Option<WallMs> {
     let readable = responses.iter().filter(|peer| !peer.is_damaged);
-    let has_source = readable.clone().any(|peer| peer.spread_by.is_some() || !peer.is_empty);
+    let has_source = readable.clone().any(|peer| peer.spread_by.is_some() && !peer.is_unverified);
     let is_everyone = readable.clone().count() == peers;
     let latest = readable.filter_map(|peer| peer.spread_by).filter(|time| *time <= now).max();
     (has_source || is_everyone).then(|| latest.unwrap_or_default())

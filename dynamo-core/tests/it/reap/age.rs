@@ -1,5 +1,6 @@
 //! A snapshot that has missed a round is rebuilt only if its peers have all its data.
 
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::repair::messages::reap::HorizonResponse;
 use dynamo_core::repair::reap::age::AgeCheck;
 
@@ -43,4 +44,19 @@ fn a_damaged_peer_is_asked_again_and_does_not_keep_the_store_from_vouching() {
     assert!(check.must_wait(&view, Some(0)), "it may be an old snapshot");
     let reaped = HorizonResponse { horizon: Some(now()), ..Default::default() };
     assert!(check.on_horizon(peers[0], reaped, now()));
+}
+
+#[test]
+fn a_snapshot_waits_for_a_peer_that_knows_of_removals() {
+    let waits = |version, spread_by| {
+        let mut snapshot = view(&[1, 2, 3]).to_snapshot();
+        snapshot.cluster_version = version;
+        let mut check = AgeCheck::start(node(1), THEN, now()).unwrap();
+        let response = HorizonResponse { is_complete: true, spread_by, ..Default::default() };
+        assert!(!check.on_horizon(node(2), response, now()));
+        check.must_wait(&ClusterView::from_snapshot(snapshot).unwrap(), Some(0))
+    };
+    assert!(waits(ClusterVersion::V0_10, None));
+    assert!(!waits(ClusterVersion::V0_10, Some(THEN)));
+    assert!(!waits(ClusterVersion::V0_9, None), "no store has a `spread_by` under version 7");
 }
