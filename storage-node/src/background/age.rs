@@ -8,7 +8,9 @@ use std::sync::atomic::Ordering;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::cluster_view::ClusterView;
-use dynamo_core::regions::restore::{DataStatus, RestoreCheck, UseTimes, sources_of_spread};
+use dynamo_core::regions::restore::{
+    DataStatus, RestoreCheck, Seniority, UseTimes, sources_of_spread,
+};
 use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
 use dynamo_core::repair::reap::age::{SetBack, is_note_due};
 use dynamo_core::repair::reap::spread::inherited;
@@ -62,7 +64,9 @@ impl Node {
             is_empty: self.possession.inventory().is_none_or(|all| all.is_empty()),
             is_damaged: false,
             is_checked: self.can_vouch.load(Ordering::Relaxed),
-            is_unverified: *self.data_status.read() == DataStatus::Unverified,
+            // The first ring is used only after the first round of the check.
+            is_unverified: self.view.load().is_none()
+                || *self.data_status.read() == DataStatus::Unverified,
         })
     }
 
@@ -101,6 +105,7 @@ impl Node {
 pub(crate) struct AgeKeeper {
     node: Arc<Node>,
     check: RestoreCheck,
+    seniority: Seniority,
 }
 
 impl AgeKeeper {
@@ -120,7 +125,7 @@ impl AgeKeeper {
         if gap.is_some_and(|gap| gap.is_fenced) {
             tracing::warn!("{FENCED}");
         }
-        let mut keeper = Self { node, check };
+        let mut keeper = Self { node, check, seniority: Seniority::default() };
         keeper.ask(view).await;
         keeper
     }
@@ -131,7 +136,7 @@ impl AgeKeeper {
             if let Some(view) = self.node.view.load_full() {
                 self.ask(&view).await;
                 self.node.store.change_gap(|gap| Some(gap?.under(&view)));
-                if let Err(error) = self.node.inherit(&view).await {
+                if let Err(error) = self.learn_spread(&view).await {
                     tracing::debug!(%error, "failed to record how far the other hosts have reaped");
                 }
             }
@@ -152,6 +157,17 @@ impl AgeKeeper {
             }
             DataStatus::Checking | DataStatus::Unverified => Ok(()),
         }
+    }
+
+    async fn learn_spread(&mut self, view: &ClusterView) -> Result<(), StoreError> {
+        let node = &self.node;
+        let is_founder = view.is_founding_store(node.me, node.epochs.file().store_id);
+        let has_data = node.possession.inventory().is_some_and(|all| !all.is_empty());
+        if self.seniority.is_senior(view, is_founder, has_data) && node.store.spread_by()?.is_none()
+        {
+            return node.store.note_spread(WallMs(0)).await;
+        }
+        node.inherit(view).await
     }
 
     async fn ask(&mut self, view: &ClusterView) {

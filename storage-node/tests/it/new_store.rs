@@ -15,15 +15,19 @@ use crate::cluster::{Cluster, node};
 
 const TOLD: WallMs = WallMs(1_700_000_000_000);
 
-/// Only node 1 knows of a removal. Node 2 runs alone, with a new store.
-async fn cluster_with_a_new_store(client: &Client) -> Cluster {
-    let mut cluster = Cluster::start(3).await;
+async fn finalize(cluster: &Cluster) {
     let mut ring = cluster.agents.snapshot();
     ring.cluster_version = ClusterVersion::V0_10;
     ring.version.number += 1;
     cluster.agents.publish(&ring);
     cluster.all_have_latest_ring().await;
-    let request = ReapRequest::new(ring.version, []).announcing(Some(TOLD));
+}
+
+/// Only node 1 knows of a removal. Node 2 runs alone, with a new store.
+async fn cluster_with_a_new_store(client: &Client) -> Cluster {
+    let mut cluster = Cluster::start(3).await;
+    finalize(&cluster).await;
+    let request = ReapRequest::new(cluster.agents.view().version(), []).announcing(Some(TOLD));
     let _: ReapResponse = client.ask(cluster.address(1), REAP_PATH, &request).await.unwrap();
     for id in 1..=3 {
         cluster.stop(id).await.unwrap();
@@ -70,4 +74,13 @@ async fn a_new_store_holds_a_lost_partition_alone_and_inherits_later() {
     assert_eq!(spread_by(&client, &cluster, 2).await, None);
     cluster.start_node(1).await.unwrap();
     eventually("it inherits", async || spread_by(&client, &cluster, 2).await == Some(TOLD)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_from_before_the_finalization_needs_no_response_from_a_dead_host() {
+    let client = Client::new(43);
+    let mut cluster = Cluster::start(3).await;
+    cluster.stop(3).await.unwrap();
+    finalize(&cluster).await;
+    eventually("it is a witness", async || spread_by(&client, &cluster, 1).await.is_some()).await;
 }

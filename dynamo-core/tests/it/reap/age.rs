@@ -1,6 +1,7 @@
 //! A snapshot that has missed a round is rebuilt only if its peers have all its data.
 
 use dynamo_core::cluster_version::ClusterVersion;
+use dynamo_core::regions::restore::Seniority;
 use dynamo_core::repair::messages::reap::HorizonResponse;
 use dynamo_core::repair::reap::age::AgeCheck;
 
@@ -49,14 +50,31 @@ fn a_damaged_peer_is_asked_again_and_does_not_keep_the_store_from_vouching() {
 #[test]
 fn a_snapshot_waits_for_a_peer_that_knows_of_removals() {
     let waits = |version, spread_by| {
-        let mut snapshot = view(&[1, 2, 3]).to_snapshot();
-        snapshot.cluster_version = version;
         let mut check = AgeCheck::start(node(1), THEN, now()).unwrap();
         let response = HorizonResponse { is_complete: true, spread_by, ..Default::default() };
         assert!(!check.on_horizon(node(2), response, now()));
-        check.must_wait(&ClusterView::from_snapshot(snapshot).unwrap(), Some(0))
+        check.must_wait(&view_at(version), Some(0))
     };
     assert!(waits(ClusterVersion::V0_10, None));
     assert!(!waits(ClusterVersion::V0_10, Some(THEN)));
     assert!(!waits(ClusterVersion::V0_9, None), "no store has a `spread_by` under version 7");
+}
+
+fn view_at(version: ClusterVersion) -> ClusterView {
+    let mut snapshot = view(&[1, 2, 3]).to_snapshot();
+    snapshot.cluster_version = version;
+    ClusterView::from_snapshot(snapshot).unwrap()
+}
+
+#[test]
+fn only_a_store_from_before_all_announcements_needs_no_source() {
+    let [old, new] = [ClusterVersion::V0_9, ClusterVersion::V0_10].map(view_at);
+    assert!(Seniority::default().is_senior(&new, true, true), "a founder");
+    assert!(!Seniority::default().is_senior(&new, false, true));
+    for had_data in [false, true] {
+        let mut seniority = Seniority::default();
+        assert!(!seniority.is_senior(&old, false, had_data));
+        assert_eq!(seniority.is_senior(&new, false, true), had_data);
+        assert!(!seniority.is_senior(&new, false, true), "the store may have been replaced");
+    }
 }
