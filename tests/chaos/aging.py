@@ -31,6 +31,8 @@ PARTITIONS = 16
 # While the scenario waits for background work, time jumps beyond the interval of exchanges after each pause. A jump also ends every
 # request that is under way, so the pauses grow until a slow machine has time for the work.
 JUMP_S, PAUSE_S, PAUSE_GROWTH, PATIENCE_S = 90, 0.5, 1.5, 300
+# The settled time advances in dozens of small steps, one for each tick of its leader.
+TICK_S, TICK_PAUSE_S = 5, 0.25
 
 
 class Host(NamedTuple):
@@ -139,6 +141,18 @@ class Regions:
             return True
 
         self.calendar.until("the hosts are equal", is_settled)
+
+    def advance_settled_time(self) -> None:
+        """Lets minutes pass until all earlier writes have settled. The jump to the next morning leaves no time for that."""
+        hosts = [host for host in self.hosts if host not in self.sides[1]]
+        began = time.monotonic() + self.calendar.ahead_s
+
+        def has_settled() -> bool:
+            self.calendar.jump(TICK_S)
+            elapsed = time.monotonic() + self.calendar.ahead_s - began
+            return all(0 <= self.clusters[host.region].settled_age(host.k) < elapsed for host in hosts)
+
+        eventually("the settled time advances", has_settled, PATIENCE_S, TICK_PAUSE_S)
 
     def split(self, minority: list[Host], days: int) -> None:
         """Cuts some hosts off from all others, in both regions."""

@@ -70,7 +70,10 @@ def delete_without_host_5(regions):
     for key in KEYS:
         eventually("the key is deleted", lambda key=key: fetch("DELETE", f"{eu.url(1)}/v1/kv/{key}"))
     let_minutes_pass(regions)
+    regions.advance_settled_time()
+    # The grace period begins when a store notes the settled time, which it does hourly.
     regions.calendar.next_day()
+    let_minutes_pass(regions)
     regions.calendar.next_day()
 
     def are_removed():

@@ -8,7 +8,6 @@ import contextlib
 import itertools
 import math
 import random
-import re
 import shutil
 import sys
 import threading
@@ -25,8 +24,8 @@ from tests.chaos.sites import WORKER, Line
 from tests.chaos.test_replacement import REPLACES
 from tests.chaos.workloads import OK
 from tests.support.harness import eventually
-from tests.support.hosts import STORAGE, Hosts, named
-from tests.support.http import fetch, get_json
+from tests.support.hosts import Hosts, named
+from tests.support.http import get_json
 
 pytestmark = [pytest.mark.regions, pytest.mark.isolated]
 
@@ -41,8 +40,7 @@ YIELD_S_MAX = 5
 def settled_time(hosts: Hosts, k: int) -> float:
     """Of shared buckets at host `k`, by the monotonic clock. It is a little too early, by the duration of the request."""
     asked = time.monotonic()
-    page = fetch("GET", f"{hosts.url(k, STORAGE + 1)}/metrics").text
-    (age,) = map(float, re.findall(r'^atoll_settled_age_seconds\{buckets="shared"\} (\S+)', page, re.MULTILINE))
+    age = hosts.settled_age(k)
     return asked - age if age >= 0 else -math.inf
 
 

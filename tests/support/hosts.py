@@ -182,6 +182,12 @@ class Hosts:
         assert of, f"{service} has no metric {name}"
         return sum(float(line.rsplit(" ", 1)[1]) for line in of)
 
+    def settled_age(self, k):
+        """Seconds since the settled time of shared buckets; negative while none is known."""
+        page = fetch("GET", f"{self.url(k, STORAGE + 1)}/metrics").text
+        (line,) = [line for line in page.splitlines() if line.startswith('atoll_settled_age_seconds{buckets="shared"} ')]
+        return float(line.rsplit(" ", 1)[1])
+
     def cpu_seconds(self, k, service):
         """CPU time that a process has used."""
         return cpu_seconds(self.processes[k, service].pid)
