@@ -306,7 +306,7 @@ impl Region {
             let Some(mut check) = self.nodes[index].check.take() else { continue };
             for peer in check.open(&self.view) {
                 if self.reaches(index, Self::index(peer)) {
-                    let response = self.nodes[Self::index(peer)].horizon();
+                    let response = self.nodes[Self::index(peer)].horizon(&self.view);
                     outdated.extend(
                         check.on_response(peer, response, &self.view, now).then_some(index),
                     );

@@ -16,6 +16,7 @@ use dynamo_core::repair::messages::reap::{
     HorizonResponse, ReapCheckResponse, ReapItem, ReapPresence, ReapQuery, ReapResult,
 };
 use dynamo_core::repair::reap::must_end_epoch;
+use dynamo_core::repair::reap::spread::is_uninformed;
 use dynamo_core::replica::accept::{Accepted, Receiver, Refusal, add_to_hint};
 use dynamo_core::replica::feed::Moment;
 use dynamo_core::replica::read::with_hints;
@@ -115,7 +116,7 @@ impl Node {
             || self.disk.recovery.gap.as_ref().is_some_and(|gap| gap.is_fenced)
     }
 
-    pub(super) fn horizon(&self) -> HorizonResponse {
+    pub(super) fn horizon(&self, view: &ClusterView) -> HorizonResponse {
         let (Disk { horizon, reaped_at, .. }, status) = (&self.disk, self.status);
         let is_complete = status == DataStatus::Verified;
         HorizonResponse {
@@ -123,6 +124,7 @@ impl Node {
             reaped_at: *reaped_at,
             spread_by: self.disk.spread_by,
             is_complete,
+            is_uninformed: is_uninformed(view.cluster_version(), self.disk.spread_by),
             is_unverified: status == DataStatus::Unverified,
             ..Default::default()
         }

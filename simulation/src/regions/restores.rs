@@ -267,7 +267,8 @@ impl Region {
             let Some(peers) = sources_of_spread(self.nodes[at].id(), &self.view) else { continue };
             let reached = peers.iter().map(|peer| Self::index(*peer));
             let reached = reached.filter(|peer| self.reaches(at, *peer));
-            let responses: Vec<_> = reached.map(|peer| self.nodes[peer].horizon()).collect();
+            let responses: Vec<_> =
+                reached.map(|peer| self.nodes[peer].horizon(&self.view)).collect();
             self.nodes[at].disk.spread_by = inherited(&responses, peers.len(), now);
         }
     }

@@ -13,7 +13,7 @@ use dynamo_core::regions::restore::{
 };
 use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
 use dynamo_core::repair::reap::age::{SetBack, is_note_due};
-use dynamo_core::repair::reap::spread::inherited;
+use dynamo_core::repair::reap::spread::{inherited, is_uninformed};
 use dynamo_core::time::WallMs;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::peer::{PeerClient, PeerRequest};
@@ -54,9 +54,11 @@ impl Node {
         if self.custody.is_waiting() {
             return Ok(empty_horizon(&self.clock));
         }
+        let spread_by = self.store.spread_by()?;
         Ok(HorizonResponse {
             horizon: self.store.horizon()?,
-            spread_by: self.store.spread_by()?,
+            spread_by,
+            is_uninformed: is_uninformed(self.epochs.file().cluster_version, spread_by),
             clock: Some(self.clock.own_wall()),
             reaped_at: self.store.reaped_at()?,
             is_complete: *self.data_status.read() == DataStatus::Verified

@@ -71,7 +71,8 @@ async fn a_new_store_holds_a_lost_partition_alone_and_inherits_later() {
     let client = Client::new(42);
     let mut cluster = cluster_with_a_new_store(&client).await;
     hold(&cluster).await;
-    assert_eq!(spread_by(&client, &cluster, 2).await, None);
+    let response = client.json::<HorizonResponse>(cluster.address(2), REAP_HORIZON_PATH).await;
+    assert!(response.is_ok_and(|it| it.is_uninformed && !it.is_empty), "it is no witness");
     cluster.start_node(1).await.unwrap();
     eventually("it inherits", async || spread_by(&client, &cluster, 2).await == Some(TOLD)).await;
 }

@@ -102,6 +102,9 @@ pub struct HorizonResponse {
     /// True if the store may be an old snapshot, and is not served. A new store inherits nothing from it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unverified: bool,
+    /// See [`is_uninformed`](crate::repair::reap::spread::is_uninformed).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_uninformed: bool,
 }
 
 impl HorizonResponse {

@@ -26,7 +26,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::cluster_version::Format;
 use crate::id::NodeId;
 use crate::limits::{
     AGE_CHECK_REBUILD_MS, IN_USE_INTERVAL_MS, REAP_ROUND_MS_MAX, TOMBSTONE_GRACE_MS_DEFAULT,
@@ -70,9 +69,8 @@ pub struct AgeCheck {
     answered: BTreeSet<NodeId>,
     /// The peers that have reported a damaged store.
     damaged: BTreeSet<NodeId>,
-    /// True if a peer with data has responded, and if one of those has a `spread_by`.
-    has_peer_with_data: bool,
-    has_informed_peer: bool,
+    /// True if a peer has responded that would know of a removal.
+    has_witness: bool,
 }
 
 impl AgeCheck {
@@ -87,8 +85,7 @@ impl AgeCheck {
             unused_ms,
             answered: BTreeSet::from([me]),
             damaged: BTreeSet::new(),
-            has_peer_with_data: false,
-            has_informed_peer: false,
+            has_witness: false,
         })
     }
 
@@ -115,10 +112,8 @@ impl AgeCheck {
     /// no peer has responded that would know of a removal. Waiting for all peers would let one dead host
     /// stop a cold start.
     pub fn must_wait(&self, view: &ClusterView, grace_ms: Option<u64>) -> bool {
-        let has_spread = view.cluster_version().allows(Format::SettledMerges);
-        let has_witness = if has_spread { self.has_informed_peer } else { self.has_peer_with_data };
         self.unused_ms >= grace_ms.unwrap_or(TOMBSTONE_GRACE_MS_DEFAULT)
-            && !has_witness
+            && !self.has_witness
             && !self.open(view).is_empty()
     }
 
@@ -131,8 +126,7 @@ impl AgeCheck {
             return false;
         }
         self.answered.insert(node);
-        self.has_peer_with_data |= !response.is_empty;
-        self.has_informed_peer |= !response.is_empty && response.spread_by.is_some();
+        self.has_witness |= !response.is_empty && !response.is_uninformed;
         let mut horizons = [response.horizon, response.spread_by].into_iter().flatten();
         horizons.any(|horizon| self.in_use < horizon && horizon <= now)
     }

@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster_version::{ClusterVersion, Format};
 use crate::limits::{SPREAD_SAMPLES_MAX, SPREAD_SAMPLES_PER_GRACE};
 use crate::membership::cluster_view::ClusterView;
 use crate::repair::messages::reap::HorizonResponse;
@@ -129,6 +130,12 @@ impl SpreadLog {
 /// clock, and would hide all others.
 pub fn raised(stored: Option<WallMs>, told: WallMs, now: WallMs) -> WallMs {
     stored.filter(|stored| *stored <= now).unwrap_or_default().max(told)
+}
+
+/// True if a store that knows this cluster `version` has yet to inherit, and so is no witness. The store
+/// says so itself, because a snapshot may still know only version 7.
+pub fn is_uninformed(version: ClusterVersion, spread_by: Option<WallMs>) -> bool {
+    version.allows(Format::SettledMerges) && spread_by.is_none()
 }
 
 /// The `spread_by` that a store without one takes from the `responses` of its `peers`. `None` if it must

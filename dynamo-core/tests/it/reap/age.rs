@@ -4,6 +4,7 @@ use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::regions::restore::Seniority;
 use dynamo_core::repair::messages::reap::HorizonResponse;
 use dynamo_core::repair::reap::age::AgeCheck;
+use dynamo_core::repair::reap::spread::is_uninformed;
 
 use super::*;
 
@@ -51,9 +52,11 @@ fn a_damaged_peer_is_asked_again_and_does_not_keep_the_store_from_vouching() {
 fn a_snapshot_waits_for_a_peer_that_knows_of_removals() {
     let waits = |version, spread_by| {
         let mut check = AgeCheck::start(node(1), THEN, now()).unwrap();
-        let response = HorizonResponse { is_complete: true, spread_by, ..Default::default() };
+        let is_uninformed = is_uninformed(version, spread_by);
+        let response = HorizonResponse { spread_by, is_uninformed, ..Default::default() };
         assert!(!check.on_horizon(node(2), response, now()));
-        check.must_wait(&view_at(version), Some(0))
+        // The snapshot may be from before the finalization.
+        check.must_wait(&view_at(ClusterVersion::V0_9), Some(0))
     };
     assert!(waits(ClusterVersion::V0_10, None));
     assert!(!waits(ClusterVersion::V0_10, Some(THEN)));
