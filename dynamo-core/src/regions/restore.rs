@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use super::recovery::{Gap, Recovery};
-use crate::cluster_version::Format;
+use crate::cluster_version::{ClusterVersion, Format};
 use crate::id::NodeId;
 use crate::limits::RESTORED_MS;
 use crate::membership::cluster_view::ClusterView;
@@ -139,20 +139,16 @@ pub fn sources_of_spread(me: NodeId, view: &ClusterView) -> Option<Vec<NodeId>> 
     (view.cluster_version().allows(Format::SettledMerges) && !own.is_empty()).then_some(peers)
 }
 
-/// Finds the stores that are older than every announcement, and so need no source to inherit from. Without
-/// them, no store would have a `spread_by` if a host died just after the founding or the finalization.
-#[derive(Debug, Default)]
-pub struct Seniority {
-    had_data_under_version_7: bool,
-}
-
-impl Seniority {
-    /// True if the store can take the earliest time as its `spread_by`. Call it regularly.
-    #[must_use]
-    pub fn is_senior(&mut self, view: &ClusterView, is_founder: bool, has_data: bool) -> bool {
-        let has_spread = view.cluster_version().allows(Format::SettledMerges);
-        let had_data =
-            std::mem::replace(&mut self.had_data_under_version_7, has_data && !has_spread);
-        has_spread && has_data && (is_founder || had_data)
-    }
+/// True if a store that has known cluster version `known` so far is older than every announcement, and
+/// takes the earliest time as its `spread_by` before it notes the version of `view`. Otherwise no store
+/// would have one if a host died just after the founding or the finalization.
+pub fn is_senior(
+    known: ClusterVersion,
+    view: &ClusterView,
+    is_founder: bool,
+    has_data: bool,
+) -> bool {
+    !known.allows(Format::SettledMerges)
+        && view.cluster_version().allows(Format::SettledMerges)
+        && (is_founder || has_data)
 }

@@ -9,7 +9,7 @@ use dynamo_core::id::NodeId;
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::restore::{
-    DataStatus, RestoreCheck, Seniority, UseTimes, sources_of_spread,
+    DataStatus, RestoreCheck, UseTimes, is_senior, sources_of_spread,
 };
 use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
 use dynamo_core::repair::reap::age::{SetBack, is_note_due};
@@ -72,6 +72,18 @@ impl Node {
         })
     }
 
+    /// Gives the store a `spread_by` if it needs no source for it. Call it before the version is raised.
+    pub(crate) async fn note_seniority(&self, view: &ClusterView) {
+        let file = self.epochs.file();
+        let is_founder = view.is_founding_store(self.me, file.store_id);
+        let has_data = self.possession.inventory().is_some_and(|all| !all.is_empty());
+        if is_senior(file.cluster_version, view, is_founder, has_data)
+            && let Err(error) = self.store.note_spread(WallMs(0)).await
+        {
+            tracing::debug!(%error, "the store will ask the other hosts how far they have reaped");
+        }
+    }
+
     /// Lets a new store take over what its peers know of earlier removals, if a source responds.
     pub(crate) async fn inherit(&self, view: &ClusterView) -> Result<(), StoreError> {
         if self.store.spread_by()?.is_some() {
@@ -107,7 +119,6 @@ impl Node {
 pub(crate) struct AgeKeeper {
     node: Arc<Node>,
     check: RestoreCheck,
-    seniority: Seniority,
 }
 
 impl AgeKeeper {
@@ -127,7 +138,7 @@ impl AgeKeeper {
         if gap.is_some_and(|gap| gap.is_fenced) {
             tracing::warn!("{FENCED}");
         }
-        let mut keeper = Self { node, check, seniority: Seniority::default() };
+        let mut keeper = Self { node, check };
         keeper.ask(view).await;
         keeper
     }
@@ -138,7 +149,7 @@ impl AgeKeeper {
             if let Some(view) = self.node.view.load_full() {
                 self.ask(&view).await;
                 self.node.store.change_gap(|gap| Some(gap?.under(&view)));
-                if let Err(error) = self.learn_spread(&view).await {
+                if let Err(error) = self.node.inherit(&view).await {
                     tracing::debug!(%error, "failed to record how far the other hosts have reaped");
                 }
             }
@@ -159,17 +170,6 @@ impl AgeKeeper {
             }
             DataStatus::Checking | DataStatus::Unverified => Ok(()),
         }
-    }
-
-    async fn learn_spread(&mut self, view: &ClusterView) -> Result<(), StoreError> {
-        let node = &self.node;
-        let is_founder = view.is_founding_store(node.me, node.epochs.file().store_id);
-        let has_data = node.possession.inventory().is_some_and(|all| !all.is_empty());
-        if self.seniority.is_senior(view, is_founder, has_data) && node.store.spread_by()?.is_none()
-        {
-            return node.store.note_spread(WallMs(0)).await;
-        }
-        node.inherit(view).await
     }
 
     async fn ask(&mut self, view: &ClusterView) {

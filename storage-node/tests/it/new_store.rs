@@ -83,5 +83,5 @@ async fn a_store_from_before_the_finalization_needs_no_response_from_a_dead_host
     let mut cluster = Cluster::start(3).await;
     cluster.stop(3).await.unwrap();
     finalize(&cluster).await;
-    eventually("it is a witness", async || spread_by(&client, &cluster, 1).await.is_some()).await;
+    assert_eq!(spread_by(&client, &cluster, 1).await, Some(WallMs(0)));
 }
