@@ -24,6 +24,9 @@ fn hosts_stop_one_after_the_other_without_a_failed_request() {
     let load = Load::start(cluster, &cluster.admin_key(), &ca);
     load.go_on();
     for (host, processes) in (1..).zip(hosts) {
+        // As in docs/upgrade.md. The peers of the host before may not have reached it again yet.
+        let command = ["safe-to-stop", &format!("host-{host}"), "--api-key", &cluster.admin_key()];
+        eventually("the host may stop", || cluster.atoll(&command).status.success());
         processes.stop();
         load.go_on();
         for service in SERVICES {
