@@ -144,7 +144,7 @@ pub async fn follow(
             *node.adopting_since.lock() = Some(node.clock.mono());
             learn_names(&view);
             node.epochs.join_cluster(view.cluster())?;
-            let noting = node.note_seniority(&view);
+            let noting = node.initialize_spread(&view);
             let Some(()) = shutdown.unless_requested(noting).await else { return Ok(()) };
             node.epochs.raise_version(view.cluster_version());
             identity.set_cluster(view.cluster(), view.cluster_version());

@@ -142,7 +142,7 @@ pub fn sources_of_spread(me: NodeId, view: &ClusterView) -> Option<Vec<NodeId>> 
 /// True if a store that has known cluster version `known` so far is older than every announcement, and
 /// takes the earliest time as its `spread_by` before it notes the version of `view`. Otherwise no store
 /// would have one if a host died just after the founding or the finalization.
-pub fn is_senior(
+pub fn predates_announcements(
     known: ClusterVersion,
     view: &ClusterView,
     is_founder: bool,

@@ -9,7 +9,7 @@ use dynamo_core::id::NodeId;
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::restore::{
-    DataStatus, RestoreCheck, UseTimes, is_senior, sources_of_spread,
+    DataStatus, RestoreCheck, UseTimes, predates_announcements, sources_of_spread,
 };
 use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
 use dynamo_core::repair::reap::age::{SetBack, is_note_due};
@@ -73,11 +73,11 @@ impl Node {
     }
 
     /// Gives the store a `spread_by` if it needs no source for it. Call it before the version is raised.
-    pub(crate) async fn note_seniority(&self, view: &ClusterView) {
+    pub(crate) async fn initialize_spread(&self, view: &ClusterView) {
         let file = self.epochs.file();
         let is_founder = view.is_founding_store(self.me, file.store_id);
         let has_data = self.possession.inventory().is_some_and(|all| !all.is_empty());
-        if is_senior(file.cluster_version, view, is_founder, has_data)
+        if predates_announcements(file.cluster_version, view, is_founder, has_data)
             && let Err(error) = self.store.note_spread(WallMs(0)).await
         {
             tracing::debug!(%error, "the store will ask the other hosts how far they have reaped");

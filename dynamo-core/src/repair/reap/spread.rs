@@ -4,7 +4,8 @@
 //! Invariant: a snapshot that lacks a reaped tombstone was last used before the `spread_by` of that
 //! round, which was then a whole grace period ago. A round tells that time to every node before it
 //! removes anything, and a new store [inherits](inherited) it. So such a snapshot waits for a peer that
-//! has a `spread_by`, and any of those detects it ([`super::age`]). Snapshots from within one grace period never detect each other.
+//! has a `spread_by`, and any of those detects it ([`super::age`]). Snapshots from within one grace period
+//! never detect each other.
 //!
 //! The settled time is not stored, so each store keeps samples of it in a [`SpreadLog`].
 //!

@@ -1,7 +1,7 @@
 //! A snapshot that has missed a round is rebuilt only if its peers have all its data.
 
 use dynamo_core::cluster_version::ClusterVersion;
-use dynamo_core::regions::restore::is_senior;
+use dynamo_core::regions::restore::predates_announcements;
 use dynamo_core::repair::messages::reap::HorizonResponse;
 use dynamo_core::repair::reap::age::AgeCheck;
 use dynamo_core::repair::reap::spread::is_uninformed;
@@ -72,9 +72,15 @@ fn view_at(version: ClusterVersion) -> ClusterView {
 #[test]
 fn only_a_store_from_before_all_announcements_needs_no_source() {
     let [old, new] = [ClusterVersion::V0_9, ClusterVersion::V0_10];
-    assert!(is_senior(ClusterVersion::FIRST, &view_at(new), true, false), "a founder");
-    assert!(is_senior(old, &view_at(new), false, true), "it had data before the finalization");
-    assert!(!is_senior(ClusterVersion::FIRST, &view_at(new), false, false), "a new store");
-    assert!(!is_senior(new, &view_at(new), false, true), "it has got its data since");
-    assert!(!is_senior(old, &view_at(old), true, true));
+    assert!(predates_announcements(ClusterVersion::FIRST, &view_at(new), true, false), "a founder");
+    assert!(
+        predates_announcements(old, &view_at(new), false, true),
+        "it had data before the finalization"
+    );
+    assert!(
+        !predates_announcements(ClusterVersion::FIRST, &view_at(new), false, false),
+        "a new store"
+    );
+    assert!(!predates_announcements(new, &view_at(new), false, true), "it has got its data since");
+    assert!(!predates_announcements(old, &view_at(old), true, true));
 }
