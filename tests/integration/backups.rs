@@ -219,6 +219,12 @@ fn a_revival_touches_no_other_object_and_a_large_delete_keeps_its_backup() {
     assert_eq!(call("GET", "live", "").json(), json!(["book", "pen"]));
     assert_eq!(call("GET", "deleted", "").status, 404);
 
+    // A cluster without the records cannot tell which were deleted, and says so before it asks.
+    let backup = cluster.data().join("b");
+    let unconfirmed = format!("restore {} --bucket s --revive-expired", backup.display());
+    let question = check(&scene(1), &unconfirmed, 2);
+    assert!(question.contains("4 unverified keys"), "{question}");
+
     check(cluster, "bucket delete s --yes", 0);
     check(cluster, "backup --out b --keep-last 1", 0);
     assert_eq!(files(&cluster.data().join("b/backups")).count(), 2);

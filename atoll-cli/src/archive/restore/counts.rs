@@ -21,7 +21,7 @@ pub(super) struct Counts {
     expired: u64,
     pub(super) failed: u64,
     #[serde(skip)]
-    revived: Revived,
+    pub(super) revived: Revived,
     #[serde(skip)]
     pub(super) undone: Undone,
 }

@@ -32,21 +32,25 @@ impl Revived {
         self.live + self.changed
     }
 
+    pub(super) fn warn_of_unverified(&self) {
+        if self.unverified > 0 {
+            complain(format!(
+                "warning: this includes {} whose record was already purged, so a delete or change \
+                 after the backup cannot be ruled out",
+                counted(self.unverified, "unverified key")
+            ));
+        }
+    }
+
     pub(super) fn report(&self, job: &Job<'_>, bucket: &Bucket, failed: u64) -> Done {
-        let (Self { restored, unverified, live, changed }, mut document) = (*self, json!(self));
+        let (Self { restored, live, changed, .. }, mut document) = (*self, json!(self));
         document["failed"] = json!(failed);
         let text = format!(
             "{bucket}: {restored} restored, {failed} failed; skipped {live} live, {changed} deleted \
              or changed"
         );
         let is_whole = job.report(document, &text)? && failed == 0;
-        if unverified > 0 {
-            complain(format!(
-                "warning: this includes {} whose record was already purged, so a delete or change \
-                 after the backup cannot be ruled out",
-                counted(unverified, "unverified key")
-            ));
-        }
+        self.warn_of_unverified();
         if restored == 0 {
             job.output.note(
                 "a backup can revive only what was live in it; --before selects an earlier one",

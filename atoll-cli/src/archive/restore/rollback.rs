@@ -103,7 +103,7 @@ pub(super) async fn run(job: &Job<'_>, from: &Bucket, view: &ClusterView) -> Don
     run.counts.take().report(job, run.into, run.is_complete.get())
 }
 
-/// What a run would do now, for the question before it.
+/// What a run would do now, for the question before it. Prints the warning that the run would end with.
 pub(super) async fn forecast(
     job: &Job<'_>,
     from: &Bucket,
@@ -111,7 +111,9 @@ pub(super) async fn forecast(
 ) -> Result<String, Failure> {
     let run = Run::new(job, from, view, Mode::Count).await?;
     run.all_parts(from).await?;
-    Ok(run.counts.take().forecast(job))
+    let counts = run.counts.take();
+    counts.revived.warn_of_unverified();
+    Ok(counts.forecast(job))
 }
 
 impl<'a> Run<'a> {
