@@ -32,9 +32,9 @@ STORED_PER_MIB = 2_200
 ACTIVE_PER_MIB = 13
 EVENTS_PER_MIB = 80
 VISITS_PER_MIB = 400
-# The logins and their saves must end before the first session expires. So the TTL grows with their number.
-TTL_S_MIN = 160
-EVENTS_PER_TTL_S = 256
+# The logins must end before the first session expires. So the TTL grows with their number.
+TTL_S_MIN = 80
+EVENTS_PER_TTL_S = 512
 # Timers are handled within this time after an expiry.
 TIMER_DELAY_S = 5
 # An idle store begins its last checkpoint within this time, and then writes less than this.
@@ -44,6 +44,8 @@ STORAGE_METRICS_PORT = 11
 # The default grace period and interval of the settled time, which `--steady` accelerates.
 DAY_S = 86_400
 SETTLE_INTERVAL_S = 300
+# Idempotency keys are kept for ten real minutes, which are more than a day of a steady run. The smallest cache comes nearest to their real share.
+STEADY_IDEMPOTENCY_BYTES = 8 * MIB
 # A visitor renews the session, or logs out, at multiples of this time after the login.
 VISIT_PAUSE_S = 300
 # A steady run is invalid if it has sent less than this share of its requests.
@@ -184,19 +186,21 @@ def measure(cluster: Atoll, volumes: Volumes, memory_mib: int, events: int) -> N
     # Every twentieth page view begins a visit, and ends the oldest one.
     with row("save during a visit", visits):
         send(cluster, visits, f"save(math.floor(n / 20) + math.random({ACTIVE_PER_MIB * memory_mib}))")
+    # These are not the sessions that expire below, because a renewal would add a second timer to their lives.
+    with row("save of an idle session", events):
+        send(cluster, events, f"save({stored} + 1 - n)")
     begun = time.monotonic()
-    for name in ("login", "save of an idle session"):
-        with row(name, events):
-            send(cluster, events, f'save({stored} + n, "&ttl_s={ttl_s}")')
-            saved = time.monotonic()
+    with row("login", events):
+        send(cluster, events, f'save({stored} + n, "&ttl_s={ttl_s}")')
+        saved = time.monotonic()
     if time.monotonic() - begun > ttl_s:
-        raise SystemExit("Sessions expired during their saves. Raise --iops, or lower --memory-mib.")
+        raise SystemExit("Sessions expired during the logins. Raise --iops, or lower --memory-mib.")
     with row("expiry", events):
         time.sleep(max(0, saved + ttl_s + TIMER_DELAY_S - time.monotonic()))
     with hurried_worker(cluster, grace_s=90, settle_interval_s=10), row("removal", events):
         eventually("the sessions are removed", lambda: removals(cluster) >= 0.99 * events, FILL_S_MAX, 2)
     life = [costs[name] for name in ("login", "expiry", "removal")]
-    print(columns("life, without the save", *map(sum, zip(*life, strict=True))))
+    print(columns("login, expiry and removal", *map(sum, zip(*life, strict=True))))
 
 
 def used_mib(cluster: Atoll) -> float:
@@ -253,7 +257,8 @@ def limited_host(args: argparse.Namespace, ttl_s: int, stored: int) -> Iterator[
                 wait_until_quiet(volumes)
             size = cluster.data_files()[0].stat().st_blocks * 512
             print(f"{size // MIB} MiB of data, {size / memory:.1f} times the memory", flush=True)
-        node = stack.enter_context(service(cluster, "storage-node", f"store.cache_bytes={memory // 8}", f"store.idempotency_bytes={memory // 6}"))
+        idempotency_bytes = memory // 6 if args.steady is None else STEADY_IDEMPOTENCY_BYTES
+        node = stack.enter_context(service(cluster, "storage-node", f"store.cache_bytes={memory // 8}", f"store.idempotency_bytes={idempotency_bytes}"))
         (group / "cgroup.procs").write_text(str(node.pid))
         volumes.limit(args.iops)
         wait_until_quiet(volumes)
