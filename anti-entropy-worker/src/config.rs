@@ -47,9 +47,9 @@ pub struct WorkerConfig {
     /// Seconds between anti-entropy repairs with another region. Losing a host triggers a repair
     /// immediately, and so does each advance of the settled time.
     pub region_interval_s: u64,
-    /// For tests: seconds between two advances of the settled time, the same on all hosts of all
-    /// regions. Below 62, a slow write may count as settled too early, and the retry of a login as a new one. A value below the default also limits
-    /// `exchange_interval_s`.
+    /// Seconds between two advances of the settled time, the same on all hosts of all regions. Lower it only in
+    /// tests: below 62, a slow write may count as settled too early, and the retry of a login as a new one. A value
+    /// below the default also limits `exchange_interval_s`.
     pub settle_interval_s: u64,
     /// Remote regions: one `[regions.NAME]` table each, with `routers`, `ca_file`, `key_file` and
     /// `merge_data` (true confirms a new link between two clusters that both hold data).
