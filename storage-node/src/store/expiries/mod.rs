@@ -290,4 +290,13 @@ mod tests {
         assert!(rows.iter().all(|row| record_key(row) == b"key"));
         assert!(is_timer(&timer_key(WallMs(u64::MAX), b"key")));
     }
+
+    #[test]
+    fn a_waiting_row_is_the_golden_one() {
+        let object = ObjectKey::parse("b", "key").unwrap();
+        let key = object.storage_key();
+        let row = waiting::row(&object, WallMs(9));
+        assert_eq!(row, [&b"\xF2b\0\0\0\0\0\0\0\0\x09"[..], &key].concat());
+        assert_eq!(record_key(&row), &key[..]);
+    }
 }
