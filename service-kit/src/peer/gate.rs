@@ -19,6 +19,7 @@ use dynamo_core::id::{ClusterId, Incarnation, NodeId};
 use dynamo_core::limits::TIMEOUT_MS_MAX;
 use dynamo_core::time::Mono;
 use dynamo_core::wire::headers::number;
+use dynamo_core::wire::incarnations::Incarnations;
 use dynamo_core::wire::sender::SenderLine;
 use http::{HeaderMap, HeaderName};
 use parking_lot::Mutex;
@@ -63,7 +64,7 @@ pub struct PeerSender {
 pub struct PeerGate {
     identity: PeerIdentity,
     clock: Clock,
-    seen: Arc<Mutex<HashMap<(NodeId, ProcessRole), Incarnation>>>,
+    seen: Arc<Mutex<HashMap<(NodeId, ProcessRole), Incarnations>>>,
     refused: IntCounterVec,
     /// True if hosts must have certificates.
     certified: bool,
@@ -208,16 +209,14 @@ impl PeerGate {
         if seen.len() >= GATE_SENDERS_MAX && !seen.contains_key(&(sender.node, sender.role)) {
             seen.clear();
         }
-        let newest = seen.entry((sender.node, sender.role)).or_insert(sender.incarnation);
-        if sender.incarnation < *newest {
-            let detail = format!(
-                "a newer process of the sending node is running (incarnation {})",
-                newest.0
-            );
-            return Err(Problem::new(ErrorCode::StaleIncarnation, detail));
-        }
-        *newest = sender.incarnation;
-        Ok(())
+        let now = self.clock.mono();
+        let first = || Incarnations::new(sender.incarnation, now);
+        let known = seen.entry((sender.node, sender.role)).or_insert_with(first);
+        known.admit(sender.incarnation, now).map_err(|newer| {
+            let detail =
+                format!("a newer process of the sending node is running (incarnation {})", newer.0);
+            Problem::new(ErrorCode::StaleIncarnation, detail)
+        })
     }
 }
 
