@@ -148,8 +148,8 @@ pub async fn follow(
             let Some(()) = shutdown.unless_requested(noting).await else { return Ok(()) };
             node.epochs.raise_version(view.cluster_version());
             identity.set_cluster(view.cluster(), view.cluster_version());
-            if unready.is_some() {
-                let checking = AgeKeeper::start(Arc::clone(&node), &view);
+            if let Some((prober, _)) = &unready {
+                let checking = AgeKeeper::start(Arc::clone(&node), prober.clone(), &view);
                 let Some(keeper) = shutdown.unless_requested(checking).await else { return Ok(()) };
                 tasks.spawn(keeper.run());
             }
@@ -167,7 +167,7 @@ pub async fn follow(
             *node.adopting_since.lock() = None;
             if let Some((prober, readiness)) = unready.take() {
                 tasks.spawn(async move {
-                    prober.announce().await;
+                    prober.announce(&view).await;
                     readiness.set(RING_READY);
                 });
             }

@@ -72,7 +72,7 @@ impl Node {
     fn conditions(&self, agent: &AgentContact) -> Vec<String> {
         let has_ring = self.view.load().is_some();
         let has_joined = self.epochs.file().cluster_id.is_some();
-        let is_unverified = *self.data_status.read() == DataStatus::Unverified;
+        let is_unverified = self.age.status() == DataStatus::Unverified;
         let is_fenced = self.store.gap().is_some_and(|gap| gap.fences_most());
         let conditions = [
             (Problem::NoRing, has_joined && !has_ring),

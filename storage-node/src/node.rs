@@ -3,7 +3,6 @@
 
 use std::iter::repeat;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use arc_swap::ArcSwapOption;
 use dynamo_core::id::NodeId;
@@ -11,7 +10,6 @@ use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::operators::replacement::has_wrong_identity;
 use dynamo_core::params::Reconciliation;
-use dynamo_core::regions::restore::DataStatus;
 use dynamo_core::repair::settling::board::Board;
 use dynamo_core::replica::read::with_hints;
 use dynamo_core::time::Mono;
@@ -39,6 +37,7 @@ use crate::handoff::schedule::Handoff;
 use crate::host::AgentContact;
 use crate::last_backup::LastBackup;
 use crate::metrics::Metrics;
+use crate::peers::age_guard::AgeGuard;
 use crate::peers::health::PeerHealth;
 use crate::peers::sender::Peers;
 use crate::possession::Possession;
@@ -64,9 +63,7 @@ pub struct Node {
     /// The state of each partition in the store.
     pub possession: Possession,
     /// What is known about the age of the store.
-    pub data_status: parking_lot::RwLock<DataStatus>,
-    /// True if the age check lets the store vouch for a damaged peer.
-    pub can_vouch: AtomicBool,
+    pub age: Arc<AgeGuard>,
     /// The deletes of clients that bypass the routers.
     pub deletes: BulkDeletes,
     /// Whether the node is ready to stand for its partitions.

@@ -7,7 +7,6 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::messages::ring::RING_PATH;
-use dynamo_core::regions::restore::DataStatus;
 use service_kit::audit::AuditLog;
 use service_kit::auth::api_keys::{ApiKeys, with_keys};
 use service_kit::bulk_deletes::BulkDeletes;
@@ -47,6 +46,7 @@ use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::node_file::NodeFile;
 use crate::opening::{open, open_failure};
+use crate::peers::age_guard::AgeGuard;
 use crate::peers::health::PeerHealth;
 use crate::peers::probe::Prober;
 use crate::peers::sender::Peers;
@@ -139,20 +139,21 @@ impl Parts {
         let client = context.peer_client(identity.clone());
         let view: Arc<ArcSwapOption<ClusterView>> = Arc::default();
         let health = Arc::new(PeerHealth::register(metrics.peers.clone(), &context.registry)?);
-        let (ring, detector) = (Arc::clone(&view), Arc::clone(&health));
+        let status = OwnStatus::new(clock.clone());
+        let age = Arc::new(AgeGuard::new(client.clone(), clock.clone(), status.clone()));
+        let (ring, detector, guard) = (Arc::clone(&view), Arc::clone(&health), Arc::clone(&age));
         let peers =
-            Peers::new(client.clone(), clock.clone(), ring, detector, metrics.peers.clone());
+            Peers::new(client.clone(), clock.clone(), ring, detector, guard, metrics.peers.clone());
         let (slices, max) = (config.background.slices(), config.background.slices_max);
         let slices = Arc::new(Permits::new(slices, max, clock.clone(), metrics.slices.clone()));
         let node = Arc::new(Node {
             me,
-            status: OwnStatus::new(clock.clone()),
+            status,
             adopting_since: None.into(),
             clock,
             view,
             possession: Possession::new(inventory, store.lives()),
-            data_status: DataStatus::Checking.into(),
-            can_vouch: false.into(),
+            age,
             deletes: BulkDeletes::new(AuditLog::off()),
             standing: Standing::open(&config.data_dir, context.readiness.clone()),
             agent: parking_lot::Mutex::default(),

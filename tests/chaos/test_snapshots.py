@@ -1,13 +1,16 @@
 """Any host with current data detects a snapshot that lacks a reaped tombstone."""
 
+import json
 import shutil
+import signal
 import time
 from pathlib import Path
 
 import pytest
 
+from tests.chaos.faults import Faults
 from tests.support.harness import eventually
-from tests.support.hosts import Hosts
+from tests.support.hosts import SERVICES, Hosts
 from tests.support.http import request
 
 pytestmark = [pytest.mark.chaos, pytest.mark.isolated]
@@ -59,3 +62,58 @@ def test_snapshot_of_a_lagging_host(binary: Path, tmp_path: Path) -> None:
         eventually("it sets the snapshot aside", lambda: hosts.metric(3, "storage-node", "atoll_store_quarantines_total") > 0)
         for n in range(KEYS):
             eventually("the key is absent", lambda n=n: status(hosts, 3, "GET", f"{n}?r=1") == 404)
+
+
+def test_snapshots_that_serve_before_they_meet_a_current_host(binary: Path, tmp_path: Path) -> None:
+    """They confirm each other, or have a slow clock, or a ring without the current hosts. None may pass its values on."""
+    faults = Faults(tmp_path)
+    with Hosts(binary, 3, founders=1, settings=SETTINGS, environment=faults.environment, partitions=8) as hosts:
+
+        def snapshot(name: str, *numbers: int) -> None:
+            for k in numbers:
+                hosts.signal(k, signal.SIGSTOP)
+                shutil.copytree(hosts.data(k), tmp_path / f"{name}-{k}")
+                hosts.signal(k, signal.SIGCONT)
+
+        def check(*names: str) -> None:
+            """Restores each host from the snapshot of that name. Those that are not current start first."""
+            restored = [k for k, name in enumerate(names, 1) if name != "current"]
+            for k, name in enumerate(names, 1):
+                hosts.kill(k)
+                for service in SERVICES:
+                    shutil.rmtree(hosts.data_dir(k, service))
+                    shutil.copytree(tmp_path / f"{name}-{k}" / service, hosts.data_dir(k, service))
+            for k in restored:
+                hosts.start(k)
+            eventually("a snapshot serves", lambda: status(hosts, restored[0], "GET", "0?r=1") == 200)
+            for k in hosts.numbers():
+                if k not in restored:
+                    hosts.start(k)
+
+            def are_absent() -> bool:
+                return {status(hosts, k, "GET", f"{n}?pr=3") for k in hosts.numbers() for n in range(KEYS)} == {404}
+
+            eventually(f"the keys are absent after {names}", are_absent, 120)
+
+        for n in range(KEYS):
+            eventually("the host has the value", lambda n=n: status(hosts, 1, "PUT", f"{n}?w=1") == 204)
+        # A new store notes within a second that it is in use.
+        time.sleep(2)
+        snapshot("alone", 1)
+        for k in (2, 3):
+            hosts.atoll("stage", "join", f"host-{k}")
+        hosts.atoll("commit", json.loads(hosts.atoll("plan", "--json"))["plan"])
+        eventually("all hosts hold the keys", lambda: all(hosts.metric(k, "storage-node", "atoll_partitions_held") == 8 for k in (2, 3)))
+        time.sleep(2)
+        snapshot("old", 2, 3)
+        taken = time.time()
+        for n in range(KEYS):
+            eventually("it is deleted", lambda n=n: status(hosts, 1, "DELETE", f"{n}?pw=3") == 204)
+        eventually("the tombstones are removed", lambda: not any(stored(hosts, k) for k in (1, 2, 3)), 4 * GRACE_S, 2)
+        snapshot("current", 1, 2, 3)
+
+        check("current", "old", "old")
+        check("alone", "current", "current")
+        hosts.kill(3)
+        faults.set_clock(3, taken - time.time())
+        check("current", "current", "old")

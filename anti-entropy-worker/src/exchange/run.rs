@@ -88,7 +88,8 @@ impl Runner {
                 (side, answer.map(|(keys, next)| ExchangeEvent::Keys { side, keys, next }))
             }
             ExchangeEffect::ReadRecords { side, reads } => {
-                let answer = stores.read(node(side), reads).await;
+                let receiver = if side == Side::Near { far } else { near };
+                let answer = stores.reading_for(receiver).read(node(side), reads).await;
                 (side, answer.map(|answers| ExchangeEvent::Records { side, answers }))
             }
             ExchangeEffect::Merge { side, records, puts } => {

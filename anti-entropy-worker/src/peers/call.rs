@@ -22,10 +22,11 @@ use dynamo_core::repair::admission::Kind;
 use dynamo_core::requests::failure_detector::FailureKind;
 use dynamo_core::time::WallMs;
 use dynamo_core::wire::frame::FrameError;
-use dynamo_core::wire::headers::{BACKGROUND, RING_VERSION};
+use dynamo_core::wire::headers::{BACKGROUND, READ_FOR, RING_VERSION};
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use parking_lot::Mutex;
+use service_kit::header_name;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::peer::probes::Probes;
 use service_kit::peer::{NotSentReason, PeerClient, PeerError, PeerRequest, PeerResponse};
@@ -128,6 +129,8 @@ pub struct Caller {
     metrics: CallMetrics,
     /// Set if the records that are sent have missed removals up to this time.
     pub(super) missed: Option<WallMs>,
+    /// The node or region that gets the records that are read.
+    pub(super) read_for: Option<NodeId>,
 }
 
 impl fmt::Debug for Caller {
@@ -158,6 +161,7 @@ impl Caller {
             regions: Arc::default(),
             metrics,
             missed: None,
+            read_for: None,
         }
     }
 
@@ -224,6 +228,10 @@ impl Caller {
         }
         if let Ok(ring) = HeaderValue::try_from(view.version().to_string()) {
             headers.insert(X_ATOLL_RING, ring);
+        }
+        let read_for = self.read_for.filter(|receiver| view.node(*receiver).is_some());
+        if let Some(Ok(receiver)) = read_for.map(|id| HeaderValue::try_from(id.to_string())) {
+            headers.insert(header_name!(READ_FOR), receiver);
         }
         let request =
             PeerRequest::idempotent(ask.method.clone(), &address, &ask.path, CALL_TIMEOUT)

@@ -68,6 +68,13 @@ impl Stores {
         stores
     }
 
+    /// Reads of records that go to `receiver`. A store that may be a snapshot first compares itself with that node.
+    pub fn reading_for(&self, receiver: NodeId) -> Self {
+        let mut stores = self.clone();
+        stores.caller.read_for = Some(receiver);
+        stores
+    }
+
     /// Updates and reads what a store knows of other regions.
     pub async fn recovery(
         &self,

@@ -6,9 +6,16 @@
 //! | the other hosts | [`AgeCheck`] | the store is discarded, and rebuilt |
 //! | only other regions | [`Gap`] | they supersede what they have removed |
 //!
-//! Invariant: a store that was unused for a grace period serves nothing until a peer with data has
-//! responded, and no replicated bucket until its gap is closed.
+//! Invariants:
+//! - A store that was unused for a grace period serves nothing until a peer with data has responded, and no
+//!   replicated bucket until its gap is closed.
+//! - A store gives records to a node only after that node has told its horizon. So what restored hosts serve
+//!   while they are alone does not reach a host with current data. A new store that only such hosts have
+//!   filled takes over their [last-use time](crate::repair::reap::spread::inherited_pause).
+//! - The check trusts nothing that comes with the snapshot. Its ring may lack nodes, so the check lasts as long as
+//!   the process. Its clock may be wrong, so only the cluster's time can show that no check is needed.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::recovery::{Gap, Recovery};
@@ -39,7 +46,7 @@ impl DataStatus {
     }
 }
 
-/// The times that a store has noted. It has none if it is empty, or if an earlier release has used
+/// The times that a store has noted. It has none if it has no partition, record or hint, or if an earlier release has used
 /// it last.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct UseTimes {
@@ -49,11 +56,28 @@ pub struct UseTimes {
     pub set_back: Option<SetBack>,
 }
 
-/// See [the module](self).
-#[derive(Debug)]
+/// The clocks of a process at one moment.
+#[derive(Debug, Clone, Copy)]
+pub struct ClockReading {
+    pub mono: Mono,
+    pub wall: WallMs,
+    /// False while `wall` may be from the unchecked clock of the host.
+    pub is_cluster_time: bool,
+}
+
+/// See [the module](self). The default is the check of a store that cannot be a snapshot.
+#[derive(Debug, Default)]
 pub struct RestoreCheck {
     age: Option<AgeCheck>,
-    responses: Vec<HorizonResponse>,
+    /// The time of the start, until the cluster's time has dated it.
+    undated_start: Option<Mono>,
+    /// True once all nodes of a ring have responded.
+    is_complete: bool,
+    responses: BTreeMap<NodeId, HorizonResponse>,
+    /// The response that has shown the store to be too old.
+    proof: Option<HorizonResponse>,
+    /// The latest `spread_by` of the store.
+    told: Option<WallMs>,
     restored_until: Mono,
     grace_ms: Option<u64>,
     set_back: Option<SetBack>,
@@ -66,66 +90,131 @@ impl RestoreCheck {
         times: UseTimes,
         recovery: &Recovery,
         view: &ClusterView,
-        now: WallMs,
+        now: ClockReading,
     ) -> (Self, Option<Gap>) {
         let has_spread = view.cluster_version().allows(Format::SettledMerges);
         let set_back = times.set_back.filter(|_| has_spread && times.in_use.is_some());
         let corrected = set_back.map(|it| it.in_use);
         let served = corrected.or(times.served).or(times.in_use);
-        let age = corrected.or(times.in_use).and_then(|in_use| AgeCheck::start(me, in_use, now));
-        let age = age.zip(served).map(|(age, served)| age.served_until(served));
-        let check = Self {
-            age,
-            responses: Vec::new(),
-            restored_until: Mono(0),
+        let age = corrected.or(times.in_use).map(|in_use| AgeCheck::new(me, in_use, now.wall));
+        let mut check = Self {
+            age: age.zip(served).map(|(age, served)| age.served_until(served)),
+            undated_start: Some(now.mono),
             grace_ms: recovery.grace_ms,
             set_back,
+            ..Self::default()
         };
-        (check, recovery.gap_at_start(view, served, now))
+        check.date_start(now);
+        (check, recovery.gap_at_start(view, served, now.wall))
     }
 
-    /// The peers to ask for their horizon.
-    pub fn open(&self, view: &ClusterView) -> Vec<NodeId> {
-        self.age.as_ref().map_or_else(Vec::new, |age| age.open(view))
+    fn date_start(&mut self, now: ClockReading) {
+        let (Some(age), Some(start)) = (&mut self.age, self.undated_start) else { return };
+        let passed_ms = u64::try_from(now.mono.since(start).as_millis()).unwrap_or(u64::MAX);
+        age.set_start(WallMs(now.wall.0.saturating_sub(passed_ms)));
+        if now.is_cluster_time {
+            self.undated_start = None;
+            self.age.take_if(|age| age.is_recent());
+        }
     }
 
-    /// Takes the response of `peer`. Returns true if the store, its hints and its gap must be
-    /// discarded, which ends the check.
-    #[must_use]
+    /// The comparison of the times, while it decides the status of the store.
+    fn pending(&self) -> Option<&AgeCheck> {
+        self.age.as_ref().filter(|age| !self.is_complete && !age.is_recent())
+    }
+
+    /// The peers to ask for their horizon. While the store waits, one that was no witness may have become one.
+    pub fn open(&self, me: NodeId, view: &ClusterView) -> Vec<NodeId> {
+        let Some(age) = self.age.as_ref().filter(|_| self.proof.is_none()) else {
+            return Vec::new();
+        };
+        let is_waiting = self.pending().is_some_and(|age| age.must_wait(view, self.grace_ms));
+        let nodes = view.nodes().filter(|node| node.status.may_hold()).map(|node| node.id);
+        nodes.filter(|node| *node != me && (is_waiting || !age.has_answered(*node))).collect()
+    }
+
+    /// True if the store may give records to `peer`.
+    pub fn may_share_with(&self, peer: NodeId) -> bool {
+        self.proof.is_none() && self.age.as_ref().is_none_or(|age| age.has_answered(peer))
+    }
+
+    /// True if the store may give records to any node, now and later.
+    pub fn is_over(&self) -> bool {
+        self.age.is_none()
+    }
+
+    /// The last-use time, while the store serves although some node has yet to respond.
+    pub fn unchecked_since(&self) -> Option<WallMs> {
+        self.pending().map(AgeCheck::in_use)
+    }
+
+    /// The response that has shown the store to be too old. The store, its hints and its gap must be discarded.
+    /// Until then it gives these times as its own, so that the hosts that were restored with it learn of them.
+    pub fn proof(&self) -> Option<HorizonResponse> {
+        self.proof
+    }
+
+    /// Takes a `spread_by` of the store. Call it before a peer can learn that time from the store.
+    pub fn on_spread(&mut self, told: Option<WallMs>) {
+        self.told = self.told.max(told);
+    }
+
+    /// True if the store may take part in a round. That would raise the horizons of the nodes of `view`, so
+    /// each must have told its own before.
+    pub fn may_reap(&self, view: &ClusterView) -> bool {
+        self.proof.is_none() && self.age.as_ref().is_none_or(|age| age.open(view).is_empty())
+    }
+
+    /// Takes the response of `peer`, which may become the [proof](Self::proof).
     pub fn on_response(
         &mut self,
         peer: NodeId,
         response: HorizonResponse,
         view: &ClusterView,
-        now: WallMs,
-    ) -> bool {
+        now: ClockReading,
+    ) {
+        self.date_start(now);
+        let Some(age) = &mut self.age else { return };
         let response = self.set_back.map_or(response, |it| it.evidence(response));
-        let responses = &mut self.responses;
-        let is_outdated = |age: &mut AgeCheck| {
+        let is_ahead = age.first_missed(response).is_some_and(|horizon| {
+            horizon > now.wall && response.clock.is_none_or(|theirs| horizon <= theirs)
+        });
+        let is_outdated = if is_ahead && !now.is_cluster_time {
+            // Either clock may be the wrong one, so the peer is asked again.
+            false
+        } else if self.is_complete {
+            !age.has_answered(peer) && age.on_late_horizon(peer, response, self.told)
+        } else {
             if !response.is_damaged {
-                responses.push(response);
+                self.responses.insert(peer, response);
             }
-            age.on_horizon(peer, response, now) || age.should_rebuild(view, responses, now)
+            let responses = Vec::from_iter(self.responses.values().copied());
+            age.on_horizon(peer, response, now.wall)
+                || age.should_rebuild(view, &responses, now.wall)
         };
-        self.age.take_if(is_outdated).is_some()
+        self.proof = self.proof.or(is_outdated.then_some(response));
     }
 
     /// See [`HorizonResponse::is_checked`]. Call it after [`Self::conclude`].
     pub fn can_vouch(&self, view: &ClusterView, mono: Mono) -> bool {
         mono >= self.restored_until
-            && self.age.as_ref().is_none_or(|age| age.awaits_only_damaged(view))
+            && self.proof.is_none()
+            && self.pending().is_none_or(|age| age.awaits_only_damaged(view))
     }
 
-    /// Ends a round of requests.
-    pub fn conclude(&mut self, view: &ClusterView, mono: Mono, wall: WallMs) -> DataStatus {
-        if self.age.as_ref().is_some_and(|age| age.has_missed_round(&self.responses, wall)) {
-            self.restored_until = mono.plus(Duration::from_millis(RESTORED_MS));
+    /// The status after the responses so far.
+    pub fn conclude(&mut self, view: &ClusterView, now: ClockReading) -> DataStatus {
+        self.date_start(now);
+        let responses = || Vec::from_iter(self.responses.values().copied());
+        if self.pending().is_some_and(|age| age.has_missed_round(&responses(), now.wall)) {
+            self.restored_until = now.mono.plus(Duration::from_millis(RESTORED_MS));
         }
-        self.age.take_if(|age| age.open(view).is_empty());
-        match &self.age {
+        self.is_complete |= self.age.as_ref().is_some_and(|age| age.open(view).is_empty());
+        match self.pending() {
+            _ if self.proof.is_some() => DataStatus::Unverified,
             Some(age) if age.must_wait(view, self.grace_ms) => DataStatus::Unverified,
             Some(_) => DataStatus::Checking,
-            None if mono < self.restored_until => DataStatus::Restored,
+            None if now.mono < self.restored_until => DataStatus::Restored,
             None => DataStatus::Verified,
         }
     }

@@ -67,6 +67,8 @@ pub const RING_VERSION: &str = "x-atoll-ring";
 pub const BUCKETS_CHANGED: &str = "x-atoll-buckets";
 /// To a replica: asks for the owners of each key in its ring, which strict requests need.
 pub const REPORT_OWNERS: &str = "x-atoll-report-owners";
+/// From a worker to a replica: the node to which the worker will give the records that it reads.
+pub const READ_FOR: &str = "x-atoll-read-for";
 /// The time that the cluster goes by, in milliseconds. An agent sends it with the ring to the
 /// processes of its host. If it has read enough clocks, it also sends it with its gossip.
 pub const TIME: &str = "x-atoll-time";

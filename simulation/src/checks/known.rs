@@ -67,6 +67,8 @@ known_issues! {
     WrongExpiryAfterStart = "wrong-expiry-after-start",
     /// Hosts that were restored from old snapshots confirm each other.
     SnapshotServesDeletedValues = "snapshot-serves-deleted-values",
+    /// Hosts that were restored to an earlier, smaller ring restart before they meet a later host.
+    SnapshotWithOldRingRestarts = "snapshot-with-old-ring-restarts",
     /// A force-removed node that still coordinates acknowledges writes that the cluster refuses.
     RemovedHostAcknowledgesWrites = "removed-host-acknowledges-writes",
     /// A partitioned host changes a CRDT that has expired by a TTL which it has not received.

@@ -13,12 +13,12 @@ use dynamo_core::membership::cluster_view::{
 use dynamo_core::membership::links::Link;
 use dynamo_core::params::{BucketProps, Reconciliation};
 use dynamo_core::regions::far;
-use dynamo_core::regions::restore::{DataStatus, RestoreCheck, UseTimes};
 use dynamo_core::ring::{PartitionSet, Partitions, RingVersion};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::record::Record;
 
-use super::node::{Disk, Node, mono};
+use super::node::Node;
+use super::restores::RestoreMutant;
 use super::settling::LoggedWrite;
 
 /// The touch interval of the last-write-wins bucket.
@@ -43,6 +43,7 @@ pub(crate) struct Region {
     pub(crate) nodes: Vec<Node>,
     /// The writes that it has coordinated, if the run checks the settled time.
     pub(super) log: Option<Vec<LoggedWrite>>,
+    pub(super) mutant: Option<RestoreMutant>,
 }
 
 fn cluster_id(region: usize) -> ClusterId {
@@ -121,7 +122,7 @@ impl Region {
                 partitions,
             )
         };
-        Self { view: with_holders(snapshot), nodes, log: None }
+        Self { view: with_holders(snapshot), nodes, log: None, mutant: None }
     }
 
     /// Gives every partition to the next node. A node that is no owner any more hands its copy over.
@@ -183,7 +184,7 @@ impl Region {
     }
 
     /// Publishes the id, the store and the epoch of a node.
-    fn publish(&mut self, index: usize, store: Option<StoreId>) {
+    pub(super) fn publish(&mut self, index: usize, store: Option<StoreId>) {
         let (mut snapshot, node) = (self.view.to_snapshot(), &self.nodes[index]);
         let place = snapshot.nodes.iter_mut().find(|info| info.id == node.id());
         let info = place.expect("every node is a member");
@@ -222,6 +223,11 @@ impl Region {
     pub(crate) fn repair(&mut self, now: WallMs) {
         self.continue_checks(now);
         self.inherit(now);
+        self.exchange(now);
+    }
+
+    /// The same between two rounds of the nodes' age checks.
+    pub(super) fn exchange(&mut self, now: WallMs) {
         for node in 0..self.nodes.len() {
             self.deliver_hints(node, now);
         }
@@ -231,8 +237,8 @@ impl Region {
             let (owners, rule) = (self.owners(&object), self.rule(&object));
             for (from, to) in owners.iter().flat_map(|from| owners.iter().map(|to| (*from, *to))) {
                 let digest = |at: usize| self.nodes[at].disk.records.get(&object).map(|s| s.digest);
-                let may_send = self.nodes[from].status != DataStatus::Unverified;
                 if self.reaches(from, to) && digest(from).is_some() && digest(from) != digest(to) {
+                    let may_send = self.admits(from, to, now);
                     let record = self.nodes[from].record(&object);
                     if may_send && self.accepts(to, (&object, &record)) {
                         self.nodes[to].merge((&object, &record), rule, now);
@@ -278,52 +284,6 @@ impl Region {
 
 /// The lives of hosts.
 impl Region {
-    /// Starts nodes that are down. A node whose disk is from a snapshot that is too old sets it
-    /// aside. Returns true if one did.
-    pub(crate) fn start(&mut self, started: &[usize], now: WallMs) -> bool {
-        for index in started {
-            let node = &mut self.nodes[*index];
-            let times = UseTimes {
-                in_use: Some(node.disk.in_use),
-                served: node.disk.served,
-                set_back: None,
-            };
-            let (check, gap) =
-                RestoreCheck::start(node.id(), times, &node.disk.recovery, &self.view, now);
-            (node.check, node.status, node.disk.recovery.gap) =
-                (Some(check), DataStatus::Checking, gap);
-            node.start(now);
-            self.publish(*index, None);
-        }
-        self.continue_checks(now)
-    }
-
-    /// Lets every node ask the peers that have yet to say whether its disk is too old. Returns true
-    /// if one has set its disk aside.
-    fn continue_checks(&mut self, now: WallMs) -> bool {
-        let mut outdated = Vec::new();
-        for index in 0..self.nodes.len() {
-            let Some(mut check) = self.nodes[index].check.take() else { continue };
-            for peer in check.open(&self.view) {
-                if self.reaches(index, Self::index(peer)) {
-                    let response = self.nodes[Self::index(peer)].horizon(&self.view);
-                    outdated.extend(
-                        check.on_response(peer, response, &self.view, now).then_some(index),
-                    );
-                }
-            }
-            let node = &mut self.nodes[index];
-            node.status = check.conclude(&self.view, mono(now), now);
-            node.check = (node.status != DataStatus::Verified).then_some(check);
-            if outdated.contains(&index) {
-                node.disk = Disk::default();
-                node.end_epoch(0);
-            }
-        }
-        outdated.iter().for_each(|index| self.refill(*index, now));
-        !outdated.is_empty()
-    }
-
     /// Gives a node an empty disk. It gets its partitions back from the other nodes.
     pub(crate) fn lose_disk(&mut self, index: usize, is_noticed: bool, now: WallMs) {
         self.nodes[index] = Node::new(self.nodes[index].id(), now);
@@ -345,7 +305,7 @@ impl Region {
         self.refill(index, now);
     }
 
-    fn refill(&mut self, index: usize, now: WallMs) {
+    pub(super) fn refill(&mut self, index: usize, now: WallMs) {
         self.publish(index, Some(StoreId(now.0.into())));
         self.repair(now);
     }

@@ -10,6 +10,7 @@
 //! At cluster version 8, the settled time must keep its invariant throughout, and pass the last write.
 //! Then one of three regions is lost, and the survivors must share the writes that reached either.
 
+mod age;
 mod clients;
 pub(crate) mod cluster;
 pub mod lifespans;

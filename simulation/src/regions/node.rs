@@ -10,7 +10,7 @@ use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::regions::outbox::{Row, destinations};
 use dynamo_core::regions::recovery::{Horizon, Recovery};
-use dynamo_core::regions::restore::{DataStatus, RestoreCheck};
+use dynamo_core::regions::restore::{ClockReading, DataStatus, RestoreCheck};
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix, TreeDigest, entry_digest, scan_order};
 use dynamo_core::repair::messages::reap::{
     HorizonResponse, ReapCheckResponse, ReapItem, ReapPresence, ReapQuery, ReapResult,
@@ -81,8 +81,9 @@ pub(crate) struct Node {
     pub(crate) disk: Disk,
     pub(super) cache: DedupCache,
     pub(crate) is_up: bool,
-    /// The check of its disk, until that is verified.
-    pub(super) check: Option<RestoreCheck>,
+    pub(super) check: RestoreCheck,
+    /// The time by which the clock of its age check is slow, while it lacks the cluster's time.
+    pub(super) unchecked_lag: Option<Duration>,
     pub(super) status: DataStatus,
     /// During a network partition, nodes reach only the nodes on their side.
     pub(crate) side: bool,
@@ -97,7 +98,18 @@ impl Node {
         let disk = Disk { in_use: now, ..Disk::default() };
         let (cache, status) = (DedupCache::default(), DataStatus::Verified);
         let settling = Settling::new(now);
-        Self { actor, disk, cache, is_up: true, check: None, status, side: false, settling }
+        let check = RestoreCheck::default();
+        Self {
+            actor,
+            disk,
+            cache,
+            is_up: true,
+            check,
+            unchecked_lag: None,
+            status,
+            side: false,
+            settling,
+        }
     }
 
     pub(crate) fn id(&self) -> NodeId {
@@ -126,8 +138,16 @@ impl Node {
             is_complete,
             is_uninformed: is_uninformed(view.cluster_version(), self.disk.spread_by),
             is_unverified: status == DataStatus::Unverified,
+            unchecked_since: self.check.unchecked_since(),
             ..Default::default()
         }
+        .passing_on(self.check.proof())
+    }
+
+    pub(super) fn clocks(&self, now: WallMs) -> ClockReading {
+        let lag_ms = self.unchecked_lag.unwrap_or_default().as_millis() as u64;
+        let is_cluster_time = self.unchecked_lag.is_none();
+        ClockReading { mono: mono(now), wall: WallMs(now.0 - lag_ms), is_cluster_time }
     }
 
     /// Decides on a record that another node sends. All nodes of these runs have the same ring.
@@ -165,7 +185,7 @@ impl Node {
     pub(crate) fn stop(&mut self, now: WallMs) {
         if self.is_up {
             self.disk = self.snapshot(now);
-            (self.is_up, self.check) = (false, None);
+            (self.is_up, self.check) = (false, RestoreCheck::default());
         }
     }
 
@@ -358,7 +378,7 @@ impl Node {
         now: WallMs,
     ) -> Option<ReapCheckResponse> {
         // Its last-use time cannot advance yet, so the removal would make it look like a snapshot.
-        if !self.status.is_checked() {
+        if !self.status.is_checked() || !self.check.may_reap(view) {
             return None;
         }
         let of = |query: &ReapQuery| {

@@ -8,15 +8,16 @@
 //! No check may cost data or space: a host that was only down keeps its store, so do hosts that are
 //! restored together, and tombstones go even if the settled time stands still.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::key::ObjectKey;
+use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::recovery::RecoveryUpdate;
-use dynamo_core::regions::restore::sources_of_spread;
 use dynamo_core::repair::messages::reap::ReapResult;
-use dynamo_core::repair::reap::spread::{Cutoff, Observation, inherited, raised};
+use dynamo_core::repair::reap::spread::{Cutoff, Observation, raised};
 use dynamo_core::repair::settling::Scope;
 use dynamo_core::requests::write::Write;
 use dynamo_core::time::WallMs;
@@ -25,7 +26,7 @@ use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::record::Value;
 
 use super::FOREVER;
-use super::cluster::Region;
+use super::cluster::{Region, viewed};
 use super::node::Disk;
 use super::world::World;
 
@@ -47,6 +48,28 @@ pub enum RestoreMutant {
     NothingInherited,
     /// A new store inherits from a snapshot that waits for a peer.
     InheritsFromSnapshot,
+    /// A snapshot that serves gives its records to a peer that it has not asked yet.
+    SharesBeforeAsking,
+    /// A new store that only snapshots have filled counts as current.
+    PauseNotInherited,
+    /// The unchecked clock of a host decides that its store needs no check.
+    TrustsOwnClock,
+    /// The check ends with the nodes in the ring of the snapshot.
+    TrustsOwnRing,
+}
+
+/// Why a snapshot serves before it has met a host with current data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Deception {
+    /// Another restored host confirms it.
+    SecondSnapshot,
+    /// The same, and a host with a new disk copies from them.
+    SecondSnapshotAndNewStore,
+    SlowClock,
+    /// Its ring has no other host.
+    OldRing,
+    /// The same, and it restarts.
+    OldRingAndRestart,
 }
 
 /// Runs one seed.
@@ -75,6 +98,61 @@ pub fn run(seed: u64, mutant: Option<RestoreMutant>) -> Result<(), String> {
     run.restore(host, snapshot, peer)
 }
 
+/// Runs one seed in which owners return from snapshots, and serve before they meet a host with current data.
+/// No host may keep the deleted value after that.
+pub fn run_with_late_peer(
+    seed: u64,
+    deception: Deception,
+    mutant: Option<RestoreMutant>,
+) -> Result<(), String> {
+    // With a linked region, the snapshots would not serve.
+    let mut run = Run::new(4 * seed, mutant);
+    let taken_at = run.world.now;
+    let snapshots = Vec::from_iter(run.region().nodes.iter().map(|node| node.snapshot(taken_at)));
+    run.write(0, 0, Action::Delete);
+    run.until_reaped()?;
+    run.stop_all();
+    let mut owners = run.owners();
+    owners.rotate_left(run.world.below(3));
+    let other = (0..HOSTS).find(|host| !owners.contains(host)).expect("a host is no owner");
+    let now = run.world.now;
+    let region = run.region();
+    region.nodes[owners[0]].disk = snapshots[owners[0]].clone();
+    match deception {
+        Deception::SecondSnapshot | Deception::SecondSnapshotAndNewStore => {
+            region.nodes[other].disk = snapshots[other].clone();
+            region.start(&[owners[0], other], now);
+            if deception == Deception::SecondSnapshotAndNewStore {
+                region.lose_disk(owners[1], true, now);
+            }
+        }
+        Deception::SlowClock => {
+            region.nodes[owners[0]].unchecked_lag = Some(now.since(taken_at));
+            region.start(&[owners[0]], now);
+        }
+        Deception::OldRing | Deception::OldRingAndRestart => {
+            let ring = region.ring_of_one(owners[0]);
+            region.start_under(owners[0], &ring, now);
+            if deception == Deception::OldRingAndRestart {
+                region.nodes[owners[0]].stop(now);
+                region.start_under(owners[0], &ring, now);
+            }
+        }
+    }
+    if region.nodes[owners[0]].is_fenced() {
+        return Err("the snapshot does not serve, so the run has missed its case".to_owned());
+    }
+    region.start_under(owners[2], &region.view.clone(), now);
+    region.exchange(now);
+    region.nodes[owners[0]].unchecked_lag = None;
+    run.pass(STEP);
+    let nodes = &run.world.regions[0].nodes;
+    match nodes.iter().position(|node| !node.record(&run.object).visible(now).is_empty()) {
+        Some(host) => Err(format!("a deleted value has returned for good, at host {host}")),
+        None => Ok(()),
+    }
+}
+
 /// Runs one seed without any sweep. The tombstone must be reaped all the same.
 pub fn run_without_settling(seed: u64) -> Result<(), String> {
     let mut run = Run::new(seed, None);
@@ -95,6 +173,7 @@ impl Run {
         let regions = if seed % 4 == 3 { 2 } else { 1 };
         let mut world = World::new(seed, (regions, HOSTS), GRACE);
         world.waits_for_spread = mutant != Some(RestoreMutant::GraceFromDelete);
+        world.regions[0].mutant = mutant;
         let object = ObjectKey::parse("notes", &seed.to_string()).expect("a valid name");
         let mut run = Self { world, object, writes: 0 };
         run.write(0, 0, Action::Put(Value::default()));
@@ -258,19 +337,12 @@ impl Run {
 }
 
 impl Region {
-    /// Lets new stores take over what their peers know of earlier removals.
-    pub(super) fn inherit(&mut self, now: WallMs) {
-        for at in 0..self.nodes.len() {
-            if self.nodes[at].disk.spread_by.is_some() || !self.nodes[at].is_up {
-                continue;
-            }
-            let Some(peers) = sources_of_spread(self.nodes[at].id(), &self.view) else { continue };
-            let reached = peers.iter().map(|peer| Self::index(*peer));
-            let reached = reached.filter(|peer| self.reaches(at, *peer));
-            let responses: Vec<_> =
-                reached.map(|peer| self.nodes[peer].horizon(&self.view)).collect();
-            self.nodes[at].disk.spread_by = inherited(&responses, peers.len(), now);
-        }
+    /// The ring of a time in which `host` was the only one.
+    fn ring_of_one(&self, host: usize) -> Arc<ClusterView> {
+        let mut ring = self.view.to_snapshot();
+        ring.nodes.retain(|node| node.id == self.nodes[host].id());
+        ring.owners.fill(Some(0));
+        viewed(ring)
     }
 }
 

@@ -2,13 +2,23 @@
 
 use std::collections::BTreeSet;
 
-use simulation::regions::restores::{RestoreMutant, run, run_without_settling};
+use simulation::regions::restores::{
+    Deception, RestoreMutant, run, run_with_late_peer, run_without_settling,
+};
 use simulation::regions::{RegionMutant, lifespans};
 
 use super::{SEEDS, setting};
 
 /// One of so many seeds of the other simulations runs here.
 const ONE_OF: u64 = 6;
+
+/// Each with the bug that lets it succeed.
+const DECEPTIONS: [(Deception, RestoreMutant); 4] = [
+    (Deception::SecondSnapshot, RestoreMutant::SharesBeforeAsking),
+    (Deception::SecondSnapshotAndNewStore, RestoreMutant::PauseNotInherited),
+    (Deception::SlowClock, RestoreMutant::TrustsOwnClock),
+    (Deception::OldRing, RestoreMutant::TrustsOwnRing),
+];
 
 #[test]
 fn any_current_peer_detects_a_snapshot() {
@@ -18,6 +28,9 @@ fn any_current_peer_detects_a_snapshot() {
         let replay =
             format!("ATOLL_SIM_SEED={seed} cargo test --workspace --test simulation restores");
         run(seed, None).unwrap_or_else(|broken| panic!("{broken}\n{replay}"));
+        let (deception, _) = DECEPTIONS[seed as usize % DECEPTIONS.len()];
+        let result = run_with_late_peer(seed, deception, None);
+        result.unwrap_or_else(|broken| panic!("{deception:?}: {broken}\n{replay}"));
     }
 }
 
@@ -38,6 +51,22 @@ fn bugs_of_restores_are_noticed() {
         println!("{mutant:?}, seed {seed}: {broken}");
         assert_eq!(run(seed, None), Ok(()), "seed {seed} fails without {mutant:?} too");
     }
+}
+
+#[test]
+fn bugs_that_spread_the_values_of_a_snapshot_are_noticed() {
+    for (deception, mutant) in DECEPTIONS {
+        let result = run_with_late_peer(0, deception, Some(mutant));
+        let broken = result.expect_err("the mutant is noticed");
+        assert!(broken.starts_with("a deleted value has returned"), "{mutant:?}: {broken}");
+    }
+}
+
+/// An expected failure: `snapshot-with-old-ring-restarts` in docs/known-issues.md.
+#[test]
+#[should_panic(expected = "a deleted value has returned")]
+fn a_later_host_detects_a_snapshot_that_has_restarted() {
+    run_with_late_peer(0, Deception::OldRingAndRestart, None).unwrap();
 }
 
 #[test]

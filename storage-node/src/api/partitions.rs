@@ -45,6 +45,7 @@ pub async fn page(
     let after = request.after().map_err(bad_message)?;
     let node = Arc::clone(&api.node);
     let view = node.ring()?;
+    node.admit_reader(&peer, None).await?;
     node.check_verified()?;
     let partition = partition.parse().map(PartitionId).ok();
     let partition = partition

@@ -76,7 +76,7 @@ pub async fn check(
     }
     let ring = view.version();
     let now = node.clock.wall().max(request.now.unwrap_or_default());
-    node.note_in_use(now).await.map_err(store_problem)?;
+    node.join_round(&view, now).await.map_err(store_problem)?;
     let slice = node.slices.admit(&headers, peer.deadline).await?;
     let feeds = Arc::clone(&view);
     let (queries, presence) = blocking(move || {
@@ -135,7 +135,7 @@ pub async fn reap(
     let spread_by = request.spread_by;
     let items = request.items().map_err(bad_message)?;
     if let Some(spread_by) = spread_by {
-        api.node.store.note_spread(spread_by).await.map_err(store_problem)?;
+        api.node.note_spread(spread_by).await.map_err(store_problem)?;
     }
     if items.is_empty() {
         return Ok(JsonResponse(ReapResponse { results: Vec::new() }));

@@ -11,7 +11,7 @@ use dynamo_core::versions::messages::replica::{
 };
 use dynamo_core::versions::messages::version7::check_reader;
 use dynamo_core::wire::frame::FrameError;
-use dynamo_core::wire::headers::{BACKGROUND, BUCKETS_CHANGED, REPORT_OWNERS, number};
+use dynamo_core::wire::headers::{BACKGROUND, BUCKETS_CHANGED, READ_FOR, REPORT_OWNERS, number};
 use http::HeaderMap;
 use http::header::USER_AGENT;
 use http::request::Parts;
@@ -54,6 +54,11 @@ pub async fn batch(
             ErrorCode::Forbidden,
             "only nodes of the cluster may request background work",
         ));
+    }
+    if ops.iter().any(|op| matches!(op, ReplicaOp::Read { .. })) {
+        let read_for = headers.get(header_name!(READ_FOR));
+        let read_for = read_for.and_then(|node| node.to_str().ok()?.parse().ok());
+        api.node.admit_reader(peer, read_for).await?;
     }
     if api.node.space.is_stalled() && api.node.is_cold() {
         // Even a read would wait for the disk.

@@ -77,7 +77,8 @@ pub struct TreeDocument {
     pub last_full_ms: Option<WallMs>,
 }
 
-/// `GET /v1/ping`. A ping from a storage node counts as evidence that the sender is up.
+/// `GET /v1/ping`. A ping from a storage node counts as evidence that the sender is up, and may have news
+/// of the age of this store.
 pub async fn ping(
     State(api): State<Api>,
     Extension(peer): Extension<PeerContext>,
@@ -86,6 +87,7 @@ pub async fn ping(
     node.check_identity()?;
     if let Some(peer) = peer.sender.filter(|peer| peer.role == ProcessRole::Storage) {
         node.health.on_heard(peer.node, node.clock.mono());
+        node.ask_again(peer.node).await;
     }
     let file = node.epochs.file();
     Ok(Json(PingDocument {

@@ -1,28 +1,30 @@
 //! Prevents a store restored from an old snapshot from resurrecting deleted values
 //! ([`dynamo_core::regions::restore`]). The node queries its peers before it starts serving, and
-//! retries unresponsive peers in the background.
+//! retries unresponsive peers in the background. The [guard](crate::peers::age_guard) has the state.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use dynamo_core::id::NodeId;
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::regions::recovery::Gap;
 use dynamo_core::regions::restore::{
     DataStatus, RestoreCheck, UseTimes, predates_announcements, sources_of_spread,
 };
-use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
+use dynamo_core::repair::messages::reap::HorizonResponse;
 use dynamo_core::repair::reap::age::{SetBack, is_note_due};
-use dynamo_core::repair::reap::spread::{inherited, is_uninformed};
+use dynamo_core::repair::reap::spread::{inherited, inherited_pause, is_uninformed};
 use dynamo_core::time::WallMs;
+use futures_util::future::join_all;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
-use service_kit::peer::{PeerClient, PeerRequest};
-use service_kit::telemetry::hosts::host_name;
-use tokio::task::JoinSet;
+use service_kit::peer::ProcessRole;
+use service_kit::peer::gate::PeerContext;
 
 use crate::last_copy::empty_horizon;
 use crate::limits::{AGE_INTERVAL, AGENT_RETRY, PROBE_TIMEOUT};
 use crate::node::Node;
+use crate::peers::age_guard::{horizon_of, unconfirmed};
+use crate::peers::probe::Prober;
 use crate::store::StoreError;
 
 const FENCED: &str = "the data of this host is older than the tombstone grace period, so it serves a \
@@ -35,7 +37,7 @@ const UNVERIFIED: &str = "the data of this host is older than the tombstone grac
 impl Node {
     /// Refuses to give records to clients or peers while the store may be an old snapshot.
     pub(crate) fn check_verified(&self) -> Result<(), Problem> {
-        if *self.data_status.read() == DataStatus::Unverified {
+        if self.age.status() == DataStatus::Unverified {
             return Err(Problem::new(ErrorCode::NotReady, UNVERIFIED).outcome(Outcome::NotApplied));
         }
         Ok(())
@@ -49,27 +51,54 @@ impl Node {
         self.check_verified()
     }
 
+    /// Refuses a read by another node, or by a worker for the node `read_for`, until that has confirmed the store.
+    pub(crate) async fn admit_reader(
+        &self,
+        caller: &PeerContext,
+        read_for: Option<NodeId>,
+    ) -> Result<(), Problem> {
+        let stores_records = |role| matches!(role, ProcessRole::Storage | ProcessRole::Worker);
+        let sender = caller.sender.filter(|it| stores_records(it.role)).map(|it| it.node);
+        for reader in sender.into_iter().chain(read_for) {
+            let view = self.ring()?;
+            self.age.admit(&view, reader, PROBE_TIMEOUT).await.map_err(|_| unconfirmed())?;
+        }
+        Ok(())
+    }
+
+    /// Asks `peer` for its horizon while the store is not confirmed, because it may have learned a later one.
+    pub(crate) async fn ask_again(&self, peer: NodeId) {
+        let view = self.view.load_full().filter(|_| !self.age.status().is_checked());
+        if let Some(view) = view {
+            // The keeper asks a silent peer again, and the sender of a ping waits only so long.
+            self.age.ask(&view, peer, PROBE_TIMEOUT / 2).await.ok();
+        }
+    }
+
     /// The response to the age check of a peer.
     pub(crate) fn horizon(&self) -> Result<HorizonResponse, StoreError> {
         if self.custody.is_waiting() {
             return Ok(empty_horizon(&self.clock));
         }
         let spread_by = self.store.spread_by()?;
-        Ok(HorizonResponse {
+        let status = self.age.status();
+        let unchecked_since = self.age.check().unchecked_since();
+        let response = HorizonResponse {
             horizon: self.store.horizon()?,
             spread_by,
             is_uninformed: is_uninformed(self.epochs.file().cluster_version, spread_by),
             clock: Some(self.clock.own_wall()),
             reaped_at: self.store.reaped_at()?,
-            is_complete: *self.data_status.read() == DataStatus::Verified
+            is_complete: status == DataStatus::Verified
                 && self.possession.inventory().is_some_and(|all| all.is_complete()),
             is_empty: self.possession.inventory().is_none_or(|all| all.is_empty()),
             is_damaged: false,
-            is_checked: self.can_vouch.load(Ordering::Relaxed),
+            is_checked: self.age.can_vouch(),
             // The first ring is used only after the first round of the check.
-            is_unverified: self.view.load().is_none()
-                || *self.data_status.read() == DataStatus::Unverified,
-        })
+            is_unverified: self.view.load().is_none() || status == DataStatus::Unverified,
+            unchecked_since,
+        };
+        Ok(response.passing_on(self.age.check().proof()))
     }
 
     /// Gives the store a `spread_by` if it needs no source for it. Call it before the version is raised.
@@ -90,19 +119,53 @@ impl Node {
             return Ok(());
         }
         let Some(peers) = sources_of_spread(self.me, view) else { return Ok(()) };
-        let answers = ask_all(self.peers.client(), view, &peers).join_all().await;
-        let responses: Vec<_> = answers.into_iter().flatten().map(|(_, it)| it).collect();
-        match inherited(&responses, peers.len(), self.clock.wall()) {
-            Some(spread_by) => self.store.note_spread(spread_by).await,
-            None => Ok(()),
+        let ask = |peer: &NodeId| horizon_of(self.peers.client(), view, *peer, PROBE_TIMEOUT);
+        let responses: Vec<_> =
+            join_all(peers.iter().map(ask)).await.into_iter().flatten().collect();
+        let now = self.clock.wall();
+        let Some(spread_by) = inherited(&responses, peers.len(), now) else { return Ok(()) };
+        if let Some(in_use) = inherited_pause(&responses) {
+            let times = UseTimes { in_use: Some(in_use), served: Some(now), set_back: None };
+            self.begin_check(times, view);
+            self.store.note_inherited_pause(in_use, now).await?;
         }
+        self.note_spread(spread_by).await
     }
 
-    /// Notes that the store is in use at `now`, if that is due.
-    ///
-    /// Also fails while some node has not yet reported whether the store is too old.
-    pub async fn note_in_use(&self, now: WallMs) -> Result<(), StoreError> {
-        if !self.data_status.read().is_checked() {
+    /// Raises the `spread_by` of the store durably.
+    pub(crate) async fn note_spread(&self, told: WallMs) -> Result<(), StoreError> {
+        self.age.check().on_spread(Some(told));
+        self.store.note_spread(told).await
+    }
+
+    /// Replaces the check of the store's age. Returns the gap that a start must note.
+    fn begin_check(&self, times: UseTimes, view: &ClusterView) -> Option<Gap> {
+        let stored = self.store.stored_recovery().unwrap_or_default();
+        let (mut check, gap) = RestoreCheck::start(self.me, times, &stored, view, self.age.now());
+        // An unreadable time must not count as an early one.
+        check.on_spread(self.store.spread_by().unwrap_or(Some(WallMs(u64::MAX))));
+        *self.age.check() = check;
+        self.age.conclude(view);
+        gap
+    }
+
+    /// Notes that the store takes part in a round at `now`. Fails while some node has yet to tell its horizon.
+    pub(crate) async fn join_round(
+        &self,
+        view: &ClusterView,
+        now: WallMs,
+    ) -> Result<(), StoreError> {
+        if !self.age.check().may_reap(view) {
+            return Err(StoreError::Unavailable);
+        }
+        self.note_in_use(now).await
+    }
+
+    /// Notes that the store is in use at `now`, if that is due. Fails unless it is checked.
+    async fn note_in_use(&self, now: WallMs) -> Result<(), StoreError> {
+        // The clock may have been corrected since the last conclusion.
+        let status = self.view.load().as_deref().map(|view| self.age.conclude(view));
+        if !status.unwrap_or_else(|| self.age.status()).is_checked() {
             return Err(StoreError::Unavailable);
         }
         let in_use = self.store.in_use()?;
@@ -118,13 +181,17 @@ impl Node {
 /// Checks the age of the store, and then keeps its time in use up to date.
 pub(crate) struct AgeKeeper {
     node: Arc<Node>,
-    check: RestoreCheck,
+    prober: Prober,
+    has_warned: bool,
 }
 
 impl AgeKeeper {
-    /// Asks the nodes of `view` once, if the store has data and was not in use for a while.
-    pub(crate) async fn start(node: Arc<Node>, view: &ClusterView) -> Self {
-        let has_data = node.possession.inventory().is_some_and(|all| !all.is_empty());
+    /// Asks the nodes of `view` once, if the store has data and may not have been in use for a while.
+    pub(crate) async fn start(node: Arc<Node>, prober: Prober, view: &ClusterView) -> Self {
+        // A store gets records and hints before it holds its first partition.
+        let has_data = node.possession.inventory().is_some_and(|all| !all.is_empty())
+            || node.store.stats().records != Some(0)
+            || !node.hints.totals().is_empty();
         let spread_by = node.store.spread_by().ok().flatten();
         let set_back = node.store.set_back().ok().flatten();
         let times = UseTimes {
@@ -132,13 +199,12 @@ impl AgeKeeper {
             in_use: node.store.in_use().ok().flatten().filter(|_| has_data),
             served: node.store.last_served().ok().flatten().filter(|_| has_data),
         };
-        let stored = node.store.stored_recovery().unwrap_or_default();
-        let (check, gap) = RestoreCheck::start(node.me, times, &stored, view, node.clock.wall());
+        let gap = node.begin_check(times, view);
         node.store.change_gap(|_| gap.clone());
         if gap.is_some_and(|gap| gap.is_fenced) {
             tracing::warn!("{FENCED}");
         }
-        let mut keeper = Self { node, check };
+        let mut keeper = Self { node, prober, has_warned: false };
         keeper.ask(view).await;
         keeper
     }
@@ -161,9 +227,8 @@ impl AgeKeeper {
     }
 
     async fn note_time(&self) -> Result<(), StoreError> {
-        let (node, now, status) =
-            (&self.node, self.node.clock.wall(), *self.node.data_status.read());
-        match status {
+        let (node, now) = (&self.node, self.node.clock.wall());
+        match node.age.status() {
             DataStatus::Restored | DataStatus::Verified => node.note_in_use(now).await,
             DataStatus::Checking if is_note_due(node.store.last_served()?, now) => {
                 node.store.note_served(now).await
@@ -173,60 +238,27 @@ impl AgeKeeper {
     }
 
     async fn ask(&mut self, view: &ClusterView) {
-        let node = Arc::clone(&self.node);
-        let mut asked = ask_all(node.peers.client(), view, &self.check.open(view));
-        while let Some(answer) = asked.join_next().await {
-            let Ok(Some((peer, response))) = answer else { continue };
-            if self.check.on_response(peer, response, view, node.clock.wall()) {
-                discard(&node, peer).await;
-                node.store.change_gap(|_| None);
-                break;
-            }
+        let (node, age) = (&self.node, &self.node.age);
+        let open = age.check().open(node.me, view);
+        join_all(open.into_iter().map(|peer| age.ask(view, peer, PROBE_TIMEOUT))).await;
+        if age.check().proof().is_some() {
+            // Hosts that were restored with this one ask it again, before it copies from them.
+            self.prober.announce(view).await;
+            discard(node).await;
+            node.store.change_gap(|_| None);
+            *age.check() = RestoreCheck::default();
         }
-        let status = self.check.conclude(view, node.clock.mono(), node.clock.wall());
-        node.can_vouch.store(self.check.can_vouch(view, node.clock.mono()), Ordering::Relaxed);
-        let before = std::mem::replace(&mut *node.data_status.write(), status);
-        if status == DataStatus::Unverified && before != status {
+        let is_waiting = age.conclude(view) == DataStatus::Unverified;
+        if is_waiting && !self.has_warned {
             tracing::warn!("{UNVERIFIED}");
         }
+        self.has_warned = is_waiting;
     }
-}
-
-fn ask_all(
-    client: &PeerClient,
-    view: &ClusterView,
-    peers: &[NodeId],
-) -> JoinSet<Option<(NodeId, HorizonResponse)>> {
-    let mut asked = JoinSet::new();
-    for peer in peers {
-        let address = view.node(*peer).and_then(|info| info.addresses.storage.clone());
-        asked.spawn(horizon_of(client.clone(), *peer, address));
-    }
-    asked
-}
-
-/// The horizon of a node; `None` if it does not respond.
-pub(crate) async fn horizon_of(
-    client: PeerClient,
-    peer: NodeId,
-    address: Option<String>,
-) -> Option<(NodeId, HorizonResponse)> {
-    let request = PeerRequest::get(address.as_deref()?, REAP_HORIZON_PATH, PROBE_TIMEOUT).to(peer);
-    let answer = client.call(request).await.ok()?;
-    let answer: HorizonResponse = serde_json::from_slice(&answer.into_success().ok()?.body).ok()?;
-    Some((peer, answer))
 }
 
 /// Sets hints and records aside, and waits until both are empty. The hints go first: a start after
 /// a crash in between finds the old records again.
-async fn discard(node: &Node, peer: NodeId) {
-    tracing::error!(
-        host = host_name(peer),
-        %peer,
-        "this store comes from a snapshot that is older than the last tombstone purge, and may \
-         have values that were deleted since; it is set aside and will be rebuilt from the other \
-         nodes"
-    );
+async fn discard(node: &Node) {
     node.hints.discard_outdated();
     while !node.hints.totals().is_empty() || !node.hints.state().takes_writes() {
         tokio::time::sleep(AGENT_RETRY).await;

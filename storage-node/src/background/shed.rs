@@ -14,9 +14,9 @@ use service_kit::rng::OsEntropy;
 use service_kit::shutdown::Shutdown;
 use tokio::task::spawn_blocking;
 
-use crate::background::age::horizon_of;
-use crate::limits::SLICE_WAIT_MAX;
+use crate::limits::{PROBE_TIMEOUT, SLICE_WAIT_MAX};
 use crate::node::Node;
+use crate::peers::age_guard::horizon_of;
 use crate::store::SettledTimes;
 
 /// Pause between two passes. A pass that finds something asks for clocks.
@@ -110,8 +110,8 @@ async fn horizon(node: &Node, client: &PeerClient) -> Option<WallMs> {
     peers.sort_by_cached_key(|_| OsEntropy.next_u64());
     let mut clocks = vec![node.clock.own_wall()];
     for peer in peers.iter().take(CLOCKS_ASKED) {
-        let answer = horizon_of(client.clone(), peer.id, peer.addresses.storage.clone()).await;
-        clocks.extend(answer.and_then(|(_, answer)| answer.clock));
+        let answer = horizon_of(client, &view, peer.id, PROBE_TIMEOUT).await;
+        clocks.extend(answer.ok().and_then(|answer| answer.clock));
     }
     shed_horizon(node.clock.wall(), &clocks, peers.len() + 1)
 }

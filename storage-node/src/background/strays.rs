@@ -37,7 +37,7 @@ pub(crate) async fn run(node: Arc<Node>, shutdown: Shutdown) {
 
 async fn pass(node: &Arc<Node>) -> Result<(), Box<dyn Error + Send + Sync>> {
     // With hints, the tree would also show their records.
-    let is_due = node.hints.totals().is_empty() && node.data_status.read().is_checked();
+    let is_due = node.hints.totals().is_empty() && node.age.status().is_checked();
     let Some(view) = node.view.load_full().filter(|_| is_due) else { return Ok(()) };
     for partition in view.partitions().iter().filter(|it| has_suspects(node, &view, *it)) {
         let (first, last) = view.partitions().range(partition);

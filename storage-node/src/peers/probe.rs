@@ -46,13 +46,12 @@ impl Prober {
     /// Tells every node that takes part in requests that this node is up. Returns when all have
     /// responded, or after [`PROBE_TIMEOUT`]. A missing response has no effect: later requests to
     /// that node will find out.
-    pub async fn announce(&self) {
-        let Some(view) = self.view.load_full() else { return };
+    pub async fn announce(&self, view: &ClusterView) {
         let mut pings = JoinSet::new();
         let peers = view.nodes().filter(|info| info.status.may_hold()).map(|info| info.id);
         for peer in peers.filter(|peer| *peer != self.me) {
-            let prober = self.clone();
-            pings.spawn(async move { (peer, prober.ping(peer).await) });
+            let (prober, address) = (self.clone(), address_of(view, peer));
+            pings.spawn(async move { (peer, prober.ping(peer, address).await) });
         }
         while let Some(Ok((peer, heard))) = pings.join_next().await {
             tracing::debug!(%peer, heard, "notified a peer that this node is up");
@@ -95,18 +94,18 @@ impl Prober {
     }
 
     async fn probe(&self, node: NodeId) {
-        let ok = self.ping(node).await;
+        let address = self.view.load().as_deref().and_then(|view| address_of(view, node));
+        let ok = self.ping(node, address).await;
         self.health.on_probe(node, self.clock.mono(), ok);
     }
 
-    async fn ping(&self, node: NodeId) -> bool {
-        let view = self.view.load_full();
-        let address = view
-            .as_deref()
-            .and_then(|view| view.node(node))
-            .and_then(|info| info.addresses.storage.clone());
+    async fn ping(&self, node: NodeId, address: Option<String>) -> bool {
         let Some(address) = address else { return false };
         let request = PeerRequest::get(&address, PING_PATH, PROBE_TIMEOUT).to(node);
         self.client.call(request).await.is_ok_and(|answer| answer.status.is_success())
     }
+}
+
+fn address_of(view: &ClusterView, node: NodeId) -> Option<String> {
+    view.node(node)?.addresses.storage.clone()
 }

@@ -37,6 +37,7 @@ use service_kit::telemetry::trace;
 use service_kit::time::Clock;
 use tracing::Span;
 
+use super::age_guard::AgeGuard;
 use super::health::PeerHealth;
 use crate::limits::{
     PEER_BATCH_BYTES_MAX, PEER_GATHER_BYTES, PEER_GATHER_OPS, PEER_QUEUE_MAX, PEER_REQUESTS_MAX,
@@ -152,6 +153,7 @@ struct Inner {
     clock: Clock,
     view: Arc<ArcSwapOption<ClusterView>>,
     health: Arc<PeerHealth>,
+    age: Arc<AgeGuard>,
     metrics: PeerMetricsSet,
     peers: RwLock<HashMap<NodeId, Arc<Peer>>>,
     ring: LastHeader<RingVersion>,
@@ -174,10 +176,11 @@ impl Peers {
         clock: Clock,
         view: Arc<ArcSwapOption<ClusterView>>,
         health: Arc<PeerHealth>,
+        age: Arc<AgeGuard>,
         metrics: PeerMetricsSet,
     ) -> Self {
         let (peers, ring) = Default::default();
-        Self(Arc::new(Inner { client, clock, view, health, metrics, peers, ring }))
+        Self(Arc::new(Inner { client, clock, view, health, age, metrics, peers, ring }))
     }
 
     /// The client, for requests that are not operations on a replica.
@@ -318,8 +321,7 @@ impl Inner {
             refused(ErrorCode::BadFrame)
         })?;
         let started = self.clock.mono();
-        let timeout = self.clock.remaining(deadline);
-        let answer = self.post(node, body, is_strict, timeout, span).await;
+        let answer = self.post(node, body, is_strict, deadline, span).await;
         let waited = self.clock.mono().since(started);
         let answer = answer.map_err(|error| self.judge(node, &error, waited))?;
         decode_response_with_owners(answer, ops).map_err(|error| {
@@ -333,10 +335,12 @@ impl Inner {
         node: NodeId,
         body: Bytes,
         is_strict: bool,
-        timeout: Duration,
+        deadline: Mono,
         span: Option<Span>,
     ) -> Result<Bytes, SendError> {
         let view = self.view.load_full().ok_or(SendError::NoAddress)?;
+        self.age.admit(&view, node, self.clock.remaining(deadline)).await?;
+        let timeout = self.clock.remaining(deadline);
         let address = view
             .node(node)
             .and_then(|info| info.addresses.storage.as_deref())
@@ -400,7 +404,7 @@ impl Inner {
 }
 
 #[derive(Debug)]
-enum SendError {
+pub(crate) enum SendError {
     /// The ring has no address for the node.
     NoAddress,
     Call(PeerError),

@@ -123,6 +123,19 @@ impl Store {
         noted.await
     }
 
+    /// Notes durably that the store serves at `now`, with records from stores that were last used at `in_use`.
+    pub(crate) async fn note_inherited_pause(
+        &self,
+        in_use: WallMs,
+        now: WallMs,
+    ) -> Result<(), StoreError> {
+        let noted = self.writer.run(JobOptions::DURABLE, move |tables| {
+            write(tables, IN_USE_KEY, in_use)?;
+            write(tables, SERVED_KEY, now)
+        });
+        noted.await
+    }
+
     /// The latest deletion or expiry time among the records that the store has reaped.
     pub(crate) fn horizon(&self) -> Result<Option<WallMs>, StoreError> {
         self.time_row(HORIZON_KEY)

@@ -4,12 +4,18 @@ use std::path::Path;
 
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::key::ObjectKey;
+use dynamo_core::limits::TIMEOUT_MS_MAX;
 use dynamo_core::operators::messages::peers::PeerMark;
 use dynamo_core::repair::messages::reap::{
     HorizonResponse, REAP_CHECK_PATH, REAP_HORIZON_PATH, REAP_PATH, ReapAction, ReapCheckRequest,
     ReapCheckResponse, ReapItem, ReapRequest, ReapResponse, ReapResult,
 };
 use dynamo_core::time::WallMs;
+use dynamo_core::versions::messages::replica::{
+    REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response, encode_request,
+};
+use dynamo_core::wire::headers::READ_FOR;
+use http::{HeaderMap, Method};
 use redb::{ReadableTable, TableDefinition};
 use service_kit::time::Clock;
 use storage_node::node_file::read_node_file;
@@ -17,7 +23,7 @@ use storage_node::store::RECORDS_FILE;
 use test_support::wait::eventually;
 
 use crate::client::{Ask, Client, r, w, with};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, node};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -222,11 +228,11 @@ async fn peers_accept_a_node_that_has_restarted_since_its_snapshot() {
 
 async fn is_complete(client: &Client, cluster: &Cluster, id: usize) -> bool {
     check(client, cluster, id).await;
-    client
-        .json::<HorizonResponse>(cluster.address(id), REAP_HORIZON_PATH)
-        .await
-        .unwrap()
-        .is_complete
+    horizon(client, cluster, id).await.is_complete
+}
+
+async fn horizon(client: &Client, cluster: &Cluster, id: usize) -> HorizonResponse {
+    client.json(cluster.address(id), REAP_HORIZON_PATH).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -299,4 +305,69 @@ async fn a_peer_with_an_empty_disk_does_not_verify_a_snapshot() {
     check_refuses_reads(&client, &cluster).await;
     cluster.start_node(1).await.unwrap();
     assert_eq!(first_read(&client, &cluster).await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_with_records_but_no_partition_waits_for_a_peer() {
+    let client = Client::new(44);
+    let mut cluster = Cluster::start(3).await;
+    cluster.stop(3).await.unwrap();
+    std::fs::remove_dir_all(cluster.data_dir(3)).unwrap();
+    cluster.start_node(3).await.unwrap();
+    cluster.ready(3).await;
+    eventually("the new store takes a write", async || {
+        client.put(cluster.address(3), "k", "v", w(3)).await.is_ok()
+    })
+    .await;
+    check(&client, &cluster, 3).await;
+    assert!(horizon(&client, &cluster, 3).await.is_empty);
+    for id in 1..=3 {
+        cluster.stop(id).await.unwrap();
+    }
+    age(&cluster.data_dir(3), b"in_use", 2);
+    cluster.start_node(3).await.unwrap();
+    cluster.ready(3).await;
+    check_refuses_reads(&client, &cluster).await;
+}
+
+/// Whether node 3 gives a record to the worker of node `reader`, which reads it for the node `read_for`.
+async fn gives_record(cluster: &Cluster, reader: usize, read_for: usize) -> bool {
+    let object = ObjectKey::parse("b", "k").unwrap();
+    let read = ReplicaOp::Read { object, unless: None, token: false, put: None };
+    let body = encode_request([&read]).unwrap();
+    let mut headers = HeaderMap::new();
+    headers.insert(READ_FOR, node(read_for).to_string().parse().unwrap());
+    let worker = Client::worker(node(reader));
+    let call = worker.call(
+        cluster.address(3),
+        Method::POST,
+        REPLICA_BATCH_PATH,
+        headers,
+        body,
+        TIMEOUT_MS_MAX,
+    );
+    match call.await {
+        Ok(response) => {
+            matches!(decode_response(response.body, 1).unwrap()[..], [ReplicaResult::Record { .. }])
+        }
+        Err(problem) => {
+            assert!(problem.detail().contains("old snapshot"), "{problem}");
+            false
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_possible_snapshot_gives_records_only_to_nodes_that_have_responded() {
+    let client = Client::new(45);
+    let mut cluster = cluster_with_an_old_store(&client).await;
+    cluster.stop(1).await.unwrap();
+    cluster.start_node(3).await.unwrap();
+    assert_eq!(first_read(&client, &cluster).await, 1);
+    assert!(horizon(&client, &cluster, 3).await.unchecked_since.is_some());
+    assert!(gives_record(&cluster, 2, 2).await && gives_record(&cluster, 3, 2).await);
+    assert!(!gives_record(&cluster, 1, 2).await, "node 1 would get it");
+    assert!(!gives_record(&cluster, 3, 1).await, "its own worker would give it to node 1");
+    cluster.start_node(1).await.unwrap();
+    eventually("node 1 gets it", async || gives_record(&cluster, 1, 1).await).await;
 }

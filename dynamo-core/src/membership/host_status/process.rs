@@ -107,6 +107,11 @@ impl ProcessStatus {
         self.has_time || self.is_small
     }
 
+    /// True if its time is that of a majority. In a small cluster, it may yet follow a later clock.
+    pub fn has_majority_time(&self) -> bool {
+        self.has_time && !self.is_small
+    }
+
     /// True if no other clock supports its own ([`crate::requests::expiry_guard`]).
     pub fn doubts_clock(&self) -> bool {
         !self.has_cluster_time() && !self.is_seconded && self.near_nodes.len() < NEAR_CLOCKS_MIN

@@ -105,9 +105,19 @@ pub struct HorizonResponse {
     /// See [`is_uninformed`](crate::repair::reap::spread::is_uninformed).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_uninformed: bool,
+    /// The last-use time of a store that some node has yet to confirm.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unchecked_since: Option<WallMs>,
 }
 
 impl HorizonResponse {
+    /// The response of a store that is too old according to `proof`, if there is one.
+    #[must_use]
+    pub fn passing_on(self, proof: Option<Self>) -> Self {
+        let Some(proof) = proof else { return self };
+        Self { horizon: proof.horizon, spread_by: proof.spread_by, ..self }
+    }
+
     /// True if a damaged host may rely on the partitions that this one holds.
     pub fn can_vouch(&self) -> bool {
         self.is_complete || self.is_checked

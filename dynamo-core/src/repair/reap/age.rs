@@ -59,12 +59,12 @@ impl SetBack {
     }
 }
 
-/// The peer queries made by a store that has not been in use for a while.
+/// The comparison of a store's last-use time with the horizons of its peers.
 #[derive(Debug, Clone)]
 pub struct AgeCheck {
     in_use: WallMs,
+    served: WallMs,
     started: WallMs,
-    unused_ms: u64,
     /// Includes the node itself.
     answered: BTreeSet<NodeId>,
     /// The peers that have reported a damaged store.
@@ -74,33 +74,47 @@ pub struct AgeCheck {
 }
 
 impl AgeCheck {
-    /// The check for the store of `me`, last used at `in_use`. `None` if that is so recent that no
-    /// record can have been deleted or expired, and then reaped, since.
-    pub fn start(me: NodeId, in_use: WallMs, now: WallMs) -> Option<Self> {
-        let is_recent = in_use.0.abs_diff(now.0) < TOMBSTONE_GRACE_MS_MIN;
-        let unused_ms = now.0.saturating_sub(in_use.0);
-        (!is_recent).then(|| Self {
+    /// The check for the store of `me`, which was last used at `in_use`, and has `started` again.
+    pub fn new(me: NodeId, in_use: WallMs, started: WallMs) -> Self {
+        Self {
             in_use,
-            started: now,
-            unused_ms,
+            served: in_use,
+            started,
             answered: BTreeSet::from([me]),
             damaged: BTreeSet::new(),
             has_witness: false,
-        })
+        }
     }
 
     /// Counts the store as unused only from `served`. The last-use time does not advance while a
     /// peer has yet to respond, although the store may serve for weeks meanwhile.
     #[must_use]
     pub fn served_until(self, served: WallMs) -> Self {
-        let served_ms = served.0.saturating_sub(self.in_use.0);
-        Self { unused_ms: self.unused_ms.saturating_sub(served_ms), ..self }
+        Self { served: served.max(self.in_use), ..self }
+    }
+
+    pub fn in_use(&self) -> WallMs {
+        self.in_use
+    }
+
+    /// Corrects the time of the start.
+    pub fn set_start(&mut self, started: WallMs) {
+        self.started = started;
+    }
+
+    /// True if the pause was so short that no record can have been deleted or expired, and then reaped.
+    pub fn is_recent(&self) -> bool {
+        self.in_use.0.abs_diff(self.started.0) < TOMBSTONE_GRACE_MS_MIN
+    }
+
+    pub fn has_answered(&self, node: NodeId) -> bool {
+        self.answered.contains(&node)
     }
 
     /// The nodes that must still tell their horizon.
     pub fn open(&self, view: &ClusterView) -> Vec<NodeId> {
         let nodes = view.nodes().filter(|node| node.status.may_hold()).map(|node| node.id);
-        nodes.filter(|node| !self.answered.contains(node)).collect()
+        nodes.filter(|node| !self.has_answered(*node)).collect()
     }
 
     /// True if only peers with a damaged store must still tell their horizon.
@@ -112,7 +126,8 @@ impl AgeCheck {
     /// no peer has responded that would know of a removal. Waiting for all peers would let one dead host
     /// stop a cold start.
     pub fn must_wait(&self, view: &ClusterView, grace_ms: Option<u64>) -> bool {
-        self.unused_ms >= grace_ms.unwrap_or(TOMBSTONE_GRACE_MS_DEFAULT)
+        self.started.0.saturating_sub(self.served.0)
+            >= grace_ms.unwrap_or(TOMBSTONE_GRACE_MS_DEFAULT)
             && !self.has_witness
             && !self.open(view).is_empty()
     }
@@ -127,8 +142,28 @@ impl AgeCheck {
         }
         self.answered.insert(node);
         self.has_witness |= !response.is_empty && !response.is_uninformed;
-        let mut horizons = [response.horizon, response.spread_by].into_iter().flatten();
-        horizons.any(|horizon| self.in_use < horizon && horizon <= now)
+        self.first_missed(response).is_some_and(|horizon| horizon <= now)
+    }
+
+    /// The earliest time in `response` that is later than the last use.
+    pub fn first_missed(&self, response: HorizonResponse) -> Option<WallMs> {
+        let horizons = [response.horizon, response.spread_by].into_iter().flatten();
+        horizons.filter(|horizon| self.in_use < *horizon).min()
+    }
+
+    /// Like [`Self::on_horizon`], for a node that has appeared in the ring after all others had responded. The
+    /// store may have taken part in rounds since, and was `told` this `spread_by`. So only a later
+    /// one counts, from a time in which the store was not in use.
+    #[must_use]
+    pub fn on_late_horizon(
+        &mut self,
+        node: NodeId,
+        response: HorizonResponse,
+        told: Option<WallMs>,
+    ) -> bool {
+        let spread_by = response.spread_by.filter(|time| Some(*time) > told);
+        let response = HorizonResponse { horizon: None, spread_by, ..response };
+        self.on_horizon(node, response, self.started)
     }
 
     /// True if a peer has reaped without this store, which is therefore a snapshot.
@@ -168,7 +203,7 @@ mod tests {
     fn a_store_is_too_old_if_a_record_has_died_and_gone_since_its_last_use() {
         let (in_use, now) = (WallMs(10 * DAY), WallMs(40 * DAY));
         let is_too_old = |horizon: Option<u64>| {
-            let mut check = AgeCheck::start(NodeId(1), in_use, now).unwrap();
+            let mut check = AgeCheck::new(NodeId(1), in_use, now);
             let response = HorizonResponse { horizon: horizon.map(WallMs), ..Default::default() };
             check.on_horizon(NodeId(2), response, now)
         };
@@ -176,7 +211,7 @@ mod tests {
         assert!(!is_too_old(Some(9 * DAY)), "the node was away, and nothing was removed meanwhile");
         assert!(!is_too_old(None));
         assert!(!is_too_old(Some(400 * DAY)), "a wrong clock");
-        assert!(AgeCheck::start(NodeId(1), in_use, WallMs(10 * DAY + 60_000)).is_none());
+        assert!(AgeCheck::new(NodeId(1), in_use, WallMs(10 * DAY + 60_000)).is_recent());
     }
 
     #[test]
@@ -190,7 +225,7 @@ mod tests {
                 spread_by,
                 ..Default::default()
             };
-            let mut check = AgeCheck::start(NodeId(1), store.in_use, now).unwrap();
+            let mut check = AgeCheck::new(NodeId(1), store.in_use, now);
             check.on_horizon(NodeId(2), store.evidence(response), now)
         };
         assert!(!is_too_old(wrong) && !is_too_old(Some(WallMs(9 * DAY))));

@@ -148,3 +148,11 @@ pub fn inherited(responses: &[HorizonResponse], peers: usize, now: WallMs) -> Op
     let latest = readable.filter_map(|peer| peer.spread_by).filter(|time| *time <= now).max();
     (has_source || is_everyone).then(|| latest.unwrap_or_default())
 }
+
+/// The last-use time that a new store takes over with its `spread_by`, if all of its sources may be
+/// snapshots. It then has their values, and must pass the same [check](super::age).
+pub fn inherited_pause(responses: &[HorizonResponse]) -> Option<WallMs> {
+    let sources = responses.iter().filter(|peer| peer.spread_by.is_some() && !peer.is_unverified);
+    let pauses: Option<Vec<WallMs>> = sources.map(|peer| peer.unchecked_since).collect();
+    pauses?.into_iter().min()
+}

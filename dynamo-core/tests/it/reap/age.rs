@@ -1,16 +1,20 @@
 //! A snapshot that has missed a round is rebuilt only if its peers have all its data.
 
 use dynamo_core::cluster_version::ClusterVersion;
-use dynamo_core::regions::restore::predates_announcements;
+use dynamo_core::regions::recovery::Recovery;
+use dynamo_core::regions::restore::{
+    ClockReading, DataStatus, RestoreCheck, UseTimes, predates_announcements,
+};
 use dynamo_core::repair::messages::reap::HorizonResponse;
 use dynamo_core::repair::reap::age::AgeCheck;
 use dynamo_core::repair::reap::spread::is_uninformed;
+use dynamo_core::time::Mono;
 
 use super::*;
 
 #[test]
 fn a_store_is_rebuilt_only_if_that_loses_nothing() {
-    let (check, view) = (AgeCheck::start(node(1), THEN, now()).unwrap(), view(&[1, 2, 3]));
+    let (check, view) = (AgeCheck::new(node(1), THEN, now()), view(&[1, 2, 3]));
     let idle = HorizonResponse { is_complete: true, ..HorizonResponse::default() };
     let others = vec![idle; check.open(&view).len() - 1];
     let rebuilds = |view: &ClusterView, last| {
@@ -34,7 +38,7 @@ fn a_store_is_rebuilt_only_if_that_loses_nothing() {
 #[test]
 fn a_damaged_peer_is_asked_again_and_does_not_keep_the_store_from_vouching() {
     let view = view(&[1, 2, 3]);
-    let mut check = AgeCheck::start(node(1), THEN, now()).unwrap();
+    let mut check = AgeCheck::new(node(1), THEN, now());
     let peers = check.open(&view);
     let damaged = HorizonResponse { is_empty: true, is_damaged: true, ..Default::default() };
     for peer in &peers {
@@ -51,7 +55,7 @@ fn a_damaged_peer_is_asked_again_and_does_not_keep_the_store_from_vouching() {
 #[test]
 fn a_snapshot_waits_for_a_peer_that_knows_of_removals() {
     let waits = |version, spread_by| {
-        let mut check = AgeCheck::start(node(1), THEN, now()).unwrap();
+        let mut check = AgeCheck::new(node(1), THEN, now());
         let is_uninformed = is_uninformed(version, spread_by);
         let response = HorizonResponse { spread_by, is_uninformed, ..Default::default() };
         assert!(!check.on_horizon(node(2), response, now()));
@@ -83,4 +87,73 @@ fn only_a_store_from_before_all_announcements_needs_no_source() {
     );
     assert!(!predates_announcements(new, &view_at(new), false, true), "it has got its data since");
     assert!(!predates_announcements(old, &view_at(old), true, true));
+}
+
+fn reading(wall: WallMs, is_cluster_time: bool) -> ClockReading {
+    ClockReading { mono: Mono(0), wall, is_cluster_time }
+}
+
+/// The check of the store of node 1, which was last used at [`THEN`].
+fn restore_check(view: &ClusterView, now: ClockReading) -> RestoreCheck {
+    let times = UseTimes { in_use: Some(THEN), ..UseTimes::default() };
+    let recovery = Recovery { grace_ms: Some(1), ..Recovery::default() };
+    RestoreCheck::start(node(1), times, &recovery, view, now).0
+}
+
+fn told(spread_by: WallMs) -> HorizonResponse {
+    HorizonResponse { spread_by: Some(spread_by), ..HorizonResponse::default() }
+}
+
+#[test]
+fn a_waiting_store_asks_a_peer_again_that_was_no_witness() {
+    let (view, now) = (view(&[1, 2, 3]), reading(now(), true));
+    let mut check = restore_check(&view, now);
+    check.on_response(
+        node(2),
+        HorizonResponse { is_empty: true, ..Default::default() },
+        &view,
+        now,
+    );
+    assert_eq!(check.conclude(&view, now), DataStatus::Unverified);
+    assert!(check.open(node(1), &view).contains(&node(2)));
+    check.on_response(node(2), told(WallMs(0)), &view, now);
+    assert_eq!(check.conclude(&view, now), DataStatus::Checking);
+    assert!(!check.open(node(1), &view).contains(&node(2)));
+}
+
+#[test]
+fn only_the_time_of_the_cluster_ends_the_check_of_a_short_pause() {
+    let view = view(&[1, 2, 3]);
+    for (corrected, status) in [(THEN, DataStatus::Verified), (now(), DataStatus::Unverified)] {
+        let mut check = restore_check(&view, reading(THEN, false));
+        assert_eq!(check.conclude(&view, reading(THEN, false)), DataStatus::Verified);
+        let response = HorizonResponse { clock: Some(now()), ..told(now()) };
+        check.on_response(node(2), response, &view, reading(THEN, false));
+        assert!(!check.may_reap(&view));
+        assert!(!check.may_share_with(node(2)) && check.proof().is_none());
+        assert_eq!(check.conclude(&view, reading(corrected, true)), status);
+        assert_eq!(check.may_share_with(node(2)), status == DataStatus::Verified);
+    }
+}
+
+#[test]
+fn a_node_that_joins_later_proves_only_what_the_store_has_missed() {
+    let (view, started) = (view(&[1, 2, 3]), reading(now(), true));
+    let later = reading(now().plus(2 * GRACE), true);
+    let in_pause = THEN.plus(Duration::from_secs(1));
+    let is_proof = |own, theirs| {
+        let mut check = restore_check(&view, started);
+        for peer in check.open(node(1), &view) {
+            check.on_response(peer, told(WallMs(0)), &view, started);
+        }
+        assert_eq!(check.conclude(&view, started), DataStatus::Verified);
+        check.on_spread(Some(own));
+        assert!(!check.may_share_with(node(99)));
+        check.on_response(node(99), told(theirs), &view, later);
+        assert_eq!(check.may_share_with(node(99)), check.proof().is_none());
+        check.proof().is_some()
+    };
+    assert!(is_proof(WallMs(0), in_pause));
+    assert!(!is_proof(in_pause, in_pause), "the store was told that time too");
+    assert!(!is_proof(WallMs(0), now().plus(GRACE)), "the store was running then");
 }
