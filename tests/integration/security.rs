@@ -329,7 +329,8 @@ fn peer(cluster: &Cluster, file: Option<&Path>) -> PeerClient {
     };
     let clock = Clock::system();
     let tls = Tls::load(&tls, Callers::Peers, &clock, &registry, reloads).unwrap();
-    let (config, connector) = (PeerConfig::default(), TcpConnector::new(tls, metrics.clone()));
+    let config = PeerConfig { connect_timeout: REQUEST_TIMEOUT, ..PeerConfig::default() };
+    let connector = TcpConnector::new(tls, metrics.clone());
     PeerClient::with_connector(config, identity.proven_by(auth), clock, metrics, connector)
 }
 

@@ -210,7 +210,8 @@ impl Principal {
             .proven_by(who.signed.auth(files));
         let metrics = PeerMetrics::register(&Registry::new()).unwrap();
         let connector = who.shown.connector(files);
-        let (config, clock) = (PeerConfig::default(), Clock::system());
+        let config = PeerConfig { connect_timeout: LIMIT, ..PeerConfig::default() };
+        let clock = Clock::system();
         let client = PeerClient::with_connector(config, identity, clock, metrics, connector);
         let api_key = who.has_api_key.then(|| files.api_key.clone());
         let gossips_as = if who.stated == Stated::OwnWorker { own } else { NODES[0] };
