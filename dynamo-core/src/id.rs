@@ -100,7 +100,7 @@ fn random_uuid(entropy: &mut impl Entropy) -> u128 {
 }
 
 /// A node's restart counter, persisted and incremented at every start. If two processes have the
-/// same node id, peers [prefer](crate::wire::incarnations) the higher incarnation.
+/// same node id, peers accept only the higher incarnation.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]

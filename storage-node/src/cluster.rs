@@ -11,11 +11,13 @@ use dynamo_core::membership::messages::membership::{
     LOCAL_STORAGE_PATH, NODE_PATH, NodeView, StorageReport,
 };
 use dynamo_core::membership::messages::ring::RingSnapshot;
+use dynamo_core::membership::successions::Successions;
 use dynamo_core::operators::messages::upgrade::{ProcessVersion, VERSION_PATH};
 use dynamo_core::repair::transfer::Inventory;
 use http::Method;
 use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::launch::ServiceContext;
+use service_kit::peer::gate::PeerGate;
 use service_kit::peer::{PeerClient, PeerIdentity, PeerRequest, PeerResponse, ProcessRole};
 use service_kit::readiness::Readiness;
 use service_kit::shutdown::Shutdown;
@@ -177,6 +179,24 @@ pub async fn follow(
             None | Some(Err(_)) => return Ok(()),
             Some(Ok(())) => {}
         }
+    }
+}
+
+/// Lets `gate` accept the processes of a host that has started over, until the stop.
+pub(crate) async fn follow_successions(
+    gate: PeerGate,
+    mut rings: watch::Receiver<Option<Arc<ClusterView>>>,
+    shutdown: Shutdown,
+) {
+    let mut successions = Successions::default();
+    loop {
+        let view = rings.borrow_and_update().clone();
+        for node in view.iter().flat_map(|view| view.nodes()) {
+            if successions.has_started_over(node) {
+                gate.start_over(node.id, node.incarnation);
+            }
+        }
+        let Some(Ok(())) = shutdown.unless_requested(rings.changed()).await else { return };
     }
 }
 

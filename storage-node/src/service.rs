@@ -14,6 +14,7 @@ use service_kit::config::{Invalid, Secret};
 use service_kit::disk::blocking::wake_idle_workers;
 use service_kit::http::server::ServerLimits;
 use service_kit::launch::{Listeners, RunError, Service, ServiceContext};
+use service_kit::peer::gate::PeerGate;
 use service_kit::peer::{PeerClient, PeerIdentity, ProcessRole};
 use service_kit::ring_watch::{
     OwnStatus, RingWatch, RingWatchConfig, RingWatchDeps, RingWatchMetrics,
@@ -26,7 +27,7 @@ use tokio_util::task::TaskTracker;
 use crate::background::load::RecentLoad;
 use crate::background::{self, Permits};
 use crate::background::{disk, measure};
-use crate::cluster::{ClusterError, RING_READY, advertise, follow, parse_view};
+use crate::cluster::{ClusterError, RING_READY, advertise, follow, follow_successions, parse_view};
 use crate::config::{BackgroundSettings, StorageConfig};
 use crate::data_dir::{OpenError, OpenedDir};
 use crate::engine::Engine;
@@ -195,13 +196,14 @@ impl Parts {
         let reloads = context.reload_metrics.clone();
         let (auth, clock, registry) = (&config.auth, node.clock.clone(), &context.registry);
         let keys = ApiKeys::of_config(auth, clock, registry, reloads, AuditLog::off())?;
-        let routes = crate::api::router(Arc::clone(&node), gate, keys.clone(), limits, registry)?;
+        let routes =
+            crate::api::router(Arc::clone(&node), gate.clone(), keys.clone(), limits, registry)?;
         let listeners = context.bind()?;
         on_bound(&listeners);
         // The background tasks stop after the API, because running requests may still need peers
         // and the ring.
         let stop = Shutdown::new();
-        let mut tasks = spawn_tasks(context, &node, identity, client, keys.clone(), &stop)?;
+        let mut tasks = spawn_tasks(context, &node, identity, gate, client, keys.clone(), &stop)?;
         if let Some(keys) = keys {
             tasks.spawn(infallible(keys.follow(stop.clone())));
         }
@@ -288,6 +290,7 @@ fn spawn_tasks(
     context: &Context,
     node: &Arc<Node>,
     identity: PeerIdentity,
+    gate: PeerGate,
     client: PeerClient,
     keys: Option<ApiKeys>,
     stop: &Shutdown,
@@ -325,6 +328,7 @@ fn spawn_tasks(
         stop.clone(),
     );
     tasks.spawn(async move { following.await.map_err(cluster_failure) });
+    tasks.spawn(infallible(follow_successions(gate, rings.subscribe(), stop.clone())));
     tasks.spawn(follow_links(Arc::clone(node), rings.clone(), stop.clone()));
     tasks.spawn(infallible(background::feed::run(Arc::clone(node), stop.clone())));
     tasks.spawn(infallible(background::shed::run(Arc::clone(node), client.clone(), stop.clone())));

@@ -10,8 +10,8 @@ import pytest
 
 from tests.chaos.faults import Faults
 from tests.support.harness import eventually
-from tests.support.hosts import SERVICES, Hosts
-from tests.support.http import request
+from tests.support.hosts import SERVICES, STORAGE, Hosts
+from tests.support.http import get_json, request
 
 pytestmark = [pytest.mark.chaos, pytest.mark.isolated]
 
@@ -117,3 +117,16 @@ def test_snapshots_that_serve_before_they_meet_a_current_host(binary: Path, tmp_
         hosts.kill(3)
         faults.set_clock(3, taken - time.time())
         check("current", "current", "old")
+
+
+def test_a_new_disk_with_a_slow_clock(binary: Path, tmp_path: Path) -> None:
+    """The storage node takes its incarnation from that clock, so it is lower than the one that its peers know."""
+    faults = Faults(tmp_path)
+    with Hosts(binary, 3, environment=faults.environment, partitions=8) as hosts:
+        eventually("host 2 has sent to all", lambda: status(hosts, 2, "PUT", "0?pw=3") == 204)
+        hosts.kill(2)
+        shutil.rmtree(hosts.data_dir(2, "storage-node"))
+        faults.set_clock(2, -600)
+        hosts.start(2)
+        horizon = f"{hosts.url(2, STORAGE)}/v1/reap/horizon"
+        eventually("its peers respond to it", lambda: "spread_by" in get_json(horizon))

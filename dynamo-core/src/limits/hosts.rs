@@ -61,7 +61,3 @@ pub const CLOCKS_NEAR_MS: u64 = 60_000;
 /// Storage nodes whose clocks must be near that of an unchecked process before it decides an expiry. One of
 /// them may be on its own host.
 pub const NEAR_CLOCKS_MIN: usize = 2;
-
-/// Silence of a process after which its peers accept one with a lower incarnation in its place. The process
-/// of a host that has started with a new disk and a slow clock is refused for at most this long.
-pub const INCARNATION_SILENCE: std::time::Duration = std::time::Duration::from_secs(5);

@@ -21,6 +21,7 @@
 //! | [`host_status`] | whether a host has the cluster's time and settings |
 //! | [`cluster_view`] | members and ring, as every process works from them |
 //! | [`settled_times`] | the settled times in such a view |
+//! | [`successions`] | the processes that have started over with a lower incarnation |
 //! | [`messages`] | between agents, and between an agent and its callers |
 //! | `host_addresses` | the IP addresses at which other hosts respond |
 //!
@@ -61,4 +62,5 @@ pub mod settled_times;
 pub mod shared_buckets;
 pub mod stage;
 pub mod state;
+pub mod successions;
 pub mod view;

@@ -120,22 +120,25 @@ impl RestoreCheck {
 
     /// The comparison of the times, while it decides the status of the store.
     fn pending(&self) -> Option<&AgeCheck> {
-        self.age.as_ref().filter(|age| !self.is_complete && !age.is_recent())
+        self.age.as_ref().filter(|_| !self.is_complete)
     }
 
     /// The peers to ask for their horizon. While the store waits, one that was no witness may have become one.
     pub fn open(&self, me: NodeId, view: &ClusterView) -> Vec<NodeId> {
-        let Some(age) = self.age.as_ref().filter(|_| self.proof.is_none()) else {
+        if self.proof.is_some() {
             return Vec::new();
-        };
+        }
         let is_waiting = self.pending().is_some_and(|age| age.must_wait(view, self.grace_ms));
         let nodes = view.nodes().filter(|node| node.status.may_hold()).map(|node| node.id);
-        nodes.filter(|node| *node != me && (is_waiting || !age.has_answered(*node))).collect()
+        nodes.filter(|node| *node != me && (is_waiting || !self.may_share_with(*node))).collect()
     }
 
-    /// True if the store may give records to `peer`.
+    /// True if the store may give records to `peer`. While it is unconfirmed, a new store must first inherit
+    /// either its last-use time, or the proof against it.
     pub fn may_share_with(&self, peer: NodeId) -> bool {
-        self.proof.is_none() && self.age.as_ref().is_none_or(|age| age.has_answered(peer))
+        self.proof.is_none()
+            && self.age.as_ref().is_none_or(|age| age.has_answered(peer))
+            && self.pending().is_none_or(|age| age.is_informed(peer))
     }
 
     /// True if the store may give records to any node, now and later.
@@ -143,9 +146,10 @@ impl RestoreCheck {
         self.age.is_none()
     }
 
-    /// The last-use time, while the store serves although some node has yet to respond.
+    /// The last-use time, while the store serves although some node has yet to respond. After the time was set
+    /// back, no other store could compare it with a horizon.
     pub fn unchecked_since(&self) -> Option<WallMs> {
-        self.pending().map(AgeCheck::in_use)
+        self.pending().map(AgeCheck::in_use).filter(|_| self.set_back.is_none())
     }
 
     /// The response that has shown the store to be too old. The store, its hints and its gap must be discarded.
@@ -176,10 +180,7 @@ impl RestoreCheck {
         self.date_start(now);
         let Some(age) = &mut self.age else { return };
         let response = self.set_back.map_or(response, |it| it.evidence(response));
-        let is_ahead = age.first_missed(response).is_some_and(|horizon| {
-            horizon > now.wall && response.clock.is_none_or(|theirs| horizon <= theirs)
-        });
-        let is_outdated = if is_ahead && !now.is_cluster_time {
+        let is_outdated = if !now.is_cluster_time && age.depends_on_clock(response, now.wall) {
             // Either clock may be the wrong one, so the peer is asked again.
             false
         } else if self.is_complete {
@@ -189,8 +190,7 @@ impl RestoreCheck {
                 self.responses.insert(peer, response);
             }
             let responses = Vec::from_iter(self.responses.values().copied());
-            age.on_horizon(peer, response, now.wall)
-                || age.should_rebuild(view, &responses, now.wall)
+            age.on_horizon(peer, response) || age.should_rebuild(view, &responses, now.wall)
         };
         self.proof = self.proof.or(is_outdated.then_some(response));
     }
@@ -199,14 +199,14 @@ impl RestoreCheck {
     pub fn can_vouch(&self, view: &ClusterView, mono: Mono) -> bool {
         mono >= self.restored_until
             && self.proof.is_none()
-            && self.pending().is_none_or(|age| age.awaits_only_damaged(view))
+            && self.pending().is_none_or(|age| age.is_recent() || age.awaits_only_damaged(view))
     }
 
     /// The status after the responses so far.
     pub fn conclude(&mut self, view: &ClusterView, now: ClockReading) -> DataStatus {
         self.date_start(now);
         let responses = || Vec::from_iter(self.responses.values().copied());
-        if self.pending().is_some_and(|age| age.has_missed_round(&responses(), now.wall)) {
+        if self.pending().is_some_and(|age| age.has_missed_round(&responses())) {
             self.restored_until = now.mono.plus(Duration::from_millis(RESTORED_MS));
         }
         self.is_complete |= self.age.as_ref().is_some_and(|age| age.open(view).is_empty());

@@ -5,12 +5,10 @@
 //! |---|---|
 //! | [`frame`] | the body of a message that carries the bytes of objects |
 //! | [`headers`], [`sender`] | names and values of headers |
-//! | [`incarnations`] | which of a node's processes a receiver accepts |
 //! | [`key_text`] | keys in JSON |
 
 pub mod frame;
 pub mod headers;
-pub mod incarnations;
 pub mod key_text;
 pub mod pem;
 pub mod sender;

@@ -19,7 +19,6 @@ use dynamo_core::id::{ClusterId, Incarnation, NodeId};
 use dynamo_core::limits::TIMEOUT_MS_MAX;
 use dynamo_core::time::Mono;
 use dynamo_core::wire::headers::number;
-use dynamo_core::wire::incarnations::Incarnations;
 use dynamo_core::wire::sender::SenderLine;
 use http::{HeaderMap, HeaderName};
 use parking_lot::Mutex;
@@ -64,7 +63,7 @@ pub struct PeerSender {
 pub struct PeerGate {
     identity: PeerIdentity,
     clock: Clock,
-    seen: Arc<Mutex<HashMap<(NodeId, ProcessRole), Incarnations>>>,
+    seen: Arc<Mutex<HashMap<(NodeId, ProcessRole), Incarnation>>>,
     refused: IntCounterVec,
     /// True if hosts must have certificates.
     certified: bool,
@@ -106,6 +105,14 @@ impl PeerGate {
     /// identity passes; one with an identity is checked as usual.
     pub fn allowing_plain(&self) -> Self {
         Self { plain_allowed: true, ..self.clone() }
+    }
+
+    /// Forgets the earlier processes of `node`, whose storage process now has this `incarnation`. See
+    /// [`dynamo_core::membership::successions`].
+    pub fn start_over(&self, node: NodeId, incarnation: Incarnation) {
+        let mut seen = self.seen.lock();
+        seen.insert((node, ProcessRole::Storage), incarnation);
+        seen.remove(&(node, ProcessRole::Worker));
     }
 
     /// True if a request claims to come from a host, by its signature or by the certificate of its
@@ -209,14 +216,16 @@ impl PeerGate {
         if seen.len() >= GATE_SENDERS_MAX && !seen.contains_key(&(sender.node, sender.role)) {
             seen.clear();
         }
-        let now = self.clock.mono();
-        let first = || Incarnations::new(sender.incarnation, now);
-        let known = seen.entry((sender.node, sender.role)).or_insert_with(first);
-        known.admit(sender.incarnation, now).map_err(|newer| {
-            let detail =
-                format!("a newer process of the sending node is running (incarnation {})", newer.0);
-            Problem::new(ErrorCode::StaleIncarnation, detail)
-        })
+        let newest = seen.entry((sender.node, sender.role)).or_insert(sender.incarnation);
+        if sender.incarnation < *newest {
+            let detail = format!(
+                "a newer process of the sending node is running (incarnation {})",
+                newest.0
+            );
+            return Err(Problem::new(ErrorCode::StaleIncarnation, detail));
+        }
+        *newest = sender.incarnation;
+        Ok(())
     }
 }
 
@@ -401,6 +410,9 @@ mod tests {
         let stale = gate.check_headers(&stamped(&identity(Some(1), 4))).unwrap_err();
         assert_eq!(stale.code(), ErrorCode::StaleIncarnation);
         assert!(gate.check_headers(&stamped(&identity(Some(1), 6))).is_ok());
+        gate.start_over(NodeId(7), Incarnation(3));
+        assert!(gate.check_headers(&stamped(&identity(Some(1), 2))).is_err());
+        assert!(gate.check_headers(&stamped(&identity(Some(1), 3))).is_ok());
     }
 
     #[test]

@@ -38,7 +38,7 @@ impl Region {
 
     fn ask(&mut self, index: usize, peer: usize, now: WallMs) {
         if self.reaches(index, peer) {
-            let response = self.nodes[peer].horizon(&self.view);
+            let response = self.nodes[peer].horizon(&self.view, now);
             let peer = self.nodes[peer].id();
             let node = &mut self.nodes[index];
             node.check.on_spread(node.disk.spread_by);
@@ -100,7 +100,7 @@ impl Region {
             let reached = peers.iter().map(|peer| Self::index(*peer));
             let reached = reached.filter(|peer| self.reaches(at, *peer));
             let responses: Vec<_> =
-                reached.map(|peer| self.nodes[peer].horizon(&self.view)).collect();
+                reached.map(|peer| self.nodes[peer].horizon(&self.view, now)).collect();
             let node = &mut self.nodes[at];
             node.disk.spread_by = inherited(&responses, peers.len(), now);
             let is_forgotten = self.mutant == Some(RestoreMutant::PauseNotInherited);

@@ -128,7 +128,7 @@ impl Node {
             || self.disk.recovery.gap.as_ref().is_some_and(|gap| gap.is_fenced)
     }
 
-    pub(super) fn horizon(&self, view: &ClusterView) -> HorizonResponse {
+    pub(super) fn horizon(&self, view: &ClusterView, now: WallMs) -> HorizonResponse {
         let (Disk { horizon, reaped_at, .. }, status) = (&self.disk, self.status);
         let is_complete = status == DataStatus::Verified;
         HorizonResponse {
@@ -138,6 +138,7 @@ impl Node {
             is_complete,
             is_uninformed: is_uninformed(view.cluster_version(), self.disk.spread_by),
             is_unverified: status == DataStatus::Unverified,
+            clock: Some(self.clocks(now).wall),
             unchecked_since: self.check.unchecked_since(),
             ..Default::default()
         }

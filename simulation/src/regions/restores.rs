@@ -66,6 +66,8 @@ pub enum Deception {
     /// The same, and a host with a new disk copies from them.
     SecondSnapshotAndNewStore,
     SlowClock,
+    /// The same, and a host with a new disk copies from it.
+    SlowClockAndNewStore,
     /// Its ring has no other host.
     OldRing,
     /// The same, and it restarts.
@@ -122,11 +124,8 @@ pub fn run_with_late_peer(
         Deception::SecondSnapshot | Deception::SecondSnapshotAndNewStore => {
             region.nodes[other].disk = snapshots[other].clone();
             region.start(&[owners[0], other], now);
-            if deception == Deception::SecondSnapshotAndNewStore {
-                region.lose_disk(owners[1], true, now);
-            }
         }
-        Deception::SlowClock => {
+        Deception::SlowClock | Deception::SlowClockAndNewStore => {
             region.nodes[owners[0]].unchecked_lag = Some(now.since(taken_at));
             region.start(&[owners[0]], now);
         }
@@ -138,6 +137,9 @@ pub fn run_with_late_peer(
                 region.start_under(owners[0], &ring, now);
             }
         }
+    }
+    if matches!(deception, Deception::SecondSnapshotAndNewStore | Deception::SlowClockAndNewStore) {
+        region.lose_disk(owners[1], true, now);
     }
     if region.nodes[owners[0]].is_fenced() {
         return Err("the snapshot does not serve, so the run has missed its case".to_owned());

@@ -13,10 +13,11 @@ use super::{SEEDS, setting};
 const ONE_OF: u64 = 6;
 
 /// Each with the bug that lets it succeed.
-const DECEPTIONS: [(Deception, RestoreMutant); 4] = [
+const DECEPTIONS: [(Deception, RestoreMutant); 5] = [
     (Deception::SecondSnapshot, RestoreMutant::SharesBeforeAsking),
     (Deception::SecondSnapshotAndNewStore, RestoreMutant::PauseNotInherited),
     (Deception::SlowClock, RestoreMutant::TrustsOwnClock),
+    (Deception::SlowClockAndNewStore, RestoreMutant::PauseNotInherited),
     (Deception::OldRing, RestoreMutant::TrustsOwnRing),
 ];
 

@@ -14,7 +14,7 @@
 //! | [`hints`] | `GET /v1/hints`, `POST /v1/hints/sync-point`, `GET /v1/hints/sync-point/{id}` |
 //! | [`tree`] | `POST /v1/tree/digests`, `POST /v1/tree/keys` |
 //! | [`partitions`] | `GET /v1/partitions`, pages, hold, release and drop below it |
-//! | [`reap`] | `POST /v1/reap/candidates`, `POST /v1/reap/check`, `POST /v1/reap` |
+//! | [`reap`] | `POST /v1/reap/candidates`, `POST /v1/reap/check`, `POST /v1/reap`, `GET`, `POST /v1/reap/horizon` |
 //! | [`settling`] | `POST /v1/settling` |
 //! | [`links`] | `POST /v1/links` |
 //! | [`backup`] | `POST /v1/admin/backup/report` |

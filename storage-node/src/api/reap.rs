@@ -15,9 +15,10 @@ use dynamo_core::repair::messages::reap::{
 use dynamo_core::repair::messages::tree::KeysResponse;
 use dynamo_core::requests::feed::message::Layout;
 use dynamo_core::versions::record::digest::RecordDigest;
-use http::HeaderMap;
+use http::{HeaderMap, StatusCode};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::http::json::{JsonResponse, parse_strict, require_json};
+use service_kit::peer::ProcessRole;
 use service_kit::peer::gate::PeerContext;
 
 use super::{Api, blocking, only_nodes};
@@ -115,6 +116,22 @@ fn presence_at(
 /// `GET /v1/reap/horizon`.
 pub async fn horizon(State(api): State<Api>) -> Result<JsonResponse<HorizonResponse>, Problem> {
     api.node.horizon().map(JsonResponse).map_err(store_problem)
+}
+
+/// `POST /v1/reap/horizon`: the horizon of a storage node that this one may be unable to ask.
+pub async fn take_horizon(
+    State(api): State<Api>,
+    Extension(peer): Extension<PeerContext>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<StatusCode, Problem> {
+    require_json(&headers)?;
+    let sender = peer.sender.filter(|sender| sender.role == ProcessRole::Storage);
+    let sender = sender
+        .ok_or_else(|| Problem::new(ErrorCode::BadRequest, "only a storage node has a horizon"))?;
+    let held = api.bodies.read(&headers, body).await?;
+    api.node.age.compare(&*api.node.ring()?, sender.node, parse_strict(held.bytes())?);
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// `POST /v1/reap`.

@@ -108,7 +108,7 @@ pub fn table() -> Vec<Route> {
         route(REAP_CANDIDATES_PATH, Background).post(Host, reap::candidates),
         route(REAP_CHECK_PATH, Background).post(Host, reap::check),
         route(REAP_PATH, Background).post(Host, reap::reap),
-        route(REAP_HORIZON_PATH, Admin).get(Host, reap::horizon),
+        route(REAP_HORIZON_PATH, Admin).get(Host, reap::horizon).post(Host, reap::take_horizon),
         route(OUTBOX_PATH, Replica).post(Host, outbox::page),
         route(RECOVERY_PATH, Replica).post(Host, outbox::recovery),
         route(SETTLING_PATH, Admin).post(Host, settling::exchange),

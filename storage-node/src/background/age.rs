@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::cluster_view::ClusterView;
@@ -11,14 +12,15 @@ use dynamo_core::regions::recovery::Gap;
 use dynamo_core::regions::restore::{
     DataStatus, RestoreCheck, UseTimes, predates_announcements, sources_of_spread,
 };
-use dynamo_core::repair::messages::reap::HorizonResponse;
+use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
 use dynamo_core::repair::reap::age::{SetBack, is_note_due};
 use dynamo_core::repair::reap::spread::{inherited, inherited_pause, is_uninformed};
 use dynamo_core::time::WallMs;
 use futures_util::future::join_all;
+use http::Method;
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
-use service_kit::peer::ProcessRole;
 use service_kit::peer::gate::PeerContext;
+use service_kit::peer::{PeerRequest, ProcessRole};
 
 use crate::last_copy::empty_horizon;
 use crate::limits::{AGE_INTERVAL, AGENT_RETRY, PROBE_TIMEOUT};
@@ -214,6 +216,7 @@ impl AgeKeeper {
         loop {
             if let Some(view) = self.node.view.load_full() {
                 self.ask(&view).await;
+                self.tell_refusers(&view).await;
                 self.node.store.change_gap(|gap| Some(gap?.under(&view)));
                 if let Err(error) = self.node.inherit(&view).await {
                     tracing::debug!(%error, "failed to record how far the other hosts have reaped");
@@ -224,6 +227,24 @@ impl AgeKeeper {
             }
             tokio::time::sleep(AGE_INTERVAL).await;
         }
+    }
+
+    /// Sends this store's horizon to the peers that may need it, but cannot open a connection to this node.
+    async fn tell_refusers(&self, view: &ClusterView) {
+        let refusers = self.node.age.take_refusers();
+        if refusers.is_empty() {
+            return;
+        }
+        let Ok(horizon) = self.node.horizon() else { return };
+        let body = Bytes::from(serde_json::to_vec(&horizon).unwrap_or_default());
+        let tell = async |peer: NodeId| {
+            let address = view.node(peer)?.addresses.storage.as_deref()?;
+            let request =
+                PeerRequest::idempotent(Method::POST, address, REAP_HORIZON_PATH, PROBE_TIMEOUT);
+            // A peer that misses it refuses another message.
+            self.node.peers.client().call(request.json(body.clone()).to(peer)).await.ok()
+        };
+        join_all(refusers.into_iter().map(tell)).await;
     }
 
     async fn note_time(&self) -> Result<(), StoreError> {

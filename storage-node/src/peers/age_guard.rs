@@ -2,6 +2,7 @@
 //! for a node only after [`AgeGuard::admit`], which asks that node for its horizon if it has not told it yet.
 //! [`crate::background::age`] begins the check, and acts on its result.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -28,6 +29,8 @@ pub struct AgeGuard {
     status: RwLock<DataStatus>,
     is_over: AtomicBool,
     can_vouch: AtomicBool,
+    /// The peers that have refused a message as not ready. They may be unable to ask this node.
+    refusers: Mutex<BTreeSet<NodeId>>,
 }
 
 impl std::fmt::Debug for AgeGuard {
@@ -47,6 +50,7 @@ impl AgeGuard {
             status: DataStatus::Checking.into(),
             is_over: false.into(),
             can_vouch: false.into(),
+            refusers: Mutex::default(),
         }
     }
 
@@ -88,7 +92,12 @@ impl AgeGuard {
         peer: NodeId,
         timeout: Duration,
     ) -> Result<(), SendError> {
-        let response = horizon_of(&self.client, view, peer, timeout).await?;
+        self.compare(view, peer, horizon_of(&self.client, view, peer, timeout).await?);
+        Ok(())
+    }
+
+    /// Compares the store with the horizon of `peer`.
+    pub(crate) fn compare(&self, view: &ClusterView, peer: NodeId, response: HorizonResponse) {
         let is_proof = {
             let mut check = self.check();
             let had_proof = check.proof().is_some();
@@ -105,7 +114,16 @@ impl AgeGuard {
                  nodes"
             );
         }
-        Ok(())
+    }
+
+    /// Notes that `peer` has refused a message as not ready.
+    pub(crate) fn on_refused(&self, peer: NodeId) {
+        self.refusers.lock().insert(peer);
+    }
+
+    /// The peers that have done so since the last call.
+    pub(crate) fn take_refusers(&self) -> BTreeSet<NodeId> {
+        std::mem::take(&mut self.refusers.lock())
     }
 
     /// Succeeds if the store may give records to `peer`.

@@ -375,6 +375,9 @@ impl Inner {
                 (Some(FailureKind::Overloaded), ReplicaFailure::Overloaded)
             }
             SendError::Refused(problem) => {
+                if problem.code() == ErrorCode::NotReady {
+                    self.age.on_refused(node);
+                }
                 (None, ReplicaFailure::Refused(problem.code().as_str().to_owned()))
             }
             SendError::Call(PeerError::NotSent(NotSentReason::Connect(_))) => {

@@ -54,7 +54,7 @@ use crate::client::patient;
 use crate::cluster::{Cluster, node};
 
 /// The need of each route. Written by hand, so that a change of the node's table is noticed.
-const ROUTES: [(&str, &str, Need); 39] = [
+const ROUTES: [(&str, &str, Need); 40] = [
     ("POST", "/v1/coordinate/get", Need::Permitted),
     ("POST", "/v1/coordinate/put", Need::Permitted),
     ("POST", "/v1/coordinate/operations", Need::Host),
@@ -89,6 +89,7 @@ const ROUTES: [(&str, &str, Need); 39] = [
     ("POST", "/v1/reap/check", Need::Host),
     ("POST", "/v1/reap", Need::Host),
     ("GET", "/v1/reap/horizon", Need::Host),
+    ("POST", "/v1/reap/horizon", Need::Host),
     ("POST", "/v1/links", Need::Host),
     ("POST", "/v1/outbox", Need::Host),
     ("POST", "/v1/recovery", Need::Host),

@@ -17,6 +17,8 @@ use dynamo_core::versions::messages::replica::{
 use dynamo_core::wire::headers::READ_FOR;
 use http::{HeaderMap, Method};
 use redb::{ReadableTable, TableDefinition};
+use service_kit::http::error::ErrorCode;
+use service_kit::peer::ProcessRole;
 use service_kit::time::Clock;
 use storage_node::node_file::read_node_file;
 use storage_node::store::RECORDS_FILE;
@@ -370,4 +372,21 @@ async fn a_possible_snapshot_gives_records_only_to_nodes_that_have_responded() {
     assert!(!gives_record(&cluster, 3, 1).await, "its own worker would give it to node 1");
     cluster.start_node(1).await.unwrap();
     eventually("node 1 gets it", async || gives_record(&cluster, 1, 1).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_cannot_be_asked_may_send_its_horizon() {
+    let client = Client::new(46);
+    let mut cluster = cluster_with_an_old_store(&client).await;
+    let own = horizon(&client, &cluster, 1).await;
+    cluster.stop(1).await.unwrap();
+    cluster.start_node(3).await.unwrap();
+    assert_eq!(first_read(&client, &cluster).await, 1);
+    let refused =
+        Client::worker(node(1)).post(cluster.address(3), REAP_HORIZON_PATH, &own, None).await;
+    assert_eq!(refused.unwrap_err().code(), ErrorCode::BadRequest);
+    assert!(!gives_record(&cluster, 1, 1).await);
+    let sender = Client::of(node(1), ProcessRole::Storage, 1);
+    sender.post(cluster.address(3), REAP_HORIZON_PATH, &own, None).await.unwrap();
+    assert!(gives_record(&cluster, 1, 1).await);
 }

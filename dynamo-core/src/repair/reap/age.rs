@@ -67,6 +67,8 @@ pub struct AgeCheck {
     started: WallMs,
     /// Includes the node itself.
     answered: BTreeSet<NodeId>,
+    /// Those of them whose new store has yet to [inherit](super::spread::inherited).
+    uninformed: BTreeSet<NodeId>,
     /// The peers that have reported a damaged store.
     damaged: BTreeSet<NodeId>,
     /// True if a peer has responded that would know of a removal.
@@ -81,6 +83,7 @@ impl AgeCheck {
             served: in_use,
             started,
             answered: BTreeSet::from([me]),
+            uninformed: BTreeSet::new(),
             damaged: BTreeSet::new(),
             has_witness: false,
         }
@@ -97,8 +100,10 @@ impl AgeCheck {
         self.in_use
     }
 
-    /// Corrects the time of the start.
+    /// Corrects the time of the start. A store that has begun to serve does not [wait](Self::must_wait)
+    /// because of a later one: a clock that steps forward looks the same as one that was slow.
     pub fn set_start(&mut self, started: WallMs) {
+        self.served = self.served.plus(started.since(self.started));
         self.started = started;
     }
 
@@ -109,6 +114,11 @@ impl AgeCheck {
 
     pub fn has_answered(&self, node: NodeId) -> bool {
         self.answered.contains(&node)
+    }
+
+    /// True if `node` has responded with a store that can keep what it learns of removals and snapshots.
+    pub fn is_informed(&self, node: NodeId) -> bool {
+        self.has_answered(node) && !self.uninformed.contains(&node)
     }
 
     /// The nodes that must still tell their horizon.
@@ -132,23 +142,34 @@ impl AgeCheck {
             && !self.open(view).is_empty()
     }
 
-    /// Takes the horizon of `node`. Returns true if it proves the store too old. A horizon in the
-    /// future comes from a wrong clock, and proves nothing.
+    /// Takes the horizon of `node`. Returns true if it proves the store too old. A horizon after the
+    /// start comes from a wrong clock, and proves nothing.
     #[must_use]
-    pub fn on_horizon(&mut self, node: NodeId, response: HorizonResponse, now: WallMs) -> bool {
+    pub fn on_horizon(&mut self, node: NodeId, response: HorizonResponse) -> bool {
         if response.is_damaged {
             self.damaged.insert(node);
             return false;
         }
         self.answered.insert(node);
+        if response.is_uninformed {
+            self.uninformed.insert(node);
+        } else {
+            self.uninformed.remove(&node);
+        }
         self.has_witness |= !response.is_empty && !response.is_uninformed;
-        self.first_missed(response).is_some_and(|horizon| horizon <= now)
+        self.has_missed(response, self.started)
     }
 
-    /// The earliest time in `response` that is later than the last use.
-    pub fn first_missed(&self, response: HorizonResponse) -> Option<WallMs> {
-        let horizons = [response.horizon, response.spread_by].into_iter().flatten();
-        horizons.filter(|horizon| self.in_use < *horizon).min()
+    /// True if `response` proves nothing at `now`, but would by the clock of its sender.
+    pub fn depends_on_clock(&self, response: HorizonResponse, now: WallMs) -> bool {
+        let lead = response.clock.unwrap_or(now).since(now);
+        !self.has_missed(response, self.started)
+            && self.has_missed(response, self.started.plus(lead))
+    }
+
+    fn has_missed(&self, response: HorizonResponse, started: WallMs) -> bool {
+        let mut horizons = [response.horizon, response.spread_by].into_iter().flatten();
+        horizons.any(|horizon| self.in_use < horizon && horizon <= started)
     }
 
     /// Like [`Self::on_horizon`], for a node that has appeared in the ring after all others had responded. The
@@ -163,12 +184,12 @@ impl AgeCheck {
     ) -> bool {
         let spread_by = response.spread_by.filter(|time| Some(*time) > told);
         let response = HorizonResponse { horizon: None, spread_by, ..response };
-        self.on_horizon(node, response, self.started)
+        self.on_horizon(node, response)
     }
 
     /// True if a peer has reaped without this store, which is therefore a snapshot.
-    pub fn has_missed_round(&self, responses: &[HorizonResponse], now: WallMs) -> bool {
-        let missed = self.in_use.plus(Duration::from_millis(REAP_ROUND_MS_MAX))..=now;
+    pub fn has_missed_round(&self, responses: &[HorizonResponse]) -> bool {
+        let missed = self.in_use.plus(Duration::from_millis(REAP_ROUND_MS_MAX))..=self.started;
         responses.iter().filter_map(|peer| peer.reaped_at).any(|at| missed.contains(&at))
     }
 
@@ -181,7 +202,7 @@ impl AgeCheck {
         now: WallMs,
     ) -> bool {
         let nodes = view.nodes().filter(|node| node.status.may_hold()).count();
-        self.has_missed_round(responses, now)
+        self.has_missed_round(responses)
             && responses.iter().filter(|peer| peer.is_complete).count() + 1 == nodes
             && !view.copies().contains(&1)
             && now.since(self.started) < Duration::from_millis(AGE_CHECK_REBUILD_MS)
@@ -205,7 +226,7 @@ mod tests {
         let is_too_old = |horizon: Option<u64>| {
             let mut check = AgeCheck::new(NodeId(1), in_use, now);
             let response = HorizonResponse { horizon: horizon.map(WallMs), ..Default::default() };
-            check.on_horizon(NodeId(2), response, now)
+            check.on_horizon(NodeId(2), response)
         };
         assert!(is_too_old(Some(10 * DAY + 1)));
         assert!(!is_too_old(Some(9 * DAY)), "the node was away, and nothing was removed meanwhile");
@@ -226,7 +247,7 @@ mod tests {
                 ..Default::default()
             };
             let mut check = AgeCheck::new(NodeId(1), store.in_use, now);
-            check.on_horizon(NodeId(2), store.evidence(response), now)
+            check.on_horizon(NodeId(2), store.evidence(response))
         };
         assert!(!is_too_old(wrong) && !is_too_old(Some(WallMs(9 * DAY))));
         assert!(is_too_old(Some(WallMs(11 * DAY))));

@@ -1,12 +1,13 @@
 //! A snapshot that has missed a round is rebuilt only if its peers have all its data.
 
 use dynamo_core::cluster_version::ClusterVersion;
+use dynamo_core::membership::successions::Successions;
 use dynamo_core::regions::recovery::Recovery;
 use dynamo_core::regions::restore::{
     ClockReading, DataStatus, RestoreCheck, UseTimes, predates_announcements,
 };
 use dynamo_core::repair::messages::reap::HorizonResponse;
-use dynamo_core::repair::reap::age::AgeCheck;
+use dynamo_core::repair::reap::age::{AgeCheck, SetBack};
 use dynamo_core::repair::reap::spread::is_uninformed;
 use dynamo_core::time::Mono;
 
@@ -43,13 +44,13 @@ fn a_damaged_peer_is_asked_again_and_does_not_keep_the_store_from_vouching() {
     let damaged = HorizonResponse { is_empty: true, is_damaged: true, ..Default::default() };
     for peer in &peers {
         assert!(!check.awaits_only_damaged(&view));
-        assert!(!check.on_horizon(*peer, damaged, now()));
+        assert!(!check.on_horizon(*peer, damaged));
     }
     assert!(check.awaits_only_damaged(&view));
     assert_eq!(check.open(&view), peers);
     assert!(check.must_wait(&view, Some(0)), "it may be an old snapshot");
     let reaped = HorizonResponse { horizon: Some(now()), ..Default::default() };
-    assert!(check.on_horizon(peers[0], reaped, now()));
+    assert!(check.on_horizon(peers[0], reaped));
 }
 
 #[test]
@@ -58,7 +59,7 @@ fn a_snapshot_waits_for_a_peer_that_knows_of_removals() {
         let mut check = AgeCheck::new(node(1), THEN, now());
         let is_uninformed = is_uninformed(version, spread_by);
         let response = HorizonResponse { spread_by, is_uninformed, ..Default::default() };
-        assert!(!check.on_horizon(node(2), response, now()));
+        assert!(!check.on_horizon(node(2), response));
         // The snapshot may be from before the finalization.
         check.must_wait(&view_at(ClusterVersion::V0_9), Some(0))
     };
@@ -124,9 +125,9 @@ fn a_waiting_store_asks_a_peer_again_that_was_no_witness() {
 #[test]
 fn only_the_time_of_the_cluster_ends_the_check_of_a_short_pause() {
     let view = view(&[1, 2, 3]);
-    for (corrected, status) in [(THEN, DataStatus::Verified), (now(), DataStatus::Unverified)] {
+    for (corrected, status) in [(THEN, DataStatus::Verified), (now(), DataStatus::Checking)] {
         let mut check = restore_check(&view, reading(THEN, false));
-        assert_eq!(check.conclude(&view, reading(THEN, false)), DataStatus::Verified);
+        assert_eq!(check.conclude(&view, reading(THEN, false)), DataStatus::Checking);
         let response = HorizonResponse { clock: Some(now()), ..told(now()) };
         check.on_response(node(2), response, &view, reading(THEN, false));
         assert!(!check.may_reap(&view));
@@ -156,4 +157,60 @@ fn a_node_that_joins_later_proves_only_what_the_store_has_missed() {
     assert!(is_proof(WallMs(0), in_pause));
     assert!(!is_proof(in_pause, in_pause), "the store was told that time too");
     assert!(!is_proof(WallMs(0), now().plus(GRACE)), "the store was running then");
+}
+
+#[test]
+fn a_horizon_of_a_fast_clock_proves_nothing_when_its_time_has_come() {
+    let view = view(&[1, 2, 3]);
+    let mut check = restore_check(&view, reading(THEN, false));
+    let passed = ClockReading { mono: Mono(0).plus(now().since(THEN)), ..reading(now(), false) };
+    check.on_response(
+        node(2),
+        HorizonResponse { clock: Some(now()), ..told(now()) },
+        &view,
+        passed,
+    );
+    assert!(check.may_share_with(node(2)));
+}
+
+#[test]
+fn an_unconfirmed_store_shares_with_a_new_one_only_after_that_has_inherited() {
+    let (view, now) = (view(&[1, 2, 3, 4]), reading(now(), true));
+    let mut check = restore_check(&view, now);
+    check.on_response(node(2), told(WallMs(0)), &view, now);
+    let new = HorizonResponse { is_empty: true, is_uninformed: true, ..Default::default() };
+    check.on_response(node(3), new, &view, now);
+    assert_eq!(check.conclude(&view, now), DataStatus::Checking);
+    assert!(!check.may_share_with(node(3)) && check.open(node(1), &view).contains(&node(3)));
+    check.on_response(node(3), told(WallMs(0)), &view, now);
+    assert!(check.may_share_with(node(3)));
+}
+
+#[test]
+fn a_store_that_was_set_back_passes_no_pause_on() {
+    let (view, now) = (view_at(ClusterVersion::V0_10), reading(now(), true));
+    let set_back = Some(SetBack { in_use: THEN, spread_by: None });
+    let times = UseTimes { in_use: Some(now.wall.plus(GRACE)), served: None, set_back };
+    let (check, _) = RestoreCheck::start(node(1), times, &Recovery::default(), &view, now);
+    assert_eq!(check.unchecked_since(), None);
+    assert_eq!(restore_check(&view, now).unchecked_since(), Some(THEN));
+}
+
+#[test]
+fn a_node_starts_over_with_another_store_or_a_lower_incarnation() {
+    let mut entry = view(&[1, 2, 3]).node(node(1)).unwrap().clone();
+    let mut successions = Successions::default();
+    let rings = [
+        (Some(1), 5, false),
+        (Some(1), 6, false),
+        (None, 0, false),
+        (Some(1), 4, true),
+        (Some(2), 9, true),
+        (Some(2), 9, false),
+    ];
+    for (store, incarnation, expected) in rings {
+        entry.store_id = store.map(StoreId);
+        entry.incarnation = Incarnation(incarnation);
+        assert_eq!(successions.has_started_over(&entry), expected, "{store:?} {incarnation}");
+    }
 }
