@@ -150,8 +150,8 @@ pub async fn follow(
             let Some(()) = shutdown.unless_requested(noting).await else { return Ok(()) };
             node.epochs.raise_version(view.cluster_version());
             identity.set_cluster(view.cluster(), view.cluster_version());
-            if let Some((prober, _)) = &unready {
-                let checking = AgeKeeper::start(Arc::clone(&node), prober.clone(), &view);
+            if unready.is_some() {
+                let checking = AgeKeeper::start(Arc::clone(&node), &view);
                 let Some(keeper) = shutdown.unless_requested(checking).await else { return Ok(()) };
                 tasks.spawn(keeper.run());
             }
@@ -235,6 +235,7 @@ async fn adopt(node: &Node, view: &Arc<ClusterView>) -> Result<(), StoreError> {
     node.metrics.peers.up.set(up);
     node.metrics.peers.down.set(down);
     node.handoff.wake();
+    node.age.new_ring.notify_one();
     node.store.feed_wake().notify_one();
     Ok(())
 }

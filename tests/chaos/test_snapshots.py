@@ -75,8 +75,8 @@ def test_snapshots_that_serve_before_they_meet_a_current_host(binary: Path, tmp_
                 shutil.copytree(hosts.data(k), tmp_path / f"{name}-{k}")
                 hosts.signal(k, signal.SIGCONT)
 
-        def check(*names: str) -> None:
-            """Restores each host from the snapshot of that name. Those that are not current start first."""
+        def check(*names: str, paused: int | None = None) -> None:
+            """Restores each host from the snapshot of that name. Those that are not current start first, and one may sleep until the others have met."""
             restored = [k for k, name in enumerate(names, 1) if name != "current"]
             for k, name in enumerate(names, 1):
                 hosts.kill(k)
@@ -86,9 +86,16 @@ def test_snapshots_that_serve_before_they_meet_a_current_host(binary: Path, tmp_
             for k in restored:
                 hosts.start(k)
             eventually("a snapshot serves", lambda: status(hosts, restored[0], "GET", "0?r=1") == 200)
+            if paused:
+                hosts.signal(paused, signal.SIGSTOP)
             for k in hosts.numbers():
                 if k not in restored:
                     hosts.start(k)
+            if paused:
+                eventually("the other snapshot is set aside", lambda: hosts.metric(restored[0], "storage-node", "atoll_store_quarantines_total") > 0)
+                # The new store learns within a second how far the others have reaped.
+                time.sleep(2)
+                hosts.signal(paused, signal.SIGCONT)
 
             def are_absent() -> bool:
                 return {status(hosts, k, "GET", f"{n}?pr=3") for k in hosts.numbers() for n in range(KEYS)} == {404}
@@ -113,6 +120,7 @@ def test_snapshots_that_serve_before_they_meet_a_current_host(binary: Path, tmp_
         snapshot("current", 1, 2, 3)
 
         check("current", "old", "old")
+        check("current", "old", "old", paused=3)
         check("alone", "current", "current")
         hosts.kill(3)
         faults.set_clock(3, taken - time.time())

@@ -12,6 +12,8 @@
 //! - A store gives records to a node only after that node has told its horizon. So what restored hosts serve
 //!   while they are alone does not reach a host with current data. A new store that only such hosts have
 //!   filled takes over their [last-use time](crate::repair::reap::spread::inherited_pause).
+//! - Until all nodes have responded, an answer lasts only [`AGE_ANSWER_LIFETIME`], and an outdated store passes
+//!   its proof on for as long before it is discarded. So its answers never admit the store that replaces it.
 //! - The check trusts nothing that comes with the snapshot. Its ring may lack nodes, so the check lasts as long as
 //!   the process. Its clock may be wrong, so only the cluster's time can show that no check is needed.
 
@@ -21,7 +23,7 @@ use std::time::Duration;
 use super::recovery::{Gap, Recovery};
 use crate::cluster_version::{ClusterVersion, Format};
 use crate::id::NodeId;
-use crate::limits::RESTORED_MS;
+use crate::limits::{AGE_ANSWER_LIFETIME, RESTORED_MS};
 use crate::membership::cluster_view::ClusterView;
 use crate::repair::messages::reap::HorizonResponse;
 use crate::repair::reap::age::{AgeCheck, SetBack};
@@ -74,6 +76,8 @@ pub struct RestoreCheck {
     /// True once all nodes of a ring have responded.
     is_complete: bool,
     responses: BTreeMap<NodeId, HorizonResponse>,
+    /// The end of the lifetime of each peer's last answer.
+    admitted_until: BTreeMap<NodeId, Mono>,
     /// The response that has shown the store to be too old.
     proof: Option<HorizonResponse>,
     /// The latest `spread_by` of the store.
@@ -123,22 +127,28 @@ impl RestoreCheck {
         self.age.as_ref().filter(|_| !self.is_complete)
     }
 
-    /// The peers to ask for their horizon. While the store waits, one that was no witness may have become one.
+    /// The peers to ask for their horizon. An unconfirmed store asks all of them again and again.
     pub fn open(&self, me: NodeId, view: &ClusterView) -> Vec<NodeId> {
         if self.proof.is_some() {
             return Vec::new();
         }
-        let is_waiting = self.pending().is_some_and(|age| age.must_wait(view, self.grace_ms));
         let nodes = view.nodes().filter(|node| node.status.may_hold()).map(|node| node.id);
-        nodes.filter(|node| *node != me && (is_waiting || !self.may_share_with(*node))).collect()
+        nodes
+            .filter(|node| *node != me && (self.pending().is_some() || !self.has_answered(*node)))
+            .collect()
+    }
+
+    fn has_answered(&self, peer: NodeId) -> bool {
+        self.age.as_ref().is_none_or(|age| age.has_answered(peer))
     }
 
     /// True if the store may give records to `peer`. While it is unconfirmed, a new store must first inherit
     /// either its last-use time, or the proof against it.
-    pub fn may_share_with(&self, peer: NodeId) -> bool {
+    pub fn may_share_with(&self, peer: NodeId, now: Mono) -> bool {
+        let is_admitted = || self.admitted_until.get(&peer).is_some_and(|until| now < *until);
         self.proof.is_none()
-            && self.age.as_ref().is_none_or(|age| age.has_answered(peer))
-            && self.pending().is_none_or(|age| age.is_informed(peer))
+            && self.has_answered(peer)
+            && (self.pending().is_none() || is_admitted())
     }
 
     /// True if the store may give records to any node, now and later.
@@ -169,7 +179,8 @@ impl RestoreCheck {
         self.proof.is_none() && self.age.as_ref().is_none_or(|age| age.open(view).is_empty())
     }
 
-    /// Takes the response of `peer`, which may become the [proof](Self::proof).
+    /// Takes the response of `peer`, which may become the [proof](Self::proof). `now` is the time of the
+    /// question, because the process may have been paused since.
     pub fn on_response(
         &mut self,
         peer: NodeId,
@@ -188,6 +199,11 @@ impl RestoreCheck {
         } else {
             if !response.is_damaged {
                 self.responses.insert(peer, response);
+            }
+            if response.is_damaged || response.is_uninformed {
+                self.admitted_until.remove(&peer);
+            } else {
+                self.admitted_until.insert(peer, now.mono.plus(AGE_ANSWER_LIFETIME));
             }
             let responses = Vec::from_iter(self.responses.values().copied());
             age.on_horizon(peer, response) || age.should_rebuild(view, &responses, now.wall)

@@ -3,10 +3,10 @@
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::restore::{DataStatus, RestoreCheck, UseTimes, sources_of_spread};
 use dynamo_core::repair::reap::spread::{inherited, inherited_pause};
-use dynamo_core::time::WallMs;
+use dynamo_core::time::{Mono, WallMs};
 
 use super::cluster::Region;
-use super::node::Disk;
+use super::node::{Disk, mono};
 use super::restores::RestoreMutant;
 
 impl Region {
@@ -50,11 +50,13 @@ impl Region {
     pub(super) fn admits(&mut self, from: usize, to: usize, now: WallMs) -> bool {
         let peer = self.nodes[to].id();
         let is_hasty = self.mutant == Some(RestoreMutant::SharesBeforeAsking);
-        if !is_hasty && !self.nodes[from].check.may_share_with(peer) {
+        let time =
+            if self.mutant == Some(RestoreMutant::AnswersLast) { Mono(0) } else { mono(now) };
+        if !is_hasty && !self.nodes[from].check.may_share_with(peer, time) {
             self.ask(from, to, now);
         }
         let node = &self.nodes[from];
-        node.status != DataStatus::Unverified && (is_hasty || node.check.may_share_with(peer))
+        node.status != DataStatus::Unverified && (is_hasty || node.check.may_share_with(peer, time))
     }
 
     /// Lets every node ask the peers that have yet to say whether its disk is too old. Returns true
@@ -71,7 +73,7 @@ impl Region {
         }
         let has_proof = |region: &Self, at: usize| region.nodes[at].check.proof().is_some();
         for sender in Vec::from_iter(running.iter().copied().filter(|at| has_proof(self, *at))) {
-            // Its ping makes the unconfirmed nodes ask it again.
+            // While it waits to be discarded, the unconfirmed nodes ask it again.
             for index in running.iter().copied().filter(|index| *index != sender) {
                 if !self.nodes[index].status.is_checked() {
                     self.ask(index, sender, now);

@@ -50,6 +50,8 @@ pub enum RestoreMutant {
     InheritsFromSnapshot,
     /// A snapshot that serves gives its records to a peer that it has not asked yet.
     SharesBeforeAsking,
+    /// The answer of a peer still counts after that peer has got a new store.
+    AnswersLast,
     /// A new store that only snapshots have filled counts as current.
     PauseNotInherited,
     /// The unchecked clock of a host decides that its store needs no check.
@@ -65,6 +67,8 @@ pub enum Deception {
     SecondSnapshot,
     /// The same, and a host with a new disk copies from them.
     SecondSnapshotAndNewStore,
+    /// Another restored host confirms it, and it is cut off while that host is detected and rebuilt.
+    SecondSnapshotIsRebuilt,
     SlowClock,
     /// The same, and a host with a new disk copies from it.
     SlowClockAndNewStore,
@@ -125,6 +129,11 @@ pub fn run_with_late_peer(
             region.nodes[other].disk = snapshots[other].clone();
             region.start(&[owners[0], other], now);
         }
+        Deception::SecondSnapshotIsRebuilt => {
+            region.nodes[owners[1]].disk = snapshots[owners[1]].clone();
+            region.start(&owners[..2], now);
+            run.rebuild_unseen(owners[0], owners[2]);
+        }
         Deception::SlowClock | Deception::SlowClockAndNewStore => {
             region.nodes[owners[0]].unchecked_lag = Some(now.since(taken_at));
             region.start(&[owners[0]], now);
@@ -138,12 +147,15 @@ pub fn run_with_late_peer(
             }
         }
     }
+    let now = run.world.now;
+    let region = run.region();
     if matches!(deception, Deception::SecondSnapshotAndNewStore | Deception::SlowClockAndNewStore) {
         region.lose_disk(owners[1], true, now);
     }
     if region.nodes[owners[0]].is_fenced() {
         return Err("the snapshot does not serve, so the run has missed its case".to_owned());
     }
+    region.exchange(now);
     region.start_under(owners[2], &region.view.clone(), now);
     region.exchange(now);
     region.nodes[owners[0]].unchecked_lag = None;
@@ -275,6 +287,17 @@ impl Run {
     fn stop_all(&mut self) {
         let now = self.world.now;
         self.region().nodes.iter_mut().for_each(|node| node.stop(now));
+    }
+
+    /// Runs the `current` host for a while in which `host` is cut off.
+    fn rebuild_unseen(&mut self, host: usize, current: usize) {
+        let now = self.world.now;
+        self.region().nodes[host].side = true;
+        self.region().start(&[current], now);
+        self.pass(STEP);
+        let now = self.world.now;
+        self.region().nodes[current].stop(now);
+        self.region().nodes[host].side = false;
     }
 
     /// Starts `host` from its `snapshot`, and then `peer`.

@@ -13,9 +13,10 @@ use super::{SEEDS, setting};
 const ONE_OF: u64 = 6;
 
 /// Each with the bug that lets it succeed.
-const DECEPTIONS: [(Deception, RestoreMutant); 5] = [
+const DECEPTIONS: [(Deception, RestoreMutant); 6] = [
     (Deception::SecondSnapshot, RestoreMutant::SharesBeforeAsking),
     (Deception::SecondSnapshotAndNewStore, RestoreMutant::PauseNotInherited),
+    (Deception::SecondSnapshotIsRebuilt, RestoreMutant::AnswersLast),
     (Deception::SlowClock, RestoreMutant::TrustsOwnClock),
     (Deception::SlowClockAndNewStore, RestoreMutant::PauseNotInherited),
     (Deception::OldRing, RestoreMutant::TrustsOwnRing),

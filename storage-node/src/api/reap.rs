@@ -23,6 +23,7 @@ use service_kit::peer::gate::PeerContext;
 
 use super::{Api, blocking, only_nodes};
 use crate::background::strays;
+use crate::limits::PROBE_TIMEOUT;
 use crate::node::{Node, store_problem};
 use crate::store::StoreError;
 
@@ -130,7 +131,14 @@ pub async fn take_horizon(
     let sender = sender
         .ok_or_else(|| Problem::new(ErrorCode::BadRequest, "only a storage node has a horizon"))?;
     let held = api.bodies.read(&headers, body).await?;
-    api.node.age.compare(&*api.node.ring()?, sender.node, parse_strict(held.bytes())?);
+    let sent = parse_strict(held.bytes())?;
+    let view = api.node.ring()?;
+    let age = &api.node.age;
+    // An answer is preferred, because the message may be old if this process was paused.
+    if !age.status().is_checked() && age.ask(&view, sender.node, PROBE_TIMEOUT / 2).await.is_ok() {
+        return Ok(StatusCode::NO_CONTENT);
+    }
+    age.compare(&view, sender.node, sent, age.now());
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::key::Bucket;
+use dynamo_core::limits::AGE_ANSWER_LIFETIME;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::recovery::Gap;
 use dynamo_core::regions::restore::{
@@ -26,7 +27,6 @@ use crate::last_copy::empty_horizon;
 use crate::limits::{AGE_INTERVAL, AGENT_RETRY, PROBE_TIMEOUT};
 use crate::node::Node;
 use crate::peers::age_guard::{horizon_of, unconfirmed};
-use crate::peers::probe::Prober;
 use crate::store::StoreError;
 
 const FENCED: &str = "the data of this host is older than the tombstone grace period, so it serves a \
@@ -183,13 +183,12 @@ impl Node {
 /// Checks the age of the store, and then keeps its time in use up to date.
 pub(crate) struct AgeKeeper {
     node: Arc<Node>,
-    prober: Prober,
     has_warned: bool,
 }
 
 impl AgeKeeper {
     /// Asks the nodes of `view` once, if the store has data and may not have been in use for a while.
-    pub(crate) async fn start(node: Arc<Node>, prober: Prober, view: &ClusterView) -> Self {
+    pub(crate) async fn start(node: Arc<Node>, view: &ClusterView) -> Self {
         // A store gets records and hints before it holds its first partition.
         let has_data = node.possession.inventory().is_some_and(|all| !all.is_empty())
             || node.store.stats().records != Some(0)
@@ -206,7 +205,7 @@ impl AgeKeeper {
         if gap.is_some_and(|gap| gap.is_fenced) {
             tracing::warn!("{FENCED}");
         }
-        let mut keeper = Self { node, prober, has_warned: false };
+        let mut keeper = Self { node, has_warned: false };
         keeper.ask(view).await;
         keeper
     }
@@ -225,13 +224,14 @@ impl AgeKeeper {
             if let Err(error) = self.note_time().await {
                 tracing::debug!(%error, "failed to record the store's last-use time");
             }
-            tokio::time::sleep(AGE_INTERVAL).await;
+            // A new store must inherit at once, because unconfirmed peers refuse it until then.
+            tokio::time::timeout(AGE_INTERVAL, self.node.age.new_ring.notified()).await.ok();
         }
     }
 
     /// Sends this store's horizon to the peers that may need it, but cannot open a connection to this node.
     async fn tell_refusers(&self, view: &ClusterView) {
-        let refusers = self.node.age.take_refusers();
+        let refusers = self.node.age.refusers();
         if refusers.is_empty() {
             return;
         }
@@ -241,7 +241,6 @@ impl AgeKeeper {
             let address = view.node(peer)?.addresses.storage.as_deref()?;
             let request =
                 PeerRequest::idempotent(Method::POST, address, REAP_HORIZON_PATH, PROBE_TIMEOUT);
-            // A peer that misses it refuses another message.
             self.node.peers.client().call(request.json(body.clone()).to(peer)).await.ok()
         };
         join_all(refusers.into_iter().map(tell)).await;
@@ -263,8 +262,8 @@ impl AgeKeeper {
         let open = age.check().open(node.me, view);
         join_all(open.into_iter().map(|peer| age.ask(view, peer, PROBE_TIMEOUT))).await;
         if age.check().proof().is_some() {
-            // Hosts that were restored with this one ask it again, before it copies from them.
-            self.prober.announce(view).await;
+            // Hosts that were restored with this one must ask again before it has a new store.
+            tokio::time::sleep(AGE_ANSWER_LIFETIME).await;
             discard(node).await;
             node.store.change_gap(|_| None);
             *age.check() = RestoreCheck::default();

@@ -220,6 +220,9 @@ pub const FRESHNESS_INTERVAL: Duration = Duration::from_secs(10);
 /// use.
 pub const AGE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Time for which a node keeps sending its horizon to a peer that has refused a message as not ready.
+pub const REFUSAL_MEMORY: Duration = Duration::from_secs(60);
+
 /// Time that a request for an empty outbox waits for a write. An orderly stop waits as long.
 pub const OUTBOX_WAIT: Duration = Duration::from_secs(1);
 

@@ -2,7 +2,7 @@
 //! for a node only after [`AgeGuard::admit`], which asks that node for its horizon if it has not told it yet.
 //! [`crate::background::age`] begins the check, and acts on its result.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -10,14 +10,17 @@ use dynamo_core::id::NodeId;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::restore::{ClockReading, DataStatus, RestoreCheck};
 use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
+use dynamo_core::time::Mono;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
 use service_kit::peer::{PeerClient, PeerRequest};
 use service_kit::ring_watch::OwnStatus;
 use service_kit::telemetry::hosts::host_name;
 use service_kit::time::Clock;
+use tokio::sync::Notify;
 
 use super::sender::SendError;
+use crate::limits::REFUSAL_MEMORY;
 
 /// See [the module](self).
 pub struct AgeGuard {
@@ -29,8 +32,10 @@ pub struct AgeGuard {
     status: RwLock<DataStatus>,
     is_over: AtomicBool,
     can_vouch: AtomicBool,
-    /// The peers that have refused a message as not ready. They may be unable to ask this node.
-    refusers: Mutex<BTreeSet<NodeId>>,
+    /// The peers that have refused a message as not ready, and when. They may be unable to ask this node.
+    refusers: Mutex<BTreeMap<NodeId, Mono>>,
+    /// Wakes the keeper.
+    pub(crate) new_ring: Notify,
 }
 
 impl std::fmt::Debug for AgeGuard {
@@ -51,6 +56,7 @@ impl AgeGuard {
             is_over: false.into(),
             can_vouch: false.into(),
             refusers: Mutex::default(),
+            new_ring: Notify::new(),
         }
     }
 
@@ -92,16 +98,23 @@ impl AgeGuard {
         peer: NodeId,
         timeout: Duration,
     ) -> Result<(), SendError> {
-        self.compare(view, peer, horizon_of(&self.client, view, peer, timeout).await?);
+        let asked = self.now();
+        self.compare(view, peer, horizon_of(&self.client, view, peer, timeout).await?, asked);
         Ok(())
     }
 
     /// Compares the store with the horizon of `peer`.
-    pub(crate) fn compare(&self, view: &ClusterView, peer: NodeId, response: HorizonResponse) {
+    pub(crate) fn compare(
+        &self,
+        view: &ClusterView,
+        peer: NodeId,
+        response: HorizonResponse,
+        asked: ClockReading,
+    ) {
         let is_proof = {
             let mut check = self.check();
             let had_proof = check.proof().is_some();
-            check.on_response(peer, response, view, self.now());
+            check.on_response(peer, response, view, asked);
             !had_proof && check.proof().is_some()
         };
         if is_proof {
@@ -118,12 +131,15 @@ impl AgeGuard {
 
     /// Notes that `peer` has refused a message as not ready.
     pub(crate) fn on_refused(&self, peer: NodeId) {
-        self.refusers.lock().insert(peer);
+        self.refusers.lock().insert(peer, self.clock.mono());
     }
 
-    /// The peers that have done so since the last call.
-    pub(crate) fn take_refusers(&self) -> BTreeSet<NodeId> {
-        std::mem::take(&mut self.refusers.lock())
+    /// The peers that have done so lately.
+    pub(crate) fn refusers(&self) -> Vec<NodeId> {
+        let now = self.clock.mono();
+        let mut refusers = self.refusers.lock();
+        refusers.retain(|_, refused| now.since(*refused) < REFUSAL_MEMORY);
+        refusers.keys().copied().collect()
     }
 
     /// Succeeds if the store may give records to `peer`.
@@ -133,16 +149,13 @@ impl AgeGuard {
         peer: NodeId,
         timeout: Duration,
     ) -> Result<(), SendError> {
-        if self.is_over.load(Ordering::Relaxed) || self.check().may_share_with(peer) {
+        let may_share = || self.check().may_share_with(peer, self.clock.mono());
+        if self.is_over.load(Ordering::Relaxed) || may_share() {
             return Ok(());
         }
         // Boxed because it would enlarge every request's future.
         Box::pin(self.ask(view, peer, timeout)).await?;
-        if self.check().may_share_with(peer) {
-            Ok(())
-        } else {
-            Err(SendError::Refused(unconfirmed()))
-        }
+        if may_share() { Ok(()) } else { Err(SendError::Refused(unconfirmed())) }
     }
 }
 

@@ -67,8 +67,6 @@ pub struct AgeCheck {
     started: WallMs,
     /// Includes the node itself.
     answered: BTreeSet<NodeId>,
-    /// Those of them whose new store has yet to [inherit](super::spread::inherited).
-    uninformed: BTreeSet<NodeId>,
     /// The peers that have reported a damaged store.
     damaged: BTreeSet<NodeId>,
     /// True if a peer has responded that would know of a removal.
@@ -83,7 +81,6 @@ impl AgeCheck {
             served: in_use,
             started,
             answered: BTreeSet::from([me]),
-            uninformed: BTreeSet::new(),
             damaged: BTreeSet::new(),
             has_witness: false,
         }
@@ -116,11 +113,6 @@ impl AgeCheck {
         self.answered.contains(&node)
     }
 
-    /// True if `node` has responded with a store that can keep what it learns of removals and snapshots.
-    pub fn is_informed(&self, node: NodeId) -> bool {
-        self.has_answered(node) && !self.uninformed.contains(&node)
-    }
-
     /// The nodes that must still tell their horizon.
     pub fn open(&self, view: &ClusterView) -> Vec<NodeId> {
         let nodes = view.nodes().filter(|node| node.status.may_hold()).map(|node| node.id);
@@ -151,11 +143,6 @@ impl AgeCheck {
             return false;
         }
         self.answered.insert(node);
-        if response.is_uninformed {
-            self.uninformed.insert(node);
-        } else {
-            self.uninformed.remove(&node);
-        }
         self.has_witness |= !response.is_empty && !response.is_uninformed;
         self.has_missed(response, self.started)
     }

@@ -1,6 +1,7 @@
 //! A snapshot that has missed a round is rebuilt only if its peers have all its data.
 
 use dynamo_core::cluster_version::ClusterVersion;
+use dynamo_core::limits::AGE_ANSWER_LIFETIME;
 use dynamo_core::membership::successions::Successions;
 use dynamo_core::regions::recovery::Recovery;
 use dynamo_core::regions::restore::{
@@ -119,7 +120,20 @@ fn a_waiting_store_asks_a_peer_again_that_was_no_witness() {
     assert!(check.open(node(1), &view).contains(&node(2)));
     check.on_response(node(2), told(WallMs(0)), &view, now);
     assert_eq!(check.conclude(&view, now), DataStatus::Checking);
-    assert!(!check.open(node(1), &view).contains(&node(2)));
+}
+
+#[test]
+fn an_answer_expires_until_all_nodes_have_responded() {
+    let (view, now) = (view(&[1, 2, 3]), reading(now(), true));
+    let expired = now.mono.plus(AGE_ANSWER_LIFETIME);
+    let mut check = restore_check(&view, now);
+    check.on_response(node(2), told(WallMs(0)), &view, now);
+    assert!(check.may_share_with(node(2), now.mono) && !check.may_share_with(node(2), expired));
+    for peer in check.open(node(1), &view) {
+        check.on_response(peer, told(WallMs(0)), &view, now);
+    }
+    assert_eq!(check.conclude(&view, now), DataStatus::Verified);
+    assert!(check.may_share_with(node(2), expired) && check.open(node(1), &view).is_empty());
 }
 
 #[test]
@@ -131,9 +145,9 @@ fn only_the_time_of_the_cluster_ends_the_check_of_a_short_pause() {
         let response = HorizonResponse { clock: Some(now()), ..told(now()) };
         check.on_response(node(2), response, &view, reading(THEN, false));
         assert!(!check.may_reap(&view));
-        assert!(!check.may_share_with(node(2)) && check.proof().is_none());
+        assert!(!check.may_share_with(node(2), Mono(0)) && check.proof().is_none());
         assert_eq!(check.conclude(&view, reading(corrected, true)), status);
-        assert_eq!(check.may_share_with(node(2)), status == DataStatus::Verified);
+        assert_eq!(check.may_share_with(node(2), Mono(0)), status == DataStatus::Verified);
     }
 }
 
@@ -149,9 +163,9 @@ fn a_node_that_joins_later_proves_only_what_the_store_has_missed() {
         }
         assert_eq!(check.conclude(&view, started), DataStatus::Verified);
         check.on_spread(Some(own));
-        assert!(!check.may_share_with(node(99)));
+        assert!(!check.may_share_with(node(99), Mono(0)));
         check.on_response(node(99), told(theirs), &view, later);
-        assert_eq!(check.may_share_with(node(99)), check.proof().is_none());
+        assert_eq!(check.may_share_with(node(99), Mono(0)), check.proof().is_none());
         check.proof().is_some()
     };
     assert!(is_proof(WallMs(0), in_pause));
@@ -170,7 +184,7 @@ fn a_horizon_of_a_fast_clock_proves_nothing_when_its_time_has_come() {
         &view,
         passed,
     );
-    assert!(check.may_share_with(node(2)));
+    assert!(check.may_share_with(node(2), Mono(0)));
 }
 
 #[test]
@@ -181,9 +195,11 @@ fn an_unconfirmed_store_shares_with_a_new_one_only_after_that_has_inherited() {
     let new = HorizonResponse { is_empty: true, is_uninformed: true, ..Default::default() };
     check.on_response(node(3), new, &view, now);
     assert_eq!(check.conclude(&view, now), DataStatus::Checking);
-    assert!(!check.may_share_with(node(3)) && check.open(node(1), &view).contains(&node(3)));
+    assert!(
+        !check.may_share_with(node(3), Mono(0)) && check.open(node(1), &view).contains(&node(3))
+    );
     check.on_response(node(3), told(WallMs(0)), &view, now);
-    assert!(check.may_share_with(node(3)));
+    assert!(check.may_share_with(node(3), Mono(0)));
 }
 
 #[test]
