@@ -203,7 +203,10 @@ impl RestoreCheck {
             if response.is_damaged || response.is_uninformed {
                 self.admitted_until.remove(&peer);
             } else {
-                self.admitted_until.insert(peer, now.mono.plus(AGE_ANSWER_LIFETIME));
+                // Release 0.9.0 never sends its horizon to a node that cannot ask it.
+                let expires = view.cluster_version().allows(Format::SettledMerges);
+                let lifetime = if expires { AGE_ANSWER_LIFETIME } else { Duration::MAX };
+                self.admitted_until.insert(peer, now.mono.plus(lifetime));
             }
             let responses = Vec::from_iter(self.responses.values().copied());
             age.on_horizon(peer, response) || age.should_rebuild(view, &responses, now.wall)

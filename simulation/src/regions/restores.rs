@@ -69,6 +69,8 @@ pub enum Deception {
     SecondSnapshotAndNewStore,
     /// Another restored host confirms it, and it is cut off while that host is detected and rebuilt.
     SecondSnapshotIsRebuilt,
+    /// The same, but a wipe replaces that host's store at once.
+    SecondSnapshotIsWiped,
     SlowClock,
     /// The same, and a host with a new disk copies from it.
     SlowClockAndNewStore,
@@ -129,10 +131,11 @@ pub fn run_with_late_peer(
             region.nodes[other].disk = snapshots[other].clone();
             region.start(&[owners[0], other], now);
         }
-        Deception::SecondSnapshotIsRebuilt => {
+        Deception::SecondSnapshotIsRebuilt | Deception::SecondSnapshotIsWiped => {
             region.nodes[owners[1]].disk = snapshots[owners[1]].clone();
             region.start(&owners[..2], now);
-            run.rebuild_unseen(owners[0], owners[2]);
+            let is_wiped = deception == Deception::SecondSnapshotIsWiped;
+            run.rebuild_unseen(owners[0], owners[2], if is_wiped { Duration::ZERO } else { STEP });
         }
         Deception::SlowClock | Deception::SlowClockAndNewStore => {
             region.nodes[owners[0]].unchecked_lag = Some(now.since(taken_at));
@@ -289,12 +292,12 @@ impl Run {
         self.region().nodes.iter_mut().for_each(|node| node.stop(now));
     }
 
-    /// Runs the `current` host for a while in which `host` is cut off.
-    fn rebuild_unseen(&mut self, host: usize, current: usize) {
+    /// Runs the `current` host for a `time` in which `host` is cut off.
+    fn rebuild_unseen(&mut self, host: usize, current: usize, time: Duration) {
         let now = self.world.now;
         self.region().nodes[host].side = true;
         self.region().start(&[current], now);
-        self.pass(STEP);
+        self.pass(time);
         let now = self.world.now;
         self.region().nodes[current].stop(now);
         self.region().nodes[host].side = false;

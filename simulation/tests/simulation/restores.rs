@@ -71,6 +71,13 @@ fn a_later_host_detects_a_snapshot_that_has_restarted() {
     run_with_late_peer(0, Deception::OldRingAndRestart, None).unwrap();
 }
 
+/// An expected failure: `snapshot-beside-quick-wipe` in docs/known-issues.md.
+#[test]
+#[should_panic(expected = "a deleted value has returned")]
+fn the_answer_of_a_snapshot_ends_with_a_wipe() {
+    run_with_late_peer(0, Deception::SecondSnapshotIsWiped, None).unwrap();
+}
+
 #[test]
 fn no_session_returns_after_an_early_removal() {
     let count = setting("ATOLL_SIM_SEEDS").unwrap_or(0).max(SEEDS) / ONE_OF;

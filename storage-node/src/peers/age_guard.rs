@@ -154,8 +154,9 @@ impl AgeGuard {
             return Ok(());
         }
         // Boxed because it would enlarge every request's future.
-        Box::pin(self.ask(view, peer, timeout)).await?;
-        if may_share() { Ok(()) } else { Err(SendError::Refused(unconfirmed())) }
+        let asked = Box::pin(self.ask(view, peer, timeout)).await;
+        // The peer may have sent its horizon meanwhile.
+        if may_share() { Ok(()) } else { asked.and(Err(SendError::Refused(unconfirmed()))) }
     }
 }
 

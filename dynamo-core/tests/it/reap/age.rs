@@ -124,7 +124,7 @@ fn a_waiting_store_asks_a_peer_again_that_was_no_witness() {
 
 #[test]
 fn an_answer_expires_until_all_nodes_have_responded() {
-    let (view, now) = (view(&[1, 2, 3]), reading(now(), true));
+    let (view, now) = (view_at(ClusterVersion::V0_10), reading(now(), true));
     let expired = now.mono.plus(AGE_ANSWER_LIFETIME);
     let mut check = restore_check(&view, now);
     check.on_response(node(2), told(WallMs(0)), &view, now);
@@ -134,6 +134,14 @@ fn an_answer_expires_until_all_nodes_have_responded() {
     }
     assert_eq!(check.conclude(&view, now), DataStatus::Verified);
     assert!(check.may_share_with(node(2), expired) && check.open(node(1), &view).is_empty());
+}
+
+#[test]
+fn an_answer_lasts_until_the_upgrade_is_finalized() {
+    let (view, now) = (view_at(ClusterVersion::LOWEST), reading(now(), true));
+    let mut check = restore_check(&view, now);
+    check.on_response(node(2), HorizonResponse::default(), &view, now);
+    assert!(check.may_share_with(node(2), now.mono.plus(GRACE)));
 }
 
 #[test]
