@@ -16,7 +16,9 @@ def unhex(path: Path) -> bytes:
 
 
 def golden_states() -> list[bytes]:
-    return [unhex(path) for path in sorted((ROOT / "dynamo-core/src/versions/crdt/golden").glob("state_*.txt"))]
+    """The first line of each file is a state."""
+    files = sorted((ROOT / "dynamo-core/src/versions/crdt/golden").glob("state_*.txt"))
+    return [bytes.fromhex(path.read_text().splitlines()[0]) for path in files]
 
 
 def states() -> list[bytes]:
