@@ -14,6 +14,7 @@
 //!   filled takes over their [last-use time](crate::repair::reap::spread::inherited_pause).
 //! - Until all nodes have responded, an answer lasts only [`AGE_ANSWER_LIFETIME`], and an outdated store passes
 //!   its proof on for as long before it is discarded. So its answers never admit the store that replaces it.
+//!   This does not hold under cluster version 7, or if a wipe skips that wait (`snapshot-beside-quick-wipe`).
 //! - The check trusts nothing that comes with the snapshot. Its ring may lack nodes, so the check lasts as long as
 //!   the process. Its clock may be wrong, so only the cluster's time can show that no check is needed.
 

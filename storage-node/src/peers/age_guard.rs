@@ -1,5 +1,5 @@
 //! The [check](RestoreCheck) of the store's age, which stands between the store and its peers. Records leave
-//! for a node only after [`AgeGuard::admit`], which asks that node for its horizon if it has not told it yet.
+//! for a node only after [`AgeGuard::admit`], which asks that node for its horizon unless an answer still counts.
 //! [`crate::background::age`] begins the check, and acts on its result.
 
 use std::collections::BTreeMap;
