@@ -59,11 +59,23 @@ fn check_round_trip(state: &Crdt) {
     assert_eq!(decode(encode(state, 0)), Ok(upgraded));
 }
 
-/// Two such states may give one dot two amounts, which replicas never do. So their counters may
-/// depend on the order of the join.
+/// All of `state` but the writes that have made its increments.
+fn without_writes(state: &Crdt) -> String {
+    let text = format!("{state:?}");
+    let mut parts = text.split("Write {");
+    let first = parts.next().into_iter();
+    first.chain(parts.map(|part| part.split_once('}').expect("the write ends").1)).collect()
+}
+
+/// Two such states may give one dot two amounts or two writes, which replicas never do. So their counters
+/// may depend on the order of the join, and the format, which has one write for each dot, keeps only one.
 fn check_strangers(one: &Crdt, other: &Crdt) {
     let (forth, back) = (one.join(other), other.join(one));
-    check_round_trip(&forth);
+    let stored = decode(encode(&forth, 0)).expect("a join can be read");
+    let mut upgraded = forth.clone();
+    upgraded.upgrade();
+    assert_eq!(without_writes(&stored), without_writes(&upgraded));
+    check_round_trip(&stored);
     assert_eq!((forth.kind(), forth.expires_at()), (back.kind(), back.expires_at()));
     let is_equal = forth.to_json() == back.to_json();
     assert!(is_equal || matches!(forth.kind(), Some(Kind::Counter | Kind::Map)));
