@@ -101,9 +101,11 @@ class Shop:
     logouts_of_ten: int
     # The time for which the store grows. The tombstone of a logout stays for two grace periods.
     days: int
+    # A speed of the time with which two cores keep up.
+    speed: int
 
 
-SHOPS = {"logins": Shop(renewals=0, logouts_of_ten=0, days=1), "visits": Shop(renewals=2, logouts_of_ten=1, days=2)}
+SHOPS = {"logins": Shop(renewals=0, logouts_of_ten=0, days=1, speed=180), "visits": Shop(renewals=2, logouts_of_ten=1, days=2, speed=120)}
 
 
 def send(cluster: Atoll, count: int, request: str) -> None:
@@ -272,7 +274,7 @@ def main() -> None:
     parser.add_argument("--memory-mib", type=int, default=256, help="of the storage node, with the kernel's page cache")
     parser.add_argument("--events-per-mib", type=int, default=EVENTS_PER_MIB, help="sessions of each row, for each MiB of memory")
     parser.add_argument("--steady", nargs="*", choices=SHOPS, help="the rows, by default both; visits have two renewals, and a tenth log out")
-    parser.add_argument("--speed", type=int, default=180, help="of the time with --steady")
+    parser.add_argument("--speed", type=int, help="of the time with --steady; by default 180 for logins, and 120 for visits")
     args = parser.parse_args()
     if not os.access(CGROUPS, os.W_OK):
         parser.error(f"this benchmark needs root and {CGROUPS}")
@@ -285,8 +287,9 @@ def main() -> None:
         return
     print(f"{'for each login':30}{'reads':>8}{'writes':>8}{'total':>8}{'MiB':>8}{'removed':>9}{'errors':>8}", flush=True)
     for name in args.steady or SHOPS:
-        with limited_host(args, round(SESSION_TTL_S / args.speed), 0) as (cluster, volumes):
-            measure_shop(cluster, volumes, name, stored, args.speed)
+        speed = args.speed or SHOPS[name].speed
+        with limited_host(args, round(SESSION_TTL_S / speed), 0) as (cluster, volumes):
+            measure_shop(cluster, volumes, name, stored, speed)
 
 
 if __name__ == "__main__":
