@@ -136,7 +136,7 @@ pub async fn follow(
 ) -> Result<(), ClusterError> {
     // They end with this function. New rings do not wait for silent peers.
     let mut tasks = JoinSet::new();
-    if shutdown.unless_requested(catch_up(&mut rings, &prober)).await.is_none() {
+    if shutdown.unless_requested(catch_up(&node, &mut rings, &prober)).await.is_none() {
         return Ok(());
     }
     let mut unready = Some((prober, readiness));
@@ -202,9 +202,14 @@ pub(crate) async fn follow_successions(
 
 /// Waits for the first ring, and then briefly for a newer one if a peer uses that. The node may have
 /// been replaced while it was down, and would acknowledge writes that the cluster rejects.
-async fn catch_up(rings: &mut watch::Receiver<Option<Arc<ClusterView>>>, prober: &Prober) {
+async fn catch_up(
+    node: &Node,
+    rings: &mut watch::Receiver<Option<Arc<ClusterView>>>,
+    prober: &Prober,
+) {
     let stored = rings.wait_for(Option::is_some).await.ok().and_then(|view| view.clone());
     let Some(stored) = stored else { return };
+    tokio::time::sleep(node.remaining_wait(Some(&stored))).await;
     let theirs = prober.ring_of_a_peer(&stored).await;
     let is_current = |view: &Option<Arc<ClusterView>>| {
         view.as_ref().is_some_and(|view| !view.is_behind(theirs, None))

@@ -88,7 +88,7 @@ pub const REAP_ROUND_MS_MAX: u64 = 10 * 60_000;
 pub const AGE_CHECK_REBUILD_MS: u64 = 60_000;
 
 /// An unconfirmed store gives records to a peer for this long after it has asked that peer. An outdated store
-/// waits as long before it is replaced.
+/// waits as long before it is replaced, and a wiped one before it takes records.
 pub const AGE_ANSWER_LIFETIME: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// Milliseconds for which a restored store does not report itself complete, so that no peer of a

@@ -13,8 +13,8 @@
 //!   while they are alone does not reach a host with current data. A new store that only such hosts have
 //!   filled takes over their [last-use time](crate::repair::reap::spread::inherited_pause).
 //! - Until all nodes have responded, an answer lasts only [`AGE_ANSWER_LIFETIME`], and an outdated store passes
-//!   its proof on for as long before it is discarded. So its answers never admit the store that replaces it.
-//!   This does not hold under cluster version 7, or if a wipe skips that wait (`snapshot-beside-quick-wipe`).
+//!   its proof on for as long before it is discarded. After a wipe, the [new store waits](wait_of_empty_store)
+//!   instead. So from cluster version 8 on, the answers of a store never admit the one that replaces it.
 //! - The check trusts nothing that comes with the snapshot. Its ring may lack nodes, so the check lasts as long as
 //!   the process. Its clock may be wrong, so only the cluster's time can show that no check is needed.
 
@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use super::recovery::{Gap, Recovery};
 use crate::cluster_version::{ClusterVersion, Format};
-use crate::id::NodeId;
+use crate::id::{NodeId, StoreId};
 use crate::limits::{AGE_ANSWER_LIFETIME, RESTORED_MS};
 use crate::membership::cluster_view::ClusterView;
 use crate::repair::messages::reap::HorizonResponse;
@@ -246,6 +246,15 @@ pub fn sources_of_spread(me: NodeId, view: &ClusterView) -> Option<Vec<NodeId>> 
     let nodes = view.nodes().filter(|node| node.status.may_hold()).map(|node| node.id);
     let (own, peers): (Vec<NodeId>, Vec<NodeId>) = nodes.partition(|node| *node == me);
     (view.cluster_version().allows(Format::SettledMerges) && !own.is_empty()).then_some(peers)
+}
+
+/// The time from the start of its process in which an empty `store` takes no records, because a snapshot may
+/// still rely on an answer of the store that it has replaced. `view` is the first ring, once there is one.
+pub fn wait_of_empty_store(me: NodeId, store: StoreId, view: Option<&ClusterView>) -> Duration {
+    let may_replace = view.is_none_or(|view| {
+        sources_of_spread(me, view).is_some() && !view.is_founding_store(me, store)
+    });
+    if may_replace { AGE_ANSWER_LIFETIME } else { Duration::ZERO }
 }
 
 /// True if a store that has known cluster version `known` so far is older than every announcement, and

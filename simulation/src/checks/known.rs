@@ -69,8 +69,6 @@ known_issues! {
     SnapshotServesDeletedValues = "snapshot-serves-deleted-values",
     /// Hosts that were restored to an earlier, smaller ring restart before they meet a later host.
     SnapshotWithOldRingRestarts = "snapshot-with-old-ring-restarts",
-    /// A restored host relies on the answer of another one, whose store has just been wiped.
-    SnapshotBesideQuickWipe = "snapshot-beside-quick-wipe",
     /// A change has lost against a concurrent delete, and its hedge is applied after that delete. The stamp
     /// of its fast clock then outranks a later write.
     HedgedChangeOutranksDelete = "hedged-change-outranks-delete",

@@ -12,10 +12,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynamo_core::entropy::Entropy;
-use dynamo_core::id::{NodeId, PutId};
+use dynamo_core::id::{NodeId, PutId, StoreId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::recovery::RecoveryUpdate;
+use dynamo_core::regions::restore::wait_of_empty_store;
 use dynamo_core::repair::messages::reap::ReapResult;
 use dynamo_core::repair::reap::spread::{Cutoff, Observation, raised};
 use dynamo_core::repair::settling::Scope;
@@ -52,6 +53,8 @@ pub enum RestoreMutant {
     SharesBeforeAsking,
     /// The answer of a peer still counts after that peer has got a new store.
     AnswersLast,
+    /// The store that a wipe has left takes records at once.
+    WipedStoreDoesNotWait,
     /// A new store that only snapshots have filled counts as current.
     PauseNotInherited,
     /// The unchecked clock of a host decides that its store needs no check.
@@ -134,8 +137,15 @@ pub fn run_with_late_peer(
         Deception::SecondSnapshotIsRebuilt | Deception::SecondSnapshotIsWiped => {
             region.nodes[owners[1]].disk = snapshots[owners[1]].clone();
             region.start(&owners[..2], now);
-            let is_wiped = deception == Deception::SecondSnapshotIsWiped;
-            run.rebuild_unseen(owners[0], owners[2], if is_wiped { Duration::ZERO } else { STEP });
+            let wait = match (deception, mutant) {
+                (_, Some(RestoreMutant::WipedStoreDoesNotWait)) => Duration::ZERO,
+                (Deception::SecondSnapshotIsWiped, _) => {
+                    let wiped = region.nodes[owners[1]].id();
+                    wait_of_empty_store(wiped, StoreId(u128::MAX), Some(&region.view))
+                }
+                _ => STEP,
+            };
+            run.rebuild_unseen(owners[0], owners[2], wait);
         }
         Deception::SlowClock | Deception::SlowClockAndNewStore => {
             region.nodes[owners[0]].unchecked_lag = Some(now.since(taken_at));
@@ -298,7 +308,9 @@ impl Run {
         self.region().nodes[host].side = true;
         self.region().start(&[current], now);
         self.pass(time);
-        let now = self.world.now;
+        // It may end between two steps.
+        let now = now.plus(time);
+        self.world.now = now;
         self.region().nodes[current].stop(now);
         self.region().nodes[host].side = false;
     }

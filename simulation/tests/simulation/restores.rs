@@ -13,10 +13,11 @@ use super::{SEEDS, setting};
 const ONE_OF: u64 = 6;
 
 /// Each with the bug that lets it succeed.
-const DECEPTIONS: [(Deception, RestoreMutant); 6] = [
+const DECEPTIONS: [(Deception, RestoreMutant); 7] = [
     (Deception::SecondSnapshot, RestoreMutant::SharesBeforeAsking),
     (Deception::SecondSnapshotAndNewStore, RestoreMutant::PauseNotInherited),
     (Deception::SecondSnapshotIsRebuilt, RestoreMutant::AnswersLast),
+    (Deception::SecondSnapshotIsWiped, RestoreMutant::WipedStoreDoesNotWait),
     (Deception::SlowClock, RestoreMutant::TrustsOwnClock),
     (Deception::SlowClockAndNewStore, RestoreMutant::PauseNotInherited),
     (Deception::OldRing, RestoreMutant::TrustsOwnRing),
@@ -69,13 +70,6 @@ fn bugs_that_spread_the_values_of_a_snapshot_are_noticed() {
 #[should_panic(expected = "a deleted value has returned")]
 fn a_later_host_detects_a_snapshot_that_has_restarted() {
     run_with_late_peer(0, Deception::OldRingAndRestart, None).unwrap();
-}
-
-/// An expected failure: `snapshot-beside-quick-wipe` in docs/known-issues.md.
-#[test]
-#[should_panic(expected = "a deleted value has returned")]
-fn the_answer_of_a_snapshot_ends_with_a_wipe() {
-    run_with_late_peer(0, Deception::SecondSnapshotIsWiped, None).unwrap();
 }
 
 #[test]

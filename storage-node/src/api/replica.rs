@@ -60,6 +60,9 @@ pub async fn batch(
         let read_for = read_for.and_then(|node| node.to_str().ok()?.parse().ok());
         api.node.admit_reader(peer, read_for).await?;
     }
+    if has_merges {
+        api.node.admit_writer()?;
+    }
     if api.node.space.is_stalled() && api.node.is_cold() {
         // Even a read would wait for the disk.
         let problem = Problem::new(ErrorCode::StoreUnavailable, "the disk is stalled");

@@ -3,6 +3,7 @@
 //! retries unresponsive peers in the background. The [guard](crate::peers::age_guard) has the state.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
@@ -12,6 +13,7 @@ use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::recovery::Gap;
 use dynamo_core::regions::restore::{
     DataStatus, RestoreCheck, UseTimes, predates_announcements, sources_of_spread,
+    wait_of_empty_store,
 };
 use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
 use dynamo_core::repair::reap::age::{SetBack, is_note_due};
@@ -53,6 +55,36 @@ impl Node {
         self.check_verified()
     }
 
+    fn has_data(&self) -> bool {
+        // A store gets records and hints before it holds its first partition.
+        self.possession.inventory().is_some_and(|all| !all.is_empty())
+            || self.store.stats().records != Some(0)
+            || !self.hints.totals().is_empty()
+    }
+
+    /// True if the store is empty, and the node uses no ring yet.
+    fn is_new(&self) -> bool {
+        self.view.load().is_none() && !self.has_data()
+    }
+
+    /// The remaining [wait of an empty store](wait_of_empty_store) whose first ring is `view`.
+    pub(crate) fn remaining_wait(&self, view: Option<&ClusterView>) -> Duration {
+        if !self.is_new() {
+            return Duration::ZERO;
+        }
+        let wait = wait_of_empty_store(self.me, self.epochs.file().store_id, view);
+        self.clock.remaining(self.age.started.plus(wait))
+    }
+
+    /// Refuses records during that wait.
+    pub(crate) fn admit_writer(&self) -> Result<(), Problem> {
+        if self.remaining_wait(None).is_zero() {
+            return Ok(());
+        }
+        let problem = Problem::new(ErrorCode::NotReady, "this node is starting with a new store");
+        Err(problem.outcome(Outcome::NotApplied))
+    }
+
     /// Refuses a read by another node, or by a worker for the node `read_for`, until that has confirmed the store.
     pub(crate) async fn admit_reader(
         &self,
@@ -88,7 +120,9 @@ impl Node {
         let response = HorizonResponse {
             horizon: self.store.horizon()?,
             spread_by,
-            is_uninformed: is_uninformed(self.epochs.file().cluster_version, spread_by),
+            // A new store learns the cluster version from its first ring.
+            is_uninformed: is_uninformed(self.epochs.file().cluster_version, spread_by)
+                || (spread_by.is_none() && self.is_new()),
             clock: Some(self.clock.own_wall()),
             reaped_at: self.store.reaped_at()?,
             is_complete: status == DataStatus::Verified
@@ -189,10 +223,7 @@ pub(crate) struct AgeKeeper {
 impl AgeKeeper {
     /// Asks the nodes of `view` once, if the store has data and may not have been in use for a while.
     pub(crate) async fn start(node: Arc<Node>, view: &ClusterView) -> Self {
-        // A store gets records and hints before it holds its first partition.
-        let has_data = node.possession.inventory().is_some_and(|all| !all.is_empty())
-            || node.store.stats().records != Some(0)
-            || !node.hints.totals().is_empty();
+        let has_data = node.has_data();
         let spread_by = node.store.spread_by().ok().flatten();
         let set_back = node.store.set_back().ok().flatten();
         let times = UseTimes {

@@ -34,6 +34,8 @@ pub struct AgeGuard {
     can_vouch: AtomicBool,
     /// The peers that have refused a message as not ready, and when. They may be unable to ask this node.
     refusers: Mutex<BTreeMap<NodeId, Mono>>,
+    /// The start of the process.
+    pub(crate) started: Mono,
     /// Wakes the keeper.
     pub(crate) new_ring: Notify,
 }
@@ -49,6 +51,7 @@ impl AgeGuard {
     pub fn new(client: PeerClient, clock: Clock, host: OwnStatus) -> Self {
         Self {
             client,
+            started: clock.mono(),
             clock,
             host,
             check: Mutex::default(),

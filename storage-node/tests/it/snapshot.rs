@@ -4,7 +4,7 @@ use std::path::Path;
 
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::key::ObjectKey;
-use dynamo_core::limits::TIMEOUT_MS_MAX;
+use dynamo_core::limits::{AGE_ANSWER_LIFETIME, TIMEOUT_MS_MAX};
 use dynamo_core::operators::messages::peers::PeerMark;
 use dynamo_core::repair::messages::reap::{
     HorizonResponse, REAP_CHECK_PATH, REAP_HORIZON_PATH, REAP_PATH, ReapAction, ReapCheckRequest,
@@ -42,6 +42,13 @@ fn age(data_dir: &Path, key: &[u8], days: i64) {
     meta.insert(key, row.as_bytes()).unwrap();
     drop(meta);
     transaction.commit().unwrap();
+}
+
+fn finalize(cluster: &Cluster) {
+    let mut ring = cluster.agents.snapshot();
+    ring.cluster_version = ClusterVersion::V0_10;
+    ring.version.number += 1;
+    cluster.agents.publish(&ring);
 }
 
 fn copy_files(from: &Path, to: &Path) {
@@ -191,10 +198,7 @@ async fn a_snapshot_of_a_lagging_node_is_detected_while_a_peer_is_down() {
 async fn a_snapshot_is_detected_after_the_time_was_set_back() {
     let client = Client::new(39);
     let mut cluster = cluster_with_an_old_store(&client).await;
-    let mut ring = cluster.agents.snapshot();
-    ring.cluster_version = ClusterVersion::V0_10;
-    ring.version.number += 1;
-    cluster.agents.publish(&ring);
+    finalize(&cluster);
     age(&cluster.data_dir(3), b"in_use", -30);
     cluster.start_node(3).await.unwrap();
     check(&client, &cluster, 3).await;
@@ -389,4 +393,20 @@ async fn a_node_that_cannot_be_asked_may_send_its_horizon() {
     let sender = Client::of(node(1), ProcessRole::Storage, 1);
     sender.post(cluster.address(3), REAP_HORIZON_PATH, &own, None).await.unwrap();
     assert!(gives_record(&cluster, 1, 1).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wiped_store_takes_no_record_while_an_answer_of_the_former_one_counts() {
+    let client = Client::new(47);
+    let mut cluster = Cluster::start(3).await;
+    finalize(&cluster);
+    cluster.stop(3).await.unwrap();
+    std::fs::remove_dir_all(cluster.data_dir(3)).unwrap();
+    let wiped = std::time::Instant::now();
+    cluster.start_node(3).await.unwrap();
+    eventually("the new store takes a write", async || {
+        client.put(cluster.address(1), "k", "v", w(3)).await.is_ok()
+    })
+    .await;
+    assert!(wiped.elapsed() >= AGE_ANSWER_LIFETIME);
 }
