@@ -71,6 +71,7 @@ impl Router {
             body: ask.body,
             timeout: AGENT_TIMEOUT,
             idempotent: reads,
+            fails_over: false,
         };
         let response = self.peers.call(request).await.map_err(|error| {
             tracing::warn!(%error, "the membership agent of this host did not respond");

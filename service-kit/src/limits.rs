@@ -141,8 +141,8 @@ pub const ERROR_DETAIL_BYTES_MAX: usize = 400;
 /// Nesting of a JSON body; deeper: 400 `bad_json`. Our own messages are at most a dozen deep.
 pub const JSON_DEPTH_MAX: usize = 64;
 
-/// Time for a new connection to a peer. Within one data centre a handshake takes a millisecond; a
-/// dead host must not use up the deadline of a request.
+/// Time for the host of a peer to accept a connection. Within one data centre that takes a millisecond; a
+/// dead host must not use up the deadline of a request. It excludes the TLS handshake, which waits for a CPU.
 pub const PEER_CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Time for the name service to resolve a peer that it has resolved before. After it, the last

@@ -350,6 +350,7 @@ fn a_rogue_peer_is_refused_and_counted(cluster: &Cluster) {
             body: bytes::Bytes::from_static(body),
             timeout: REQUEST_TIMEOUT,
             idempotent: false,
+            fails_over: false,
         };
         runtime.block_on(client.call(request)).unwrap().status.as_u16()
     };

@@ -177,7 +177,7 @@ struct Showing(Option<Arc<ClientConfig>>);
 impl Connector for Showing {
     type Stream = TokioIo<PeerStream>;
 
-    async fn connect(&self, address: &str) -> io::Result<Self::Stream> {
+    async fn connect(&self, address: &str, _: tokio::time::Instant) -> io::Result<Self::Stream> {
         let stream = TcpStream::connect(address).await?;
         let Some(config) = self.0.clone() else {
             return Ok(TokioIo::new(PeerStream::Clear(stream)));
@@ -269,6 +269,7 @@ impl Principal {
             body,
             timeout: LIMIT,
             idempotent: false,
+            fails_over: false,
         };
         self.client.call(request).await
     }

@@ -155,6 +155,7 @@ impl Scene {
             body: Bytes::copy_from_slice(body.as_bytes()),
             timeout: Duration::from_millis(TIMEOUT_MS_MAX),
             idempotent: true,
+            fails_over: false,
         };
         self.client.call(request).await.unwrap()
     }

@@ -149,6 +149,7 @@ impl Client {
             body: Bytes::copy_from_slice(body.as_bytes()),
             timeout: LIMIT,
             idempotent: false,
+            fails_over: false,
         };
         self.client.call(request).await.unwrap()
     }

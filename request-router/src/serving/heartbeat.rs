@@ -214,6 +214,7 @@ fn request(node: NodeId, address: &str) -> PeerRequest<'_> {
         body: Bytes::new(),
         timeout: HEARTBEAT_TIMEOUT,
         idempotent: true,
+        fails_over: false,
     }
 }
 

@@ -29,13 +29,26 @@ pub struct PeerRequest<'a> {
     /// True if acting on it twice is the same as once. Only then is it sent again if a pooled
     /// connection turns out to be dead.
     pub idempotent: bool,
+    /// True if the caller can ask another peer, but only after this call has ended. The call then waits
+    /// for a new connection, with its handshake, no longer than the connect timeout.
+    pub fails_over: bool,
 }
 
 impl<'a> PeerRequest<'a> {
     /// A request that is safe to send twice, without a body, for any node at `address`.
     pub fn idempotent(method: Method, address: &'a str, path: &'a str, timeout: Duration) -> Self {
         let (headers, body) = (HeaderMap::new(), Bytes::new());
-        Self { address, receiver: None, method, path, headers, body, timeout, idempotent: true }
+        Self {
+            address,
+            receiver: None,
+            method,
+            path,
+            headers,
+            body,
+            timeout,
+            idempotent: true,
+            fails_over: false,
+        }
     }
 
     /// A `GET` for any node at `address`.

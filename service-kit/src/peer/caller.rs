@@ -18,7 +18,7 @@ use super::connection::Message;
 use super::connector::Connector;
 use super::identity::PeerIdentity;
 use super::pool::Pool;
-use crate::limits::{PIPE_RETRY, PIPE_UNKNOWN_RETRY};
+use crate::limits::{PIPE_RETRY, PIPE_UNKNOWN_RETRY, TLS_HANDSHAKE_TIMEOUT};
 use crate::metrics::PeerMetrics;
 use crate::pipe::{self, BodySink, PIPE_PATH, Pipe, PipeError, PipeLimits};
 use crate::time::Clock;
@@ -36,8 +36,9 @@ impl<C: Connector> Caller<C> {
     /// Opens a pipe to an address, for the calls to come.
     pub(super) async fn open_pipe(self: Arc<Self>, pool: Arc<Pool>, address: String) {
         let opening = self.pipe_to(&pool, &address);
-        // A connection, and one question.
-        let pause = match tokio::time::timeout(self.config.connect_timeout * 2, opening).await {
+        // A connection, its handshake, and one question.
+        let limit = self.config.connect_timeout * 2 + TLS_HANDSHAKE_TIMEOUT;
+        let pause = match tokio::time::timeout(limit, opening).await {
             Ok(Ok(Some(pipe))) => {
                 self.metrics.pipes.inc();
                 return pool.piped.opened(pipe);
@@ -59,7 +60,7 @@ impl<C: Connector> Caller<C> {
         pool: &Pool,
         address: &str,
     ) -> Result<Option<Pipe>, Box<dyn std::error::Error + Send + Sync>> {
-        let stream = self.connector.connect(address).await?;
+        let stream = self.stream_to(address).await?;
         let (mut sender, connection) = http1::handshake(stream).await?;
         self.metrics.connects.inc();
         tokio::spawn(connection.with_upgrades());

@@ -297,7 +297,10 @@ impl<C: Connector> Caller<C> {
     }
 
     /// Sends the message over an idle connection, or over a new one if that fails or there is none.
-    async fn over_idle(&self, call: &mut Outgoing<'_>) -> Result<PeerResponse, PeerError> {
+    async fn over_idle(
+        self: &Arc<Self>,
+        call: &mut Outgoing<'_>,
+    ) -> Result<PeerResponse, PeerError> {
         let mut maybe_sent = false;
         if let Some(idle) = call.pool.take(&self.clock, &self.config) {
             *call.stage = Stage::Sent;
@@ -319,7 +322,7 @@ impl<C: Connector> Caller<C> {
 
     /// Sends the message over a new connection.
     async fn over_new(
-        &self,
+        self: &Arc<Self>,
         call: &mut Outgoing<'_>,
         maybe_sent: bool,
     ) -> Result<PeerResponse, PeerError> {
@@ -330,7 +333,7 @@ impl<C: Connector> Caller<C> {
             *call.stage = Stage::Connecting;
         }
         // Boxed because it is rare: inline it would enlarge every request's future.
-        let connection = Box::pin(self.connect(call.request.address)).await?;
+        let connection = Box::pin(self.connect(&call.pool, call.request)).await?;
         *call.stage = Stage::Sent;
         call.state_deadline(self.clock.mono());
         match self.attempt(call, connection, false).await {
@@ -423,20 +426,6 @@ impl<C: Connector> Caller<C> {
         let answer = read(response, limit, call.sink.as_deref()).await.map_err(Attempt::Failed)?;
         pool.put(connection, &self.clock, &self.config);
         Ok(answer)
-    }
-
-    async fn connect(&self, address: &str) -> Result<Connection, PeerError> {
-        let not_sent = |text: String| PeerError::NotSent(NotSentReason::Connect(text));
-        let connecting = self.connector.connect(address);
-        let stream = match tokio::time::timeout(self.config.connect_timeout, connecting).await {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => return Err(not_sent(error.to_string())),
-            Err(_) => return Err(PeerError::NotSent(NotSentReason::ConnectTimeout)),
-        };
-        let connection = Connection::start(stream, self.clock.mono()).await;
-        let connection = connection.map_err(|error| not_sent(error.to_string()))?;
-        self.metrics.connects.inc();
-        Ok(connection)
     }
 
     fn pool(&self, address: &str) -> Result<Arc<Pool>, PeerError> {

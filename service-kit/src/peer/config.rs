@@ -12,7 +12,7 @@ use crate::limits::{
 /// Bounds of a client. The reasons are with the constants in [`crate::limits`].
 #[derive(Debug, Clone)]
 pub struct PeerConfig {
-    /// Time for a new connection, within the deadline of the call.
+    /// Time for the host of a peer to accept a connection, within the deadline of the call.
     pub connect_timeout: Duration,
     /// Idle connections kept per address.
     pub idle_max: usize,

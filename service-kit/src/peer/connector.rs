@@ -15,6 +15,7 @@ use hyper_util::rt::TokioIo;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -31,8 +32,13 @@ pub trait Connector: Send + Sync + 'static {
     /// The stream that carries HTTP.
     type Stream: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static;
 
-    /// Connects to `address` (`host:port`). The caller limits the time.
-    fn connect(&self, address: &str) -> impl Future<Output = io::Result<Self::Stream>> + Send;
+    /// Connects to `address` (`host:port`). Fails with [`io::ErrorKind::TimedOut`] unless the host has
+    /// accepted the connection by `accepted_by`. The caller limits the time of the handshake.
+    fn connect(
+        &self,
+        address: &str,
+        accepted_by: Instant,
+    ) -> impl Future<Output = io::Result<Self::Stream>> + Send;
 
     /// Tries these host addresses before looking up names.
     fn learn_hosts(&self, hosts: HostAddresses) {
@@ -96,13 +102,17 @@ impl TcpConnector {
         Ok(stream)
     }
 
-    async fn by_name(&self, address: &str) -> io::Result<TokioIo<PeerStream>> {
-        let addresses = self.names.resolve(address).await?;
-        self.reach(&addresses).await
+    async fn by_name(&self, address: &str, by: Instant) -> io::Result<TokioIo<PeerStream>> {
+        let addresses = timeout_at(by, self.names.resolve(address)).await??;
+        self.reach(&addresses, by).await
     }
 
-    async fn reach(&self, addresses: &[SocketAddr]) -> io::Result<TokioIo<PeerStream>> {
-        let stream = self.plain(addresses).await?;
+    async fn reach(
+        &self,
+        addresses: &[SocketAddr],
+        by: Instant,
+    ) -> io::Result<TokioIo<PeerStream>> {
+        let stream = timeout_at(by, self.plain(addresses)).await??;
         let Some((config, name)) = self.tls.client() else {
             return Ok(TokioIo::new(PeerStream::Clear(stream)));
         };
@@ -130,10 +140,10 @@ fn is_no_tls(error: &io::Error) -> bool {
 impl Connector for TcpConnector {
     type Stream = TokioIo<PeerStream>;
 
-    async fn connect(&self, address: &str) -> io::Result<Self::Stream> {
-        let Some(known) = self.names.known(address) else { return self.by_name(address).await };
-        let direct = async { self.reach(&[known]).await.map(|stream| (stream, true)) };
-        let named = async { self.by_name(address).await.map(|stream| (stream, false)) };
+    async fn connect(&self, address: &str, by: Instant) -> io::Result<Self::Stream> {
+        let Some(known) = self.names.known(address) else { return self.by_name(address, by).await };
+        let direct = async { self.reach(&[known], by).await.map(|stream| (stream, true)) };
+        let named = async { self.by_name(address, by).await.map(|stream| (stream, false)) };
         let (stream, was_there) = first_success(direct, PEER_NAME_DELAY, named).await?;
         if !was_there {
             self.names.mark_stale(address);

@@ -19,6 +19,7 @@ mod call;
 mod caller;
 mod client;
 mod config;
+mod connecting;
 mod connection;
 mod connector;
 mod identity;

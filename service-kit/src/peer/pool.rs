@@ -30,6 +30,8 @@ pub(super) struct Pool {
     pub(super) host: HeaderValue,
     /// One permit per connection that may be in use at once.
     pub(super) slots: Arc<Semaphore>,
+    /// The permit for a handshake to continue after its call has given up.
+    pub(super) abandoned: Semaphore,
     /// The stream of signed messages to the address.
     pub(super) stream: Stream,
     /// The pipe to the address.
@@ -44,6 +46,7 @@ impl Pool {
         Self {
             host,
             slots: Arc::new(Semaphore::new(config.connections_max)),
+            abandoned: Semaphore::new(1),
             stream: Stream::new(),
             piped: Piped::default(),
             receiver: LastHeader::default(),

@@ -59,6 +59,7 @@ pub(crate) fn request<'a>(address: &'a str, path: &'a str) -> PeerRequest<'a> {
         body: Bytes::from_static(b"body"),
         timeout: LIMIT,
         idempotent: true,
+        fails_over: false,
     }
 }
 
@@ -200,8 +201,8 @@ async fn a_call_that_was_sent_has_an_unknown_outcome() {
     assert!(matches!(error, PeerError::Unknown(_)), "{error}");
 
     let babble = odd_peer(|_, mut stream| async move {
-        stream.write_all(b"SSH-2.0-OpenSSH\r\n").await.unwrap();
         read_some(&mut stream).await;
+        stream.write_all(b"SSH-2.0-OpenSSH\r\n").await.unwrap();
     })
     .await;
     let error = client().call(request(&babble, "/echo")).await.unwrap_err();
@@ -302,7 +303,7 @@ struct Gone;
 impl Connector for Gone {
     type Stream = TokioIo<DuplexStream>;
 
-    async fn connect(&self, _: &str) -> std::io::Result<Self::Stream> {
+    async fn connect(&self, _: &str, _: tokio::time::Instant) -> std::io::Result<Self::Stream> {
         Ok(TokioIo::new(tokio::io::duplex(64).0))
     }
 }

@@ -141,6 +141,7 @@ impl Client {
             body,
             timeout: Duration::from_millis(timeout_ms),
             idempotent: true,
+            fails_over: false,
         };
         let answer = self.peer.call(request).await;
         answer.map_err(|error| Problem::new(ErrorCode::Internal, error.to_string()))?.into_success()

@@ -171,7 +171,7 @@ struct Showless(Option<Arc<ClientConfig>>);
 impl Connector for Showless {
     type Stream = TokioIo<PeerStream>;
 
-    async fn connect(&self, address: &str) -> io::Result<Self::Stream> {
+    async fn connect(&self, address: &str, _: tokio::time::Instant) -> io::Result<Self::Stream> {
         let stream = TcpStream::connect(address).await?;
         let Some(config) = self.0.clone() else {
             return Ok(TokioIo::new(PeerStream::Clear(stream)));
@@ -221,6 +221,7 @@ async fn send<C: Connector>(
         body,
         timeout: Duration::from_millis(TIMEOUT_MS_MAX),
         idempotent: false,
+        fails_over: false,
     };
     sender.call(request).await.unwrap()
 }

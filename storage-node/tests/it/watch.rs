@@ -90,6 +90,7 @@ impl Watcher {
             body: encode_frame(&message, &[]).unwrap(),
             timeout: Duration::from_millis(ms + WATCH_ANSWER_MS),
             idempotent: true,
+            fails_over: false,
         };
         let answer = self.0.call(request).await;
         let answer =

@@ -17,9 +17,7 @@ use service_kit::config::EXIT_CONFIG;
 use service_kit::http::server::ServerLimits;
 use service_kit::launch::{CommonFlags, ServiceContext, run};
 use service_kit::metrics::encode;
-use service_kit::peer::{
-    NotSentReason, PeerClient, PeerError, PeerIdentity, PeerRequest, ProcessRole,
-};
+use service_kit::peer::{PeerClient, PeerIdentity, PeerRequest, ProcessRole};
 use service_kit::shutdown::Shutdown;
 use service_kit::tls::authority::{Authority, Issued};
 use service_kit::tls::config::{Callers, TlsConfig};
@@ -31,6 +29,8 @@ use tokio_rustls::TlsConnector;
 
 use crate::harness::{assert_is_over_limit, entrance, exchange, large_put};
 use crate::launch::{Brief, Settings};
+
+mod handshakes;
 
 const DAY: Duration = Duration::DAY;
 
@@ -328,15 +328,7 @@ async fn connections_without_tls_are_closed_and_silent_ones_delay_nobody() {
 /// The status of `GET /peer` for a process of the cluster.
 async fn ask(caller: &PeerClient, address: SocketAddr) -> u16 {
     let address = address.to_string();
-    let deadline = wait::Deadline::start();
-    loop {
-        deadline.check();
-        // The time for a connection and its handshake is no setting of a service.
-        match caller.call(PeerRequest::get(&address, "/peer", LIMIT)).await {
-            Err(PeerError::NotSent(NotSentReason::ConnectTimeout)) => {}
-            answer => return answer.unwrap().status.as_u16(),
-        }
-    }
+    caller.call(PeerRequest::get(&address, "/peer", LIMIT)).await.unwrap().status.as_u16()
 }
 
 #[tokio::test]
