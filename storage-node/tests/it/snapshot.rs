@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{AGE_ANSWER_LIFETIME, TIMEOUT_MS_MAX};
 use dynamo_core::operators::messages::peers::PeerMark;
@@ -26,6 +25,7 @@ use test_support::wait::eventually;
 
 use crate::client::{Ask, Client, r, w, with};
 use crate::cluster::{Cluster, node};
+use crate::new_store::finalize;
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -42,13 +42,6 @@ fn age(data_dir: &Path, key: &[u8], days: i64) {
     meta.insert(key, row.as_bytes()).unwrap();
     drop(meta);
     transaction.commit().unwrap();
-}
-
-fn finalize(cluster: &Cluster) {
-    let mut ring = cluster.agents.snapshot();
-    ring.cluster_version = ClusterVersion::V0_10;
-    ring.version.number += 1;
-    cluster.agents.publish(&ring);
 }
 
 fn copy_files(from: &Path, to: &Path) {
@@ -198,7 +191,7 @@ async fn a_snapshot_of_a_lagging_node_is_detected_while_a_peer_is_down() {
 async fn a_snapshot_is_detected_after_the_time_was_set_back() {
     let client = Client::new(39);
     let mut cluster = cluster_with_an_old_store(&client).await;
-    finalize(&cluster);
+    finalize(&cluster).await;
     age(&cluster.data_dir(3), b"in_use", -30);
     cluster.start_node(3).await.unwrap();
     check(&client, &cluster, 3).await;
@@ -399,7 +392,7 @@ async fn a_node_that_cannot_be_asked_may_send_its_horizon() {
 async fn a_wiped_store_takes_no_record_while_an_answer_of_the_former_one_counts() {
     let client = Client::new(47);
     let mut cluster = Cluster::start(3).await;
-    finalize(&cluster);
+    finalize(&cluster).await;
     cluster.stop(3).await.unwrap();
     std::fs::remove_dir_all(cluster.data_dir(3)).unwrap();
     let wiped = std::time::Instant::now();
