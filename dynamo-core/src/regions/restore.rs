@@ -252,7 +252,8 @@ pub fn sources_of_spread(me: NodeId, view: &ClusterView) -> Option<Vec<NodeId>> 
 /// still rely on an answer of the store that it has replaced. `view` is the first ring, once there is one.
 pub fn wait_of_empty_store(me: NodeId, store: StoreId, view: Option<&ClusterView>) -> Duration {
     let may_replace = view.is_none_or(|view| {
-        sources_of_spread(me, view).is_some() && !view.is_founding_store(me, store)
+        sources_of_spread(me, view).is_some_and(|peers| !peers.is_empty())
+            && !view.is_founding_store(me, store)
     });
     if may_replace { AGE_ANSWER_LIFETIME } else { Duration::ZERO }
 }
