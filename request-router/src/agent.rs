@@ -71,7 +71,8 @@ impl Router {
             body: ask.body,
             timeout: AGENT_TIMEOUT,
             idempotent: reads,
-            fails_over: false,
+            // The client can ask another host, if it learns of a frozen agent within its timeout.
+            fails_over: true,
         };
         let response = self.peers.call(request).await.map_err(|error| {
             tracing::warn!(%error, "the membership agent of this host did not respond");

@@ -113,6 +113,8 @@ async fn call(
     body: Bytes,
 ) -> Result<PeerResponse, Problem> {
     let request = PeerRequest::idempotent(method, agent, path, AGENT_TIMEOUT).json(body);
+    // A stop must not wait for the handshake of a frozen agent.
+    let request = PeerRequest { fails_over: true, ..request };
     let answer = client.call(request).await.map_err(|error| {
         Problem::new(
             ErrorCode::NotReady,

@@ -29,8 +29,8 @@ pub struct PeerRequest<'a> {
     /// True if acting on it twice is the same as once. Only then is it sent again if a pooled
     /// connection turns out to be dead.
     pub idempotent: bool,
-    /// True if the caller can ask another peer, but only after this call has ended. The call then waits
-    /// for a new connection, with its handshake, no longer than the connect timeout.
+    /// True if the caller or its client turns elsewhere, but only after this call has ended. The call then
+    /// waits for a new connection, with its handshake, no longer than the connect timeout.
     pub fails_over: bool,
 }
 
