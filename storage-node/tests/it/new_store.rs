@@ -3,7 +3,6 @@
 use dynamo_core::by_bucket::ByBucket;
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::PartitionId;
-use dynamo_core::key::ObjectKey;
 use dynamo_core::repair::messages::partition::{PARTITIONS_HOLD_PATH, PartitionsRequest};
 use dynamo_core::repair::messages::reap::{
     HorizonResponse, REAP_HORIZON_PATH, REAP_PATH, ReapRequest, ReapResponse,
@@ -11,7 +10,7 @@ use dynamo_core::repair::messages::reap::{
 use dynamo_core::time::WallMs;
 use test_support::wait::eventually;
 
-use crate::client::{Client, r, w};
+use crate::client::Client;
 use crate::cluster::{Cluster, node};
 
 const TOLD: WallMs = WallMs(1_700_000_000_000);
@@ -85,27 +84,4 @@ async fn a_store_from_before_the_finalization_needs_no_response_from_a_dead_host
     cluster.stop(3).await.unwrap();
     finalize(&cluster).await;
     assert_eq!(spread_by(&client, &cluster, 1).await, Some(WallMs(0)));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_new_store_counts_for_a_write_while_another_host_is_down() {
-    let client = Client::new(94);
-    let mut cluster = cluster_with_a_new_store(&client).await;
-    cluster.start_node(1).await.unwrap();
-    cluster.ready(1).await;
-    eventually("the ring lists the new store", async || {
-        cluster.agents.view().replica_sets(&ObjectKey::parse("b", "k").unwrap()).pending
-            == [node(2)]
-    })
-    .await;
-    cluster.all_have_latest_ring().await;
-    eventually("the write succeeds", async || {
-        client.put(cluster.address(1), "k", "v", w(2)).await.is_ok()
-    })
-    .await;
-    cluster.start_node(3).await.unwrap();
-    eventually("the third host reads it", async || {
-        client.get(cluster.address(3), "k", r(2)).await.is_ok_and(|it| !it.values.is_empty())
-    })
-    .await;
 }

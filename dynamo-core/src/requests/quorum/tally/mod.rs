@@ -111,9 +111,9 @@ impl Tally {
     /// all remaining holders are enough for the second set. Otherwise a partition that lost two of
     /// three disks could not be written until it is restored.
     ///
-    /// If all holders are owners, the goal among the owners overlaps every read with `r + w > n`, which
-    /// asks `r` of the holders or all of them. So one holder is enough for the second set, and a host
-    /// may be down while another is rebuilt. That does not lower `pw`.
+    /// One of two holders is not enough, although the owners' quorum overlaps every read. If that holder
+    /// lost its disk too, reads would not wait for the pending owner that has the write. The read of a
+    /// conditional put also relies on this set, because it accepts the reply of an empty pending owner.
     ///
     /// If no holder is known, `pw` cannot be met. Holders may exist all the same, and a strict read
     /// could rely on them alone after the next ring change.
@@ -128,12 +128,10 @@ impl Tally {
     /// for a single dead host.
     pub fn of_write(replicas: &ReplicaSets, goal: WriteGoal, pw: u8) -> Self {
         let mut tally = Self::without_sets(goal == WriteGoal::Any);
-        let has_former_owner = replicas.holders.iter().any(|node| !replicas.owners.contains(node));
         for (index, members) in replicas.write_sets().iter().enumerate() {
             let most = if index == 0 { usize::MAX } else { members.len() };
             let needed = match goal {
                 WriteGoal::Any => 0,
-                WriteGoal::Count(_) if index > 0 && !has_former_owner => 1,
                 WriteGoal::Count(count) => usize::from(count).min(most),
             };
             tally.add_set(members, needed, usize::from(pw).min(most));
