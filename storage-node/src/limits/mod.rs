@@ -92,8 +92,12 @@ pub const PEER_BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// record is sent alone.
 pub const REPLICA_ANSWER_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Time limit of one probe of a peer that is considered down.
+/// Time limit of a short question to a peer that may be down, for which a start or a request waits.
 pub const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Time limit of a ping, which shows that a node is up again. It is all the time that the failure detector
+/// allows, because a busy peer that stayed down would fail requests which it could serve.
+pub const PING_TIMEOUT: Duration = Duration::from_millis(dynamo_core::limits::PROBE_TIMEOUT_MS);
 
 /// Pause between two checks for peers that are due for a probe.
 pub const PROBE_TICK: Duration = Duration::from_millis(50);

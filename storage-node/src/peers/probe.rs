@@ -18,7 +18,7 @@ use service_kit::time::Clock;
 use tokio::task::JoinSet;
 
 use super::health::PeerHealth;
-use crate::limits::{PROBE_TICK, PROBE_TIMEOUT};
+use crate::limits::{PING_TIMEOUT, PROBE_TICK, PROBE_TIMEOUT};
 
 /// Path of the probe.
 pub const PING_PATH: &str = "/v1/ping";
@@ -44,7 +44,7 @@ impl std::fmt::Debug for Prober {
 
 impl Prober {
     /// Tells every node that takes part in requests that this node is up. Returns when all have
-    /// responded, or after [`PROBE_TIMEOUT`]. A missing response has no effect: later requests to
+    /// responded, or after [`PING_TIMEOUT`]. A missing response has no effect: later requests to
     /// that node will find out.
     pub async fn announce(&self, view: &ClusterView) {
         let mut pings = JoinSet::new();
@@ -101,7 +101,7 @@ impl Prober {
 
     async fn ping(&self, node: NodeId, address: Option<String>) -> bool {
         let Some(address) = address else { return false };
-        let request = PeerRequest::get(&address, PING_PATH, PROBE_TIMEOUT).to(node);
+        let request = PeerRequest::get(&address, PING_PATH, PING_TIMEOUT).to(node);
         self.client.call(request).await.is_ok_and(|answer| answer.status.is_success())
     }
 }
