@@ -5,7 +5,7 @@ use dynamo_core::limits::AGE_ANSWER_LIFETIME;
 use dynamo_core::membership::successions::Successions;
 use dynamo_core::regions::recovery::Recovery;
 use dynamo_core::regions::restore::{
-    ClockReading, DataStatus, RestoreCheck, UseTimes, predates_announcements,
+    ClockReading, DataStatus, RestoreCheck, UseTimes, predates_announcements, wait_of_empty_store,
 };
 use dynamo_core::repair::messages::reap::HorizonResponse;
 use dynamo_core::repair::reap::age::{AgeCheck, SetBack};
@@ -73,6 +73,24 @@ fn view_at(version: ClusterVersion) -> ClusterView {
     let mut snapshot = view(&[1, 2, 3]).to_snapshot();
     snapshot.cluster_version = version;
     ClusterView::from_snapshot(snapshot).unwrap()
+}
+
+#[test]
+fn an_empty_store_waits_only_if_a_peer_may_rely_on_a_former_one() {
+    let wait = |view: Option<&ClusterView>| wait_of_empty_store(node(0), StoreId(7), view);
+    let finalized = view_at(ClusterVersion::V0_10);
+    assert_eq!(wait(None), AGE_ANSWER_LIFETIME);
+    assert_eq!(wait(Some(&finalized)), AGE_ANSWER_LIFETIME);
+    assert_eq!(wait(Some(&view_at(ClusterVersion::V0_9))), Duration::ZERO);
+
+    let mut founded = finalized.to_snapshot();
+    founded.nodes[0].founding_store = Some(StoreId(7));
+    assert_eq!(wait(Some(&ClusterView::from_snapshot(founded).unwrap())), Duration::ZERO);
+
+    let mut alone = finalized.to_snapshot();
+    alone.nodes.truncate(1);
+    alone.owners.fill(Some(0));
+    assert_eq!(wait(Some(&ClusterView::from_snapshot(alone).unwrap())), Duration::ZERO);
 }
 
 #[test]
