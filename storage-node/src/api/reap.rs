@@ -23,7 +23,7 @@ use service_kit::peer::gate::PeerContext;
 
 use super::{Api, blocking, only_nodes};
 use crate::background::strays;
-use crate::limits::PROBE_TIMEOUT;
+use crate::limits::SHORT_CALL_TIMEOUT;
 use crate::node::{Node, store_problem};
 use crate::store::StoreError;
 
@@ -135,7 +135,9 @@ pub async fn take_horizon(
     let view = api.node.ring()?;
     let age = &api.node.age;
     // An answer is preferred, because the message may be old if this process was paused.
-    if !age.status().is_checked() && age.ask(&view, sender.node, PROBE_TIMEOUT / 2).await.is_ok() {
+    if !age.status().is_checked()
+        && age.ask(&view, sender.node, SHORT_CALL_TIMEOUT / 2).await.is_ok()
+    {
         return Ok(StatusCode::NO_CONTENT);
     }
     age.compare(&view, sender.node, sent, age.now());

@@ -26,7 +26,7 @@ use service_kit::peer::gate::PeerContext;
 use service_kit::peer::{PeerRequest, ProcessRole};
 
 use crate::last_copy::empty_horizon;
-use crate::limits::{AGE_INTERVAL, AGENT_RETRY, PROBE_TIMEOUT};
+use crate::limits::{AGE_INTERVAL, AGENT_RETRY, SHORT_CALL_TIMEOUT};
 use crate::node::Node;
 use crate::peers::age_guard::{horizon_of, unconfirmed};
 use crate::store::StoreError;
@@ -95,7 +95,7 @@ impl Node {
         let sender = caller.sender.filter(|it| stores_records(it.role)).map(|it| it.node);
         for reader in sender.into_iter().chain(read_for) {
             let view = self.ring()?;
-            self.age.admit(&view, reader, PROBE_TIMEOUT).await.map_err(|_| unconfirmed())?;
+            self.age.admit(&view, reader, SHORT_CALL_TIMEOUT).await.map_err(|_| unconfirmed())?;
         }
         Ok(())
     }
@@ -105,7 +105,7 @@ impl Node {
         let view = self.view.load_full().filter(|_| !self.age.status().is_checked());
         if let Some(view) = view {
             // The keeper asks a silent peer again, and the sender of a ping waits only so long.
-            self.age.ask(&view, peer, PROBE_TIMEOUT / 2).await.ok();
+            self.age.ask(&view, peer, SHORT_CALL_TIMEOUT / 2).await.ok();
         }
     }
 
@@ -155,7 +155,7 @@ impl Node {
             return Ok(());
         }
         let Some(peers) = sources_of_spread(self.me, view) else { return Ok(()) };
-        let ask = |peer: &NodeId| horizon_of(self.peers.client(), view, *peer, PROBE_TIMEOUT);
+        let ask = |peer: &NodeId| horizon_of(self.peers.client(), view, *peer, SHORT_CALL_TIMEOUT);
         let responses: Vec<_> =
             join_all(peers.iter().map(ask)).await.into_iter().flatten().collect();
         let now = self.clock.wall();
@@ -270,8 +270,12 @@ impl AgeKeeper {
         let body = Bytes::from(serde_json::to_vec(&horizon).unwrap_or_default());
         let tell = async |peer: NodeId| {
             let address = view.node(peer)?.addresses.storage.as_deref()?;
-            let request =
-                PeerRequest::idempotent(Method::POST, address, REAP_HORIZON_PATH, PROBE_TIMEOUT);
+            let request = PeerRequest::idempotent(
+                Method::POST,
+                address,
+                REAP_HORIZON_PATH,
+                SHORT_CALL_TIMEOUT,
+            );
             self.node.peers.client().call(request.json(body.clone()).to(peer)).await.ok()
         };
         join_all(refusers.into_iter().map(tell)).await;
@@ -291,7 +295,7 @@ impl AgeKeeper {
     async fn ask(&mut self, view: &ClusterView) {
         let (node, age) = (&self.node, &self.node.age);
         let open = age.check().open(node.me, view);
-        join_all(open.into_iter().map(|peer| age.ask(view, peer, PROBE_TIMEOUT))).await;
+        join_all(open.into_iter().map(|peer| age.ask(view, peer, SHORT_CALL_TIMEOUT))).await;
         if age.check().proof().is_some() {
             // Hosts that were restored with this one must ask again before it has a new store.
             tokio::time::sleep(AGE_ANSWER_LIFETIME).await;

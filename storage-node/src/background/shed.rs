@@ -14,7 +14,7 @@ use service_kit::rng::OsEntropy;
 use service_kit::shutdown::Shutdown;
 use tokio::task::spawn_blocking;
 
-use crate::limits::{PROBE_TIMEOUT, SLICE_WAIT_MAX};
+use crate::limits::{SHORT_CALL_TIMEOUT, SLICE_WAIT_MAX};
 use crate::node::Node;
 use crate::peers::age_guard::horizon_of;
 use crate::store::SettledTimes;
@@ -110,7 +110,7 @@ async fn horizon(node: &Node, client: &PeerClient) -> Option<WallMs> {
     peers.sort_by_cached_key(|_| OsEntropy.next_u64());
     let mut clocks = vec![node.clock.own_wall()];
     for peer in peers.iter().take(CLOCKS_ASKED) {
-        let answer = horizon_of(client, &view, peer.id, PROBE_TIMEOUT).await;
+        let answer = horizon_of(client, &view, peer.id, SHORT_CALL_TIMEOUT).await;
         clocks.extend(answer.ok().and_then(|answer| answer.clock));
     }
     shed_horizon(node.clock.wall(), &clocks, peers.len() + 1)

@@ -93,7 +93,7 @@ pub const PEER_BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub const REPLICA_ANSWER_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Time limit of a short question to a peer that may be down, for which a start or a request waits.
-pub const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+pub const SHORT_CALL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Time limit of a ping, which shows that a node is up again. It is all the time that the failure detector
 /// allows, because a busy peer that stayed down would fail requests which it could serve.

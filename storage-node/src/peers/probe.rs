@@ -18,7 +18,7 @@ use service_kit::time::Clock;
 use tokio::task::JoinSet;
 
 use super::health::PeerHealth;
-use crate::limits::{PING_TIMEOUT, PROBE_TICK, PROBE_TIMEOUT};
+use crate::limits::{PING_TIMEOUT, PROBE_TICK, SHORT_CALL_TIMEOUT};
 
 /// Path of the probe.
 pub const PING_PATH: &str = "/v1/ping";
@@ -58,7 +58,7 @@ impl Prober {
         }
     }
 
-    /// The ring of the first node of `view` that responds with one, within [`PROBE_TIMEOUT`].
+    /// The ring of the first node of `view` that responds with one, within [`SHORT_CALL_TIMEOUT`].
     pub async fn ring_of_a_peer(&self, view: &ClusterView) -> Option<RingVersion> {
         #[derive(Deserialize)]
         struct Pong {
@@ -69,7 +69,7 @@ impl Prober {
             let (client, node, address) =
                 (self.client.clone(), peer.id, peer.addresses.storage.clone());
             pings.spawn(async move {
-                let request = PeerRequest::get(address.as_deref()?, PING_PATH, PROBE_TIMEOUT);
+                let request = PeerRequest::get(address.as_deref()?, PING_PATH, SHORT_CALL_TIMEOUT);
                 let response = client.call(request.to(node)).await.ok()?;
                 serde_json::from_slice::<Pong>(&response.body).ok()?.ring
             });
