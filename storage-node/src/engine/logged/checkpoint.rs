@@ -27,6 +27,7 @@ use service_kit::disk::misses;
 use service_kit::rng::OsEntropy;
 
 use super::super::error::EngineError;
+use super::super::files::NAMES;
 use super::super::readers::read_ahead;
 use super::super::redb_engine::RedbEngine;
 use super::memtable::Changes;
@@ -174,6 +175,20 @@ impl Checkpoint {
         next.len()
     }
 
+    /// The fraction of the work that the first `done` rows are. The key index counts for at most half: carried
+    /// names may be ten times as many as the other rows, but share their pages.
+    fn fraction(&self, done: usize) -> f64 {
+        let rows =
+            |tables: usize| self.changes.iter().take(tables).map(|it| it.len()).sum::<usize>();
+        let before = rows(NAMES.0);
+        let names = rows(NAMES.0 + 1) - before;
+        let others = rows(usize::MAX) - names;
+        let weight = (others.max(1) as f64 / names as f64).min(1.0);
+        let names_done = done.saturating_sub(before).min(names);
+        let work = (done - names_done) as f64 + weight * names_done as f64;
+        work / (others as f64 + weight * names as f64)
+    }
+
     /// Writes the changes. Between two commits it calls `between` with the finished
     /// fraction. After an error the main file may have some of the changes.
     pub(super) fn run(&self, between: impl Fn(f64) -> Next) -> Result<(), EngineError> {
@@ -213,7 +228,7 @@ impl Checkpoint {
             if left.is_none_or(|left| left == 0) {
                 left = window(self.regain(&mut room)?, done as u64, self.base.written() - written);
             }
-            is_hurried = match between(done as f64 / total as f64) {
+            is_hurried = match between(self.fraction(done)) {
                 Next::Abandon => return Err(EngineError::Closed),
                 next => next == Next::Hurry,
             };
@@ -360,6 +375,18 @@ mod tests {
         running.wait_for(2.0, hour);
         assert_eq!(rows(), COMMITS);
         running.end().unwrap();
+    }
+
+    #[test]
+    fn many_names_leave_half_of_the_time_to_the_other_rows() {
+        let rows = COMMITS as usize;
+        for (names, of_records) in [(0, 1.0), (rows / 2, 2.0 / 3.0), (rows, 0.5), (16 * rows, 0.5)]
+        {
+            let mut work = checkpoint();
+            let removals = (0..names).map(|row| (RowKey::of(&row.to_be_bytes()), None));
+            work.changes[NAMES.0] = Arc::new(removals.collect());
+            assert_eq!([rows, rows + names].map(|done| work.fraction(done)), [of_records, 1.0]);
+        }
     }
 
     #[test]
