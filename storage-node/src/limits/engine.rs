@@ -53,9 +53,15 @@ pub const MEMTABLE_EXCESS_PART: u64 = 2;
 pub const MEMTABLE_ROW_BYTES: u64 = 160;
 
 /// Most memory for the changes of the key index that are carried across checkpoints: about 150,000 names.
-/// Otherwise they get as much as the memtable. Writes pause while they are logged again, which takes
-/// 80 ms at the 125 MB/s of a cloud volume.
+/// Otherwise they get as much as the memtable.
 pub const CARRY_BYTES_MAX: u64 = 32 * 1024 * 1024;
+
+/// Slices in which that many are logged again, each after a small commit. One takes about a millisecond.
+pub const CARRY_SLICES: u64 = 32;
+
+/// A slice grows by this many times the size of its commit, so that the checkpoint starts in the first quarter
+/// of the generation.
+pub const CARRY_TIMES_COMMIT: u64 = 4;
 
 /// Largest part of a generation's log that they may take.
 pub const CARRY_PART_OF_LOG: u64 = 4;

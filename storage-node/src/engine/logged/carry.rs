@@ -5,23 +5,28 @@
 //! logged again in the next generation. The checkpoint gets only the excess over a budget, taken at a
 //! cursor that goes round the keys. The changes there have gathered longest, so many share a leaf.
 //!
-//! Invariant: a carried row is synced in the first frames of its new generation, before the checkpoint
-//! starts and before any later change. These are ordinary frames, and a replay treats them like any other.
+//! Logging them at once would pause the writes for tens of milliseconds. So each commit of the new generation
+//! is followed by a slice of them, and the checkpoint starts after the last slice.
+//!
+//! Invariant: a checkpoint starts only when the new generation has synced each carried row, or a later
+//! change of it. A carried row never follows a later change. These are ordinary frames, and a replay treats
+//! them like any other.
 //!
 //! Invariant: the main file says that the index is complete only if it lacks no carried row. So the
-//! checkpoint removes that note, and the last carried frame restores it. If damage takes the end of the log,
-//! the index is built again.
+//! checkpoint removes that note, and no frame before the last slice restores it. If damage takes the end of
+//! the log, the index is built again.
 
 use std::ops::Bound;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::super::error::EngineError;
 use super::super::files::{COMPLETE_KEY, META, NAMES};
 use super::LoggedEngine;
 use super::journal::Journal;
-use super::memtable::{Changes, Memtable, RowKey, Size};
+use super::memtable::{Changes, Memtable, RowKey, Size, change};
 use crate::engine::Engine;
-use crate::limits::COMMIT_BYTES_MAX;
+use crate::limits::{CARRY_SLICES, CARRY_TIMES_COMMIT, COMMIT_BYTES_MAX};
 
 /// Changes of the key index from earlier generations. Writes leave them alone, so a snapshot of the
 /// memtable does not make the next write copy them.
@@ -61,52 +66,93 @@ impl Carried {
     }
 }
 
+/// A checkpoint that waits until the carried rows have been logged again.
+#[derive(Debug)]
+pub(super) struct Carrying {
+    /// The start of the next slice.
+    from: Bound<RowKey>,
+    /// The time over which the checkpoint is spread.
+    time: Duration,
+}
+
 impl LoggedEngine {
-    /// Begins a generation of the memtable. Up to `bytes` of the key index's changes are logged again, and the
-    /// next checkpoint leaves them out.
-    pub(super) fn turn_memtable(
-        &self,
-        journal: &mut Journal,
-        bytes: u64,
-    ) -> Result<(), EngineError> {
+    /// Begins a generation of the memtable, and a checkpoint that is spread over `time`. That leaves out up
+    /// to `bytes` of the key index's changes.
+    pub(super) fn turn_memtable(&self, journal: &mut Journal, bytes: u64, time: Duration) {
         let carry = |bytes| self.recent_mut().iter_mut().for_each(|memtable| memtable.carry(bytes));
         carry(bytes);
         let mut note = None;
-        if self.with(|memtable| Ok(!memtable.carried.rows.is_empty()))? {
+        if self.with(|memtable| Ok(memtable.carried.rows.is_empty())) == Ok(false) {
             match self.get(META, COMPLETE_KEY) {
                 Ok(stored) => note = stored,
                 Err(_) => carry(0),
             }
         }
-        self.with(|memtable| journal.append_carried(memtable, note.as_deref()))?;
         if let Some(memtable) = self.recent_mut().as_mut() {
             match note {
                 Some(note) => memtable.turn_with_note(self.next_generation(), note),
                 None => memtable.turn(self.next_generation()),
             }
         }
-        Ok(())
+        journal.carrying = Some(Carrying { from: Bound::Unbounded, time });
+        self.continue_carrying(journal, 0);
+    }
+
+    /// Logs the slice that follows a commit of `bytes`. After the last one it starts the checkpoint.
+    pub(super) fn continue_carrying(&self, journal: &mut Journal, bytes: u64) {
+        let Some(Carrying { from, time }) = journal.carrying.take() else { return };
+        let least = self.budget.carry_bytes / CARRY_SLICES;
+        let slice = least.saturating_add(bytes.saturating_mul(CARRY_TIMES_COMMIT));
+        match self.with(|memtable| journal.append_carried(memtable, from, slice)) {
+            Ok(Some(from)) => journal.carrying = Some(Carrying { from, time }),
+            Ok(None) => self.spawn_checkpoint(journal, time),
+            Err(error) => journal.log = Err(error),
+        }
     }
 }
 
 impl Journal {
-    /// Writes and syncs the carried changes again, and after them the `note` that the index is complete.
+    /// Writes and syncs the carried rows `from` a key, until they take `bytes` of memory. Returns the start
+    /// of the rest. If there is none, the note that the index is complete follows them.
     fn append_carried(
         &mut self,
         memtable: &Memtable,
-        note: Option<&[u8]>,
-    ) -> Result<(), EngineError> {
-        let rows = &memtable.rows;
-        for (row, to) in memtable.carried.rows.iter() {
-            self.change_log(|_, frame| frame.add(NAMES, &row.key, to.as_deref()))?;
+        from: Bound<RowKey>,
+        bytes: u64,
+    ) -> Result<Option<Bound<RowKey>>, EngineError> {
+        if memtable.carried.rows.is_empty() {
+            return Ok(None);
+        }
+        let newest = |table, row| change(memtable.layers(table).take(1), row);
+        let mut taken = 0;
+        for (row, to) in memtable.carried.rows.range((from, Bound::Unbounded)) {
+            if taken > bytes {
+                self.append(&memtable.rows)?;
+                return Ok(Some(Bound::Included(row.clone())));
+            }
+            taken += Size::of_row(row.key.len(), to.as_ref()).memory;
+            if newest(NAMES, row).is_none() {
+                self.change_log(|_, frame| frame.add(NAMES, &row.key, to.as_deref()))?;
+            }
             if self.frame.len() >= COMMIT_BYTES_MAX {
-                self.append(rows)?;
+                self.append(&memtable.rows)?;
             }
         }
-        if note.is_some() {
-            self.change_log(|_, frame| frame.add(META, COMPLETE_KEY, note))?;
+        let note = RowKey::of(COMPLETE_KEY);
+        if let Some(to) = newest(META, &note) {
+            self.change_log(|_, frame| frame.add(META, COMPLETE_KEY, to.as_deref()))?;
         }
-        if self.frame.len() == 0 { Ok(()) } else { self.append(rows) }
+        self.append(&memtable.rows).map(|()| None)
+    }
+
+    /// Leaves the note that the index is complete to the last slice, if a transaction with these `changes`
+    /// has written it before that. Returns true if so.
+    pub(super) fn postpone_note(&mut self, changes: &[Changes]) -> Result<bool, EngineError> {
+        let has_note = |meta: &Changes| meta.contains_key(&RowKey::of(COMPLETE_KEY));
+        if self.carrying.is_none() || !changes.get(META.0).is_some_and(has_note) {
+            return Ok(false);
+        }
+        self.change_log(|_, frame| frame.add(META, COMPLETE_KEY, None)).map(|()| true)
     }
 }
 
@@ -225,6 +271,79 @@ mod tests {
             assert_eq!(engine.get(NAMES, NAME).unwrap().is_none(), is_damaged);
             assert_eq!(engine.get(META, COMPLETE_KEY).unwrap().is_none(), is_damaged);
         }
+    }
+
+    /// An engine with a complete index, whose checkpoint waits for most of the carried names.
+    fn carrying(disk: &FaultyDisk) -> LoggedEngine {
+        let engine = open(disk, BUDGET);
+        write_note(&engine, b"first");
+        for seed in 0.. {
+            change(&engine, seed).unwrap();
+            if engine.journal().carrying.is_some() && carried(&engine).size.memory > 30 * KIB {
+                break;
+            }
+        }
+        engine
+    }
+
+    fn write_note(engine: &LoggedEngine, note: &[u8]) {
+        engine.transact(Commit::Durable, &mut |it| it.put(META, COMPLETE_KEY, note)).unwrap();
+    }
+
+    /// Loses the power once the checkpoint is durable, and returns the next engine.
+    fn restarted(engine: LoggedEngine, disk: &FaultyDisk) -> LoggedEngine {
+        engine.end_checkpoint(&mut engine.journal(), true);
+        engine.base.transact(Commit::Durable, &mut |_| Ok(())).unwrap();
+        disk.lose_power(&mut SplitMix::new(1));
+        drop(engine);
+        open(disk, BUDGET)
+    }
+
+    #[test]
+    fn a_carried_name_does_not_undo_a_change_between_the_slices() {
+        let disk = FaultyDisk::default();
+        let engine = carrying(&disk);
+        let rows = carried(&engine).rows;
+        let mut live = rows.iter().rev().filter(|(_, to)| to.is_some());
+        let mut commits = 0;
+        while engine.journal().carrying.is_some() {
+            assert!(engine.journal().checkpoint.is_none());
+            let (row, _) = live.next().unwrap();
+            engine.transact(Commit::Durable, &mut |it| it.remove(NAMES, &row.key)).unwrap();
+            commits += 1;
+        }
+        assert!((2..=CARRY_SLICES).contains(&commits), "{commits}");
+        let expected = names(&engine);
+        let engine = restarted(engine, &disk);
+        assert!(names(&engine) == expected);
+        assert_eq!(engine.get(META, COMPLETE_KEY).unwrap().unwrap(), "first");
+    }
+
+    #[test]
+    fn a_note_between_the_slices_is_logged_after_the_last_one() {
+        const NOTE: &[u8] = b"the second note";
+        for is_damaged in [false, true] {
+            let disk = FaultyDisk::default();
+            let engine = carrying(&disk);
+            write_note(&engine, NOTE);
+            assert!(engine.journal().carrying.is_none());
+            let current = engine.journal().log.as_ref().unwrap().current();
+            if is_damaged {
+                disk.change_log(current, |log| {
+                    let last = *places(log, NOTE).last().unwrap();
+                    log[last] ^= 1;
+                });
+            }
+            let note = restarted(engine, &disk).get(META, COMPLETE_KEY).unwrap();
+            assert_eq!(note.as_deref(), (!is_damaged).then_some(NOTE));
+        }
+    }
+
+    #[test]
+    fn a_flush_does_not_wait_for_the_commits_that_would_carry_the_rest() {
+        let engine = carrying(&FaultyDisk::default());
+        engine.flush().unwrap();
+        assert_eq!(engine.unflushed(), 0);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::super::error::EngineError;
+use super::carry::Carrying;
 use super::checkpoint::Running;
 use super::counts;
 use super::frame::FrameBuffer;
@@ -16,6 +17,8 @@ pub(super) struct Journal {
     pub(super) tip: Option<Tip>,
     /// Changes that are not in the log yet: buffered ones, and those of the current transaction.
     pub(super) frame: FrameBuffer,
+    /// A checkpoint is either waiting here, or running.
+    pub(super) carrying: Option<Carrying>,
     pub(super) checkpoint: Option<Running>,
     /// Bytes that the main file took on the disk when that checkpoint began.
     pub(super) allocated_before: Option<u64>,
@@ -38,6 +41,7 @@ impl Journal {
             log: Err(EngineError::Closed),
             tip: None,
             frame: FrameBuffer::new(),
+            carrying: None,
             checkpoint: None,
             allocated_before: None,
             is_long: true,

@@ -151,6 +151,7 @@ impl LoggedEngine {
     /// last commits, or be another one.
     pub(super) fn suspend(&self, journal: &mut Journal) {
         // The replay finds its changes again.
+        journal.carrying = None;
         journal.checkpoint.iter_mut().for_each(|running| running.end_by(Instant::now()));
         self.end_checkpoint(journal, true);
         journal.log = Err(EngineError::Closed);

@@ -268,12 +268,16 @@ impl Engine for LoggedEngine {
             Ok((transaction.changes, transaction.rows))
         });
         let (changes, rows) = worked.inspect_err(|_| journal.frame.truncate(before))?;
+        let has_note = journal.postpone_note(&changes)?;
         let length = journal.frame.len();
         let is_due = commit == Commit::Durable || length >= COMMIT_BYTES_MAX;
         if is_due {
             journal.append(&rows)?;
         }
         let grown = self.recent_mut().as_mut().map_or(0, |memtable| memtable.apply(changes, rows));
+        if has_note {
+            self.resume_checkpoint(journal);
+        }
         if is_due {
             let waited = std::mem::take(&mut journal.waited_bytes);
             let bytes = grown.max(length as u64).saturating_sub(waited);

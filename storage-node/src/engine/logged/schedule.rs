@@ -127,7 +127,11 @@ impl LoggedEngine {
     /// Starts a checkpoint if the memtable or the log is full after a commit of `bytes`. All changes
     /// must be in the log.
     pub(super) fn checkpoint_if_due(&self, journal: &mut Journal, bytes: u64) {
-        self.resume_checkpoint(journal);
+        if journal.carrying.is_some() {
+            self.continue_carrying(journal, bytes);
+        } else {
+            self.resume_checkpoint(journal);
+        }
         let fill = self.fill(journal);
         if let Some(running) = &mut journal.checkpoint
             && fill.bytes >= fill.full - fill.full / LOG_PART_FOR_REQUESTS
@@ -144,9 +148,11 @@ impl LoggedEngine {
         self.begin_checkpoint(journal, time, self.budget.carry_bytes);
     }
 
-    /// Repeats the checkpoint that the last process did not finish. It follows the first commit,
-    /// so that damage which it finds does not fail the start, but reaches the writer's recovery.
-    fn resume_checkpoint(&self, journal: &mut Journal) {
+    /// Starts the checkpoint that waits for carried rows, or repeats the one that the last process did not
+    /// finish. That follows the first commit, so that damage which it finds does not fail the start, but
+    /// reaches the writer's recovery.
+    pub(super) fn resume_checkpoint(&self, journal: &mut Journal) {
+        self.continue_carrying(journal, u64::MAX);
         if journal.log.as_ref().is_ok_and(Log::needs_other_file) {
             self.spawn_checkpoint(journal, Duration::ZERO);
         }
@@ -171,13 +177,13 @@ impl LoggedEngine {
             log.shorten(kept)
         });
         let carry_bytes = if journal.is_long && !must_turn { carry_bytes } else { 0 };
-        if marked.and_then(|()| self.turn_memtable(journal, carry_bytes)).is_ok() {
-            self.spawn_checkpoint(journal, time);
+        if marked.is_ok() {
+            self.turn_memtable(journal, carry_bytes, time);
         }
     }
 
     /// Starts to write the previous generation, unless a checkpoint runs.
-    fn spawn_checkpoint(&self, journal: &mut Journal, time: Duration) {
+    pub(super) fn spawn_checkpoint(&self, journal: &mut Journal, time: Duration) {
         let Journal { log: Ok(log), checkpoint: checkpoint @ None, .. } = journal else { return };
         let Ok(Some(old)) = self.with(|memtable| Ok(memtable.old.clone())) else { return };
         let position = Position { log: log.id, next: log.marked_frame, is_closed: false };
@@ -199,6 +205,7 @@ impl LoggedEngine {
         if journal.unmarked() > 0 || journal.must_turn {
             self.begin_checkpoint(&mut journal, Duration::ZERO, carry_bytes);
         }
+        self.resume_checkpoint(&mut journal);
         drop(journal);
         self.await_checkpoint()
     }
