@@ -14,7 +14,7 @@
 //!
 //! Invariant: the main file says that the index is complete only if it lacks no carried row. So the
 //! checkpoint removes that note, and no frame before the last slice restores it. If damage takes the end of
-//! the log, the index is built again.
+//! the log, the index is counted and built again.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -334,8 +334,12 @@ mod tests {
                     log[last] ^= 1;
                 });
             }
-            let note = restarted(engine, &disk).get(META, COMPLETE_KEY).unwrap();
+            let engine = restarted(engine, &disk);
+            let note = engine.get(META, COMPLETE_KEY).unwrap();
             assert_eq!(note.as_deref(), (!is_damaged).then_some(NOTE));
+            let (counted, listed) = names(&engine);
+            assert_eq!(counted, listed.len() as u64, "a rebuild goes by this number");
+            assert_eq!(engine.rows(META), Ok(note.is_some().into()));
         }
     }
 

@@ -28,7 +28,7 @@
 //!   off before a durable checkpoint covers it.
 //! - The main file says `is_closed` only if it has all changes. That is durably cleared before the
 //!   first append, so a log that is needed and missing is detected.
-//! - A log is replayed only over the main file it was written for, without looking up its rows there.
+//! - A log is replayed only over the main file it was written for, without looking up its records there.
 //!   They count as [`Engine::unflushed`], for which the writer reserves space before its first job.
 //! - The memtable has at most two generations, each within the [`Budget`] and one commit, however
 //!   often the process crashes. Writes slow down before that bound, and wait at it. The carried changes

@@ -7,6 +7,7 @@
 //! Invariant: a replay keeps no more rows in memory than a running engine with this budget may. A log
 //! with more, which a process with more memory has written, goes into the main file in parts.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -14,11 +15,12 @@ use bytes::Bytes;
 use service_kit::readiness::report_activity;
 
 use super::super::error::EngineError;
+use super::super::files::{COMPLETE_KEY, META, NAMES};
 use super::super::readers::read_ahead;
 use super::checkpoint::{Next, Position};
 use super::frame::Change;
 use super::log::{Log, SEGMENTS, Span, Tip};
-use super::memtable::{Changes, Generation, Memtable, RowKey};
+use super::memtable::{Changes, Generation, Memtable, RowKey, change};
 use super::{LoggedEngine, counts};
 use crate::engine::{Acceptance, Engine, TableId};
 use crate::limits::{CHECKPOINT_AHEAD_ROWS, CHECKPOINT_READERS};
@@ -78,9 +80,17 @@ impl LoggedEngine {
         let mut memtable = Memtable::new(self.next_generation(), new, old);
         memtable.rows = match counted[current].take() {
             Some(rows) => rows,
-            None if fits => self.count_rows(&memtable)?,
+            // The short log of an earlier release has no numbers.
+            None if fits => {
+                let count = |table| self.count_rows(&memtable, TableId(table));
+                (0..self.tables).map(count).collect::<Result<_, _>>()?
+            }
             None => self.stored_rows()?,
         };
+        // Damage to the index must not fail the start. Its rebuild reports that.
+        if fits && let Err(error) = self.recount_index(&mut memtable) {
+            tracing::debug!(%error, "the rows of the key index could not be counted");
+        }
         if let Some(Acceptance { check, .. }) = acceptance {
             // At a start nobody else reads.
             *self.recent_mut() = Some(memtable.clone());
@@ -132,20 +142,33 @@ impl LoggedEngine {
         (0..self.tables).map(|table| self.base.rows(TableId(table))).collect()
     }
 
-    /// Counts by looking up each changed row. Only the short log of an earlier release needs that.
-    fn count_rows(&self, memtable: &Memtable) -> Result<Vec<u64>, EngineError> {
-        let mut rows = self.stored_rows()?;
-        for (table, changes) in (0..).map(TableId).zip(memtable.clone().into_changes()) {
-            let count = &mut rows[table.0];
-            *count += changes.values().flatten().count() as u64;
-            let keys: Vec<_> = changes.keys().map(|row| (table, row.key.as_ref())).collect();
-            for part in keys.chunks(CHECKPOINT_AHEAD_ROWS) {
-                read_ahead(self.base.as_ref(), part, CHECKPOINT_READERS);
-                for (_, key) in part {
-                    *count = count.saturating_sub(self.base.get(table, key)?.is_some().into());
-                }
+    /// Counts the rows of `table` by looking up each changed one.
+    fn count_rows(&self, memtable: &Memtable, table: TableId) -> Result<u64, EngineError> {
+        let mut newest = BTreeMap::new();
+        for (row, to) in memtable.layers(table).flatten() {
+            newest.entry(row).or_insert(to);
+        }
+        let mut count = self.base.rows(table)? + newest.values().copied().flatten().count() as u64;
+        let keys: Vec<_> = newest.keys().map(|row| (table, row.key.as_ref())).collect();
+        for part in keys.chunks(CHECKPOINT_AHEAD_ROWS) {
+            read_ahead(self.base.as_ref(), part, CHECKPOINT_READERS);
+            for (_, key) in part {
+                count = count.saturating_sub(self.base.get(table, key)?.is_some().into());
             }
         }
-        Ok(rows)
+        Ok(count)
+    }
+
+    /// Corrects the numbers of rows unless the key index is complete. The log may then have lost
+    /// [carried](super::carry) rows that its last frame has counted.
+    fn recount_index(&self, memtable: &mut Memtable) -> Result<(), EngineError> {
+        let note = match change(memtable.layers(META), &RowKey::of(COMPLETE_KEY)) {
+            Some(to) => to.clone(),
+            None => self.base.get(META, COMPLETE_KEY)?,
+        };
+        for table in [NAMES, META].into_iter().filter(|it| note.is_none() && it.0 < self.tables) {
+            memtable.rows[table.0] = self.count_rows(memtable, table)?;
+        }
+        Ok(())
     }
 }
