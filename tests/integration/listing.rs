@@ -42,7 +42,7 @@ fn list(cluster: &Cluster, http: &Http, hosts: &[u16]) -> usize {
     let (mut keys, mut cursor) = (Vec::new(), String::new());
     loop {
         let page = page(cluster, http, hosts, &format!("limit={PAGE}&cursor={cursor}"));
-        assert_eq!(page["complete"], true, "{page}");
+        assert_eq!(page["complete"], page["cursor"].is_null(), "only the last page is: {page}");
         let names = page["keys"].as_array().expect("a page has keys").iter();
         keys.extend(names.map(|key| key.as_str().expect("keys are texts").to_owned()));
         match page["cursor"].as_str() {
