@@ -112,8 +112,12 @@ func New(config Config) (*Client, error) {
 // NewTransport returns a transport like the default one, to be wrapped for [Config.HTTPClient].
 // It uses no proxy, and keeps enough idle connections. tlsConfig may be nil.
 func NewTransport(tlsConfig *tls.Config) *http.Transport {
+	return newTransport(tlsConfig, newDialer(connectTimeout))
+}
+
+func newDialer(timeout time.Duration) net.Dialer {
 	keepAlive := net.KeepAliveConfig{Enable: true, Idle: keepAliveIdle, Interval: keepAliveInterval, Count: keepAliveCount}
-	return newTransport(tlsConfig, net.Dialer{Timeout: connectTimeout, KeepAliveConfig: keepAlive})
+	return net.Dialer{Timeout: timeout, KeepAliveConfig: keepAlive}
 }
 
 func newTransport(tlsConfig *tls.Config, dialer net.Dialer) *http.Transport {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"iter"
+	"net/http"
 	"os"
 	"testing"
 	"time"
@@ -24,13 +25,17 @@ func skipUnlessNightly(t *testing.T) {
 	}
 }
 
-// connect returns a client that starts at its first endpoint. Without a timeout, a stall causes no hedge.
+// connect returns a client that starts at its first endpoint. Without a timeout, a stall causes no hedge,
+// and fails no connection.
 func connect(t *testing.T, config Config) *Client {
 	isPatient := config.Timeout == 0
 	config.Timeout = cmp.Or(config.Timeout, patience)
 	client := must(New(config))(t)
 	if isPatient {
 		client.minHedgeDelay = patience
+		if client.ownsTransport {
+			client.http.Transport.(*http.Transport).DialContext = dialSilentLast(newDialer(patience))
+		}
 	}
 	t.Cleanup(func() { client.Close() })
 	for _, r := range client.regions.all {
