@@ -101,11 +101,11 @@ class Shop:
     logouts_of_ten: int
     # The time for which the store grows. The tombstone of a logout stays for two grace periods.
     days: int
-    # A speed of the time with which two cores keep up.
+    # A speed of the time with which two cores keep up. Unless it divides SETTLE_INTERVAL_S, expired sessions stay too long.
     speed: int
 
 
-SHOPS = {"logins": Shop(renewals=0, logouts_of_ten=0, days=1, speed=180), "visits": Shop(renewals=2, logouts_of_ten=1, days=2, speed=120)}
+SHOPS = {"logins": Shop(renewals=0, logouts_of_ten=0, days=1, speed=150), "visits": Shop(renewals=2, logouts_of_ten=1, days=2, speed=120)}
 
 
 def send(cluster: Atoll, count: int, request: str) -> None:
@@ -274,7 +274,7 @@ def main() -> None:
     parser.add_argument("--memory-mib", type=int, default=256, help="of the storage node, with the kernel's page cache")
     parser.add_argument("--events-per-mib", type=int, default=EVENTS_PER_MIB, help="sessions of each row, for each MiB of memory")
     parser.add_argument("--steady", nargs="*", choices=SHOPS, help="the rows, by default both; visits have two renewals, and a tenth log out")
-    parser.add_argument("--speed", type=int, help="of the time with --steady; by default 180 for logins, and 120 for visits")
+    parser.add_argument("--speed", type=int, help="of the time with --steady; by default 150 for logins, and 120 for visits")
     args = parser.parse_args()
     if not os.access(CGROUPS, os.W_OK):
         parser.error(f"this benchmark needs root and {CGROUPS}")
