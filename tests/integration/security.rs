@@ -11,6 +11,7 @@ use dynamo_core::id::{Incarnation, NodeId};
 use http::{HeaderMap, Method};
 use service_kit::disk::datadir::write_atomic;
 use service_kit::disk::reloaded::ReloadMetrics;
+use service_kit::limits::PEER_CONNECT_TIMEOUT;
 use service_kit::peer::auth::{PeerAuth, PeerAuthConfig, PeerAuthMode};
 use service_kit::peer::{
     PeerClient, PeerConfig, PeerIdentity, PeerMetrics, PeerRequest, ProcessRole, TcpConnector,
@@ -19,7 +20,7 @@ use service_kit::time::Clock;
 use service_kit::tls::Tls;
 use service_kit::tls::config::{Callers, TlsConfig};
 use tests::checks;
-use tests::harness::{Cluster, Http, REQUEST_TIMEOUT, eventually, scaled};
+use tests::harness::{Cluster, Http, Process, REQUEST_TIMEOUT, Service, eventually, scaled};
 
 use super::scene::secure_scene;
 
@@ -388,6 +389,31 @@ fn a_rogue_peer_is_refused_and_counted(cluster: &Cluster) {
     let admin = cluster.admin_key();
     assert_eq!(status(cluster, 1, &admin, "GET", "/v1/kv/carts/rogue"), 404, "nothing was stored");
     assert_eq!(status(cluster, 1, "", "GET", "/v1/kv/carts/rogue"), 401);
+}
+
+#[test]
+fn a_request_waits_for_the_handshake_of_its_only_coordinator() {
+    let cluster = &secure_scene(1);
+    cluster.kill(1, Service::Storage);
+    let storage = Process::start(cluster, 1, Service::Storage, &[]);
+    let key = cluster.admin_key();
+    let get = || status(cluster, 1, &key, "GET", "/v1/kv/carts/absent?timeout_ms=30000");
+    eventually("the node serves", || get() == 404);
+    std::thread::scope(|scope| {
+        // The router has fewer open connections than requests.
+        let start = |_| {
+            let request = scope.spawn(get);
+            std::thread::sleep(PEER_CONNECT_TIMEOUT / 10);
+            request
+        };
+        let requests = storage.frozen(|| {
+            let requests = Vec::from_iter((0..5).map(start));
+            std::thread::sleep(PEER_CONNECT_TIMEOUT);
+            requests
+        });
+        let statuses = Vec::from_iter(requests.into_iter().map(|it| it.join().unwrap()));
+        assert_eq!(statuses, [404; 5]);
+    });
 }
 
 fn a_watch_ends_with_its_key(cluster: &Cluster) {

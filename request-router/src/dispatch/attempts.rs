@@ -196,7 +196,11 @@ impl<'a> Attempts<'a> {
         let node = to.node;
         let Self { router, value, began, .. } = *self;
         let Forward { origin, deadline, may_be_retry, .. } = self.forward;
-        self.first.get_or_init(|| (node, now));
+        let is_first = self.first.set((node, now)).is_ok();
+        // An edit is not hedged, so it would wait for the handshake of a frozen node.
+        let fails_over = is_first
+            && matches!(self.message, OperationMessage::Edit(_))
+            && self.forward.ring.view.members().any(|other| other.id != node);
         let is_retry = is_retry || origin.is_retry;
         let ring = Arc::clone(&self.forward.ring);
         let line = OperationLine {
@@ -216,7 +220,7 @@ impl<'a> Attempts<'a> {
                 let reason = NotSentReason::Connect("it has no address".to_owned());
                 return Reply::Failed(PeerError::NotSent(reason));
             }
-            router.messages.send(to, &ring, &line, value, deadline).await
+            router.messages.send(to, &ring, &line, value, deadline, fails_over).await
         });
         self.running.push(Running { node, sent: now, reply });
     }

@@ -58,6 +58,8 @@ struct Message {
     replies: Vec<ReplySender>,
     /// The latest deadline of its operations.
     deadline: Mono,
+    /// True if one of them [fails over](service_kit::peer::PeerRequest::fails_over).
+    fails_over: bool,
     /// Each operation holds a clone while it waits.
     interest: Arc<oneshot::Sender<()>>,
     /// Ends when the last clone is dropped.
@@ -84,13 +86,14 @@ impl Messages {
         line: &OperationLine<'_>,
         value: &Bytes,
         deadline: Mono,
+        fails_over: bool,
     ) -> Reply {
         let mut encoded = Vec::with_capacity(LINE_BYTES_USUAL + value.len());
         if let Err(error) = encode_line(line, [value], &mut encoded) {
             return Reply::Failed(PeerError::NotSent(NotSentReason::Invalid(error.to_string())));
         }
         let (reply, replied) = oneshot::channel();
-        let _interest = self.join(to, ring, encoded, reply, deadline);
+        let _interest = self.join(to, ring, encoded, reply, deadline, fails_over);
         replied.await.unwrap_or_else(|_| {
             Reply::Failed(PeerError::Unknown("the response lacks this operation".to_owned()))
         })
@@ -104,6 +107,7 @@ impl Messages {
         encoded: Vec<u8>,
         reply: ReplySender,
         deadline: Mono,
+        fails_over: bool,
     ) -> Arc<oneshot::Sender<()>> {
         let mut open = self.open.lock();
         let last = open.iter_mut().rev().find(|message| message.to == to);
@@ -114,12 +118,22 @@ impl Messages {
             message.body.extend_from_slice(&encoded);
             message.replies.push(reply);
             message.deadline = message.deadline.max(deadline);
+            message.fails_over |= fails_over;
             return Arc::clone(&message.interest);
         }
         let (interest, abandoned) = oneshot::channel();
         let (interest, ring, replies) = (Arc::new(interest), Arc::clone(ring), vec![reply]);
         let held = Arc::clone(&interest);
-        open.push_back(Message { to, ring, body: encoded, replies, deadline, interest, abandoned });
+        open.push_back(Message {
+            to,
+            ring,
+            body: encoded,
+            replies,
+            deadline,
+            fails_over,
+            interest,
+            abandoned,
+        });
         drop(open);
         let is_busy = self.count.fetch_add(1, Ordering::Relaxed) > 0;
         let messages = Arc::clone(self);
@@ -139,7 +153,8 @@ impl Messages {
     }
 
     async fn deliver(&self, message: Message) {
-        let Message { to, ring, body, replies, deadline, interest, abandoned } = message;
+        let Message { to, ring, body, replies, deadline, fails_over, interest, abandoned } =
+            message;
         if Arc::into_inner(interest).is_some() {
             // Its operations were given up meanwhile.
             return;
@@ -148,7 +163,8 @@ impl Messages {
         let address = ring.view.node(to.node).and_then(|info| info.addresses.storage.as_deref());
         let (address, timeout) = (address.unwrap_or_default(), self.clock.remaining(deadline));
         let body = (const { HeaderValue::from_static(OPERATIONS_CONTENT_TYPE) }, body.into());
-        let request = request((to, address), COORDINATE_OPERATIONS_PATH, &ring, body, timeout);
+        let mut request = request((to, address), COORDINATE_OPERATIONS_PATH, &ring, body, timeout);
+        request.fails_over = fails_over;
         let replies = replies.into_iter().map(Some).collect();
         let answers =
             Arc::new(Answers(Mutex::new(Waiting { replies, reader: None, is_resent: false })));

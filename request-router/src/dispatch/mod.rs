@@ -180,9 +180,9 @@ fn request<'a>(
         headers.insert(const { http::HeaderName::from_static(IF_CURRENT) }, value);
     }
     // Reads have no effect, and writes carry a put id.
-    let request = PeerRequest::idempotent(Method::POST, address, path, timeout);
-    // A change of a CRDT is not hedged, so it would wait for the handshake of a frozen node.
-    PeerRequest { fails_over: true, ..request.with(headers, body).to(receiver.node) }
+    PeerRequest::idempotent(Method::POST, address, path, timeout)
+        .with(headers, body)
+        .to(receiver.node)
 }
 
 /// Reports to the balance that `node` has not responded after `waited`, as far as `error` is evidence

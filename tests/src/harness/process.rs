@@ -55,6 +55,14 @@ impl Process {
         router
     }
 
+    /// Gives the process no CPU time while `work` runs.
+    pub fn frozen<T>(&self, work: impl FnOnce() -> T) -> T {
+        signal(&self.0, Signal::STOP);
+        let result = work();
+        signal(&self.0, Signal::CONT);
+        result
+    }
+
     /// Sends SIGTERM, and waits for the end.
     ///
     /// # Panics
