@@ -131,14 +131,16 @@ export class Call {
         if (!signal?.aborted) await event;
         stopTimer(timer);
         signal?.throwIfAborted();
-        const answer = this.#checkFlights();
+        // One reading serves both checks. A hedge that starts before the silence is noted returns to the same address.
+        const now = monotonicMs();
+        const answer = this.#checkFlights(now);
         if (answer) {
           const inDoubt = this.#inDoubt();
           if (IS_WORKER && this.#probe) await this.#waitForProbe(this.#probe);
           return { status: answer.status, headers: answer.headers, body: answer.body, inDoubt };
         }
         if (this.#waiting) this.#checkWait(this.#waiting);
-        if (!this.#waiting && this.#mayRepeat() && monotonicMs() >= this.#nextAttemptAt) this.#repeat();
+        if (!this.#waiting && this.#mayRepeat() && now >= this.#nextAttemptAt) this.#repeat();
       }
     } finally {
       this.#regions.onFailover.delete(onFailover);
@@ -266,7 +268,7 @@ export class Call {
   }
 
   /** Handles the attempts that have ended, lost their slot or become silent. Returns the first success. */
-  #checkFlights(): Answer | undefined {
+  #checkFlights(now: number): Answer | undefined {
     for (const flight of this.#flights) {
       const { endpoint, ticket, result } = flight;
       if (result) {
@@ -282,9 +284,9 @@ export class Call {
         this.#attempts--;
         this.#nextAttemptAt = 0;
         this.#isHedgeNext = false;
-      } else if (monotonicMs() >= flight.silentAt) {
+      } else if (now >= flight.silentAt) {
         // A router may notice an outage only after the first pings.
-        flight.silentAt = monotonicMs() + (this.#target?.requiresServing ? OUTAGE_PAUSE_MS : this.#plan.hedgeMs);
+        flight.silentAt = now + (this.#target?.requiresServing ? OUTAGE_PAUSE_MS : this.#plan.hedgeMs);
         this.#plan.onSilence(endpoint, flight.sentAt);
         this.#regions.noteSilence(endpoint);
       }

@@ -11,21 +11,22 @@ const real = { setTimeout, clearTimeout };
 let now = performance.now();
 let idleMs = performance.nodeTiming.idleTime;
 
-Performance.prototype.now = () => {
+function read() {
   const before = idleMs;
   idleMs = performance.nodeTiming.idleTime;
   now += Math.min(idleMs - before, GAP_MAX_MS) + STEP_MS;
   return now;
-};
-setInterval(performance.now, TICK_MS).unref();
+}
+Performance.prototype.now = read;
+setInterval(read, TICK_MS).unref();
 
 /** For a timer that has ended too early for this clock: the one that waits for the rest of its time. */
 const extensions = new WeakMap();
 
 globalThis.setTimeout = (callback, ms = 0, ...args) => {
-  const dueAt = performance.now() + ms;
+  const dueAt = read() + ms;
   const timer = real.setTimeout(function fire() {
-    const leftMs = dueAt - performance.now();
+    const leftMs = dueAt - read();
     if (leftMs < 1) return callback(...args);
     extensions.set(timer, real.setTimeout(fire, leftMs));
     if (!timer.hasRef()) extensions.get(timer).unref();
