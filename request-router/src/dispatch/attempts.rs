@@ -123,7 +123,7 @@ impl<'a> Attempts<'a> {
                     RaceEffect::Ask { node, cause, is_retry } => {
                         metrics.attempted(cause);
                         let to = self.router.receiver(node, race.is_last_resort(node));
-                        self.ask(to, is_retry, now);
+                        self.ask(to, is_retry, race.fails_over(cause), now);
                     }
                     RaceEffect::Overdue(node) => balance.overdue(node, now),
                     RaceEffect::HedgeDenied => metrics.hedges_denied.inc(),
@@ -192,15 +192,11 @@ impl<'a> Attempts<'a> {
     }
 
     /// Sends the operation to one coordinator.
-    fn ask(&mut self, to: Receiver, is_retry: bool, now: Mono) {
+    fn ask(&mut self, to: Receiver, is_retry: bool, fails_over: bool, now: Mono) {
         let node = to.node;
         let Self { router, value, began, .. } = *self;
         let Forward { origin, deadline, may_be_retry, .. } = self.forward;
-        let is_first = self.first.set((node, now)).is_ok();
-        // An edit is not hedged, so it would wait for the handshake of a frozen node.
-        let fails_over = is_first
-            && matches!(self.message, OperationMessage::Edit(_))
-            && self.forward.ring.view.members().any(|other| other.id != node);
+        self.first.get_or_init(|| (node, now));
         let is_retry = is_retry || origin.is_retry;
         let ring = Arc::clone(&self.forward.ring);
         let line = OperationLine {

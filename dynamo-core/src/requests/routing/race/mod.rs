@@ -252,6 +252,12 @@ impl<R> Race<R> {
         self.declined.contains(&node)
     }
 
+    /// True if an attempt for `cause` gives up a slow handshake. An edit has no hedge to leave a frozen
+    /// node. Its later attempts wait, because all nodes may be busy.
+    pub fn fails_over(&self, cause: AttemptCause) -> bool {
+        matches!((self.kind, cause), (RaceKind::Edit(_), AttemptCause::First)) && self.has_untried()
+    }
+
     /// Returns the effects that follow from `event`. No event follows a response or a failure.
     pub fn on_event(
         &mut self,

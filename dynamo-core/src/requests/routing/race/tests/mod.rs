@@ -1,4 +1,5 @@
 mod declined;
+mod handshakes;
 mod rings;
 mod rounds;
 
