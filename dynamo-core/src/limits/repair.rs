@@ -91,6 +91,10 @@ pub const AGE_CHECK_REBUILD_MS: u64 = 60_000;
 /// waits as long before it is replaced, and a wiped one before it takes records.
 pub const AGE_ANSWER_LIFETIME: std::time::Duration = std::time::Duration::from_secs(3);
 
+/// Pauses that a store remembers. Beyond it the shortest is dropped, because that of a snapshot which has missed
+/// a removal lasts at least a grace period.
+pub const PAUSES_MAX: usize = 16;
+
 /// Milliseconds for which a restored store does not report itself complete, so that no peer of a
 /// restored cluster discards a newer snapshot.
 pub const RESTORED_MS: u64 = 3_600_000;

@@ -4,6 +4,7 @@
 //! | who knows of the removals that it has missed | check | outcome |
 //! |---|---|---|
 //! | the other hosts | [`AgeCheck`] | the store is discarded, and rebuilt |
+//! | only hosts that its ring lacked | [`Pauses`] | the same |
 //! | only other regions | [`Gap`] | they supersede what they have removed |
 //!
 //! Invariants:
@@ -11,14 +12,14 @@
 //!   replicated bucket until its gap is closed.
 //! - A store gives records to a node only after that node has told its horizon. So what restored hosts serve
 //!   while they are alone does not reach a host with current data. A new store that only such hosts have
-//!   filled takes over their [last-use time](crate::repair::reap::spread::inherited_pause).
-//! - Until all nodes have responded, an answer lasts only [`AGE_ANSWER_LIFETIME`], and an outdated store passes
+//!   filled takes over their [last-use time](crate::repair::reap::spread::inherited_last_use).
+//! - Until all nodes of the ring have responded, an answer lasts only [`AGE_ANSWER_LIFETIME`], and an outdated store passes
 //!   its proof on for as long before it is discarded. After a wipe, the [new store waits](wait_of_empty_store)
 //!   instead. So from cluster version 8 on, the answers of a store never admit the one that replaces it.
-//! - The check trusts nothing that comes with the snapshot. Its ring may lack nodes, so the check lasts as long as
-//!   the process. Its clock may be wrong, so only the cluster's time can show that no check is needed.
+//! - The check trusts nothing that comes with the snapshot. Its ring may lack nodes, so the store remembers its
+//!   pauses. Its clock may be wrong, so only the cluster's time can show that no check is needed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::recovery::{Gap, Recovery};
@@ -28,6 +29,7 @@ use crate::limits::{AGE_ANSWER_LIFETIME, RESTORED_MS};
 use crate::membership::cluster_view::ClusterView;
 use crate::repair::messages::reap::HorizonResponse;
 use crate::repair::reap::age::{AgeCheck, SetBack};
+use crate::repair::reap::pauses::{Pause, Pauses};
 use crate::time::{Mono, WallMs};
 
 /// What is known about the age of a store.
@@ -51,12 +53,14 @@ impl DataStatus {
 
 /// The times that a store has noted. It has none if it has no partition, record or hint, or if an earlier release has used
 /// it last.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct UseTimes {
     pub in_use: Option<WallMs>,
     /// Later than `in_use` if it has served while it was [`DataStatus::Checking`].
     pub served: Option<WallMs>,
     pub set_back: Option<SetBack>,
+    /// Even a store without the other times may have these.
+    pub pauses: Pauses,
 }
 
 /// The clocks of a process at one moment.
@@ -72,6 +76,10 @@ pub struct ClockReading {
 #[derive(Debug, Default)]
 pub struct RestoreCheck {
     age: Option<AgeCheck>,
+    pauses: Pauses,
+    /// True if a node of the last ring has yet to be compared with the pauses.
+    awaits_node: bool,
+    steps: Option<ClockSteps>,
     /// The time of the start, until the cluster's time has dated it.
     undated_start: Option<Mono>,
     /// True once all nodes of a ring have responded.
@@ -88,6 +96,28 @@ pub struct RestoreCheck {
     set_back: Option<SetBack>,
 }
 
+/// What it takes to notice a step of the clock. If all hosts of a snapshot's ring start with slow clocks, that
+/// step is the only sign of the pause.
+#[derive(Debug, Clone, Copy)]
+struct ClockSteps {
+    me: NodeId,
+    /// No pause begins before it.
+    in_use: WallMs,
+    last: ClockReading,
+}
+
+impl ClockSteps {
+    fn on_reading(&mut self, now: ClockReading, pauses: &mut Pauses) {
+        let expected = self.last.wall.plus(now.mono.since(self.last.mono));
+        self.last = now;
+        if (Pause { from: now.wall, until: expected }).is_long() {
+            pauses.end_at(now.wall);
+        }
+        let skipped = Pause { from: expected.max(self.in_use), until: now.wall };
+        pauses.add(skipped, BTreeSet::from([self.me]));
+    }
+}
+
 impl RestoreCheck {
     /// Begins the check of the store of `me`. Also returns the gap that the store must note.
     pub fn start(
@@ -101,19 +131,26 @@ impl RestoreCheck {
         let set_back = times.set_back.filter(|_| has_spread && times.in_use.is_some());
         let corrected = set_back.map(|it| it.in_use);
         let served = corrected.or(times.served).or(times.in_use);
-        let age = corrected.or(times.in_use).map(|in_use| AgeCheck::new(me, in_use, now.wall));
+        let in_use = corrected.or(times.in_use);
+        let age = in_use.map(|in_use| AgeCheck::new(me, in_use, now.wall));
         let mut check = Self {
             age: age.zip(served).map(|(age, served)| age.served_until(served)),
+            pauses: times.pauses,
+            steps: Some(ClockSteps { me, in_use: in_use.unwrap_or_default(), last: now }),
             undated_start: Some(now.mono),
             grace_ms: recovery.grace_ms,
             set_back,
             ..Self::default()
         };
-        check.date_start(now);
+        check.on_clock(now);
         (check, recovery.gap_at_start(view, served, now.wall))
     }
 
-    fn date_start(&mut self, now: ClockReading) {
+    fn on_clock(&mut self, now: ClockReading) {
+        // The time of a question may be older than the last reading.
+        if let Some(steps) = self.steps.as_mut().filter(|steps| steps.last.mono <= now.mono) {
+            steps.on_reading(now, &mut self.pauses);
+        }
         let (Some(age), Some(start)) = (&mut self.age, self.undated_start) else { return };
         let passed_ms = u64::try_from(now.mono.since(start).as_millis()).unwrap_or(u64::MAX);
         age.set_start(WallMs(now.wall.0.saturating_sub(passed_ms)));
@@ -134,33 +171,47 @@ impl RestoreCheck {
             return Vec::new();
         }
         let nodes = view.nodes().filter(|node| node.status.may_hold()).map(|node| node.id);
-        nodes
-            .filter(|node| *node != me && (self.pending().is_some() || !self.has_answered(*node)))
-            .collect()
+        let asks_all = self.pending().is_some() || self.pauses.awaits_node(view);
+        nodes.filter(|node| *node != me && (asks_all || !self.has_answered(*node))).collect()
     }
 
     fn has_answered(&self, peer: NodeId) -> bool {
-        self.age.as_ref().is_none_or(|age| age.has_answered(peer))
+        self.age.as_ref().is_none_or(|age| age.has_answered(peer)) && self.pauses.has_compared(peer)
     }
 
     /// True if the store may give records to `peer`. While it is unconfirmed, a new store must first inherit
     /// either its last-use time, or the proof against it.
     pub fn may_share_with(&self, peer: NodeId, now: Mono) -> bool {
         let is_admitted = || self.admitted_until.get(&peer).is_some_and(|until| now < *until);
-        self.proof.is_none()
-            && self.has_answered(peer)
-            && (self.pending().is_none() || is_admitted())
+        let is_confirmed = self.pending().is_none() && !self.awaits_node;
+        self.proof.is_none() && self.has_answered(peer) && (is_confirmed || is_admitted())
     }
 
-    /// True if the store may give records to any node, now and later.
+    /// True if the store may give records to any node, whatever its ring.
     pub fn is_over(&self) -> bool {
-        self.age.is_none()
+        self.age.is_none() && self.pauses.is_empty() && self.proof.is_none()
+    }
+
+    /// They must be on disk before the last-use time advances.
+    pub fn pauses(&self) -> &Pauses {
+        &self.pauses
+    }
+
+    /// See [`HorizonResponse::paused`].
+    pub fn paused(&self) -> Option<Pause> {
+        let pending = self.pending().map(AgeCheck::pause).filter(|pause| pause.is_long());
+        Pause::covering(self.pauses.iter().chain(pending))
+    }
+
+    /// Takes over the [pause](crate::repair::reap::spread::inherited_pause) of the sources of the store of `me`.
+    pub fn inherit(&mut self, me: NodeId, pause: Pause) {
+        self.pauses.add(pause, BTreeSet::from([me]));
     }
 
     /// The last-use time, while the store serves although some node has yet to respond. After the time was set
     /// back, no other store could compare it with a horizon.
     pub fn unchecked_since(&self) -> Option<WallMs> {
-        self.pending().map(AgeCheck::in_use).filter(|_| self.set_back.is_none())
+        self.pending().map(|age| age.pause().from).filter(|_| self.set_back.is_none())
     }
 
     /// The response that has shown the store to be too old. The store, its hints and its gap must be discarded.
@@ -172,12 +223,15 @@ impl RestoreCheck {
     /// Takes a `spread_by` of the store. Call it before a peer can learn that time from the store.
     pub fn on_spread(&mut self, told: Option<WallMs>) {
         self.told = self.told.max(told);
+        self.pauses.forget_before(self.told);
     }
 
     /// True if the store may take part in a round. That would raise the horizons of the nodes of `view`, so
     /// each must have told its own before.
     pub fn may_reap(&self, view: &ClusterView) -> bool {
-        self.proof.is_none() && self.age.as_ref().is_none_or(|age| age.open(view).is_empty())
+        self.proof.is_none()
+            && self.age.as_ref().is_none_or(|age| age.open(view).is_empty())
+            && !self.pauses.awaits_node(view)
     }
 
     /// Takes the response of `peer`, which may become the [proof](Self::proof). `now` is the time of the
@@ -189,30 +243,47 @@ impl RestoreCheck {
         view: &ClusterView,
         now: ClockReading,
     ) {
-        self.date_start(now);
-        let Some(age) = &mut self.age else { return };
+        self.on_clock(now);
         let response = self.set_back.map_or(response, |it| it.evidence(response));
-        let is_outdated = if !now.is_cluster_time && age.depends_on_clock(response, now.wall) {
+        let depends_on_clock = |age: &AgeCheck| age.depends_on_clock(response, now.wall);
+        if !now.is_cluster_time && self.age.as_ref().is_some_and(depends_on_clock) {
             // Either clock may be the wrong one, so the peer is asked again.
-            false
-        } else if self.is_complete {
-            !age.has_answered(peer) && age.on_late_horizon(peer, response, self.told)
+            return;
+        }
+        if response.is_damaged || response.is_uninformed {
+            self.admitted_until.remove(&peer);
         } else {
-            if !response.is_damaged {
-                self.responses.insert(peer, response);
-            }
-            if response.is_damaged || response.is_uninformed {
-                self.admitted_until.remove(&peer);
-            } else {
-                // Release 0.9.0 never sends its horizon to a node that cannot ask it.
-                let expires = view.cluster_version().allows(Format::SettledMerges);
-                let lifetime = if expires { AGE_ANSWER_LIFETIME } else { Duration::MAX };
-                self.admitted_until.insert(peer, now.mono.plus(lifetime));
-            }
-            let responses = Vec::from_iter(self.responses.values().copied());
-            age.on_horizon(peer, response) || age.should_rebuild(view, &responses, now.wall)
-        };
-        self.proof = self.proof.or(is_outdated.then_some(response));
+            // Release 0.9.0 never sends its horizon to a node that cannot ask it.
+            let expires = view.cluster_version().allows(Format::SettledMerges);
+            let lifetime = if expires { AGE_ANSWER_LIFETIME } else { Duration::MAX };
+            self.admitted_until.insert(peer, now.mono.plus(lifetime));
+        }
+        // While a node is awaited, the others may learn of a removal from it.
+        let is_open = !self.pauses.has_compared(peer) || self.pauses.awaits_node(view);
+        let has_missed = is_open && self.pauses.is_proof(response, self.told);
+        if self.is_too_old(peer, response, view, now.wall) || has_missed {
+            self.proof.get_or_insert(response);
+        } else if !response.is_damaged {
+            self.pauses.on_compared(peer);
+        }
+    }
+
+    /// Passes `response` to the age check. Once that is complete, only the pauses count.
+    fn is_too_old(
+        &mut self,
+        peer: NodeId,
+        response: HorizonResponse,
+        view: &ClusterView,
+        now: WallMs,
+    ) -> bool {
+        let Some(age) = &mut self.age else { return false };
+        if !response.is_damaged {
+            self.responses.insert(peer, response);
+        }
+        let responses = Vec::from_iter(self.responses.values().copied());
+        let is_too_old =
+            age.on_horizon(peer, response) || age.should_rebuild(view, &responses, now);
+        is_too_old && !self.is_complete
     }
 
     /// See [`HorizonResponse::is_checked`]. Call it after [`Self::conclude`].
@@ -224,12 +295,18 @@ impl RestoreCheck {
 
     /// The status after the responses so far.
     pub fn conclude(&mut self, view: &ClusterView, now: ClockReading) -> DataStatus {
-        self.date_start(now);
+        self.on_clock(now);
         let responses = || Vec::from_iter(self.responses.values().copied());
         if self.pending().is_some_and(|age| age.has_missed_round(&responses())) {
             self.restored_until = now.mono.plus(Duration::from_millis(RESTORED_MS));
         }
-        self.is_complete |= self.age.as_ref().is_some_and(|age| age.open(view).is_empty());
+        if let Some(age) = self.pending().filter(|age| age.open(view).is_empty()).cloned() {
+            self.is_complete = true;
+            self.pauses.add(age.pause(), age.answered().clone());
+        }
+        // Until the start is dated, the pause may lack its end.
+        self.age.take_if(|_| self.is_complete && self.undated_start.is_none());
+        self.awaits_node = self.pauses.awaits_node(view);
         match self.pending() {
             _ if self.proof.is_some() => DataStatus::Unverified,
             Some(age) if age.must_wait(view, self.grace_ms) => DataStatus::Unverified,

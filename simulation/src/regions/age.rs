@@ -2,7 +2,7 @@
 
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::restore::{DataStatus, RestoreCheck, UseTimes, sources_of_spread};
-use dynamo_core::repair::reap::spread::{inherited, inherited_pause};
+use dynamo_core::repair::reap::spread::{inherited, inherited_last_use, inherited_pause};
 use dynamo_core::time::{Mono, WallMs};
 
 use super::cluster::Region;
@@ -23,7 +23,10 @@ impl Region {
     pub(super) fn start_under(&mut self, index: usize, view: &ClusterView, now: WallMs) {
         let node = &mut self.nodes[index];
         let Disk { in_use, served, .. } = node.disk;
-        let times = UseTimes { in_use: Some(in_use), served, set_back: None };
+        let mut times = UseTimes { in_use: Some(in_use), served, ..UseTimes::default() };
+        if self.mutant != Some(RestoreMutant::PausesNotStored) {
+            times.pauses = node.disk.pauses.clone();
+        }
         let mut clocks = node.clocks(now);
         clocks.is_cluster_time |= self.mutant == Some(RestoreMutant::TrustsOwnClock);
         (node.check, node.disk.recovery.gap) =
@@ -105,16 +108,23 @@ impl Region {
                 reached.map(|peer| self.nodes[peer].horizon(&self.view, now)).collect();
             let node = &mut self.nodes[at];
             node.disk.spread_by = inherited(&responses, peers.len(), now);
-            let is_forgotten = self.mutant == Some(RestoreMutant::PauseNotInherited);
-            if let Some(in_use) = inherited_pause(&responses).filter(|_| !is_forgotten) {
-                let times = UseTimes { in_use: Some(in_use), served: Some(now), set_back: None };
+            if self.mutant == Some(RestoreMutant::PauseNotInherited) {
+                continue;
+            }
+            if let Some(in_use) = inherited_last_use(&responses) {
+                let times =
+                    UseTimes { in_use: Some(in_use), served: Some(now), ..UseTimes::default() };
                 let clocks = node.clocks(now);
                 node.disk.in_use = in_use;
                 node.check =
                     RestoreCheck::start(node.id(), times, &node.disk.recovery, &self.view, clocks)
                         .0;
-                node.status = node.check.conclude(&self.view, clocks);
             }
+            if let Some(pause) = inherited_pause(&responses) {
+                node.check.inherit(node.id(), pause);
+                node.disk.pauses = node.check.pauses().clone();
+            }
+            node.status = node.check.conclude(&self.view, node.clocks(now));
         }
     }
 }

@@ -16,6 +16,7 @@ use dynamo_core::repair::messages::reap::{
     HorizonResponse, ReapCheckResponse, ReapItem, ReapPresence, ReapQuery, ReapResult,
 };
 use dynamo_core::repair::reap::must_end_epoch;
+use dynamo_core::repair::reap::pauses::Pauses;
 use dynamo_core::repair::reap::spread::is_uninformed;
 use dynamo_core::replica::accept::{Accepted, Receiver, Refusal, add_to_hint};
 use dynamo_core::replica::feed::Moment;
@@ -66,6 +67,7 @@ pub(crate) struct Disk {
     /// The times of [`dynamo_core::repair::reap::age`].
     pub(crate) in_use: WallMs,
     pub(crate) served: Option<WallMs>,
+    pub(crate) pauses: Pauses,
     pub(crate) horizon: Option<WallMs>,
     pub(crate) reaped_at: Option<WallMs>,
     pub(crate) spread_by: Option<WallMs>,
@@ -140,6 +142,7 @@ impl Node {
             is_unverified: status == DataStatus::Unverified,
             clock: Some(self.clocks(now).wall),
             unchecked_since: self.check.unchecked_since(),
+            paused: self.check.paused(),
             ..Default::default()
         }
         .passing_on(self.check.proof())
@@ -180,7 +183,9 @@ impl Node {
             DataStatus::Checking => (self.disk.in_use, Some(now)),
             DataStatus::Restored | DataStatus::Verified => (now, None),
         };
-        Disk { in_use, served, epoch: self.actor.id().epoch, ..self.disk.clone() }
+        let pauses = if self.status.is_checked() { self.check.pauses() } else { &self.disk.pauses };
+        let pauses = pauses.clone();
+        Disk { in_use, served, pauses, epoch: self.actor.id().epoch, ..self.disk.clone() }
     }
 
     pub(crate) fn stop(&mut self, now: WallMs) {

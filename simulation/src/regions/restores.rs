@@ -61,6 +61,8 @@ pub enum RestoreMutant {
     TrustsOwnClock,
     /// The check ends with the nodes in the ring of the snapshot.
     TrustsOwnRing,
+    /// A restart forgets the pauses of a store.
+    PausesNotStored,
 }
 
 /// Why a snapshot serves before it has met a host with current data.
@@ -81,6 +83,17 @@ pub enum Deception {
     OldRing,
     /// The same, and it restarts.
     OldRingAndRestart,
+    /// The same, and a host with a new disk copies from it.
+    OldRingAndNewStore,
+}
+
+impl Deception {
+    fn has_new_store(self) -> bool {
+        matches!(
+            self,
+            Self::SecondSnapshotAndNewStore | Self::SlowClockAndNewStore | Self::OldRingAndNewStore
+        )
+    }
 }
 
 /// Runs one seed.
@@ -151,10 +164,10 @@ pub fn run_with_late_peer(
             region.nodes[owners[0]].unchecked_lag = Some(now.since(taken_at));
             region.start(&[owners[0]], now);
         }
-        Deception::OldRing | Deception::OldRingAndRestart => {
+        Deception::OldRing | Deception::OldRingAndRestart | Deception::OldRingAndNewStore => {
             let ring = region.ring_of_one(owners[0]);
             region.start_under(owners[0], &ring, now);
-            if deception == Deception::OldRingAndRestart {
+            if deception != Deception::OldRing {
                 region.nodes[owners[0]].stop(now);
                 region.start_under(owners[0], &ring, now);
             }
@@ -162,7 +175,7 @@ pub fn run_with_late_peer(
     }
     let now = run.world.now;
     let region = run.region();
-    if matches!(deception, Deception::SecondSnapshotAndNewStore | Deception::SlowClockAndNewStore) {
+    if deception.has_new_store() {
         region.lose_disk(owners[1], true, now);
     }
     if region.nodes[owners[0]].is_fenced() {

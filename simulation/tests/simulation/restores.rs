@@ -13,7 +13,7 @@ use super::{SEEDS, setting};
 const ONE_OF: u64 = 6;
 
 /// Each with the bug that lets it succeed.
-const DECEPTIONS: [(Deception, RestoreMutant); 7] = [
+const DECEPTIONS: [(Deception, RestoreMutant); 9] = [
     (Deception::SecondSnapshot, RestoreMutant::SharesBeforeAsking),
     (Deception::SecondSnapshotAndNewStore, RestoreMutant::PauseNotInherited),
     (Deception::SecondSnapshotIsRebuilt, RestoreMutant::AnswersLast),
@@ -21,6 +21,8 @@ const DECEPTIONS: [(Deception, RestoreMutant); 7] = [
     (Deception::SlowClock, RestoreMutant::TrustsOwnClock),
     (Deception::SlowClockAndNewStore, RestoreMutant::PauseNotInherited),
     (Deception::OldRing, RestoreMutant::TrustsOwnRing),
+    (Deception::OldRingAndRestart, RestoreMutant::PausesNotStored),
+    (Deception::OldRingAndNewStore, RestoreMutant::PauseNotInherited),
 ];
 
 #[test]
@@ -62,14 +64,8 @@ fn bugs_that_spread_the_values_of_a_snapshot_are_noticed() {
         let result = run_with_late_peer(0, deception, Some(mutant));
         let broken = result.expect_err("the mutant is noticed");
         assert!(broken.starts_with("a deleted value has returned"), "{mutant:?}: {broken}");
+        assert_eq!(run_with_late_peer(0, deception, None), Ok(()), "{deception:?}");
     }
-}
-
-/// An expected failure: `snapshot-with-old-ring-restarts` in docs/known-issues.md.
-#[test]
-#[should_panic(expected = "a deleted value has returned")]
-fn a_later_host_detects_a_snapshot_that_has_restarted() {
-    run_with_late_peer(0, Deception::OldRingAndRestart, None).unwrap();
 }
 
 #[test]

@@ -17,7 +17,9 @@ use dynamo_core::regions::restore::{
 };
 use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
 use dynamo_core::repair::reap::age::{SetBack, is_note_due};
-use dynamo_core::repair::reap::spread::{inherited, inherited_pause, is_uninformed};
+use dynamo_core::repair::reap::spread::{
+    inherited, inherited_last_use, inherited_pause, is_uninformed,
+};
 use dynamo_core::time::WallMs;
 use futures_util::future::join_all;
 use http::Method;
@@ -117,6 +119,7 @@ impl Node {
         let spread_by = self.store.spread_by()?;
         let status = self.age.status();
         let unchecked_since = self.age.check().unchecked_since();
+        let paused = self.age.check().paused();
         let response = HorizonResponse {
             horizon: self.store.horizon()?,
             spread_by,
@@ -133,6 +136,7 @@ impl Node {
             // The first ring is used only after the first round of the check.
             is_unverified: self.view.load().is_none() || status == DataStatus::Unverified,
             unchecked_since,
+            paused,
         };
         Ok(response.passing_on(self.age.check().proof()))
     }
@@ -160,12 +164,22 @@ impl Node {
             join_all(peers.iter().map(ask)).await.into_iter().flatten().collect();
         let now = self.clock.wall();
         let Some(spread_by) = inherited(&responses, peers.len(), now) else { return Ok(()) };
-        if let Some(in_use) = inherited_pause(&responses) {
-            let times = UseTimes { in_use: Some(in_use), served: Some(now), set_back: None };
+        if let Some(in_use) = inherited_last_use(&responses) {
+            let times = UseTimes { in_use: Some(in_use), served: Some(now), ..UseTimes::default() };
             self.begin_check(times, view);
-            self.store.note_inherited_pause(in_use, now).await?;
+            self.store.note_inherited_last_use(in_use, now).await?;
+        }
+        if let Some(pause) = inherited_pause(&responses) {
+            self.age.check().inherit(self.me, pause);
+            self.age.conclude(view);
+            self.note_pauses().await?;
         }
         self.note_spread(spread_by).await
+    }
+
+    async fn note_pauses(&self) -> Result<(), StoreError> {
+        let pauses = self.age.check().pauses().clone();
+        self.store.note_pauses(pauses).await
     }
 
     /// Raises the `spread_by` of the store durably.
@@ -204,6 +218,7 @@ impl Node {
         if !status.unwrap_or_else(|| self.age.status()).is_checked() {
             return Err(StoreError::Unavailable);
         }
+        self.note_pauses().await?;
         let in_use = self.store.in_use()?;
         if is_note_due(in_use, now) {
             self.store.note_in_use(now).await?;
@@ -230,6 +245,7 @@ impl AgeKeeper {
             set_back: set_back.map(|in_use| SetBack { in_use, spread_by }),
             in_use: node.store.in_use().ok().flatten().filter(|_| has_data),
             served: node.store.last_served().ok().flatten().filter(|_| has_data),
+            pauses: node.store.pauses().unwrap_or_default(),
         };
         let gap = node.begin_check(times, view);
         node.store.change_gap(|_| gap.clone());

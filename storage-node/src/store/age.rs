@@ -1,6 +1,6 @@
 //! The timestamps that detect a store restored from an old snapshot
 //! ([`dynamo_core::repair::reap::age`]). Each is a text row in `meta`: format, incarnation,
-//! milliseconds and checksum.
+//! milliseconds and checksum. The row of the [pauses](Pauses) has the format, JSON and a checksum.
 //!
 //! Earlier releases do not update the last-use time. That row is therefore valid only if its
 //! incarnation matches the seal, and this release carries it over at each start.
@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use dynamo_core::repair::reap::age::is_note_due;
+use dynamo_core::repair::reap::pauses::Pauses;
 use dynamo_core::repair::reap::spread::raised;
 use dynamo_core::time::WallMs;
 
@@ -27,13 +28,27 @@ const SET_BACK_KEY: &[u8] = b"set_back";
 const HORIZON_KEY: &[u8] = b"horizon";
 const SPREAD_KEY: &[u8] = b"spread_by";
 const REAPED_KEY: &[u8] = b"reaped";
+const PAUSES_KEY: &[u8] = b"pauses";
 
 /// The version of the format of these rows.
 const FORMAT: u8 = 1;
 
 fn encode(life: u64, time: WallMs) -> String {
-    let text = format!("{FORMAT} {life} {}", time.0);
+    with_checksum(&format!("{FORMAT} {life} {}", time.0))
+}
+
+fn with_checksum(text: &str) -> String {
     format!("{text} {:08x}", crc32c::crc32c(text.as_bytes()))
+}
+
+fn encode_pauses(pauses: &Pauses) -> String {
+    let json = serde_json::to_string(pauses).expect("the pauses have no map");
+    with_checksum(&format!("{FORMAT} {json}"))
+}
+
+fn decode_pauses(stored: &[u8]) -> Option<Pauses> {
+    let json = std::str::from_utf8(stored).ok()?.split(' ').nth(1)?;
+    serde_json::from_str(json).ok().filter(|pauses| encode_pauses(pauses).as_bytes() == stored)
 }
 
 fn decode(stored: &[u8]) -> Option<(u64, WallMs)> {
@@ -124,7 +139,7 @@ impl Store {
     }
 
     /// Notes durably that the store serves at `now`, with records from stores that were last used at `in_use`.
-    pub(crate) async fn note_inherited_pause(
+    pub(crate) async fn note_inherited_last_use(
         &self,
         in_use: WallMs,
         now: WallMs,
@@ -134,6 +149,22 @@ impl Store {
             write(tables, SERVED_KEY, now)
         });
         noted.await
+    }
+
+    pub(crate) fn pauses(&self) -> Result<Pauses, StoreError> {
+        let row = Newest(self.engine.as_ref()).get(META, PAUSES_KEY);
+        let row = row.map_err(|_| StoreError::Unavailable)?;
+        Ok(row.and_then(|stored| decode_pauses(&stored)).unwrap_or_default())
+    }
+
+    /// Replaces [`Self::pauses`] durably.
+    pub(crate) async fn note_pauses(&self, pauses: Pauses) -> Result<(), StoreError> {
+        if pauses == self.pauses()? {
+            return Ok(());
+        }
+        let row = encode_pauses(&pauses);
+        let put = move |tables: &mut dyn Tables| tables.put(META, PAUSES_KEY, row.as_bytes());
+        self.writer.run(JobOptions::DURABLE, put).await
     }
 
     /// The latest deletion or expiry time among the records that the store has reaped.
@@ -178,7 +209,8 @@ impl Store {
 
 #[cfg(test)]
 mod tests {
-    use dynamo_core::id::Incarnation;
+    use dynamo_core::id::{Incarnation, NodeId};
+    use dynamo_core::repair::reap::pauses::Pause;
 
     use super::super::seal::{Seal, seal_open, write_seal_of};
     use super::*;
@@ -192,6 +224,16 @@ mod tests {
         assert_eq!(encode(7, WallMs(1_800_000_000_000)), golden);
         assert_eq!(decode(golden.as_bytes()), Some((7, WallMs(1_800_000_000_000))));
         assert_eq!(decode(golden.replace("18", "19").as_bytes()), None);
+    }
+
+    #[test]
+    fn the_form_of_the_pauses_is_the_golden_one() {
+        let golden = r#"1 {"list":[{"from":5,"until":900000}],"compared":["00000000000000000000000000000007"]} 36be777c"#;
+        let mut pauses = Pauses::default();
+        pauses.add(Pause { from: WallMs(5), until: WallMs(900_000) }, [NodeId(7)].into());
+        assert_eq!(encode_pauses(&pauses), golden);
+        assert_eq!(decode_pauses(golden.as_bytes()), Some(pauses));
+        assert_eq!(decode_pauses(golden.replace("900", "901").as_bytes()), None);
     }
 
     #[test]

@@ -13,7 +13,7 @@
 //! | `inventory` | state of each partition in the store, [`Inventory::encode`] |
 //! | `inventory_crc` | CRC32C of `inventory`, four bytes |
 //! | `inventory_buckets` | its second form, with a checksum of its own |
-//! | `in_use`, `served`, `horizon`, `reaped`, `spread_by` | see [`super::age`] |
+//! | `in_use`, `served`, `horizon`, `reaped`, `spread_by`, `pauses` | see [`super::age`] |
 //! | `recovery` | see [`super::recovery`] |
 //! | `names` | incarnation of the node in which the key index was complete, see [`super::names`] |
 //! | `expiries` | progress of building the expiry index, see [`super::expiries`] |

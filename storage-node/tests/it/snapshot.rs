@@ -178,6 +178,34 @@ async fn a_snapshot_of_a_lagging_node_is_set_aside() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_later_node_detects_a_snapshot_that_has_restarted() {
+    let client = Client::new(48);
+    let mut cluster = cluster_with_an_old_store(&client).await;
+    let yesterday = WallMs(Clock::system().wall().0 - DAY_MS);
+    let request = ReapRequest::new(check(&client, &cluster, 1).await.ring, []);
+    let request = request.announcing(Some(yesterday));
+    let _: ReapResponse = client.ask(cluster.address(1), REAP_PATH, &request).await.unwrap();
+    cluster.stop(1).await.unwrap();
+    let mut later_ring = cluster.agents.snapshot();
+    cluster.agents.remove(node(1));
+    for _ in 0..2 {
+        cluster.start_node(3).await.unwrap();
+        check(&client, &cluster, 3).await;
+        cluster.stop(3).await.unwrap();
+    }
+    later_ring.version.number = cluster.agents.snapshot().version.number + 1;
+    cluster.agents.publish(&later_ring);
+    cluster.start_node(3).await.unwrap();
+    cluster.ready(3).await;
+    assert!(gives_record(&cluster, 2, 2).await && !gives_record(&cluster, 1, 1).await);
+    cluster.start_node(1).await.unwrap();
+    eventually("the store is set aside", async || {
+        cluster.metric(3, "atoll_store_quarantines_total") > 0.0
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_of_a_lagging_node_is_detected_while_a_peer_is_down() {
     let client = Client::new(37);
     let yesterday = WallMs(Clock::system().wall().0 - DAY_MS);

@@ -11,6 +11,7 @@ use crate::id::{ActorId, NodeId, PartitionId, StoreId};
 use crate::key::{NameError, ObjectKey};
 use crate::limits::{CLOCK_ENTRIES_MAX, REAP_KEYS_MAX, RETIRED_NODES_MAX};
 use crate::repair::messages::tree::{KeysResponse, ObjectDto};
+use crate::repair::reap::pauses::Pause;
 use crate::ring::RingVersion;
 use crate::time::WallMs;
 use crate::versions::record::Record;
@@ -108,6 +109,9 @@ pub struct HorizonResponse {
     /// The last-use time of a store that some node has yet to confirm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unchecked_since: Option<WallMs>,
+    /// A time that covers all [pauses](crate::repair::reap::pauses) of the store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused: Option<Pause>,
 }
 
 impl HorizonResponse {

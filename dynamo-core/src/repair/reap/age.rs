@@ -26,6 +26,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::pauses::Pause;
 use crate::id::NodeId;
 use crate::limits::{
     AGE_CHECK_REBUILD_MS, IN_USE_INTERVAL_MS, REAP_ROUND_MS_MAX, TOMBSTONE_GRACE_MS_DEFAULT,
@@ -93,8 +94,12 @@ impl AgeCheck {
         Self { served: served.max(self.in_use), ..self }
     }
 
-    pub fn in_use(&self) -> WallMs {
-        self.in_use
+    pub fn pause(&self) -> Pause {
+        Pause { from: self.in_use, until: self.started }
+    }
+
+    pub fn answered(&self) -> &BTreeSet<NodeId> {
+        &self.answered
     }
 
     /// Corrects the time of the start. A store that has begun to serve does not [wait](Self::must_wait)
@@ -157,21 +162,6 @@ impl AgeCheck {
     fn has_missed(&self, response: HorizonResponse, started: WallMs) -> bool {
         let mut horizons = [response.horizon, response.spread_by].into_iter().flatten();
         horizons.any(|horizon| self.in_use < horizon && horizon <= started)
-    }
-
-    /// Like [`Self::on_horizon`], for a node that has appeared in the ring after all others had responded. The
-    /// store may have taken part in rounds since, and was `told` this `spread_by`. So only a later
-    /// one counts, from a time in which the store was not in use.
-    #[must_use]
-    pub fn on_late_horizon(
-        &mut self,
-        node: NodeId,
-        response: HorizonResponse,
-        told: Option<WallMs>,
-    ) -> bool {
-        let spread_by = response.spread_by.filter(|time| Some(*time) > told);
-        let response = HorizonResponse { horizon: None, spread_by, ..response };
-        self.on_horizon(node, response)
     }
 
     /// True if a peer has reaped without this store, which is therefore a snapshot.

@@ -33,6 +33,7 @@
 pub mod age;
 pub mod candidate;
 pub mod early;
+pub mod pauses;
 pub mod retirement;
 pub mod round;
 pub mod spread;

@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::pauses::Pause;
 use crate::cluster_version::{ClusterVersion, Format};
 use crate::limits::{SPREAD_SAMPLES_MAX, SPREAD_SAMPLES_PER_GRACE};
 use crate::membership::cluster_view::ClusterView;
@@ -151,8 +152,19 @@ pub fn inherited(responses: &[HorizonResponse], peers: usize, now: WallMs) -> Op
 
 /// The last-use time that a new store takes over with its `spread_by`, if all of its sources may be
 /// snapshots. It then has their values, and must pass the same [check](super::age).
-pub fn inherited_pause(responses: &[HorizonResponse]) -> Option<WallMs> {
+pub fn inherited_last_use(responses: &[HorizonResponse]) -> Option<WallMs> {
+    of_all_sources(responses, |peer| peer.unchecked_since)?.into_iter().min()
+}
+
+/// The [pause](super::pauses) that it takes over, if all of its sources have one.
+pub fn inherited_pause(responses: &[HorizonResponse]) -> Option<Pause> {
+    Pause::covering(of_all_sources(responses, |peer| peer.paused)?)
+}
+
+fn of_all_sources<T>(
+    responses: &[HorizonResponse],
+    field: impl Fn(&HorizonResponse) -> Option<T>,
+) -> Option<Vec<T>> {
     let sources = responses.iter().filter(|peer| peer.spread_by.is_some() && !peer.is_unverified);
-    let pauses: Option<Vec<WallMs>> = sources.map(|peer| peer.unchecked_since).collect();
-    pauses?.into_iter().min()
+    sources.map(field).collect()
 }

@@ -109,7 +109,7 @@ fn only_a_store_from_before_all_announcements_needs_no_source() {
     assert!(!predates_announcements(old, &view_at(old), true, true));
 }
 
-fn reading(wall: WallMs, is_cluster_time: bool) -> ClockReading {
+pub(super) fn reading(wall: WallMs, is_cluster_time: bool) -> ClockReading {
     ClockReading { mono: Mono(0), wall, is_cluster_time }
 }
 
@@ -120,7 +120,7 @@ fn restore_check(view: &ClusterView, now: ClockReading) -> RestoreCheck {
     RestoreCheck::start(node(1), times, &recovery, view, now).0
 }
 
-fn told(spread_by: WallMs) -> HorizonResponse {
+pub(super) fn told(spread_by: WallMs) -> HorizonResponse {
     HorizonResponse { spread_by: Some(spread_by), ..HorizonResponse::default() }
 }
 
@@ -180,7 +180,8 @@ fn only_the_time_of_the_cluster_ends_the_check_of_a_short_pause() {
 #[test]
 fn a_node_that_joins_later_proves_only_what_the_store_has_missed() {
     let (view, started) = (view(&[1, 2, 3]), reading(now(), true));
-    let later = reading(now().plus(2 * GRACE), true);
+    let later =
+        ClockReading { mono: Mono(0).plus(2 * GRACE), ..reading(now().plus(2 * GRACE), true) };
     let in_pause = THEN.plus(Duration::from_secs(1));
     let is_proof = |own, theirs| {
         let mut check = restore_check(&view, started);
@@ -232,7 +233,7 @@ fn an_unconfirmed_store_shares_with_a_new_one_only_after_that_has_inherited() {
 fn a_store_that_was_set_back_passes_no_pause_on() {
     let (view, now) = (view_at(ClusterVersion::V0_10), reading(now(), true));
     let set_back = Some(SetBack { in_use: THEN, spread_by: None });
-    let times = UseTimes { in_use: Some(now.wall.plus(GRACE)), served: None, set_back };
+    let times = UseTimes { in_use: Some(now.wall.plus(GRACE)), set_back, ..UseTimes::default() };
     let (check, _) = RestoreCheck::start(node(1), times, &Recovery::default(), &view, now);
     assert_eq!(check.unchecked_since(), None);
     assert_eq!(restore_check(&view, now).unchecked_since(), Some(THEN));

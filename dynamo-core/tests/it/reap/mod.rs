@@ -5,6 +5,7 @@
 
 mod age;
 mod early;
+mod pauses;
 mod retirement;
 mod spread;
 

@@ -1,0 +1,132 @@
+//! A snapshot whose ring lacks a node is still compared with that node.
+
+use dynamo_core::cluster_version::ClusterVersion;
+use dynamo_core::limits::{AGE_ANSWER_LIFETIME, PAUSES_MAX, TOMBSTONE_GRACE_MS_MIN};
+use dynamo_core::regions::recovery::Recovery;
+use dynamo_core::regions::restore::{ClockReading, DataStatus, RestoreCheck, UseTimes};
+use dynamo_core::repair::messages::reap::HorizonResponse;
+use dynamo_core::repair::reap::pauses::{Pause, Pauses};
+use dynamo_core::repair::reap::spread::inherited_pause;
+use dynamo_core::time::Mono;
+
+use super::age::{reading, told};
+use super::*;
+
+const SHORT: Duration = Duration::from_millis(TOMBSTONE_GRACE_MS_MIN);
+
+/// The node that the old ring lacks.
+const LATE: u128 = 3;
+
+fn ring(has_late_node: bool) -> ClusterView {
+    let mut snapshot = view(&[0, 1, 2]).to_snapshot();
+    snapshot.cluster_version = ClusterVersion::V0_10;
+    if !has_late_node {
+        snapshot.nodes.retain(|info| info.id < node(LATE));
+        snapshot.owners.iter_mut().flatten().for_each(|owner| *owner %= 3);
+    }
+    ClusterView::from_snapshot(snapshot).unwrap()
+}
+
+/// The store of node 1, after all nodes of the old ring have confirmed it.
+fn confirmed(in_use: WallMs, pauses: &Pauses, now: ClockReading) -> RestoreCheck {
+    let times = UseTimes { in_use: Some(in_use), pauses: pauses.clone(), ..UseTimes::default() };
+    let (mut check, _) =
+        RestoreCheck::start(node(1), times, &Recovery::default(), &ring(false), now);
+    for peer in check.open(node(1), &ring(false)) {
+        check.on_response(peer, told(WallMs(0)), &ring(false), now);
+    }
+    assert_eq!(check.conclude(&ring(false), now), DataStatus::Verified);
+    check
+}
+
+fn restored() -> RestoreCheck {
+    confirmed(THEN, &Pauses::default(), reading(now(), true))
+}
+
+fn in_pause() -> WallMs {
+    THEN.plus(Duration::from_secs(1))
+}
+
+fn is_detected(mut check: RestoreCheck, spread_by: WallMs, now: ClockReading) -> bool {
+    check.on_response(node(LATE), told(spread_by), &ring(true), now);
+    check.proof().is_some()
+}
+
+#[test]
+fn a_pause_outlasts_any_number_of_restarts() {
+    let mut check = restored();
+    let mut time = now();
+    for _ in 0..2 * PAUSES_MAX {
+        let stopped = time.plus(SHORT);
+        time = stopped.plus(SHORT);
+        check = confirmed(stopped, check.pauses(), reading(time, true));
+    }
+    let now = reading(time, true);
+    let restarted = || confirmed(time, check.pauses(), now);
+    assert_eq!(restarted().open(node(1), &ring(false)), []);
+    assert!(restarted().may_share_with(node(2), now.mono) && restarted().may_reap(&ring(false)));
+    assert!(
+        !restarted().may_share_with(node(LATE), now.mono) && !restarted().may_reap(&ring(true))
+    );
+    assert!(is_detected(restarted(), in_pause(), now));
+    assert!(!is_detected(restarted(), super::now().plus(SHORT), now), "the store was running then");
+}
+
+#[test]
+fn a_pause_ends_when_the_store_is_told_a_later_time() {
+    let mut check = restored();
+    check.on_spread(Some(in_pause()));
+    assert!(!check.is_over());
+    check.on_spread(Some(now()));
+    assert!(check.is_over() && check.paused().is_none());
+}
+
+#[test]
+fn a_known_node_passes_the_proof_on_only_while_another_is_awaited() {
+    let now = reading(now(), true);
+    let mut check = restored();
+    check.on_response(node(2), told(in_pause()), &ring(false), now);
+    assert_eq!(check.proof(), None, "a round may have told only that node so far");
+    assert_eq!(check.conclude(&ring(true), now), DataStatus::Verified);
+    assert!(!check.may_share_with(node(2), now.mono.plus(AGE_ANSWER_LIFETIME)));
+    assert!(check.open(node(1), &ring(true)).contains(&node(2)));
+    check.on_response(node(2), told(in_pause()), &ring(true), now);
+    assert!(check.proof().is_some());
+}
+
+#[test]
+fn a_step_of_the_clock_is_a_pause() {
+    let mut check = confirmed(THEN, &Pauses::default(), reading(THEN, true));
+    assert!(check.is_over());
+    let corrected = reading(now(), true);
+    check.conclude(&ring(false), corrected);
+    assert!(is_detected(check, in_pause(), corrected));
+
+    let mut check = confirmed(THEN, &Pauses::default(), reading(THEN, true));
+    check.conclude(
+        &ring(false),
+        ClockReading { mono: Mono(0).plus(now().since(THEN)), ..corrected },
+    );
+    assert!(check.is_over(), "the time has merely passed");
+}
+
+#[test]
+fn a_wrong_clock_at_the_start_leaves_no_pause() {
+    for wrong in [WallMs(0), now()] {
+        let mut check = confirmed(THEN, &Pauses::default(), reading(wrong, false));
+        check.conclude(&ring(false), reading(in_pause(), true));
+        assert!(check.is_over(), "{wrong:?}");
+    }
+}
+
+#[test]
+fn a_new_store_takes_a_pause_over_only_if_all_sources_have_one() {
+    let current = told(WallMs(0));
+    let snapshot = HorizonResponse { paused: restored().paused(), ..current };
+    let pause = Pause { from: THEN, until: now() };
+    assert_eq!(inherited_pause(&[snapshot, snapshot, HorizonResponse::default()]), Some(pause));
+    assert_eq!(inherited_pause(&[snapshot, current]), None);
+    let mut check = RestoreCheck::default();
+    check.inherit(node(1), pause);
+    assert!(is_detected(check, in_pause(), reading(now(), true)));
+}
