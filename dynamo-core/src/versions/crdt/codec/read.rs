@@ -383,6 +383,9 @@ impl Decoder {
             Attempt { name: self.input.varint()?, at_s: self.input.varint()?, alias: None };
         let replaced = self.input.varint()?;
         let flags = self.input.u8()?;
+        if flags & IS_RETRY != 0 && self.format != Format::Third {
+            return Err(DecodeError::Invalid("flags of a receipt"));
+        }
         let retry = (flags & IS_RETRY != 0).then(|| self.retry()).transpose()?;
         Ok((dot, Receipt { turn, attempt, replaced, is_lasting: flags & IS_LASTING != 0, retry }))
     }

@@ -1,6 +1,7 @@
 //! What the second format adds: lives, waiting removals, numbers, nested maps and retired epochs.
 
 use super::*;
+use crate::binary::DecodeError;
 use crate::limits::{CRDT_DEPTH_MAX, CRDT_REMOVALS_MAX, PUT_ID_MEMORY_S, SHARE_IDLE_S};
 use crate::versions::client_view::news::{context_at, next_expiry};
 use crate::versions::client_view::write_context;
@@ -35,6 +36,17 @@ impl Replicas {
 
 pub(super) fn book(change: Json) -> Json {
     json!({"update": {"book": change}})
+}
+
+#[test]
+fn a_retry_in_a_receipt_needs_the_third_format() {
+    let mut all = Replicas::version7(Siblings);
+    all.count(0, 1);
+    let mut bytes = codec::encode(&all.state(0), 0).to_vec();
+    // The flags of the only receipt precede the empty lists of past lives and of waiting removals.
+    let flags = bytes.len() - 3;
+    bytes[flags] |= 2;
+    assert_eq!(codec::decode(bytes.into()), Err(DecodeError::Invalid("flags of a receipt")));
 }
 
 #[test]
