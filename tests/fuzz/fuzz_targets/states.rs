@@ -33,7 +33,9 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     let parts = parts(data);
     let Some(state) = decoded(&parts[0]) else { return check_conversion(&parts) };
     let own = state.join(&state);
-    assert_eq!((own.to_json(), own.join(&own)), (state.to_json(), own));
+    if state.is_consistent() {
+        assert_eq!((own.to_json(), own.join(&own)), (state.to_json(), own));
+    }
     let mut replicas = Replicas::with(&parts[0], Some(CRDT_CONTENT_TYPE));
     for (turn, part) in parts.iter().enumerate().skip(1).take(STEPS_MAX) {
         match decoded(part) {
@@ -41,22 +43,36 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
             None => replicas.step(turn, part),
         }
     }
-    if parts.len() > 1 {
+    if parts.len() > 1 && state.is_consistent() {
         replicas.check_joins(parts[0][0]);
     }
 });
 
+/// The state in `bytes`, unless it gives one dot two writes. The first format can, but no replica does.
 fn decoded(bytes: &Bytes) -> Option<Crdt> {
     let state = in_proportion(bytes.len(), || decode(bytes.clone())).ok()?;
-    check_round_trip(&state);
     drop((state.to_json(), state.to_change()));
-    Some(state)
-}
-
-fn check_round_trip(state: &Crdt) {
+    let stored = after_storing(&state);
     let mut upgraded = state.clone();
     upgraded.upgrade();
-    assert_eq!(decode(encode(state, 0)), Ok(upgraded));
+    if stored == upgraded {
+        return Some(state);
+    }
+    assert_eq!(bytes[0], 1, "only the first format changes when it is stored");
+    assert_eq!(without_writes(&stored), without_writes(&upgraded));
+    None
+}
+
+fn after_storing(state: &Crdt) -> Crdt {
+    let stored = decode(encode(state, 0)).expect("what is written can be read");
+    assert_eq!(decode(encode(&stored, 0)).as_ref(), Ok(&stored));
+    assert_eq!((stored.kind(), stored.expires_at()), (state.kind(), state.expires_at()));
+    stored
+}
+
+/// Only the third format has room for all that a join makes, such as floors and void increments.
+fn is_stored_whole(join: &Crdt) -> bool {
+    encode(join, 0)[0] == 3
 }
 
 /// All of `state` but the writes that have made its increments.
@@ -71,14 +87,17 @@ fn without_writes(state: &Crdt) -> String {
 /// may depend on the order of the join, and the format, which has one write for each dot, keeps only one.
 fn check_strangers(one: &Crdt, other: &Crdt) {
     let (forth, back) = (one.join(other), other.join(one));
-    let stored = decode(encode(&forth, 0)).expect("a join can be read");
-    let mut upgraded = forth.clone();
-    upgraded.upgrade();
-    assert_eq!(without_writes(&stored), without_writes(&upgraded));
-    check_round_trip(&stored);
+    let stored = after_storing(&forth);
+    assert!(stored.to_json() == forth.to_json() || may_have_counters(&forth));
+    if is_stored_whole(&forth) {
+        assert_eq!(without_writes(&stored), without_writes(&forth));
+    }
     assert_eq!((forth.kind(), forth.expires_at()), (back.kind(), back.expires_at()));
-    let is_equal = forth.to_json() == back.to_json();
-    assert!(is_equal || matches!(forth.kind(), Some(Kind::Counter | Kind::Map)));
+    assert!(forth.to_json() == back.to_json() || may_have_counters(&forth));
+}
+
+fn may_have_counters(state: &Crdt) -> bool {
+    matches!(state.kind(), Some(Kind::Counter | Kind::Map))
 }
 
 fn check_conversion(parts: &[Bytes]) {
@@ -159,6 +178,11 @@ impl Replicas {
         if initial_format != 1 {
             assert_eq!(all, other, "associative");
         }
-        check_round_trip(&all);
+        let stored = after_storing(&all);
+        assert_eq!(stored.to_json(), all.to_json());
+        if is_stored_whole(&all) {
+            assert_eq!(stored, all);
+        }
+        assert!(all.is_consistent());
     }
 }

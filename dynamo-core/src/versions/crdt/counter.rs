@@ -76,6 +76,18 @@ impl Counter {
         joined
     }
 
+    /// See [`Crdt::is_consistent`](super::Crdt::is_consistent).
+    pub(super) fn is_consistent(&self, seen: &SeenDots) -> bool {
+        let is_in_order = |run: &Dot, share: &Share| {
+            let sum = share.older.iter().flat_map(|sum| [sum.first, sum.at]);
+            let mut counters = sum.chain(share.recent.iter().map(|own| own.at));
+            counters.clone().is_sorted()
+                && counters.all(|counter| seen.covers(Dot { counter, ..*run }))
+        };
+        self.shares.iter().all(|(run, share)| is_in_order(run, share))
+            && self.folded.values().all(|it| seen.covers(it.first) && seen.covers(it.last))
+    }
+
     /// Removes the increments under the floors of the counter at `place`.
     pub(super) fn cut_at_floors(&mut self, place: Place, floors: &Floors) {
         self.shares.retain(|run, share| {

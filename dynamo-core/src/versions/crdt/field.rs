@@ -105,6 +105,14 @@ impl Field {
         self.fields.is_empty() && self.members.is_empty() && self.counter == Counter::default()
     }
 
+    /// See [`Crdt::is_consistent`](super::Crdt::is_consistent).
+    pub(super) fn is_consistent(&self, seen: &SeenDots) -> bool {
+        self.marks.iter().all(|mark| seen.covers(mark.dot))
+            && self.members.iter().all(|(_, dot)| seen.covers(*dot))
+            && self.counter.is_consistent(seen)
+            && self.fields.values().all(|field| field.is_consistent(seen))
+    }
+
     /// Removes the increments under `floors` from the field at `place`.
     pub(super) fn cut_at_floors(&mut self, place: Place, floors: &Floors) {
         self.counter.cut_at_floors(place, floors);

@@ -285,6 +285,16 @@ impl Crdt {
         Self { format, life, past: lives, waiting }
     }
 
+    /// True if every life has seen the dots of its entries, and those of each share ascend. The laws of a join
+    /// rest on that. It holds for every state that a replica makes, so the decoder spends no time on it.
+    pub fn is_consistent(&self) -> bool {
+        self.lives().all(|life| {
+            life.root.is_consistent(&life.seen)
+                && life.expiry.iter().all(|mark| life.seen.covers(mark.dot))
+                && life.receipts.0.keys().all(|dot| life.seen.covers(*dot))
+        })
+    }
+
     /// Converts a CRDT of the first format to the second.
     pub fn upgrade(&mut self) {
         self.life.since = self.since().unwrap_or_default();

@@ -199,7 +199,9 @@ impl Replicas {
     }
 
     fn state(&self, at: usize) -> Crdt {
-        joined(&self.records[at]).unwrap_or_default()
+        let state = joined(&self.records[at]).unwrap_or_default();
+        assert!(state.is_consistent());
+        state
     }
 }
 
