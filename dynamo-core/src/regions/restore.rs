@@ -79,7 +79,6 @@ pub struct RestoreCheck {
     pauses: Pauses,
     /// True if a node of the last ring has yet to be compared with the pauses.
     awaits_node: bool,
-    steps: Option<ClockSteps>,
     /// The time of the start, until the cluster's time has dated it.
     undated_start: Option<Mono>,
     /// True once all nodes of a ring have responded.
@@ -96,28 +95,6 @@ pub struct RestoreCheck {
     set_back: Option<SetBack>,
 }
 
-/// What it takes to notice a step of the clock. If all hosts of a snapshot's ring start with slow clocks, that
-/// step is the only sign of the pause.
-#[derive(Debug, Clone, Copy)]
-struct ClockSteps {
-    me: NodeId,
-    /// No pause begins before it.
-    in_use: WallMs,
-    last: ClockReading,
-}
-
-impl ClockSteps {
-    fn on_reading(&mut self, now: ClockReading, pauses: &mut Pauses) {
-        let expected = self.last.wall.plus(now.mono.since(self.last.mono));
-        self.last = now;
-        if (Pause { from: now.wall, until: expected }).is_long() {
-            pauses.end_at(now.wall);
-        }
-        let skipped = Pause { from: expected.max(self.in_use), until: now.wall };
-        pauses.add(skipped, BTreeSet::from([self.me]));
-    }
-}
-
 impl RestoreCheck {
     /// Begins the check of the store of `me`. Also returns the gap that the store must note.
     pub fn start(
@@ -131,26 +108,20 @@ impl RestoreCheck {
         let set_back = times.set_back.filter(|_| has_spread && times.in_use.is_some());
         let corrected = set_back.map(|it| it.in_use);
         let served = corrected.or(times.served).or(times.in_use);
-        let in_use = corrected.or(times.in_use);
-        let age = in_use.map(|in_use| AgeCheck::new(me, in_use, now.wall));
+        let age = corrected.or(times.in_use).map(|in_use| AgeCheck::new(me, in_use, now.wall));
         let mut check = Self {
             age: age.zip(served).map(|(age, served)| age.served_until(served)),
             pauses: times.pauses,
-            steps: Some(ClockSteps { me, in_use: in_use.unwrap_or_default(), last: now }),
             undated_start: Some(now.mono),
             grace_ms: recovery.grace_ms,
             set_back,
             ..Self::default()
         };
-        check.on_clock(now);
+        check.date_start(now);
         (check, recovery.gap_at_start(view, served, now.wall))
     }
 
-    fn on_clock(&mut self, now: ClockReading) {
-        // The time of a question may be older than the last reading.
-        if let Some(steps) = self.steps.as_mut().filter(|steps| steps.last.mono <= now.mono) {
-            steps.on_reading(now, &mut self.pauses);
-        }
+    fn date_start(&mut self, now: ClockReading) {
         let (Some(age), Some(start)) = (&mut self.age, self.undated_start) else { return };
         let passed_ms = u64::try_from(now.mono.since(start).as_millis()).unwrap_or(u64::MAX);
         age.set_start(WallMs(now.wall.0.saturating_sub(passed_ms)));
@@ -192,15 +163,18 @@ impl RestoreCheck {
         self.age.is_none() && self.pauses.is_empty() && self.proof.is_none()
     }
 
-    /// They must be on disk before the last-use time advances.
-    pub fn pauses(&self) -> &Pauses {
-        &self.pauses
+    /// All pauses, including that before this start. They must be on disk before the last-use time advances.
+    pub fn pauses(&self) -> Pauses {
+        let mut pauses = self.pauses.clone();
+        if let Some(age) = &self.age {
+            pauses.add(age.pause(), age.answered().clone());
+        }
+        pauses
     }
 
     /// See [`HorizonResponse::paused`].
     pub fn paused(&self) -> Option<Pause> {
-        let pending = self.pending().map(AgeCheck::pause).filter(|pause| pause.is_long());
-        Pause::covering(self.pauses.iter().chain(pending))
+        Pause::covering(self.pauses().iter())
     }
 
     /// Takes over the [pause](crate::repair::reap::spread::inherited_pause) of the sources of the store of `me`.
@@ -243,10 +217,12 @@ impl RestoreCheck {
         view: &ClusterView,
         now: ClockReading,
     ) {
-        self.on_clock(now);
+        self.date_start(now);
         let response = self.set_back.map_or(response, |it| it.evidence(response));
         let depends_on_clock = |age: &AgeCheck| age.depends_on_clock(response, now.wall);
-        if !now.is_cluster_time && self.age.as_ref().is_some_and(depends_on_clock) {
+        let needs_date = |age: &AgeCheck| self.is_complete && !age.has_answered(peer);
+        let is_undecided = |age| (!now.is_cluster_time && depends_on_clock(age)) || needs_date(age);
+        if self.age.as_ref().is_some_and(is_undecided) {
             // Either clock may be the wrong one, so the peer is asked again.
             return;
         }
@@ -295,17 +271,17 @@ impl RestoreCheck {
 
     /// The status after the responses so far.
     pub fn conclude(&mut self, view: &ClusterView, now: ClockReading) -> DataStatus {
-        self.on_clock(now);
+        self.date_start(now);
         let responses = || Vec::from_iter(self.responses.values().copied());
         if self.pending().is_some_and(|age| age.has_missed_round(&responses())) {
             self.restored_until = now.mono.plus(Duration::from_millis(RESTORED_MS));
         }
-        if let Some(age) = self.pending().filter(|age| age.open(view).is_empty()).cloned() {
-            self.is_complete = true;
-            self.pauses.add(age.pause(), age.answered().clone());
+        self.is_complete |= self.age.as_ref().is_some_and(|age| age.open(view).is_empty());
+        // Until the start is dated, the end of the pause may change.
+        if self.is_complete && self.undated_start.is_none() {
+            self.pauses = self.pauses();
+            self.age = None;
         }
-        // Until the start is dated, the pause may lack its end.
-        self.age.take_if(|_| self.is_complete && self.undated_start.is_none());
         self.awaits_node = self.pauses.awaits_node(view);
         match self.pending() {
             _ if self.proof.is_some() => DataStatus::Unverified,

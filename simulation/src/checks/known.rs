@@ -67,6 +67,8 @@ known_issues! {
     WrongExpiryAfterStart = "wrong-expiry-after-start",
     /// Hosts that were restored from old snapshots confirm each other.
     SnapshotServesDeletedValues = "snapshot-serves-deleted-values",
+    /// Hosts that were restored to an earlier, smaller ring run for a time without the later hosts.
+    SnapshotWithOldRing = "snapshot-with-old-ring",
     /// A write needs both remaining holders while a disk is rebuilt, and three hosts have no fallback.
     WriteRefusedBesideNewDisk = "write-refused-beside-new-disk",
     /// A change has lost against a concurrent delete, and its hedge is applied after that delete. The stamp

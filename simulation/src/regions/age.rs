@@ -122,7 +122,7 @@ impl Region {
             }
             if let Some(pause) = inherited_pause(&responses) {
                 node.check.inherit(node.id(), pause);
-                node.disk.pauses = node.check.pauses().clone();
+                node.disk.pauses = node.check.pauses();
             }
             node.status = node.check.conclude(&self.view, node.clocks(now));
         }

@@ -183,8 +183,8 @@ impl Node {
             DataStatus::Checking => (self.disk.in_use, Some(now)),
             DataStatus::Restored | DataStatus::Verified => (now, None),
         };
-        let pauses = if self.status.is_checked() { self.check.pauses() } else { &self.disk.pauses };
-        let pauses = pauses.clone();
+        let pauses =
+            if self.status.is_checked() { self.check.pauses() } else { self.disk.pauses.clone() };
         Disk { in_use, served, pauses, epoch: self.actor.id().epoch, ..self.disk.clone() }
     }
 

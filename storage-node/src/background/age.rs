@@ -168,6 +168,8 @@ impl Node {
             let times = UseTimes { in_use: Some(in_use), served: Some(now), ..UseTimes::default() };
             self.begin_check(times, view);
             self.store.note_inherited_last_use(in_use, now).await?;
+        } else if spread_by > now && self.age.status().is_checked() {
+            self.store.note_in_use(spread_by).await?;
         }
         if let Some(pause) = inherited_pause(&responses) {
             self.age.check().inherit(self.me, pause);
@@ -178,7 +180,7 @@ impl Node {
     }
 
     async fn note_pauses(&self) -> Result<(), StoreError> {
-        let pauses = self.age.check().pauses().clone();
+        let pauses = self.age.check().pauses();
         self.store.note_pauses(pauses).await
     }
 

@@ -178,6 +178,37 @@ async fn a_snapshot_of_a_lagging_node_is_set_aside() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_was_rebuilt_under_slow_clocks_is_kept_after_their_correction() {
+    let client = Client::new(49);
+    let mut cluster = Cluster::start(2).await;
+    finalize(&cluster).await;
+    let tomorrow = Some(WallMs(Clock::system().wall().0 + DAY_MS));
+    let request = ReapRequest::new(check(&client, &cluster, 1).await.ring, []).announcing(tomorrow);
+    let _: ReapResponse = client.ask(cluster.address(1), REAP_PATH, &request).await.unwrap();
+    cluster.stop(2).await.unwrap();
+    std::fs::remove_dir_all(cluster.data_dir(2)).unwrap();
+    cluster.start_node(2).await.unwrap();
+    eventually("the new store inherits, and takes a write", async || {
+        horizon(&client, &cluster, 2).await.spread_by == tomorrow
+            && client.put(cluster.address(1), "k", "v", w(2)).await.is_ok()
+    })
+    .await;
+    check(&client, &cluster, 2).await;
+    for id in [1, 2] {
+        cluster.stop(id).await.unwrap();
+        age(&cluster.data_dir(id), b"spread_by", 2);
+    }
+    for key in ["in_use", "set_back"] {
+        age(&cluster.data_dir(2), key.as_bytes(), 2);
+    }
+    for id in [1, 2] {
+        cluster.start_node(id).await.unwrap();
+    }
+    check(&client, &cluster, 2).await;
+    assert_eq!(client.replica(cluster.address(2), "k").await, ["v"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_later_node_detects_a_snapshot_that_has_restarted() {
     let client = Client::new(48);
     let mut cluster = cluster_with_an_old_store(&client).await;

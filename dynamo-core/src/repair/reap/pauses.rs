@@ -29,7 +29,7 @@ pub struct Pause {
 
 impl Pause {
     /// True if a record can have been deleted and reaped within it.
-    pub fn is_long(self) -> bool {
+    fn is_long(self) -> bool {
         self.length_ms() >= TOMBSTONE_GRACE_MS_MIN
     }
 
@@ -76,12 +76,6 @@ impl Pauses {
     /// Forgets the pauses that can prove nothing, now that the store was `told` this `spread_by`.
     pub fn forget_before(&mut self, told: Option<WallMs>) {
         self.list.retain(|pause| Some(pause.until) > told);
-    }
-
-    /// Ends all pauses at `now`, because the clock that has dated them was fast.
-    pub fn end_at(&mut self, now: WallMs) {
-        self.list.iter_mut().for_each(|pause| pause.until = pause.until.min(now));
-        self.list.retain(|pause| pause.is_long());
     }
 
     pub fn has_compared(&self, node: NodeId) -> bool {

@@ -142,11 +142,15 @@ pub fn is_uninformed(version: ClusterVersion, spread_by: Option<WallMs>) -> bool
 
 /// The `spread_by` that a store without one takes from the `responses` of its `peers`. `None` if it must
 /// ask again, because only other new stores and possible snapshots have responded.
+///
+/// It takes a time in the future only if there is no other. The store then counts as in use until that time,
+/// as its peers do. Otherwise it would seem to have missed that time once the clocks have passed it.
 pub fn inherited(responses: &[HorizonResponse], peers: usize, now: WallMs) -> Option<WallMs> {
     let readable = responses.iter().filter(|peer| !peer.is_damaged);
     let has_source = readable.clone().any(|peer| peer.spread_by.is_some() && !peer.is_unverified);
     let is_everyone = readable.clone().count() == peers;
-    let latest = readable.filter_map(|peer| peer.spread_by).filter(|time| *time <= now).max();
+    let latest =
+        readable.filter_map(|peer| peer.spread_by).max_by_key(|time| (*time <= now, *time));
     (has_source || is_everyone).then(|| latest.unwrap_or_default())
 }
 

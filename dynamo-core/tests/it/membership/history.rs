@@ -246,6 +246,20 @@ fn two_different_events_with_one_number_are_a_conflict() {
     );
 }
 
+/// An expected failure: `snapshot-with-old-ring` in docs/known-issues.md.
+#[test]
+#[should_panic(expected = "gossip sends nothing")]
+fn a_change_at_a_restored_agent_spreads() {
+    let snapshot = founded(3);
+    let [current, restored] = [3, 4].map(|number| {
+        let mut history = snapshot.clone();
+        let join = vec![Change::Join { joiner: joiner(number) }];
+        history.insert(event(&snapshot, node(1), join)).unwrap();
+        history
+    });
+    assert!(current.lacks(&restored.digest()), "gossip sends nothing");
+}
+
 #[test]
 fn the_founding_is_the_first_event() {
     let first = founded(2).events().next().unwrap().as_ref().clone();

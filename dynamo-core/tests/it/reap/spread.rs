@@ -95,6 +95,7 @@ fn a_new_store_inherits_from_a_store_that_is_not_new() {
     assert_eq!(inherited(&[new, HorizonResponse { is_damaged: true, ..new }], 2, hour(9)), None);
     assert_eq!(inherited(&[new, new], 2, hour(9)), Some(WallMs(0)));
     assert_eq!(inherited(&[told(1), told(2), told(99)], 4, hour(9)), Some(hour(2)));
+    assert_eq!(inherited(&[told(99), told(99)], 2, hour(9)), Some(hour(99)));
     let uninformed = HorizonResponse::default();
     let snapshot = HorizonResponse { is_unverified: true, ..told(1) };
     assert_eq!(inherited(&[uninformed, snapshot], 3, hour(9)), None);
