@@ -18,7 +18,7 @@ use dynamo_core::regions::restore::{
 use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
 use dynamo_core::repair::reap::age::{SetBack, is_note_due};
 use dynamo_core::repair::reap::spread::{
-    inherited, inherited_last_use, inherited_pause, is_uninformed,
+    inherited, inherited_future_use, inherited_last_use, inherited_pause, is_uninformed,
 };
 use dynamo_core::time::WallMs;
 use futures_util::future::join_all;
@@ -168,8 +168,10 @@ impl Node {
             let times = UseTimes { in_use: Some(in_use), served: Some(now), ..UseTimes::default() };
             self.begin_check(times, view);
             self.store.note_inherited_last_use(in_use, now).await?;
-        } else if spread_by > now && self.age.status().is_checked() {
-            self.store.note_in_use(spread_by).await?;
+        } else if let Some(in_use) = inherited_future_use(&responses, now)
+            && self.age.status().is_checked()
+        {
+            self.store.note_in_use(in_use).await?;
         }
         if let Some(pause) = inherited_pause(&responses) {
             self.age.check().inherit(self.me, pause);

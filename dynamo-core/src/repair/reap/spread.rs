@@ -143,8 +143,7 @@ pub fn is_uninformed(version: ClusterVersion, spread_by: Option<WallMs>) -> bool
 /// The `spread_by` that a store without one takes from the `responses` of its `peers`. `None` if it must
 /// ask again, because only other new stores and possible snapshots have responded.
 ///
-/// It takes a time in the future only if there is no other. The store then counts as in use until that time,
-/// as its peers do. Otherwise it would seem to have missed that time once the clocks have passed it.
+/// It takes a time in the future only if there is no other.
 pub fn inherited(responses: &[HorizonResponse], peers: usize, now: WallMs) -> Option<WallMs> {
     let readable = responses.iter().filter(|peer| !peer.is_damaged);
     let has_source = readable.clone().any(|peer| peer.spread_by.is_some() && !peer.is_unverified);
@@ -160,7 +159,14 @@ pub fn inherited_last_use(responses: &[HorizonResponse]) -> Option<WallMs> {
     of_all_sources(responses, |peer| peer.unchecked_since)?.into_iter().min()
 }
 
-/// The [pause](super::pauses) that it takes over, if all of its sources have one.
+/// The latest time in the future that a peer reports, because the cluster's time was set back. A new store counts
+/// as in use until then, as its peers do. Otherwise it would seem to have missed that time once it has passed.
+pub fn inherited_future_use(responses: &[HorizonResponse], now: WallMs) -> Option<WallMs> {
+    let times = responses.iter().flat_map(|peer| [peer.horizon, peer.spread_by, peer.reaped_at]);
+    times.flatten().max().filter(|time| *time > now)
+}
+
+/// The [pause](super::pauses) that a new store takes over, if all of its sources have one.
 pub fn inherited_pause(responses: &[HorizonResponse]) -> Option<Pause> {
     Pause::covering(of_all_sources(responses, |peer| peer.paused)?)
 }

@@ -120,6 +120,15 @@ fn a_snapshot_that_has_reaped_is_detected() {
     assert!(is_detected(check, in_pause(), reading(now(), true)), "the snapshot is not detected");
 }
 
+/// The same issue.
+#[test]
+#[should_panic(expected = "the snapshot is not detected")]
+fn a_snapshot_from_after_the_time_was_set_back_is_detected() {
+    let mut check = restored();
+    check.on_spread(Some(now().plus(100 * GRACE)));
+    assert!(is_detected(check, in_pause(), reading(now(), true)), "the snapshot is not detected");
+}
+
 #[test]
 fn a_late_node_is_compared_once_the_start_is_dated() {
     let slow = reading(THEN, false);

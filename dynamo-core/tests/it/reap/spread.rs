@@ -3,7 +3,9 @@
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::limits::SPREAD_SAMPLES_MAX;
 use dynamo_core::repair::messages::reap::{HorizonResponse, ReapRequest};
-use dynamo_core::repair::reap::spread::{Cutoff, Observation, SpreadLog, inherited, raised};
+use dynamo_core::repair::reap::spread::{
+    Cutoff, Observation, SpreadLog, inherited, inherited_future_use, raised,
+};
 use dynamo_core::repair::settling::Scope;
 
 use super::*;
@@ -100,6 +102,20 @@ fn a_new_store_inherits_from_a_store_that_is_not_new() {
     let snapshot = HorizonResponse { is_unverified: true, ..told(1) };
     assert_eq!(inherited(&[uninformed, snapshot], 3, hour(9)), None);
     assert_eq!(inherited(&[uninformed, snapshot], 2, hour(9)), Some(hour(1)));
+}
+
+#[test]
+fn a_new_store_counts_as_in_use_until_any_future_time_of_a_peer() {
+    let past = HorizonResponse { spread_by: Some(hour(1)), ..HorizonResponse::default() };
+    assert_eq!(inherited_future_use(&[past], hour(9)), None);
+    let future = Some(hour(99));
+    for peer in [
+        HorizonResponse { spread_by: future, ..past },
+        HorizonResponse { horizon: future, ..past },
+        HorizonResponse { reaped_at: future, ..past },
+    ] {
+        assert_eq!(inherited_future_use(&[past, peer], hour(9)), future);
+    }
 }
 
 #[test]
