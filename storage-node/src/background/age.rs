@@ -136,6 +136,7 @@ impl Node {
             // The first ring is used only after the first round of the check.
             is_unverified: self.view.load().is_none() || status == DataStatus::Unverified,
             unchecked_since,
+            in_use: self.store.in_use()?,
             paused,
         };
         Ok(response.passing_on(self.age.check().proof()))

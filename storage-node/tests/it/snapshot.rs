@@ -194,6 +194,7 @@ async fn a_store_that_was_rebuilt_under_slow_clocks_is_kept_after_their_correcti
     })
     .await;
     check(&client, &cluster, 2).await;
+    assert_eq!(horizon(&client, &cluster, 2).await.in_use, tomorrow, "it passes the time on");
     for id in [1, 2] {
         cluster.stop(id).await.unwrap();
         age(&cluster.data_dir(id), b"spread_by", 2);

@@ -109,6 +109,9 @@ pub struct HorizonResponse {
     /// The last-use time of a store that some node has yet to confirm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unchecked_since: Option<WallMs>,
+    /// The last-use time of the store. It is in the future after the cluster's time was set back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub in_use: Option<WallMs>,
     /// A time that covers all [pauses](crate::repair::reap::pauses) of the store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<Pause>,

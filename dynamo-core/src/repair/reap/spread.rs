@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::age::SetBack;
 use super::pauses::Pause;
 use crate::cluster_version::{ClusterVersion, Format};
 use crate::limits::{SPREAD_SAMPLES_MAX, SPREAD_SAMPLES_PER_GRACE};
@@ -161,9 +162,13 @@ pub fn inherited_last_use(responses: &[HorizonResponse]) -> Option<WallMs> {
 
 /// The latest time in the future that a peer reports, because the cluster's time was set back. A new store counts
 /// as in use until then, as its peers do. Otherwise it would seem to have missed that time once it has passed.
+///
+/// A lead that is too short for a [`SetBack`] is ignored, because it would hide the age of a snapshot.
 pub fn inherited_future_use(responses: &[HorizonResponse], now: WallMs) -> Option<WallMs> {
-    let times = responses.iter().flat_map(|peer| [peer.horizon, peer.spread_by, peer.reaped_at]);
-    times.flatten().max().filter(|time| *time > now)
+    let times = responses
+        .iter()
+        .flat_map(|peer| [peer.in_use, peer.horizon, peer.spread_by, peer.reaped_at]);
+    times.flatten().max().filter(|time| SetBack::is_due(*time, None, now))
 }
 
 /// The [pause](super::pauses) that a new store takes over, if all of its sources have one.

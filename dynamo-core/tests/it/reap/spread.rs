@@ -108,9 +108,12 @@ fn a_new_store_inherits_from_a_store_that_is_not_new() {
 fn a_new_store_counts_as_in_use_until_any_future_time_of_a_peer() {
     let past = HorizonResponse { spread_by: Some(hour(1)), ..HorizonResponse::default() };
     assert_eq!(inherited_future_use(&[past], hour(9)), None);
+    let skewed = HorizonResponse { in_use: Some(hour(9).plus(Duration::from_secs(5))), ..past };
+    assert_eq!(inherited_future_use(&[skewed], hour(9)), None);
     let future = Some(hour(99));
     for peer in [
         HorizonResponse { spread_by: future, ..past },
+        HorizonResponse { in_use: future, ..past },
         HorizonResponse { horizon: future, ..past },
         HorizonResponse { reaped_at: future, ..past },
     ] {
