@@ -29,8 +29,8 @@ use std::time::Duration;
 use super::pauses::Pause;
 use crate::id::NodeId;
 use crate::limits::{
-    AGE_CHECK_REBUILD_MS, IN_USE_INTERVAL_MS, REAP_ROUND_MS_MAX, TOMBSTONE_GRACE_MS_DEFAULT,
-    TOMBSTONE_GRACE_MS_MIN,
+    AGE_CHECK_REBUILD_MS, CLOCKS_AGREE_MS, IN_USE_INTERVAL_MS, REAP_ROUND_MS_MAX,
+    TOMBSTONE_GRACE_MS_DEFAULT, TOMBSTONE_GRACE_MS_MIN,
 };
 use crate::membership::cluster_view::ClusterView;
 use crate::repair::messages::reap::HorizonResponse;
@@ -48,7 +48,7 @@ pub struct SetBack {
 impl SetBack {
     /// True if a store with the last-use time `in_use`, which has last `noted` the right time, must note `now`.
     pub fn is_due(in_use: WallMs, noted: Option<WallMs>, now: WallMs) -> bool {
-        in_use.since(now) >= Duration::from_millis(TOMBSTONE_GRACE_MS_MIN)
+        in_use.since(now) > Duration::from_millis(CLOCKS_AGREE_MS)
             && is_note_due(noted.filter(|noted| *noted <= now), now)
     }
 
@@ -228,6 +228,12 @@ mod tests {
         };
         assert!(!is_too_old(wrong) && !is_too_old(Some(WallMs(9 * DAY))));
         assert!(is_too_old(Some(WallMs(11 * DAY))));
+    }
+
+    #[test]
+    fn any_step_back_beyond_the_skew_of_clocks_is_noted() {
+        let is_due = |lead| SetBack::is_due(WallMs(DAY + lead), None, WallMs(DAY));
+        assert!(is_due(CLOCKS_AGREE_MS + 1) && !is_due(CLOCKS_AGREE_MS));
     }
 
     #[test]
