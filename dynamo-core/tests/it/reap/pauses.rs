@@ -150,6 +150,25 @@ fn a_wrong_clock_at_the_start_leaves_no_pause() {
 }
 
 #[test]
+fn the_times_in_a_response_have_the_golden_form() {
+    let golden = r#"{"horizon":null,"in_use":9,"paused":{"from":1,"until":2}}"#;
+    let paused = Some(Pause { from: WallMs(1), until: WallMs(2) });
+    let response = HorizonResponse { in_use: Some(WallMs(9)), paused, ..Default::default() };
+    assert_eq!(serde_json::to_string(&response).unwrap(), golden);
+    assert_eq!(serde_json::from_str::<HorizonResponse>(golden).unwrap(), response);
+}
+
+#[test]
+fn a_damaged_late_node_is_asked_again() {
+    let now = reading(now(), true);
+    let mut check = restored();
+    let damaged = HorizonResponse { is_damaged: true, ..Default::default() };
+    check.on_response(node(LATE), damaged, &ring(true), now);
+    assert!(check.open(node(1), &ring(true)).contains(&node(LATE)));
+    assert!(is_detected(check, in_pause(), now));
+}
+
+#[test]
 fn a_new_store_takes_a_pause_over_only_if_all_sources_have_one() {
     let current = told(WallMs(0));
     let snapshot = HorizonResponse { paused: restored().paused(), ..current };
