@@ -355,15 +355,15 @@ mod tests {
     #[test]
     #[cfg(target_os = "linux")]
     fn dropped_pages_must_be_read_from_the_disk() {
-        use rustix::io::{ReadWriteFlags, preadv2};
+        use nix::sys::resource::{UsageWho, getrusage};
+        let block_reads = || getrusage(UsageWho::RUSAGE_THREAD).unwrap().block_reads();
         // The directory for temporary files may be in memory.
         let file = tempfile::NamedTempFile::new_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         std::fs::write(file.path(), [7; 4096]).unwrap();
         drop_cached_pages(file.path());
-        let mut page = [0; 4096];
-        let cached =
-            preadv2(&file, &mut [io::IoSliceMut::new(&mut page)], 0, ReadWriteFlags::NOWAIT);
-        assert!(cached.is_err(), "the page was read without waiting for the disk");
+        // A read with `RWF_NOWAIT` cannot tell: it asks the disk too, and succeeds if that is quick.
+        let before = block_reads();
         assert_eq!(std::fs::read(file.path()).unwrap(), [7; 4096]);
+        assert!(block_reads() > before, "the page came from the cache");
     }
 }
