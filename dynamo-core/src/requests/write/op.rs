@@ -54,7 +54,7 @@ pub struct WriteOp {
     to_propose: Option<(Subject, WallMs)>,
     /// The highest rank that a read has found.
     read_rank: Rank,
-    /// The same with the times of touches, which a proposal must exceed too.
+    /// The highest [`Record::rank_to_exceed`] that a read has found.
     rank_to_exceed: Rank,
     /// The fallbacks that a read has relied on.
     read_fallbacks: u8,

@@ -13,6 +13,18 @@ use crate::versions::crdt::stored::{is_crdt, is_joined};
 use crate::versions::record::reserve::end_of_retry;
 use crate::versions::record::{Record, Sibling};
 
+impl Record {
+    /// The rank that a later put or delete must exceed. It is above the record's own in two cases:
+    /// - below the time of a [touch](crate::versions::crdt::touches), a put might keep the touch's expiry;
+    /// - a change that has lost to a winning delete may have another attempt in the delete's generation.
+    pub fn rank_to_exceed(&self) -> Rank {
+        let Rank { generation, stamp } = self.rank();
+        let lost = (!generation.is_first()).then(|| Hlc::at(self.clock().last_update()));
+        let lost = lost.filter(|stamp| stamp.is_valid()).unwrap_or_default();
+        Rank { generation, stamp: stamp.max(self.renewed_at()).max(lost) }
+    }
+}
+
 /// The [retry](crate::versions::record::reserve) that the version of `command` records.
 pub(super) fn retried(local: &Record, command: &PutCommand, now: WallMs) -> Option<WallMs> {
     let settled =
@@ -82,9 +94,11 @@ pub(super) fn of_plain(local: &Record, command: &PutCommand, now: WallMs) -> Ran
 /// The rank of a version that is made from the CRDTs in `local`.
 pub(super) fn of_derived(local: &Record, command: &PutCommand, now: WallMs) -> Rank {
     let next = just_above(local, command);
-    let proposed = command.attempt.proposal.map(|proposal| proposal.rank.generation);
-    let generation = next.generation.max(proposed.unwrap_or_default());
-    next.max(Rank { generation, stamp: time_of(command, now) })
+    let proposed = command.attempt.proposal.map(|proposal| proposal.rank).unwrap_or_default();
+    let time = time_of(command, now);
+    // Of an attempt that has lost by its generation, only the millisecond remains.
+    let stamp = if next.generation > proposed.generation { Hlc::at(time.wall()) } else { time };
+    next.max(Rank { generation: next.generation.max(proposed.generation), stamp })
 }
 
 /// The lowest rank above `local` and the context.
