@@ -87,6 +87,21 @@ def test_hung_hints(binary, tmp_path):
         eventually("the disk has recovered", lambda: not problems_of(hosts, "host-3"))
 
 
+def test_no_stop_between_hosts_that_cannot_reach_each_other(binary: Path) -> None:
+    with Hosts(binary, 3) as hosts:
+        hosts.cut([2], [3])
+
+        def is_refused() -> bool:
+            put(hosts, "timeout_ms=500")
+            return command(hosts, "safe-to-stop", "host-1").returncode == 1
+
+        eventually("the stop is refused", is_refused)
+        stop = command(hosts, "safe-to-stop", "host-2")
+        assert stop.returncode == 0 and "host-2 cannot reach host-3" in stop.stdout + stop.stderr, stop
+        hosts.heal()
+        eventually("the stop is allowed", lambda: not is_refused())
+
+
 def test_two_lost_hosts_take_one_spare(binary):
     """A cut hides the two commands from each other. One of them must not report a replacement."""
     with Hosts(binary, 6, founders=5) as hosts, concurrent.futures.ThreadPoolExecutor() as pool:

@@ -1,6 +1,6 @@
 //! Decides if a node may stop without any partition losing its quorum. It takes into account which
-//! nodes are available, which partitions they hold, and which copies are still moving to a new
-//! owner. Operators ask this before they restart a host.
+//! nodes are available, which of them reach each other, which partitions they hold, and which copies
+//! are still moving to a new owner. Operators ask this before they restart a host.
 
 use std::collections::BTreeMap;
 
@@ -76,11 +76,12 @@ pub struct FullQuorum {
 }
 
 /// Judges the stop of `node`. Only partitions that it owns or holds count, as a stop changes
-/// nothing for the others.
+/// nothing for the others. `reaches` is false if its first node considers the second down.
 pub fn stopping(
     view: &ClusterView,
     node: NodeId,
     availability: impl Fn(NodeId) -> Availability,
+    reaches: impl Fn(NodeId, NodeId) -> bool,
 ) -> StopVerdict {
     let mut verdict = StopVerdict::default();
     if view.ring().is_empty() {
@@ -106,7 +107,7 @@ pub fn stopping(
                 continue;
             }
             delays |= holds && !sets.is_settled();
-            let Some(reason) = reason(&sets, *n, others) else { continue };
+            let Some(reason) = reason(&sets, *n, others, &reaches) else { continue };
             at_risk = true;
             if counted.contains(&(reason, *n)) {
                 continue;
@@ -120,7 +121,7 @@ pub fn stopping(
                 already: 0,
             });
             risk.partitions += 1;
-            risk.already += u32::from(self::reason(&sets, *n, &availability).is_some());
+            risk.already += u32::from(self::reason(&sets, *n, &availability, &reaches).is_some());
         }
         verdict.partitions_at_risk += u32::from(at_risk);
         verdict.moves_delayed += u32::from(delays);
@@ -162,8 +163,26 @@ fn needing_every_replica(props: BucketProps, hosts: u8) -> Vec<(&'static str, u8
     full.map(|(name, needed, _)| (name, needed)).collect()
 }
 
-/// The worst reason for a partition with these nodes; `None` if it has its quorum.
+/// The reason for a partition with these nodes; `None` if it has its quorum. One owner that reaches a
+/// quorum is enough, because a router tries the next coordinator after a refusal.
 fn reason(
+    sets: &ReplicaSets,
+    n: u8,
+    availability: impl Fn(NodeId) -> Availability,
+    reaches: impl Fn(NodeId, NodeId) -> bool,
+) -> Option<StopReason> {
+    let at_coordinator = |from: &NodeId| {
+        let seen = |to| if reaches(*from, to) { availability(to) } else { Availability::Down };
+        worst_reason(sets, n, seen)
+    };
+    worst_reason(sets, n, &availability).or_else(|| {
+        let coordinators = sets.owners.iter().filter(|it| availability(**it) == Availability::Up);
+        coordinators.map(at_coordinator).collect::<Option<Vec<_>>>()?.into_iter().max()
+    })
+}
+
+/// The worst reason for a partition of which the nodes have this availability.
+fn worst_reason(
     sets: &ReplicaSets,
     n: u8,
     availability: impl Fn(NodeId) -> Availability,
@@ -231,6 +250,15 @@ mod tests {
         .unwrap()
     }
 
+    /// The verdict if all nodes reach each other.
+    fn stopping(
+        view: &ClusterView,
+        node: NodeId,
+        availability: impl Fn(NodeId) -> Availability,
+    ) -> StopVerdict {
+        super::stopping(view, node, availability, |_, _| true)
+    }
+
     fn risks(verdict: &StopVerdict) -> Vec<(StopReason, u8, u32, u32)> {
         verdict.risks.iter().map(|r| (r.reason, r.n, r.partitions, r.already)).collect()
     }
@@ -253,6 +281,18 @@ mod tests {
         assert_eq!(risks(&judge(&three, 2, &[2])), []);
         assert_eq!(judge(&three, 99, &[2, 3]), StopVerdict::default(), "a node without data");
         assert_eq!(judge(&view(1, 1, &[], all), 1, &[]).partitions_at_risk, PARTITIONS);
+    }
+
+    #[test]
+    fn one_of_the_remaining_owners_must_reach_a_quorum() {
+        let three = view(3, 3, &[], |_, _| true);
+        let judge = |node: u128, cut: &[(u128, u128)]| {
+            let reaches = |from: NodeId, to: NodeId| !cut.contains(&(from.0, to.0));
+            risks(&super::stopping(&three, NodeId(node), |_| Availability::Up, reaches))
+        };
+        assert_eq!(judge(1, &[(2, 3), (3, 2)]), [(StopReason::Reads, 3, PARTITIONS, 0)]);
+        assert_eq!(judge(2, &[(2, 3), (3, 2)]), []);
+        assert_eq!(judge(1, &[(2, 3)]), []);
     }
 
     #[test]

@@ -166,8 +166,8 @@ async fn links(call: &Call<'_>, view: &ClusterView) -> Vec<RegionStatus> {
 
 /// Check whether a node can be stopped
 ///
-/// It can if no partition loses its quorum. The check considers the nodes that are down or store
-/// no writes, the partitions that they hold, and unfinished transfers.
+/// It can if no partition loses its quorum. The check considers the nodes that are down, store
+/// no writes or consider each other down, the partitions that they hold, and unfinished transfers.
 #[utoipa::path(get, path = "/v1/cluster/safe-to-stop", tag = "cluster",
     params(("node" = String, Query, description = "id or name")),
     responses((status = 200, description = "The response, with the reasons if it is not safe", body = Object),
@@ -191,7 +191,8 @@ async fn judge(call: &Call<'_>) -> Result<SafeToStop, Problem> {
         links(call, view)
     );
     let diagnosis = Diagnosis::new(view, &hosts).with_processes(&failed);
-    let verdict = stopping(view, node, |node| diagnosis.availability(node));
+    let reaches = |from, to| diagnosis.reaches(from, to);
+    let verdict = stopping(view, node, |node| diagnosis.availability(node), reaches);
     let nodes = view.nodes().map(|info| info.id);
     let silent = nodes.filter(|node| !diagnosis.is_reachable(*node));
     let own = answers.iter().find(|answer| answer.node == node);
@@ -213,6 +214,7 @@ async fn judge(call: &Call<'_>) -> Result<SafeToStop, Problem> {
             .map(warn)
             .chain(full_quorum_warnings(call, &verdict.full_quorums))
             .chain(diagnosis.problems().into_iter().map(|problem| problem.detail))
+            .chain(diagnosis.broken_links())
             .chain(links.iter().flat_map(RegionStatus::warnings))
             .collect(),
     })

@@ -60,7 +60,7 @@ fn a_member_that_cannot_do_its_job_degrades_the_cluster() {
         hosts.extend(healthy(&[1]));
         assert_eq!(judge(&view, &hosts), (Degraded, vec![format!("n2 {problem}")]));
         let diagnosis = Diagnosis::new(&view, &hosts);
-        let verdict = stopping(&view, node(1), |node| diagnosis.availability(node));
+        let verdict = stopping(&view, node(1), |node| diagnosis.availability(node), |_, _| true);
         assert_eq!(verdict.risks.is_empty(), beside_a_dead_host == Degraded, "{fields}");
         assert!(diagnosis.is_reachable(node(2)), "{fields}");
     }
