@@ -28,7 +28,7 @@
 //!
 //! It also takes the generation of the stored version. So one attempt can lose to a winning delete and be
 //! acknowledged, while another follows that delete. The vector clock keeps the millisecond of the loser's stamp.
-//! The other attempt takes no more of that stamp, and a later put or delete exceeds it
+//! The other attempt takes no more of that stamp, and a later write exceeds it, unless it is from a wrong clock
 //! ([`Record::rank_to_exceed`](crate::versions::record::Record::rank_to_exceed)).
 
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,6 @@
 //! The rank of a new version, inside the store's transaction. [`super::proposal`] has the rule.
 
+use crate::limits::CLOCK_TOLERANCE_MS;
 use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::apply::command::PutCommand;
@@ -14,14 +15,22 @@ use crate::versions::record::reserve::end_of_retry;
 use crate::versions::record::{Record, Sibling};
 
 impl Record {
-    /// The rank that a later put or delete must exceed. It is above the record's own in two cases:
-    /// - below the time of a [touch](crate::versions::crdt::touches), a put might keep the touch's expiry;
-    /// - a change that has lost to a winning delete may have another attempt in the delete's generation.
-    pub fn rank_to_exceed(&self) -> Rank {
+    /// The rank that a later put or delete must exceed. Below the time of a
+    /// [touch](crate::versions::crdt::touches), a put would replace the value, but might keep its expiry.
+    pub fn rank_to_exceed(&self, now: WallMs) -> Rank {
         let Rank { generation, stamp } = self.rank();
-        let lost = (!generation.is_first()).then(|| Hlc::at(self.clock().last_update()));
-        let lost = lost.filter(|stamp| stamp.is_valid()).unwrap_or_default();
-        Rank { generation, stamp: stamp.max(self.renewed_at()).max(lost) }
+        Rank { generation, stamp: stamp.max(self.renewed_at()).max(self.lost_stamp(now)) }
+    }
+
+    /// A stamp that is not below the millisecond of any change that has lost to a winning delete.
+    ///
+    /// It ignores the times of wrong clocks. They would move all later stamps and generations into the future.
+    fn lost_stamp(&self, now: WallMs) -> Hlc {
+        if self.generation().is_first() {
+            return Hlc::default();
+        }
+        let limit = now.0.saturating_add(2 * CLOCK_TOLERANCE_MS);
+        self.clock().times().filter(|at| at.0 <= limit).max().map(Hlc::at).unwrap_or_default()
     }
 }
 
@@ -54,11 +63,11 @@ pub(super) fn check(
     let Some(proposal) = command.attempt.proposal else { return Ok(()) };
     if proposal.is_too_old(now) {
         let present = Rank { stamp: Hlc::at(now), ..Rank::default() };
-        return Err(PutRefusal::Outranked(local.rank_to_exceed().join(present)));
+        return Err(PutRefusal::Outranked(local.rank_to_exceed(now).join(present)));
     }
     // These leave concurrent writes in place. A delete without a context would take later ones.
     let merges = command.action.is_edit() || (is_crdt_delete && !proposal.deletes_all);
-    let found = local.rank_to_exceed().max(command.read_rank);
+    let found = local.rank_to_exceed(now).max(command.read_rank);
     if proposal.round == Round::First && !merges && !proposal.follows(found) {
         return Err(PutRefusal::Outranked(found));
     }
@@ -98,6 +107,7 @@ pub(super) fn of_derived(local: &Record, command: &PutCommand, now: WallMs) -> R
     let time = time_of(command, now);
     // Of an attempt that has lost by its generation, only the millisecond remains.
     let stamp = if next.generation > proposed.generation { Hlc::at(time.wall()) } else { time };
+    let stamp = stamp.max(local.lost_stamp(now).next());
     next.max(Rank { generation: next.generation.max(proposed.generation), stamp })
 }
 

@@ -237,10 +237,10 @@ impl Dvv {
         self.entry(actor).map(|entry| entry.at)
     }
 
-    /// The latest time of any entry or run.
-    pub(crate) fn last_update(&self) -> WallMs {
+    /// The times of all entries and runs.
+    pub(crate) fn times(&self) -> impl Iterator<Item = WallMs> + '_ {
         let entries = self.vector.iter().map(|(_, entry)| entry).chain(self.loose.values());
-        entries.map(|entry| entry.at).max().unwrap_or_default()
+        entries.map(|entry| entry.at)
     }
 
     /// Forgets an actor's vector entry. Only [`crate::versions::record::version7`] may.

@@ -5,11 +5,11 @@ use dynamo_core::requests::write::{Outranked, Proposer};
 use dynamo_core::versions::apply::command::Base;
 use dynamo_core::versions::apply::proposal::{Proposal, Round};
 use dynamo_core::versions::clock::context::CausalContext;
-use dynamo_core::versions::clock::generation::Generation;
-use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::crdt::visible::read_context;
 
 use super::*;
+
+mod lost_changes;
 
 /// A write with the first proposal of a router whose clock is `ahead_ms` ahead.
 fn proposed(mut write: Write, ahead_ms: i64, delete_wins: bool) -> Write {
@@ -168,26 +168,6 @@ fn a_stalled_change_reads_again_after_a_delete_or_without_its_base() {
     let command = PutCommand { base, ..command };
     let refusal = coordinate_put(&Record::default(), &command, &mut stalled.actor, WALL);
     assert_eq!(refusal, Err(PutRefusal::Replaced(deleted.rank())));
-}
-
-#[test]
-fn a_stalled_change_that_has_read_a_logout_loses_to_the_write_that_follows_its_hedge() {
-    let add = proposed(numbered(1, change(r#"{"add":["a"]}"#)), 400, true);
-    // The second logout is in the same millisecond as the change, with an earlier stamp.
-    for logout_ahead_ms in [0, 400] {
-        let (mut host, mut stalled) = (Host::new(1, true), Host::new(2, true));
-        let mut logout = proposed(numbered(2, Action::Delete), logout_ahead_ms, true);
-        let stamp = Hlc::at(rank_of(&logout).stamp.wall());
-        logout.attempt.proposal.as_mut().unwrap().rank =
-            Rank { generation: Generation(stamp), stamp };
-        let mut add = add.clone();
-        add.attempt.proposal.as_mut().unwrap().rank.stamp.0 += 1_000;
-        host.send(&add).unwrap();
-        host.receive(&stalled.send(&logout).unwrap().delta);
-        host.complete(numbered(5, value()));
-        host.receive(&stalled.send(&add).unwrap().delta);
-        assert_eq!(host.winner(), [5], "{logout_ahead_ms}");
-    }
 }
 
 #[test]

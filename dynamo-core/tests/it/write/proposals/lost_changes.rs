@@ -1,0 +1,53 @@
+//! One attempt of a change loses to a logout and is acknowledged, while a stalled one follows that logout.
+
+use super::*;
+
+const HOUR_MS: i64 = 3_600_000;
+const SET_OLD: &str = r#"{"update":{"f":{"set":"old"}}}"#;
+const SET_NEW: &str = r#"{"update":{"f":{"set":"new"}}}"#;
+
+/// Runs the race, and `next` before the stalled attempt resumes. The routers of the change and of the
+/// logout have clocks that are this far ahead.
+fn raced(change_ms: i64, logout_ms: i64, next: Write) -> Host {
+    let mut host = Host::new(1, true);
+    let mut stalled = Host::new(2, true);
+    let mut first = proposed(numbered(1, change(SET_OLD)), change_ms, true);
+    // In the same millisecond, the change has the later stamp.
+    first.attempt.proposal.as_mut().unwrap().rank.stamp.0 += 1_000;
+    host.send(&first).unwrap();
+    let logout = proposed(numbered(2, Action::Delete), logout_ms, true);
+    host.receive(&stalled.send(&logout).unwrap().delta);
+    host.complete(next);
+    host.receive(&stalled.send(&first).unwrap().delta);
+    host
+}
+
+#[test]
+fn the_next_put_wins() {
+    for (change_ms, logout_ms) in [(400, 0), (400, 400), (2_000, 0)] {
+        let host = raced(change_ms, logout_ms, numbered(5, value()));
+        assert_eq!(host.winner(), [5], "{change_ms} {logout_ms}");
+    }
+}
+
+#[test]
+fn the_next_change_wins() {
+    assert_eq!(raced(400, 0, numbered(5, change(SET_NEW))).members(), r#"{"f":"new"}"#);
+}
+
+/// An expected failure: `hedged-change-outranks-delete` in docs/known-issues.md.
+#[test]
+#[should_panic(expected = "the put is lost")]
+fn the_next_put_wins_over_a_wrong_clock() {
+    assert_eq!(raced(HOUR_MS, 0, numbered(5, value())).winner(), [5], "the put is lost");
+}
+
+#[test]
+fn a_loser_with_a_wrong_clock_leaves_later_stamps_in_the_present() {
+    for next in [numbered(5, value()), numbered(5, change(SET_NEW)), numbered(5, Action::Delete)] {
+        let mut host = Host::new(1, true);
+        host.send(&proposed(numbered(1, value()), HOUR_MS, true)).unwrap();
+        host.receive(&Host::new(2, true).complete(numbered(2, Action::Delete)).delta);
+        assert_eq!(host.complete(next).record.latest_stamp().wall(), WALL);
+    }
+}
