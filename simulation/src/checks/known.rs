@@ -72,7 +72,7 @@ known_issues! {
     /// A write needs both remaining holders while a disk is rebuilt, and three hosts have no fallback.
     WriteRefusedBesideNewDisk = "write-refused-beside-new-disk",
     /// A change has lost against a concurrent delete, and its hedge is applied after that delete. The stamp
-    /// of its uncorrected clock then outranks a later write.
+    /// of its fast clock then outranks a later write.
     HedgedChangeOutranksDelete = "hedged-change-outranks-delete",
     /// A force-removed node that still coordinates acknowledges writes that the cluster refuses.
     RemovedHostAcknowledgesWrites = "removed-host-acknowledges-writes",

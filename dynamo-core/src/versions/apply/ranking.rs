@@ -1,6 +1,6 @@
 //! The rank of a new version, inside the store's transaction. [`super::proposal`] has the rule.
 
-use crate::limits::CLOCK_TOLERANCE_MS;
+use crate::limits::{CLOCK_TOLERANCE_MS, PROPOSAL_AGE_MAX};
 use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::apply::command::PutCommand;
@@ -24,12 +24,14 @@ impl Record {
 
     /// A stamp that is not below the millisecond of any change that has lost to a winning delete.
     ///
-    /// It ignores the times of wrong clocks. They would move all later stamps and generations into the future.
+    /// A time counts only if it can be that of a change which raced with the delete. Those of wrong clocks
+    /// would move later stamps and generations into the future.
     fn lost_stamp(&self, now: WallMs) -> Hlc {
         if self.generation().is_first() {
             return Hlc::default();
         }
-        let limit = now.0.saturating_add(2 * CLOCK_TOLERANCE_MS);
+        let raced_until = now.min(self.generation().0.wall().plus(PROPOSAL_AGE_MAX));
+        let limit = raced_until.0.saturating_add(2 * CLOCK_TOLERANCE_MS);
         self.clock().times().filter(|at| at.0 <= limit).max().map(Hlc::at).unwrap_or_default()
     }
 }

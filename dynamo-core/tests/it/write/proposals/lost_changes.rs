@@ -13,12 +13,12 @@ fn raced(change_ms: i64, logout_ms: i64, next: Write) -> Host {
     let mut stalled = Host::new(2, true);
     let mut first = proposed(numbered(1, change(SET_OLD)), change_ms, true);
     // In the same millisecond, the change has the later stamp.
-    first.attempt.proposal.as_mut().unwrap().rank.stamp.0 += 1_000;
-    host.send(&first).unwrap();
+    first.attempt.proposal.as_mut().expect("a proposal").rank.stamp.0 += 1_000;
+    host.send(&first).expect("the change");
     let logout = proposed(numbered(2, Action::Delete), logout_ms, true);
-    host.receive(&stalled.send(&logout).unwrap().delta);
+    host.receive(&stalled.send(&logout).expect("the logout").delta);
     host.complete(next);
-    host.receive(&stalled.send(&first).unwrap().delta);
+    host.receive(&stalled.send(&first).expect("its other attempt").delta);
     host
 }
 
@@ -40,6 +40,23 @@ fn the_next_change_wins() {
 #[should_panic(expected = "the put is lost")]
 fn the_next_put_wins_over_a_wrong_clock() {
     assert_eq!(raced(HOUR_MS, 0, numbered(5, value())).winner(), [5], "the put is lost");
+}
+
+/// The same issue. Both changes get the stamp that just follows the logout.
+#[test]
+#[should_panic(expected = "the change is lost")]
+fn the_next_change_wins_after_a_logout_with_a_fast_clock() {
+    let host = raced(0, 400, numbered(5, change(SET_NEW)));
+    assert_eq!(host.members(), r#"{"f":"new"}"#, "the change is lost");
+}
+
+#[test]
+fn a_wrong_time_has_no_effect_when_it_comes_near() {
+    let mut host = Host::new(1, true);
+    host.send(&proposed(numbered(1, value()), HOUR_MS, true)).unwrap();
+    host.receive(&Host::new(2, true).complete(numbered(2, Action::Delete)).delta);
+    let shortly_before = WallMs(WALL.0.saturating_add_signed(HOUR_MS - 1_000));
+    assert_eq!(host.own.record.rank_to_exceed(shortly_before), host.own.record.rank());
 }
 
 #[test]
