@@ -88,6 +88,10 @@ pub const FAN_OUT_PARALLEL_MAX: usize = 32;
 /// that does not respond by then counts as unreachable.
 pub const FAN_OUT_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// Time for a node to ping its peers, and to report the result.
+pub const LINK_CHECK_TIMEOUT: Duration =
+    Duration::from_millis(dynamo_core::limits::PROBE_TIMEOUT_MS).saturating_add(FAN_OUT_TIMEOUT);
+
 /// Time for a router or worker to respond to a probe. The survey of the storage nodes, which runs
 /// meanwhile, can take as long.
 pub const PROCESS_PROBE_TIMEOUT: Duration = Duration::from_millis(750);

@@ -197,6 +197,7 @@ fn assemble(context: &ServiceContext<RouterConfig>, http: HttpMetrics) -> Result
         slow_log: SlowLog::new(&config.telemetry),
         hints: SharedRound::default(),
         hosts: SharedRound::default(),
+        pings: SharedRound::default(),
         processes: SharedRound::default(),
         switches: Default::default(),
         shutdown: context.shutdown.clone(),

@@ -134,6 +134,8 @@ pub struct Router {
     pub hints: SharedRound,
     /// The same about their hosts.
     pub hosts: SharedRound,
+    /// The same about the peers that they cannot reach.
+    pub pings: SharedRound,
     /// The routers and workers that have failed their last probe.
     pub(crate) processes: SharedRound<(NodeId, hosts::Problem)>,
     pub(crate) switches: Switches,

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use dynamo_core::id::NodeId;
 use dynamo_core::membership::host_status::{HostStatus, is_overdue};
 use dynamo_core::operators::hosts::{Problem, diagnose};
 use dynamo_core::operators::messages::hosts::HostDocument;
@@ -88,13 +87,6 @@ impl Node {
         present.map(|(problem, _)| problem.as_str().to_owned()).collect()
     }
 
-    fn peers_down(&self) -> Vec<NodeId> {
-        let view = self.view.load();
-        let peers = view.iter().flat_map(|view| view.nodes()).filter(|peer| peer.status.may_hold());
-        let ids = peers.map(|peer| peer.id);
-        self.health.with(|health| ids.filter(|peer| !health.reachable(*peer)).collect())
-    }
-
     /// The report. It needs neither the disk nor the agent.
     pub fn host_document(&self) -> HostDocument {
         use RequestEnd::{Deadline, Failed, Ok, Refused, Unavailable};
@@ -125,7 +117,6 @@ impl Node {
             reclaimable_bytes: disk_bytes.and(bytes(&space.reclaimable_bytes)),
             agent_silent_ms: u64::try_from(silence.as_millis()).unwrap_or(u64::MAX),
             join_obstacle,
-            peers_down: self.peers_down(),
             secret_fingerprints: self.vault.fingerprints(),
             expiry_warnings: self.tls.warnings(),
             settling_warning: self.settling_warning(),

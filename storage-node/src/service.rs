@@ -308,13 +308,7 @@ fn spawn_tasks(
         (with_keys(keys, parse_view), |view: &ClusterView| view.version().number);
     let rings = RingWatch::start(watching, client.clone(), deps, parse, version);
     let changed = Arc::clone(&node.possession.changed);
-    let prober = Prober {
-        me: node.me,
-        client: client.clone(),
-        clock: node.clock.clone(),
-        view: Arc::clone(&node.view),
-        health: Arc::clone(&node.health),
-    };
+    let prober = Prober::of(node);
     let mut tasks = JoinSet::new();
     let put_ids = PutIds::restore(node, &config.data_dir, config.store.idempotency_bytes);
     tasks.spawn(infallible(put_ids.run(stop.clone())));

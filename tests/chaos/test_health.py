@@ -90,16 +90,12 @@ def test_hung_hints(binary, tmp_path):
 def test_no_stop_between_hosts_that_cannot_reach_each_other(binary: Path) -> None:
     with Hosts(binary, 3) as hosts:
         hosts.cut([2], [3])
-
-        def is_refused() -> bool:
-            put(hosts, "timeout_ms=500")
-            return command(hosts, "safe-to-stop", "host-1").returncode == 1
-
-        eventually("the stop is refused", is_refused)
+        stop = command(hosts, "safe-to-stop", "host-1")
+        assert stop.returncode == 1 and "replicas that reach each other" in stop.stdout, stop
         stop = command(hosts, "safe-to-stop", "host-2")
         assert stop.returncode == 0 and "host-2 cannot reach host-3" in stop.stdout + stop.stderr, stop
         hosts.heal()
-        eventually("the stop is allowed", lambda: not is_refused())
+        eventually("the stop is allowed", lambda: command(hosts, "safe-to-stop", "host-1").returncode == 0)
 
 
 def test_two_lost_hosts_take_one_spare(binary):

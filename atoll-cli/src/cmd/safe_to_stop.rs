@@ -41,6 +41,7 @@ fn print(verdict: &Verdict, output: Output) -> std::io::Result<()> {
             "last_holder" => "could not be read at all",
             "reads" => "could not confirm that a key is absent",
             "writes" => "would have too few replicas that store writes",
+            "broken_link" => "would have too few replicas that reach each other",
             other => other,
         };
         output.line(format!(

@@ -223,8 +223,6 @@ fn with_other_secret(reports: &BTreeMap<NodeId, Option<&HostDocument>>) -> Vec<N
 pub struct Diagnosis<'a> {
     pub(super) view: &'a ClusterView,
     pub(super) found: Vec<Finding<'a>>,
-    /// The responses. A node that has sent no report has `None`.
-    reports: BTreeMap<NodeId, Option<&'a HostDocument>>,
 }
 
 #[derive(Debug)]
@@ -256,7 +254,7 @@ impl<'a> Diagnosis<'a> {
             found.extend(view.node(id).map(|node| Finding { node, problem, report }));
         }
         found.sort_by_key(|finding| &finding.node.name);
-        Self { view, found, reports }
+        Self { view, found }
     }
 
     /// Adds the problems of routers and workers. A host that is down is reported only as that.
@@ -280,25 +278,6 @@ impl<'a> Diagnosis<'a> {
     /// True if `node` has responded, with the store that the ring lists. It may still serve nothing.
     pub fn is_reachable(&self, node: NodeId) -> bool {
         !self.has(node, Problem::Down) && !self.has(node, Problem::StoreReplaced)
-    }
-
-    /// False if `from` reports that it considers `to` down.
-    pub fn reaches(&self, from: NodeId, to: NodeId) -> bool {
-        !self.peers_down(from).contains(&to)
-    }
-
-    fn peers_down(&self, node: NodeId) -> &[NodeId] {
-        self.reports.get(&node).copied().flatten().map_or(&[], |report| &report.peers_down)
-    }
-
-    /// One sentence for each host that considers others down although they have responded.
-    pub fn broken_links(&self) -> impl Iterator<Item = String> {
-        self.view.nodes().filter_map(|node| {
-            let running = self.peers_down(node.id).iter().filter(|peer| self.is_reachable(**peer));
-            let peers = running.filter_map(|peer| self.view.node(*peer));
-            let names: Vec<_> = peers.map(|peer| peer.name.as_str()).collect();
-            (!names.is_empty()).then(|| format!("{} cannot reach {}", node.name, names.join(", ")))
-        })
     }
 
     pub(super) fn has(&self, node: NodeId, problem: Problem) -> bool {

@@ -7,6 +7,7 @@
 //! | [`health`] | the partitions that have all their copies, and those that do not |
 //! | [`impact`] | the reads and writes that fail |
 //! | [`stopping`] | the nodes that may stop now |
+//! | [`reachability`] | the running hosts that cannot reach each other |
 //! | [`replacement`] | whether a host with an empty volume may replace its former self |
 //! | [`last_copy`] | whether a host may give up a damaged store, or delete one that was set aside |
 //! | [`upgrade`] | whether an upgrade can be finalized |
@@ -28,6 +29,7 @@ pub mod hosts;
 pub mod impact;
 pub mod last_copy;
 pub mod messages;
+pub mod reachability;
 mod remedies;
 pub mod replacement;
 pub mod size;

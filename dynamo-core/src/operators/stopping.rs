@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::hosts::Availability;
 use crate::id::{NodeId, PartitionId};
 use crate::key::Bucket;
-use crate::limits::QUORUM_SURVIVES_FROM;
+use crate::limits::{ATTEMPTS_MAX, QUORUM_SURVIVES_FROM};
 use crate::membership::cluster_view::ClusterView;
 use crate::params::{BucketProps, Quorum, WriteQuorum};
 use crate::ring::ReplicaSets;
@@ -21,6 +21,8 @@ pub enum StopReason {
     Reads,
     /// Too few owners would store writes for a majority: only fallbacks would take writes.
     Writes,
+    /// Enough replicas would run, but no coordinator would reach a majority of them.
+    BrokenLink,
 }
 
 impl StopReason {
@@ -30,6 +32,7 @@ impl StopReason {
             Self::LastHolder => "last_holder",
             Self::Reads => "reads",
             Self::Writes => "writes",
+            Self::BrokenLink => "broken_link",
         }
     }
 }
@@ -76,12 +79,12 @@ pub struct FullQuorum {
 }
 
 /// Judges the stop of `node`. Only partitions that it owns or holds count, as a stop changes
-/// nothing for the others. `reaches` is false if its first node considers the second down.
+/// nothing for the others. `are_linked` is true for two nodes that reach each other.
 pub fn stopping(
     view: &ClusterView,
     node: NodeId,
     availability: impl Fn(NodeId) -> Availability,
-    reaches: impl Fn(NodeId, NodeId) -> bool,
+    are_linked: impl Fn(NodeId, NodeId) -> bool,
 ) -> StopVerdict {
     let mut verdict = StopVerdict::default();
     if view.ring().is_empty() {
@@ -107,7 +110,7 @@ pub fn stopping(
                 continue;
             }
             delays |= holds && !sets.is_settled();
-            let Some(reason) = reason(&sets, *n, others, &reaches) else { continue };
+            let Some(reason) = reason(&sets, *n, others, &are_linked) else { continue };
             at_risk = true;
             if counted.contains(&(reason, *n)) {
                 continue;
@@ -121,7 +124,8 @@ pub fn stopping(
                 already: 0,
             });
             risk.partitions += 1;
-            risk.already += u32::from(self::reason(&sets, *n, &availability, &reaches).is_some());
+            risk.already +=
+                u32::from(self::reason(&sets, *n, &availability, &are_linked).is_some());
         }
         verdict.partitions_at_risk += u32::from(at_risk);
         verdict.moves_delayed += u32::from(delays);
@@ -163,22 +167,23 @@ fn needing_every_replica(props: BucketProps, hosts: u8) -> Vec<(&'static str, u8
     full.map(|(name, needed, _)| (name, needed)).collect()
 }
 
-/// The reason for a partition with these nodes; `None` if it has its quorum. One owner that reaches a
-/// quorum is enough, because a router tries the next coordinator after a refusal.
+/// The reason for a partition with these nodes; `None` if it has its quorum. One coordinator that
+/// reaches a quorum is enough, because a router tries the next after a refusal.
 fn reason(
     sets: &ReplicaSets,
     n: u8,
     availability: impl Fn(NodeId) -> Availability,
-    reaches: impl Fn(NodeId, NodeId) -> bool,
+    are_linked: impl Fn(NodeId, NodeId) -> bool,
 ) -> Option<StopReason> {
-    let at_coordinator = |from: &NodeId| {
-        let seen = |to| if reaches(*from, to) { availability(to) } else { Availability::Down };
-        worst_reason(sets, n, seen)
+    let reaches_quorum = |from: &NodeId| {
+        let seen = |to| if are_linked(*from, to) { availability(to) } else { Availability::Down };
+        worst_reason(sets, n, seen).is_none()
     };
-    worst_reason(sets, n, &availability).or_else(|| {
-        let coordinators = sets.owners.iter().filter(|it| availability(**it) == Availability::Up);
-        coordinators.map(at_coordinator).collect::<Option<Vec<_>>>()?.into_iter().max()
-    })
+    let is_up = |node: &&NodeId| availability(**node) == Availability::Up;
+    let attempts = sets.owners.iter().filter(is_up).count().max(ATTEMPTS_MAX);
+    let mut coordinators = sets.owners.iter().chain(&sets.fallbacks).filter(is_up).take(attempts);
+    worst_reason(sets, n, &availability)
+        .or_else(|| (!coordinators.any(reaches_quorum)).then_some(StopReason::BrokenLink))
 }
 
 /// The worst reason for a partition of which the nodes have this availability.
@@ -284,15 +289,16 @@ mod tests {
     }
 
     #[test]
-    fn one_of_the_remaining_owners_must_reach_a_quorum() {
-        let three = view(3, 3, &[], |_, _| true);
-        let judge = |node: u128, cut: &[(u128, u128)]| {
-            let reaches = |from: NodeId, to: NodeId| !cut.contains(&(from.0, to.0));
-            risks(&super::stopping(&three, NodeId(node), |_| Availability::Up, reaches))
+    fn some_coordinator_must_reach_a_quorum() {
+        let judge = |hosts, node| {
+            let are_linked =
+                |one: NodeId, other: NodeId| ![(2, 3), (3, 2)].contains(&(one.0, other.0));
+            let view = view(hosts, 3, &[], |_, _| true);
+            risks(&super::stopping(&view, NodeId(node), |_| Availability::Up, are_linked))
         };
-        assert_eq!(judge(1, &[(2, 3), (3, 2)]), [(StopReason::Reads, 3, PARTITIONS, 0)]);
-        assert_eq!(judge(2, &[(2, 3), (3, 2)]), []);
-        assert_eq!(judge(1, &[(2, 3)]), []);
+        assert_eq!(judge(3, 1), [(StopReason::BrokenLink, 3, PARTITIONS, 0)]);
+        assert_eq!(judge(3, 2), []);
+        assert_eq!(judge(4, 1), [], "the fallback reaches both");
     }
 
     #[test]

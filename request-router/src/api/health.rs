@@ -18,7 +18,7 @@ use service_kit::auth::api_keys::ApiKeys;
 use service_kit::http::error::Problem;
 
 use super::call::Call;
-use super::hosts::survey;
+use super::hosts::{check_links, survey};
 use super::{fresh_json, resolve};
 use crate::limits::FAN_OUT_TIMEOUT;
 use crate::request::bad_parameter;
@@ -167,7 +167,7 @@ async fn links(call: &Call<'_>, view: &ClusterView) -> Vec<RegionStatus> {
 /// Check whether a node can be stopped
 ///
 /// It can if no partition loses its quorum. The check considers the nodes that are down, store
-/// no writes or consider each other down, the partitions that they hold, and unfinished transfers.
+/// no writes or cannot reach each other, the partitions that they hold, and unfinished transfers.
 #[utoipa::path(get, path = "/v1/cluster/safe-to-stop", tag = "cluster",
     params(("node" = String, Query, description = "id or name")),
     responses((status = 200, description = "The response, with the reasons if it is not safe", body = Object),
@@ -191,8 +191,9 @@ async fn judge(call: &Call<'_>) -> Result<SafeToStop, Problem> {
         links(call, view)
     );
     let diagnosis = Diagnosis::new(view, &hosts).with_processes(&failed);
-    let reaches = |from, to| diagnosis.reaches(from, to);
-    let verdict = stopping(view, node, |node| diagnosis.availability(node), reaches);
+    let reachability = check_links(app, view, &diagnosis).await;
+    let are_linked = |one, other| reachability.are_linked(one, other);
+    let verdict = stopping(view, node, |node| diagnosis.availability(node), are_linked);
     let nodes = view.nodes().map(|info| info.id);
     let silent = nodes.filter(|node| !diagnosis.is_reachable(*node));
     let own = answers.iter().find(|answer| answer.node == node);
@@ -214,7 +215,7 @@ async fn judge(call: &Call<'_>) -> Result<SafeToStop, Problem> {
             .map(warn)
             .chain(full_quorum_warnings(call, &verdict.full_quorums))
             .chain(diagnosis.problems().into_iter().map(|problem| problem.detail))
-            .chain(diagnosis.broken_links())
+            .chain(reachability.warnings(view))
             .chain(links.iter().flat_map(RegionStatus::warnings))
             .collect(),
     })

@@ -8,13 +8,15 @@ use dynamo_core::membership::cluster_view::{ClusterView, MemberStatus};
 use dynamo_core::operators::hosts::Diagnosis;
 use dynamo_core::operators::messages::hosts::{ClusterHosts, HOST_PATH, HostDocument};
 use dynamo_core::operators::messages::operations::NodeReport;
+use dynamo_core::operators::messages::peers::{PEERS_PING_PATH, PeerList};
+use dynamo_core::operators::reachability::Reachability;
 use http::Method;
 use service_kit::http::error::Problem;
 
 use super::call::Call;
 use super::fresh_json;
 use crate::fan_out::{HostRequest, reports};
-use crate::limits::FAN_OUT_TIMEOUT;
+use crate::limits::{FAN_OUT_TIMEOUT, LINK_CHECK_TIMEOUT};
 use crate::node_reply::{NodeReply, NodeResponse};
 use crate::serving::processes;
 use crate::state::App;
@@ -45,6 +47,24 @@ async fn list(call: &Call<'_>) -> Result<ClusterHosts, Problem> {
 /// The reports of all hosts that may be running. Simultaneous callers share one round.
 pub(super) async fn survey(app: &App, view: &ClusterView) -> Vec<NodeReport<HostDocument>> {
     parse(app.hosts.join(&app.clock, ask(app, view)).await.to_vec())
+}
+
+/// Lets the hosts that have responded ping each other. Simultaneous callers share one round.
+pub(super) async fn check_links(
+    app: &App,
+    view: &ClusterView,
+    diagnosis: &Diagnosis<'_>,
+) -> Reachability {
+    let running =
+        || view.nodes().filter(|node| node.status.may_hold() && diagnosis.is_reachable(node.id));
+    let list = PeerList { peers: running().map(|node| node.id).collect() };
+    // Ids always encode.
+    let body = serde_json::to_vec(&list).unwrap_or_default().into();
+    let question = HostRequest::storage(Method::POST, PEERS_PING_PATH).with_body(body);
+    let question = HostRequest { timeout: LINK_CHECK_TIMEOUT, ..question };
+    let questions = Vec::from_iter(running().map(|node| (node, question.clone())));
+    let answers = app.pings.join(&app.clock, app.ask_each(questions.into_iter())).await;
+    Reachability::of(reports(answers.to_vec()))
 }
 
 async fn ask(app: &App, view: &ClusterView) -> Vec<NodeReply> {

@@ -19,7 +19,7 @@
 //! | [`links`] | `POST /v1/links` |
 //! | [`backup`] | `POST /v1/admin/backup/report` |
 //! | [`compaction`] | `GET`, `POST /v1/admin/compaction` |
-//! | [`status`] | `GET /v1/ping`, `GET /v1/store`, `GET /v1/load`, `GET /v1/peers` |
+//! | [`status`] | `GET /v1/ping`, `GET /v1/store`, `GET /v1/load`, `GET /v1/peers`, `POST /v1/peers/ping` |
 
 pub mod backup;
 pub mod caller;

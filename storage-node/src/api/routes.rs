@@ -6,7 +6,7 @@ use dynamo_core::operators::messages::compaction::COMPACTION_PATH;
 use dynamo_core::operators::messages::hosts::HOST_PATH;
 use dynamo_core::operators::messages::load::LOAD_PATH;
 use dynamo_core::operators::messages::log_level::LOG_LEVEL_PATH;
-use dynamo_core::operators::messages::peers::PEERS_PATH;
+use dynamo_core::operators::messages::peers::{PEERS_PATH, PEERS_PING_PATH};
 use dynamo_core::operators::messages::upgrade::VERSION_PATH;
 use dynamo_core::operators::messages::usage::USAGE_PATH;
 use dynamo_core::regions::linking::LINKS_PATH;
@@ -95,6 +95,7 @@ pub fn table() -> Vec<Route> {
         route(VERSION_PATH, Admin).get(Host, status::version),
         route(LOAD_PATH, Admin).get(Host, status::load),
         route(PEERS_PATH, Admin).get(Host, status::peers),
+        route(PEERS_PING_PATH, Admin).post(Host, status::ping_peers),
         route(LOG_LEVEL_PATH, Admin).get(Host, log_level::read).put(Host, log_level::change),
         route(COMPACTION_PATH, Admin).get(Host, compaction::status).post(Host, compaction::start),
         route(BACKUP_REPORT_PATH, Admin).post(Host, backup::report),

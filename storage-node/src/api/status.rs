@@ -5,7 +5,7 @@ use axum::{Extension, Json};
 use dynamo_core::id::{ClusterId, Incarnation, NodeId, StoreId};
 use dynamo_core::limits::{PEER_SIGHT_WINDOW_S, TREE_LEAF_BITS};
 use dynamo_core::operators::messages::load::LoadDocument;
-use dynamo_core::operators::messages::peers::PeersDocument;
+use dynamo_core::operators::messages::peers::{PeerList, PeersDocument};
 use dynamo_core::operators::messages::upgrade::ProcessVersion;
 use dynamo_core::operators::store_status::StoreStatus;
 use dynamo_core::repair::messages::tree::TreeState;
@@ -13,11 +13,13 @@ use dynamo_core::ring::RingVersion;
 use dynamo_core::time::WallMs;
 use serde::{Deserialize, Serialize};
 use service_kit::http::error::Problem;
+use service_kit::http::json::StrictJson;
 use service_kit::peer::ProcessRole;
 use service_kit::peer::gate::PeerContext;
 
 use super::Api;
 use crate::node::Node;
+use crate::peers::probe::Prober;
 
 /// Identity and state of the responding node.
 #[derive(Debug, Serialize, Deserialize)]
@@ -140,6 +142,16 @@ pub async fn peers(State(api): State<Api>) -> Json<PeersDocument> {
     let peers = node.health.sights(others.map(|info| info.id));
     let store = node.store_status();
     Json(PeersDocument { node: node.me, window_s: PEER_SIGHT_WINDOW_S, store, peers })
+}
+
+/// `POST /v1/peers/ping`.
+pub async fn ping_peers(
+    State(Api { node, .. }): State<Api>,
+    StrictJson(wanted): StrictJson<PeerList>,
+) -> Result<Json<PeerList>, Problem> {
+    let view = node.ring()?;
+    let peers = Prober::of(&node).ping_all(&view, |peer| wanted.peers.contains(&peer)).await;
+    Ok(Json(PeerList { peers }))
 }
 
 /// `GET /v1/version`.

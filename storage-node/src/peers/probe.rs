@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 
 use super::health::PeerHealth;
 use crate::limits::{PING_TIMEOUT, PROBE_TICK, SHORT_CALL_TIMEOUT};
+use crate::node::Node;
 
 /// Path of the probe.
 pub const PING_PATH: &str = "/v1/ping";
@@ -43,19 +44,37 @@ impl std::fmt::Debug for Prober {
 }
 
 impl Prober {
+    pub fn of(node: &Node) -> Self {
+        Self {
+            me: node.me,
+            client: node.peers.client().clone(),
+            clock: node.clock.clone(),
+            view: Arc::clone(&node.view),
+            health: Arc::clone(&node.health),
+        }
+    }
+
     /// Tells every node that takes part in requests that this node is up. Returns when all have
     /// responded, or after [`PING_TIMEOUT`]. A missing response has no effect: later requests to
     /// that node will find out.
     pub async fn announce(&self, view: &ClusterView) {
+        let silent = self.ping_all(view, |_| true).await;
+        tracing::debug!(?silent, "notified the peers that this node is up");
+    }
+
+    /// Pings the nodes that take part in requests and are `wanted`. Returns those that have not responded.
+    pub async fn ping_all(
+        &self,
+        view: &ClusterView,
+        wanted: impl Fn(NodeId) -> bool,
+    ) -> Vec<NodeId> {
         let mut pings = JoinSet::new();
         let peers = view.nodes().filter(|info| info.status.may_hold()).map(|info| info.id);
-        for peer in peers.filter(|peer| *peer != self.me) {
+        for peer in peers.filter(|peer| *peer != self.me && wanted(*peer)) {
             let (prober, address) = (self.clone(), address_of(view, peer));
-            pings.spawn(async move { (peer, prober.ping(peer, address).await) });
+            pings.spawn(async move { (!prober.ping(peer, address).await).then_some(peer) });
         }
-        while let Some(Ok((peer, heard))) = pings.join_next().await {
-            tracing::debug!(%peer, heard, "notified a peer that this node is up");
-        }
+        pings.join_all().await.into_iter().flatten().collect()
     }
 
     /// The ring of the first node of `view` that responds with one, within [`SHORT_CALL_TIMEOUT`].

@@ -54,7 +54,7 @@ use crate::client::patient;
 use crate::cluster::{Cluster, node};
 
 /// The need of each route. Written by hand, so that a change of the node's table is noticed.
-const ROUTES: [(&str, &str, Need); 40] = [
+const ROUTES: [(&str, &str, Need); 41] = [
     ("POST", "/v1/coordinate/get", Need::Permitted),
     ("POST", "/v1/coordinate/put", Need::Permitted),
     ("POST", "/v1/coordinate/operations", Need::Host),
@@ -70,6 +70,7 @@ const ROUTES: [(&str, &str, Need); 40] = [
     ("GET", "/v1/store", Need::Host),
     ("GET", "/v1/load", Need::Host),
     ("GET", "/v1/peers", Need::Host),
+    ("POST", "/v1/peers/ping", Need::Host),
     ("POST", "/v1/usage", Need::Host),
     ("GET", "/v1/host", Need::Host),
     ("GET", "/v1/version", Need::Host),

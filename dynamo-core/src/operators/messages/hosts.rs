@@ -48,9 +48,6 @@ pub struct HostDocument {
     /// The reason why it has not joined the ring, if it is configured to join by itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub join_obstacle: Option<String>,
-    /// The nodes to which it sends no requests, because it considers them down.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub peers_down: Vec<NodeId>,
     /// Fingerprints of the cluster secrets that it accepts. It signs with the first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub secret_fingerprints: Vec<String>,

@@ -21,6 +21,15 @@ use crate::requests::failure_detector::{FailureDetector, PeerState};
 /// `GET` at a storage node; returns a [`PeersDocument`].
 pub const PEERS_PATH: &str = "/v1/peers";
 
+/// `POST` of a [`PeerList`] at a storage node, which pings these nodes; returns those that have not responded.
+pub const PEERS_PING_PATH: &str = "/v1/peers/ping";
+
+/// Nodes of the ring. Unknown ones are ignored.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeerList {
+    pub peers: Vec<NodeId>,
+}
+
 /// State of a peer, as one node sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -295,7 +295,7 @@ pub struct LossAccepted {
 /// A reason against stopping a node now.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StopReasonView {
-    /// `writes`, `reads` or `last_holder`; see [`crate::operators::stopping::StopReason`].
+    /// `writes`, `reads`, `last_holder` or `broken_link`; see [`crate::operators::stopping::StopReason`].
     pub reason: String,
     /// Copies that the objects concerned have (N).
     pub n: u8,

@@ -1,0 +1,59 @@
+//! The broken links between hosts that all respond to a router.
+//!
+//! The hosts ping each other for this, because a failure detector knows nothing without traffic.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::messages::operations::NodeReport;
+use super::messages::peers::PeerList;
+use crate::id::NodeId;
+use crate::membership::cluster_view::ClusterView;
+
+/// For each node, the peers that have not responded to its ping.
+#[derive(Debug)]
+pub struct Reachability(BTreeMap<NodeId, BTreeSet<NodeId>>);
+
+impl Reachability {
+    /// A node without a report counts as reaching all others. Release 0.9.0 sends none.
+    pub fn of(reports: Vec<NodeReport<PeerList>>) -> Self {
+        let silent =
+            |it: NodeReport<PeerList>| Some((it.node, BTreeSet::from_iter(it.report?.peers)));
+        Self(reports.into_iter().filter_map(silent).collect())
+    }
+
+    /// True if the link works in both directions. Otherwise the router of one host would fail.
+    pub fn are_linked(&self, one: NodeId, other: NodeId) -> bool {
+        let misses = |from, to| self.0.get(&from).is_some_and(|silent| silent.contains(&to));
+        !misses(one, other) && !misses(other, one)
+    }
+
+    /// One sentence for each host that cannot reach others.
+    pub fn warnings(&self, view: &ClusterView) -> impl Iterator<Item = String> {
+        let name = |node: &NodeId| view.node(*node).map(|info| info.name.as_str());
+        self.0.iter().filter(|(_, silent)| !silent.is_empty()).filter_map(move |(node, silent)| {
+            let peers = Vec::from_iter(silent.iter().filter_map(name)).join(", ");
+            Some(format!("{} cannot reach {peers}: check the network between them", name(node)?))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_failed_ping_breaks_a_link() {
+        let report = |node, json: Option<&str>| NodeReport {
+            node: NodeId(node),
+            name: String::new(),
+            reachable: true,
+            refused: None,
+            report: json.map(|json| serde_json::from_str(json).unwrap()),
+        };
+        let golden = r#"{"peers":["00000000000000000000000000000002"]}"#;
+        let found = Reachability::of(vec![report(1, Some(golden)), report(2, None)]);
+        let are_linked = |one, other| found.are_linked(NodeId(one), NodeId(other));
+        assert!(!are_linked(1, 2) && !are_linked(2, 1));
+        assert!(are_linked(1, 3) && are_linked(2, 3));
+    }
+}
