@@ -191,7 +191,8 @@ impl WriteOp {
 
     fn note_ranks(&mut self, read: &GetOutcome, now: Now) {
         self.read_rank = self.read_rank.max(read.record.rank());
-        self.rank_to_exceed = self.rank_to_exceed.max(read.record.rank_to_exceed(now.wall));
+        self.rank_to_exceed =
+            self.rank_to_exceed.max(read.record.rank_to_exceed(&self.command, now.wall));
         self.read_fallbacks = self.read_fallbacks.max(read.fallbacks);
     }
 
@@ -278,7 +279,7 @@ impl WriteOp {
             && !is_replay
             && !seen.siblings().any(is_crdt)
             && seen.retried() <= local.retried()
-            && self.follows(seen.rank_to_exceed(now.wall))
+            && self.follows(seen.rank_to_exceed(&self.command, now.wall))
             && (self.command.context.is_none() || seen.generation() <= local.generation());
         if needs_no_copy || local.contains(seen) {
             return self.apply(seen, own, now);
@@ -383,7 +384,8 @@ impl WriteOp {
         let follows_hinted = command.attempt.proposal.is_some_and(|it| it.is_hinted);
         command.is_hinted = self.plan.w > 1 && (self.read_fallbacks > 0 || follows_hinted);
         if let Some((subject, arrived)) = self.to_propose {
-            let found = self.rank_to_exceed.join(own.record().rank_to_exceed(arrived));
+            let found =
+                self.rank_to_exceed.join(own.record().rank_to_exceed(&self.command, arrived));
             command.attempt.proposal = Some(subject.only_proposal(found, arrived));
         }
         if let Some(found) = &self.found {

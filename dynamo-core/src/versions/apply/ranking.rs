@@ -4,7 +4,7 @@ use crate::limits::{CLOCK_TOLERANCE_MS, PROPOSAL_AGE_MAX};
 use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::apply::command::PutCommand;
-use crate::versions::apply::delete_wins::of_write;
+use crate::versions::apply::delete_wins::{begins, of_write};
 use crate::versions::apply::proposal::Round;
 use crate::versions::apply::put::PutRefusal;
 use crate::versions::clock::context::CausalContext;
@@ -15,11 +15,13 @@ use crate::versions::record::reserve::end_of_retry;
 use crate::versions::record::{Record, Sibling};
 
 impl Record {
-    /// The rank that a later put or delete must exceed. Below the time of a
+    /// The rank that `command`, a later put or delete, must exceed. Below the time of a
     /// [touch](crate::versions::crdt::touches), a put would replace the value, but might keep its expiry.
-    pub fn rank_to_exceed(&self, now: WallMs) -> Rank {
+    pub fn rank_to_exceed(&self, command: &PutCommand, now: WallMs) -> Rank {
         let Rank { generation, stamp } = self.rank();
-        Rank { generation, stamp: stamp.max(self.renewed_at()).max(self.lost_stamp(now)) }
+        // A new generation wins over every attempt of a lost change.
+        let lost = if begins(command) { Hlc::default() } else { self.lost_stamp(now) };
+        Rank { generation, stamp: stamp.max(self.renewed_at()).max(lost) }
     }
 
     /// A stamp that is not below the millisecond of any change that has lost to a winning delete.
@@ -65,11 +67,11 @@ pub(super) fn check(
     let Some(proposal) = command.attempt.proposal else { return Ok(()) };
     if proposal.is_too_old(now) {
         let present = Rank { stamp: Hlc::at(now), ..Rank::default() };
-        return Err(PutRefusal::Outranked(local.rank_to_exceed(now).join(present)));
+        return Err(PutRefusal::Outranked(local.rank_to_exceed(command, now).join(present)));
     }
     // These leave concurrent writes in place. A delete without a context would take later ones.
     let merges = command.action.is_edit() || (is_crdt_delete && !proposal.deletes_all);
-    let found = local.rank_to_exceed(now).max(command.read_rank);
+    let found = local.rank_to_exceed(command, now).max(command.read_rank);
     if proposal.round == Round::First && !merges && !proposal.follows(found) {
         return Err(PutRefusal::Outranked(found));
     }

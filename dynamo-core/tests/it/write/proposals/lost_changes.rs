@@ -56,7 +56,15 @@ fn a_wrong_time_has_no_effect_when_it_comes_near() {
     host.send(&proposed(numbered(1, value()), HOUR_MS, true)).unwrap();
     host.receive(&Host::new(2, true).complete(numbered(2, Action::Delete)).delta);
     let shortly_before = WallMs(WALL.0.saturating_add_signed(HOUR_MS - 1_000));
-    assert_eq!(host.own.record.rank_to_exceed(shortly_before), host.own.record.rank());
+    let (record, put) = (&host.own.record, PutCommand::new(PutId(5), value()));
+    assert_eq!(record.rank_to_exceed(&put, shortly_before), record.rank());
+}
+
+#[test]
+fn the_next_logout_wins_without_the_time_of_the_change() {
+    let host = raced(2_000, 0, numbered(5, Action::Delete));
+    assert_eq!(host.winner(), [5]);
+    assert_eq!(host.own.record.generation().0.wall(), WALL);
 }
 
 #[test]
