@@ -186,6 +186,10 @@ pub(crate) const BUCKET_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Least timeout of a call that asks all hosts of two regions. A router tries three workers for 6 s each.
 pub(crate) const REGION_SYNC_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Least timeout of the check before a stop. With a broken link, the hosts' pings take 2.5 s, and a call may
+/// first wait for those of another.
+pub(crate) const STOP_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Pause between two polls of a feed that has caught up, or has failed. More frequent polls would more
 /// often fall between the replicas of a write, and deliver it twice.
 pub const FEED_PAUSE: Duration = Duration::from_secs(1);

@@ -40,6 +40,7 @@ use serde::de::DeserializeOwned;
 
 use crate::cluster::{Cluster, json_body, parse};
 use crate::error::{Error, Outcome};
+use crate::limits::STOP_CHECK_TIMEOUT;
 use crate::transport::exchange::{Answer, Kind, Request};
 
 /// Time for one bulk call. It may have to wait for its share of background work.
@@ -122,7 +123,10 @@ impl Cluster {
     /// Fails with 404 for an unknown node.
     pub async fn safe_to_stop(&self, node: &str) -> Result<SafeToStop, Error> {
         let node = percent_encode(node.as_bytes(), NON_ALPHANUMERIC);
-        self.read(&format!("/v1/cluster/safe-to-stop?node={node}")).await
+        let path = format!("/v1/cluster/safe-to-stop?node={node}");
+        let request = Request::new(Method::GET, path, Kind::Read);
+        let timeout = self.client().timeout_or(None)?.max(STOP_CHECK_TIMEOUT);
+        parse(&self.client().routed_to_first(&request, timeout).await?, Kind::Read)
     }
 
     /// Makes the reads of records, leaf sums and leaf keys fail unless all replicas respond.

@@ -89,6 +89,7 @@ def test_hung_hints(binary, tmp_path):
 
 def test_no_stop_between_hosts_that_cannot_reach_each_other(binary: Path) -> None:
     with Hosts(binary, 3) as hosts:
+        assert command(hosts, "safe-to-stop", "host-1").returncode == 0
         hosts.cut([2], [3])
         stop = command(hosts, "safe-to-stop", "host-1")
         assert stop.returncode == 1 and "replicas that reach each other" in stop.stdout, stop

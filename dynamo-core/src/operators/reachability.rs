@@ -14,11 +14,15 @@ use crate::membership::cluster_view::ClusterView;
 pub struct Reachability(BTreeMap<NodeId, BTreeSet<NodeId>>);
 
 impl Reachability {
-    /// A node without a report counts as reaching all others. Release 0.9.0 sends none.
-    pub fn of(reports: Vec<NodeReport<PeerList>>) -> Self {
-        let silent =
-            |it: NodeReport<PeerList>| Some((it.node, BTreeSet::from_iter(it.report?.peers)));
-        Self(reports.into_iter().filter_map(silent).collect())
+    /// A node that has not responded in time reaches nobody: it may have waited for a ping. One that
+    /// refuses the request, as release 0.9.0 does, is judged by the pings of the others.
+    pub fn of(reports: &[NodeReport<PeerList>]) -> Self {
+        let silent_peers = |of: &NodeReport<PeerList>| match &of.report {
+            Some(report) => report.peers.iter().copied().collect(),
+            None if of.reachable => BTreeSet::new(),
+            None => reports.iter().map(|it| it.node).filter(|node| *node != of.node).collect(),
+        };
+        Self(reports.iter().map(|it| (it.node, silent_peers(it))).collect())
     }
 
     /// True if the link works in both directions. Otherwise the router of one host would fail.
@@ -31,7 +35,8 @@ impl Reachability {
     pub fn warnings(&self, view: &ClusterView) -> impl Iterator<Item = String> {
         let name = |node: &NodeId| view.node(*node).map(|info| info.name.as_str());
         self.0.iter().filter(|(_, silent)| !silent.is_empty()).filter_map(move |(node, silent)| {
-            let peers = Vec::from_iter(silent.iter().filter_map(name)).join(", ");
+            let names = BTreeSet::from_iter(silent.iter().filter_map(name));
+            let peers = Vec::from_iter(names).join(", ");
             Some(format!("{} cannot reach {peers}: check the network between them", name(node)?))
         })
     }
@@ -42,18 +47,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_failed_ping_breaks_a_link() {
+    fn a_failed_ping_or_a_late_report_breaks_a_link() {
         let report = |node, json: Option<&str>| NodeReport {
             node: NodeId(node),
             name: String::new(),
-            reachable: true,
+            reachable: node != 4,
             refused: None,
             report: json.map(|json| serde_json::from_str(json).unwrap()),
         };
         let golden = r#"{"peers":["00000000000000000000000000000002"]}"#;
-        let found = Reachability::of(vec![report(1, Some(golden)), report(2, None)]);
+        let found = Reachability::of(&[report(1, Some(golden)), report(2, None), report(4, None)]);
         let are_linked = |one, other| found.are_linked(NodeId(one), NodeId(other));
         assert!(!are_linked(1, 2) && !are_linked(2, 1));
         assert!(are_linked(1, 3) && are_linked(2, 3));
+        assert!(!are_linked(2, 4));
     }
 }

@@ -293,7 +293,8 @@ mod tests {
         let judge = |hosts, node| {
             let are_linked =
                 |one: NodeId, other: NodeId| ![(2, 3), (3, 2)].contains(&(one.0, other.0));
-            let view = view(hosts, 3, &[], |_, _| true);
+            let owns = |node, partition| (node + 7 - u128::from(partition)) % u128::from(hosts) < 3;
+            let view = view(hosts, 3, &[], owns);
             risks(&super::stopping(&view, NodeId(node), |_| Availability::Up, are_linked))
         };
         assert_eq!(judge(3, 1), [(StopReason::BrokenLink, 3, PARTITIONS, 0)]);

@@ -64,7 +64,7 @@ pub(super) async fn check_links(
     let question = HostRequest { timeout: LINK_CHECK_TIMEOUT, ..question };
     let questions = Vec::from_iter(running().map(|node| (node, question.clone())));
     let answers = app.pings.join(&app.clock, app.ask_each(questions.into_iter())).await;
-    Reachability::of(reports(answers.to_vec()))
+    Reachability::of(&reports(answers.to_vec()))
 }
 
 async fn ask(app: &App, view: &ClusterView) -> Vec<NodeReply> {
