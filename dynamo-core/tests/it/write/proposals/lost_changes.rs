@@ -50,6 +50,18 @@ fn the_next_change_wins_after_a_logout_with_a_fast_clock() {
     assert_eq!(host.members(), r#"{"f":"new"}"#, "the change is lost");
 }
 
+/// The same issue. Such a time looks like that of a change which has raced with the logout.
+#[test]
+#[should_panic(expected = "the put is dated ahead")]
+fn a_wrong_time_has_no_effect_just_after_a_logout() {
+    let mut host = Host::new(1, true);
+    host.send(&proposed(numbered(1, value()), 10_000, true)).unwrap();
+    host.receive(&Host::new(2, true).complete(numbered(2, Action::Delete)).delta);
+    let now = WallMs(WALL.0 + 8_000);
+    let rank = host.own.record.rank_to_exceed(&PutCommand::new(PutId(5), value()), now);
+    assert!(rank.stamp.wall() <= now, "the put is dated ahead");
+}
+
 #[test]
 fn a_wrong_time_has_no_effect_when_it_comes_near() {
     let mut host = Host::new(1, true);
