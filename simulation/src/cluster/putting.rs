@@ -225,12 +225,7 @@ impl World {
             _ => return,
         };
         let proposer = run.terms.proposer;
-        let is_older = |made: &MadeVersion| made.delta.generation() < delta.generation();
-        let is_lifted = is_edit && entry.ended < self.now && entry.versions.iter().any(is_older);
         entry.versions.push(MadeVersion { at: self.now, proposer, is_edit, base, delta });
-        if is_lifted {
-            self.covered("late attempt of a change followed a winning delete");
-        }
     }
 
     /// Applies a put to the local store. Ends the epoch first if that is necessary.

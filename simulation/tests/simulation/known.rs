@@ -61,6 +61,14 @@ fn a_retry_outranks_the_next_write_until_the_finalization() {
     check_still_occurs(KnownIssue::RetryOutranksNextWrite, of, 24);
 }
 
+/// No check excuses this one, so it also fails any other run that shows it.
+#[test]
+fn hedged_change_outranks_delete() {
+    let violation = run(&SimConfig::stalling(887_536_184)).violation.unwrap_or_default();
+    let name = KnownIssue::HedgedChangeOutranksDelete.name();
+    assert!(violation.starts_with("write order"), "this seed no longer shows {name}");
+}
+
 #[test]
 fn replaced_value_returns() {
     // With version 8 it needs a wrong clock, which random runs rarely combine with a duplicate.

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use simulation::kinds::{
-    BUFFERED, COPIES, EDITING, Kind, RANDOM, REAPING, REBUILDING, RETRYING, STALLING, STRICT,
+    BUFFERED, COPIES, EDITING, Kind, RANDOM, REAPING, REBUILDING, RETRYING, STRICT,
 };
 use simulation::{Mutant, SimConfig, SimReport, scripted};
 
@@ -73,7 +73,6 @@ const REGRESSIONS: &[Regression] = &[
     (EDITING, 98, &["logout saw one of two attempts of a plain login"]),
     (RETRIES_AFTER_POWER_LOSS, 404, &["retry missed the node that had learned its put again"]),
     (RETRIES_AFTER_RESTART, 30, &["retry while all nodes that remember it are down"]),
-    (STALLING, 887_536_184, &["late attempt of a change followed a winning delete"]),
     (COPIES, 23, &["hinted copy left during a comparison"]),
     (COPIES, 110, &["strict write without a known holder"]),
     (COPIES, 2, &["strict write misses a quorum of former holders"]),

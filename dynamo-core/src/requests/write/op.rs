@@ -54,7 +54,7 @@ pub struct WriteOp {
     to_propose: Option<(Subject, WallMs)>,
     /// The highest rank that a read has found.
     read_rank: Rank,
-    /// The highest [`Record::rank_to_exceed`] that a read has found.
+    /// The same with the times of touches, which a proposal must exceed too.
     rank_to_exceed: Rank,
     /// The fallbacks that a read has relied on.
     read_fallbacks: u8,
@@ -136,7 +136,7 @@ impl WriteOp {
                 self.doubt(puts)
             }
             (Step::ReadRank(stored), WriteEvent::Read(Ok(read))) => {
-                self.note_ranks(&read, now);
+                self.note_ranks(&read);
                 self.report(stored, own)
             }
             (Step::ReadRank(stored), WriteEvent::Read(Err(_))) if self.needs_no_replica() => {
@@ -189,10 +189,9 @@ impl WriteOp {
         deletes_all && self.command.context.is_some()
     }
 
-    fn note_ranks(&mut self, read: &GetOutcome, now: Now) {
+    fn note_ranks(&mut self, read: &GetOutcome) {
         self.read_rank = self.read_rank.max(read.record.rank());
-        self.rank_to_exceed =
-            self.rank_to_exceed.max(read.record.rank_to_exceed(&self.command, now.wall));
+        self.rank_to_exceed = self.rank_to_exceed.max(read.record.rank_to_exceed());
         self.read_fallbacks = self.read_fallbacks.max(read.fallbacks);
     }
 
@@ -265,7 +264,7 @@ impl WriteOp {
         if read.replicated.is_some() && (self.command.action.is_edit() || self.is_delete()) {
             self.command.replicated = read.replicated.clone().map(Box::new);
         }
-        self.note_ranks(&read, now);
+        self.note_ranks(&read);
         if self.plan.reconciliation == Reconciliation::Lww && self.command.action.is_edit() {
             self.command.base = Some(Box::new(Base { record: seen.clone(), rank: self.read_rank }));
         }
@@ -279,7 +278,7 @@ impl WriteOp {
             && !is_replay
             && !seen.siblings().any(is_crdt)
             && seen.retried() <= local.retried()
-            && self.follows(seen.rank_to_exceed(&self.command, now.wall))
+            && self.follows(seen.rank_to_exceed())
             && (self.command.context.is_none() || seen.generation() <= local.generation());
         if needs_no_copy || local.contains(seen) {
             return self.apply(seen, own, now);
@@ -384,8 +383,7 @@ impl WriteOp {
         let follows_hinted = command.attempt.proposal.is_some_and(|it| it.is_hinted);
         command.is_hinted = self.plan.w > 1 && (self.read_fallbacks > 0 || follows_hinted);
         if let Some((subject, arrived)) = self.to_propose {
-            let found =
-                self.rank_to_exceed.join(own.record().rank_to_exceed(&self.command, arrived));
+            let found = self.rank_to_exceed.join(own.record().rank_to_exceed());
             command.attempt.proposal = Some(subject.only_proposal(found, arrived));
         }
         if let Some(found) = &self.found {

@@ -25,11 +25,6 @@
 //! A CRDT cannot drop a concurrent write. So a version that is *derived* from the stored one, by a change, a
 //! touch or the delete of a CRDT, gets the proposed rank or the next one after the stored version. It is
 //! never derived from a put or delete that arrived after its read ([`Base`](super::command::Base)).
-//!
-//! It also takes the generation of the stored version. So one attempt can lose to a winning delete and be
-//! acknowledged, while another follows that delete. The vector clock keeps the millisecond of the loser's stamp.
-//! The other attempt takes no more of that stamp, and a later write exceeds it, unless it is from a wrong clock
-//! ([`Record::rank_to_exceed`](crate::versions::record::Record::rank_to_exceed)).
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;

@@ -1,10 +1,9 @@
 //! The rank of a new version, inside the store's transaction. [`super::proposal`] has the rule.
 
-use crate::limits::{CLOCK_TOLERANCE_MS, PROPOSAL_AGE_MAX};
 use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::apply::command::PutCommand;
-use crate::versions::apply::delete_wins::{begins, of_write};
+use crate::versions::apply::delete_wins::of_write;
 use crate::versions::apply::proposal::Round;
 use crate::versions::apply::put::PutRefusal;
 use crate::versions::clock::context::CausalContext;
@@ -13,30 +12,6 @@ use crate::versions::clock::rank::Rank;
 use crate::versions::crdt::stored::{is_crdt, is_joined};
 use crate::versions::record::reserve::end_of_retry;
 use crate::versions::record::{Record, Sibling};
-
-impl Record {
-    /// The rank that `command`, a later put or delete, must exceed. Below the time of a
-    /// [touch](crate::versions::crdt::touches), a put would replace the value, but might keep its expiry.
-    pub fn rank_to_exceed(&self, command: &PutCommand, now: WallMs) -> Rank {
-        let Rank { generation, stamp } = self.rank();
-        // A new generation wins over every attempt of a lost change.
-        let lost = if begins(command) { Hlc::default() } else { self.lost_stamp(now) };
-        Rank { generation, stamp: stamp.max(self.renewed_at()).max(lost) }
-    }
-
-    /// A stamp that is not below the millisecond of any change that has lost to a winning delete.
-    ///
-    /// A time counts only if it can be that of a change which raced with the delete. Those of wrong clocks
-    /// would move later stamps and generations into the future.
-    fn lost_stamp(&self, now: WallMs) -> Hlc {
-        if self.generation().is_first() {
-            return Hlc::default();
-        }
-        let raced_until = now.min(self.generation().0.wall().plus(PROPOSAL_AGE_MAX));
-        let limit = raced_until.0.saturating_add(2 * CLOCK_TOLERANCE_MS);
-        self.clock().times().filter(|at| at.0 <= limit).max().map(Hlc::at).unwrap_or_default()
-    }
-}
 
 /// The [retry](crate::versions::record::reserve) that the version of `command` records.
 pub(super) fn retried(local: &Record, command: &PutCommand, now: WallMs) -> Option<WallMs> {
@@ -67,11 +42,11 @@ pub(super) fn check(
     let Some(proposal) = command.attempt.proposal else { return Ok(()) };
     if proposal.is_too_old(now) {
         let present = Rank { stamp: Hlc::at(now), ..Rank::default() };
-        return Err(PutRefusal::Outranked(local.rank_to_exceed(command, now).join(present)));
+        return Err(PutRefusal::Outranked(local.rank_to_exceed().join(present)));
     }
     // These leave concurrent writes in place. A delete without a context would take later ones.
     let merges = command.action.is_edit() || (is_crdt_delete && !proposal.deletes_all);
-    let found = local.rank_to_exceed(command, now).max(command.read_rank);
+    let found = local.rank_to_exceed().max(command.read_rank);
     if proposal.round == Round::First && !merges && !proposal.follows(found) {
         return Err(PutRefusal::Outranked(found));
     }
@@ -107,12 +82,9 @@ pub(super) fn of_plain(local: &Record, command: &PutCommand, now: WallMs) -> Ran
 /// The rank of a version that is made from the CRDTs in `local`.
 pub(super) fn of_derived(local: &Record, command: &PutCommand, now: WallMs) -> Rank {
     let next = just_above(local, command);
-    let proposed = command.attempt.proposal.map(|proposal| proposal.rank).unwrap_or_default();
-    let time = time_of(command, now);
-    // Of an attempt that has lost by its generation, only the millisecond remains.
-    let stamp = if next.generation > proposed.generation { Hlc::at(time.wall()) } else { time };
-    let stamp = stamp.max(local.lost_stamp(now).next());
-    next.max(Rank { generation: next.generation.max(proposed.generation), stamp })
+    let proposed = command.attempt.proposal.map(|proposal| proposal.rank.generation);
+    let generation = next.generation.max(proposed.unwrap_or_default());
+    next.max(Rank { generation, stamp: time_of(command, now) })
 }
 
 /// The lowest rank above `local` and the context.

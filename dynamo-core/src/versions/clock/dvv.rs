@@ -19,8 +19,7 @@
 //! its node; two clocks are equal when they cover the same dots, whatever the times beside them.
 //!
 //! Each entry also has the time at which its actor last updated the key (paper section 4.4), or at
-//! which its last version was superseded. It is never before the stamp of a version that the actor
-//! has made. No comparison of clocks uses these times.
+//! which its last version was superseded. No comparison uses these times.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -235,12 +234,6 @@ impl Dvv {
     /// Time at which `actor` last updated the key; `None` if the actor is unknown here.
     pub fn updated_at(&self, actor: ActorId) -> Option<WallMs> {
         self.entry(actor).map(|entry| entry.at)
-    }
-
-    /// The times of all entries and runs.
-    pub(crate) fn times(&self) -> impl Iterator<Item = WallMs> + '_ {
-        let entries = self.vector.iter().map(|(_, entry)| entry).chain(self.loose.values());
-        entries.map(|entry| entry.at)
     }
 
     /// Forgets an actor's vector entry. Only [`crate::versions::record::version7`] may.

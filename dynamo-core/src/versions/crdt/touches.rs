@@ -21,6 +21,7 @@ use super::stored::{is_crdt, is_delete};
 use super::{Crdt, Mark};
 use crate::time::WallMs;
 use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::rank::Rank;
 use crate::versions::record::expired::{ExpiredMark, written_expiry};
 use crate::versions::record::{Content, Record, Sibling};
 
@@ -106,5 +107,12 @@ impl Record {
     /// The time of the last touch that can renew other values; the least one if there is none.
     pub(crate) fn renewed_at(&self) -> Hlc {
         self.siblings().map(Sibling::renewed_at).max().unwrap_or_default()
+    }
+
+    /// The rank that a later put or delete must exceed. Below it, a put would still replace the value,
+    /// but might keep its expiry.
+    pub fn rank_to_exceed(&self) -> Rank {
+        let rank = self.rank();
+        Rank { stamp: rank.stamp.max(self.renewed_at()), ..rank }
     }
 }
