@@ -259,8 +259,7 @@ impl Cluster {
     /// Sends a change for which the host waits for a majority.
     async fn change_bucket<T: DeserializeOwned>(&self, mut request: Request) -> Result<T, Error> {
         request.pace = Pace::Batch;
-        let timeout = self.client.timeout_or(None)?.max(BUCKET_CHANGE_TIMEOUT);
-        parse(&self.client.routed_to_first(&request, timeout).await?, request.kind)
+        self.send_with_min_timeout(request, BUCKET_CHANGE_TIMEOUT).await
     }
 
     /// Replaces the properties of a bucket. To change only some, use [`Self::patch_bucket`]. A session
@@ -387,8 +386,7 @@ impl Cluster {
             format!("{REGIONS_PATH}/{}/sync", percent_encode(name.as_bytes(), NON_ALPHANUMERIC));
         let (method, kind) =
             if start { (Method::POST, Kind::NamedWrite) } else { (Method::GET, Kind::Read) };
-        let timeout = self.client.timeout_or(None)?.max(REGION_SYNC_TIMEOUT);
-        parse(&self.client.routed_to_first(&Request::new(method, path, kind), timeout).await?, kind)
+        self.send_with_min_timeout(Request::new(method, path, kind), REGION_SYNC_TIMEOUT).await
     }
 
     /// Removes a region permanently. Its cluster is refused from then on.
@@ -431,7 +429,16 @@ impl Cluster {
     }
 
     pub(crate) async fn send<T: DeserializeOwned>(&self, request: Request) -> Result<T, Error> {
-        let timeout: Duration = self.client.timeout_or(None)?;
+        self.send_with_min_timeout(request, Duration::ZERO).await
+    }
+
+    /// Waits for the client's timeout, or for `least` if that is longer.
+    pub(crate) async fn send_with_min_timeout<T: DeserializeOwned>(
+        &self,
+        request: Request,
+        least: Duration,
+    ) -> Result<T, Error> {
+        let timeout = self.client.timeout_or(None)?.max(least);
         let answer = self.client.routed_to_first(&request, timeout).await?;
         parse(&answer, request.kind)
     }

@@ -125,8 +125,7 @@ impl Cluster {
         let node = percent_encode(node.as_bytes(), NON_ALPHANUMERIC);
         let path = format!("/v1/cluster/safe-to-stop?node={node}");
         let request = Request::new(Method::GET, path, Kind::Read);
-        let timeout = self.client().timeout_or(None)?.max(STOP_CHECK_TIMEOUT);
-        parse(&self.client().routed_to_first(&request, timeout).await?, Kind::Read)
+        self.send_with_min_timeout(request, STOP_CHECK_TIMEOUT).await
     }
 
     /// Makes the reads of records, leaf sums and leaf keys fail unless all replicas respond.
