@@ -2,7 +2,6 @@
 
 use super::second::book;
 use super::*;
-use crate::id::ActorId;
 use crate::key::ObjectKey;
 use crate::limits::SHARE_IDLE_S;
 use crate::versions::clock::context::ContextKeys;

@@ -11,6 +11,7 @@ mod generations;
 mod known;
 mod past;
 mod retries;
+mod saved;
 mod second;
 mod shortcuts;
 mod third;
@@ -22,11 +23,11 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
 
-use self::first::{HISTORIES, Saved};
+use self::saved::{HISTORIES, OLD_FORMATS, Saved};
 use super::change::Change;
 use super::stored::joined;
 use super::{Crdt, EditRefusal, Format, codec};
-use crate::id::{KeyHash, NodeId, PutId};
+use crate::id::{ActorId, KeyHash, NodeId, PutId};
 use crate::limits::{CRDT_ENTRIES_MAX, SHARE_INCREMENTS_MAX};
 use crate::params::Reconciliation::{self, Lww, Siblings};
 use crate::time::{Mono, WallMs};
@@ -41,7 +42,6 @@ use crate::versions::clock::dvv::Dvv;
 use crate::versions::crdt::action::ChangeAction;
 use crate::versions::crdt::visible::read_context;
 use crate::versions::idempotency::cache::DedupCache;
-use crate::versions::record::version7::truncate;
 use crate::versions::record::{Content, Record, Value};
 use crate::versions::rules::MergeRules;
 
@@ -69,6 +69,12 @@ struct Replicas {
 
 fn plain(text: &'static str) -> Action {
     Action::Put(Value { bytes: text.into(), ..Value::default() })
+}
+
+/// Drops `actors` from the clock, as releases before 0.10.0 did.
+fn truncate(record: &mut Record, actors: &[ActorId]) {
+    let clock = record.clock().part(|actor| !actors.contains(&actor));
+    *record = Record::new(clock, record.siblings().cloned());
 }
 
 fn change_action(json: Bytes) -> ChangeAction {
@@ -280,19 +286,21 @@ fn reference(log: &[(Op, BTreeSet<usize>)], known: &BTreeSet<usize>) -> Option<J
 #[derive(Debug, Clone, Copy)]
 enum Start {
     Empty(Reconciliation),
-    /// With a golden history in the first format. Release 0.9.0 gives the reader of such a CRDT a
-    /// context that has only a clock.
+    /// With a golden history. Release 0.9.0 gave the reader of a CRDT in the first format a context
+    /// that has only a clock.
     History {
+        format: Format,
         number: usize,
         has_clock_only: bool,
     },
 }
 
 fn starts() -> impl Strategy<Value = Start> {
-    let history = |(number, has_clock_only)| Start::History { number, has_clock_only };
+    let history =
+        |(format, number, has_clock_only)| Start::History { format, number, has_clock_only };
     prop_oneof![
         prop::sample::select(&[Siblings, Lww][..]).prop_map(Start::Empty),
-        (0..HISTORIES, any::<bool>()).prop_map(history),
+        (prop::sample::select(&OLD_FORMATS[..]), 0..HISTORIES, any::<bool>()).prop_map(history),
     ]
 }
 
@@ -301,8 +309,8 @@ impl Start {
     fn replicas(self) -> (Replicas, Vec<(usize, Op)>) {
         match self {
             Self::Empty(rule) => (Replicas::new(rule), Vec::new()),
-            Self::History { number, .. } => {
-                let saved = Saved::history(number);
+            Self::History { format, number, .. } => {
+                let saved = Saved::history(format, number);
                 (saved.replicas(), saved.ops)
             }
         }
@@ -468,20 +476,6 @@ proptest! {
         replicas.heal();
         prop_assert_eq!(replicas.read(0), Some(json!(5 * steps.len())));
     }
-}
-
-#[test]
-fn a_delete_takes_the_entries_of_truncated_actors() {
-    let mut replicas = Replicas::new(Siblings);
-    replicas.count(0, 3);
-    replicas.heal();
-    replicas.count(1, 1);
-    truncate(&mut replicas.records[1], &[replicas.actors[0].id()]);
-    let read = read_context(&replicas.records[1], None);
-    replicas.count(1, 2);
-    replicas.context = read;
-    replicas.write(1, Action::Delete).unwrap();
-    assert_eq!(replicas.read(1), Some(json!(2)));
 }
 
 #[test]
