@@ -11,7 +11,7 @@ use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::names::NamedPuts;
 use dynamo_core::versions::crdt::action::ChangeAction;
 use dynamo_core::versions::crdt::change::Change;
-use dynamo_core::versions::record::{Content, Record, Value};
+use dynamo_core::versions::record::{Content, Record, Sibling, Value};
 
 /// The `number`-th node of a test.
 #[must_use]
@@ -69,4 +69,11 @@ pub fn context_of(record: &Record) -> CausalContext {
         retried: record.retried(),
         names: NamedPuts::of_record(record),
     }
+}
+
+/// `record` as the releases before 0.10.0 stored it.
+#[must_use]
+pub fn without_provenance(record: &Record) -> Record {
+    let versions = record.siblings().map(|it| Sibling { provenance: None, ..it.clone() });
+    Record::new(record.clock().clone(), versions)
 }

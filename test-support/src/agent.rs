@@ -73,7 +73,7 @@ impl Agents {
         };
         let mut ring = RingSnapshot {
             nodes: (1..=nodes as u128).map(info).collect(),
-            cluster_version: ClusterVersion::LOWEST,
+            cluster_version: ClusterVersion::LATEST,
             ..RingSnapshot::empty(
                 CLUSTER,
                 RingVersion { number: 1, hash: 7 },

@@ -10,8 +10,9 @@ use axum::body::Bytes;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use dynamo_core::class::Class;
-use dynamo_core::id::{NodeId, PartitionId, StoreId};
+use dynamo_core::id::{Incarnation, NodeId, PartitionId, StoreId};
 use dynamo_core::key::ObjectKey;
+use dynamo_core::regions::recovery::RecoveryUpdate;
 use dynamo_core::regions::sync::StoreReport;
 use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix, Tree};
 use dynamo_core::repair::messages::partition::{
@@ -26,6 +27,9 @@ use dynamo_core::repair::messages::tree::{
     DigestsRequest, DigestsResponse, KeysRequest, KeysResponse, TreeState,
 };
 use dynamo_core::repair::reap::candidate::dead_since;
+use dynamo_core::repair::reap::spread::Observation;
+use dynamo_core::repair::settling::Scope;
+use dynamo_core::repair::settling::messages::{HostReport, SETTLING_PATH, StoreFacts};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::messages::replica::{
     PutsByKey, RecentPuts, ReplicaOp, ReplicaResult, decode_request, encode_response,
@@ -302,6 +306,14 @@ impl Store {
         ReapResponse { results }
     }
 
+    /// Takes no part in sweeps, so that only the test decides what is repaired.
+    fn host_report(&self) -> HostReport {
+        let store = self.content().id;
+        let facts =
+            StoreFacts { store, incarnation: Incarnation(1), is_steady: true, now: WallMs(0) };
+        HostReport { facts, layout: 0, settled: Default::default(), outcomes: Vec::new() }
+    }
+
     /// Counts the request, and returns a refusal if the switches demand one.
     fn refusal(&self, kind: &str, path: &str) -> Option<Problem> {
         let mut content = self.content();
@@ -315,13 +327,25 @@ impl Store {
     }
 }
 
+/// The report of a store that knows all records to have spread long ago.
+fn report_with_spread() -> StoreReport {
+    let at = WallMs(1_000_000);
+    let observed = vec![Observation { scope: Scope::Local, settled: at, at }];
+    let mut report = StoreReport::default();
+    report.recovery.update(&RecoveryUpdate { observed, ..RecoveryUpdate::default() });
+    report
+}
+
 async fn serve(State(store): State<Store>, request: Request) -> Response {
     let path = request.uri().path().to_owned();
     if path == "/v1/ping" {
         return "here".into_response();
     }
     if path == "/v1/recovery" {
-        return json(&StoreReport::default());
+        return json(&report_with_spread());
+    }
+    if path == SETTLING_PATH {
+        return json(&store.host_report());
     }
     let kind = request.headers().get("x-atoll-background").expect("background says so");
     if let Some(refusal) = store.refusal(kind.to_str().unwrap(), &path) {

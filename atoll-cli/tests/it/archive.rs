@@ -9,7 +9,7 @@ use dynamo_core::ring::RingVersion;
 use dynamo_core::versions::record::Record;
 use proptest::prelude::*;
 use simulation::strategy::{cases, object_keys, records};
-use simulation::values::{node, put, text};
+use simulation::values::{node, put, text, without_provenance};
 
 /// A file of version 1 as hexadecimal text.
 const GOLDEN: &str = include_str!("../golden/archive_v1.txt");
@@ -66,7 +66,7 @@ fn example() -> Vec<Page> {
         };
         let minted =
             coordinate_put(&Record::default(), &command, &mut actor, WallMs(1_000)).unwrap();
-        (ObjectKey::parse("carts", key).unwrap(), minted.record)
+        (ObjectKey::parse("carts", key).unwrap(), without_provenance(&minted.record))
     };
     vec![page(vec![store("alice", "book"), store("bob", "")]), page(vec![store("a/b", "x")])]
 }

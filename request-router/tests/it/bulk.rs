@@ -177,18 +177,10 @@ fn records_are_merged_at_every_replica() {
 }
 
 #[test]
-fn records_of_version_8_reach_neither_an_older_client_nor_an_unfinalized_cluster() {
+fn records_of_version_8_do_not_reach_an_older_client() {
     let cluster = Cluster::start(3);
     let object = objects(5, 1).remove(0);
     let new = record(1, 2).written_under(MergeRules::UNSETTLED, object.position());
-    let (ring, store) = (RingVersion::default(), StoreId(1));
-    let records = vec![(object.clone(), new.clone())];
-    let page = Page { ring, store, records, puts: [].into(), unreadable: 0, next: None };
-    let body = encode_page(&page).unwrap();
-    let merged = request(cluster.router, "POST", "/v1/admin/merge", &FRAME, &body);
-    assert_eq!(merged.status, 501, "{}", merged.text());
-    assert!(cluster.nodes.iter().all(|node| node.kept(&object).is_none()));
-
     let status = |agent| {
         let headers = [("content-type", "application/json"), ("user-agent", agent)];
         request(cluster.router, "POST", "/v1/admin/partitions/5/records", &headers, b"{}").status

@@ -58,11 +58,13 @@ fn a_fallback_or_an_unknown_outcome_is_an_excuse() {
 }
 
 #[test]
-fn a_late_attempt_is_excused_only_if_it_has_another_proposer() {
+fn a_late_attempt_is_excused_only_if_it_is_an_edit_with_another_proposer() {
     let mut late = history(&[(0, 4), (20, 5)]);
     entry(&mut late, 1).versions.push(version(put(1, None), 6));
     check_order(&late, false).expect_err("one router has sent both attempts");
     entry(&mut late, 1).versions[1].proposer = 1;
+    check_order(&late, false).expect_err("a put must be void, and keep the loser in reserve");
+    entry(&mut late, 1).versions[1].is_edit = true;
     assert!(
         check_order(&late, false).unwrap().into_keys().eq([KnownIssue::RetryOutranksNextWrite])
     );
@@ -86,14 +88,12 @@ fn a_put_must_not_be_stored_again_over_a_write_that_has_read_it() {
     entry(&mut jobs, 2).versions = vec![version(put(2, Some(seen)), 5)];
     check_successors(&jobs, true).expect_err("it is a successor");
 
-    let issue = |jobs: &History, is_connected| {
-        check_successors(jobs, is_connected).ok()?.into_keys().next()
-    };
-    assert_eq!(issue(&jobs, false), Some(KnownIssue::RetryAppliedTwice));
+    let first = &mut entry(&mut jobs, 1).versions[0];
+    *first = version(PutCommand { is_hinted: true, ..put(1, None) }, 4);
+    let findings = check_successors(&jobs, false).expect("fallbacks have ranked the first attempt");
+    assert!(findings.into_keys().eq([KnownIssue::RetryAppliedTwice]));
     entry(&mut jobs, 1).is_made_knowingly = true;
-    assert_eq!(issue(&jobs, false), None, "the second round had found the first");
-    entry(&mut jobs, 1).first_round_attempts = 2;
-    assert_eq!(issue(&jobs, true), Some(KnownIssue::HedgedPutReturns));
+    check_successors(&jobs, false).expect_err("the second round had found the first");
 }
 
 #[test]

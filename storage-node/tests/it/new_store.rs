@@ -1,7 +1,6 @@
 //! A new store learns of earlier removals before it holds a partition, so that it can detect a snapshot.
 
 use dynamo_core::by_bucket::ByBucket;
-use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::PartitionId;
 use dynamo_core::repair::messages::partition::{PARTITIONS_HOLD_PATH, PartitionsRequest};
 use dynamo_core::repair::messages::reap::{
@@ -15,18 +14,9 @@ use crate::cluster::{Cluster, node};
 
 const TOLD: WallMs = WallMs(1_700_000_000_000);
 
-pub(crate) async fn finalize(cluster: &Cluster) {
-    let mut ring = cluster.agents.snapshot();
-    ring.cluster_version = ClusterVersion::V0_10;
-    ring.version.number += 1;
-    cluster.agents.publish(&ring);
-    cluster.all_have_latest_ring().await;
-}
-
 /// Only node 1 knows of a removal. Node 2 runs alone, with a new store.
 async fn cluster_with_a_new_store(client: &Client) -> Cluster {
     let mut cluster = Cluster::start(3).await;
-    finalize(&cluster).await;
     let request = ReapRequest::new(cluster.agents.view().version(), []).announcing(Some(TOLD));
     let _: ReapResponse = client.ask(cluster.address(1), REAP_PATH, &request).await.unwrap();
     for id in 1..=3 {
@@ -82,6 +72,5 @@ async fn a_store_from_before_the_finalization_needs_no_response_from_a_dead_host
     let client = Client::new(43);
     let mut cluster = Cluster::start(3).await;
     cluster.stop(3).await.unwrap();
-    finalize(&cluster).await;
     assert_eq!(spread_by(&client, &cluster, 1).await, Some(WallMs(0)));
 }

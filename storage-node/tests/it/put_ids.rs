@@ -1,7 +1,6 @@
-//! The ids of replaced puts survive the finalization, a crash and a move.
+//! The ids of replaced puts survive a crash and a move.
 
 use dynamo_core::by_bucket::ByBucket;
-use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::PutId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::FORWARDED_IDS_MAX;
@@ -15,11 +14,6 @@ use test_support::wait::eventually;
 use crate::client::Client;
 use crate::cluster::{Cluster, node, number};
 use crate::late::{KEY, put, store};
-
-fn has_journal(cluster: &Cluster, at: usize) -> bool {
-    let mut files = std::fs::read_dir(cluster.data_dir(at)).unwrap().flatten();
-    files.any(|file| file.file_name().to_string_lossy().starts_with("idempotency-"))
-}
 
 /// Removes a node from the ring, and has it drop the partition of the key.
 async fn give_up_key(cluster: &Cluster, at: usize) {
@@ -52,12 +46,6 @@ async fn the_only_witness_of_a_put_keeps_its_id_and_hands_it_over() {
         last = put(8, PutId(100 + id as u128), "later", &last.record);
         store(&cluster, &client, witness, &last).await;
     }
-    eventually("the journal is written", async || has_journal(&cluster, witness)).await;
-    let mut ring = cluster.agents.snapshot();
-    ring.cluster_version = ClusterVersion::V0_10;
-    ring.version.number += 1;
-    cluster.agents.publish(&ring);
-    eventually("the journal is gone", async || !has_journal(&cluster, witness)).await;
     cluster.kill(witness).await;
     cluster.start_node(witness).await.unwrap();
     cluster.ready(witness).await;

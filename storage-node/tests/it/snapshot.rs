@@ -25,7 +25,6 @@ use test_support::wait::eventually;
 
 use crate::client::{Ask, Client, r, w, with};
 use crate::cluster::{Cluster, node};
-use crate::new_store::finalize;
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -181,7 +180,6 @@ async fn a_snapshot_of_a_lagging_node_is_set_aside() {
 async fn a_store_that_was_rebuilt_under_slow_clocks_is_kept_after_their_correction() {
     let client = Client::new(49);
     let mut cluster = Cluster::start(2).await;
-    finalize(&cluster).await;
     let tomorrow = Some(WallMs(Clock::system().wall().0 + DAY_MS));
     let request = ReapRequest::new(check(&client, &cluster, 1).await.ring, []).announcing(tomorrow);
     let _: ReapResponse = client.ask(cluster.address(1), REAP_PATH, &request).await.unwrap();
@@ -251,7 +249,6 @@ async fn a_snapshot_of_a_lagging_node_is_detected_while_a_peer_is_down() {
 async fn a_snapshot_is_detected_after_the_time_was_set_back() {
     let client = Client::new(39);
     let mut cluster = cluster_with_an_old_store(&client).await;
-    finalize(&cluster).await;
     age(&cluster.data_dir(3), b"in_use", -30);
     cluster.start_node(3).await.unwrap();
     check(&client, &cluster, 3).await;
@@ -452,7 +449,6 @@ async fn a_node_that_cannot_be_asked_may_send_its_horizon() {
 async fn a_wiped_store_takes_no_record_while_an_answer_of_the_former_one_counts() {
     let client = Client::new(47);
     let mut cluster = Cluster::start(3).await;
-    finalize(&cluster).await;
     cluster.stop(3).await.unwrap();
     std::fs::remove_dir_all(cluster.data_dir(3)).unwrap();
     let wiped = std::time::Instant::now();

@@ -144,7 +144,7 @@ impl PutCommand {
             base: None,
             reconciliation: Reconciliation::Siblings,
             deletes: DeleteRule::default(),
-            rules: MergeRules::default(),
+            rules: MergeRules::UNSETTLED,
         }
     }
 

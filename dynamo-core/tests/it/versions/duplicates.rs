@@ -216,7 +216,7 @@ fn a_hint_names_the_superseded_puts() {
     let Scene { a, b, q } = Scene::new();
     let (memory, key) = (Scene::new().memory(), object().position());
     let told = memory.of(key).superseded(&q.record);
-    let applied = AppliedPut::undated(a.dot, fingerprint(&text("7")));
+    let applied = AppliedPut::of(a.delta.sibling(&a.dot).unwrap(), fingerprint(&text("7")));
     assert_eq!(told, [(PutId(P), applied)]);
     assert_eq!(memory.of(key).superseded(&a.record), [], "what is there speaks for itself");
     let mut primary = DedupCache::default();

@@ -205,6 +205,8 @@ fn a_long_clock_is_reported_before_replicas_refuse_it() {
 #[test]
 fn a_shortened_token_has_the_golden_form() {
     let cart = retired(&cart(90), actor_of(1).id());
-    check("context_shortened.txt", &format!("{}\n", read(&cart)));
-    assert_eq!(remove_first(&cart, &read(&cart)), Ok(true));
+    let context = read_context(&cart, Some(node(1))).unwrap();
+    let token = encode(&CausalContext { totals: None, ..context });
+    check("context_shortened.txt", &format!("{token}\n"));
+    assert_eq!(remove_first(&cart, &token), Ok(true));
 }

@@ -17,7 +17,7 @@ use dynamo_core::versions::messages::record::{clock_from_wire, clock_to_wire};
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::codec::{decode_record, encode_record};
 use dynamo_core::versions::record::digest::RecordDigest;
-use simulation::values::{context_of, node, put};
+use simulation::values::{context_of, node, put, without_provenance};
 
 use super::golden::{check, check_bytes, stored};
 
@@ -156,7 +156,8 @@ fn a_marker_is_no_news_for_a_watch_and_hides_none() {
 #[test]
 fn a_marker_has_the_golden_forms() {
     let first = ActorId { node: NodeId(7), epoch: 3 };
-    let record = with_marker(&written(&Record::default(), first).unwrap(), first);
+    let old = without_provenance(&written(&Record::default(), first).unwrap());
+    let record = with_marker(&old, first);
     assert!(record.needs_version8(), "although its version is older");
     check_bytes("record_with_marker.hex", &encode_record(b"key", &record));
     assert_eq!(decode_record(b"key", stored("record_with_marker.hex")).unwrap(), record);

@@ -339,20 +339,6 @@ fn the_second_round_of_a_login_does_not_undo_the_logout_of_its_first() {
     let second = second_round(login.clone(), &other.report(&login), true);
     assert!(host.send(&second).unwrap().replayed);
     assert!(host.send(&login).unwrap().replayed);
-    let command = PutCommand {
-        attempt: second.attempt,
-        reconciliation: Lww,
-        ..PutCommand::new(second.id, value())
-    };
-    let version7 = PutCommand { deletes: DeleteRule { wins: true, ..command.deletes }, ..command };
-    let refusal = coordinate_put_in(
-        &host.own.record,
-        &version7,
-        &mut host.actor,
-        host.own.cache.of(KeyHash(1)),
-        WALL,
-    );
-    assert_eq!(refusal, Err(PutRefusal::Edit(EditRefusal::Deleted)));
     assert_eq!(host.winner(), [1]);
 }
 

@@ -74,7 +74,7 @@ pub(crate) fn snapshot(number: u64, nodes: &[(NodeId, SocketAddr)]) -> RingSnaps
         owners: (0..8u32).map(|partition| partition.checked_rem(count)).collect(),
         nodes: nodes.iter().map(|(id, address)| info(*id, *address, partitions)).collect(),
         buckets: [("pairs".to_owned(), BucketProps { n: 2, ..BucketProps::default() })].into(),
-        cluster_version: ClusterVersion::LOWEST,
+        cluster_version: ClusterVersion::LATEST,
         ..RingSnapshot::empty(ClusterId(7), RingVersion { number, hash: number }, partitions)
     }
 }
