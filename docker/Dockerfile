@@ -1,7 +1,7 @@
 # One small image with every binary of Atoll: `command` picks the process. Needs BuildKit.
 #
-#   docker build -f docker/Dockerfile -t atoll:0.10.0 .                  compiles everything
-#   docker build -f docker/Dockerfile -t atoll:0.10.0 \
+#   docker build -f docker/Dockerfile -t atoll:0.11.0 .                  compiles everything
+#   docker build -f docker/Dockerfile -t atoll:0.11.0 \
 #     --target prebuilt --build-arg BIN_DIR=dist .                     packs static binaries from ./dist
 #
 # Both contain static binaries on an empty base, for a user that is not root, with the licences and the
@@ -10,7 +10,7 @@ ARG RUST_IMAGE=rust:1.100-bookworm
 
 # What both have besides binaries.
 FROM scratch AS base
-ARG VERSION=0.10.0
+ARG VERSION=0.11.0
 ARG REVISION=unknown
 ARG SOURCE=https://atoll.example/source
 LABEL org.opencontainers.image.title="Atoll" \

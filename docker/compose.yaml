@@ -7,7 +7,7 @@
 # engine deletes the lines that have one name.
 
 x-process: &process
-  image: ${ATOLL_IMAGE:-atoll:0.10.0}
+  image: ${ATOLL_IMAGE:-atoll:0.11.0}
   user: "65532:65532"
   read_only: true
   cap_drop: [ALL]

@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>example.atoll</groupId>
   <artifactId>atoll-parent</artifactId>
-  <version>0.10.0</version>
+  <version>0.11.0</version>
   <packaging>pom</packaging>
   <name>Atoll for Java</name>
   <description>The Java client of Atoll, and its Spring Session repository</description>

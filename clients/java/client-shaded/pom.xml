@@ -4,7 +4,7 @@
   <parent>
     <groupId>example.atoll</groupId>
     <artifactId>atoll-parent</artifactId>
-    <version>0.10.0</version>
+    <version>0.11.0</version>
   </parent>
   <artifactId>atoll-client-shaded</artifactId>
   <name>Atoll client, shaded</name>

@@ -4,7 +4,7 @@
   <parent>
     <groupId>example.atoll</groupId>
     <artifactId>atoll-parent</artifactId>
-    <version>0.10.0</version>
+    <version>0.11.0</version>
   </parent>
   <artifactId>atoll-spring-session-starter</artifactId>
   <name>Atoll starter for Spring Session</name>
