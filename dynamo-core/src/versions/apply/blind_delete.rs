@@ -11,7 +11,6 @@
 //! [`AppliedPut::nothing_to_delete`]: crate::versions::idempotency::cache::AppliedPut::nothing_to_delete
 
 use crate::versions::clock::context::CausalContext;
-use crate::versions::crdt::stored::is_delete;
 use crate::versions::crdt::visible::read_context;
 use crate::versions::record::Record;
 
@@ -32,6 +31,6 @@ pub fn replies_with_value(r: u8, w: u8, bucket_w: u8) -> u8 {
 /// tombstone is needed although nothing is alive: too few replicas may have the earlier one. An
 /// expired value gets one too, so that a restore does not revive it.
 pub fn context_to_delete(seen: &Record, local: &Record) -> Option<CausalContext> {
-    let is_needed = !seen.siblings().all(is_delete) || !local.contains(seen);
+    let is_needed = !seen.has_only_deletes() || !local.contains(seen);
     read_context(seen, None).filter(|_| is_needed)
 }

@@ -32,6 +32,13 @@ impl Record {
         !self.is_empty() && self.live(now).next().is_none()
     }
 
+    /// True if it has no value, not even an expired one. Two deleted CRDTs can join to a value: one has
+    /// content that the other has renewed.
+    pub(crate) fn has_only_deletes(&self) -> bool {
+        let joins_to_value = || has_several(self) && current(self).and_then(Crdt::kind).is_some();
+        self.siblings().all(is_delete) && !joins_to_value()
+    }
+
     /// True if the key has no value, and an expiry rather than a delete came last.
     pub fn has_expired(&self, now: WallMs) -> bool {
         let deleted = || self.siblings().filter(|s| is_delete(s)).map(|s| s.stamp.wall()).max();
@@ -86,7 +93,9 @@ impl Record {
 pub fn expiries(record: &Record) -> impl Iterator<Item = WallMs> + '_ {
     let together = has_several(record).then(|| current(record)).flatten();
     let together = together.map(|state| state.kind().and(state.expires_at()));
-    let values = record.siblings().filter(|it| !is_delete(it) && !record.is_stale_touch(it));
+    let may_have_value = move |it: &Sibling| !is_delete(it) || (together.is_some() && is_crdt(it));
+    let values =
+        record.siblings().filter(move |it| may_have_value(it) && !record.is_stale_touch(it));
     values.filter_map(move |sibling| {
         together.filter(|_| is_crdt(sibling)).unwrap_or_else(|| record.expiry_of(sibling))
     })

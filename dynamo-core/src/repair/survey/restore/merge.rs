@@ -5,7 +5,7 @@ use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::apply::delete_wins::would_undo;
 use crate::versions::apply::merge::{joined, reconciled};
-use crate::versions::crdt::stored::{self, is_crdt, is_delete};
+use crate::versions::crdt::stored::{self, is_crdt};
 use crate::versions::crdt::tombstones::joins_crdts;
 use crate::versions::record::{Record, Sibling};
 
@@ -65,7 +65,7 @@ pub fn plan_merge(
         MergeEffect::Changed
     } else if shown(saved) != shown(present) {
         MergeEffect::Superseded
-    } else if saved.is_deleted(now) && !saved.siblings().all(is_delete) {
+    } else if saved.is_deleted(now) && !saved.has_only_deletes() {
         MergeEffect::Expired
     } else {
         MergeEffect::Identical

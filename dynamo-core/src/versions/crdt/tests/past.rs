@@ -1,7 +1,11 @@
 //! The expired lives that a CRDT keeps, and their limits.
 
 use super::*;
-use crate::limits::{CRDT_PAST_BYTES_MAX, CRDT_PAST_KEPT_S, CRDT_PAST_LIVES_MAX};
+use crate::entropy::{Entropy, SplitMix};
+use crate::limits::{CRDT_PAST_BYTES_MAX, CRDT_PAST_LIVES_MAX};
+use crate::versions::apply::blind_delete::context_to_delete;
+use crate::versions::crdt::stored::is_delete;
+use crate::versions::crdt::visible::expiries;
 
 impl Replicas {
     /// A cart with a book and ink, whose renewal only replica 0 has.
@@ -67,18 +71,6 @@ fn a_delete_without_a_context_erases_all_lives() {
 }
 
 #[test]
-fn before_version_8_expired_lives_are_limited_in_number_and_age() {
-    let mut all = Replicas::version7(Siblings);
-    all.recreate(3 * CRDT_PAST_LIVES_MAX);
-    assert_eq!(all.state(1).past.len(), CRDT_PAST_LIVES_MAX);
-    for kept in [CRDT_PAST_LIVES_MAX, 1, 0] {
-        all.now.0 += 1_000 * CRDT_PAST_KEPT_S * 2 / 3;
-        all.apply(1, json!({"add": ["ink"]}));
-        assert_eq!((all.state(1).past.len(), all.read(1)), (kept, Some(json!(["ink"]))));
-    }
-}
-
-#[test]
 fn expired_lives_are_limited_in_bytes() {
     for (bytes, kept) in [(CRDT_PAST_BYTES_MAX / 4, 2), (CRDT_PAST_BYTES_MAX, 1), (600_000, 0)] {
         let mut all = Replicas::new(Siblings);
@@ -137,4 +129,33 @@ fn an_expired_life_goes_when_its_end_has_settled() {
     all.settle();
     all.recreate(1);
     assert_eq!((all.state(1).past.len(), all.read(1)), (0, Some(json!(["pen"]))));
+}
+
+#[test]
+fn a_value_that_only_deleted_states_have_expires_and_can_be_deleted() {
+    let mut reached = 0;
+    for seed in 0..2_000 {
+        let (mut all, random) = (Replicas::new(Siblings), &mut SplitMix::new(seed));
+        for step in 0..14 {
+            let at = random.below(2) as usize;
+            match random.below(8) {
+                0 => all.send(1 - at, at),
+                1 => all.now.0 += 200,
+                2 => drop(all.touch(at, 10_000)),
+                3..5 => all.extend(at, 100, json!({"add": [step.to_string()]})),
+                _ => {
+                    all.context = all.page(at);
+                    all.write(at, Action::Delete).ok();
+                }
+            }
+            let record = all.records[0].sync(&all.records[1]);
+            if record.siblings().all(is_delete) && !record.visible(all.now).is_empty() {
+                reached += 1;
+                let expiry = joined(&record).unwrap().expires_at();
+                assert_eq!(expiries(&record).max(), expiry, "seed {seed}");
+                assert!(context_to_delete(&record, &record).is_some(), "seed {seed}");
+            }
+        }
+    }
+    assert!(reached > 0);
 }
