@@ -15,7 +15,7 @@ from tests.support import http
 from tests.support.isolation import run_isolated
 from tests.support.tools import ROOT, build, build_fuzzers, build_release, require
 
-LAST_RELEASE = "01b1f37d"
+LAST_RELEASE = "01ee133d"
 # The last one with cluster version 1.
 EARLY_RELEASE = "0ca4924"
 

@@ -154,7 +154,7 @@ impl Reaper {
     /// it includes those that wait for that region, to count them.
     fn scan_bound(&self, view: &ClusterView) -> WallMs {
         let now = self.runner.clock.wall();
-        let of = |scope| self.spread.cutoff(view, scope, now).died_before;
+        let of = |scope| self.spread.cutoff(scope, now).died_before;
         if view.links().next().is_none() {
             of(Scope::Local)
         } else if self.regions.are_up(view) {
@@ -371,7 +371,7 @@ impl Reaper {
         mut candidates: Vec<Candidate>,
     ) -> Result<(), Interrupted> {
         let now = self.runner.clock.wall();
-        let cutoff = self.spread.cutoff(view, scope, now);
+        let cutoff = self.spread.cutoff(scope, now);
         candidates.retain(|candidate| candidate.is_due(cutoff));
         if candidates.is_empty() {
             return Ok(());

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::recovery::RecoveryUpdate;
 use dynamo_core::repair::reap::spread::{Cutoff, Observation, SpreadLog, sample_interval};
 use dynamo_core::repair::settling::Scope;
@@ -26,8 +25,8 @@ impl Spread {
         Self { grace, log: SpreadLog::default(), next_update: Mono(0) }
     }
 
-    pub(crate) fn cutoff(&self, view: &ClusterView, scope: Scope, now: WallMs) -> Cutoff {
-        self.log.cutoff(view, scope, now, self.grace)
+    pub(crate) fn cutoff(&self, scope: Scope, now: WallMs) -> Cutoff {
+        self.log.cutoff(scope, now, self.grace)
     }
 
     /// Updates the store if that is due. Rounds are possible in the `scopes`.

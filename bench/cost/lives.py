@@ -138,16 +138,10 @@ def removals(cluster: Atoll) -> float:
     return metric(cluster, 'atoll_reap_orders_total{result="removed"}') or 0
 
 
-def has_settled_time(cluster: Atoll) -> bool:
-    """False for release 0.9.0."""
-    return metric(cluster, 'atoll_settled_age_seconds{buckets="local"}') is not None
-
-
 def hurried_worker(cluster: Atoll, grace_s: int, settle_interval_s: int) -> contextlib.AbstractContextManager[subprocess.Popen[bytes]]:
     """Replaces the worker by one that removes records sooner."""
-    pace = [f"settle_interval_s={settle_interval_s}"] if has_settled_time(cluster) else []
     cluster.command("stop", "1", "--service", "anti-entropy-worker")
-    return service(cluster, "anti-entropy-worker", f"tombstone_grace_s={grace_s}", "exchange_interval_s=10", *pace)
+    return service(cluster, "anti-entropy-worker", f"tombstone_grace_s={grace_s}", "exchange_interval_s=10", f"settle_interval_s={settle_interval_s}")
 
 
 def columns(name: str, reads: float, writes: float) -> str:
@@ -218,8 +212,7 @@ def measure_shop(cluster: Atoll, volumes: Volumes, name: str, logins_per_day: in
     rate = logins_per_s * (1 + shop.renewals + shop.logouts_of_ten / 10)
     pause = logins_per_day * VISIT_PAUSE_S // DAY_S
     script = (REQUESTS + STEADY) % {"bytes": VALUE_BYTES, "rate": rate, "pause": pause, "renewals": shop.renewals, "logouts": shop.logouts_of_ten}
-    # Release 0.9.0 scans only four times in a short grace period, which keeps a tombstone for an eighth longer.
-    grace_s = round(day_s if has_settled_time(cluster) else day_s * 8 / 9)
+    grace_s = round(day_s)
     growing_s = 1.15 * shop.days * day_s + 60
     counted_s = day_s / 3
     with hurried_worker(cluster, grace_s, math.ceil(SETTLE_INTERVAL_S / speed)), concurrent.futures.ThreadPoolExecutor() as pool:

@@ -279,7 +279,7 @@ impl Cluster {
     /// not seen it, as sessions need. `None` keeps the present choice.
     ///
     /// # Errors
-    /// For `Some(true)` also 501 until the upgrade is finalized.
+    /// As [`Self::set_bucket_props`].
     pub async fn set_bucket(
         &self,
         bucket: &str,
@@ -293,7 +293,7 @@ impl Cluster {
     /// As [`Self::set_bucket_props`], and also changes the `options` that are `Some`.
     ///
     /// # Errors
-    /// As [`Self::set_bucket`]. A touch interval or a feed also gets 501 until the upgrade is finalized.
+    /// As [`Self::set_bucket`].
     pub async fn set_bucket_with(
         &self,
         bucket: &str,
@@ -346,8 +346,6 @@ impl Cluster {
     }
 
     /// Chooses if the objects of buckets without properties go to other regions.
-    ///
-    /// Fails with 501 if the upgrade is not finalized.
     pub async fn set_default_regions(&self, regions: Regions) -> Result<(), Error> {
         let mut request = Request::new(Method::PUT, DEFAULT_REGIONS_PATH, Kind::NamedWrite);
         json_body(&mut request, &BucketRegions { regions })?;

@@ -7,14 +7,16 @@
 //! A process works only in a cluster at [`ClusterVersion::LOWEST`] or above. An older one is
 //! [upgraded as a whole](crate::operators::cold_upgrade).
 //!
-//! To add a format, add a [`Format`] and ask [`ClusterVersion::allows`] before writing it. The first
-//! new format after a release also needs a new version. Readers never ask: hosts learn of a new
-//! version one after the other.
+//! A format or rule that the last release cannot take part in waits for the next version. Its writer
+//! compares that with the version of the cluster, or with [that of its bucket][bucket] if other regions
+//! get the result. Readers never ask: hosts learn of a new version one after the other.
 //!
 //! Invariants: the version of a cluster only rises, and never passes to another cluster.
 //!
 //! Not here: how it is raised ([`crate::membership::finalize`]), and whether the hosts are ready
 //! for that ([`crate::operators::upgrade`]).
+//!
+//! [bucket]: crate::membership::cluster_view::ClusterView::version_of
 
 use std::fmt;
 
@@ -24,30 +26,12 @@ use serde::{Deserialize, Serialize};
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
 /// The oldest release that can share a cluster with this build.
-pub const OLDEST_PEER_RELEASE: &str = "0.9.0";
+pub const OLDEST_PEER_RELEASE: &str = "0.10.0";
 
 /// The version of a cluster. A message or file that states none has [`Self::FIRST`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClusterVersion(pub u32);
-
-/// A format that the last release cannot read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Format {
-    /// The expiry rule of a change that keeps the expiry.
-    KeptExpiry,
-    /// The records, CRDTs and contexts of [`MergeRules::Version8`](crate::versions::rules::MergeRules).
-    SettledMerges,
-}
-
-impl Format {
-    /// The first cluster version that allows the format.
-    pub fn since(self) -> ClusterVersion {
-        match self {
-            Self::KeptExpiry | Self::SettledMerges => ClusterVersion::V0_10,
-        }
-    }
-}
 
 /// A cluster version that a binary does not support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -66,6 +50,14 @@ pub enum Unsupported {
         lowest = ClusterVersion::LOWEST
     )]
     Unfinalized(ClusterVersion),
+    /// The cluster still writes the formats of an older version for its linked regions.
+    #[error(
+        "the cluster has not seen all its linked regions at version {lowest}, which Atoll {RELEASE} \
+         needs: run `atoll upgrade finalize` with {OLDEST_PEER_RELEASE} in all of them and check \
+         `atoll region list`, or stop all hosts and start them with {RELEASE}",
+        lowest = ClusterVersion::LOWEST
+    )]
+    RegionsUnfinalized,
     /// The sender of a message is too old.
     #[error(
         "the cluster was finalized at cluster version {version}, and the sender supports only up to \
@@ -83,21 +75,16 @@ pub enum Unsupported {
 impl ClusterVersion {
     /// Stands for a version that is not stated.
     pub const FIRST: Self = Self(1);
-    /// Release 0.9.0.
-    pub const V0_9: Self = Self(7);
     /// Release 0.10.0.
     pub const V0_10: Self = Self(8);
+    /// Release 0.11.0.
+    pub const V0_11: Self = Self(9);
     /// The highest version that this build supports.
-    pub const LATEST: Self = Self::V0_10;
+    pub const LATEST: Self = Self::V0_11;
     /// The lowest version at which this build works, and the highest that [`OLDEST_PEER_RELEASE`]
     /// supports. Messages between hosts state at least this one, so older processes refuse them, as
     /// [`Self::admit`] refuses theirs.
-    pub const LOWEST: Self = Self::V0_9;
-
-    /// True if a cluster at this version may write `format`.
-    pub fn allows(self, format: Format) -> bool {
-        self >= format.since()
-    }
+    pub const LOWEST: Self = Self::V0_10;
 
     /// True if this build has nothing left to finalize.
     pub fn is_finalized(self) -> bool {

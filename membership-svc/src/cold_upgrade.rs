@@ -11,7 +11,7 @@ use axum::{Json, Router};
 use dynamo_core::id::{Incarnation, NodeId};
 use dynamo_core::membership::cluster_view::{ClusterView, NodeInfo};
 use dynamo_core::membership::view::Membership;
-use dynamo_core::operators::cold_upgrade::{check, to_ask};
+use dynamo_core::operators::cold_upgrade::{check, is_needed, to_ask};
 use dynamo_core::operators::messages::upgrade::{ProcessVersion, VERSION_PATH};
 use dynamo_core::operators::upgrade::Reply;
 use parking_lot::Mutex;
@@ -107,7 +107,7 @@ async fn ask(
     let mut asking = JoinSet::new();
     for (address, node) in addresses {
         let client = client.clone();
-        asking.spawn(async move { (peers::version(&client, &address, node).await, address, node) });
+        asking.spawn(async move { (reply_of(&client, &address, node).await, address, node) });
     }
     let mut replies = BTreeMap::new();
     let mut unnamed = Vec::new();
@@ -131,16 +131,29 @@ async fn ask(
     (replies, unnamed)
 }
 
+/// The reply of one agent, with the version of its shared buckets. Only its ring tells that, and an agent
+/// that waits too has none.
+async fn reply_of(
+    client: &PeerClient,
+    address: &str,
+    node: Option<NodeId>,
+) -> Result<Reply, String> {
+    let mut reply = peers::version(client, address, node).await?;
+    if let Reply::Version(version) = &mut reply
+        && version.cluster_version.is_current()
+    {
+        let ring = peers::ring(client, address).await;
+        version.cluster_version = ring.map(|view| view.shared_version()).unwrap_or_default();
+    }
+    Ok(reply)
+}
+
 /// Ends once the running `agent` has the history of a cluster that is not upgraded, as after it has
 /// recovered a file that was set aside. Only its next start can upgrade that cluster.
 pub(crate) async fn until_needed(agent: &Agent) {
-    while !agent.view().cluster_version().is_current() {
-        if agent.view().snapshot().is_some() {
-            return;
-        }
+    while !is_needed(&agent.view()) {
         tokio::time::sleep(RETRY).await;
     }
-    std::future::pending().await
 }
 
 fn routes(

@@ -10,6 +10,7 @@ use dynamo_core::membership::auto_join::{SeedResponse, Waiting};
 use dynamo_core::membership::capacity::Disks;
 use dynamo_core::membership::cluster_view::{ClusterView, MemberStatus, NodeInfo};
 use dynamo_core::membership::messages::membership::{NODE_PATH, NodeView};
+use dynamo_core::membership::messages::ring::RING_PATH;
 use dynamo_core::membership::state::NodeState;
 use dynamo_core::operators::messages::hosts::{HINTS_PATH, HOST_PATH, HintsDocument, HostDocument};
 use dynamo_core::operators::messages::upgrade::VERSION_PATH;
@@ -143,6 +144,12 @@ pub(crate) async fn version(
         Err(problem) if OF_OLDER_RELEASE.contains(&problem.code()) => Ok(Reply::Older),
         Err(problem) => Err(problem.to_string()),
     }
+}
+
+/// The ring of the agent at `address`; `None` if it does not serve one.
+pub(crate) async fn ring(client: &PeerClient, address: &str) -> Option<ClusterView> {
+    let request = PeerRequest::get(address, RING_PATH, Duration::from_millis(GOSSIP_TIMEOUT_MS));
+    ClusterView::from_snapshot(get(client, request).await.ok()?).ok()
 }
 
 async fn ask_stores<T: DeserializeOwned + Send + 'static>(

@@ -9,6 +9,7 @@ use dynamo_core::entropy::Entropy;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::state::{NodeState, Stamp};
 use dynamo_core::membership::view::{Delta, Membership};
+use dynamo_core::operators::cold_upgrade::raise;
 use service_kit::config::Override;
 use service_kit::disk::state_file::StateFileError;
 use service_kit::http::server::ServerLimits;
@@ -102,14 +103,14 @@ async fn open_store(
     let directory = data_dir.clone();
     let peek = move || Ok(Store::peek_below_lowest(&directory)?);
     let Some(old) = context.open_files("store", data_dir, peek).await? else { return Ok(None) };
-    let mut raises = false;
+    let mut raising = None;
     if let Some(stored) = &old
         && let Some(view) = stored.cluster_view()
     {
-        raises = cold_upgrade::wait(context, stored, &view).await?;
-        if !raises {
+        if !cold_upgrade::wait(context, stored, &view).await? {
             return Ok(None);
         }
+        raising = Some(raise(stored, context.clock.wall()));
     }
     let directory = data_dir.clone();
     let clock = context.clock.clone();
@@ -117,8 +118,8 @@ async fn open_store(
     let open = move || {
         let (store, identity, mut everything) =
             Store::open(&directory, clock.wall(), || NodeId::random(&mut entropy))?;
-        if raises {
-            raise(&store, &mut everything)?;
+        if let Some(delta) = &raising {
+            upgrade(&store, delta, &mut everything)?;
         }
         Ok((store, identity, everything))
     };
@@ -126,11 +127,11 @@ async fn open_store(
 }
 
 /// Gives the cluster the lowest version at which this build works.
-fn raise(store: &Store, everything: &mut Delta) -> Result<(), StateFileError> {
-    let cluster_version = ClusterVersion::LOWEST;
-    tracing::info!(target: "audit", %cluster_version, "the cluster is upgraded");
-    everything.cluster_version = Some(cluster_version);
-    match store.persist(&Delta { cluster_version: Some(cluster_version), ..Delta::default() }) {
+fn upgrade(store: &Store, delta: &Delta, everything: &mut Delta) -> Result<(), StateFileError> {
+    tracing::info!(target: "audit", cluster_version = %ClusterVersion::LOWEST, "the cluster is upgraded");
+    everything.cluster_version = delta.cluster_version;
+    everything.buckets.extend(delta.buckets.clone());
+    match store.persist(delta) {
         // The node must serve even so. Its next start learns the version from a member.
         Err(error) if error.is_full() => Ok(()),
         persisted => persisted,

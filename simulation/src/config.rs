@@ -57,8 +57,6 @@ pub struct SimConfig {
     pub seed: u64,
     /// The bug to simulate, if any.
     pub mutant: Option<Mutant>,
-    /// The cluster has version 8, and not 7.
-    pub is_finalized: bool,
     /// Founders of the cluster.
     pub nodes: usize,
     /// Further nodes, which look for the cluster and may join it.
@@ -190,7 +188,6 @@ impl SimConfig {
         Self {
             seed,
             mutant: None,
-            is_finalized: seed % 13 > 2,
             nodes,
             candidates,
             changes,

@@ -114,6 +114,8 @@ pub enum Mutant {
     WithdrawnWriteApplied,
     /// A stored put gets a second round if a replica has a later version, which may have read it.
     StoredPutOutranked,
+    /// A put is ranked below the version that it has read.
+    SuccessorRankedTooLow,
     /// Each attempt of a write gets its rank from its own coordinator.
     AttemptsChooseRanks,
     /// The delete of a CRDT gets its stamp when the store applies it.
@@ -176,7 +178,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 81] = [
+    pub const ALL: [Self; 82] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -229,6 +231,7 @@ impl Mutant {
         Self::RefusalForgetsFirstCopy,
         Self::WithdrawnWriteApplied,
         Self::StoredPutOutranked,
+        Self::SuccessorRankedTooLow,
         Self::AttemptsChooseRanks,
         Self::CrdtDeleteStampedLate,
         Self::ReadFallbacksUncounted,
@@ -341,6 +344,7 @@ impl Mutant {
             Self::StoredPutOutranked | Self::AttemptsChooseRanks | Self::CrdtDeleteStampedLate => {
                 SimConfig::stalling(2 * seed)
             }
+            Self::SuccessorRankedTooLow => SimConfig::stalling(2 * seed),
             Self::EditIgnoresBase => SimConfig::stalling(2 * seed + 1),
             Self::TrustsOwnClockAtStart => SimConfig::starting(seed),
             Self::UncheckedClockDecidesExpiry => {

@@ -22,27 +22,12 @@ use crate::mutant::Mutant;
 use crate::scripted::KEY;
 use crate::values::{context_of, put};
 
-/// The cluster in which a script runs.
-#[derive(Debug, Clone, Copy)]
-pub struct Setting {
-    pub is_finalized: bool,
-    pub mutant: Option<Mutant>,
-}
-
-impl Setting {
-    /// A cluster of four hosts, and the owners of the key.
-    fn start(self) -> (World, [usize; 3]) {
-        self.start_with(Reconciliation::Siblings)
-    }
-
-    fn start_with(self, reconciliation: Reconciliation) -> (World, [usize; 3]) {
-        let Self { is_finalized, mutant } = self;
-        let config =
-            SimConfig { nodes: 4, is_finalized, mutant, reconciliation, ..SimConfig::calm(0) };
-        let world = World::started(config);
-        let owners = world.owners(KEY).try_into().expect("N is 3");
-        (world, owners)
-    }
+/// A cluster of four hosts, and the owners of the key.
+fn start(mutant: Option<Mutant>, reconciliation: Reconciliation) -> (World, [usize; 3]) {
+    let config = SimConfig { nodes: 4, mutant, reconciliation, ..SimConfig::calm(0) };
+    let world = World::started(config);
+    let owners = world.owners(KEY).try_into().expect("N is 3");
+    (world, owners)
 }
 
 impl World {
@@ -50,7 +35,7 @@ impl World {
     fn put_after(&mut self, at: usize, id: u128, read: &Record) -> Minted {
         let context = (!read.is_empty()).then(|| context_of(read));
         let key = object(KEY).position();
-        let command = PutCommand { key, rules: self.merge_rules(at), ..put(id, context) };
+        let command = PutCommand { key, settled: self.settled_time(at), ..put(id, context) };
         self.coordinate(at, KEY, &command).expect("a healthy node takes a write").0
     }
 
@@ -66,7 +51,7 @@ impl World {
         let proposer = Proposer::<()>::start(subject, is_repeated, clock, self.now);
         let command = PutCommand {
             key: object(KEY).position(),
-            rules: self.merge_rules(at),
+            settled: self.settled_time(at),
             reconciliation: Reconciliation::Lww,
             attempt: Attempt { proposal: Some(proposer.proposal()), ..Attempt::default() },
             ..put(id, None)
@@ -103,8 +88,8 @@ impl World {
 
 /// One owner stores both puts, syncs them and crashes. Then the second version arrives.
 #[must_use]
-pub fn duplicate_after_a_crash(setting: Setting) -> Vec<u128> {
-    let (mut world, [witness, other, _]) = setting.start();
+pub fn duplicate_after_a_crash(mutant: Option<Mutant>) -> Vec<u128> {
+    let (mut world, [witness, other, _]) = start(mutant, Reconciliation::Siblings);
     let duplicate = world.put_over(other, 1);
     world.put_over(witness, 1);
     world.put_over(witness, 2);
@@ -118,8 +103,8 @@ pub fn duplicate_after_a_crash(setting: Setting) -> Vec<u128> {
 /// A client reads the first version at an owner that is never heard of again, and replaces it at
 /// another one. Then the second version arrives.
 #[must_use]
-pub fn duplicate_of_a_put_that_only_a_reader_knows(setting: Setting) -> Vec<u128> {
-    let (mut world, [witness, staying, third]) = setting.start();
+pub fn duplicate_of_a_put_that_only_a_reader_knows(mutant: Option<Mutant>) -> Vec<u128> {
+    let (mut world, [witness, staying, third]) = start(mutant, Reconciliation::Siblings);
     let duplicate = world.put_over(third, 1);
     let first = world.put_over(witness, 1);
     world.put_after(staying, 2, &first.record);
@@ -130,8 +115,8 @@ pub fn duplicate_of_a_put_that_only_a_reader_knows(setting: Setting) -> Vec<u128
 /// One owner alone knows of the first version, and of more later ones than a repair would name. It
 /// leaves and drops the key before another owner makes the second version.
 #[must_use]
-pub fn duplicate_after_a_move(setting: Setting) -> Vec<u128> {
-    let (mut world, [witness, staying, third]) = setting.start();
+pub fn duplicate_after_a_move(mutant: Option<Mutant>) -> Vec<u128> {
+    let (mut world, [witness, staying, third]) = start(mutant, Reconciliation::Siblings);
     world.put_over(witness, 1);
     for id in 0..=FORWARDED_IDS_MAX {
         world.put_over(witness, 10 + id as u128);
@@ -156,8 +141,8 @@ pub fn duplicate_after_a_move(setting: Setting) -> Vec<u128> {
 /// Both sides of a long partition take the put, and one of them replaces it. That host restarts before
 /// the partition heals.
 #[must_use]
-pub fn duplicate_after_a_long_partition(setting: Setting) -> Vec<u128> {
-    let (mut world, [near, far, _]) = setting.start();
+pub fn duplicate_after_a_long_partition(mutant: Option<Mutant>) -> Vec<u128> {
+    let (mut world, [near, far, _]) = start(mutant, Reconciliation::Siblings);
     world.put_over(far, 1);
     world.put_over(near, 1);
     world.put_over(near, 2);
@@ -168,11 +153,24 @@ pub fn duplicate_after_a_long_partition(setting: Setting) -> Vec<u128> {
     world.remaining(near)
 }
 
+/// The attempts reach two hosts whose clocks are far apart, so that the later looks like a new write.
+#[must_use]
+pub fn duplicate_at_a_fast_clock() -> Vec<u128> {
+    let (mut world, [near, fast, _]) = start(None, Reconciliation::Siblings);
+    world.nodes[fast].clock.lead_ms += 2_000 * PUT_ID_MEMORY_S;
+    world.put_over(fast, 1);
+    for id in [1, 2] {
+        let minted = world.put_over(near, id);
+        world.receive(fast, &minted.delta);
+    }
+    world.remaining(fast)
+}
+
 /// The id of the replaced put is used again much later, at a host that has only just been told of it. A
 /// stale replica still has the replaced version.
 #[must_use]
-pub fn reuse_of_an_old_id(setting: Setting) -> Vec<u128> {
-    let (mut world, [witness, stale, third]) = setting.start();
+pub fn reuse_of_an_old_id(mutant: Option<Mutant>) -> Vec<u128> {
+    let (mut world, [witness, stale, third]) = start(mutant, Reconciliation::Siblings);
     let first = world.put_over(witness, 1);
     world.receive(stale, &first.delta);
     world.put_over(witness, 2);
@@ -186,12 +184,12 @@ pub fn reuse_of_an_old_id(setting: Setting) -> Vec<u128> {
 }
 
 /// Where the last write wins, a retry gets a higher rank than the next put, at a node that has heard nothing
-/// of the first attempt.
+/// of the first attempt. `is_repeated` is true if its client says that it is a retry.
 #[must_use]
-pub fn retry_above_the_next_put(setting: Setting) -> Vec<u128> {
-    let (mut world, [first, second, _]) = setting.start_with(Reconciliation::Lww);
+pub fn retry_above_the_next_put(mutant: Option<Mutant>, is_repeated: bool) -> Vec<u128> {
+    let (mut world, [first, second, _]) = start(mutant, Reconciliation::Lww);
     world.put_ranked(first, 1, 0, false);
-    world.put_ranked(second, 1, 500, true);
+    world.put_ranked(second, 1, 500, is_repeated);
     let next = world.put_ranked(first, 2, 10, false);
     world.receive(second, &next.delta);
     world.repair_from(second, first);
@@ -201,8 +199,8 @@ pub fn retry_above_the_next_put(setting: Setting) -> Vec<u128> {
 
 /// A node makes a version before and after its disk is replaced. Returns the violation, if there is one.
 #[must_use]
-pub fn put_after_a_new_disk(setting: Setting) -> Option<String> {
-    let (mut world, [first, ..]) = setting.start();
+pub fn put_after_a_new_disk(mutant: Option<Mutant>) -> Option<String> {
+    let (mut world, [first, ..]) = start(mutant, Reconciliation::Siblings);
     world.put_over(first, 1);
     world.replace_disk(first);
     world.revive(first);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use dynamo_core::id::{NodeId, PutId};
+use dynamo_core::id::{ActorId, NodeId, PutId};
 use dynamo_core::limits::VALUE_BYTES_MAX;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::Action;
@@ -76,4 +76,10 @@ pub fn context_of(record: &Record) -> CausalContext {
 pub fn without_provenance(record: &Record) -> Record {
     let versions = record.siblings().map(|it| Sibling { provenance: None, ..it.clone() });
     Record::new(record.clock().clone(), versions)
+}
+
+/// `record` without the clock entry of `actor`, as the releases before 0.10.0 shortened it.
+#[must_use]
+pub fn truncated(record: &Record, actor: ActorId) -> Record {
+    Record::new(record.clock().part(|other| other != actor), record.siblings().cloned())
 }

@@ -52,7 +52,7 @@ use crate::peers::health::PeerHealth;
 use crate::peers::probe::Prober;
 use crate::peers::sender::Peers;
 use crate::possession::Possession;
-use crate::put_ids::PutIds;
+use crate::put_ids::{PutIds, journal};
 use crate::readiness::{STORE_READY, watch_store};
 use crate::standing::{MEMBER_READY, Standing};
 use crate::store::hints::{HINTS_FILE, HintCaps, HintFile, HintStore};
@@ -198,6 +198,7 @@ impl Parts {
         let keys = ApiKeys::of_config(auth, clock, registry, reloads, AuditLog::off())?;
         let routes =
             crate::api::router(Arc::clone(&node), gate.clone(), keys.clone(), limits, registry)?;
+        journal::move_to(&node.store, &config.data_dir).await;
         let listeners = context.bind()?;
         on_bound(&listeners);
         // The background tasks stop after the API, because running requests may still need peers
@@ -310,7 +311,7 @@ fn spawn_tasks(
     let changed = Arc::clone(&node.possession.changed);
     let prober = Prober::of(node);
     let mut tasks = JoinSet::new();
-    let put_ids = PutIds::restore(node, &config.data_dir, config.store.idempotency_bytes);
+    let put_ids = PutIds::restore(node, config.store.idempotency_bytes);
     tasks.spawn(infallible(put_ids.run(stop.clone())));
     let following = follow(
         Arc::clone(node),

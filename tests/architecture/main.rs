@@ -61,7 +61,6 @@ const CHAPTERS: &[&str] = &[
 
 /// Layers of the core's `versions`, the lowest first. A module imports only from lower layers.
 const VERSION_LAYERS: &[&str] = &[
-    "rules",
     "clock",
     "record",
     "crdt",

@@ -83,8 +83,8 @@ class Scenario:
             self.regions.heal()
         if not self.regions.cut:
             self.regions.settle()
-            # Counters sum up their increments by the settled time, which needs cluster version 8.
-            if self.calendar.day % 7 == 6 and self.regions.clusters["eu"].binary == self.binary:
+            # Counters sum up their increments by the settled time.
+            if self.calendar.day % 7 == 6:
                 self.regions.advance_settled_time()
             self.check([name for name, history in self.histories.items() if history.ops[-1].day + IDLE_DAYS >= self.calendar.day])
             self.cleanups.update(metric for metric in CLEANUPS.keys() - self.cleanups if self.regions.total(metric))

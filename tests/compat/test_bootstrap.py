@@ -27,10 +27,10 @@ def test_older_founder_is_admitted(binary, old_binary, kind):
     with hosts:
         cart, upgrade = f"{hosts.url(2)}/v1/kv/carts/bob", f"{hosts.url(1)}/v1/cluster/upgrade"
         eventually("all replicas acknowledge", lambda: request("POST", f"{cart}?w=3&pw=3", '{"add":["book"]}').status == 204)
-        assert get_json(upgrade)["cluster_version"] == 7
+        assert get_json(upgrade)["cluster_version"] == 8
         hosts.stop(2)
         del hosts.binaries[2]
         hosts.start(2)
         hosts.ready(2)
-        assert eventually("the upgrade is finalized", lambda: post_json(f"{upgrade}/finalize", {}))["cluster_version"] == 8
+        assert eventually("the upgrade is finalized", lambda: post_json(f"{upgrade}/finalize", {}))["cluster_version"] == 9
         assert get_json(cart) == ["book"]

@@ -42,6 +42,9 @@ def test_unfinalized_cluster(early_binary, old_binary, binary, is_last_release):
         restart(hosts, previous)
         likes = f"{hosts.url(1)}/v1/kv/likes/a"
         eventually("a counter is changed", lambda: post_json(f"{likes}?return_body&w=all", {"increment": 1}, {"Idempotency-Key": "first"}))
+        note = f"{hosts.url(1)}/v1/kv/notes/a?w=all"
+        context = request("PUT", note, "one", {"Idempotency-Key": "replaced"}).headers["X-Atoll-Context"]
+        assert request("PUT", note, "two", {"X-Atoll-Context": context}).status == 204
 
         hosts.stop(3)
         waits(hosts, 3, binary, "an older release runs on host-1, host-2")
@@ -58,11 +61,15 @@ def test_unfinalized_cluster(early_binary, old_binary, binary, is_last_release):
         hosts.start(2)
         eventually("a majority serves", lambda: get_json(likes) == 2)
         assert post_json(f"{likes}?return_body", {"increment": 1}) == 3
-        assert get_json(f"{hosts.url(1)}/v1/cluster/upgrade")["cluster_version"] == 7
+        assert get_json(f"{hosts.url(1)}/v1/cluster/upgrade")["cluster_version"] == 8
+        # The early release has not stored its idempotency keys.
+        if is_last_release:
+            assert request("PUT", note.replace("all", "2"), "one", {"Idempotency-Key": "replaced"}).status == 204
+            assert request("GET", f"{hosts.url(1)}/v1/kv/notes/a").text == "two"
 
         hosts.binary = str(early_binary)
         hosts.start(3)
-        eventually("the early release is refused", lambda: "finalized at cluster version 7" in hosts.log(3, "membership"))
+        eventually("the early release is refused", lambda: "finalized at cluster version 8" in hosts.log(3, "membership"))
         hosts.kill(3)
         hosts.binary = str(binary)
         hosts.start(3)
@@ -108,3 +115,30 @@ def test_region_that_lags(binary, early_binary):
         for _, name, there in links:
             url = f"{there.url(1)}/v1/kv/carts/{name}"
             eventually("the cart arrives", lambda url=url: get_json(url) == ["book"], 120)
+
+
+def test_finalized_cluster_with_an_unfinalized_region(binary, old_binary, early_binary):
+    """Such a cluster still writes the old formats for the other region, so a host of this build does not join it."""
+    shared = {"storage-node": {"cluster_secret": secrets.token_hex(32)}}
+    with Hosts(early_binary, 3, settings=shared) as eu, Hosts(early_binary, 3, settings=shared, beside=eu) as us:
+        for here, name, there in ((eu, "us", us), (us, "eu", eu)):
+            here.settings = shared | {"anti-entropy-worker": {f"regions.{name}.routers": [there.url(1)]}}
+            restart(here, old_binary)
+
+        def linked():
+            return [link["reachable"] for link in get_json(f"{eu.url(1)}/v1/regions")] == [True]
+
+        def finalize(hosts):
+            eventually("finalized", lambda: post_json(f"{hosts.url(1)}/v1/cluster/upgrade/finalize", {}))
+
+        eventually("the link is up", linked, 60)
+        finalize(eu)
+        eventually("all hosts have the version", lambda: all(get_json(f"{eu.url(k)}/v1/ring")["cluster_version"] == 8 for k in eu.numbers()))
+        eu.stop(3)
+        waits(eu, 3, binary, "has not seen all its linked regions at version 8")
+
+        finalize(us)
+        eu.ready(3)
+        assert get_json(f"{eu.url(3)}/v1/cluster/upgrade")["cluster_version"] == 8
+        post_json(f"{eu.url(3)}/v1/kv/carts/a?return_body", {"add": ["book"]})
+        eventually("the cart arrives", lambda: get_json(f"{us.url(1)}/v1/kv/carts/a") == ["book"], 120)

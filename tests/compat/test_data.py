@@ -71,7 +71,7 @@ def finalize(cluster: Cluster) -> None:
     assert status == 409 and b"host-3 does not respond" in body, (status, body)
     cluster.atoll("dev", "start", *worker)
     eventually("all processes respond", lambda: is_ready_to_finalize(cluster))
-    assert json.loads(cluster.atoll("upgrade", "status", "--json"))["cluster_version"] == 7
+    assert json.loads(cluster.atoll("upgrade", "status", "--json"))["cluster_version"] == 8
     # A stalled machine makes a process miss its turn to respond.
     eventually("a confirmation is asked for", lambda: "--yes" in cluster.atoll("upgrade", "finalize", status=2), tolerated=(AssertionError,))
     eventually("the upgrade is finalized", lambda: cluster.atoll("upgrade", "finalize", "--yes"), tolerated=(AssertionError,))
@@ -81,7 +81,7 @@ def finalize(cluster: Cluster) -> None:
 def stays_finalized(cluster: Cluster) -> None:
     """A restart keeps the version, and finalizing again changes nothing."""
     assert not json.loads(cluster.atoll("status", "--json"))["upgrade_unfinalized"]
-    assert json.loads(cluster.atoll("upgrade", "finalize", "--json")) == {"cluster_version": 8, "changed": False}
+    assert json.loads(cluster.atoll("upgrade", "finalize", "--json")) == {"cluster_version": 9, "changed": False}
     assert formats(cluster) == [3] * 2 * len(HOSTS)
 
 
@@ -100,7 +100,7 @@ def archives(*in_ci):
     return [pytest.param(path, id=path.name, marks=[pytest.mark.ci] if path.name.startswith(in_ci) else []) for path in ARCHIVES]
 
 
-@pytest.mark.parametrize("archive", archives("01b1f37d"))
+@pytest.mark.parametrize("archive", archives("01ee133d"))
 def test_data_after_the_grace_period(binary, tmp_path, archive):
     """By the real clock, the hosts were offline for days. They may remove a tombstone at any moment."""
     want = unpack(archive, tmp_path)
@@ -108,7 +108,7 @@ def test_data_after_the_grace_period(binary, tmp_path, archive):
         check(cluster, want, may_reap=True)
 
 
-@pytest.mark.parametrize("archive", archives("e23218d", "01b1f37d"))
+@pytest.mark.parametrize("archive", archives("e23218d", "01ee133d"))
 def test_data_of_a_release(binary, tmp_path, archive, monkeypatch):
     """The clocks are set to an hour after the data was written, so every tombstone must still exist."""
     want = unpack(archive, tmp_path)

@@ -56,9 +56,6 @@ def test_sessions_and_carts_survive_the_upgrade(django, old_binary, binary):
                     eventually("the release has sessions", lambda: len(gone) >= 5)
                     for k in (1, 2, 3):
                         hosts.change(k, new)
-                    # The release has made the database with sloppy quorums.
-                    assert "atoll bucket set redis-0 --pr 2 --pw 2" in command(hosts, new, "upgrade", "status").stderr
-                    hosts.atoll("bucket", "set", "redis-0", "--pr", "2", "--pw", "2")
                     eventually("finalized", lambda: command(hosts, new, "upgrade", "finalize", "--yes").returncode == 0)
                 finally:
                     is_over.set()

@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.upgrade, pytest.mark.isolated]
 LOAD = (workloads.Sets, workloads.Registers, workloads.Deletes, workloads.Expiry)
 PAUSE_S = 2
 EXIT_CONFLICT, EXIT_UNAVAILABLE, EXIT_CONFIG = 4, 75, 78
-REFUSAL = "the cluster was finalized at cluster version 8"
+REFUSAL = "the cluster was finalized at cluster version 9"
 
 
 class Served(Hosts):
@@ -142,23 +142,17 @@ def release_is_refused(hosts: Served, old: str, new: str) -> None:
 
 
 def older_client_works(hosts: Served, old: str, new: str) -> None:
-    """The commands of the release work on the finalized cluster, unless they would misread its records."""
-    backup = str(Path(hosts.folder.name) / f"backup-{uuid.uuid4()}")
+    """The commands of the release work on the finalized cluster, and each release opens the backups of the other."""
     command(hosts, new, "put", "notes", "finalized", "text").check_returncode()
-    read = ("get", "notes", "finalized", "--mode")
-    for words in [(*read, "routed"), (*read, "partition-aware"), ("get", "likes", "a"), ("status",)]:
+    reads = [("get", "notes", "finalized", "--mode", mode) for mode in ("routed", "partition-aware", "client-driven")]
+    for words in [*reads, ("get", "likes", "a"), ("status",)]:
         done = command(hosts, old, *words)
         assert done.returncode == 0, done
-    command(hosts, new, "backup", "--out", backup).check_returncode()
-    refusals = {
-        (*read, "client-driven"): "quorum_unavailable",
-        ("backup", "--out", f"{backup}-older"): "upgrade the atoll command",
-        ("restore", backup): "needs a later release",
-    }
-    for words, reason in refusals.items():
-        done = command(hosts, old, *words)
-        assert done.returncode != 0 and reason in done.stderr, done
-    print("ok   the client of the release reads, and gets no records of the new formats", flush=True)
+    for writer, reader in ((new, old), (old, new)):
+        backup = str(Path(hosts.folder.name) / f"backup-{uuid.uuid4()}")
+        for done in (command(hosts, writer, "backup", "--out", backup), command(hosts, reader, "restore", backup, "--yes")):
+            assert done.returncode == 0, done
+    print("ok   the client of the release reads, backs up and restores", flush=True)
 
 
 def rolls_back(hosts: Served, written: list[Samples], backup: str) -> None:
@@ -237,7 +231,7 @@ def test_finalization(old_binary, binary):
             hosts.change(3, new)
         with under_load(hosts, 3, "finalized"):
             done = eventually("finalized", lambda: command(hosts, new, "upgrade", "finalize", "--yes", "--json").stdout)
-            assert json.loads(done) == {"cluster_version": 8, "changed": True}
+            assert json.loads(done) == {"cluster_version": 9, "changed": True}
         rolls_back(hosts, written, backup)
         older_client_works(hosts, old, new)
         release_is_refused(hosts, old, new)
@@ -256,6 +250,26 @@ def test_region_of_the_release(old_binary: Path, binary: Path) -> None:
             eventually("finalized", lambda hosts=upgraded: command(hosts, str(binary), "upgrade", "finalize", "--yes").returncode == 0)
             for hosts in (upgraded, other):
                 eventually("the regions are in sync", lambda: command(eu, str(binary), "region", "sync", "--wait").returncode == 0)
+                hand_over(written, hosts.url(1))
+
+
+def test_two_regions_upgrade_and_go_back(old_binary: Path, binary: Path) -> None:
+    """Clients work in both regions, while their hosts change in turn. Each region ends with the writes of the other."""
+    old, new = str(old_binary), str(binary)
+    with Served(old, 3, partitions=16) as eu, Served(old, 3, partitions=16, beside=eu) as us:
+        eu.atoll("region", "link", "us", us.url(1), "--local-name", "eu")
+        for hosts in (eu, us):
+            hosts.atoll("bucket", "set", workloads.Registers.bucket, "--reconciliation", "lww")
+            samples.configure(hosts)
+        written = [Samples(us.url(1))]
+        for turn, (program, what) in enumerate([(new, "to this build"), (old, "back to the release")]):
+            with under_load(eu, 2 * turn, f"eu {what}"), under_load(us, 2 * turn + 1, f"us {what}"):
+                for k in (1, 2, 3):
+                    for hosts in (eu, us):
+                        hosts.change(k, program)
+            for hosts in (eu, us):
+                eventually("the regions are in sync", lambda program=program: command(eu, program, "region", "sync", "--wait").returncode == 0)
+                assert get_json(f"{hosts.url(1)}/v1/cluster/upgrade")["cluster_version"] == 8
                 hand_over(written, hosts.url(1))
 
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use dynamo_core::id::{ClusterId, NodeId};
 use dynamo_core::limits::REGION_RETRY;
 use dynamo_core::membership::cluster_view::ClusterView;
-use dynamo_core::membership::links::check_version;
 use dynamo_core::operators::messages::usage::{USAGE_PATH, UsageRequest};
 use dynamo_core::operators::usage::estimate::buckets_in_use;
 use dynamo_core::regions::far::{LinkRefusal, mesh};
@@ -16,7 +15,7 @@ use dynamo_core::regions::linking::{
 use dynamo_core::regions::messages::{
     Caller, HandshakeResponse, LINK_HELLO_PATH, LinkRequest, REGIONS_PATH,
 };
-use dynamo_core::regions::{mismatch, removed, version7};
+use dynamo_core::regions::{finalizing, mismatch, removed};
 use http::{Method, StatusCode};
 use service_kit::http::error::{ErrorCode, Outcome};
 use tokio::task::JoinSet;
@@ -79,10 +78,7 @@ impl Regions {
         let hello = hello.map_err(explain)?;
         let call = (sent, self.runner.clock.wall());
         region.progress.lock().clock_skew_ms = hello.time_ms.map(|time| clock_skew_ms(call, time));
-        let cluster_version = hello.cluster_version;
-        check_version(cluster_version).map_err(|error| error.to_string())?;
-        version7::check(&view, &hello).map_err(|refusal| refusal.to_string())?;
-        let request = LinkRequest { cluster: hello.cluster, cluster_version };
+        finalizing::check(&view, &hello).map_err(|refusal| refusal.to_string())?;
         if linked != Some(hello.cluster) {
             let mut known = view.links().chain(view.forgotten_links()).map(|link| link.cluster);
             // In all other cases the agent refuses the link, and says why.
@@ -92,11 +88,9 @@ impl Regions {
             {
                 self.check_merge(&view, region).await?;
             }
-            self.link(region, request).await?;
+            let HandshakeResponse { cluster, cluster_version, .. } = hello;
+            self.link(region, LinkRequest { cluster, cluster_version }).await?;
             return Err("it is being linked".to_owned());
-        }
-        if view.links().any(|link| link.cluster == hello.cluster && !link.reads_second_crdt) {
-            self.link(region, request).await?;
         }
         if !hello.is_linked {
             return Err(format!("it refuses: {}", LinkRefusal::Unlinked(view.cluster())));
@@ -109,15 +103,12 @@ impl Regions {
         Ok(Far { cluster, partitions, rules: mismatch::rules_digest(&view, &hello) })
     }
 
-    /// Tells the agent when all linked regions have cluster version 8. Every handshake tries that anew.
+    /// Tells the agent when all linked regions are finalized. Every handshake tries that anew.
     async fn note_finalized(&self, view: &ClusterView) {
-        if view.shares_version8() {
-            return;
-        }
         let hellos: Vec<_> =
             self.all().iter().filter_map(|region| region.hello.load_full()).collect();
         let hellos: Vec<&HandshakeResponse> = hellos.iter().map(Arc::as_ref).collect();
-        if version7::may_finalize(view, &hellos) {
+        if finalizing::may_finalize(view, &hellos) {
             let request = AgentRequest::Finalized(view.links().map(|link| link.cluster).collect());
             if let Err(why) =
                 self.ask_agent::<AgentLinks>((Method::POST, LINKS_PATH), &request).await
@@ -173,7 +164,7 @@ impl Regions {
                 if hello.cluster != probe.cluster {
                     return Err(format!("{url} leads to another cluster"));
                 }
-                version7::check(&view, &hello).map_err(|refusal| refusal.to_string())
+                finalizing::check(&view, &hello).map_err(|refusal| refusal.to_string())
             });
         }
         calls.join_all().await.into_iter().collect()

@@ -198,9 +198,6 @@ impl Set {
         let mut bucket = self.send(client, &steps.first).await?;
         if steps.waits_for_move {
             self.await_move(client, &bucket, &steps.quorums, output).await?;
-        }
-        // A host of the last release does not derive the quorums.
-        if steps.quorums.apply(bucket.props) != bucket.props {
             bucket = self.send(client, &steps.quorums).await?;
         }
         add_strict_warning(&mut bucket, &before);
@@ -298,8 +295,7 @@ impl BucketCommand {
     }
 }
 
-/// The document lacks this warning if it comes from 0.9.0, or from a request after the one that made
-/// the change.
+/// The document lacks this warning if it comes from a request after the one that made the change.
 fn add_strict_warning(bucket: &mut BucketDocument, before: &BucketProps) {
     if let Some(warning) = strict_warning(&bucket.bucket, before, &bucket.props)
         && !bucket.warnings.contains(&warning)

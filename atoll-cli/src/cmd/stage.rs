@@ -80,7 +80,7 @@ impl Stage {
         if output.is_json() {
             output.document(&answers)?;
         } else {
-            // The plan has the warning too, but not at an older host, and it may never be shown.
+            // The plan has the warning too, but it may never be shown.
             if changes.iter().any(|change| matches!(change, Change::ForceRemove { .. })) {
                 output.note(FORCE_REMOVE_WARNING);
             }

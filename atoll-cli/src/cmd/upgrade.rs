@@ -6,6 +6,7 @@ use atoll_client::{Client, ProcessState, UpgradeStatus};
 use clap::Subcommand;
 use dynamo_core::cluster_version::{RELEASE, Unsupported};
 use dynamo_core::membership::buckets::quorums::session_warnings;
+use dynamo_core::membership::cluster_view::ClusterView;
 use serde_json::json;
 
 use super::confirm::{can_ask, is_agreed};
@@ -45,15 +46,23 @@ impl UpgradeCommand {
         let status = client.cluster().upgrade_status().await?;
         match self {
             Self::Status => {
-                let warnings = session_warnings(&client.cluster().ring().await?);
-                show(&status, &warnings, output)
+                let ring = client.cluster().ring().await?;
+                let warnings = session_warnings(&ring);
+                let view = ClusterView::from_snapshot(ring).ok();
+                let too_old = view.and_then(|view| view.check_current().err());
+                show(&status, &warnings, too_old, output)
             }
             Self::Finalize { yes } => finalize(client, &status, yes, output).await,
         }
     }
 }
 
-fn show(status: &UpgradeStatus, warnings: &[String], output: Output) -> Done {
+fn show(
+    status: &UpgradeStatus,
+    warnings: &[String],
+    too_old: Option<Unsupported>,
+    output: Output,
+) -> Done {
     if output.is_json() {
         let mut document = json!(status);
         document["warnings"] = json!(warnings);
@@ -77,8 +86,8 @@ fn show(status: &UpgradeStatus, warnings: &[String], output: Output) -> Done {
     for warning in warnings {
         output.note(format!("warning: {warning}"));
     }
-    if !cluster_version.is_current() {
-        output.note(Unsupported::Unfinalized(*cluster_version).to_string());
+    if let Some(reason) = too_old {
+        output.note(reason.to_string());
         output.note(format!("until then, a host that runs {RELEASE} waits, and does not respond"));
     }
     for obstacle in obstacles {

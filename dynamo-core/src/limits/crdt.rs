@@ -17,10 +17,6 @@ pub const CRDT_NAME_BYTES_MAX: usize = KEY_BYTES_MAX;
 /// duplicate of one of them counts once as soon as the two meet.
 pub const SHARE_INCREMENTS_MAX: usize = 16;
 
-/// Before cluster version 8, the seconds without an increment after which a share of a busy counter
-/// keeps only its sum.
-pub const SHARE_IDLE_S: u64 = 12 * 60 * 60;
-
 /// Maps inside each other, including the object itself. A cart with lines and their options has
 /// three. Every level takes stack space in each join.
 pub const CRDT_DEPTH_MAX: usize = 4;
@@ -35,10 +31,6 @@ pub const CRDT_REMOVALS_BYTES_MAX: usize = 32 * 1024;
 /// Seconds by which a waiting removal outlasts its settling, unless its room is needed. Removed content
 /// would return if the settled time were too early.
 pub const CRDT_REMOVAL_KEPT_S: u64 = 24 * 60 * 60;
-
-/// Before cluster version 8, the seconds for which a CRDT keeps its expired content after a new life has
-/// begun.
-pub const CRDT_PAST_KEPT_S: u64 = 7 * 24 * 60 * 60;
 
 /// Milliseconds by which the renewal of a bucket's TTL counts as earlier than it is, so that it loses to
 /// a requested expiry that it has raced with. It covers a write and the tolerated difference of clocks.

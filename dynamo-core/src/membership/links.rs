@@ -1,9 +1,9 @@
 //! The other regions that this cluster is linked with, and those that it has forgotten.
 //!
-//! *Facts* describe a link: that it was made, that the other region reads CRDTs in their second
-//! format, and that it was forgotten. A fact is a register of
-//! a bucket without properties, under a name that no bucket can have. So it is stored and gossiped as
-//! these are. One more register has the nodes that the other region has force-removed.
+//! *Facts* describe the links: that one was made, that it was forgotten, and that all regions have a
+//! cluster version. A fact is a register of a bucket without properties, under a name that no bucket can
+//! have. So it is stored and gossiped as these are. One more register has the nodes that the other region
+//! has force-removed.
 //!
 //! Invariant: facts are only added. A forgotten cluster stays forgotten, in any order of gossip.
 
@@ -15,7 +15,7 @@ use super::buckets::DEFAULTS;
 use super::credentials::{self, Slot};
 use super::registers::{BucketEntry, Registers};
 use super::view::{Delta, Membership};
-use crate::cluster_version::{ClusterVersion, Format, OLDEST_PEER_RELEASE};
+use crate::cluster_version::{ClusterVersion, OLDEST_PEER_RELEASE};
 use crate::id::{ClusterId, NodeId};
 use crate::limits::{
     LINK_ACCESS_BYTES_MAX, LINKS_KNOWN_MAX, LINKS_MAX, NODES_EVER_MAX, REGION_NAME_BYTES_MAX,
@@ -26,8 +26,8 @@ use crate::versions::clock::hlc::Hlc;
 /// The fact `_linked.CLUSTER.NAME`.
 const LINKED: &str = "_linked.";
 
-/// The fact `_crdt2.CLUSTER`. Without it, a host of 0.9.0 writes the first format of CRDTs, and
-/// ignores `delete_wins`.
+/// The fact `_crdt2.CLUSTER`. Every new link has it. With the stamp of the link, it tells
+/// [that from an older one](Link::made_finalized).
 const SECOND_CRDT: &str = "_crdt2.";
 
 /// The fact `_forgotten.CLUSTER`.
@@ -36,9 +36,35 @@ const FORGOTTEN: &str = "_forgotten.";
 /// The register `_removed.CLUSTER`.
 const REMOVED: &str = "_removed.";
 
-/// The fact that all regions have cluster version 8. Agents of 0.9.0 refuse it, so a cluster at version 7
-/// never has it.
-const FINALIZED: &str = "_regions.8";
+/// The fact `_regions.VERSION`: all regions have this cluster version. Agents that do not support the
+/// version refuse the fact, so no cluster has it before that version.
+const REGIONS: &str = "_regions.";
+
+/// The cluster version of several regions, as rings and handshakes state it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RegionsVersion {
+    /// True from version 8 on. Release 0.10.0 knows only this field.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    regions_finalized: bool,
+    /// Any later version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    regions_version: Option<ClusterVersion>,
+}
+
+impl RegionsVersion {
+    pub fn of(version: ClusterVersion) -> Self {
+        Self {
+            regions_finalized: version >= ClusterVersion::V0_10,
+            regions_version: (version > ClusterVersion::V0_10).then_some(version),
+        }
+    }
+
+    pub fn version(self) -> ClusterVersion {
+        let flagged = self.regions_finalized.then_some(ClusterVersion::V0_10);
+        self.regions_version.or(flagged).unwrap_or_default()
+    }
+}
 
 /// Another region.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,9 +75,6 @@ pub struct Link {
     /// True if an operator has given it up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub forgotten: bool,
-    /// False only for a link from before 0.4.0 that has not been up since both regions were finalized.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub reads_second_crdt: bool,
     /// True if both clusters were finalized when it was made, so it has always replicated properties.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub made_finalized: bool,
@@ -68,7 +91,7 @@ impl Link {
 }
 
 /// Why a region-local bucket cannot be shared yet.
-pub(super) const AWAITS_REGIONS: &str = "region-local objects have the formats of cluster version 8, \
+pub(super) const AWAITS_REGIONS: &str = "region-local objects have the formats of this cluster version, \
     which a linked region may not read yet; run `atoll upgrade finalize` in all regions first";
 
 /// Why a link is not made or forgotten.
@@ -128,6 +151,11 @@ fn second_crdt(register: &str) -> Option<ClusterId> {
     register.strip_prefix(SECOND_CRDT)?.parse().ok()
 }
 
+fn version_of_regions(register: &str) -> Option<ClusterVersion> {
+    let version = ClusterVersion(register.strip_prefix(REGIONS)?.parse().ok()?);
+    (ClusterVersion::V0_10..=ClusterVersion::LATEST).contains(&version).then_some(version)
+}
+
 fn removed(register: &str) -> Option<ClusterId> {
     register.strip_prefix(REMOVED)?.parse().ok()
 }
@@ -138,27 +166,44 @@ pub(super) fn is_fact(register: &str) -> bool {
         || forgotten(register).or(second_crdt(register)).or(removed(register)).is_some()
         || Slot::parse(register).is_some()
         || register == DEFAULTS
-        || register == FINALIZED
+        || version_of_regions(register).is_some()
 }
 
-pub(super) fn are_finalized(registers: &Registers) -> bool {
-    registers.buckets.contains_key(FINALIZED)
+/// The highest version at which all linked regions were seen.
+pub(super) fn regions_version(registers: &Registers) -> ClusterVersion {
+    registers.buckets.keys().filter_map(|name| version_of_regions(name)).max().unwrap_or_default()
 }
 
-/// Notes that the regions `seen` [have version 8](crate::regions::version7). `None` if that is known, or
-/// if this cluster has another link by now.
+/// See [`ClusterView::shared_version`](super::cluster_view::ClusterView::shared_version).
+pub fn shared_version(view: &Membership) -> ClusterVersion {
+    if links(view.registers()).iter().all(|link| link.forgotten) {
+        return view.cluster_version();
+    }
+    view.cluster_version().min(regions_version(view.registers()))
+}
+
+/// Checks that this cluster can exchange records with a region at `version`.
+pub fn check_version(version: ClusterVersion) -> Result<(), LinkError> {
+    version.is_current().ok_or(LinkError::RegionNotFinalized(version))
+}
+
+/// The fact that all regions count as having `version`.
+pub(crate) fn at_version(view: &Membership, version: ClusterVersion, wall: WallMs) -> Delta {
+    facts(view, [format!("{REGIONS}{version}")], wall).unwrap_or_default()
+}
+
+/// Notes that the regions `seen` [have the version of this cluster](crate::regions::finalizing). `None` if
+/// that is known, or if this cluster has another link by now.
 pub fn finalize(view: &Membership, seen: &BTreeSet<ClusterId>, wall: WallMs) -> Option<Delta> {
     let known = links(view.registers());
     let has_seen_all = known.iter().all(|link| link.forgotten || seen.contains(&link.cluster));
-    let is_due = has_seen_all && awaits_regions(view);
-    facts(view, is_due.then(|| FINALIZED.to_owned()), wall)
+    let is_due = has_seen_all && view.cluster_version().is_finalized() && awaits_regions(view);
+    is_due.then(|| at_version(view, view.cluster_version(), wall))
 }
 
-/// True if region-local buckets have the records of version 8, and shared ones must not.
+/// True if region-local buckets may have formats that shared ones must not.
 pub(super) fn awaits_regions(view: &Membership) -> bool {
-    view.cluster_version().allows(Format::SettledMerges)
-        && !are_finalized(view.registers())
-        && links(view.registers()).iter().any(|link| !link.forgotten)
+    shared_version(view) < view.cluster_version()
 }
 
 pub(super) fn is_forgotten(registers: &Registers, cluster: ClusterId) -> bool {
@@ -183,17 +228,11 @@ pub(super) fn links(registers: &Registers) -> Vec<Link> {
         cluster,
         forgotten: gone.contains(&cluster),
         made_finalized: is_linked_with_second_crdt(cluster, name),
-        reads_second_crdt: registers.buckets.contains_key(&format!("{SECOND_CRDT}{cluster}")),
         force_removed: force_removed(cluster).unwrap_or_default(),
     };
     let mut links: Vec<Link> = names().filter_map(|name| linked(name)).map(link).collect();
     links.dedup_by_key(|link| link.cluster);
     links
-}
-
-/// Checks that this cluster can exchange records with a region at `version`.
-pub fn check_version(version: ClusterVersion) -> Result<(), LinkError> {
-    if version.is_current() { Ok(()) } else { Err(LinkError::RegionNotFinalized(version)) }
 }
 
 /// Links `cluster`, which has the cluster version `version`, as the region `name`. `None` if that
@@ -211,11 +250,10 @@ pub fn link(
     }
     check_version(version)?;
     let known = links(view.registers());
-    let format = format!("{SECOND_CRDT}{cluster}");
     match known.iter().find(|link| link.cluster == cluster) {
         Some(link) if link.forgotten => return Err(LinkError::Forgotten(cluster)),
         Some(link) if link.name != name => return Err(LinkError::OtherName(link.name.clone())),
-        Some(link) => return Ok(facts(view, (!link.reads_second_crdt).then_some(format), wall)),
+        Some(_) => return Ok(None),
         None => {}
     }
     let active = || known.iter().filter(|link| !link.forgotten);
@@ -226,11 +264,10 @@ pub fn link(
         return Err(LinkError::TooMany);
     }
     view.cluster().ok_or(LinkError::NotFounded)?;
-    // A cluster without links writes version 8 already, and must not go back.
-    let is_finalized =
-        view.cluster_version().allows(Format::SettledMerges) && active().count() == 0;
-    let names = [format, format!("{LINKED}{cluster}.{name}")].into_iter();
-    Ok(facts(view, names.chain(is_finalized.then(|| FINALIZED.to_owned())), wall))
+    // A cluster without links writes its own version already, and must not go back.
+    let version = (active().count() == 0).then(|| format!("{REGIONS}{}", view.cluster_version()));
+    let names = [format!("{SECOND_CRDT}{cluster}"), format!("{LINKED}{cluster}.{name}")];
+    Ok(facts(view, names.into_iter().chain(version), wall))
 }
 
 /// Forgets the region `name`, and erases its credentials. `None` if it is forgotten already.

@@ -101,8 +101,7 @@ pub(super) fn next_version(view: &Membership, name: &str, at: Hlc) -> Version {
     let known = view.registers().buckets.get(name);
     let mut version = known.map(|entry| entry.version.clone()).unwrap_or_else(|| {
         let all = links(view.registers()).into_iter();
-        let finalized = all.filter(|link| !link.forgotten && link.reads_second_crdt);
-        finalized.map(|link| (link.cluster, Hlc(0))).collect()
+        all.filter(|link| !link.forgotten).map(|link| (link.cluster, Hlc(0))).collect()
     });
     // An empty version stands for the stamp.
     if let Some(cluster) = view.cluster().filter(|_| !version.is_empty()) {

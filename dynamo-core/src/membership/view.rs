@@ -20,6 +20,7 @@ use super::cluster_view::ClusterView;
 use super::credentials::{self, Slot};
 use super::fold::{Fold, FoldCache};
 use super::history::{Event, History, HistoryError, Outline};
+use super::links::{self, RegionsVersion};
 use super::member::MemberStatus;
 use super::moves::Moves;
 use super::registers::{BucketEntry, Registers, StagedChange, StagedEntry, WriteStamp};
@@ -437,8 +438,8 @@ impl Membership {
             local_buckets: self.registers.buckets_where(|entry| !entry.regions.is_all()),
             local_by_default: !self.registers.default_regions().is_all(),
             links_revision: credentials::revision(&self.registers),
-            links: super::links::links(&self.registers),
-            regions_finalized: super::links::are_finalized(&self.registers),
+            links: links::links(&self.registers),
+            regions: RegionsVersion::of(links::regions_version(&self.registers)),
         })
     }
 

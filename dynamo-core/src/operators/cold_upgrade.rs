@@ -1,5 +1,5 @@
-//! The upgrade of a cluster whose version is below [`ClusterVersion::LOWEST`]. This build cannot write
-//! the formats of such a cluster, so all its hosts must change at once.
+//! The upgrade of a cluster that writes the formats of a version below [`ClusterVersion::LOWEST`], for itself
+//! or for its linked regions. This build cannot write them, so all its hosts must change at once.
 //!
 //! Invariant: an agent raises the version only after a majority of the members has responded with this
 //! build's version, and none as an older release, or once a member has raised it. Silence proves
@@ -10,24 +10,48 @@ use super::upgrade::Reply;
 use crate::cluster_version::{ClusterVersion, OLDEST_PEER_RELEASE, RELEASE};
 use crate::id::NodeId;
 use crate::membership::cluster_view::{ClusterView, NodeInfo};
+use crate::membership::links;
+use crate::membership::view::{Delta, Membership};
+use crate::time::WallMs;
 
-/// Why the version is not raised yet.
+/// Why the version is not raised yet. `version` is that of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Awaited {
     #[error(
-        "a rolling upgrade needs a finalized {OLDEST_PEER_RELEASE}, but this cluster has version \
-         {version}, and an older release runs on {}. The data of this host is unchanged. Either \
-         stop all hosts and start them with {RELEASE}, or install this host's previous release again, \
-         and run `atoll upgrade finalize` once all hosts run {OLDEST_PEER_RELEASE}",
+        "a rolling upgrade needs a finalized {OLDEST_PEER_RELEASE}, but this cluster {}, and an older \
+         release runs on {}. The data of this host is unchanged. Either stop all hosts and start them \
+         with {RELEASE}, or install this host's previous release again, and run `atoll upgrade finalize` \
+         in every region once all hosts run {OLDEST_PEER_RELEASE}",
+        shortcoming(*version),
         names.join(", ")
     )]
     Older { version: ClusterVersion, names: Vec<String> },
     #[error(
-        "this cluster has version {version}, so it is upgraded once a majority of its members runs \
-         {RELEASE}; waiting for {}",
+        "this cluster {}, so it is upgraded once a majority of its members runs {RELEASE}; waiting for {}",
+        shortcoming(*version),
         names.join(", ")
     )]
     Majority { version: ClusterVersion, names: Vec<String> },
+}
+
+fn shortcoming(version: ClusterVersion) -> String {
+    if version.is_current() {
+        format!("has not seen all its linked regions at version {}", ClusterVersion::LOWEST)
+    } else {
+        format!("has version {version}")
+    }
+}
+
+/// True if the agent knows a cluster that must be upgraded in this way.
+pub fn is_needed(view: &Membership) -> bool {
+    view.fold().is_some() && !links::shared_version(view).is_current()
+}
+
+/// The change that upgrades it. Regions with a lower version [get nothing](crate::regions::finalizing) from
+/// then on, until they have that version too.
+pub fn raise(view: &Membership, wall: WallMs) -> Delta {
+    let version = ClusterVersion::LOWEST;
+    Delta { cluster_version: Some(version), ..links::at_version(view, version, wall) }
 }
 
 /// The other nodes that the agent `me` asks for their versions.
@@ -36,7 +60,8 @@ pub fn to_ask(view: &ClusterView, me: NodeId) -> impl Iterator<Item = &NodeInfo>
 }
 
 /// Checks that the agent `me` may raise the version, given the latest replies of [`to_ask`]. `of_seeds`
-/// are those that name no node, by their addresses: an older release may have moved.
+/// are those that name no node, by their addresses: an older release may have moved. The `cluster_version`
+/// of a reply must be the [shared one](ClusterView::shared_version) of its sender.
 pub fn check(
     view: &ClusterView,
     me: NodeId,

@@ -15,7 +15,7 @@ pub struct Reachability(BTreeMap<NodeId, BTreeSet<NodeId>>);
 
 impl Reachability {
     /// A node that has not responded in time reaches nobody: it may have waited for a ping. One that
-    /// refuses the request, as release 0.9.0 does, is judged by the pings of the others.
+    /// refuses the request is judged by the pings of the others.
     pub fn of(reports: &[NodeReport<PeerList>]) -> Self {
         let silent_peers = |of: &NodeReport<PeerList>| match &of.report {
             Some(report) => report.peers.iter().copied().collect(),

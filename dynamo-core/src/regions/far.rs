@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::finalizing::version_beside;
 use super::messages::{CALLER_NODE_HEADER, Caller, HandshakeResponse, Rules};
 use crate::class::Class;
 use crate::id::{ClusterId, KeyHash, NodeId, StoreId};
 use crate::key::{Bucket, ObjectKey};
 use crate::limits::TREE_KEYS_MAX;
 use crate::membership::cluster_view::ClusterView;
+use crate::membership::links::RegionsVersion;
 use crate::repair::merkle::{KeyEntry, Leaf, Prefix};
 use crate::repair::messages::reap::{ReapCheckResponse, ReapItem, ReapPresence, ReapResult};
 use crate::repair::reap::round::may_miss_leaving_node;
@@ -86,7 +88,7 @@ pub fn hello(view: &ClusterView, from: ClusterId) -> HandshakeResponse {
         buckets: view.buckets().map(rules).collect(),
         is_linked: view.links().any(|link| link.cluster == from),
         cluster_version: view.cluster_version(),
-        regions_finalized: super::version7::is_finalized_beside(view, from),
+        regions: RegionsVersion::of(version_beside(view, from)),
         links: view.links().chain(view.forgotten_links()).cloned().collect(),
         force_removed: super::removed::of_cluster(view),
     }

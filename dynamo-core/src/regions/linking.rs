@@ -164,7 +164,7 @@ pub enum AgentRequest {
     /// A router leaves these for the worker of its host.
     ApiKeys(KeyStates),
     Update(ClusterId, Update),
-    /// These are all linked regions, and [all have version 8](super::version7::may_finalize).
+    /// These are all linked regions, and [all are finalized](super::finalizing::may_finalize).
     Finalized(BTreeSet<ClusterId>),
     /// See [`set_removed`](crate::membership::links::set_removed).
     Removed {

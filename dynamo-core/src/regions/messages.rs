@@ -17,7 +17,7 @@ use crate::id::{ClusterId, NodeId};
 use crate::limits::{
     OUTBOX_PAGE_BYTES_MIN, REGION_CLOCK_SKEW_MS_MAX, REGION_LAG_MS_MAX, REGION_TROUBLE_MAX,
 };
-use crate::membership::links::Link;
+use crate::membership::links::{Link, RegionsVersion};
 use crate::params::{BucketProps, Reconciliation, Regions};
 use crate::repair::messages::reap::{REAP_CHECK_PATH, REAP_PATH};
 use crate::repair::messages::tree::{ObjectDto, TREE_DIGESTS_PATH, TREE_KEYS_PATH};
@@ -139,9 +139,9 @@ pub struct HandshakeResponse {
     /// Decides which formats the region reads.
     #[serde(default, skip_serializing_if = "ClusterVersion::is_first")]
     pub cluster_version: ClusterVersion,
-    /// True if it and its other links [have version 8](super::version7).
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub regions_finalized: bool,
+    /// The version that it and its [other links](super::finalizing) have.
+    #[serde(flatten)]
+    pub regions: RegionsVersion,
     /// Its links, including forgotten ones: at most [`LINKS_KNOWN_MAX`](crate::limits::LINKS_KNOWN_MAX).
     #[serde(default)]
     pub links: Vec<Link>,

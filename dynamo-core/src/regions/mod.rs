@@ -22,12 +22,13 @@
 //! | [`linking`] | making a link, and keeping it configured |
 //! | [`mismatch`] | buckets whose properties differ |
 //! | [`mismatched_links`] | third regions that only one end of a link is linked with |
-//! | [`version7`] | links with regions whose upgrade is not finalized |
+//! | [`finalizing`] | links between regions whose cluster versions differ |
 //!
 //! Not here: which regions are linked ([`crate::membership::links`]).
 
 pub mod compare;
 pub mod far;
+pub mod finalizing;
 pub mod linking;
 pub mod messages;
 pub mod mismatch;
@@ -39,4 +40,3 @@ pub mod removed;
 pub mod restore;
 pub mod sending;
 pub mod sync;
-pub mod version7;

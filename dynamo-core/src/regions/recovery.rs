@@ -105,7 +105,6 @@ pub struct Recovery {
     pub horizons: BTreeMap<ClusterId, Horizon>,
     /// True while some region may lack records of this store.
     pub has_unsent: bool,
-    /// Empty under cluster version 7.
     #[serde(default, skip_serializing_if = "SpreadLog::is_empty")]
     pub spread: SpreadLog,
 }
@@ -174,7 +173,7 @@ pub struct RecoveryUpdate {
     /// A region that has received everything, with the [`horizon`] of this cluster for it. So a
     /// horizon outlives the hosts that have noted it.
     pub compared: Option<(ClusterId, Horizon)>,
-    /// The settled times. They need cluster version 8.
+    /// The settled times.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub observed: Vec<Observation>,
 }

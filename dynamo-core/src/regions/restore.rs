@@ -15,7 +15,7 @@
 //!   filled takes over their [last-use time](crate::repair::reap::spread::inherited_last_use).
 //! - Until all nodes of the ring have responded, an answer lasts only [`AGE_ANSWER_LIFETIME`], and an outdated store passes
 //!   its proof on for as long before it is discarded. After a wipe, the [new store waits](wait_of_empty_store)
-//!   instead. So from cluster version 8 on, the answers of a store never admit the one that replaces it.
+//!   instead. So the answers of a store never admit the one that replaces it.
 //! - The check trusts nothing that comes with the snapshot. Its ring may lack nodes, so the store remembers its
 //!   pauses. Its clock may be wrong, so only the cluster's time can show that no check is needed.
 
@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::recovery::{Gap, Recovery};
-use crate::cluster_version::{ClusterVersion, Format};
+use crate::cluster_version::ClusterVersion;
 use crate::id::{NodeId, StoreId};
 use crate::limits::{AGE_ANSWER_LIFETIME, RESTORED_MS};
 use crate::membership::cluster_view::ClusterView;
@@ -104,8 +104,7 @@ impl RestoreCheck {
         view: &ClusterView,
         now: ClockReading,
     ) -> (Self, Option<Gap>) {
-        let has_spread = view.cluster_version().allows(Format::SettledMerges);
-        let set_back = times.set_back.filter(|_| has_spread && times.in_use.is_some());
+        let set_back = times.set_back.filter(|_| times.in_use.is_some());
         let corrected = set_back.map(|it| it.in_use);
         let served = corrected.or(times.served).or(times.in_use);
         let age = corrected.or(times.in_use).map(|in_use| AgeCheck::new(me, in_use, now.wall));
@@ -229,10 +228,7 @@ impl RestoreCheck {
         if response.is_damaged || response.is_uninformed {
             self.admitted_until.remove(&peer);
         } else {
-            // Release 0.9.0 never sends its horizon to a node that cannot ask it.
-            let expires = view.cluster_version().allows(Format::SettledMerges);
-            let lifetime = if expires { AGE_ANSWER_LIFETIME } else { Duration::MAX };
-            self.admitted_until.insert(peer, now.mono.plus(lifetime));
+            self.admitted_until.insert(peer, now.mono.plus(AGE_ANSWER_LIFETIME));
         }
         // While a node is awaited, the others may learn of a removal from it.
         let is_open = !self.pauses.has_compared(peer) || self.pauses.awaits_node(view);
@@ -294,11 +290,11 @@ impl RestoreCheck {
 }
 
 /// The peers from which the store of `me` [inherits](crate::repair::reap::spread::inherited), if it has no
-/// `spread_by`. `None` under cluster version 7, and while rounds leave the node out.
+/// `spread_by`. `None` while rounds leave the node out.
 pub fn sources_of_spread(me: NodeId, view: &ClusterView) -> Option<Vec<NodeId>> {
     let nodes = view.nodes().filter(|node| node.status.may_hold()).map(|node| node.id);
     let (own, peers): (Vec<NodeId>, Vec<NodeId>) = nodes.partition(|node| *node == me);
-    (view.cluster_version().allows(Format::SettledMerges) && !own.is_empty()).then_some(peers)
+    (!own.is_empty()).then_some(peers)
 }
 
 /// The time from the start of its process in which an empty `store` takes no records, because a snapshot may
@@ -312,15 +308,8 @@ pub fn wait_of_empty_store(me: NodeId, store: StoreId, view: Option<&ClusterView
 }
 
 /// True if a store that has known cluster version `known` so far is older than every announcement, and
-/// takes the earliest time as its `spread_by` before it notes the version of `view`. Otherwise no store
-/// would have one if a host died just after the founding or the finalization.
-pub fn predates_announcements(
-    known: ClusterVersion,
-    view: &ClusterView,
-    is_founder: bool,
-    has_data: bool,
-) -> bool {
-    !known.allows(Format::SettledMerges)
-        && view.cluster_version().allows(Format::SettledMerges)
-        && (is_founder || has_data)
+/// takes the earliest time as its `spread_by` before it notes a later version. Otherwise no store would have
+/// one if a host died just after the founding, or after the [upgrade](crate::operators::cold_upgrade).
+pub fn predates_announcements(known: ClusterVersion, is_founder: bool, has_data: bool) -> bool {
+    known < ClusterVersion::V0_10 && (is_founder || has_data)
 }

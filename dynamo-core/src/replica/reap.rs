@@ -2,13 +2,11 @@
 //! ([`crate::repair::reap`]). The replica checks that nothing has changed since, and that no live data
 //! would be removed.
 
-use crate::id::ActorId;
 use crate::repair::messages::reap::{ReapAction, ReapItem, ReapResult};
 use crate::repair::reap::candidate::dead_since;
 use crate::time::WallMs;
 use crate::versions::apply::delete_wins::retired;
 use crate::versions::record::Record;
-use crate::versions::record::version7::{may_truncate, superseded_at, truncate};
 
 /// The change of a store that reaps a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,13 +24,10 @@ pub fn reap(
     item: &ReapItem,
     stored: &Record,
     has_hint: bool,
-    me: ActorId,
     now: WallMs,
 ) -> Result<Reaped, ReapResult> {
     match &item.action {
-        ReapAction::Remove | ReapAction::RemoveExpired | ReapAction::Truncate(_) if has_hint => {
-            Err(ReapResult::Changed)
-        }
+        ReapAction::Remove | ReapAction::RemoveExpired if has_hint => Err(ReapResult::Changed),
         _ if stored.is_empty() => Err(ReapResult::Absent),
         _ if item.query().digest(stored) != Some(item.digest) => Err(ReapResult::Changed),
         ReapAction::Remove => {
@@ -48,12 +43,6 @@ pub fn reap(
             epochs.iter().for_each(|last| shorter.clock_mut().retire(*last, now));
             Ok(Reaped { left: Some(shorter), died: None })
         }
-        ReapAction::Truncate(actors) if may_truncate(stored, actors, me) => {
-            let mut shorter = stored.clone();
-            truncate(&mut shorter, actors);
-            let died = superseded_at(stored, actors).unwrap_or_default();
-            Ok(Reaped { left: Some(shorter), died: Some(died) })
-        }
-        ReapAction::RemoveExpired | ReapAction::Truncate(_) => Err(ReapResult::Changed),
+        ReapAction::RemoveExpired => Err(ReapResult::Changed),
     }
 }

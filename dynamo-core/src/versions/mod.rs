@@ -4,7 +4,6 @@
 //!
 //! | layer | subject |
 //! |---|---|
-//! | [`rules`] | the formats that a write may use, and what it may forget |
 //! | [`clock`] | dots, version vectors, timestamps and causal contexts |
 //! | [`record`] | the siblings of one key, their join and their stored form |
 //! | [`crdt`] | counters, sets, registers and maps, and the values that a reader sees |
@@ -35,4 +34,3 @@ pub mod idempotency;
 pub mod messages;
 pub mod name_state;
 pub mod record;
-pub mod rules;

@@ -10,7 +10,6 @@ use dynamo_core::ring::ReplicaSets;
 use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::idempotency::cache::{DedupCache, PutsOf};
 use dynamo_core::versions::messages::placement::Placement;
-use dynamo_core::versions::rules::MergeRules;
 
 const ME: NodeId = NodeId(0);
 
@@ -75,7 +74,7 @@ fn a_restore_replaces_the_intact_copy_but_not_the_replies() {
 #[test]
 fn a_write_that_no_peer_has_is_awaited_while_it_can_be_acknowledged() {
     let (key, mut cache) = (KeyHash(1), DedupCache::default());
-    cache.follow(MergeRules::Version8 { settled: WallMs(0) }, Mono(0), WallMs(3_600_000));
+    cache.follow(WallMs(0), Mono(0), WallMs(3_600_000));
     let found = |cache: &DedupCache, fragment| {
         finding_with(inquiry("ii", Stake::Holder, fragment), cache.of(key), 59)
     };

@@ -44,7 +44,6 @@ fn links() -> Vec<Link> {
         forgotten,
         made_finalized: false,
         force_removed: [].into(),
-        reads_second_crdt: false,
     };
     vec![link("us", LINKED, false), link("asia", FORGOTTEN, true)]
 }

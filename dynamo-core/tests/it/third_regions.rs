@@ -24,14 +24,7 @@ const AP: ClusterId = ClusterId(3);
 
 fn linked(name: &str, cluster: ClusterId) -> Link {
     let name = name.to_owned();
-    Link {
-        name,
-        cluster,
-        forgotten: false,
-        made_finalized: false,
-        force_removed: [].into(),
-        reads_second_crdt: false,
-    }
+    Link { name, cluster, forgotten: false, made_finalized: false, force_removed: [].into() }
 }
 
 fn forgotten(name: &str, cluster: ClusterId) -> Link {

@@ -13,7 +13,7 @@ use super::{ApiState, problem};
 /// `POST /v1/key-facts`: adds facts durably, and returns all.
 ///
 /// # Errors
-/// 503 without a cluster, 501 if the upgrade is not finalized, 409 without room.
+/// 503 without a cluster, 409 without room.
 pub async fn add(
     State(state): State<ApiState>,
     headers: HeaderMap,

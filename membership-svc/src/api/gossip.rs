@@ -7,7 +7,7 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::response::{IntoResponse, Response};
 use dynamo_core::membership::gossip::GossipRefusal;
 use dynamo_core::membership::messages::gossip::{
-    GOSSIP_PROTOCOLS, GossipDecodeError, GossipMessage,
+    GOSSIP_PROTOCOL, GossipDecodeError, GossipMessage,
 };
 use dynamo_core::wire::headers::{HOST_CLOCK, HOST_STATUS, TIME};
 use http::HeaderValue;
@@ -73,7 +73,7 @@ async fn read(state: &ApiState, request: Request) -> Result<GossipMessage, Probl
         GossipDecodeError::Checksum => Problem::new(ErrorCode::DigestMismatch, error.to_string()),
         GossipDecodeError::Protocol(_) | GossipDecodeError::Unsupported(_) => {
             Problem::new(ErrorCode::ProtocolVersion, error.to_string())
-                .versions(*GOSSIP_PROTOCOLS.start(), *GOSSIP_PROTOCOLS.end())
+                .versions(GOSSIP_PROTOCOL, GOSSIP_PROTOCOL)
         }
     });
     let message = decoded?;

@@ -20,7 +20,7 @@ use crate::majority::{self, Timeouts};
 /// `PUT /v1/regions/{name}`.
 ///
 /// # Errors
-/// 409 if the name or the cluster is taken or forgotten, 501 if an upgrade is not finalized.
+/// 409 if the name or the cluster is taken or forgotten, 501 if the other region is too old.
 pub async fn link(
     State(state): State<ApiState>,
     Path(name): Path<String>,
@@ -61,7 +61,7 @@ pub async fn registers(
         AgentRequest::Finalized(regions) => {
             let wall = state.agent.clock.wall();
             if change(&state, |view| Ok(links::finalize(view, &regions, wall))).await? {
-                tracing::info!("all linked regions have cluster version 8");
+                tracing::info!("all linked regions are finalized");
             }
         }
         AgentRequest::Removed { cluster, sender, nodes } => {
@@ -100,7 +100,7 @@ pub async fn offer(State(state): State<ApiState>) -> Result<Json<Offer>, Problem
 /// `POST /v1/links/buckets`.
 ///
 /// # Errors
-/// 404 if the region is not linked, 501 if the upgrade is not finalized.
+/// 404 if the region is not linked.
 pub async fn adopt(
     State(state): State<ApiState>,
     StrictJson(AdoptRequest { offer, in_use }): StrictJson<AdoptRequest>,
@@ -130,7 +130,7 @@ pub async fn adopt(
 /// `PUT /v1/region/bucket-defaults`.
 ///
 /// # Errors
-/// 501 if the upgrade is not finalized.
+/// The change is refused, or cannot be stored.
 pub async fn set_default(
     State(state): State<ApiState>,
     StrictJson(BucketRegions { regions }): StrictJson<BucketRegions>,

@@ -19,6 +19,7 @@ use dynamo_core::membership::member::Addresses;
 use dynamo_core::membership::registers::{BucketEntry, StagedEntry};
 use dynamo_core::membership::state::{NodeState, Stamp};
 use dynamo_core::membership::view::{Delta, Membership};
+use dynamo_core::operators::cold_upgrade;
 use dynamo_core::time::{Mono, WallMs};
 use parking_lot::{Mutex, MutexGuard};
 use redb::{ReadTransaction, ReadableTable, TableDefinition};
@@ -161,13 +162,13 @@ impl Store {
         }
     }
 
-    /// What the agent knows, if its cluster is below [`ClusterVersion::LOWEST`]. Changes no file. A lost
-    /// or damaged file gives `None`: such an agent accepts gossip only from an upgraded cluster.
+    /// What the agent knows, if its cluster needs a [`cold_upgrade`]. Changes no file. A lost or damaged
+    /// file gives `None`: such an agent accepts gossip only from an upgraded cluster.
     ///
     /// Fails for a foreign or newer directory, and if `node.json` cannot be read.
     pub fn peek_below_lowest(directory: &Path) -> Result<Option<Membership>, StateFileError> {
         let noted = NodeFile::read(directory)?.map(|named| named.cluster_version);
-        if noted.is_some_and(ClusterVersion::is_current) {
+        if noted.is_some_and(|version| version > ClusterVersion::LOWEST) {
             return Ok(None);
         }
         let path = directory.join(DATABASE_FILE);
@@ -187,7 +188,7 @@ impl Store {
         };
         let mut view = Membership::new(me, Mono(0));
         view.apply(everything, Mono(0)).map_err(|_| StateFileError::Damaged("history"))?;
-        Ok(Some(view).filter(|view| view.fold().is_some() && !view.cluster_version().is_current()))
+        Ok(Some(view).filter(cold_upgrade::is_needed))
     }
 
     /// Summary of the history when it was last known. It has more events than were read back if the

@@ -158,8 +158,8 @@ export class Editor {
     return changeBetween(this.#type, this.version.tree, treeOfTyped(this.fields.text.value), { fieldTypes: this.found?.fieldTypes, assigns: this.#assigns });
   }
 
-  // An assignment is refused before an upgrade is finalized, and if the counter has had many
-  // increments since the read. The difference keeps those increments too, so it is sent instead.
+  // An assignment is refused if the counter has had many increments since the read.
+  // The difference keeps those increments too, so it is sent instead.
   async #sendChange(change, ttl) {
     try {
       await this.#writer.change(change, ttl);

@@ -26,7 +26,6 @@ use dynamo_core::repair::messages::tree::{
     TREE_KEYS_PATH, TreeMessageError,
 };
 use dynamo_core::repair::survey::page::{halve, join_pages};
-use dynamo_core::repair::survey::restore::check_format;
 use dynamo_core::repair::survey::restore::merge::is_outdated;
 use dynamo_core::repair::survey::sources::Sources;
 use dynamo_core::requests::failure_detector::PeerState;
@@ -38,7 +37,7 @@ use dynamo_core::wire::headers::{ACKS, ALL_REPLICAS};
 use futures_util::{StreamExt, stream};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, USER_AGENT};
 use http::{HeaderName, HeaderValue};
-use service_kit::http::error::{ErrorCode, Outcome, Problem};
+use service_kit::http::error::{ErrorCode, Problem};
 use utoipa::IntoParams;
 
 use super::backup::fetch;
@@ -176,11 +175,6 @@ async fn put_back(call: &Call<'_>, body: Body) -> Result<MergedDocument, Problem
         let detail = format!("the body is not a page of records: {error}");
         Problem::new(ErrorCode::BadFrame, detail)
     })?;
-    for (object, record) in &page.records {
-        check_format(record, ring.view.merge_rules(object.bucket())).map_err(|error| {
-            Problem::new(ErrorCode::NotImplemented, error.to_string()).outcome(Outcome::NotApplied)
-        })?;
-    }
     let (count, mut records) = (page.records.len() as u64, Vec::new());
     let mut checked = stream::iter(page.records)
         .map(|entry| unless_outdated(call.app, entry))

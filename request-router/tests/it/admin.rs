@@ -110,7 +110,7 @@ fn health_counts_the_nodes_that_answer() {
     let expected = serde_json::json!({
         "status": "healthy", "nodes": 3, "nodes_reachable": 3, "partitions": 8,
         "partitions_all_ok": 8, "partitions_quorum_ok": 8, "pending_moves": 0, "hints": 9,
-        "cluster_version": 8, "upgrade_unfinalized": false, "regions": [],
+        "cluster_version": 9, "upgrade_unfinalized": false, "regions": [],
     });
     assert_eq!(health, expected);
     let stop = |node: &str| cluster.survey(&format!("/v1/cluster/safe-to-stop?node={node}")).json();

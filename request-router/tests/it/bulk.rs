@@ -13,7 +13,6 @@ use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::clock::hlc::Hlc;
 use dynamo_core::versions::record::{Content, Record, Sibling, Value};
-use dynamo_core::versions::rules::MergeRules;
 use service_kit::http::error::{ErrorCode, Outcome};
 use test_support::wait;
 
@@ -180,7 +179,7 @@ fn records_are_merged_at_every_replica() {
 fn records_of_version_8_do_not_reach_an_older_client() {
     let cluster = Cluster::start(3);
     let object = objects(5, 1).remove(0);
-    let new = record(1, 2).written_under(MergeRules::UNSETTLED, object.position());
+    let new = record(1, 2).written_to(object.position());
     let status = |agent| {
         let headers = [("content-type", "application/json"), ("user-agent", agent)];
         request(cluster.router, "POST", "/v1/admin/partitions/5/records", &headers, b"{}").status

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use dynamo_core::id::{ClusterId, NodeId};
-use dynamo_core::membership::links::Link;
+use dynamo_core::membership::links::{Link, RegionsVersion};
 use dynamo_core::regions::messages::{
     CALLER_HEADER, CALLER_NODE_HEADER, Caller, LINK_HELLO_PATH, LINK_RECORDS_PATH,
 };
@@ -261,9 +261,9 @@ fn forgotten_regions_and_removed_nodes_learn_why_they_are_refused() {
         forgotten: cluster == gone,
         made_finalized: false,
         force_removed: [NodeId(7)].into(),
-        reads_second_crdt: false,
     };
     ring.links = vec![link("ap", gone), link("us", live)];
+    ring.regions = RegionsVersion::of(ring.cluster_version);
     ring.version.number += 1;
     cluster.agent.publish(&ring);
     let status = |path, from, to| {

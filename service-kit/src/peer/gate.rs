@@ -419,17 +419,17 @@ mod tests {
     fn older_processes_are_refused_at_any_cluster_version_but_no_client() {
         let gate = gate();
         let mut unfinalized = stamped(&identity(Some(1), 3));
-        assert!(unfinalized[X_ATOLL_SENDER].as_bytes().starts_with(b"7 "), "0.8.0 refuses it");
+        assert!(unfinalized[X_ATOLL_SENDER].as_bytes().starts_with(b"8 "), "0.9.0 refuses it");
         reword(&mut unfinalized, 0, "1");
         assert!(gate.check_headers(&unfinalized).is_ok(), "only the supported version counts");
         let mut older = unfinalized.clone();
-        older.insert(X_ATOLL_SUPPORTS, 6.into());
+        older.insert(X_ATOLL_SUPPORTS, 7.into());
         assert_eq!(gate.check_headers(&older).unwrap_err().code(), ErrorCode::ProtocolVersion);
 
         gate.identity.set_cluster(ClusterId(1), ClusterVersion::LATEST);
         gate.identity.set_cluster(ClusterId(1), ClusterVersion::FIRST);
         let finalized = stamped(&gate.identity);
-        assert!(finalized[X_ATOLL_SENDER].as_bytes().starts_with(b"8 ") && finalized.len() == 1);
+        assert!(finalized[X_ATOLL_SENDER].as_bytes().starts_with(b"9 ") && finalized.len() == 1);
         older.insert(X_ATOLL_SUPPORTS, ClusterVersion::LOWEST.0.into());
         assert!(gate.check_headers(&unfinalized).is_ok());
         assert_eq!(gate.check_headers(&older).unwrap_err().code(), ErrorCode::ProtocolVersion);

@@ -36,11 +36,11 @@ const ENTRIES_MAX: usize = 4 * CLOCK_ACTORS_THRESHOLD;
 /// A bug that the checks must notice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HotMutant {
-    /// A round needs equal records at all nodes, as in release 0.9.0.
+    /// A round needs equal records at all nodes.
     NeedsEqualRecords,
     /// A round asks every node once.
     AsksOnce,
-    /// A read fails unless its token lists every host, as in release 0.9.0.
+    /// A read fails unless its token lists every host.
     ListsEveryHost,
     /// A removal goes by the entries that its token lists.
     IgnoresOmitted,

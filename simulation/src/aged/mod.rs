@@ -40,9 +40,6 @@ const PERIODS_OF_A_DAY: usize = 4;
 const PERIOD: Duration = Duration::from_secs(DAY.as_secs() / PERIODS_OF_A_DAY as u64);
 const GRACE: Duration = Duration::from_millis(TOMBSTONE_GRACE_MS_DEFAULT);
 
-/// Half of the runs begin with so many days at cluster version 7, in which no clock is shortened.
-const UNFINALIZED_DAYS: usize = 14;
-
 /// Visits of customers in one period.
 const VISITS: usize = 18;
 
@@ -132,12 +129,8 @@ pub fn run(config: AgedConfig) -> Result<AgedReport, String> {
         // Each rebuilt replica retains it anew.
         run.kept_for += 12 * following::FEED.retention();
     }
-    let finalized_from = if seed % 4 < 2 { 0 } else { UNFINALIZED_DAYS * PERIODS_OF_A_DAY };
     let mut period = 0;
     while period < days * PERIODS_OF_A_DAY || !run.world.is_whole() {
-        if period == 0 || period == finalized_from {
-            run.world.set_finalized(period == finalized_from);
-        }
         run.faults.strike(&mut run.world, period);
         period += 1;
         run.period().map_err(|broken| format!("day {}: {broken}", period / PERIODS_OF_A_DAY))?;

@@ -27,7 +27,6 @@ struct Write {
     clock: Dvv,
     /// The clock that its client was shown.
     shown: Dvv,
-    is_of_version8: bool,
 }
 
 /// Every write event of a run.
@@ -102,14 +101,7 @@ impl Audit {
         }
         let clock = minted.delta.clock().clone();
         let shown = context.map(|context| context.clock.clone()).unwrap_or_default();
-        let is_of_version8 = minted.delta.needs_version8();
-        self.writes.entry(key).or_default().push(Write {
-            dot,
-            stamp,
-            clock,
-            shown,
-            is_of_version8,
-        });
+        self.writes.entry(key).or_default().push(Write { dot, stamp, clock, shown });
         Ok(())
     }
 
@@ -236,7 +228,7 @@ impl Audit {
     ) -> Vec<&'w Write> {
         let writes = self.writes.get(&key).map(Vec::as_slice).unwrap_or_default();
         let has_lower = |write: &Write| {
-            let is_lower = |other: &Write| other.is_of_version8 && other.stamp < write.stamp;
+            let is_lower = |other: &Write| other.stamp < write.stamp;
             let mut attempts = self.duplicates(key, &write.dot);
             attempts.any(|dot| writes.iter().any(|other| other.dot == dot && is_lower(other)))
         };

@@ -75,9 +75,6 @@ pub struct Edit {
     pub half_seen: BTreeSet<PutId>,
     /// The shown writes that the only attempt of this removal has found at its coordinator.
     pub found: BTreeSet<PutId>,
-    /// True for a delete under cluster version 7 that has made a plain tombstone, with a context from
-    /// before the first change.
-    pub predates_crdt: bool,
     /// The place of its last version in the order of last-write-wins; `None` if it has made none.
     pub rank: Option<(Generation, Hlc)>,
 }
@@ -87,7 +84,7 @@ impl Edit {
     #[must_use]
     pub fn new(effect: Effect) -> Self {
         let (half_seen, found) = (BTreeSet::new(), BTreeSet::new());
-        Self { effect, recounts: 0, half_seen, found, predates_crdt: false, rank: None }
+        Self { effect, recounts: 0, half_seen, found, rank: None }
     }
 }
 
@@ -202,7 +199,7 @@ fn check_kept(
             (false, _, true) if edit.rank.is_none() || edit.rank > login.rank => None,
             // Clocks order a login and a logout that know nothing of each other.
             (false, _, true) => return None,
-            (true, true, true) => cause_of_second_rank(made, promises.connected),
+            (true, true, true) => cause_of_second_rank(made),
             (true, true, false) => Some(KnownIssue::RemovedChangeReturns),
             (true, false, _) => None,
         };
@@ -247,8 +244,6 @@ fn check_added_stay(
                 has_missed_first.then_some(KnownIssue::RetryAppliedTwice)
             }
         };
-        let deletes_absent_key =
-            |(_, put, edit): &Write<'_>| edit.predates_crdt && put.stamps.1 >= add.stamps.0;
         // The context of a read that found only expired content covers that content.
         let follows_empty_read = |(_, put, edit): &Write<'_>| {
             matches!(&edit.effect, Effect::Delete { shown, has_context: true } if shown.is_empty())
@@ -256,8 +251,6 @@ fn check_added_stay(
         };
         let issue = if let Some(issue) = writes.iter().find_map(cause_of_late) {
             Some(issue)
-        } else if promises.rule == Reconciliation::Lww && writes.iter().any(deletes_absent_key) {
-            Some(KnownIssue::DeleteOfAbsentKeyWins)
         } else if was_misread && writes.iter().any(follows_empty_read) {
             Some(KnownIssue::WrongExpiryAfterStart)
         } else {

@@ -75,7 +75,7 @@ impl World {
             let is_ordered = self.config.orders_its_writes();
             let ordered = is_ordered.then(|| check_order(&self.history, self.config.strict));
             let refusals = check_refused_never_stored(&self.history).map(|()| Findings::new());
-            let successors = check_successors(&self.history, promises.connected);
+            let successors = check_successors(&self.history);
             for checked in [refusals, successors, checked].into_iter().chain(ordered) {
                 match checked {
                     Ok(findings) => self.findings.extend(findings),

@@ -37,19 +37,11 @@ pub struct PutEntry {
     pub expires: bool,
     /// Number of coordinators that made a version of it.
     pub minted: u32,
-    /// True if a wrong clock has made it look ten minutes old, or if a node that remembered it has lost
-    /// power before cluster version 8. If another coordinator made a version of it,
+    /// True if a wrong clock has made it look ten minutes old. If another coordinator made a version of it,
     /// that version may stand beside the one that superseded the first.
     pub forgotten: bool,
-    /// True if a coordinator of it has ended before its journal or another node had it. Like the next,
-    /// it is set only before cluster version 8.
-    pub is_unjournaled: bool,
-    /// True if the only node that knew it to be replaced has dropped its copy of the key.
-    pub is_left_behind: bool,
     /// Number of its attempts that have reached a coordinator, including resent messages.
     pub attempts: u32,
-    /// Those of them that had a router's first proposal.
-    pub first_round_attempts: u32,
     /// True if an attempt has made a version although it had reached a replica that remembers another.
     pub is_made_knowingly: bool,
     /// True if its acknowledgement says that a fallback has taken part.
@@ -87,10 +79,7 @@ impl PutEntry {
             expires: false,
             minted: 0,
             forgotten: false,
-            is_unjournaled: false,
-            is_left_behind: false,
             attempts: 0,
-            first_round_attempts: 0,
             is_made_knowingly: false,
             is_hinted: false,
             has_outdated_ring: false,

@@ -131,8 +131,6 @@ pub fn check_superseded_gone(history: &History) -> Result<Findings, String> {
             let is_second = |back: &PutEntry| back.minted > 1 || back.last_minted > back.ended;
             let issue = match history.puts.get(back).filter(|back| is_second(back)) {
                 Some(back) if back.forgotten => KnownIssue::ReplacedValueReturns,
-                Some(back) if back.is_unjournaled => KnownIssue::CrashForgetsPut,
-                Some(back) if back.is_left_behind => KnownIssue::MoveForgetsPut,
                 _ => return Err(what),
             };
             findings.entry(issue).or_insert(what);

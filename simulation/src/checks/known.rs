@@ -32,37 +32,19 @@ macro_rules! known_issues {
 }
 
 known_issues! {
-    /// The second round of a put replaces a write that has read its first, if one attempt has stored the
-    /// put while another was outranked.
-    HedgedPutReturns = "hedged-put-returns",
     /// A second attempt of a write replaces or deletes a later write.
     RetryAppliedTwice = "retry-applied-twice",
-    /// Two proposers have ranked the attempts of one write, and one of them outranks the next write. Under
-    /// version 8, that is a write to a CRDT.
+    /// Two proposers have ranked the attempts of one write, and one of them outranks the next write. One of
+    /// the two is a write to a CRDT.
     RetryOutranksNextWrite = "retry-outranks-next-write",
     /// The second version of a retried put outlives the write that replaced the put.
     ReplacedValueReturns = "replaced-value-returns",
-    /// The same after a crash, because the put's id was not in the journal yet.
-    CrashForgetsPut = "crash-forgets-put",
-    /// The same after a move, because only a former replica knew the first version.
-    MoveForgetsPut = "move-forgets-put",
     /// An increment that two coordinators took counts twice.
     IncrementCountsTwice = "increment-counts-twice",
     /// The second attempt of a change outlives the removal that saw the change.
     RemovedChangeReturns = "removed-change-returns",
-    /// A delete or drop leaves increments that it has seen.
-    ResetOfBusyCounter = "reset-of-busy-counter",
-    /// In a last-write-wins bucket, a delete with the context of a plain tombstone removes changes that
-    /// it has not seen.
-    DeleteOfAbsentKeyWins = "delete-of-absent-key-wins",
     /// A put without a context saves a session that was read just before its logout arrived.
     SaveInFlightUndoesLogout = "save-in-flight-undoes-logout",
-    /// The clock of a key that is written without a pause is never truncated.
-    HotKeyKeepsGrowing = "hot-key-keeps-growing",
-    /// The context of a CRDT keeps an entry for every host that has ever changed it.
-    ContextKeepsFormerHosts = "context-keeps-former-hosts",
-    /// A conversion to a CRDT keeps a plain value that was deleted concurrently.
-    ConversionUndoesDelete = "conversion-undoes-delete",
     /// A host that starts without its peers uses its wrong clock for a request with a quorum of one.
     WrongExpiryAfterStart = "wrong-expiry-after-start",
     /// Hosts that were restored from old snapshots confirm each other.
@@ -76,30 +58,10 @@ known_issues! {
     HedgedChangeOutranksDelete = "hedged-change-outranks-delete",
     /// A force-removed node that still coordinates acknowledges writes that the cluster refuses.
     RemovedHostAcknowledgesWrites = "removed-host-acknowledges-writes",
-    /// A partitioned host changes a CRDT that has expired by a TTL which it has not received.
-    ChangeMissesExpiry = "change-misses-expiry",
     /// A CRDT drops an expired life with its removals, although another host has kept renewing it.
     RenewalUndoesRemoval = "renewal-undoes-removal",
-    /// A put replaces the later touches that have not seen it, and with them their expiry.
-    SaveUndoesRenewal = "save-undoes-renewal",
     /// A proxy's retry is rejected as `not_applied`, although its first attempt was applied.
     ProxyHidesEarlierAttempt = "proxy-hides-earlier-attempt",
-}
-
-impl KnownIssue {
-    /// Those that cluster version 8 has ended. They excuse only a run with version 7, and have no section.
-    pub const OF_VERSION_7: &[Self] = &[
-        Self::CrashForgetsPut,
-        Self::MoveForgetsPut,
-        Self::HedgedPutReturns,
-        Self::ResetOfBusyCounter,
-        Self::DeleteOfAbsentKeyWins,
-        Self::HotKeyKeepsGrowing,
-        Self::ContextKeepsFormerHosts,
-        Self::ConversionUndoesDelete,
-        Self::ChangeMissesExpiry,
-        Self::SaveUndoesRenewal,
-    ];
 }
 
 /// The known issues that a run has shown, each with the details of its first violation.

@@ -14,7 +14,7 @@
 //! | a listing has every living key, and no deleted one | [`listing`] | `PendingOwnerLists`, `DoubtfulReadIsSloppy` |
 //! | the later of two writes wins, whatever the clocks and disks do | [`order`] | `AttemptsChooseRanks`, `ReadRankIgnored` |
 //! | `X-Atoll-Hinted: 0` means that no fallback was used | [`order`] | `ReadFallbacksUncounted` |
-//! | a write is not undone by a put that it has read | [`order`] | `StoredPutOutranked` |
+//! | a write is not undone by a put that it has read | [`order`] | `SuccessorRankedTooLow` |
 //! | of two attempts of a write, only the lowest counts | [`order`], [`void`] | `RetryUnmarked`, `NoReserve` |
 //! | a logout wins over concurrent saves and touches | [`edits`] | `TouchWithNewStamp` |
 //! | one wrong clock does not set the cluster's time | `cluster::clocks` | `OwnClockOnly` |

@@ -6,11 +6,8 @@
 //! It judges every version that the earlier write has ever made, so a third write cannot hide a
 //! loss. A [void](super::void) one may have any rank, but must destroy nothing. Two versions of a CRDT merge, and [`crate::checks::edits`] judges them by their content.
 
-use std::collections::BTreeSet;
-
 use dynamo_core::id::PutId;
 use dynamo_core::time::Mono;
-use dynamo_core::versions::clock::rank::Rank;
 use dynamo_core::versions::crdt::stored::is_crdt;
 use dynamo_core::versions::record::{Content, Record, Sibling};
 
@@ -111,12 +108,11 @@ pub(crate) fn has_read(successor: &PutEntry, put: &PutEntry) -> bool {
     })
 }
 
-/// Checks that no write is undone by a put that it has read. `is_connected` as in
-/// [`Promises`](crate::checks::invariants::Promises).
+/// Checks that no write is undone by a put that it has read.
 ///
 /// # Errors
 /// A put that was stored again, over its successor.
-pub fn check_successors(history: &History, is_connected: bool) -> Result<Findings, String> {
+pub fn check_successors(history: &History) -> Result<Findings, String> {
     let mut findings = Findings::new();
     for (id, successor) in history.promised() {
         for (winner, put) in &history.puts {
@@ -127,38 +123,15 @@ pub fn check_successors(history: &History, is_connected: bool) -> Result<Finding
             }
             let key = put.key;
             let what = format!("successor undone: put {id} of key {key} had read {winner}");
-            let Some(issue) = cause_of_second_rank(put, is_connected) else { return Err(what) };
+            let Some(issue) = cause_of_second_rank(put) else { return Err(what) };
             findings.entry(issue).or_insert(what);
         }
     }
     Ok(findings)
 }
 
-/// The known issue by which `put` can outrank a write that has read one of its versions.
-pub(crate) fn cause_of_second_rank(put: &PutEntry, is_connected: bool) -> Option<KnownIssue> {
-    if put.versions.iter().any(|made| made.version().provenance.is_some()) {
-        return cause_under_version8(put);
-    }
-    if put.has_several_proposers() {
-        return Some(KnownIssue::RetryOutranksNextWrite);
-    }
-    let ranks: BTreeSet<_> = put.versions.iter().map(|made| made.delta.rank()).collect();
-    let generation = |rank: &Rank| rank.generation;
-    if ranks.len() < 2 {
-        None
-    } else if !is_connected && !put.is_made_knowingly {
-        // The second round has reached no replica that remembers the first.
-        Some(KnownIssue::RetryAppliedTwice)
-    } else {
-        // One attempt has stored the put while another was outranked. That must not undo a logout.
-        let has_one_generation = ranks.first().map(generation) == ranks.last().map(generation);
-        let is_hedged = put.first_round_attempts > 1 && has_one_generation;
-        is_hedged.then_some(KnownIssue::HedgedPutReturns)
-    }
-}
-
 /// The limit by which an attempt of `put` outranks another, and is not void.
-fn cause_under_version8(put: &PutEntry) -> Option<KnownIssue> {
+pub(crate) fn cause_of_second_rank(put: &PutEntry) -> Option<KnownIssue> {
     let is_hinted =
         |made: &MadeVersion| made.version().provenance.as_ref().is_some_and(|it| it.is_hinted);
     let has_missed_first = put.has_several_proposers() || !put.is_made_knowingly;
@@ -186,7 +159,7 @@ pub fn check_order(history: &History, strict: bool) -> Result<Findings, String> 
             let key = later.key;
             let what =
                 format!("write order: put {id} of key {key} lost against {winner}, an earlier one");
-            let cause = cause_of_second_rank(earlier, true);
+            let cause = cause_of_second_rank(earlier);
             let Some(issue) = cause.filter(|_| earlier.has_several_proposers()) else {
                 return Err(what);
             };

@@ -27,7 +27,7 @@ pub(crate) struct HostClock {
     drift: u64,
     pub(crate) others: ClusterTime,
     /// Milliseconds by which the time of the processes leads that of the simulation.
-    lead_ms: u64,
+    pub(crate) lead_ms: u64,
 }
 
 impl HostClock {

@@ -101,7 +101,7 @@ impl World {
         }
     }
 
-    /// Before cluster version 8, the journals of the deduplication caches are lost.
+    /// Stops all nodes at once. They lose whatever is not synced.
     pub(crate) fn power_loss(&mut self) {
         self.covered("power loss");
         for node in 0..self.nodes.len() {

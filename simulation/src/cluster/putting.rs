@@ -20,12 +20,10 @@ use dynamo_core::requests::write::{STORE_DEADLINE, WriteEvent};
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::apply::minting::{Epochs, apply_put};
-use dynamo_core::versions::apply::proposal::{Proposal, Round};
 use dynamo_core::versions::apply::put::{Minted, PutRefusal};
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::dvv::Dvv;
-use dynamo_core::versions::clock::rank::Rank;
-use dynamo_core::versions::record::{Content, Record, Sibling};
+use dynamo_core::versions::record::Record;
 
 struct EpochsOf<'w> {
     world: &'w mut World,
@@ -204,26 +202,11 @@ impl World {
 
     fn note_for_order(&mut self, run: &PutRun, base: Record, minted: &Minted) {
         let Some(entry) = self.history.puts.get_mut(&run.command.put_id) else { return };
-        let (proposal, is_edit) = (run.command.attempt.proposal, run.command.action.is_edit());
-        let delta = match proposal {
-            _ if self.config.reconciliation == Reconciliation::Siblings => return,
-            _ if !minted.replayed => minted.delta.clone(),
-            // Under version 7, the second round has found a concurrent write above it, and passes on that instead.
-            Some(Proposal { round: Round::Second, rank, .. })
-                if !is_edit
-                    && !self.config.is_finalized
-                    && !minted.is_current()
-                    && base.rank() >= rank =>
-            {
-                let (Rank { generation, stamp }, content) = (rank, Content::Tombstone);
-                let (dot, put_id) = (minted.dot, run.command.put_id);
-                Record::new(
-                    Dvv::new(),
-                    [Sibling { dot, put_id, stamp, generation, provenance: None, content }],
-                )
-            }
-            _ => return,
-        };
+        if self.config.reconciliation == Reconciliation::Siblings || minted.replayed {
+            return;
+        }
+        let is_edit = run.command.action.is_edit();
+        let delta = minted.delta.clone();
         let proposer = run.terms.proposer;
         entry.versions.push(MadeVersion { at: self.now, proposer, is_edit, base, delta });
     }

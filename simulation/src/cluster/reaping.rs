@@ -248,7 +248,7 @@ impl World {
     fn reap_item(&mut self, at: usize, item: &ReapItem) -> ReapResult {
         let Some(key) = key_of(&item.object) else { return ReapResult::Absent };
         let Ok(record) = self.load(at, key) else { return ReapResult::Changed };
-        match reap(item, &record, self.owes(at, key), self.nodes[at].actor.id(), self.wall(at)) {
+        match reap(item, &record, self.owes(at, key), self.wall(at)) {
             Ok(Reaped { left: None, .. }) => self.reap_record(at, key),
             // Clock skew can make an entry look old enough to be retired, even in a short run.
             Ok(Reaped { left: Some(shorter), .. }) => {

@@ -1,7 +1,7 @@
 //! The deduplication cache of a simulated node, and the ids on its disk.
 
 use crate::cluster::founding::object;
-use crate::cluster::node::{Node, ProcessState, PutRun};
+use crate::cluster::node::{ProcessState, PutRun};
 use crate::cluster::store::{Key, Ticket};
 use crate::cluster::world::{World, index_of};
 use crate::mutant::Mutant;
@@ -10,14 +10,11 @@ use dynamo_core::limits::{DUPLICATE_SPAN_MAX, FORWARDED_IDS_MAX};
 use dynamo_core::params::Durability;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::PutCommand;
-use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::names::NamedPuts;
 use dynamo_core::versions::crdt::stored::fingerprint;
 use dynamo_core::versions::idempotency::cache::{AppliedPut, CacheChange, DedupCache};
 use dynamo_core::versions::idempotency::hand_over::heir;
 use dynamo_core::versions::record::{Record, Sibling};
-use dynamo_core::versions::rules::MergeRules;
-use std::collections::BTreeSet;
 
 /// A change of a node's cache on its disk.
 #[derive(Debug)]
@@ -32,15 +29,15 @@ impl World {
     /// The deduplication cache of a node, without the puts that are too old.
     pub(crate) fn cache(&mut self, at: usize) -> &mut DedupCache {
         let ignores_settling = self.config.is(Mutant::PutIdsExpireUnsettled);
-        let rules = if ignores_settling { MergeRules::Version7 } else { self.merge_rules(at) };
         let wall = self.wall(at);
-        self.nodes[at].memory.follow(rules, self.now, wall);
+        let settled = if ignores_settling { wall } else { self.settled_time(at) };
+        self.nodes[at].memory.follow(settled, self.now, wall);
         &mut self.nodes[at].memory
     }
 
     /// True if ids are part of commits. Otherwise a journal follows these, and is not synced.
     pub(crate) fn commits_ids(&self) -> bool {
-        self.config.is_finalized && !self.config.is(Mutant::PutIdsJournaled)
+        !self.config.is(Mutant::PutIdsJournaled)
     }
 
     /// Adds the new ids of a node to its last write.
@@ -63,7 +60,7 @@ impl World {
     /// Notes that a process has ended, and that its last `lost` writes have not reached the disk. The
     /// next one remembers the saved puts.
     pub(crate) fn forget_puts(&mut self, at: usize, lost: u64) {
-        let before = std::mem::take(&mut self.nodes[at].memory);
+        self.nodes[at].memory = DedupCache::default();
         self.cache(at);
         let node = &mut self.nodes[at];
         let last = node.store.last_ticket() - lost;
@@ -72,36 +69,12 @@ impl World {
             node.memory.restore(saved.change, self.now.since(saved.at), self.now);
         }
         node.memory.list_changes();
-        if self.config.is_finalized {
-            return;
-        }
-        let kept: BTreeSet<PutId> = node.memory.puts().collect();
-        for put in before.puts().filter(|put| !kept.contains(put)) {
-            if self.is_only_witness(at, &before, put) {
-                self.history.puts.entry(put).and_modify(|entry| entry.is_unjournaled = true);
-            }
-        }
-    }
-
-    /// True if node `at` has made a version of `put` that is in its `memory`, and in no other node's.
-    fn is_only_witness(&self, at: usize, memory: &DedupCache, put: PutId) -> bool {
-        let Some(entry) = self.history.puts.get(&put) else { return false };
-        let key = object(entry.key).position();
-        let is_known_elsewhere = |dot: Dot| {
-            let knows = |node: &Node| node.memory.of(key).versions(put).any(|it| it.dot == dot);
-            self.nodes.iter().any(knows)
-        };
-        let is_own = |dot: Dot| dot.actor.node == self.nodes[at].id;
-        memory.of(key).versions(put).any(|it| is_own(it.dot) && !is_known_elsewhere(it.dot))
     }
 
     /// Notes that a node has lost power, and with it any journal.
     pub(crate) fn lose_journal(&mut self, at: usize) {
         if self.commits_ids() {
             return;
-        }
-        for put in self.nodes[at].memory.puts().filter(|_| !self.config.is_finalized) {
-            self.history.puts.entry(put).and_modify(|entry| entry.forgotten = true);
         }
         self.nodes[at].saved_ids.clear();
         self.forget_puts(at, 0);
@@ -110,7 +83,7 @@ impl World {
     /// Gives the ids of a key that is about to be removed to an owner. False if none has stored
     /// them. The calls take no time, but need a running process and an uncut network.
     pub(crate) fn hand_over_ids(&mut self, at: usize, key: Key) -> bool {
-        if !self.config.is_finalized || self.config.is(Mutant::PutIdsLeftBehind) {
+        if self.config.is(Mutant::PutIdsLeftBehind) {
             return true;
         }
         let record = self.nodes[at].store.peek(key);
@@ -152,22 +125,6 @@ impl World {
         let puts = node.memory.of(object(key).position());
         let has_more = puts.hidden_in(&record).nth(FORWARDED_IDS_MAX).is_some();
         node.accepts(key) || !has_more || self.hand_over_ids(at, key)
-    }
-
-    /// Notes the replaced puts that only this node knows, before it drops a key that has moved.
-    pub(crate) fn leave_puts_behind(&mut self, at: usize, key: Key) {
-        if self.config.is_finalized {
-            return;
-        }
-        let record = &self.nodes[at].store.peek(key);
-        let others = (0..self.nodes.len()).filter(|node| *node != at);
-        let told = others.flat_map(|node| self.superseded_puts(node, key, record));
-        let known: BTreeSet<PutId> = told.map(|(put, _)| put).collect();
-        for (put, _) in self.superseded_puts(at, key, record) {
-            if !known.contains(&put) {
-                self.history.puts.entry(put).and_modify(|entry| entry.is_left_behind = true);
-            }
-        }
     }
 
     /// The puts that a node sends with `record`, which reflects them without naming them.

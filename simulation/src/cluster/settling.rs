@@ -22,7 +22,6 @@ use dynamo_core::versions::apply::put::Minted;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::record::Record;
-use dynamo_core::versions::rules::MergeRules;
 
 use crate::cluster::founding::object;
 use crate::cluster::node::ProcessState;
@@ -54,7 +53,6 @@ impl SimConfig {
     #[must_use]
     pub fn sweeping(seed: u64) -> Self {
         Self {
-            is_finalized: true,
             nodes: 5,
             keys: 12,
             w: 1,
@@ -106,13 +104,9 @@ pub(crate) struct LoggedWrite {
 }
 
 impl World {
-    /// The rules of a write at a node.
-    pub(crate) fn merge_rules(&self, at: usize) -> MergeRules {
-        if self.config.is_finalized {
-            MergeRules::Version8 { settled: self.nodes[at].board.settled().local }
-        } else {
-            MergeRules::Version7
-        }
+    /// The settled time that a node knows.
+    pub(crate) fn settled_time(&self, at: usize) -> WallMs {
+        self.nodes[at].board.settled().local
     }
 
     pub(crate) fn is_paused(&self, work: Paused) -> bool {
@@ -126,9 +120,6 @@ impl World {
 
     /// One tick of the worker at a node.
     pub(crate) fn sweep(&mut self, at: usize, view: &ClusterView) {
-        if !self.config.is_finalized {
-            return;
-        }
         let me = self.nodes[at].id;
         let mut outcomes = self.nodes[at].worker.sweeps.comparisons.outcomes(view, me);
         if self.config.is(Mutant::SettlesWithoutComparing) {
@@ -262,7 +253,7 @@ impl World {
 
     /// Checks that the settled time advances at every member, once the faults have ended.
     pub(crate) fn await_settled_time(&mut self) {
-        if !self.config.is_finalized || !self.config.seed.is_multiple_of(AWAITED_ONE_OF) {
+        if !self.config.seed.is_multiple_of(AWAITED_ONE_OF) {
             return;
         }
         let informed = (0..self.nodes.len()).find(|at| !self.is_given_up(*at));

@@ -332,7 +332,6 @@ impl World {
             }
             self.audit_drop(at, key);
             self.covered("left-over record deleted");
-            self.leave_puts_behind(at, key);
             self.remove_record(at, key);
             return Some((false, 1));
         }

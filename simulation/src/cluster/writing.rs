@@ -123,7 +123,7 @@ impl World {
             pw,
             bucket_w: w.max(1),
             touch_interval_s: 0,
-            rules: self.merge_rules(at),
+            settled: self.settled_time(at),
             has_fallbacks: !self.sets(at, key).fallbacks.is_empty(),
             delete_wins: self.delete_wins(at, key),
             reaches_owners: reaches_owners(node.id, self.sets(at, key), |peer| {
@@ -144,7 +144,6 @@ impl World {
         let is_first_round = write.attempt.proposal.is_some_and(|it| it.round == Round::First);
         if let Some(entry) = self.history.puts.get_mut(&put) {
             entry.attempts += 1;
-            entry.first_round_attempts += u32::from(is_first_round);
         }
         let is_blind_delete = write.action == Action::Delete && write.context.is_none();
         let is_plain_put = matches!(write.action, Action::Put(_));

@@ -12,7 +12,7 @@ use super::faults::Split;
 use super::objects::{Kind, Object, RETRY_LANE, Slot, Use};
 use super::reference::Effect;
 use super::stories::TTL;
-use super::{MergeConfig, MergeReport, Run, Versions};
+use super::{MergeConfig, MergeReport, Run};
 
 /// A limit to what version 8 remembers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub enum Bound {
 /// Runs a history just within `bound`, or beyond it.
 #[must_use]
 pub fn run(bound: Bound, is_beyond: bool) -> MergeReport {
-    let mut run = Run::new(MergeConfig { seed: 0, versions: Versions::Eight, mutant: None }, 2);
+    let mut run = Run::new(MergeConfig { seed: 0, mutant: None }, 2);
     let (kind, usage) = match bound {
         Bound::ListedMembers | Bound::DeleteOfNothing => (Kind::Set, Use::Busy),
         Bound::ExpiredLives => (Kind::Set, Use::Expiring),
@@ -78,7 +78,7 @@ pub fn run(bound: Bound, is_beyond: bool) -> MergeReport {
 /// of the two that it follows.
 #[must_use]
 pub fn members_after_a_late_change() -> (usize, MergeReport) {
-    let mut run = Run::new(MergeConfig { seed: 0, versions: Versions::Eight, mutant: None }, 2);
+    let mut run = Run::new(MergeConfig { seed: 0, mutant: None }, 2);
     run.object = Object::new(0, Kind::Set, Use::Expiring, false);
     (0..2).for_each(|_| run.add(0, None));
     run.heal();

@@ -14,7 +14,6 @@ use dynamo_core::versions::clock::context::ContextKeys;
 use dynamo_core::versions::crdt::EditRefusal;
 use dynamo_core::versions::idempotency::cache::DedupCache;
 use dynamo_core::versions::record::{Record, Value};
-use dynamo_core::versions::rules::MergeRules;
 
 use super::duplicates::Tracking;
 use super::leases::Lease;
@@ -22,6 +21,7 @@ use super::objects::{Page, Use};
 use super::reference::{Effect, Sight, Version};
 use super::{Host, MergeMutant, Run};
 use crate::regions::node::SKEW;
+use crate::regions::requests::CoordinatorFault;
 use crate::values::change_action;
 
 /// One attempt of a write.
@@ -148,14 +148,16 @@ impl Run {
         Write { id: intent.id, action, context, condition: None, attempt, session }
     }
 
-    /// The rules that a mutant puts in the place of the right ones.
-    fn wrong_rules(&self, intent: &Intent) -> Option<MergeRules> {
+    /// The fault that a mutant puts into the coordinator of this write.
+    fn fault(&self, intent: &Intent) -> Option<CoordinatorFault> {
         match (self.config.mutant?, &intent.effect, intent.ttl) {
-            (MergeMutant::SettledTooEarly, ..) => {
-                Some(MergeRules::Version8 { settled: self.world.now })
+            (MergeMutant::ReadConfirmsAll, ..) => Some(CoordinatorFault::ConfirmsAll),
+            (MergeMutant::TombstoneObservesNothing, Effect::Delete, _) => {
+                Some(CoordinatorFault::ObservesNothing)
             }
-            (MergeMutant::DeletesOfVersion7, Effect::Delete, _)
-            | (MergeMutant::ChangesOfVersion7, Effect::Add(_), None) => Some(MergeRules::Version7),
+            (MergeMutant::ChangeKeepsOldTime, Effect::Add(_), None) => {
+                Some(CoordinatorFault::KeepsOldTime)
+            }
             _ => None,
         }
     }
@@ -166,7 +168,9 @@ impl Run {
         self.note_confirmed();
         let write = self.write_of(intent);
         let is_alone = self.is_alone(router);
-        let wrong_rules = self.wrong_rules(intent);
+        let fault = self.fault(intent);
+        let settles_early = self.is(MergeMutant::SettledTooEarly);
+        let now = self.world.now;
         let forgets_ids = self.is(MergeMutant::IdsForgotten);
         let (world, key) = (&mut self.world, &self.object.key);
         let mut request = loop {
@@ -180,12 +184,9 @@ impl Run {
             }
         };
         let host = (router.0, request.at);
-        let settled = request.rules.settled().filter(|_| !self.outdated.contains(&host));
-        let rules = settled.map_or(MergeRules::Version7, |settled| MergeRules::Version8 {
-            settled: settled.max(self.settled),
-        });
-        request.confirms_all = self.config.mutant == Some(MergeMutant::ReadConfirmsAll);
-        request.rules = wrong_rules.unwrap_or(rules);
+        let settled = request.settled.max(self.settled);
+        request.settled = if settles_early { now } else { settled };
+        request.fault = fault;
         if is_alone {
             request.props.r = Quorum::One;
             request.props.w = WriteQuorum::Of(Quorum::One);
@@ -197,7 +198,7 @@ impl Run {
         }
         let result = request.write(write);
         if let Some((before, minted)) = request.applied.filter(|(_, minted)| !minted.replayed) {
-            self.note_version(intent, (host, rules), &before, &minted);
+            self.note_version(intent, (host, settled), &before, &minted);
         }
         result.map_or_else(|failure| self.response_to(&failure), |_| Response::Acknowledged)
     }
@@ -240,7 +241,7 @@ impl Run {
     fn note_version(
         &mut self,
         intent: &Intent,
-        (host, rules): (Host, MergeRules),
+        (host, settled): (Host, WallMs),
         before: &Record,
         minted: &Minted,
     ) {
@@ -260,7 +261,7 @@ impl Run {
             dot: minted.dot,
             at: now,
             host,
-            rules,
+            settled,
             known: reference.knowledge(&minted.record),
             seen: seen.filter(|_| intent.effect.removes()),
             has_context: intent.page.is_some(),

@@ -92,7 +92,7 @@ impl Reference {
             return meeting.had_receipt || is_found;
         }
         let settled = self.settled(self.versions.len());
-        let is_unsettled = |it: &Version| it.rules.allows_new_formats() && it.at > settled;
+        let is_unsettled = |it: &Version| it.at > settled;
         (meeting.had_receipt || is_found)
             && !needs_listing
             && self.attempts(entry).all(is_unsettled)
@@ -100,7 +100,7 @@ impl Reference {
 
     /// The latest settled time in the first `count` versions.
     pub(super) fn settled(&self, count: usize) -> WallMs {
-        let times = self.versions[..count].iter().filter_map(|version| version.rules.settled());
+        let times = self.versions[..count].iter().map(|version| version.settled);
         times.max().unwrap_or_default()
     }
 

@@ -83,11 +83,6 @@ impl Run {
             11 if !self.remembers_open_write(host) => self.lose_disk(host),
             _ => {}
         }
-        if self.is_finalizing {
-            let hosts = self.hosts();
-            let host = self.any_of(&hosts);
-            self.outdated.remove(&host);
-        }
     }
 
     fn remembers_open_write(&self, host: Host) -> bool {
@@ -133,9 +128,6 @@ impl Run {
         self.world.cut(0, 1, Duration::ZERO);
         for (region, host) in self.hosts() {
             self.world.regions[region].nodes[host].side = false;
-        }
-        if self.is_finalizing {
-            self.outdated.clear();
         }
         self.converge();
         let duplicates = self.object.reference.meet();
@@ -236,7 +228,7 @@ impl Run {
             let begins_life = version.lease.as_ref().is_some_and(|lease| lease.begins_life);
             reached
                 .extend((begins_life && version.index > 0).then_some("life begun after an expiry"));
-            let is_swept = version.rules.settled() > Some(self.settled);
+            let is_swept = version.settled > self.settled;
             reached.extend(is_swept.then_some("settled time of the sweeps"));
             let is_late = reference.is_late(version);
             reached.extend(is_late.then_some("change after an expiry that its host has missed"));

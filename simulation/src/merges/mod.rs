@@ -5,8 +5,7 @@
 //! object, and heals. The reference knows which versions each record and each context has seen, and
 //! nothing about the state of a CRDT. Every read must show what these versions promise.
 //!
-//! Under cluster version 7, a difference with the cause of a [`Bug`] is only reported. Under version 8
-//! it is a violation, unless a bound explains it. No bound explains a lost entry.
+//! A difference is a violation, unless a bound explains it. No bound explains a lost entry.
 //!
 //! | module | subject |
 //! |---|---|
@@ -30,7 +29,7 @@ mod objects;
 mod reference;
 mod stories;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use dynamo_core::time::WallMs;
@@ -46,7 +45,7 @@ const ROUNDS: usize = 14;
 /// A region, and the index of a host there.
 type Host = (usize, usize);
 
-/// A way in which cluster version 7 merges wrongly.
+/// A way to merge wrongly, as a mutant does, or a history beyond a bound.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Bug {
     /// A removal leaves increments that it has seen, or is refused again and again.
@@ -85,10 +84,10 @@ pub enum MergeMutant {
     ContextWithoutTotals,
     /// Everything up to the present counts as settled.
     SettledTooEarly,
-    /// Deletes follow the rules of version 7.
-    DeletesOfVersion7,
-    /// Changes without a TTL follow the rules of version 7.
-    ChangesOfVersion7,
+    /// A tombstone does not record what it has observed.
+    TombstoneObservesNothing,
+    /// A change without a TTL is dated like the version that it follows.
+    ChangeKeepsOldTime,
     /// A coordinator forgets the IDs of all earlier writes.
     IdsForgotten,
     /// A change takes all that its coordinator has for replicated.
@@ -97,22 +96,10 @@ pub enum MergeMutant {
     RetryUnmarked,
 }
 
-/// The cluster versions of a run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Versions {
-    /// Version 7 throughout.
-    Seven,
-    /// Version 8 throughout.
-    Eight,
-    /// The hosts learn of version 8 one after the other, in the middle of a round.
-    Finalizing,
-}
-
 /// The settings of a run.
 #[derive(Debug, Clone, Copy)]
 pub struct MergeConfig {
     pub seed: u64,
-    pub versions: Versions,
     pub mutant: Option<MergeMutant>,
 }
 
@@ -130,15 +117,13 @@ pub struct Anomaly {
 pub struct MergeReport {
     /// The differences that nothing excuses.
     pub violations: BTreeMap<Anomaly, String>,
-    /// The bugs that writes under version 7 have shown.
-    pub of_version7: BTreeMap<Bug, String>,
     /// The bugs that have shown beyond their bounds.
     pub beyond_bounds: BTreeMap<Bug, String>,
     /// The number of times that each behaviour was reached.
     pub covered: BTreeMap<&'static str, u64>,
 }
 
-/// Behaviours that every batch of runs under version 8 must reach.
+/// Behaviours that every batch of runs must reach.
 pub const MUST_COVER: &[&str] = &[
     "assignment",
     "change after an expiry that its host has missed",
@@ -164,11 +149,7 @@ pub const MUST_COVER: &[&str] = &[
 #[must_use]
 pub fn run(config: MergeConfig) -> MergeReport {
     let mut run = Run::new(config, 1 + (config.seed % 2) as usize);
-    for round in 0..ROUNDS {
-        run.is_finalizing = config.versions == Versions::Finalizing && round == ROUNDS / 2;
-        if run.is_finalizing {
-            run.world.set_finalized(true);
-        }
+    for _ in 0..ROUNDS {
         run.round();
     }
     let mut report = run.report;
@@ -185,9 +166,6 @@ struct Run {
     idle: Vec<Object>,
     /// The routers on each side of this round's split.
     sides: [Vec<Host>; 2],
-    /// The hosts that write under version 7.
-    outdated: BTreeSet<Host>,
-    is_finalizing: bool,
     /// A settled time that is right, and later than the sweeps of the regions can know.
     settled: WallMs,
     /// The last number that has named a key or a write.
@@ -199,16 +177,13 @@ impl Run {
     fn new(config: MergeConfig, regions: usize) -> Self {
         let hosts = if regions == 1 { 5 } else { 4 };
         let all = (0..regions).flat_map(|region| (0..hosts).map(move |host| (region, host)));
-        let mut world = World::new(config.seed, (regions, hosts), GRACE);
-        world.set_finalized(config.versions == Versions::Eight);
+        let world = World::new(config.seed, (regions, hosts), GRACE);
         Self {
             config,
             world,
             object: Object::new(0, Kind::Set, Use::Busy, false),
             idle: Vec::new(),
-            sides: [all.clone().collect(), all.clone().collect()],
-            outdated: all.filter(|_| config.versions != Versions::Eight).collect(),
-            is_finalizing: false,
+            sides: [all.clone().collect(), all.collect()],
             settled: WallMs(0),
             numbers: 0,
             report: MergeReport::default(),
@@ -241,10 +216,7 @@ impl Run {
     fn note(&mut self, anomaly: Anomaly, what: &str) {
         self.object.is_spoiled = true;
         let details = || self.object.describe(what, self.world.now);
-        match anomaly.bug.filter(|_| self.object.reference.has_fresh_version7()) {
-            Some(bug) => self.report.of_version7.entry(bug).or_insert_with(details),
-            None => self.report.violations.entry(anomaly).or_insert_with(details),
-        };
+        self.report.violations.entry(anomaly).or_insert_with(details);
     }
 
     fn note_unexplained(&mut self, what: &str) {

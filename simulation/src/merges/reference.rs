@@ -12,7 +12,6 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::record::Record;
-use dynamo_core::versions::rules::MergeRules;
 
 use super::Host;
 use super::duplicates::Tracking;
@@ -83,7 +82,7 @@ pub(super) struct Version {
     pub(super) dot: Dot,
     pub(super) at: WallMs,
     pub(super) host: Host,
-    pub(super) rules: MergeRules,
+    pub(super) settled: WallMs,
     /// What its coordinator knew, itself included.
     pub(super) known: Knowledge,
     /// For a removal: the read of its context, or else what it has found.
@@ -148,10 +147,6 @@ impl Reference {
     /// The versions of this round.
     pub(super) fn fresh(&self) -> &[Version] {
         &self.versions[self.rested..]
-    }
-
-    pub(super) fn has_fresh_version7(&self) -> bool {
-        self.fresh().iter().any(|version| version.rules == MergeRules::Version7)
     }
 
     /// Adds a version. `tracking` is for its entries, if it is the first attempt.
@@ -292,11 +287,11 @@ impl fmt::Display for Reference {
             let runs: Vec<_> = runs.map(|run| run[0]..=run[run.len() - 1]).collect();
             runs[runs.len().saturating_sub(RUNS_SHOWN)..].to_vec()
         };
-        for Version { index, write, effect, at, host, rules, known, seen, lease, .. } in
+        for Version { index, write, effect, at, host, settled, known, seen, lease, .. } in
             &self.versions
         {
             write!(out, "{index}: write {} at {host:?}, {}, {effect:?}", write.0, at.0)?;
-            write!(out, ", settled {:?}", rules.settled().map(|settled| settled.0))?;
+            write!(out, ", settled {}", settled.0)?;
             write!(out, ", lacks {:?}", lacks(known, *index))?;
             if let Some(seen) = seen {
                 write!(out, ", has not seen {:?}", lacks(&seen.known, *index))?;

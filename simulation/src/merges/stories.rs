@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use dynamo_core::limits::{CRDT_PAST_LIVES_MAX, SHARE_INCREMENTS_MAX};
-use dynamo_core::versions::rules::MergeRules;
 
 use super::clients::{Intent, Response};
 use super::objects::{
@@ -360,23 +359,18 @@ impl Run {
         }
     }
 
-    /// Follows the advice of a 409, while the object stays busy. That must succeed at once, unless the
-    /// read finds a version without totals.
+    /// Follows the advice of a 409, while the object stays busy. That must succeed at once.
     fn read_again(&mut self, side: usize, refused: &Intent) {
         self.cover("conflict");
-        let versions = &self.object.reference.versions;
-        let has_version7 = versions.iter().any(|version| version.rules == MergeRules::Version7);
-        for _ in 0..1 + usize::from(has_version7) {
-            let Some(page) = self.load_page(side) else { return };
-            if self.object.usage != Use::Expiring {
-                self.burst(side, SHARE_INCREMENTS_MAX + 2);
-            }
-            let again = self.intent(refused.effect.clone());
-            let again = Intent { page: Some(page), ttl: refused.ttl, ..again };
-            let router = self.router(side);
-            if self.send(router, &again) != Response::Conflict {
-                return;
-            }
+        let Some(page) = self.load_page(side) else { return };
+        if self.object.usage != Use::Expiring {
+            self.burst(side, SHARE_INCREMENTS_MAX + 2);
+        }
+        let again = self.intent(refused.effect.clone());
+        let again = Intent { page: Some(page), ttl: refused.ttl, ..again };
+        let router = self.router(side);
+        if self.send(router, &again) != Response::Conflict {
+            return;
         }
         let anomaly = Anomaly { bug: Some(Bug::ResetOfBusyCounter), is_loss: false };
         self.note(anomaly, &format!("{:?} is refused after a new read too", refused.effect));

@@ -41,7 +41,7 @@ impl Region {
 
     fn ask(&mut self, index: usize, peer: usize, now: WallMs) {
         if self.reaches(index, peer) {
-            let response = self.nodes[peer].horizon(&self.view, now);
+            let response = self.nodes[peer].horizon(now);
             let peer = self.nodes[peer].id();
             let node = &mut self.nodes[index];
             node.check.on_spread(node.disk.spread_by);
@@ -104,8 +104,7 @@ impl Region {
             let Some(peers) = sources_of_spread(self.nodes[at].id(), &self.view) else { continue };
             let reached = peers.iter().map(|peer| Self::index(*peer));
             let reached = reached.filter(|peer| self.reaches(at, *peer));
-            let responses: Vec<_> =
-                reached.map(|peer| self.nodes[peer].horizon(&self.view, now)).collect();
+            let responses: Vec<_> = reached.map(|peer| self.nodes[peer].horizon(now)).collect();
             let node = &mut self.nodes[at];
             node.disk.spread_by = inherited(&responses, peers.len(), now);
             if self.mutant == Some(RestoreMutant::PauseNotInherited) {

@@ -10,7 +10,7 @@ use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::{
     Addresses, ClusterView, MemberStatus, NodeInfo, RingSnapshot,
 };
-use dynamo_core::membership::links::Link;
+use dynamo_core::membership::links::{Link, RegionsVersion};
 use dynamo_core::params::{BucketProps, Reconciliation};
 use dynamo_core::regions::far;
 use dynamo_core::ring::{PartitionSet, Partitions, RingVersion};
@@ -104,12 +104,11 @@ impl Region {
             forgotten: false,
             made_finalized: false,
             force_removed: [].into(),
-            reads_second_crdt: true,
         };
         let lww = BucketProps { reconciliation: Reconciliation::Lww, ..BucketProps::default() };
         let snapshot = RingSnapshot {
             cluster_version: ClusterVersion::LATEST,
-            regions_finalized: true,
+            regions: RegionsVersion::of(ClusterVersion::LATEST),
             nodes: nodes.iter().map(Node::id).map(info).collect(),
             owners: partitions.iter().map(|p| Some(p.0 % hosts as u32)).collect(),
             buckets: [LWW_BUCKET, LOGIN_BUCKET].map(|name| (name.to_owned(), lww)).into(),
@@ -134,15 +133,6 @@ impl Region {
         }
         self.view = Arc::new(with_holders(snapshot).with_settled(self.view.settled()));
         self.hand_over_strays(now);
-    }
-
-    /// Gives the cluster version 8, or version 7.
-    pub(super) fn set_finalized(&mut self, is_finalized: bool) {
-        let mut snapshot = self.view.to_snapshot();
-        snapshot.cluster_version =
-            if is_finalized { ClusterVersion::V0_10 } else { ClusterVersion::V0_9 };
-        snapshot.regions_finalized = is_finalized;
-        self.view = viewed(snapshot);
     }
 
     /// The index of a node of this region.

@@ -16,7 +16,7 @@ pub(crate) mod cluster;
 pub mod lifespans;
 pub(crate) mod node;
 mod recovery;
-mod requests;
+pub(crate) mod requests;
 pub mod restores;
 pub mod sessions;
 pub(crate) mod settling;
@@ -82,8 +82,8 @@ pub const MUST_COVER: &[&str] = &[
     "retry replayed",
     "settled time advanced amid writes",
     "three regions",
-    "version 7",
     "write came after its row was read",
+    "writes arrived without sweeps",
 ];
 
 /// Runs one seed. Returns the behaviours that it has reached.
@@ -94,10 +94,9 @@ pub fn run(seed: u64, mutant: Option<RegionMutant>) -> Result<BTreeSet<&'static 
     let mut world = World::new(seed, (count, NODES), GRACE);
     (world.mutant, world.compares) = (mutant, loses_disks);
     world.covered.extend((count == 3).then_some("three regions"));
-    // Sweeps compare the regions often. Only version 7 shows that writes arrive without them.
-    let is_finalized = seed % 5 > 1;
-    world.set_finalized(is_finalized);
-    world.covered.extend((!is_finalized).then_some("version 7"));
+    // Sweeps compare the regions often, and would hide those faults too.
+    world.sweeps = seed % 5 > 1;
+    world.covered.extend((!world.sweeps).then_some("writes arrived without sweeps"));
     world.regions.iter_mut().for_each(|region| region.log = Some(Vec::new()));
     let mut run = Run { world, loses_disks, ledger: Ledger::default(), settled: WallMs(0) };
     for _ in 0..BUSY_EVENTS {
@@ -107,7 +106,7 @@ pub fn run(seed: u64, mutant: Option<RegionMutant>) -> Result<BTreeSet<&'static 
     run.end_with_long_cut();
     run.check_settled()?;
     run.settle()?;
-    if is_finalized {
+    if run.world.sweeps {
         run.write_without_outboxes()?;
     }
     if count == 3 {

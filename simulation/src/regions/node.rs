@@ -17,7 +17,6 @@ use dynamo_core::repair::messages::reap::{
 };
 use dynamo_core::repair::reap::must_end_epoch;
 use dynamo_core::repair::reap::pauses::Pauses;
-use dynamo_core::repair::reap::spread::is_uninformed;
 use dynamo_core::replica::accept::{Accepted, Receiver, Refusal, add_to_hint};
 use dynamo_core::replica::feed::Moment;
 use dynamo_core::replica::read::with_hints;
@@ -130,7 +129,7 @@ impl Node {
             || self.disk.recovery.gap.as_ref().is_some_and(|gap| gap.is_fenced)
     }
 
-    pub(super) fn horizon(&self, view: &ClusterView, now: WallMs) -> HorizonResponse {
+    pub(super) fn horizon(&self, now: WallMs) -> HorizonResponse {
         let (Disk { horizon, reaped_at, .. }, status) = (&self.disk, self.status);
         let is_complete = status == DataStatus::Verified;
         HorizonResponse {
@@ -138,7 +137,7 @@ impl Node {
             reaped_at: *reaped_at,
             spread_by: self.disk.spread_by,
             is_complete,
-            is_uninformed: is_uninformed(view.cluster_version(), self.disk.spread_by),
+            is_uninformed: self.disk.spread_by.is_none(),
             is_unverified: status == DataStatus::Unverified,
             clock: Some(self.clocks(now).wall),
             unchecked_since: self.check.unchecked_since(),
@@ -431,11 +430,10 @@ impl Node {
 
     fn reap_one(&mut self, view: &ClusterView, item: &ReapItem, now: WallMs) -> ReapResult {
         let (object, record) = (&item.object, self.record(&item.object));
-        let Reaped { left, died } =
-            match reap(item, &record, self.owes(object), self.actor.id(), now) {
-                Ok(reaped) => reaped,
-                Err(result) => return result,
-            };
+        let Reaped { left, died } = match reap(item, &record, self.owes(object), now) {
+            Ok(reaped) => reaped,
+            Err(result) => return result,
+        };
         if let Some(died) = died {
             self.disk.horizon = self.disk.horizon.max(Some(died));
             self.disk.reaped_at = Some(now);

@@ -27,13 +27,24 @@ use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::apply::put::Minted;
 use dynamo_core::versions::idempotency::cache::DedupCache;
 use dynamo_core::versions::record::Record;
-use dynamo_core::versions::rules::MergeRules;
 
 use super::cluster::Region;
 use super::node::mono;
 use super::settling::LoggedWrite;
+use crate::values::without_provenance;
 
 const HEDGE_DELAY: Duration = Duration::from_millis(HEDGE_DELAY_MS_MIN);
+
+/// A mistake that a mutant makes at the coordinator.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CoordinatorFault {
+    /// It takes its own record for that of another replica.
+    ConfirmsAll,
+    /// Its tombstone does not record what the delete has observed.
+    ObservesNothing,
+    /// It dates the write like the latest version that it has.
+    KeepsOldTime,
+}
 
 /// One request at its coordinator, with the quorums of its bucket.
 pub(crate) struct Request<'r> {
@@ -41,7 +52,7 @@ pub(crate) struct Request<'r> {
     object: &'r ObjectKey,
     sets: ReplicaSets,
     pub(crate) props: BucketProps,
-    pub(crate) rules: MergeRules,
+    pub(crate) settled: WallMs,
     router: usize,
     /// The coordinator.
     pub(crate) at: usize,
@@ -50,8 +61,7 @@ pub(crate) struct Request<'r> {
     silent: usize,
     /// True if the coordinator knows which nodes it does not reach.
     pub(crate) is_informed: bool,
-    /// A mutant: the coordinator takes its own record for that of another replica.
-    pub(crate) confirms_all: bool,
+    pub(crate) fault: Option<CoordinatorFault>,
     /// The coordinator's record before the write, and the result, even if the write has then failed.
     pub(crate) applied: Option<(Record, Arc<Minted>)>,
 }
@@ -75,8 +85,8 @@ impl Region {
             silent: random.below(2 * self.nodes.len() as u64) as usize,
             is_informed: random.chance(3, 4),
             props: self.view.bucket(object.bucket()),
-            rules: self.view.merge_rules(object.bucket()),
-            confirms_all: false,
+            settled: self.view.settled_time(object.bucket()),
+            fault: None,
             applied: None,
             region: self,
             object,
@@ -144,7 +154,7 @@ impl Request<'_> {
             w,
             pw,
             bucket_w: w,
-            rules: self.rules,
+            settled: self.settled,
             has_fallbacks: !self.sets.fallbacks.is_empty(),
             delete_wins: self.region.view.delete_wins(self.object.bucket()),
             touch_interval_s: self.region.view.touch_interval_s(self.object.bucket()),
@@ -161,7 +171,7 @@ impl Request<'_> {
                     WriteEvent::Merge(Ok(()))
                 }
                 WriteEffect::Put(mut command) => {
-                    if self.confirms_all {
+                    if self.fault == Some(CoordinatorFault::ConfirmsAll) {
                         command.replicated = Some(Box::new(self.record().clock().clone()));
                     }
                     WriteEvent::Put(self.put(&command))
@@ -312,8 +322,16 @@ impl Request<'_> {
 
     fn write_local(&mut self, command: &PutCommand) -> Result<Minted, LocalFailure> {
         let (view, node) = (&self.region.view, &mut self.region.nodes[self.at]);
-        let minted = node.coordinate(view, (self.object, command), self.now);
-        let minted = minted.map_err(LocalFailure::Refused)?;
+        let latest = node.record(self.object).latest_stamp().wall();
+        let is_misdated = self.fault == Some(CoordinatorFault::KeepsOldTime) && latest.0 > 0;
+        let now = if is_misdated { latest } else { self.now };
+        let minted = node.coordinate(view, (self.object, command), now);
+        let mut minted = minted.map_err(LocalFailure::Refused)?;
+        if self.fault == Some(CoordinatorFault::ObservesNothing) {
+            minted.record = without_provenance(&minted.record);
+            minted.delta = without_provenance(&minted.delta);
+            node.store(self.object, minted.record.clone(), now);
+        }
         if let Some(log) = self.region.log.as_mut().filter(|_| !minted.replayed) {
             let known =
                 self.sets.owners.contains(&node.id()).then(|| minted.record.clock().clone());

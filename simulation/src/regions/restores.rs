@@ -41,7 +41,7 @@ const STEPS_MAX: usize = 240;
 /// A bug that the checks must notice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestoreMutant {
-    /// The grace period counts from the delete, as under cluster version 7.
+    /// The grace period counts from the delete.
     GraceFromDelete,
     /// Only the replicas of a record learn of its removal.
     OnlyReplicasAreTold,
@@ -425,8 +425,7 @@ impl World {
     /// What the worker `at` may remove, if the run waits for the spread.
     pub(super) fn cutoff(&self, at: (usize, usize)) -> Option<Cutoff> {
         let log = &self.node(at).disk.recovery.spread;
-        let view = &self.regions[at.0].view;
-        self.waits_for_spread.then(|| log.cutoff(view, self.scope(), self.now, self.grace))
+        self.waits_for_spread.then(|| log.cutoff(self.scope(), self.now, self.grace))
     }
 
     /// Tells a node of the worker's region, or all nodes of another one.

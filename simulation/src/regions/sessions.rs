@@ -5,8 +5,6 @@
 //! - the content of the last save, and nothing after a logout;
 //! - an expiry that is not earlier than that of the last write, so that no renewed session ends;
 //! - no later expiry than a write since the last save has asked for.
-//!
-//! Under cluster version 7, a save can undo a later renewal.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -41,10 +39,7 @@ const TTL: Duration = Duration::from_secs(40);
 /// The least time between two writes of one user. It exceeds the skew, so their order is certain.
 const THINKING: Duration = Duration::from_secs(2);
 
-/// What a run under version 7 reaches if it ends a renewed session.
-pub const SAVE_UNDID_RENEWAL: &str = "save undid a renewal";
-
-/// Behaviours that every batch of runs under version 8 must reach.
+/// Behaviours that every batch of runs must reach.
 pub const MUST_COVER: &[&str] = &[
     "expired value shed",
     "expired value waited",
@@ -64,15 +59,10 @@ pub enum SessionMutant {
     ShedsUnsettled,
 }
 
-/// Runs one seed, at cluster version 8 if it `is_finalized`. Returns the behaviours that it has reached.
-pub fn run(
-    seed: u64,
-    is_finalized: bool,
-    mutant: Option<SessionMutant>,
-) -> Result<BTreeSet<&'static str>, String> {
-    let mut world = World::new(seed, (2, NODES), GRACE);
-    world.set_finalized(is_finalized);
-    let mut run = Run { world, is_finalized, mutant, sessions: Vec::new(), writes: 0 };
+/// Runs one seed. Returns the behaviours that it has reached.
+pub fn run(seed: u64, mutant: Option<SessionMutant>) -> Result<BTreeSet<&'static str>, String> {
+    let world = World::new(seed, (2, NODES), GRACE);
+    let mut run = Run { world, mutant, sessions: Vec::new(), writes: 0 };
     for _ in 0..FAULTS {
         run.live_through_fault();
         run.come_to_rest()?;
@@ -96,7 +86,6 @@ struct Session {
 
 struct Run {
     world: World,
-    is_finalized: bool,
     mutant: Option<SessionMutant>,
     /// The last [`USERS`] are in use.
     sessions: Vec<Session>,
@@ -155,9 +144,9 @@ impl Run {
             if next_shed(&stored.record).is_none_or(|due| due > until) {
                 continue;
             }
-            let rules = region.view.merge_rules(object.bucket());
+            let time = region.view.settled_time(object.bucket());
             let reconciliation = region.view.bucket(object.bucket()).reconciliation;
-            let settled = settled_for_shedding(rules, reconciliation, is_hasty);
+            let settled = settled_for_shedding(time, reconciliation, is_hasty);
             if awaited_time(&stored.record, until, settled, false).is_some() {
                 self.world.covered.insert("expired value waited");
             } else {
@@ -297,9 +286,6 @@ impl Run {
                     let is_extended = value.is_some_and(|value| !value.is_live(now));
                     let reached = is_extended.then_some("session alive only by a stale touch");
                     self.world.covered.extend(reached);
-                }
-                _ if session.is_renewed && !self.is_finalized => {
-                    self.world.covered.insert(SAVE_UNDID_RENEWAL);
                 }
                 _ => return broken("a session ends early"),
             }

@@ -12,7 +12,7 @@ use dynamo_core::repair::settling::leader::{Leader, Responses};
 use dynamo_core::repair::settling::messages::{
     HostReport, RegionProgress, SettlingRequest, StoreFacts, Work,
 };
-use dynamo_core::repair::settling::{Pace, Scope, SettledTimes, scopes};
+use dynamo_core::repair::settling::{Pace, Scope, SettledTimes};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
@@ -103,13 +103,12 @@ impl Region {
 impl World {
     /// Runs a tick of the sweeps in every region, unless the last one was just now.
     pub(crate) fn sweep(&mut self) {
-        if self.now.since(self.swept) < TICK {
+        if !self.sweeps || self.now.since(self.swept) < TICK {
             return;
         }
         self.swept = self.now;
         for region in 0..self.regions.len() {
-            let Region { view, nodes, .. } = &self.regions[region];
-            if nodes[LEADER].is_up && !scopes(view).is_empty() {
+            if self.regions[region].nodes[LEADER].is_up {
                 self.lead(region);
             }
         }

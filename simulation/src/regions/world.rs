@@ -29,10 +29,12 @@ pub(crate) struct World {
     pub(super) outages: BTreeMap<(usize, usize), Outages>,
     /// True if workers compare their nodes with the other regions.
     pub(super) compares: bool,
+    /// True if the leaders run sweeps.
+    pub(super) sweeps: bool,
     /// True if workers send their outboxes.
     pub(super) sends: bool,
-    /// True if the grace period counts from the spread of a delete. Otherwise records are removed as
-    /// early as under cluster version 7, which tests the removal itself harder.
+    /// True if the grace period counts from the spread of a delete. Otherwise it counts from the
+    /// delete, which tests the removal itself harder.
     pub(super) waits_for_spread: bool,
     /// The time of the last tick of the sweeps.
     pub(super) swept: WallMs,
@@ -42,7 +44,7 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// `count` regions of `hosts` nodes, at cluster version 8.
+    /// `count` regions of `hosts` nodes.
     pub(crate) fn new(seed: u64, (count, hosts): (usize, usize), grace: Duration) -> Self {
         Self {
             random: SplitMix::new(seed),
@@ -54,17 +56,13 @@ impl World {
             cuts: BTreeMap::new(),
             outages: BTreeMap::new(),
             compares: true,
+            sweeps: true,
             sends: true,
             waits_for_spread: false,
             swept: START,
             moved: 0,
             covered: BTreeSet::new(),
         }
-    }
-
-    /// Gives all regions cluster version 8, or version 7, which has no settled time.
-    pub(crate) fn set_finalized(&mut self, is_finalized: bool) {
-        self.regions.iter_mut().for_each(|region| region.set_finalized(is_finalized));
     }
 
     pub(crate) fn below(&mut self, bound: usize) -> usize {
@@ -100,7 +98,7 @@ impl World {
         for Region { view, nodes, .. } in &mut self.regions {
             let running = nodes.iter_mut().filter(|node| node.is_up);
             for (object, stored) in running.flat_map(|node| &mut node.disk.records) {
-                let settled = view.merge_rules(object.bucket()).settled();
+                let settled = Some(view.settled_time(object.bucket()));
                 if reserve_step(&stored.record, self.now, settled) == ReserveStep::Drop {
                     stored.record = std::mem::take(&mut stored.record).without_reserve();
                     self.covered.insert("reserve dropped");

@@ -24,7 +24,7 @@ impl SimConfig {
     /// The run of a seed with stalling disks and wrong clocks, in which clients send writes twice.
     #[must_use]
     pub fn hedging(seed: u64) -> Self {
-        Self { hedges: true, is_finalized: true, requests: 60, ..Self::stalling(seed) }
+        Self { hedges: true, requests: 60, ..Self::stalling(seed) }
     }
 }
 

@@ -6,6 +6,7 @@ use dynamo_core::id::PutId;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::{Action, Attempt, PutCommand};
+use dynamo_core::versions::apply::proposal::Round;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::rank::Rank;
 use dynamo_core::versions::crdt::stored::is_crdt;
@@ -131,6 +132,13 @@ impl World {
                 let mut unmarked = command.clone();
                 unmarked.attempt.proposal.as_mut()?.is_repeated = false;
                 Some(unmarked)
+            }
+            Mutant::SuccessorRankedTooLow if matches!(command.action, Action::Put(_)) => {
+                let mut lowered = command.clone();
+                let proposal = lowered.attempt.proposal.as_mut()?;
+                proposal.rank.stamp.0 = command.context.as_ref()?.stamp.0.checked_sub(1)?;
+                proposal.round = Round::Only;
+                Some(lowered)
             }
             Mutant::EditIgnoresBase => Some(PutCommand { base: None, ..command.clone() }),
             _ => None,

@@ -1,6 +1,6 @@
 //! Clients that send an acknowledged write again, as if its response was lost, and delete without a
 //! context. One node or all restart in between, and remember the write from their disks. In every
-//! fifth run the power fails instead, which erases the journals of cluster version 7. Nothing else fails.
+//! fifth run the power fails instead. Nothing else fails.
 //!
 //! Two rules must hold: a write that is unsafe to repeat is applied once, and a delete without a
 //! context finds every value that was acknowledged before it began.
@@ -132,7 +132,7 @@ impl World {
             });
             let running = running.filter(|node| remembers(node)).count();
             // No commit waits for the outcome of a delete that found nothing.
-            let is_unsynced = !self.config.is_finalized || self.history.puts[&id].has_found_nothing;
+            let is_unsynced = self.history.puts[&id].has_found_nothing;
             let is_erased = self.config.loses_power() && is_unsynced;
             let is_out_of_reach = if is_erased {
                 // A node may have learned it again from a record, but a quorum can miss that node.
@@ -142,9 +142,7 @@ impl World {
                 self.config.w == 1 && running == 0 && self.nodes.iter().any(remembers)
             };
             if is_out_of_reach {
-                if running > 0 {
-                    self.covered("retry missed the node that had learned its put again");
-                } else if !is_erased {
+                if !is_erased {
                     self.covered("retry while all nodes that remember it are down");
                 }
                 self.findings.entry(KnownIssue::RetryAppliedTwice).or_insert(what);

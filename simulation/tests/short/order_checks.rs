@@ -83,17 +83,17 @@ fn a_late_attempt_must_not_win_by_its_clock() {
 fn a_put_must_not_be_stored_again_over_a_write_that_has_read_it() {
     let mut jobs = history(&[(0, 4), (5, 5)]);
     entry(&mut jobs, 1).versions.push(version(put(1, None), 6));
-    check_successors(&jobs, true).expect("the second write is a rival");
+    check_successors(&jobs).expect("the second write is a rival");
     let seen = context_of(&entry(&mut jobs, 1).versions[0].delta);
     entry(&mut jobs, 2).versions = vec![version(put(2, Some(seen)), 5)];
-    check_successors(&jobs, true).expect_err("it is a successor");
+    check_successors(&jobs).expect_err("it is a successor");
 
     let first = &mut entry(&mut jobs, 1).versions[0];
     *first = version(PutCommand { is_hinted: true, ..put(1, None) }, 4);
-    let findings = check_successors(&jobs, false).expect("fallbacks have ranked the first attempt");
+    let findings = check_successors(&jobs).expect("fallbacks have ranked the first attempt");
     assert!(findings.into_keys().eq([KnownIssue::RetryAppliedTwice]));
     entry(&mut jobs, 1).is_made_knowingly = true;
-    check_successors(&jobs, false).expect_err("the second round had found the first");
+    check_successors(&jobs).expect_err("the second round had found the first");
 }
 
 #[test]

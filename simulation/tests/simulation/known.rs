@@ -1,7 +1,17 @@
 //! The known issues, and their page in the manual.
 
+use dynamo_core::id::PutId;
+use dynamo_core::params::Reconciliation;
+use dynamo_core::time::WallMs;
+use dynamo_core::versions::apply::command::{Action, PutCommand};
+use dynamo_core::versions::apply::proposal::{Subject, WriteKind};
+use dynamo_core::versions::apply::put::coordinate_put;
+use dynamo_core::versions::clock::actor::Actor;
+use dynamo_core::versions::clock::rank::Rank;
+use dynamo_core::versions::record::{Record, Value};
 use simulation::checks::known::KnownIssue;
-use simulation::{SimConfig, run};
+use simulation::values::{change_action, node};
+use simulation::{SimConfig, put_ids, run};
 
 const PAGE: &str = include_str!("../../../docs/known-issues.md");
 const LIMITS: &str = include_str!("../../../docs/reliability.md");
@@ -20,8 +30,7 @@ fn the_page_has_one_section_with_a_test_for_each_known_issue() {
         headings.push(heading);
     }
     headings.extend(LIMITS.split("<a id=\"").skip(1).filter_map(|rest| rest.split('"').next()));
-    let open = KnownIssue::ALL.iter().filter(|issue| !KnownIssue::OF_VERSION_7.contains(issue));
-    let mut names: Vec<&str> = open.map(|issue| issue.name()).collect();
+    let mut names: Vec<&str> = KnownIssue::ALL.iter().map(|issue| issue.name()).collect();
     headings.sort_unstable();
     names.sort_unstable();
     assert_eq!(headings, names);
@@ -46,34 +55,48 @@ fn check_still_occurs(issue: KnownIssue, of: fn(u64) -> SimConfig, pinned: u64) 
 
 #[test]
 fn retry_applied_twice() {
-    check_still_occurs(KnownIssue::RetryAppliedTwice, SimConfig::retrying, 4);
+    let of = |seed| SimConfig { clients: 8, ..SimConfig::retrying(30 * seed + 3) };
+    check_still_occurs(KnownIssue::RetryAppliedTwice, of, 30);
 }
 
 #[test]
-fn hedged_put_returns_until_the_finalization() {
-    let of = |seed| SimConfig { is_finalized: false, ..SimConfig::stalling(seed) };
-    check_still_occurs(KnownIssue::HedgedPutReturns, of, 42);
+fn retry_outranks_next_write() {
+    let name = KnownIssue::RetryOutranksNextWrite.name();
+    assert_eq!(put_ids::retry_above_the_next_put(None, false), [1], "{name} no longer occurs");
 }
 
-#[test]
-fn a_retry_outranks_the_next_write_until_the_finalization() {
-    let of = |seed| SimConfig { is_finalized: false, ..SimConfig::hedging(seed) };
-    check_still_occurs(KnownIssue::RetryOutranksNextWrite, of, 24);
-}
-
-/// No check excuses this one, so it also fails any other run that shows it.
+/// No check excuses this one, so it also fails any random run that shows it.
 #[test]
 fn hedged_change_outranks_delete() {
-    let violation = run(&SimConfig::stalling(887_536_184)).violation.unwrap_or_default();
+    let now = WallMs(1_800_000_000_000);
+    let write = |host, local: &Record, (id, kind, action), ahead_ms| {
+        let subject = Subject { id: PutId(id), kind, context: None, delete_wins: true };
+        let found = if kind == WriteKind::Edit { Rank::default() } else { local.rank_to_exceed() };
+        let mut command = PutCommand::new(PutId(id), action);
+        command.reconciliation = Reconciliation::Lww;
+        command.deletes.wins = true;
+        command.has_read = true;
+        command.attempt.proposal = Some(subject.only_proposal(found, WallMs(now.0 + ahead_ms)));
+        coordinate_put(local, &command, &mut Actor::resumed(node(host), 1), now).unwrap().record
+    };
+    let delete = (1, WriteKind::Delete { is_partial: false }, Action::Delete);
+    let change = (2, WriteKind::Edit, change_action(r#"{"increment":1}"#, None));
+    let save = (3, WriteKind::Put, Action::Put(Value::default()));
+
+    let logout = write(1, &Record::default(), delete, 0);
+    let stalled = write(1, &logout, change.clone(), 500);
+    let acknowledged = write(2, &Record::default(), change, 500).sync(&logout).last_write();
+    let saved = write(2, &acknowledged, save, 10);
+    let shown = saved.sync(&stalled).last_write();
     let name = KnownIssue::HedgedChangeOutranksDelete.name();
-    assert!(violation.starts_with("write order"), "this seed no longer shows {name}");
+    assert!(shown.siblings().map(|it| it.put_id).eq([PutId(2)]), "{name} no longer occurs");
 }
 
+/// It needs a wrong clock, which random runs rarely combine with a duplicate.
 #[test]
 fn replaced_value_returns() {
-    // With version 8 it needs a wrong clock, which random runs rarely combine with a duplicate.
-    let of = |seed| SimConfig { is_finalized: false, ..SimConfig::retrying(seed) };
-    check_still_occurs(KnownIssue::ReplacedValueReturns, of, 134);
+    let name = KnownIssue::ReplacedValueReturns.name();
+    assert_eq!(put_ids::duplicate_at_a_fast_clock(), [1, 2], "{name} no longer occurs");
 }
 
 /// A run of [`SimConfig::starting`] in which one replica is enough for every request.

@@ -233,7 +233,7 @@ fn each_check_of_a_guarantee_catches_its_mutants() {
         ("fresh reads", Mutant::ReadQuorumTooSmall),
         ("settled time", Mutant::SettlesWithoutHints),
         ("settled time", Mutant::SettlesWithoutComparing),
-        ("successor undone", Mutant::StoredPutOutranked),
+        ("successor undone", Mutant::SuccessorRankedTooLow),
         ("false refusal", Mutant::WithdrawnWriteApplied),
         ("deleted key listed", Mutant::DoubtfulReadIsSloppy),
     ] {

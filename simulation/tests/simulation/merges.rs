@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use simulation::merges::bounds::{self, Bound};
-use simulation::merges::{Bug, MUST_COVER, MergeConfig, MergeMutant, MergeReport, Versions, run};
+use simulation::merges::{Bug, MUST_COVER, MergeConfig, MergeMutant, MergeReport, run};
 
 use super::{SEEDS, setting, with_seed};
 
 /// One of so many seeds of the other simulations runs here, for each kind of run.
 const ONE_OF: u64 = 8;
 
-/// Seeds within which each bug must show, under version 7 or with its mutant.
+/// Seeds within which each bug must show with its mutant.
 const SEEDS_MAX: u64 = 200;
 
 /// The seeds of a batch.
@@ -23,42 +23,38 @@ fn seeds() -> Range<u64> {
 }
 
 /// The reports of a batch, by seed.
-fn batch(
-    seeds: Range<u64>,
-    versions: Versions,
-    mutant: Option<MergeMutant>,
-) -> BTreeMap<u64, MergeReport> {
-    let report = |seed| with_seed("merges", seed, || run(MergeConfig { seed, versions, mutant }));
+fn batch(seeds: Range<u64>, mutant: Option<MergeMutant>) -> BTreeMap<u64, MergeReport> {
+    let report = |seed| with_seed("merges", seed, || run(MergeConfig { seed, mutant }));
     seeds.map(|seed| (seed, report(seed))).collect()
 }
 
 /// Runs a batch that must have no violation. Returns the behaviours that it has reached.
 #[track_caller]
-fn check_batch(seeds: Range<u64>, versions: Versions) -> BTreeMap<&'static str, u64> {
+fn check_batch(seeds: Range<u64>) -> BTreeMap<&'static str, u64> {
     let mut covered = BTreeMap::new();
     let mut known: BTreeMap<Bug, Vec<u64>> = BTreeMap::new();
     let mut failed = Vec::new();
-    for (seed, report) in batch(seeds, versions, None) {
+    for (seed, report) in batch(seeds, None) {
         for (anomaly, what) in report.violations {
             println!("seed {seed}: {anomaly:?}: {what}");
             failed.push((seed, anomaly));
         }
-        for bug in report.of_version7.into_keys().chain(report.beyond_bounds.into_keys()) {
+        for bug in report.beyond_bounds.into_keys() {
             known.entry(bug).or_default().push(seed);
         }
         for (what, count) in report.covered {
             *covered.entry(what).or_default() += count;
         }
     }
-    println!("{covered:#?}\nseeds with a bug of version 7, or beyond a bound: {known:?}");
+    println!("{covered:#?}\nseeds with a bug beyond a bound: {known:?}");
     let replay = "ATOLL_SIM_SEED=n cargo test --workspace --test simulation merges";
     assert!(failed.is_empty(), "{failed:?}\nreplay: {replay}");
     covered
 }
 
 #[test]
-fn version_8_merges_right() {
-    let mut covered = check_batch(seeds(), Versions::Eight);
+fn objects_merge_right() {
+    let mut covered = check_batch(seeds());
     if setting("ATOLL_SIM_SEED").is_some() {
         return;
     }
@@ -66,18 +62,8 @@ fn version_8_merges_right() {
     let mut more = seeds().end..seeds().end + SEEDS_MAX;
     while let Some(missed) = MUST_COVER.iter().find(|name| !covered.contains_key(*name)) {
         let seed = more.next().unwrap_or_else(|| panic!("never reached: {missed}"));
-        covered.extend(check_batch(seed..seed + 1, Versions::Eight));
+        covered.extend(check_batch(seed..seed + 1));
     }
-}
-
-#[test]
-fn objects_of_version_7_merge_right_after_the_finalization() {
-    check_batch(seeds(), Versions::Finalizing);
-}
-
-#[test]
-fn version_7_has_only_the_known_bugs() {
-    check_batch(seeds(), Versions::Seven);
 }
 
 /// Fails unless each of `bugs` is among the `found` of some run.
@@ -96,21 +82,13 @@ fn check_shown(bugs: &[Bug], found: impl Fn(u64) -> Vec<Bug>) {
 }
 
 #[test]
-fn version_7_shows_each_bug() {
-    check_shown(&Bug::ALL, |seed| {
-        let report = run(MergeConfig { seed, versions: Versions::Seven, mutant: None });
-        report.of_version7.into_keys().collect()
-    });
-}
-
-#[test]
 fn each_bug_has_a_mutant_that_is_noticed() {
     let mutants: &[(MergeMutant, &[Bug])] = &[
         (MergeMutant::ContextWithoutTotals, &[Bug::ResetOfBusyCounter]),
         (MergeMutant::SettledTooEarly, &[Bug::ResetOfBusyCounter, Bug::RenewalUndoesRemoval]),
-        (MergeMutant::ChangesOfVersion7, &[Bug::ChangeMissesExpiry]),
+        (MergeMutant::ChangeKeepsOldTime, &[Bug::ChangeMissesExpiry]),
         (
-            MergeMutant::DeletesOfVersion7,
+            MergeMutant::TombstoneObservesNothing,
             &[Bug::ConversionUndoesDelete, Bug::DeleteOfAbsentKeyWins],
         ),
         (MergeMutant::IdsForgotten, &[Bug::IncrementCountsTwice, Bug::RemovedChangeReturns]),
@@ -123,7 +101,7 @@ fn each_bug_has_a_mutant_that_is_noticed() {
     for (mutant, bugs) in mutants.iter().copied() {
         println!("{mutant:?}");
         check_shown(bugs, |seed| {
-            let report = run(MergeConfig { seed, versions: Versions::Eight, mutant: Some(mutant) });
+            let report = run(MergeConfig { seed, mutant: Some(mutant) });
             report.violations.into_keys().filter_map(|anomaly| anomaly.bug).collect()
         });
     }
@@ -131,7 +109,7 @@ fn each_bug_has_a_mutant_that_is_noticed() {
 
 #[test]
 fn a_wrong_settled_time_loses_nothing() {
-    for (seed, report) in batch(seeds(), Versions::Eight, Some(MergeMutant::SettledTooEarly)) {
+    for (seed, report) in batch(seeds(), Some(MergeMutant::SettledTooEarly)) {
         for (anomaly, what) in report.violations {
             assert!(!anomaly.is_loss, "seed {seed}: {anomaly:?}: {what}");
         }

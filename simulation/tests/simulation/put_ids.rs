@@ -1,14 +1,11 @@
 //! A put's id is as durable as its data, and counts for ten minutes.
 
 use simulation::Mutant;
-use simulation::put_ids::{self, Setting};
+use simulation::put_ids;
 
-const VERSION_7: Setting = Setting { is_finalized: false, mutant: None };
-const VERSION_8: Setting = Setting { is_finalized: true, mutant: None };
+type Script = fn(Option<Mutant>) -> Vec<u128>;
 
-type Script = fn(Setting) -> Vec<u128>;
-
-/// The scripts in which a replaced put returns under version 7, each with the mutant that it catches.
+/// The scripts in which a replaced put could return, each with the mutant that it catches.
 const RETURNS: [(Script, Mutant); 4] = [
     (put_ids::duplicate_after_a_crash, Mutant::PutIdsJournaled),
     (put_ids::duplicate_of_a_put_that_only_a_reader_knows, Mutant::ContextNamesNoPuts),
@@ -26,38 +23,35 @@ pub(crate) fn catches(mutant: Mutant) -> bool {
         || RETURNS.iter().any(|(_, caught)| *caught == mutant)
 }
 
-fn with(mutant: Mutant) -> Setting {
-    Setting { mutant: Some(mutant), ..VERSION_8 }
-}
-
 #[test]
 fn a_replaced_put_stays_replaced() {
     for (script, mutant) in RETURNS {
-        assert_eq!(script(VERSION_7), [1, 2], "version 7, in the script of {mutant:?}");
-        assert_eq!(script(VERSION_8), [2], "version 8, in the script of {mutant:?}");
-        assert_eq!(script(with(mutant)), [1, 2], "{mutant:?} survived");
+        assert_eq!(script(None), [2], "in the script of {mutant:?}");
+        assert_eq!(script(Some(mutant)), [1, 2], "{mutant:?} survived");
     }
 }
 
 #[test]
 fn an_old_id_names_a_new_write() {
-    assert_eq!(put_ids::reuse_of_an_old_id(VERSION_7), [1, 2]);
-    assert_eq!(put_ids::reuse_of_an_old_id(VERSION_8), [1, 2]);
-    assert_eq!(put_ids::reuse_of_an_old_id(with(Mutant::ForwardedIdsUndated)), [2]);
+    assert_eq!(put_ids::reuse_of_an_old_id(None), [1, 2]);
+    assert_eq!(put_ids::reuse_of_an_old_id(Some(Mutant::ForwardedIdsUndated)), [2]);
 }
 
 #[test]
 fn a_retry_does_not_win_over_the_next_put() {
-    assert_eq!(put_ids::retry_above_the_next_put(VERSION_7), [1]);
-    assert_eq!(put_ids::retry_above_the_next_put(VERSION_8), [2]);
+    assert_eq!(put_ids::retry_above_the_next_put(None, true), [2]);
     for mutant in OUTRANKS {
-        assert_eq!(put_ids::retry_above_the_next_put(with(mutant)), [1], "{mutant:?} survived");
+        assert_eq!(
+            put_ids::retry_above_the_next_put(Some(mutant), true),
+            [1],
+            "{mutant:?} survived"
+        );
     }
 }
 
 #[test]
 fn a_new_disk_gives_no_put_the_dot_of_another() {
-    assert_eq!(put_ids::put_after_a_new_disk(VERSION_8), None);
-    let noticed = put_ids::put_after_a_new_disk(with(Mutant::NewDiskOldEpoch));
+    assert_eq!(put_ids::put_after_a_new_disk(None), None);
+    let noticed = put_ids::put_after_a_new_disk(Some(Mutant::NewDiskOldEpoch));
     assert!(noticed.is_some_and(|what| what.starts_with("wrong dot")));
 }

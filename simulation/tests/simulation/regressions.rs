@@ -18,18 +18,6 @@ type Regression = (Kind, u64, &'static [&'static str]);
 /// Kinds that make a rare case more likely. The test of this module replays their pinned seeds.
 const ONE_EPOCH: Kind =
     Kind { name: "regressions", of: SimConfig::reaping_in_one_epoch, ..REAPING };
-/// Only version 7 sums up a share because it looks idle.
-const SKEWED_EDITS: Kind = Kind {
-    name: "regressions",
-    of: |seed| SimConfig {
-        keys: 3,
-        skew: true,
-        loss: 300,
-        is_finalized: false,
-        ..SimConfig::editing(seed).settled()
-    },
-    ..EDITING
-};
 const BUFFERED_AT_FALLBACKS: Kind = Kind {
     name: "regressions",
     of: |seed| SimConfig {
@@ -40,11 +28,6 @@ const BUFFERED_AT_FALLBACKS: Kind = Kind {
         ..SimConfig::buffered(seed).settled()
     },
     ..BUFFERED
-};
-const RETRIES_AFTER_POWER_LOSS: Kind = Kind {
-    name: "regressions",
-    of: |seed| SimConfig { clients: 8, ..SimConfig::retrying(10 * seed + 4) },
-    ..RETRYING
 };
 const RETRIES_AFTER_RESTART: Kind = Kind {
     name: "regressions",
@@ -69,9 +52,7 @@ const REGRESSIONS: &[Regression] = &[
     (BUFFERED_AT_FALLBACKS, 6, &["stray copy flushed", BUFFER_LOST]),
     (EDITING, 309, &["idempotency key of a cart's increment looked reused"]),
     (EDITING, 626, &["touch read a gap in its coordinator's dots"]),
-    (SKEWED_EDITS, 56, &["share of a repeated increment looked idle"]),
     (EDITING, 98, &["logout saw one of two attempts of a plain login"]),
-    (RETRIES_AFTER_POWER_LOSS, 404, &["retry missed the node that had learned its put again"]),
     (RETRIES_AFTER_RESTART, 30, &["retry while all nodes that remember it are down"]),
     (COPIES, 23, &["hinted copy left during a comparison"]),
     (COPIES, 110, &["strict write without a known holder"]),

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use simulation::aged::{self, AgedConfig};
 use simulation::kinds::KINDS;
-use simulation::merges::{self, MergeConfig, Versions};
+use simulation::merges::{self, MergeConfig};
 use simulation::{last_copy, regions};
 
 use super::{run_seed, setting, with_seed};
@@ -27,11 +27,8 @@ fn new_seeds_show_no_violation() {
         failed.extend(report.err().map(|what| ("regions", seed, what)));
         let report = with_seed("last_copy", seed, || last_copy::run(seed, None));
         failed.extend(report.err().map(|what| ("last_copy", seed, what)));
-        for versions in [Versions::Seven, Versions::Eight, Versions::Finalizing] {
-            let config = MergeConfig { seed, versions, mutant: None };
-            let report = with_seed("merges", seed, || merges::run(config));
-            failed.extend(report.violations.into_values().map(|what| ("merges", seed, what)));
-        }
+        let report = with_seed("merges", seed, || merges::run(MergeConfig { seed, mutant: None }));
+        failed.extend(report.violations.into_values().map(|what| ("merges", seed, what)));
         // A prime, so that all kinds of cluster occur.
         if seed.is_multiple_of(31) {
             let (days, counters) = (super::aged::DAYS as usize, super::aged::COUNTERS as usize);

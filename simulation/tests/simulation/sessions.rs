@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use simulation::regions::sessions::{MUST_COVER, SAVE_UNDID_RENEWAL, SessionMutant, run};
+use simulation::regions::sessions::{MUST_COVER, SessionMutant, run};
 
 use super::{SEEDS, setting};
 
@@ -16,9 +16,9 @@ fn seeds() -> Range<u64> {
     setting("ATOLL_SIM_SEED").map_or(base..base + count, |seed| seed..seed + 1)
 }
 
-fn covered(is_finalized: bool) -> BTreeSet<&'static str> {
+fn covered() -> BTreeSet<&'static str> {
     let reached = |seed| {
-        run(seed, is_finalized, None).unwrap_or_else(|broken| {
+        run(seed, None).unwrap_or_else(|broken| {
             panic!(
                 "{broken}\nATOLL_SIM_SEED={seed} cargo test --workspace --test simulation sessions"
             )
@@ -29,14 +29,9 @@ fn covered(is_finalized: bool) -> BTreeSet<&'static str> {
 
 #[test]
 fn no_renewed_session_ends() {
-    let covered = covered(true);
+    let covered = covered();
     let missed: Vec<_> = MUST_COVER.iter().filter(|name| !covered.contains(**name)).collect();
     assert!(seeds().count() == 1 || missed.is_empty(), "never reached: {missed:?}");
-}
-
-#[test]
-fn under_version_7_a_save_undoes_a_renewal_and_nothing_worse_happens() {
-    assert!(covered(false).contains(SAVE_UNDID_RENEWAL) || seeds().count() == 1);
 }
 
 #[test]
@@ -48,7 +43,7 @@ fn bugs_of_sessions_are_noticed() {
     ];
     for (mutant, expected) in cases {
         let is_noticed =
-            |seed| run(seed, true, Some(mutant)).is_err_and(|broken| broken.starts_with(expected));
+            |seed| run(seed, Some(mutant)).is_err_and(|broken| broken.starts_with(expected));
         assert!((0..SEEDS).any(is_noticed), "{mutant:?} was not noticed");
     }
 }

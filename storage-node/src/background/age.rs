@@ -18,7 +18,7 @@ use dynamo_core::regions::restore::{
 use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
 use dynamo_core::repair::reap::age::{SetBack, is_note_due};
 use dynamo_core::repair::reap::spread::{
-    inherited, inherited_future_use, inherited_last_use, inherited_pause, is_uninformed,
+    inherited, inherited_future_use, inherited_last_use, inherited_pause,
 };
 use dynamo_core::time::WallMs;
 use futures_util::future::join_all;
@@ -123,9 +123,7 @@ impl Node {
         let response = HorizonResponse {
             horizon: self.store.horizon()?,
             spread_by,
-            // A new store learns the cluster version from its first ring.
-            is_uninformed: is_uninformed(self.epochs.file().cluster_version, spread_by)
-                || (spread_by.is_none() && self.is_new()),
+            is_uninformed: spread_by.is_none(),
             clock: Some(self.clock.own_wall()),
             reaped_at: self.store.reaped_at()?,
             is_complete: status == DataStatus::Verified
@@ -147,7 +145,7 @@ impl Node {
         let file = self.epochs.file();
         let is_founder = view.is_founding_store(self.me, file.store_id);
         let has_data = self.possession.inventory().is_some_and(|all| !all.is_empty());
-        if predates_announcements(file.cluster_version, view, is_founder, has_data)
+        if predates_announcements(file.cluster_version, is_founder, has_data)
             && let Err(error) = self.store.note_spread(WallMs(0)).await
         {
             tracing::debug!(%error, "the store will ask the other hosts how far they have reaped");

@@ -98,7 +98,7 @@ async fn pass(
 fn settled_times(view: Arc<ClusterView>, is_disk_half_full: bool) -> SettledTimes {
     Arc::new(move |bucket| {
         let reconciliation = view.bucket(bucket).reconciliation;
-        settled_for_shedding(view.merge_rules(bucket), reconciliation, is_disk_half_full)
+        settled_for_shedding(view.settled_time(bucket), reconciliation, is_disk_half_full)
     })
 }
 

@@ -100,7 +100,7 @@ fn write_plan(node: &Node, request: &Request, put_plan: &PutPlan<'_>) -> WritePl
         reaches_owners,
         n: put_plan.n,
         has_fallbacks: !request.replicas.fallbacks.is_empty(),
-        rules: request.view.merge_rules(request.object.bucket()),
+        settled: request.view.settled_time(request.object.bucket()),
     }
 }
 

@@ -244,10 +244,6 @@ pub const VAULT_TIMEOUT: Duration = Duration::from_secs(5);
 /// otherwise flood the log.
 pub const SIZE_WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Pause between two writes of the journal of put ids, before cluster version 8. A crash loses this much
-/// of it.
-pub const DEDUP_JOURNAL_INTERVAL: Duration = Duration::from_millis(100);
-
 /// Longest wait for a commit of the put ids that came without a write to the store, such as those in
 /// hints. Old ids are removed from the disk as often.
 pub const PUT_IDS_INTERVAL: Duration = Duration::from_secs(1);

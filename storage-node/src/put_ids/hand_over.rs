@@ -6,7 +6,6 @@
 
 use std::sync::Arc;
 
-use dynamo_core::cluster_version::Format;
 use dynamo_core::id::PutId;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::FORWARDED_IDS_MAX;
@@ -35,7 +34,7 @@ pub(crate) async fn hand_over(
     view: &ClusterView,
     mut objects: Vec<ObjectKey>,
 ) -> bool {
-    while view.cluster_version().allows(Format::SettledMerges) && !objects.is_empty() {
+    while !objects.is_empty() {
         let reading = Arc::clone(node);
         let read = spawn_blocking(move || (next_pages(&reading.store, &mut objects), objects));
         let Ok((Ok(pages), rest)) = read.await else { return false };

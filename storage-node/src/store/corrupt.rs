@@ -9,8 +9,6 @@
 //! | 1 | was unreadable. A start reads it again, so a stale row costs only a read | the scrub, before the tree stops summing the record: an incremental backup would skip its leaf |
 //! | 2 | is a [`Fragment::Partial`] | the merge that overwrites it, in the same commit |
 //! | 3 | is a [`Fragment::Restored`] | likewise |
-//!
-//! Release 0.9.0 takes every value for 1, so these need no cluster version.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

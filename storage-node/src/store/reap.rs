@@ -37,8 +37,7 @@ fn reap_one(
     if shared.corrupt.has_fragment(&key) {
         return Ok(ReapResult::Changed);
     }
-    let (actor, now) = (shared.epochs.actor(), shared.clock.wall());
-    let Reaped { left, died } = match reap(item, &record, has_hint, actor, now) {
+    let Reaped { left, died } = match reap(item, &record, has_hint, shared.clock.wall()) {
         Ok(reaped) => reaped,
         Err(result) => return Ok(result),
     };

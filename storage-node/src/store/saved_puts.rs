@@ -1,4 +1,4 @@
-//! The put ids on disk, from cluster version 8 on. Each commit appends one row with the changes of the
+//! The put ids on disk. Each commit appends one row with the changes of the
 //! [cache](super::applied) since the last commit, so an id is as durable as the write that brought it.
 //! Rows are removed from the front, and are read only at a start. A row that is damaged is skipped.
 //!
@@ -11,7 +11,6 @@
 //! The time is that of the host's own clock, because a start does not know the cluster's yet.
 
 use std::ops::Bound;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use dynamo_core::binary::{DecodeError, Reader, Writer};
@@ -41,8 +40,6 @@ const ROW_BYTES: usize = 16;
 /// The state of the table.
 #[derive(Debug, Default)]
 pub(super) struct SavedPuts {
-    /// False until the upgrade is finalized.
-    is_on: bool,
     /// The numbers of the first row that may exist, and of the next one.
     first: u64,
     next: u64,
@@ -58,7 +55,7 @@ impl StoreShared {
         let mut saved = self.saved_puts.lock();
         let cache = self.puts.lock();
         let count = cache.unsaved().len();
-        if !saved.is_on || count == 0 {
+        if count == 0 {
             return Ok(());
         }
         let row = encode(self.clock.own_wall(), cache.unsaved());
@@ -91,12 +88,6 @@ impl StoreShared {
 }
 
 impl Store {
-    /// From now on, each commit saves the changes of the cache.
-    pub(crate) fn begin_saving_puts(&self) {
-        self.dedup_cache().list_changes();
-        self.shared.saved_puts.lock().is_on = true;
-    }
-
     /// Makes a commit if ids are waiting for one.
     pub(crate) async fn save_puts(&self) -> Result<(), StoreError> {
         if self.dedup_cache().unsaved().is_empty() {
@@ -105,21 +96,21 @@ impl Store {
         self.writer.run(JobOptions::BUFFERED, |_| Ok(())).await
     }
 
-    /// Saves those of these ids that the cache still has. [`Self::sync_puts`] makes them durable.
-    pub(crate) async fn save_puts_again(
+    /// Durably appends a row for each time and its changes. Call it before [`Self::restore_puts`], and
+    /// before any write.
+    pub(crate) async fn import_puts(
         &self,
-        changes: Vec<CacheChange>,
+        rows: impl Iterator<Item = (WallMs, Vec<CacheChange>)>,
     ) -> Result<(), StoreError> {
-        let shared = Arc::clone(&self.shared);
-        let saving = self.writer.run(JobOptions::BUFFERED, move |_| {
-            let mut cache = shared.dedup_cache();
-            changes.into_iter().for_each(|change| cache.save_again(change));
-            Ok(())
-        });
-        saving.await
-    }
-
-    pub(crate) async fn sync_puts(&self) -> Result<(), StoreError> {
+        for (at, changes) in rows {
+            let row = encode(at, &changes);
+            let number = self.shared.saved_puts.lock().next;
+            self.shared.saved_puts.lock().next += 1;
+            let insert = move |tables: &mut dyn Tables| {
+                tables.insert(PUTS, &number.to_be_bytes(), row.as_slice())
+            };
+            self.writer.run(JobOptions::BUFFERED, insert).await?;
+        }
         self.writer.run(JobOptions::DURABLE, |_| Ok(())).await
     }
 

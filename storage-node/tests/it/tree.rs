@@ -204,7 +204,7 @@ async fn dead_record_is_reaped_only_if_it_has_not_changed() {
         action: ReapAction::Remove,
     };
     let unused = ActorId { node: node(9), epoch: 1 };
-    let shorten = ReapAction::Truncate(vec![unused]);
+    let shorten = ReapAction::Retire(vec![unused]);
     let items = [
         item(&object, alive),
         item(&live, alive),

@@ -53,14 +53,19 @@ fn decoded(bytes: &Bytes) -> Option<Crdt> {
     let state = in_proportion(bytes.len(), || decode(bytes.clone())).ok()?;
     drop((state.to_json(), state.to_change()));
     let stored = after_storing(&state);
-    let mut upgraded = state.clone();
-    upgraded.upgrade();
-    if stored == upgraded {
+    let [kept, given] = [&stored, &state].map(without_format);
+    if kept == given {
         return Some(state);
     }
     assert_eq!(bytes[0], 1, "only the first format changes when it is stored");
-    assert_eq!(without_writes(&stored), without_writes(&upgraded));
-    None
+    // A join with a later format gives it the time of its creation, as storing does.
+    let dated = state.join(&Crdt::default());
+    (stored.join(&Crdt::default()) == dated).then_some(state)
+}
+
+/// All of `state` but the format in which it was stored, which is its first field.
+fn without_format(state: &Crdt) -> String {
+    format!("{state:?}").split_once(',').expect("it has more fields").1.to_owned()
 }
 
 fn after_storing(state: &Crdt) -> Crdt {
@@ -68,11 +73,6 @@ fn after_storing(state: &Crdt) -> Crdt {
     assert_eq!(decode(encode(&stored, 0)).as_ref(), Ok(&stored));
     assert_eq!((stored.kind(), stored.expires_at()), (state.kind(), state.expires_at()));
     stored
-}
-
-/// Only the third format has room for all that a join makes, such as floors and void increments.
-fn is_stored_whole(join: &Crdt) -> bool {
-    encode(join, 0)[0] == 3
 }
 
 /// All of `state` but the writes that have made its increments.
@@ -89,9 +89,8 @@ fn check_strangers(one: &Crdt, other: &Crdt) {
     let (forth, back) = (one.join(other), other.join(one));
     let stored = after_storing(&forth);
     assert!(stored.to_json() == forth.to_json() || may_have_counters(&forth));
-    if is_stored_whole(&forth) {
-        assert_eq!(without_writes(&stored), without_writes(&forth));
-    }
+    let whole = after_storing(one).join(&after_storing(other));
+    assert_eq!(without_writes(&after_storing(&whole)), without_writes(&whole));
     assert_eq!((forth.kind(), forth.expires_at()), (back.kind(), back.expires_at()));
     assert!(forth.to_json() == back.to_json() || may_have_counters(&forth));
 }
@@ -180,8 +179,8 @@ impl Replicas {
         }
         let stored = after_storing(&all);
         assert_eq!(stored.to_json(), all.to_json());
-        if is_stored_whole(&all) {
-            assert_eq!(stored, all);
+        if initial_format != 1 {
+            assert_eq!(without_format(&stored), without_format(&all));
         }
         assert!(all.is_consistent());
     }

@@ -11,7 +11,6 @@
 use std::io::{self, Read, Write};
 
 use crc32c::{crc32c, crc32c_append};
-use dynamo_core::cluster_version::{ClusterVersion, Format};
 use dynamo_core::limits::RECORD_MESSAGE_BYTES_MAX;
 use flate2::Compression;
 use flate2::bufread::DeflateDecoder;
@@ -20,10 +19,9 @@ use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce};
 use ring::hkdf::{HKDF_SHA256, Salt};
 
 const MAGIC: &[u8] = b"ATBK";
-const VERSION: u8 = 2;
-/// The same form, for the snapshot of a cluster at version 8. Release 0.9.0 would misread its records,
-/// so it must stop here, before it restores or prunes anything.
-const VERSION_OF_NEW_RECORDS: u8 = 3;
+const VERSION: u8 = 3;
+/// The same form, with only the records that the releases before 0.10.0 wrote.
+const VERSION_OF_OLD_RECORDS: u8 = 2;
 const SALT_BYTES: usize = 32;
 
 /// Bytes of a file, compressed or not: more than a full chunk and the largest record.
@@ -54,19 +52,12 @@ fn checksum(name: &str, bytes: &[u8]) -> [u8; 4] {
     crc32c_append(crc32c(name.as_bytes()), bytes).to_be_bytes()
 }
 
-/// Makes a file. Only a release that supports the cluster version `readers` can open it.
-pub(super) fn seal(
-    name: &str,
-    content: &[u8],
-    secret: Option<&[u8]>,
-    readers: ClusterVersion,
-) -> io::Result<Vec<u8>> {
+/// Makes a file.
+pub(super) fn seal(name: &str, content: &[u8], secret: Option<&[u8]>) -> io::Result<Vec<u8>> {
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::new(3));
     encoder.write_all(content)?;
     let mut body = encoder.finish()?;
-    let version =
-        if readers.allows(Format::SettledMerges) { VERSION_OF_NEW_RECORDS } else { VERSION };
-    let mut file = [MAGIC, &[version, secret.is_some().into()]].concat();
+    let mut file = [MAGIC, &[VERSION, secret.is_some().into()]].concat();
     if let Some(secret) = secret {
         let mut salt = [0; SALT_BYTES];
         getrandom::fill(&mut salt).map_err(|error| io::Error::other(error.to_string()))?;
@@ -100,7 +91,7 @@ pub(super) fn open_start(
     let checked = file.split_last_chunk().filter(|(rest, sum)| checksum(name, rest) == **sum);
     let file = checked.and_then(|(rest, _)| rest.strip_prefix(MAGIC)).ok_or(Damaged)?;
     let (version, rest) = file.split_first().ok_or(Damaged)?;
-    if ![VERSION, VERSION_OF_NEW_RECORDS].contains(version) {
+    if ![VERSION, VERSION_OF_OLD_RECORDS].contains(version) {
         return Err(Version(*version));
     }
     match (rest, secret) {

@@ -30,7 +30,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
-use dynamo_core::cluster_version::ClusterVersion;
 use futures_util::{Stream, TryStreamExt};
 use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt};
 use serde::Serialize;
@@ -152,19 +151,8 @@ impl Repository {
 
     /// Writes a file atomically and durably. Returns its size.
     async fn write(&self, name: &str, content: Bytes) -> Result<u64, Failure> {
-        self.write_for(ClusterVersion::FIRST, name, content).await
-    }
-
-    /// The same for a file that only releases with the cluster version `readers` may read.
-    async fn write_for(
-        &self,
-        readers: ClusterVersion,
-        name: &str,
-        content: Bytes,
-    ) -> Result<u64, Failure> {
         let (own, secret) = (name.to_owned(), self.secret.clone());
-        let sealed =
-            spawn_blocking(move || envelope::seal(&own, &content, secret.as_deref(), readers));
+        let sealed = spawn_blocking(move || envelope::seal(&own, &content, secret.as_deref()));
         let (file, path) = (Bytes::from(sealed.await.map_err(failed)??), name.into());
         let known = self.with_checksums.get();
         let mut put =

@@ -183,7 +183,7 @@ impl Repository {
         let json = Bytes::from(serde_json::to_vec(it).map_err(failed)?);
         for folder in FOLDERS {
             let name = format!("{folder}/{}", it.summary.id);
-            let saving = self.write_for(it.summary.cluster_version, &name, json.clone());
+            let saving = self.write(&name, json.clone());
             bytes += lock.guard(saving).await?;
         }
         Ok(bytes)

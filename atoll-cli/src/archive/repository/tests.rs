@@ -8,8 +8,6 @@ use dynamo_core::versions::record::digest::RecordDigest;
 use proptest::prelude::*;
 use simulation::strategy::records;
 
-use dynamo_core::cluster_version::ClusterVersion;
-
 use super::envelope::{EnvelopeError, open, seal};
 use super::layer::{LAYERS_MAX, Layer, LayerWriter, ShardReader, Total, layers_to_keep};
 use super::location::{has_credentials, sends_token_unasked};
@@ -56,17 +54,12 @@ fn a_token_for_another_store_is_not_sent_to_amazon() {
     }
 }
 
-const V0_9: ClusterVersion = ClusterVersion::V0_9;
-const V0_10: ClusterVersion = ClusterVersion::V0_10;
-
 #[test]
 fn a_file_opens_only_undamaged_under_its_name_and_key() {
     let (content, key) = (b"cart".repeat(100), Some(&b"one"[..]));
-    for (secret, readers, format) in
-        [(None, V0_9, 2), (key, V0_9, 2), (None, V0_10, 3), (key, V0_10, 3)]
-    {
-        let file = seal("a", &content, secret, readers).unwrap();
-        assert_eq!(file[4], format, "release 0.9.0 opens only format 2");
+    for secret in [None, key] {
+        let file = seal("a", &content, secret).unwrap();
+        assert_eq!(file[4], 3, "the format that the last release opens");
         assert!(file.len() < 100);
         assert_eq!(open("a", &file, secret).unwrap(), content);
         assert_eq!(open("b", &file, secret), Err(EnvelopeError::Damaged));
@@ -78,7 +71,7 @@ fn a_file_opens_only_undamaged_under_its_name_and_key() {
             );
         }
     }
-    let sealed = |secret| seal("a", &content, secret, V0_9).unwrap();
+    let sealed = |secret| seal("a", &content, secret).unwrap();
     assert_ne!(sealed(key), sealed(key));
     assert_eq!(open("a", &sealed(key), None), Err(EnvelopeError::NeedsKey));
     assert_eq!(open("a", &sealed(key), Some(b"two")), Err(EnvelopeError::WrongKey));

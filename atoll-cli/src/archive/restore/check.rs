@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use dynamo_core::limits::TREE_LEAF_BITS;
-use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::repair::merkle::{Leaf, TreeDigest, entry_digest};
-use dynamo_core::repair::survey::restore::check_format;
 use dynamo_core::versions::apply::merge::reconciled;
 use dynamo_core::versions::record::digest::RecordDigest;
 use futures_util::{StreamExt, TryStreamExt};
@@ -50,13 +48,13 @@ impl Checked {
 }
 
 impl Job<'_> {
-    pub(super) async fn check(&self, view: &ClusterView) -> Result<Checked, Failure> {
+    pub(super) async fn check(&self) -> Result<Checked, Failure> {
         let sums = vec![TreeDigest::default(); 1 << TREE_LEAF_BITS];
         let mut checked = Checked { sums, ..Checked::default() };
         let progress =
             self.output.progress(Some(self.parts.len() as u64), "checking {bar:30} {eta}");
         for part in self.parts.clone() {
-            while let Err(failure) = self.check_part(part, view, &mut checked).await {
+            while let Err(failure) = self.check_part(part, &mut checked).await {
                 if !is_damage(&failure) {
                     return Err(failure);
                 }
@@ -105,12 +103,7 @@ impl Job<'_> {
     }
 
     /// After damage the sums of the part are wrong. That only makes a rollback compare its keys.
-    async fn check_part(
-        &self,
-        part: usize,
-        view: &ClusterView,
-        checked: &mut Checked,
-    ) -> Result<(), Failure> {
+    async fn check_part(&self, part: usize, checked: &mut Checked) -> Result<(), Failure> {
         let Some(mut entries) = checked.entries(self.source, part) else { return Ok(()) };
         while let Some((object, record)) = entries.try_next().await? {
             let is_selected = self.selects(&object);
@@ -127,11 +120,6 @@ impl Job<'_> {
                 let sum = &mut checked.sums[usize::from(Leaf::of(object.position()).0)];
                 let digest = entry_digest(&object.storage_key(), RecordDigest::of(&record));
                 sum.0 = sum.0.wrapping_add(digest);
-            }
-            if is_selected {
-                let target = self.options.into.as_ref().unwrap_or(object.bucket());
-                check_format(&record, view.merge_rules(target))
-                    .map_err(|error| Failure::new(exit::CONFLICT, error.to_string()))?;
             }
             if is_selected && !checked.has_values {
                 let rule = self.source.buckets.props(object.bucket().as_str()).reconciliation;

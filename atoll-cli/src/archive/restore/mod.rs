@@ -183,6 +183,7 @@ impl Restore {
             );
         }
         let view = ClusterView::from_snapshot(ring.clone()).map_err(failed)?;
+        view.check_current().map_err(|error| Failure::new(exit::CONFLICT, error.to_string()))?;
         let partitions = view.partitions();
         if let Some(other) = self.partitions.iter().find(|it| **it >= partitions.get()) {
             let message = format!("the cluster has no partition {other}; see `atoll ring`");
@@ -275,7 +276,7 @@ impl Job<'_> {
         let (options, hosts) = (self.options, view.members().count());
         let rewrites = options.reverts() || options.into.is_some() || options.only_revives();
         let Some(from) = options.bucket.as_ref().filter(|_| rewrites) else {
-            self.checked = self.check(view).await?;
+            self.checked = self.check().await?;
             let may_revive = self.confirm_merge(view).await?;
             if !options.no_buckets {
                 self.restore_properties(hosts).await?;
@@ -287,7 +288,7 @@ impl Job<'_> {
             let may_lag = view.links().next().is_some() && !self.target.is_local(from.as_str());
             self.span = Some(Span::new(self, first, last, may_lag).await?);
         }
-        self.checked = self.check(view).await?;
+        self.checked = self.check().await?;
         self.confirm_rewrite(from, view).await?;
         // An undo needs the saved properties only if the whole bucket was deleted.
         let keeps_properties = options.no_buckets

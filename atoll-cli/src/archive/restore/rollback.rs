@@ -134,7 +134,6 @@ impl<'a> Run<'a> {
             deletes: options.deletes(),
             keeps_new: options.keep_new,
             revival: options.revive_expired.map(Duration::from_secs),
-            rules: view.merge_rules(into),
         };
         let undo = job.span.as_ref().map(|span| span.rules(job, from, rules));
         let needs_all = options.reverts() || options.only_revives();
@@ -326,7 +325,7 @@ impl<'a> Run<'a> {
                 ended_at: WallMs(u64::MAX),
             });
             let judged = Judged::new(undo, &item.saved, &item.later, is_unreadable);
-            let step = judged.step().written_under(rules.rules, item.object.position());
+            let step = judged.step().written_to(item.object.position());
             return (Item { judged: Some(judged), ..item }, step);
         }
         item.fate =
@@ -338,7 +337,7 @@ impl<'a> Run<'a> {
             }
             _ => rules.step(&present, &item.saved, read_at, OsEntropy.next_u64()),
         };
-        let step = step.written_under(rules.rules, item.object.position());
+        let step = step.written_to(item.object.position());
         (item, step)
     }
 
@@ -401,7 +400,7 @@ impl<'a> Run<'a> {
         let (now, position) = (self.job.clock.now(), item.object.position());
         let read = item.later.last().map_or(written, |it| &it.record);
         let removal = undo.after_race([read, written, later], now, OsEntropy.next_u64());
-        let removal = removal.map(|it| it.written_under(self.rules.rules, position));
+        let removal = removal.map(|it| it.written_to(position));
         send(&self.cluster, removal.map(|it| (item.object.clone(), it))).await.map(drop)
     }
 

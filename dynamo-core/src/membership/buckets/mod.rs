@@ -350,7 +350,7 @@ pub fn set_default_regions(
     Ok(is_change.then(|| write(view, DEFAULTS, entry)))
 }
 
-/// True if the change would send records of version 8 to a region that may have version 7.
+/// True if the change would send records to a region that may not read their formats yet.
 fn is_shared_too_early(view: &Membership, before: Regions, after: Regions) -> bool {
     !before.is_all() && after.is_all() && awaits_regions(view)
 }

@@ -4,7 +4,7 @@
 //!
 //! Not here: which nodes are reachable. Each process judges that for itself.
 
-mod rules;
+mod sharing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::cluster_version::{ClusterVersion, Unsupported};
 use crate::id::{ClusterId, NodeId, PartitionId, StoreId};
 use crate::key::{Bucket, NameError, ObjectKey};
 use crate::limits::{BUCKETS_MAX, NODES_KNOWN_MAX};
-use crate::membership::links::Link;
+use crate::membership::links::{Link, RegionsVersion};
 use crate::membership::member::MemberError;
 use crate::membership::messages::ring::RING_FORMAT;
 use crate::membership::registers::Feed;
@@ -88,7 +88,7 @@ pub struct ClusterView {
     feeds: BTreeMap<String, Feed>,
     /// The other regions, forgotten ones included.
     links: Vec<Link>,
-    regions_finalized: bool,
+    regions_version: ClusterVersion,
     settled: SettledTimes,
     /// Every N in use, including the default, in ascending order.
     copies: Vec<u8>,
@@ -168,7 +168,7 @@ impl ClusterView {
             touch_interval_s: snapshot.touch_interval_s,
             feeds: snapshot.feeds,
             links: snapshot.links,
-            regions_finalized: snapshot.regions_finalized,
+            regions_version: snapshot.regions.version(),
             settled: SettledTimes::default(),
             copies: copies.into_iter().collect(),
             classes: classes.into_iter().collect(),
@@ -178,8 +178,10 @@ impl ClusterView {
     /// As [`Self::from_snapshot`], for a process of the cluster. Unlike a client, it must support
     /// the cluster version.
     pub fn for_process(snapshot: RingSnapshot) -> Result<Self, SnapshotError> {
-        snapshot.cluster_version.check_usable()?;
-        Self::from_snapshot(snapshot)
+        snapshot.cluster_version.check_supported()?;
+        let view = Self::from_snapshot(snapshot)?;
+        view.check_current()?;
+        Ok(view)
     }
 
     /// The snapshot that this view was built from.
@@ -204,7 +206,7 @@ impl ClusterView {
             touch_interval_s: self.touch_interval_s.clone(),
             feeds: self.feeds.clone(),
             links: self.links.clone(),
-            regions_finalized: self.regions_finalized,
+            regions: RegionsVersion::of(self.regions_version),
             local_by_default: self.default_class.is_local(),
             links_revision: self.links_revision,
         }
@@ -214,7 +216,7 @@ impl ClusterView {
         self.cluster
     }
 
-    /// Decides which formats may be written: see [`ClusterVersion::allows`].
+    /// Decides which formats may be written, in the buckets that [no region gets](Self::version_of).
     pub fn cluster_version(&self) -> ClusterVersion {
         self.cluster_version
     }

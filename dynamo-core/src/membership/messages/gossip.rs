@@ -13,10 +13,9 @@
 //! [`crate::membership::gossip`] decides what to send.
 //!
 //! Gossip is hashed, stored and passed on, so an agent must understand all of it. It refuses
-//! unknown fields, and a new field needs a new number in [`GOSSIP_PROTOCOLS`].
+//! unknown fields, and a new field needs a new [`GOSSIP_PROTOCOL`].
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
@@ -30,11 +29,8 @@ use crate::ring::RingVersion;
 /// `POST` of a [`GossipMessage`], answered by one.
 pub const GOSSIP_PATH: &str = "/v1/gossip";
 
-/// The version that this build writes.
+/// The version that this build reads and writes.
 pub const GOSSIP_PROTOCOL: u32 = 5;
-
-/// The versions that this build reads. An agent of 0.9.0 writes 1 and 3 until it has a cluster.
-pub const GOSSIP_PROTOCOLS: RangeInclusive<u32> = 1..=GOSSIP_PROTOCOL;
 
 /// Hashes of everything the sender knows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -120,7 +116,7 @@ pub enum GossipBody {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GossipMessage {
-    /// One of [`GOSSIP_PROTOCOLS`].
+    /// Always [`GOSSIP_PROTOCOL`].
     pub protocol: u32,
     /// The sender's cluster; absent before it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -193,14 +189,14 @@ impl GossipMessage {
             Ok(message) => message,
             Err(error) => {
                 return Err(match serde_json::from_slice::<AnyVersion>(bytes) {
-                    Ok(AnyVersion { protocol }) if !GOSSIP_PROTOCOLS.contains(&protocol) => {
+                    Ok(AnyVersion { protocol }) if protocol != GOSSIP_PROTOCOL => {
                         GossipDecodeError::Protocol(protocol)
                     }
                     _ => GossipDecodeError::Json(error.to_string()),
                 });
             }
         };
-        if !GOSSIP_PROTOCOLS.contains(&message.protocol) {
+        if message.protocol != GOSSIP_PROTOCOL {
             return Err(GossipDecodeError::Protocol(message.protocol));
         }
         if message.checksum != message.sum() {

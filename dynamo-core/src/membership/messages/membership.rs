@@ -232,7 +232,7 @@ pub struct ClusterDocument {
     /// The cluster; absent before the founding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterId>,
-    /// The time of the founding. Agents before 0.10.0 do not report it.
+    /// The time of the founding; absent before it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub founded_at_ms: Option<WallMs>,
     /// Version of history and ring.

@@ -15,7 +15,7 @@ use crate::by_bucket::ByBucket;
 use crate::cluster_version::ClusterVersion;
 use crate::id::{ClusterId, Incarnation, NodeId, StoreId};
 use crate::membership::api_keys::KeyFacts;
-use crate::membership::links::Link;
+use crate::membership::links::{Link, RegionsVersion};
 use crate::membership::member::{Addresses, MemberStatus};
 use crate::membership::registers::Feed;
 use crate::membership::state::NodeState;
@@ -138,9 +138,9 @@ pub struct RingSnapshot {
     /// The other regions, forgotten ones included.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub links: Vec<Link>,
-    /// True once all linked regions were seen at cluster version 8.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub regions_finalized: bool,
+    /// The version at which all linked regions were seen.
+    #[serde(flatten)]
+    pub regions: RegionsVersion,
     /// Hybrid time of the latest change of any bucket's properties.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub buckets_changed: Option<u64>,
@@ -168,7 +168,7 @@ impl RingSnapshot {
             feeds: BTreeMap::new(),
             force_removed: BTreeSet::new(),
             links: Vec::new(),
-            regions_finalized: false,
+            regions: RegionsVersion::default(),
             buckets_changed: None,
         }
     }

@@ -56,7 +56,6 @@ pub struct NewApiKey {
     pub requests_per_s: Option<u32>,
     pub requests_at_once: Option<u32>,
     pub expires_at_ms: Option<WallMs>,
-    /// Routers before 0.10.0 refuse this field.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub never_expires: bool,
 }

@@ -21,7 +21,7 @@ pub struct ProcessVersion {
     pub supports: ClusterVersion,
     /// The cluster version that it knows.
     pub cluster_version: ClusterVersion,
-    /// The node of an agent. Those of 0.9.0 do not state it.
+    /// The node of an agent. Releases before 0.10.0 do not state it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
     /// The membership history that an agent knows.

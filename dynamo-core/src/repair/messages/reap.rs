@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{ActorId, NodeId, PartitionId, StoreId};
 use crate::key::{NameError, ObjectKey};
-use crate::limits::{CLOCK_ENTRIES_MAX, REAP_KEYS_MAX, RETIRED_NODES_MAX};
+use crate::limits::{REAP_KEYS_MAX, RETIRED_NODES_MAX};
 use crate::repair::messages::tree::{KeysResponse, ObjectDto};
 use crate::repair::reap::pauses::Pause;
 use crate::ring::RingVersion;
@@ -35,7 +35,7 @@ pub const REAP_HORIZON_PATH: &str = "/v1/reap/horizon";
 pub enum CandidateKind {
     /// Those that were deleted or expired before this time.
     DeadBefore(WallMs),
-    /// The sessions that may be removed [early](crate::repair::reap::early). It needs cluster version 8.
+    /// The sessions that may be removed [early](crate::repair::reap::early).
     Expired {
         retry_period: Duration,
     },
@@ -78,7 +78,7 @@ pub struct HorizonResponse {
     /// The latest deletion or expiry time among the records that the node has reaped.
     pub horizon: Option<WallMs>,
     /// The time by which all reaped records had [spread](crate::repair::reap::spread), including those
-    /// that other nodes have reaped. A store has none under cluster version 7.
+    /// that other nodes have reaped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread_by: Option<WallMs>,
     /// The time on the clock of its host, not that of the cluster
@@ -103,7 +103,7 @@ pub struct HorizonResponse {
     /// True if the store may be an old snapshot, and is not served. A new store inherits nothing from it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unverified: bool,
-    /// See [`is_uninformed`](crate::repair::reap::spread::is_uninformed).
+    /// True if the store has yet to inherit a `spread_by`, and so cannot confirm another.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_uninformed: bool,
     /// The last-use time of a store that some node has yet to confirm.
@@ -185,7 +185,7 @@ pub struct ReapCheckRequest {
     /// The time by which the sender measures the grace period.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub now: Option<WallMs>,
-    /// The [`ReapQuery::epochs`] of each object, or of none. It needs cluster version 8.
+    /// The [`ReapQuery::epochs`] of each object, or of none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     epochs: Vec<Vec<(NodeId, u64)>>,
 }
@@ -215,7 +215,7 @@ impl ReapCheckRequest {
             one_each(self.epochs.len(), queries.len())?;
         }
         for (query, epochs) in queries.iter_mut().zip(&self.epochs) {
-            query.epochs = actors(epochs, RETIRED_NODES_MAX)?;
+            query.epochs = actors(epochs)?;
         }
         Ok(queries)
     }
@@ -273,12 +273,10 @@ impl ReapCheckResponse {
 pub enum ReapAction {
     /// Delete it.
     Remove,
-    /// Delete an expired session [early](crate::repair::reap::early). It needs cluster version 8.
+    /// Delete an expired session [early](crate::repair::reap::early).
     RemoveExpired,
-    /// Add markers for these last epochs to its clock. It needs cluster version 8.
+    /// Add markers for these last epochs to its clock.
     Retire(Vec<ActorId>),
-    /// Drop these actors from its clock ([`crate::versions::record::version7`]).
-    Truncate(Vec<ActorId>),
 }
 
 impl ReapAction {
@@ -302,7 +300,7 @@ impl ReapItem {
     pub fn query(&self) -> ReapQuery {
         let epochs = match &self.action {
             ReapAction::Retire(epochs) => epochs.clone(),
-            ReapAction::Remove | ReapAction::RemoveExpired | ReapAction::Truncate(_) => Vec::new(),
+            ReapAction::Remove | ReapAction::RemoveExpired => Vec::new(),
         };
         ReapQuery { object: self.object.clone(), epochs }
     }
@@ -314,7 +312,6 @@ enum ActionDto {
     Remove,
     RemoveExpired,
     Retire(Vec<(NodeId, u64)>),
-    Truncate(Vec<(NodeId, u64)>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -332,7 +329,7 @@ pub struct ReapRequest {
     /// The ring under which it was decided.
     pub ring: RingVersion,
     items: Vec<ItemDto>,
-    /// See [`HorizonResponse::spread_by`]. It needs cluster version 8.
+    /// See [`HorizonResponse::spread_by`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread_by: Option<WallMs>,
 }
@@ -348,7 +345,6 @@ impl ReapRequest {
                 ReapAction::Remove => ActionDto::Remove,
                 ReapAction::RemoveExpired => ActionDto::RemoveExpired,
                 ReapAction::Retire(epochs) => ActionDto::Retire(pairs(epochs)),
-                ReapAction::Truncate(actors) => ActionDto::Truncate(pairs(actors)),
             },
         };
         Self { ring, items: items.into_iter().map(dto).collect(), spread_by: None }
@@ -371,11 +367,10 @@ fn item(dto: ItemDto) -> Result<ReapItem, ReapMessageError> {
     let action = match dto.action {
         ActionDto::Remove => ReapAction::Remove,
         ActionDto::RemoveExpired => ReapAction::RemoveExpired,
-        ActionDto::Retire(list) | ActionDto::Truncate(list) if list.is_empty() => {
+        ActionDto::Retire(list) if list.is_empty() => {
             return Err(ReapMessageError::NoActors);
         }
-        ActionDto::Retire(list) => ReapAction::Retire(actors(&list, RETIRED_NODES_MAX)?),
-        ActionDto::Truncate(list) => ReapAction::Truncate(actors(&list, CLOCK_ENTRIES_MAX)?),
+        ActionDto::Retire(list) => ReapAction::Retire(actors(&list)?),
     };
     Ok(ReapItem { object, digest: dto.digest, action })
 }
@@ -384,8 +379,8 @@ fn pairs(actors: &[ActorId]) -> Vec<(NodeId, u64)> {
     actors.iter().map(|actor| (actor.node, actor.epoch)).collect()
 }
 
-fn actors(pairs: &[(NodeId, u64)], limit: usize) -> Result<Vec<ActorId>, ReapMessageError> {
-    at_most(pairs.len(), limit, "actors")?;
+fn actors(pairs: &[(NodeId, u64)]) -> Result<Vec<ActorId>, ReapMessageError> {
+    at_most(pairs.len(), RETIRED_NODES_MAX, "actors")?;
     Ok(pairs.iter().map(|&(node, epoch)| ActorId { node, epoch }).collect())
 }
 

@@ -11,8 +11,8 @@
 //! therefore later than the last-use time of a store that took part. If a horizon is later, that
 //! store has lost at least its last day.
 //!
-//! A snapshot from after the horizon can still lack a tombstone, if its node was lagging then. So from
-//! cluster version 8 on, every node also knows by when the reaped records had [spread](super::spread),
+//! A snapshot from after the horizon can still lack a tombstone, if its node was lagging then. So
+//! every node also knows by when the reaped records had [spread](super::spread),
 //! and that time counts like a horizon. For the cases that this does not cover, a store that has missed
 //! any round is rebuilt too, provided that the peers have all its data.
 //!

@@ -95,8 +95,7 @@ impl Candidate {
             Reason::Expired(digest) => early::is_allowed(view, self.object.bucket())
                 .then_some((*digest, ReapAction::RemoveExpired))?,
             Reason::LongClock(clock) => {
-                let has_markers = view.merge_rules(self.object.bucket()).allows_new_formats();
-                let epochs = has_markers.then(|| proposal(clock, view, now))?;
+                let epochs = proposal(clock, view, now);
                 (RecordDigest::of_epochs(clock, &epochs)?, ReapAction::Retire(epochs))
             }
         };

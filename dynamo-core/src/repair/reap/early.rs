@@ -29,9 +29,7 @@ use crate::versions::record::Record;
 
 /// True if the sessions in `bucket` may be removed early.
 pub fn is_allowed(view: &ClusterView, bucket: &Bucket) -> bool {
-    view.delete_wins(bucket)
-        && view.feed(bucket).is_none()
-        && view.merge_rules(bucket).allows_new_formats()
+    view.delete_wins(bucket) && view.feed(bucket).is_none()
 }
 
 /// Selects the sessions to remove at a node whose `view` has the settled times.
@@ -44,7 +42,7 @@ pub struct EarlyRemoval<'v> {
 
 impl EarlyRemoval<'_> {
     fn settled(&self, bucket: &Bucket) -> Option<WallMs> {
-        self.view.merge_rules(bucket).settled().filter(|_| is_allowed(self.view, bucket))
+        is_allowed(self.view, bucket).then(|| self.view.settled_time(bucket))
     }
 
     /// True if a record of `bucket` that has expired at `died` is worth reading.

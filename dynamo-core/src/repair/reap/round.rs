@@ -1,6 +1,6 @@
 //! One reaping round: checks and then removes a batch of candidates from one partition.
 //!
-//! Every node that may hold a copy is queried first. From cluster version 8 on, all of them are then
+//! Every node that may hold a copy is queried first. All of them are then
 //! told by when the records had [spread](super::spread). Records are then removed from non-owners that
 //! have a copy, then from the owners, and last from this node. If the round is interrupted, this
 //! node still has all the records, and retries when it leads the next round.
@@ -268,7 +268,7 @@ impl ReapRound {
             self.having.push(match &item.action {
                 ReapAction::Retire(epochs) if !self.are_over(epochs) => continue,
                 ReapAction::Retire(_) => BTreeSet::from([self.me]),
-                ReapAction::Remove | ReapAction::RemoveExpired | ReapAction::Truncate(_) => having,
+                ReapAction::Remove | ReapAction::RemoveExpired => having,
             });
             self.items.push(item);
         }

@@ -1,5 +1,4 @@
-//! The time by which a delete had spread to all hosts. From cluster version 8 on, the grace period
-//! counts from it.
+//! The time by which a delete had spread to all hosts. The grace period counts from it.
 //!
 //! Invariant: a snapshot that lacks a reaped tombstone was last used before the `spread_by` of that
 //! round, which was then a whole grace period ago. A round tells that time to every node before it
@@ -13,7 +12,7 @@
 //! worker is down. After a whole grace period of that, a tombstone counts as spread once it is a grace
 //! period old. An outage that stops the rounds as well does not count toward the limit.
 //!
-//! The invariant does not cover what is reaped beyond that limit or under version 7. There, a snapshot is
+//! The invariant does not cover what is reaped beyond that limit, or was before 0.10.0. There, a snapshot is
 //! detected because it has missed a round, which needs all peers. A [stray copy](super::stray) is handed
 //! over long before a sweep ends, so a snapshot that has one is older than the `spread_by` of its tombstone.
 
@@ -24,11 +23,9 @@ use serde::{Deserialize, Serialize};
 
 use super::age::SetBack;
 use super::pauses::Pause;
-use crate::cluster_version::{ClusterVersion, Format};
 use crate::limits::{SPREAD_SAMPLES_MAX, SPREAD_SAMPLES_PER_GRACE};
-use crate::membership::cluster_view::ClusterView;
 use crate::repair::messages::reap::HorizonResponse;
-use crate::repair::settling::{Scope, scopes};
+use crate::repair::settling::Scope;
 use crate::time::WallMs;
 
 /// A settled time that a worker has read while rounds of its scope were possible.
@@ -45,7 +42,7 @@ pub struct Observation {
 pub struct Cutoff {
     /// They were deleted or expired before this time.
     pub died_before: WallMs,
-    /// The time by which all hosts had them; `None` under cluster version 7.
+    /// The time by which all hosts had them; `None` if no sample is old enough.
     pub spread_by: Option<WallMs>,
 }
 
@@ -115,11 +112,8 @@ impl SpreadLog {
     }
 
     /// What a round of `scope` may remove at `now`.
-    pub fn cutoff(&self, view: &ClusterView, scope: Scope, now: WallMs, grace: Duration) -> Cutoff {
+    pub fn cutoff(&self, scope: Scope, now: WallMs, grace: Duration) -> Cutoff {
         let old = grace_before(now, grace);
-        if !scopes(view).contains(&scope) {
-            return Cutoff { died_before: old, spread_by: None };
-        }
         let samples = self.0.get(&scope).map_or(&[][..], |samples| &samples.list);
         let sample = samples.iter().rfind(|sample| sample.at <= old);
         Cutoff {
@@ -133,12 +127,6 @@ impl SpreadLog {
 /// clock, and would hide all others.
 pub fn raised(stored: Option<WallMs>, told: WallMs, now: WallMs) -> WallMs {
     stored.filter(|stored| *stored <= now).unwrap_or_default().max(told)
-}
-
-/// True if a store that knows this cluster `version` has yet to inherit, and so is no witness. The store
-/// says so itself, because a snapshot may still know only version 7.
-pub fn is_uninformed(version: ClusterVersion, spread_by: Option<WallMs>) -> bool {
-    version.allows(Format::SettledMerges) && spread_by.is_none()
 }
 
 /// The `spread_by` that a store without one takes from the `responses` of its `peers`. `None` if it must

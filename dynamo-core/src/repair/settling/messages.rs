@@ -1,4 +1,4 @@
-//! The messages of sweeps. They are sent only at cluster version 8.
+//! The messages of sweeps.
 
 use serde::{Deserialize, Serialize};
 

@@ -29,7 +29,7 @@
 //! settled writes until it is repaired.
 //!
 //! The worker of the first member is the *leader*. Any host that is down stops the sweeps, so no other
-//! needs to take over. Nothing is stored or gossiped, and nothing runs before cluster version 8.
+//! needs to take over. Nothing is stored or gossiped.
 //!
 //! | module | subject |
 //! |---|---|
@@ -50,7 +50,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::cluster_version::Format;
 use crate::id::NodeId;
 use crate::limits::{
     PUT_ID_MEMORY_S, SETTLE_INTERVAL_S_DEFAULT, SETTLE_LATE_INTERVALS, SETTLE_LATE_MIN,
@@ -115,13 +114,7 @@ impl Default for Pace {
 
 /// The scopes that have a settled time under `view`.
 pub fn scopes(view: &ClusterView) -> &'static [Scope] {
-    if !view.cluster_version().allows(Format::SettledMerges) {
-        &[]
-    } else if view.links().next().is_some() && view.shares_version8() {
-        &[Scope::Local, Scope::Shared]
-    } else {
-        &[Scope::Local]
-    }
+    if view.links().next().is_some() { &[Scope::Local, Scope::Shared] } else { &[Scope::Local] }
 }
 
 /// The node whose worker leads the sweeps.

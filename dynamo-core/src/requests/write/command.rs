@@ -13,10 +13,10 @@ pub(super) fn command_of(write: Write, plan: &WritePlan) -> (PutCommand, Option<
     if let Action::Change(change) = &mut action {
         change.is_initial = change.converts && condition == Some(Condition::Absent);
     }
-    let WritePlan { key, reconciliation, delete_wins: wins, rules, .. } = *plan;
+    let WritePlan { key, reconciliation, delete_wins: wins, settled, .. } = *plan;
     let deletes = DeleteRule { wins, hints, ..DeleteRule::default() };
     // With `w=1`, no read tells what the other replicas have. Only in an outage is it worth listing more.
     let replicated = (!plan.reaches_owners && !matches!(action, Action::Put(_))).then(Box::default);
     let first = PutCommand { replicated, ..PutCommand::new(id, action) };
-    (PutCommand { key, context, attempt, reconciliation, deletes, rules, ..first }, condition)
+    (PutCommand { key, context, attempt, reconciliation, deletes, settled, ..first }, condition)
 }

@@ -53,7 +53,6 @@ use crate::versions::idempotency::cache::DedupCache;
 use crate::versions::messages::coordinate::Condition;
 use crate::versions::messages::operations::RankReport;
 use crate::versions::record::Record;
-use crate::versions::rules::MergeRules;
 
 /// One attempt of a client's write.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -104,7 +103,8 @@ pub struct WritePlan {
     pub reaches_owners: bool,
     /// True if the object has fallbacks.
     pub has_fallbacks: bool,
-    pub rules: MergeRules,
+    /// The settled time of the bucket.
+    pub settled: WallMs,
 }
 
 /// True if the `w` replicas that respond to the node `me` can be expected to include one of the

@@ -360,8 +360,7 @@ impl WriteOp {
         let found = context_to_delete(seen, &local);
         let is_nothing = found.is_none() && self.plan.reconciliation == Reconciliation::Siblings;
         // Where the last write wins, a tombstone is stored all the same, and must say what it has observed.
-        let observes =
-            !is_nothing && !self.plan.delete_wins && self.plan.rules.allows_new_formats();
+        let observes = !is_nothing && !self.plan.delete_wins;
         let found = found.or_else(|| observes.then(|| read_context(seen, None)).flatten());
         // Such a CRDT is deleted whole. Its context would spare what has arrived since the read.
         let is_usable = |it: &CausalContext| it.seen.is_none() && self.follows(it.rank());

@@ -13,7 +13,6 @@ use crate::versions::crdt::action::{ChangeAction, hash_edit};
 use crate::versions::record::fingerprint::{Fingerprint, hash_value};
 use crate::versions::record::provenance::Provenance;
 use crate::versions::record::{Content, Record, Value};
-use crate::versions::rules::MergeRules;
 
 /// What a write does.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -125,7 +124,9 @@ pub struct PutCommand {
     /// The reconciliation of this bucket.
     pub reconciliation: Reconciliation,
     pub deletes: DeleteRule,
-    pub rules: MergeRules,
+    /// Every write from before this time is at every replica in every region, and so is every write that
+    /// was made without knowing it. It is only used to forget.
+    pub settled: WallMs,
 }
 
 impl PutCommand {
@@ -144,13 +145,12 @@ impl PutCommand {
             base: None,
             reconciliation: Reconciliation::Siblings,
             deletes: DeleteRule::default(),
-            rules: MergeRules::UNSETTLED,
+            settled: WallMs::default(),
         }
     }
 
     /// The provenance of the version that it makes of `local` at `now`.
-    pub(crate) fn provenance(&self, local: &Record, now: WallMs) -> Option<Provenance> {
-        let plain = Provenance::under(self.rules, self.key)?;
-        Some(Provenance { retried: ranking::retried(local, self, now), ..plain })
+    pub(crate) fn provenance(&self, local: &Record, now: WallMs) -> Provenance {
+        Provenance { retried: ranking::retried(local, self, now), ..Provenance::of(self.key) }
     }
 }

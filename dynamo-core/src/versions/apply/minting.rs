@@ -57,7 +57,7 @@ pub fn apply_put<E: Epochs>(
         let lifespan = lifespan_after(local, command, &minted);
         minted.record = minted.record.with_lifespan(lifespan);
         minted.delta = minted.delta.with_lifespan(lifespan);
-    } else if command.rules.allows_new_formats() {
+    } else {
         minted.told.extend(first_attempt(&minted, command.put_id, cache.of(key)));
     }
     Ok(minted)
@@ -65,7 +65,7 @@ pub fn apply_put<E: Epochs>(
 
 /// The [lifespan](crate::versions::record::lifespan) of the record and the delta of a new version.
 fn lifespan_after(local: &Record, command: &PutCommand, minted: &Minted) -> Option<WallMs> {
-    if !command.deletes.wins || !command.rules.allows_new_formats() {
+    if !command.deletes.wins {
         return None;
     }
     let version = minted.delta.sibling(&minted.dot)?;

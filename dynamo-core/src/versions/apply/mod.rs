@@ -15,7 +15,6 @@
 //! | [`growth`] | equal siblings, and the limits of a record |
 //! | [`merge`] | a record from another replica |
 //! | [`shed`] | reclaiming the space of expired values, and of a reserve |
-//! | `version7` | the second round of a put until the upgrade is finalized |
 
 pub mod blind_delete;
 pub mod command;
@@ -29,4 +28,3 @@ pub mod proposal;
 pub mod put;
 mod ranking;
 pub mod shed;
-mod version7;

@@ -6,7 +6,7 @@ use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::apply::command::{Action, PutCommand};
 use crate::versions::apply::merge::reconciled;
-use crate::versions::apply::{delete_wins, edit, expansion, growth, ranking, version7};
+use crate::versions::apply::{delete_wins, edit, expansion, growth, ranking};
 use crate::versions::clock::actor::{Actor, lost_epoch};
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::{Dvv, Run};
@@ -155,8 +155,7 @@ pub fn coordinate_put_in(
     let expanded = expansion::expanded(local, command);
     let command = expanded.as_ref().unwrap_or(command);
     let request = command.action.fingerprint();
-    let replay = replayed(local, command, request, puts, now)?;
-    if let Some(minted) = version7::answered_by(replay, command)? {
+    if let Some(minted) = replayed(local, command, request, puts, now)? {
         return Ok(minted);
     }
     delete_wins::check(local, command, now)?;
@@ -184,10 +183,9 @@ pub fn coordinate_put_in(
     let observed = observes(command).then(|| tombstones::observed(local, &past));
     let dot = next_dot(local, &past, actor)?;
     let is_hinted = command.is_hinted;
-    let provenance =
-        command.provenance(local, now).map(|it| Provenance { observed, is_hinted, ..it });
+    let provenance = Provenance { observed, is_hinted, ..command.provenance(local, now) };
     // The delete may turn out void, and what its read has found may have followed another attempt.
-    if deletes_all(command) && provenance.as_ref().is_some_and(|it| it.retried.is_some()) {
+    if deletes_all(command) && provenance.retried.is_some() {
         past = Dvv::new();
     }
     if dot.counter > 1 && local.clock().highest(dot.actor) == 0 {
@@ -200,6 +198,7 @@ pub fn coordinate_put_in(
         past.merge(local.clock());
     }
     let Rank { generation, stamp } = ranking::of_plain(local, command, now);
+    let provenance = Some(provenance);
     let version = Sibling { dot, put_id: command.put_id, stamp, generation, provenance, content };
     let mut delta = Record::new(past, [version.with_clock(now)]);
     let mut record = reconciled(local.sync(&delta), command.reconciliation);
@@ -223,7 +222,6 @@ fn deletes_all(command: &PutCommand) -> bool {
 /// of a CRDT covers more than was shown.
 fn observes(command: &PutCommand) -> bool {
     command.action == Action::Delete
-        && command.rules.allows_new_formats()
         && command.context.as_ref().is_some_and(|context| context.seen.is_none())
         && !delete_wins::begins(command)
 }
@@ -246,7 +244,7 @@ fn edited(
     expansion::check_removal(command)?;
     let shown = causal_past(local, command, now);
     let dot = next_dot(local, &shown, actor)?;
-    let provenance = command.provenance(local, now);
+    let provenance = Some(command.provenance(local, now));
     let minted = |delta: Record, entries| {
         let record = reconciled(local.sync(&delta), command.reconciliation);
         Minted { record, delta, dot, replayed: false, request, entries, told: Vec::new() }
@@ -281,9 +279,6 @@ fn edited(
     let derived = ranking::of_derived(local, command, now);
     let remembered = |put| puts.versions(put).map(|it| (it.dot, it.content)).collect();
     let (content, entries) = draft.finish(dot, derived.stamp, request, &remembered)?;
-    // A host that has yet to learn of version 8 keeps the format of the stored CRDT.
-    let stored = || local.siblings().filter(|it| is_crdt(it)).find_map(|it| it.provenance.clone());
-    let provenance = provenance.or_else(stored);
     // A touch only just outranks the CRDT that it copies, so that it loses against a later put.
     let is_copy = matches!(command.action, Action::Touch { .. })
         && command.reconciliation == Reconciliation::Lww;
@@ -324,7 +319,7 @@ fn crdt_write(command: &PutCommand) -> CrdtWrite<'_> {
             rule if rule.wins => OnRestored::Remove,
             _ => OnRestored::Refuse,
         },
-        rules: command.rules,
+        settled: command.settled,
         replicated: command.replicated.as_deref(),
     }
 }

@@ -15,8 +15,9 @@ use crate::versions::record::{Record, Sibling};
 
 /// The [retry](crate::versions::record::reserve) that the version of `command` records.
 pub(super) fn retried(local: &Record, command: &PutCommand, now: WallMs) -> Option<WallMs> {
-    let settled =
-        command.rules.settled().filter(|_| command.reconciliation == Reconciliation::Lww)?;
+    if command.reconciliation != Reconciliation::Lww {
+        return None;
+    }
     let may_differ = match command.attempt.proposal {
         // All attempts of one router have the same first proposal.
         Some(first) if first.round == Round::First => first.is_repeated,
@@ -24,7 +25,7 @@ pub(super) fn retried(local: &Record, command: &PutCommand, now: WallMs) -> Opti
     };
     let own = (may_differ && !command.action.is_edit()).then_some(now);
     let shown = command.context.as_ref().and_then(|context| context.retried);
-    local.retried().max(shown).filter(|at| end_of_retry(*at) >= settled).max(own)
+    local.retried().max(shown).filter(|at| end_of_retry(*at) >= command.settled).max(own)
 }
 
 /// True if `local` has a version of at least the proposed rank.
@@ -98,7 +99,7 @@ pub(super) fn time_of(command: &PutCommand, now: WallMs) -> Hlc {
     command.attempt.proposal.map_or_else(|| Hlc::at(now), |proposal| proposal.rank.stamp)
 }
 
-pub(super) fn shown(command: &PutCommand) -> Rank {
+fn shown(command: &PutCommand) -> Rank {
     command.context.as_ref().map(CausalContext::rank).unwrap_or_default()
 }
 

@@ -22,7 +22,6 @@ use crate::versions::crdt::stored::fingerprint;
 use crate::versions::crdt::stored::is_crdt;
 use crate::versions::record::expired::{ExpiredMark, written_expiry};
 use crate::versions::record::{Content, Record, Sibling};
-use crate::versions::rules::MergeRules;
 
 /// Values of up to this many bytes, with metadata, stay as they are. A mark would save less than
 /// its row in the expiry index and the additional write cost.
@@ -46,11 +45,11 @@ pub fn next_shed(record: &Record) -> Option<WallMs> {
 
 /// The time from which the writes to a bucket must wait with [`shed`]; `None` if none must.
 pub fn settled_for_shedding(
-    rules: MergeRules,
+    settled: WallMs,
     reconciliation: Reconciliation,
     is_disk_half_full: bool,
 ) -> Option<WallMs> {
-    rules.settled().filter(|_| reconciliation == Reconciliation::Lww && !is_disk_half_full)
+    (reconciliation == Reconciliation::Lww && !is_disk_half_full).then_some(settled)
 }
 
 /// The time after which an early removal of `record` is no longer awaited. `None` if it has no lifespan, or

@@ -47,13 +47,13 @@ const FLAG_FASTEST: u8 = 1;
 const FLAG_SEEN: u8 = 2;
 /// The generation is not the first.
 const FLAG_GENERATION: u8 = 8;
-/// The token has the totals of counters. It needs cluster version 8.
+/// The token has the totals of counters.
 const FLAG_TOTALS: u8 = 16;
 /// The token is [shortened](super::shortened).
 const FLAG_OMITTED: u8 = 32;
-/// The token has the names of puts. It needs cluster version 8.
+/// The token has the names of puts.
 const FLAG_NAMES: u8 = 64;
-/// The token has the time of a retry. It needs cluster version 8.
+/// The token has the time of a retry.
 const FLAG_RETRIED: u8 = 128;
 
 /// The versions of one key that a client has seen.
@@ -92,10 +92,9 @@ impl CausalContext {
         if !self.names.ids().is_empty() && !fits(&whole, CONTEXT_WHOLE_BYTES_MAX) {
             return Self { names: NamedPuts::default(), ..self.clone() }.fitting_form();
         }
-        // Release 0.9.0 cannot read a shortened token. A marker shows that no host runs it. Without
-        // one, only a context that would have no token at all is shortened.
-        let may_stay = || self.clock.markers().next().is_none() || !self.omitted.is_empty();
-        if fits(&whole, CONTEXT_WHOLE_BYTES_MAX) || (fits(&whole, CONTEXT_BYTES_MAX) && may_stay())
+        // A context that is shortened already stays as it is while it fits.
+        if fits(&whole, CONTEXT_WHOLE_BYTES_MAX)
+            || (fits(&whole, CONTEXT_BYTES_MAX) && !self.omitted.is_empty())
         {
             return whole;
         }

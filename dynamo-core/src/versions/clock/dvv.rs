@@ -11,8 +11,7 @@
 //!
 //! A node begins a new epoch at every start, so its entries would add up. A *marker* replaces them:
 //! it is a vector entry with the highest counter, and covers every dot of its node up to its own
-//! epoch. These epochs are *retired* ([`crate::repair::reap::retirement`]). Markers need cluster
-//! version 8.
+//! epoch. These epochs are *retired* ([`crate::repair::reap::retirement`]).
 //!
 //! Invariants: a clock never covers less than before; a vector entry is at least 1; a run starts
 //! more than one above its actor's entry and above the run before it; a marker is the first entry of
@@ -234,11 +233,6 @@ impl Dvv {
     /// Time at which `actor` last updated the key; `None` if the actor is unknown here.
     pub fn updated_at(&self, actor: ActorId) -> Option<WallMs> {
         self.entry(actor).map(|entry| entry.at)
-    }
-
-    /// Forgets an actor's vector entry. Only [`crate::versions::record::version7`] may.
-    pub(crate) fn forget(&mut self, actor: ActorId) {
-        self.vector.retain(|(known, _)| *known != actor);
     }
 
     fn counters(&self) -> impl Iterator<Item = (ActorId, u64)> + '_ {

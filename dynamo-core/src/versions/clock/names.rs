@@ -2,7 +2,7 @@
 //! then crashes, only the reader knows of the put, and nothing would connect a second version of it to the
 //! write that has replaced the first. So the next write stores and forwards these names.
 //!
-//! Only versions of cluster version 8 are named, because release 0.9.0 cannot read such a token. A CRDT
+//! Only versions with a provenance are named. A CRDT
 //! names nothing: its receipts know its changes.
 //!
 //! ```text

@@ -31,7 +31,6 @@ use crate::versions::clock::totals::Totals;
 use crate::versions::record::expiry::ExpiryRule;
 use crate::versions::record::fingerprint::Fingerprint;
 use crate::versions::record::{Content, Record, Sibling, Value};
-use crate::versions::rules::MergeRules;
 
 /// The write that creates an object with all its content, and has seen everything.
 pub(super) fn creation(dot: Dot, stamp: Hlc, put: PutId) -> Event<'static> {
@@ -64,9 +63,7 @@ pub fn check_first_change(change: &Change, bytes_max: usize) -> Result<(), EditR
     let value = Expiry { at: Some(stamp.wall()), written: stamp.wall() };
     life.set_expiry(Mark { stamp, dot, value }, false);
     life.seen.insert_up_to(dot);
-    if codec::encode(&Crdt { format: Format::Third, life, ..Crdt::default() }, u128::MAX).len()
-        > bytes_max
-    {
+    if codec::encode(&Crdt { life, ..Crdt::default() }, u128::MAX).len() > bytes_max {
         return Err(EditRefusal::TooLarge(bytes_max));
     }
     Ok(())
@@ -107,7 +104,7 @@ pub(crate) struct CrdtWrite<'a> {
     /// True for a delete whose client has sent no context.
     pub(crate) deletes_all: bool,
     pub(crate) on_restored: OnRestored,
-    pub(crate) rules: MergeRules,
+    pub(crate) settled: WallMs,
     /// The writes that the coordinator's read has found at other replicas.
     pub(crate) replicated: Option<&'a Dvv>,
 }
@@ -139,7 +136,8 @@ impl<'a> Draft<'a> {
             empty.add_tombstones(local);
             empty
         });
-        let retention = state.prepare(command.rules, command.replicated, now);
+        state.upgrade(Format::Third);
+        let retention = Retention::new(command.settled, command.replicated);
         let mut draft = Self { local, command, state, retention, least_stamp: Hlc(1), now };
         draft.renew_if_dead();
         match (command.operation, plain.as_slice()) {
@@ -337,9 +335,7 @@ impl<'a> Draft<'a> {
             let stamp = Hlc(stamp.0.saturating_sub(lag.0).max(1));
             let value = Expiry { at: self.asked_expiry(), written: self.now };
             self.state.life.set_expiry(Mark { stamp, dot, value }, rule == ExpiryRule::Requested);
-        } else if self.state.format == Format::Third
-            && self.edit().is_some_and(|it| it.change.adds())
-        {
+        } else if self.edit().is_some_and(|it| it.change.adds()) {
             self.state.life.confirm_expiry(dot, self.now, self.least_stamp);
         }
     }
@@ -402,7 +398,7 @@ impl<'a> Draft<'a> {
             waiting.len() >= CRDT_REMOVALS_MAX || bytes > CRDT_REMOVALS_BYTES_MAX
         };
         if is_full(&state.waiting) {
-            state.forget_old_removals(self.retention, self.now);
+            state.waiting.retain(|_, removal| !self.retention.is_settled(seconds(removal.at)));
         }
         if is_full(&state.waiting) {
             return Err(EditRefusal::TooManyRemovals);

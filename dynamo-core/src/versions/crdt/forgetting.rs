@@ -6,41 +6,20 @@ use bytes::Bytes;
 
 use super::life::Life;
 use super::retention::{Retention, seconds};
-use super::{Crdt, EditRefusal, Format, codec, version7};
+use super::{Crdt, EditRefusal, codec};
 use crate::limits::{
     CRDT_PAST_BYTES_MAX, CRDT_PAST_LIVES_MAX, CRDT_PAST_REMOVED_BYTES_MAX, CRDT_REMOVAL_KEPT_S,
 };
 use crate::time::WallMs;
 use crate::versions::clock::dvv::Dvv;
-use crate::versions::rules::MergeRules;
 
 impl Crdt {
-    /// Converts it to the format of a write under `rules`. Returns what that write may forget.
-    pub(super) fn prepare<'a>(
-        &mut self,
-        rules: MergeRules,
-        replicated: Option<&'a Dvv>,
-        now: WallMs,
-    ) -> Retention<'a> {
-        self.upgrade();
-        // The third format shows that another host has learned of the finalization.
-        if !rules.allows_new_formats() && self.format != Format::Third {
-            return version7::retention(now);
-        }
-        self.format = Format::Third;
-        Retention::new(rules.settled().unwrap_or_default(), replicated)
-    }
-
     /// Drops finished removals and old lives, and compacts the epochs that `clock` has retired.
     pub(super) fn forget_old(&mut self, clock: &Dvv, retention: Retention<'_>, now: WallMs) {
         let is_settled = |at: WallMs| retention.is_settled(seconds(at));
-        if self.format == Format::Third {
-            self.past.retain(|life| !life.ends_at().is_some_and(is_settled));
-            let is_over = |at: WallMs| retention.is_settled(seconds(at) + CRDT_REMOVAL_KEPT_S);
-            self.waiting.retain(|_, removal| !is_over(removal.at));
-        } else {
-            version7::forget_old(self, clock, now);
-        }
+        self.past.retain(|life| !life.ends_at().is_some_and(is_settled));
+        let is_over = |at: WallMs| retention.is_settled(seconds(at) + CRDT_REMOVAL_KEPT_S);
+        self.waiting.retain(|_, removal| !is_over(removal.at));
         while self.past.len() > CRDT_PAST_LIVES_MAX {
             // The other side of a partition knows the oldest lives.
             let index = self.expendable_life(retention).unwrap_or(self.past.len() - 1);
@@ -50,15 +29,6 @@ impl Crdt {
         waiting.retain(|_, removal| !self.has_arrived(removal));
         self.waiting = waiting;
         self.life.compact(clock, retention, now);
-    }
-
-    /// Makes room for another waiting removal.
-    pub(super) fn forget_old_removals(&mut self, retention: Retention<'_>, now: WallMs) {
-        if self.format == Format::Third {
-            self.waiting.retain(|_, removal| !retention.is_settled(seconds(removal.at)));
-        } else {
-            version7::forget_old_removals(self, now);
-        }
     }
 
     /// The index of the oldest expired life that has no unsettled removal.
@@ -112,7 +82,7 @@ impl Crdt {
         let all = Retention::new(WallMs(u64::MAX), None);
         life.receipts.trim(all);
         life.floors.trim(all);
-        codec::encode(&Self { format: self.format, life, ..Self::default() }, 0).len()
+        codec::encode(&Self { life, ..Self::default() }, 0).len()
     }
 }
 

@@ -20,7 +20,6 @@
 //! | `receipts` | writes that several coordinators took |
 //! | `removal` | removals that wait for what they have seen |
 //! | `retention`, `forgetting` | what a write may forget, and how it does |
-//! | `version7` | the same before the upgrade is finalized |
 //! | `shown` | what a context says about a CRDT |
 //! | `naming` | the puts that it names instead, if there is none |
 //! | `codec` | the stored bytes |
@@ -58,7 +57,6 @@ pub mod stored;
 mod tests;
 pub(crate) mod tombstones;
 mod touches;
-mod version7;
 pub mod visible;
 pub mod void;
 
@@ -174,15 +172,15 @@ impl EditRefusal {
     }
 }
 
-/// The format in which a CRDT was stored. No write stores the first, or goes back to an earlier one.
+/// The format in which a CRDT was stored. Every write stores the third.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 enum Format {
     /// Releases before 0.4.0 wrote it. It has one life, and no time of creation.
     First,
     /// Adds lives, waiting removals, retired epochs, assigned numbers and nested maps.
-    #[default]
     Second,
-    /// Adds running totals, floors, the ids of retries and more times. It needs cluster version 8.
+    /// Adds running totals, floors, the ids of retries and more times, since release 0.10.0.
+    #[default]
     Third,
 }
 
@@ -268,7 +266,7 @@ impl Crdt {
         }
         let mut waiting = BTreeMap::new();
         for state in &mut states {
-            state.upgrade();
+            state.upgrade(Format::Second);
             waiting.append(&mut state.waiting);
         }
         let format = states.iter().map(|state| state.format).max().unwrap_or_default();
@@ -295,10 +293,10 @@ impl Crdt {
         })
     }
 
-    /// Converts a CRDT of the first format to the second.
-    pub fn upgrade(&mut self) {
+    /// Converts it to `format`, unless it has a later one.
+    fn upgrade(&mut self, format: Format) {
         self.life.since = self.since().unwrap_or_default();
-        self.format = self.format.max(Format::Second);
+        self.format = self.format.max(format);
     }
 
     /// The time at which its current life began. An empty CRDT of the first format has none.

@@ -193,7 +193,7 @@ impl Receipts {
                     && seen.covers(*dot)
                     && Attempt::new(retry.put, *content, now).is_same_change(receipt.attempt)
             });
-            // Release 0.9.0 also gives a dot to an attempt without any effect.
+            // The releases before 0.10.0 also gave a dot to an attempt without any effect.
             let (dot, _) = unlisted.next().filter(|_| unlisted.next().is_none())?;
             let replaced = if retry.increments.is_empty() { UNKNOWN_DOTS } else { 0 };
             Some((dot, Receipt { replaced, retry: None, ..*receipt }))

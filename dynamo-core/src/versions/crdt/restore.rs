@@ -1,9 +1,8 @@
 //! Gives a CRDT the value that it has in a backup, beside changes that are made at the same time.
 //!
-//! The new state has seen all of the present one, and has the saved value under one new dot. Before
-//! cluster version 8, a counter may [keep its shares](super::version7::rolled_back), and get the
-//! difference to the saved value. A removal that would take the shares and leave the difference is
-//! refused ([`Field::forget`]).
+//! The new state has seen all of the present one, and has the saved value under one new dot. The releases
+//! before 0.10.0 could instead keep the shares of a counter, and store the difference to the saved value. A
+//! removal that would take such shares and leave the difference is refused ([`Field::forget`]).
 //!
 //! An older context does not cover the new dot, so a removal with it would leave its target in
 //! place. It must not succeed like that ([`Field::has_entry`]).
@@ -15,15 +14,14 @@ use super::draft::creation;
 use super::field::{Field, Shape, entries_of};
 use super::life::Expiry;
 use super::removal::{Part, Target};
-use super::retention::seconds;
+use super::retention::{Retention, seconds};
 use super::stored::fingerprint;
-use super::{Crdt, Event, Format, Mark, RESTORER, SeenDots, version7};
+use super::{Crdt, Event, Format, Mark, RESTORER, SeenDots};
 use crate::id::{ActorId, PutId};
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::record::{Content, Value};
-use crate::versions::rules::MergeRules;
 
 /// The write that replaces a state.
 #[derive(Debug, Clone, Copy)]
@@ -32,7 +30,6 @@ pub(crate) struct Replacement {
     pub(crate) stamp: Hlc,
     pub(crate) put_id: PutId,
     pub(crate) now: WallMs,
-    pub(crate) rules: MergeRules,
 }
 
 impl Crdt {
@@ -44,16 +41,15 @@ impl Crdt {
         history: Option<&Self>,
         write: Replacement,
     ) -> Value {
-        let Replacement { dot, stamp, put_id, now, rules } = write;
-        let retention = self.prepare(rules, None, now);
+        let Replacement { dot, stamp, put_id, now } = write;
+        self.upgrade(Format::Third);
+        let retention = Retention::new(WallMs::default(), None);
         let life = &mut self.life;
         let begins_life = saved.is_some() && (life.seen.is_empty() || life.has_expired(now));
         if let Some(Self { life: old, .. }) = history {
-            // A share that is kept or cut must have all increments of its run that the state has seen.
+            // A share that is cut must have all increments of its run that the state has seen.
             life.root = Field::join((&life.root, &life.seen), (&old.root, &old.seen));
         }
-        let keeps_shares = self.format != Format::Third && !begins_life;
-        let present = if keeps_shares { life.root.clone() } else { Field::default() };
         life.clear(seconds(now));
         if begins_life {
             life.since = now;
@@ -70,7 +66,7 @@ impl Crdt {
         life.floors.trim(retention);
         let mut request = fingerprint(&Content::Tombstone).exact;
         if let Some((saved, expiry)) = saved {
-            life.root = saved.life.root.rewritten(&present, creation(dot, stamp, put_id));
+            life.root = saved.life.root.rewritten(creation(dot, stamp, put_id));
             let value = Expiry { at: expiry, written: now };
             life.set_expiry(Mark { stamp, dot, value }, saved.has_requested_expiry());
             request = put_id.0;
@@ -169,15 +165,13 @@ impl Field {
         test(self, other) || self.fields.iter().any(|(name, field)| field.any(of(name), test))
     }
 
-    /// The field that `event` puts in place of `present`, with the value of this one.
-    fn rewritten(&self, present: &Self, event: Event<'_>) -> Self {
-        let (mut new, none) = (Self::default(), Self::default());
+    /// The field that `event` writes, with the value of this one.
+    fn rewritten(&self, event: Event<'_>) -> Self {
+        let mut new = Self::default();
         let shapes = match self.kind() {
             None => Vec::new(),
             Some(Kind::Counter) => {
-                let (shares, base) = version7::rolled_back(self.count(), &present.counter);
-                new.counter = shares;
-                vec![Shape::Number, Shape::Register(base.to_string().into())]
+                vec![Shape::Number, Shape::Register(self.count().to_string().into())]
             }
             Some(Kind::Register) => {
                 self.register().map(|(_, json)| Shape::Register(json.clone())).into_iter().collect()
@@ -188,8 +182,7 @@ impl Field {
             }
             Some(Kind::Map) => {
                 for (name, field) in self.fields.iter().filter(|(_, it)| it.kind().is_some()) {
-                    let present = present.fields.get(name).unwrap_or(&none);
-                    new.fields.insert(name.clone(), field.rewritten(present, event));
+                    new.fields.insert(name.clone(), field.rewritten(event));
                 }
                 vec![Shape::Map]
             }

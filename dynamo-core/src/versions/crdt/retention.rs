@@ -16,7 +16,7 @@ pub(super) fn seconds(time: WallMs) -> u64 {
 /// What a coordinator knows about the other replicas.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Retention<'a> {
-    /// See [`MergeRules::Version8`](crate::versions::rules::MergeRules::Version8).
+    /// The [settled time](crate::repair::settling).
     pub(super) settled_s: u64,
     /// A share whose last increment is earlier needs only its sum.
     pub(super) idle_s: u64,

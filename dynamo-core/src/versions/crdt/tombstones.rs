@@ -2,7 +2,7 @@
 //! another converts that value, or creates a CRDT.
 //!
 //! Invariant: a delete removes from a CRDT exactly what it has observed, unless it begins a generation. So
-//! since cluster version 8, a tombstone records the clock of its context. Beside a CRDT, it is a waiting
+//! a tombstone records the clock of its context. Beside a CRDT, it is a waiting
 //! removal of these writes. The entries of a converted value have the dot of its put, also after a touch.
 //!
 //! A delete that has found no version at all records nothing. Where the last write wins, it wins by time.
@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::removal::{Removal, Target};
 use super::stored::is_crdt;
-use super::{Crdt, SeenDots};
+use super::{Crdt, Format, SeenDots};
 use crate::time::WallMs;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::totals::Totals;
@@ -70,7 +70,7 @@ impl Crdt {
         }
         let targets = Target::all_of(None);
         let removal = Removal { at: latest.stamp.wall(), seen, totals: Totals::default(), targets };
-        self.upgrade();
+        self.upgrade(Format::Second);
         self.past.iter_mut().chain([&mut self.life]).for_each(|life| removal.apply(life));
         self.waiting.insert(latest.dot, removal);
     }

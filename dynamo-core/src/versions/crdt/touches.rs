@@ -13,8 +13,7 @@
 //!   of that touch ([`Record::rank_to_exceed`]).
 //! - All that depends on the expiry of a plain value takes it from [`Record::expiry_source`].
 //!
-//! Only a touch with a [provenance](crate::versions::record::provenance) is kept, because release 0.9.0
-//! would drop it again.
+//! Only a touch with a [provenance](crate::versions::record::provenance) is kept.
 
 use super::life::Expiry;
 use super::stored::{is_crdt, is_delete};

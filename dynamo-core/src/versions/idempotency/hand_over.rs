@@ -1,7 +1,7 @@
 //! The ids of a key that a host gives up. A repair brings ids only with a record that differs, and only
 //! the last few, so this host may be the only one that knows of a replaced put.
 //!
-//! Invariant: from cluster version 8 on, a host removes a record that belongs elsewhere only after an
+//! Invariant: a host removes a record that belongs elsewhere only after an
 //! owner has stored [all ids that the record hides](super::cache::PutsOf::hidden_in). They travel as merges
 //! of an empty record, so the owner also drops the duplicates that they show. One owner is enough, because
 //! every duplicate reaches it.

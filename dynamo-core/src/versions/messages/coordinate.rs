@@ -66,7 +66,7 @@ pub struct GetMessage {
     /// releases send them anyway.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_max: Option<usize>,
-    /// The [entries](Style::entries) of a CRDT that the sender needs. Earlier releases send all.
+    /// The [entries](Style::entries) of a CRDT that the sender needs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entries: Option<BTreeSet<String>>,
 }

@@ -50,7 +50,7 @@ pub struct SiblingDto {
     /// The dot of the put that a touch with a provenance has copied.
     #[serde(rename = "c", default, skip_serializing_if = "Option::is_none")]
     pub copied: Option<(usize, u64, u64)>,
-    /// True if it is in the record's reserve. It needs cluster version 8.
+    /// True if it is in the record's reserve.
     #[serde(rename = "r", default, skip_serializing_if = "std::ops::Not::not")]
     pub is_in_reserve: bool,
     /// Bytes of the value in the frame's body; absent for a tombstone.
@@ -74,7 +74,7 @@ pub struct RecordDto {
     pub clock: ClockDto,
     /// Its siblings in dot order, and then its reserve.
     pub siblings: Vec<SiblingDto>,
-    /// The end of its lifespan. It needs cluster version 8.
+    /// The end of its lifespan.
     #[serde(rename = "l", default, skip_serializing_if = "Option::is_none")]
     pub lifespan: Option<WallMs>,
 }

@@ -198,7 +198,7 @@ impl ResultDto {
 }
 
 /// A remembered put: node, epoch and counter of its dot, and the exact fingerprint of its content
-/// as 32 hexadecimal digits. Its stamp follows if it has one, which needs cluster version 8.
+/// as 32 hexadecimal digits. Its stamp follows if it has one.
 #[derive(Serialize, Deserialize)]
 struct AppliedDto(
     NodeId,

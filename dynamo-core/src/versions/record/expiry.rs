@@ -12,7 +12,6 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::expired::written_expiry;
 use super::{Content, Sibling};
-use crate::cluster_version::{ClusterVersion, Format};
 use crate::id::PutId;
 use crate::time::WallMs;
 
@@ -91,7 +90,7 @@ pub enum ExpiryRule {
     Requested,
     /// A change gets the expiry of the bucket, unless the stored one was requested or is later.
     OnlyDefault,
-    /// A change leaves the stored expiry alone, and gives only a new object that of the bucket. It needs [`Format::KeptExpiry`].
+    /// A change leaves the stored expiry alone, and gives only a new object that of the bucket.
     Kept,
 }
 
@@ -104,15 +103,6 @@ impl ExpiryRule {
     /// The rule of a put that asks for the `exact` expiry, if any.
     pub fn of_put(exact: Option<ExactExpiry>) -> Self {
         Self::of_copy(exact.is_some())
-    }
-
-    /// The rule of a change that keeps the expiry, in a bucket with `ttl_s`. `None` if a cluster at
-    /// `version` has no such rule.
-    pub fn of_keeping(ttl_s: u64, version: ClusterVersion) -> Option<Self> {
-        if version.allows(Format::KeptExpiry) {
-            return Some(Self::Kept);
-        }
-        (ttl_s == 0).then_some(Self::Replace)
     }
 
     /// The id for a write under this rule. All attempts of the write get the same one from `given`.
@@ -220,7 +210,6 @@ mod tests {
                 Value { expires_at: expiry_of_put(None, ttl_s, None, now), ..Value::default() };
             let command = PutCommand {
                 reconciliation: crate::params::Reconciliation::Lww,
-                rules: crate::versions::rules::MergeRules::UNSETTLED,
                 ..PutCommand::new(PutId(now.0.into()), Content::Value(value))
             };
             coordinate_put(record, &command, &mut actor, now).unwrap().record
@@ -229,13 +218,6 @@ mod tests {
         let second = save(&first, WallMs(3_000_000));
         assert_eq!(custom_expiry(second.siblings(), ttl_s), None);
         assert!(custom_expiry(second.siblings(), 2 * ttl_s).is_some(), "the TTL has changed");
-    }
-
-    #[test]
-    fn before_an_upgrade_is_finalized_only_a_bucket_without_a_ttl_keeps_an_expiry() {
-        assert_eq!(ExpiryRule::of_keeping(60, ClusterVersion::V0_10), Some(ExpiryRule::Kept));
-        assert_eq!(ExpiryRule::of_keeping(60, ClusterVersion::V0_9), None);
-        assert_eq!(ExpiryRule::of_keeping(0, ClusterVersion::V0_9), Some(ExpiryRule::Replace));
     }
 
     #[test]

@@ -12,13 +12,12 @@
 //! | [`codec`] | the stored form; golden files make sure that later builds read it |
 //! | [`digest`] | canonical digests of records and version sets |
 //! | [`fingerprint`] | the identity of a write's content |
-//! | [`provenance`] | the mark of a version that was written under cluster version 8 |
+//! | [`provenance`] | what a version records about its write |
 //! | [`reserve`] | the losers of a last-write-wins record that may win again |
 //! | [`lifespan`] | the time by which all versions of a session have expired |
 //! | `siblings` | the list of the siblings, which remembers the join of their CRDTs |
 //! | [`expiry`] | the time at which a written value expires |
 //! | [`expired`] | the marker that is left of an expired value |
-//! | [`version7`] | the truncation of a clock, which hosts of release 0.9.0 order |
 //!
 //! Not here: minting dots ([`crate::versions::apply`]), and the methods that depend on CRDTs
 //! ([`crate::versions::crdt::visible`]).
@@ -32,7 +31,6 @@ pub mod lifespan;
 pub mod provenance;
 pub mod reserve;
 mod siblings;
-pub mod version7;
 
 use bytes::Bytes;
 
@@ -245,7 +243,7 @@ impl Record {
             for sibling in from.siblings() {
                 if to.supersedes(&sibling.dot) {
                     // Only its entry keeps a copy in a snapshot from coming back. So the entry is as
-                    // young as this change, and is not truncated yet.
+                    // young as this change, and is not retired yet.
                     clock.insert(sibling.dot, to.latest_stamp().wall());
                     is_whole = false;
                 } else {

@@ -1,8 +1,8 @@
 //! What a version records about its write since cluster version 8.
 //!
 //! Invariant: a version gets its provenance when it is written, or never. Every copy keeps it, so it
-//! has the same entity tag at every replica, in every region and after a restore. A merge tells the
-//! writes of version 8 by it, and needs no [`MergeRules`].
+//! has the same entity tag at every replica, in every region and after a restore. Versions from before
+//! have none, and merge as they did then.
 
 use std::sync::Arc;
 
@@ -14,7 +14,6 @@ use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::hlc::Hlc;
-use crate::versions::rules::MergeRules;
 
 /// Stands for a bucket and key in entity tags: the last bytes of the key's position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +31,7 @@ impl KeyTag {
     }
 }
 
-/// The mark of a version that was written under [`MergeRules::Version8`].
+/// What a version records about its write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Provenance {
     /// The key under which it was written.
@@ -57,16 +56,16 @@ pub struct Provenance {
 }
 
 impl Provenance {
-    /// The provenance of a write to `key`; `None` if `rules` allow none.
-    pub fn under(rules: MergeRules, key: KeyHash) -> Option<Self> {
-        rules.allows_new_formats().then(|| Self {
+    /// The provenance of an ordinary write to `key`.
+    pub fn of(key: KeyHash) -> Self {
+        Self {
             key: KeyTag::of(key),
             clock: None,
             observed: None,
             copied: None,
             retried: None,
             is_hinted: false,
-        })
+        }
     }
 }
 
@@ -76,8 +75,8 @@ impl Sibling {
         self.provenance.as_ref().map(|provenance| provenance.key)
     }
 
-    /// The stamp by which its put is remembered; for a touch, its time. It is the default under version 7,
-    /// and for a rank that has relied on fallbacks, which must make no other attempt void.
+    /// The stamp by which its put is remembered; for a touch, its time. It is the default without a
+    /// provenance, and for a rank that has relied on fallbacks, which must make no other attempt void.
     pub(crate) fn known_stamp(&self) -> Hlc {
         let provenance = self.provenance.as_ref().filter(|it| !it.is_hinted);
         provenance.map_or_else(Hlc::default, |_| self.stamp.max(self.touched_at()))
@@ -100,7 +99,7 @@ impl Sibling {
 }
 
 impl Record {
-    /// True if release 0.9.0 would misread it. Its stored form, backups and restores all ask this.
+    /// True if the releases before 0.10.0 would misread it, so that it needs the third stored form.
     pub fn needs_version8(&self) -> bool {
         self.versions().any(|version| version.provenance.is_some())
             || self.clock.markers().next().is_some()
@@ -108,9 +107,9 @@ impl Record {
 
     /// Gives its provenance to a record whose versions are all new, as those of a rollback are.
     #[must_use]
-    pub fn written_under(mut self, rules: MergeRules, key: KeyHash) -> Self {
+    pub fn written_to(mut self, key: KeyHash) -> Self {
         for sibling in self.siblings.to_mut() {
-            sibling.provenance = Provenance::under(rules, key);
+            sibling.provenance = Some(Provenance::of(key));
         }
         self
     }

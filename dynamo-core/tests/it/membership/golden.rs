@@ -12,7 +12,7 @@ use dynamo_core::id::{ClusterId, Incarnation, NodeId};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::member::Addresses;
 use dynamo_core::membership::messages::gossip::{
-    Digest, GOSSIP_PROTOCOL, GOSSIP_PROTOCOLS, GossipBody, GossipMessage, Summary, Want,
+    Digest, GOSSIP_PROTOCOL, GossipBody, GossipMessage, Summary, Want,
 };
 use dynamo_core::membership::messages::membership::{ReservationDocument, ReservationRequest};
 use dynamo_core::membership::messages::ring::RingSnapshot;
@@ -134,8 +134,8 @@ fn delta() -> Delta {
     }
 }
 
-/// Messages of a protocol: all kinds in the first and the last, and in the others those that need it.
-fn messages(protocol: u32) -> Vec<GossipMessage> {
+/// Messages of all kinds, with every field.
+fn messages() -> Vec<GossipMessage> {
     let version = RingVersion { number: 3, hash: 0xabc };
     let stamp = Stamp { incarnation: Incarnation(2), life: 9, version: 4 };
     let bodies = [
@@ -177,47 +177,21 @@ fn messages(protocol: u32) -> Vec<GossipMessage> {
         force_removed: [].into(),
     };
     let delta = Delta { buckets: [("drafts".to_owned(), local)].into(), ..Delta::default() };
-    let bodies = match protocol {
-        2 => {
-            let want = Want::default();
-            vec![GossipBody::Push { delta: delta.clone(), want }, GossipBody::Give(delta)]
-        }
-        3 => {
-            let want = Want { states: vec![node(1)], ..Want::default() };
-            let give = Delta::of_state(state_with_buckets(1));
-            vec![GossipBody::Push { delta: Delta::default(), want }, GossipBody::Give(give)]
-        }
-        GOSSIP_PROTOCOL => bodies_with_keys(),
-        _ => bodies.into(),
+    let of_buckets =
+        [GossipBody::Give(delta), GossipBody::Give(Delta::of_state(state_with_buckets(1)))];
+    let seal = |body| {
+        GossipMessage::seal(Some(ClusterId(7)), node(0), stamp, body).at_version(ClusterVersion(3))
     };
-    let at = match protocol {
-        GOSSIP_PROTOCOL => ClusterVersion(3),
-        4 => ClusterVersion(2),
-        _ => ClusterVersion::FIRST,
-    };
-    let seal = |body| GossipMessage::seal(Some(ClusterId(7)), node(0), stamp, body).at_version(at);
-    bodies.into_iter().map(seal).collect()
+    bodies_with_keys().into_iter().chain(bodies).chain(of_buckets).map(seal).collect()
 }
 
 #[test]
-fn gossip_of_every_protocol_is_read_and_the_latest_is_written() {
-    for protocol in GOSSIP_PROTOCOLS {
-        let messages = messages(protocol);
-        let written: Vec<String> =
-            messages.iter().map(|one| String::from_utf8(one.encode()).unwrap() + "\n").collect();
-        let name = format!("gossip_v{protocol}.ndjson");
-        if protocol == GOSSIP_PROTOCOL {
-            check(&name, &written.concat());
-        }
-        let read = |line: &str| GossipMessage::decode(line.as_bytes()).unwrap();
-        let read: Vec<GossipMessage> = stored(&name).lines().map(read).collect();
-        assert!(read.iter().all(|message| message.protocol == protocol));
-        assert_eq!(read.len(), messages.len());
-        for (read, written) in read.into_iter().zip(messages) {
-            let protocol = GOSSIP_PROTOCOL;
-            assert_eq!(GossipMessage { protocol, checksum: written.checksum, ..read }, written);
-        }
-    }
+fn gossip_has_its_golden_form() {
+    let name = format!("gossip_v{GOSSIP_PROTOCOL}.ndjson");
+    let line = |message: &GossipMessage| String::from_utf8(message.encode()).unwrap() + "\n";
+    check(&name, &messages().iter().map(line).collect::<String>());
+    let read = |line: &str| GossipMessage::decode(line.as_bytes()).unwrap();
+    assert_eq!(Vec::from_iter(stored(&name).lines().map(read)), messages());
 }
 
 #[test]

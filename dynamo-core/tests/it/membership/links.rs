@@ -26,7 +26,8 @@ fn agent() -> Membership {
 
 pub(super) fn agent_of(events: Vec<Event>) -> Membership {
     let mut view = Membership::new(state(0), NOW);
-    view.apply(Delta { events, ..Delta::default() }, NOW).unwrap();
+    let cluster_version = Some(ClusterVersion::LOWEST);
+    view.apply(Delta { events, cluster_version, ..Delta::default() }, NOW).unwrap();
     let mut store = store(0, Some(PartitionSet::full(partitions())));
     store.buckets = Some(ByBucket::all(PartitionSet::full(partitions())));
     view.apply(view.describe(|state| state.store = Some(store)).unwrap(), NOW).unwrap();
@@ -84,42 +85,39 @@ fn links_are_refused_with_their_reason() {
 }
 
 #[test]
-fn a_link_has_the_fact_that_the_last_release_needs_and_no_older_region() {
-    let mut view = agent();
+fn a_link_has_the_facts_that_the_last_release_needs_and_no_older_region() {
+    let view = agent();
     let old = ClusterVersion(ClusterVersion::LOWEST.0 - 1);
     assert_eq!(links::link(&view, "us", US, old, WALL), Err(LinkError::RegionNotFinalized(old)));
     let id = format!("{}4d", "0".repeat(30));
-    let mut delta = link(&view, "us", US, WALL).unwrap().unwrap();
-    let (format, linked) = (format!("_crdt2.{id}"), format!("_linked.{id}.us"));
-    assert_eq!(Vec::from_iter(delta.buckets.keys()), [&format, &linked]);
-
-    // A link from before 0.4.0 gets that fact from its next handshake.
-    delta.buckets.remove(&format);
-    view.apply(delta, NOW).unwrap();
-    let added = link(&view, "us", US, WALL).unwrap().unwrap();
-    assert_eq!(Vec::from_iter(added.buckets.keys()), [&format]);
+    let delta = link(&view, "us", US, WALL).unwrap().unwrap();
+    let facts = [format!("_crdt2.{id}"), format!("_linked.{id}.us"), "_regions.8".to_owned()];
+    assert_eq!(Vec::from_iter(delta.buckets.into_keys()), facts);
 }
 
-fn finalized(mut view: Membership) -> Membership {
-    let delta = Delta { cluster_version: Some(ClusterVersion::V0_10), ..Delta::default() };
-    view.apply(delta, NOW).unwrap();
+fn at(version: ClusterVersion, mut view: Membership) -> Membership {
+    view.apply(Delta { cluster_version: Some(version), ..Delta::default() }, NOW).unwrap();
     view
 }
 
-fn shares_version8(view: &Membership) -> bool {
-    view.cluster_view().unwrap().shares_version8()
+fn shared_version(view: &Membership) -> ClusterVersion {
+    let version = view.cluster_view().unwrap().shared_version();
+    assert_eq!(version, links::shared_version(view));
+    version
 }
 
 #[test]
-fn the_first_link_of_a_finalized_cluster_keeps_version_8() {
-    let mut view = finalized(agent());
-    assert!(shares_version8(&view));
-    linked(&mut view, "us", US, WALL);
-    assert!(shares_version8(&view));
+fn the_first_link_of_a_cluster_keeps_its_version() {
+    for version in [ClusterVersion::LOWEST, ClusterVersion::LATEST] {
+        let mut view = at(version, agent());
+        assert_eq!(shared_version(&view), version);
+        linked(&mut view, "us", US, WALL);
+        assert_eq!(shared_version(&view), version);
+    }
 }
 
 #[test]
-fn a_local_bucket_is_not_shared_until_all_regions_have_version_8() {
+fn a_local_bucket_is_not_shared_until_all_regions_have_the_latest_version() {
     let bucket = "cache".parse().unwrap();
     let mut view = agent();
     linked(&mut view, "us", US, WALL);
@@ -129,8 +127,8 @@ fn a_local_bucket_is_not_shared_until_all_regions_have_version_8() {
     let local = set_default_regions(&view, Regions::None, WALL).unwrap().unwrap();
     view.apply(local, NOW).unwrap();
 
-    let mut view = finalized(view);
-    assert!(!shares_version8(&view));
+    let mut view = at(ClusterVersion::LATEST, view);
+    assert_eq!(shared_version(&view), ClusterVersion::LOWEST);
     let shared = BucketPatch { regions: Some(Regions::All), ..BucketPatch::default() };
     assert_eq!(patch(&view, &bucket, &shared, WALL), Err(BucketError::AwaitsRegions));
     assert_eq!(set_regions(&view, &bucket, Regions::All, WALL), Err(BucketError::AwaitsRegions));
@@ -138,6 +136,6 @@ fn a_local_bucket_is_not_shared_until_all_regions_have_version_8() {
 
     assert_eq!(links::finalize(&view, &[].into(), WALL), None);
     view.apply(links::finalize(&view, &[US].into(), WALL).unwrap(), NOW).unwrap();
-    assert!(shares_version8(&view));
+    assert_eq!(shared_version(&view), ClusterVersion::LATEST);
     assert!(set_regions(&view, &bucket, Regions::All, WALL).unwrap().is_some());
 }

@@ -59,7 +59,7 @@ fn outcome(steps: &str) -> String {
                 // As releases before 0.4.0 stored it.
                 "old-link" => change(site, |v| {
                     let mut delta = links::link(v, "x", theirs.from, LOWEST, wall).unwrap()?;
-                    delta.buckets.retain(|name, _| name.starts_with("_linked."));
+                    delta.buckets.retain(|name, _| !name.starts_with("_crdt2."));
                     Some(delta)
                 }),
                 "save" => saved[at] = site.clone(),
@@ -110,9 +110,10 @@ fn regions_adopt_only_properties_that_descend_from_their_own() {
         ("link 0:5 sync 0:save 0:7 sync 0:restore", "7 7"),
         ("0:5 link", "5 5"),
         ("0:5 used link", "5 0"),
-        ("old-link 0:5 link", "5 0"),
-        ("old-link 0:5 1:5 link sync 1:7", "7 7"),
-        ("old-link 0:none link 1:7", "0L 7"),
+        ("0:5 old-link", "5 0"),
+        ("old-link 0:5", "5 5"),
+        ("0:5 1:5 old-link sync 1:7", "7 7"),
+        ("0:none old-link 1:7", "0L 7"),
         ("link used 0:none", "0L 0L"),
         ("link used 0:none sync 1:all", "0L 0"),
         ("link used 0:none sync 01:all", "0 0"),

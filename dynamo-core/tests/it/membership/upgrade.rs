@@ -1,10 +1,11 @@
 //! The cluster version: how it is set, spreads and is refused, and when an upgrade can be finalized.
 
-use dynamo_core::cluster_version::{ClusterVersion, Format, Unsupported};
+use dynamo_core::cluster_version::{ClusterVersion, Unsupported};
 use dynamo_core::id::ClusterId;
 use dynamo_core::membership::cluster_view::{ClusterView, RingSnapshot};
 use dynamo_core::membership::finalize::{FinalizeError, finalize};
 use dynamo_core::membership::gossip::{GossipRefusal, seal};
+use dynamo_core::membership::links;
 use dynamo_core::membership::messages::gossip::{
     GossipBody, GossipDecodeError, GossipMessage, Want,
 };
@@ -20,7 +21,7 @@ use dynamo_core::regions::messages::HandshakeResponse;
 use dynamo_core::ring::RingVersion;
 
 use crate::membership::gossip::{cluster, unfinalized_cluster};
-use crate::membership::support::{Sim, node, state};
+use crate::membership::support::{Sim, WALL, node, state};
 
 const LOWEST: ClusterVersion = ClusterVersion::LOWEST;
 const LATEST: ClusterVersion = ClusterVersion::LATEST;
@@ -42,7 +43,6 @@ fn push(delta: Delta) -> GossipBody {
 #[test]
 fn a_new_cluster_starts_finalized() {
     assert_eq!(versions(&cluster(4, 3, 1)), [LATEST; 4]);
-    assert!(LATEST.allows(Format::KeptExpiry) && !LOWEST.allows(Format::KeptExpiry));
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_newer_version_is_refused_by_processes_but_not_by_clients() {
 
 #[test]
 fn a_linked_region_is_told_the_version() {
-    for (sim, stated) in [(cluster(3, 3, 7), Some(8)), (unfinalized_cluster(3, 3, 7), Some(7))] {
+    for (sim, stated) in [(cluster(3, 3, 7), Some(9)), (unfinalized_cluster(3, 3, 7), Some(8))] {
         let view = sim.agents[0].view.cluster_view().unwrap();
         let json = serde_json::to_value(hello(&view, ClusterId(1))).unwrap();
         assert_eq!(json["cluster_version"].as_u64(), stated);
@@ -166,20 +166,20 @@ fn an_old_cluster_is_upgraded_only_by_a_majority_that_sees_no_older_member() {
     let reply = |letter| match letter {
         b'n' => Reply::Version(ProcessVersion::new(OLD)),
         b'r' => Reply::Version(ProcessVersion::new(LOWEST)),
-        b'9' => Reply::Version(ProcessVersion { supports: LOWEST, ..ProcessVersion::new(OLD) }),
-        b'8' => Reply::Older,
+        b'u' => Reply::Version(ProcessVersion { supports: LOWEST, ..ProcessVersion::new(OLD) }),
+        b'o' => Reply::Older,
         _ => Reply::Unreachable,
     };
-    // The replies of three other members and a candidate: new, raised, 0.9.0, 0.8.0 or silent.
+    // The replies of three other members and a candidate: new, raised, unfinalized, older or silent.
     let cases = [
         ("nnn-", "raises"),
         ("nn--", "raises"),
         ("n--n", "awaits n2 n3"),
         ("----", "awaits n1 n2 n3"),
-        ("nn9-", "older n3"),
-        ("8nn8", "older n1"),
+        ("nnu-", "older n3"),
+        ("onno", "older n1"),
         ("--r-", "raises"),
-        ("8-r-", "raises"),
+        ("o-r-", "raises"),
     ];
     for (replies, expected) in cases {
         let of = |id| reply(replies.as_bytes()[(1..5).position(|at| node(at) == id).unwrap()]);
@@ -193,6 +193,27 @@ fn an_old_cluster_is_upgraded_only_by_a_majority_that_sees_no_older_member() {
     let moved = vec![("seed:7720".to_owned(), Reply::Older)];
     let older = Awaited::Older { version: OLD, names: vec!["seed:7720".to_owned()] };
     assert_eq!(cold_upgrade::check(&view, node(0), |_| reply(b'n'), moved), Err(older));
+}
+
+#[test]
+fn a_cluster_with_unfinalized_regions_is_upgraded_like_an_old_one_and_no_further() {
+    let sim = unfinalized_cluster(3, 3, 11);
+    assert!(!cold_upgrade::is_needed(&sim.agents[0].view));
+    let mut linked = sim.agents[0].view.clone();
+    let mut link = links::link(&linked, "us", ClusterId(77), LOWEST, WALL).unwrap().unwrap();
+    assert!(link.buckets.remove("_regions.8").is_some());
+    linked.apply(link, sim.now).unwrap();
+    let refusal = linked.cluster_view().unwrap().check_current();
+    assert_eq!(refusal, Err(Unsupported::RegionsUnfinalized));
+
+    for mut view in [linked, old_agent(&sim, 0)] {
+        assert!(cold_upgrade::is_needed(&view));
+        assert!(ClusterView::for_process(view.snapshot().unwrap()).is_err());
+        view.apply(cold_upgrade::raise(&view, WALL), sim.now).unwrap();
+        assert!(!cold_upgrade::is_needed(&view));
+        let view = ClusterView::for_process(view.snapshot().unwrap()).unwrap();
+        assert_eq!([view.cluster_version(), view.shared_version()], [LOWEST; 2]);
+    }
 }
 
 #[test]

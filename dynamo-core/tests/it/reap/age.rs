@@ -9,7 +9,6 @@ use dynamo_core::regions::restore::{
 };
 use dynamo_core::repair::messages::reap::HorizonResponse;
 use dynamo_core::repair::reap::age::{AgeCheck, SetBack};
-use dynamo_core::repair::reap::spread::is_uninformed;
 use dynamo_core::time::Mono;
 
 use super::*;
@@ -56,38 +55,29 @@ fn a_damaged_peer_is_asked_again_and_does_not_keep_the_store_from_vouching() {
 
 #[test]
 fn a_snapshot_waits_for_a_peer_that_knows_of_removals() {
-    let waits = |version, spread_by| {
+    let waits = |spread_by: Option<WallMs>| {
         let mut check = AgeCheck::new(node(1), THEN, now());
-        let is_uninformed = is_uninformed(version, spread_by);
+        let is_uninformed = spread_by.is_none();
         let response = HorizonResponse { spread_by, is_uninformed, ..Default::default() };
         assert!(!check.on_horizon(node(2), response));
-        // The snapshot may be from before the finalization.
-        check.must_wait(&view_at(ClusterVersion::V0_9), Some(0))
+        check.must_wait(&view(&[1, 2, 3]), Some(0))
     };
-    assert!(waits(ClusterVersion::V0_10, None));
-    assert!(!waits(ClusterVersion::V0_10, Some(THEN)));
-    assert!(!waits(ClusterVersion::V0_9, None), "no store has a `spread_by` under version 7");
-}
-
-fn view_at(version: ClusterVersion) -> ClusterView {
-    let mut snapshot = view(&[1, 2, 3]).to_snapshot();
-    snapshot.cluster_version = version;
-    ClusterView::from_snapshot(snapshot).unwrap()
+    assert!(waits(None));
+    assert!(!waits(Some(THEN)));
 }
 
 #[test]
 fn an_empty_store_waits_only_if_a_peer_may_rely_on_a_former_one() {
     let wait = |view: Option<&ClusterView>| wait_of_empty_store(node(0), StoreId(7), view);
-    let finalized = view_at(ClusterVersion::V0_10);
+    let ring = view(&[1, 2, 3]);
     assert_eq!(wait(None), AGE_ANSWER_LIFETIME);
-    assert_eq!(wait(Some(&finalized)), AGE_ANSWER_LIFETIME);
-    assert_eq!(wait(Some(&view_at(ClusterVersion::V0_9))), Duration::ZERO);
+    assert_eq!(wait(Some(&ring)), AGE_ANSWER_LIFETIME);
 
-    let mut founded = finalized.to_snapshot();
+    let mut founded = ring.to_snapshot();
     founded.nodes[0].founding_store = Some(StoreId(7));
     assert_eq!(wait(Some(&ClusterView::from_snapshot(founded).unwrap())), Duration::ZERO);
 
-    let mut alone = finalized.to_snapshot();
+    let mut alone = ring.to_snapshot();
     alone.nodes.truncate(1);
     alone.owners.fill(Some(0));
     assert_eq!(wait(Some(&ClusterView::from_snapshot(alone).unwrap())), Duration::ZERO);
@@ -95,18 +85,11 @@ fn an_empty_store_waits_only_if_a_peer_may_rely_on_a_former_one() {
 
 #[test]
 fn only_a_store_from_before_all_announcements_needs_no_source() {
-    let [old, new] = [ClusterVersion::V0_9, ClusterVersion::V0_10];
-    assert!(predates_announcements(ClusterVersion::FIRST, &view_at(new), true, false), "a founder");
-    assert!(
-        predates_announcements(old, &view_at(new), false, true),
-        "it had data before the finalization"
-    );
-    assert!(
-        !predates_announcements(ClusterVersion::FIRST, &view_at(new), false, false),
-        "a new store"
-    );
-    assert!(!predates_announcements(new, &view_at(new), false, true), "it has got its data since");
-    assert!(!predates_announcements(old, &view_at(old), true, true));
+    let [none, old, new] = [ClusterVersion::FIRST, ClusterVersion(7), ClusterVersion::V0_10];
+    assert!(predates_announcements(none, true, false), "a founder");
+    assert!(predates_announcements(old, false, true), "it had data before the upgrade");
+    assert!(!predates_announcements(none, false, false), "a new store");
+    assert!(!predates_announcements(new, false, true), "it has got its data since");
 }
 
 pub(super) fn reading(wall: WallMs, is_cluster_time: bool) -> ClockReading {
@@ -142,7 +125,7 @@ fn a_waiting_store_asks_a_peer_again_that_was_no_witness() {
 
 #[test]
 fn an_answer_expires_until_all_nodes_have_responded() {
-    let (view, now) = (view_at(ClusterVersion::V0_10), reading(now(), true));
+    let (view, now) = (view(&[1, 2, 3]), reading(now(), true));
     let expired = now.mono.plus(AGE_ANSWER_LIFETIME);
     let mut check = restore_check(&view, now);
     check.on_response(node(2), told(WallMs(0)), &view, now);
@@ -152,14 +135,6 @@ fn an_answer_expires_until_all_nodes_have_responded() {
     }
     assert_eq!(check.conclude(&view, now), DataStatus::Verified);
     assert!(check.may_share_with(node(2), expired) && check.open(node(1), &view).is_empty());
-}
-
-#[test]
-fn an_answer_lasts_until_the_upgrade_is_finalized() {
-    let (view, now) = (view_at(ClusterVersion::LOWEST), reading(now(), true));
-    let mut check = restore_check(&view, now);
-    check.on_response(node(2), HorizonResponse::default(), &view, now);
-    assert!(check.may_share_with(node(2), now.mono.plus(GRACE)));
 }
 
 #[test]
@@ -231,7 +206,7 @@ fn an_unconfirmed_store_shares_with_a_new_one_only_after_that_has_inherited() {
 
 #[test]
 fn a_store_that_was_set_back_passes_no_pause_on() {
-    let (view, now) = (view_at(ClusterVersion::V0_10), reading(now(), true));
+    let (view, now) = (view(&[1, 2, 3]), reading(now(), true));
     let set_back = Some(SetBack { in_use: THEN, spread_by: None });
     let times = UseTimes { in_use: Some(now.wall.plus(GRACE)), set_back, ..UseTimes::default() };
     let (check, _) = RestoreCheck::start(node(1), times, &Recovery::default(), &view, now);

@@ -16,8 +16,8 @@ use dynamo_core::versions::idempotency::cache::DedupCache;
 use dynamo_core::versions::messages::record::{record_from_wire, record_to_wire};
 use dynamo_core::versions::record::Value;
 use dynamo_core::versions::record::codec::{decode_record, encode_record};
-use dynamo_core::versions::rules::MergeRules;
 use dynamo_core::wire::frame::{decode_frame, encode_frame};
+use simulation::values::without_provenance;
 
 use super::*;
 
@@ -43,7 +43,6 @@ impl Epochs for Coordinator {
 fn session(action: Action) -> PutCommand {
     let mut command = PutCommand::new(PutId(0), action);
     command.reconciliation = Reconciliation::Lww;
-    command.rules = MergeRules::UNSETTLED;
     command.deletes.wins = true;
     command
 }
@@ -82,7 +81,6 @@ fn sessions_view(settled: WallMs, change: impl FnOnce(&mut RingSnapshot)) -> Clu
 fn a_lifespan_includes_every_version_of_the_history() {
     let touch = |minutes| session(Action::Touch { expires_at: Some(minute(minutes)) });
     let unlimited = || session(Action::Put(Value::default()));
-    let old = PutCommand { rules: MergeRules::Version7, ..save(5) };
     let cart = PutCommand { deletes: Default::default(), ..save(30) };
     let cases = [
         ("a login", vec![save(30)], Some(30)),
@@ -92,12 +90,13 @@ fn a_lifespan_includes_every_version_of_the_history() {
         ("a value without an expiry", vec![unlimited(), save(30)], None),
         ("a logout", vec![save(30), session(Action::Delete)], None),
         ("a login after a logout", vec![session(Action::Delete), save(30)], None),
-        ("a value of cluster version 7", vec![old, save(30)], None),
         ("another kind of bucket", vec![cart], None),
     ];
     for (name, commands, expected) in cases {
         assert_eq!(history(commands).lifespan(), expected.map(minute), "{name}");
     }
+    let old = without_provenance(&history([save(5)]));
+    assert_eq!(write(2, &old, save(30)).record.lifespan(), None, "a value from before 0.10.0");
 }
 
 #[test]
@@ -131,9 +130,7 @@ fn a_session_is_due_when_its_lifespan_and_its_retries_have_settled() {
         assert_eq!(due, Some(first_due), "{saves:?}");
     }
     let record = history([save(30)]);
-    let changes: [fn(&mut RingSnapshot); 2] =
-        [|it| it.delete_wins.clear(), |it| it.cluster_version = ClusterVersion::V0_9];
-    assert!(changes.into_iter().all(|change| !is_due(&record, &sessions_view(minute(99), change))));
+    assert!(!is_due(&record, &sessions_view(minute(99), |it| it.delete_wins.clear())));
 }
 
 #[test]
@@ -166,7 +163,7 @@ fn a_replica_removes_only_an_expired_session_and_raises_no_horizon() {
     let removal = |record: &Record, now| {
         let digest = RecordDigest::of(record);
         let item = ReapItem { object: here(), digest, action: ReapAction::RemoveExpired };
-        reap(&item, record, false, Actor::restarted(node(9), 0).id(), now)
+        reap(&item, record, false, now)
     };
     assert_eq!(removal(&history([save(30)]), minute(31)), Ok(Reaped { left: None, died: None }));
     assert_eq!(removal(&history([save(30)]), minute(29)), Err(ReapResult::Changed));

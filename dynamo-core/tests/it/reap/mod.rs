@@ -36,9 +36,8 @@ use dynamo_core::versions::apply::put::{PutRefusal, coordinate_put};
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::idempotency::cache::PutsOf;
 use dynamo_core::versions::record::digest::RecordDigest;
-use dynamo_core::versions::record::version7::truncate;
 use dynamo_core::versions::record::{Content, Record};
-use simulation::values::{context_of, node, put};
+use simulation::values::{context_of, node, put, truncated};
 
 const THEN: WallMs = WallMs(1_700_000_000_000);
 const GRACE: Duration = Duration::from_millis(TOMBSTONE_GRACE_MS_DEFAULT);
@@ -331,8 +330,7 @@ fn long_clock() -> Record {
 fn truncated_clock_entries_do_not_count_as_lost() {
     let full = long_clock();
     let late = THEN.plus(Duration::from_millis(CLOCK_RETIRE_AGE_MS + 60_000));
-    let mut short = full.clone();
-    truncate(&mut short, &[ActorId { node: node(1), epoch: 1 }]);
+    let short = truncated(&full, ActorId { node: node(1), epoch: 1 });
 
     let me = ActorId { node: node(1), epoch: 7 };
     let (siblings, none) = (Reconciliation::Siblings, PutsOf::default());
@@ -358,8 +356,7 @@ fn a_context_from_before_a_truncation_ends_no_epoch() {
     let (mut me, mut other) = (Actor::resumed(node(1), 7), Actor::resumed(node(2), 7));
     let update = put(50, Some(context_of(&long_clock())));
     let read = coordinate_put(&long_clock(), &update, &mut other, late).unwrap().record;
-    let mut short = read.clone();
-    truncate(&mut short, &[ActorId { node: node(1), epoch: 1 }]);
+    let short = truncated(&read, ActorId { node: node(1), epoch: 1 });
 
     let next = put(51, Some(context_of(&read)));
     coordinate_put(&short, &next, &mut me, late).unwrap();

@@ -84,7 +84,7 @@ fn a_clock_is_truncated_despite_a_concurrent_write() {
     let newer = updated(&record, PRESENT_EPOCH, now());
     let order = round(&record, PRESENT_EPOCH, |_, _| newer.clone()).unwrap();
     assert_eq!(order.action, ReapAction::Retire(vec![actor(1, 11)]));
-    let reaped = reap(&order, &newer, true, actor(0, 1), now()).unwrap();
+    let reaped = reap(&order, &newer, true, now()).unwrap();
     assert_eq!(reaped.died, None, "the horizon of snapshots stays");
     let shorter = reaped.left.unwrap();
     assert_eq!(shorter.clock().len(), 3);
@@ -105,7 +105,7 @@ fn no_epoch_is_retired_while_a_copy_differs_in_it() {
         assert_eq!(order, Err(NotNow::NothingAllowed), "node {odd} in pass {odd_pass}");
     }
     let order = round(&record, PRESENT_EPOCH, |_, _| record.clone()).unwrap();
-    assert_eq!(reap(&order, &ahead, false, actor(0, 1), now()), Err(ReapResult::Changed));
+    assert_eq!(reap(&order, &ahead, false, now()), Err(ReapResult::Changed));
 }
 
 #[test]
@@ -125,13 +125,6 @@ fn only_old_epochs_of_known_nodes_that_are_over_are_proposed() {
     clock.insert(Dot { actor: actor(1, 2), counter: 5 }, recently);
     clock.retire(actor(2, 2), THEN);
     assert_eq!(proposal(&clock, &finalized(), now()), [actor(0, 2), actor(1, 1), actor(4, 3)]);
-}
-
-#[test]
-fn no_marker_is_written_before_version_8() {
-    let candidate = candidate(&restarted_often());
-    assert_eq!(candidate.order(&view(&[0, 1, 2, 3]), now()), None);
-    assert!(candidate.order(&finalized(), now()).is_some());
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! The grace period counts from the time by which a delete had spread.
 
-use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::limits::SPREAD_SAMPLES_MAX;
 use dynamo_core::repair::messages::reap::{HorizonResponse, ReapRequest};
 use dynamo_core::repair::reap::spread::{
@@ -16,11 +15,6 @@ fn hour(count: u64) -> WallMs {
     WallMs(THEN.0 + count * HOUR_MS)
 }
 
-fn at_version(cluster_version: ClusterVersion) -> ClusterView {
-    let snapshot = RingSnapshot { cluster_version, ..view(&[0, 1, 2, 3]).to_snapshot() };
-    ClusterView::from_snapshot(snapshot).unwrap()
-}
-
 /// Observes in each of the `hours` the settled time of the hour that `settled` gives for it.
 fn observe(log: &mut SpreadLog, hours: std::ops::Range<u64>, settled: impl Fn(u64) -> u64) {
     for at in hours {
@@ -31,7 +25,7 @@ fn observe(log: &mut SpreadLog, hours: std::ops::Range<u64>, settled: impl Fn(u6
 }
 
 fn cutoff(log: &SpreadLog, at: u64) -> Cutoff {
-    log.cutoff(&at_version(ClusterVersion::V0_10), Scope::Local, hour(at), GRACE)
+    log.cutoff(Scope::Local, hour(at), GRACE)
 }
 
 fn of_hours(died_before: u64, spread_by: u64) -> Cutoff {
@@ -71,11 +65,8 @@ fn samples_from_a_clock_that_was_ahead_are_dropped() {
 }
 
 #[test]
-fn version_7_counts_from_the_delete() {
-    let log = SpreadLog::default();
-    let found = log.cutoff(&at_version(ClusterVersion::V0_9), Scope::Local, hour(30), GRACE);
-    assert_eq!(found, Cutoff { died_before: hour(6), spread_by: None });
-    assert!(!candidate(&tombstone()).is_due(cutoff(&log, 30)));
+fn nothing_is_due_without_an_observation() {
+    assert!(!candidate(&tombstone()).is_due(cutoff(&SpreadLog::default(), 30)));
 }
 
 #[test]

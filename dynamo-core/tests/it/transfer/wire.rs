@@ -120,13 +120,13 @@ fn a_step_names_its_buckets_unless_it_is_about_all() {
 fn reap_orders_round_trip_and_are_bounded() {
     let actors = vec![ActorId { node: node(1), epoch: 3 }];
     let item = |action| ReapItem { object: object("a"), digest: RecordDigest(7), action };
-    let items = [item(ReapAction::Remove), item(ReapAction::Truncate(actors))];
+    let items = [item(ReapAction::Remove), item(ReapAction::Retire(actors))];
     let request = ReapRequest::new(RingVersion::default(), &items);
     let json = serde_json::to_string(&request).unwrap();
     assert!(json.contains(r#""action":"remove""#), "{json}");
     let back: ReapRequest = serde_json::from_str(&json).unwrap();
     assert_eq!(back.items().unwrap(), items);
-    let nothing = [item(ReapAction::Truncate(Vec::new()))];
+    let nothing = [item(ReapAction::Retire(Vec::new()))];
     let nothing = ReapRequest::new(RingVersion::default(), &nothing);
     assert_eq!(nothing.items(), Err(ReapMessageError::NoActors));
     let many = vec![item(ReapAction::Remove); REAP_KEYS_MAX + 1];

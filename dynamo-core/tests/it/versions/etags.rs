@@ -17,8 +17,8 @@ use dynamo_core::versions::messages::record::{RecordDto, record_from_wire, recor
 use dynamo_core::versions::record::codec::{decode_record, encode_record};
 use dynamo_core::versions::record::digest::Etag;
 use dynamo_core::versions::record::{Record, Value};
-use dynamo_core::versions::rules::MergeRules;
 use dynamo_core::wire::frame::{decode_frame, encode_frame};
+use simulation::values::without_provenance;
 
 const NOW: WallMs = WallMs(1_790_000_000_000);
 
@@ -36,12 +36,11 @@ fn increment() -> Action {
 }
 
 /// The record after one host has applied `actions` to a new key.
-fn written(object: &ObjectKey, rules: MergeRules, actions: &[Action]) -> Record {
+fn written(object: &ObjectKey, actions: &[Action]) -> Record {
     let mut actor = Actor::resumed(NodeId(1), 1);
     let apply = |record: Record, (id, action): (u128, &Action)| {
         let command = PutCommand {
             key: object.position(),
-            rules,
             has_read: true,
             reconciliation: Reconciliation::Lww,
             ..PutCommand::new(PutId(id), action.clone())
@@ -60,8 +59,7 @@ fn equal_writes_to_different_keys_get_different_tags() {
     let touch = Action::Touch { expires_at: None };
     for actions in [vec![put()], vec![increment()], vec![put(), touch]] {
         let objects = (0..50).flat_map(|number| ["a", "b"].map(|bucket| object(bucket, number)));
-        let records: Vec<Record> =
-            objects.map(|object| written(&object, MergeRules::UNSETTLED, &actions)).collect();
+        let records: Vec<Record> = objects.map(|object| written(&object, &actions)).collect();
         let tags: BTreeSet<Etag> = records.iter().map(etag).collect();
         assert_eq!(tags.len(), records.len(), "{actions:?}");
         let matches =
@@ -73,8 +71,8 @@ fn equal_writes_to_different_keys_get_different_tags() {
 #[test]
 fn a_version_keeps_its_tag_on_disk_and_in_messages() {
     let object = object("carts", 1);
-    for rules in [MergeRules::Version7, MergeRules::UNSETTLED] {
-        let record = written(&object, rules, &[put()]);
+    let new = written(&object, &[put()]);
+    for record in [without_provenance(&new), new] {
         for key in [object.storage_key(), b"the key of a hint for it".to_vec(), Vec::new()] {
             assert_eq!(decode_record(&key, encode_record(&key, &record)).as_ref(), Ok(&record));
         }
@@ -87,7 +85,7 @@ fn a_version_keeps_its_tag_on_disk_and_in_messages() {
 
 #[test]
 fn a_marker_keeps_the_tag_of_an_earlier_version_but_needs_version_8() {
-    let old = written(&object("carts", 1), MergeRules::Version7, &[put()]);
+    let old = without_provenance(&written(&object("carts", 1), &[put()]));
     let mut clock = old.clock().clone();
     clock.retire(ActorId { node: NodeId(2), epoch: 5 }, NOW);
     let marked = Record::new(clock, old.siblings().cloned());
@@ -98,8 +96,9 @@ fn a_marker_keeps_the_tag_of_an_earlier_version_but_needs_version_8() {
 #[test]
 fn the_key_in_a_tag_takes_no_space_on_disk_and_needs_version_8() {
     let object = object("carts", 1);
-    let [old, new] = [MergeRules::Version7, MergeRules::UNSETTLED]
-        .map(|rules| encode_record(&object.storage_key(), &written(&object, rules, &[put()])));
+    let record = written(&object, &[put()]);
+    let [old, new] =
+        [without_provenance(&record), record].map(|it| encode_record(&object.storage_key(), &it));
     assert_eq!((old[0], new[0]), (1, 3));
     assert_eq!(old.len(), new.len());
 }

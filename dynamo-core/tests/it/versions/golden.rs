@@ -34,7 +34,6 @@ use dynamo_core::versions::record::digest::{Etag, RecordDigest};
 use dynamo_core::versions::record::fingerprint::Fingerprint;
 use dynamo_core::versions::record::provenance::{KeyTag, Provenance};
 use dynamo_core::versions::record::{Content, Record, Sibling, Value};
-use dynamo_core::versions::rules::MergeRules;
 use dynamo_core::wire::frame::{decode_frame, encode_frame};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -149,7 +148,7 @@ fn disk_record_v1() {
 /// Versions of both cluster versions. One has the tag of another key, as in a hint.
 fn record_of_version_8() -> Record {
     let record = record();
-    let own = Provenance::under(MergeRules::UNSETTLED, object().position());
+    let own = Some(Provenance::of(object().position()));
     let other = own.clone().map(|own| Provenance { key: KeyTag(7), clock: Some(NOW), ..own });
     let marks = [(own, Generation(Hlc(9))), (other, Generation::default()), Default::default()];
     let marked = |(sibling, (provenance, generation)): (&Sibling, _)| Sibling {
@@ -174,8 +173,8 @@ fn record_v3() {
 #[test]
 fn record_v3_with_a_reserve() {
     let (key, record) = (object().storage_key(), record());
-    let own = Provenance::under(MergeRules::UNSETTLED, object().position());
-    let provenance = own.map(|own| Provenance { retried: Some(NOW), is_hinted: true, ..own });
+    let own = Provenance::of(object().position());
+    let provenance = Some(Provenance { retried: Some(NOW), is_hinted: true, ..own });
     let marked = |sibling: &Sibling| Sibling { provenance: provenance.clone(), ..sibling.clone() };
     let record = Record::new(record.clock().clone(), record.siblings().map(marked)).last_write();
     assert_eq!((record.sibling_count(), record.reserve().len()), (1, 2));
@@ -252,13 +251,6 @@ fn replica_messages_v1() {
     check_bytes("replica_response_v1.hex", &encode_response(&results).expect("short"));
     let read = decode_response(stored("replica_response_v1.hex"), results.len());
     assert_eq!(read.expect("a response"), results);
-}
-
-/// A replica of 0.9.0 adds the rank of a later version to its acknowledgement.
-#[test]
-fn acknowledgements_with_ranks_v1() {
-    let results = decode_response(stored("replica_outranked_response_v1.hex"), 2);
-    assert_eq!(results.expect("a response"), [ReplicaResult::Merged, ReplicaResult::Merged]);
 }
 
 #[test]

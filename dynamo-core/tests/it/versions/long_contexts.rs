@@ -20,8 +20,7 @@ use dynamo_core::versions::crdt::EditRefusal;
 use dynamo_core::versions::crdt::stored::joined;
 use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::record::Record;
-use dynamo_core::versions::record::version7::truncate;
-use simulation::values::{change_action, node, text};
+use simulation::values::{change_action, node, text, truncated};
 
 use super::golden::check;
 
@@ -105,11 +104,7 @@ fn read(record: &Record) -> String {
 #[test]
 fn a_cart_outlives_any_number_of_hosts() {
     let with_markers = |cart: &Record, turn| retired(cart, actor_of(turn).id());
-    let as_of_version_7 = |cart: &Record, turn| {
-        let mut cart = cart.clone();
-        truncate(&mut cart, &[actor_of(turn).id()]);
-        cart
-    };
+    let as_of_version_7 = |cart: &Record, turn| truncated(cart, actor_of(turn).id());
     for shorten in [with_markers, as_of_version_7, |cart: &Record, _| cart.clone()] {
         let next = |cart, turn| shorten(&add(&cart, turn), turn - 1);
         let cart = (2..=HOSTS).fold(self::cart(1), next);
@@ -128,10 +123,11 @@ fn a_cart_outlives_any_number_of_hosts() {
 }
 
 #[test]
-fn a_token_that_release_0_9_0_can_read_is_shortened_only_if_it_has_a_marker() {
-    let cart = cart(90);
-    assert!(read(&cart).len() > CONTEXT_WHOLE_BYTES_MAX && decode(&read(&cart)).omitted.is_empty());
-    assert!(read(&retired(&cart, actor_of(1).id())).len() < CONTEXT_WHOLE_BYTES_MAX);
+fn a_long_token_is_shortened_with_or_without_a_marker() {
+    for cart in [cart(90), retired(&cart(90), actor_of(1).id())] {
+        assert!(read(&cart).len() < CONTEXT_WHOLE_BYTES_MAX);
+        assert_eq!(remove_first(&cart, &read(&cart)), Ok(true));
+    }
 }
 
 #[test]

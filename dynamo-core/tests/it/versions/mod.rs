@@ -20,5 +20,4 @@ mod repetition;
 mod restores;
 mod siblings;
 mod stale_touches;
-mod truncation;
 mod void_attempts;

@@ -17,7 +17,6 @@ use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
 use dynamo_core::versions::messages::replica::RecentPuts;
 use dynamo_core::versions::record::Record;
-use dynamo_core::versions::rules::MergeRules;
 use simulation::values::{node, put};
 
 use super::golden::check;
@@ -55,13 +54,13 @@ struct Replica {
 impl Replica {
     fn new(number: u128) -> Self {
         let mut cache = DedupCache::default();
-        cache.follow(MergeRules::UNSETTLED, Mono(0), START);
+        cache.follow(WallMs(0), Mono(0), START);
         cache.list_changes();
         Self { epochs: OneEpoch(Actor::resumed(node(number), 1)), record: Record::default(), cache }
     }
 
     fn put(&mut self, second: u64, id: u128, context: Option<CausalContext>) -> Minted {
-        let command = PutCommand { key: KEY, rules: MergeRules::UNSETTLED, ..put(id, context) };
+        let command = PutCommand { key: KEY, ..put(id, context) };
         let local = (KEY, &self.record);
         let minted = apply_put(local, &command, &mut self.epochs, &mut self.cache, time(second));
         let minted = minted.expect("a legal put");
@@ -146,7 +145,7 @@ fn an_id_is_kept_until_its_window_has_settled() {
     replica.put(0, 2, replica.read());
     let (now, wall) = time(10 * WINDOW);
     for (settled, kept) in [(0, 1), (WINDOW, 1), (WINDOW + 1, 0)] {
-        replica.cache.follow(MergeRules::Version8 { settled: time(settled).1 }, now, wall);
+        replica.cache.follow(time(settled).1, now, wall);
         let puts = replica.cache.of(KEY);
         assert_eq!(puts.superseded(&replica.record).len(), kept);
         assert_eq!(puts.versions(PutId(1)).count(), 0, "no attempt and no look-up finds it");

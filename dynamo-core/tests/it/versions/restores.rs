@@ -29,10 +29,10 @@ use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::record::codec::decode_record;
 use dynamo_core::versions::record::expiry::ExpiryRule;
 use dynamo_core::versions::record::{Record, Value};
-use dynamo_core::versions::rules::MergeRules;
 
 const SEEDS: u32 = 1_500;
-const BOTH_RULES: [MergeRules; 2] = [MergeRules::Version7, MergeRules::UNSETTLED];
+const FIRST_FORMAT: &str = include_str!("../../../src/versions/crdt/golden/first_format.jsonl");
+const SECOND_FORMAT: &str = include_str!("../../../src/versions/crdt/golden/second_format.jsonl");
 
 /// A backup of the key.
 #[derive(Clone)]
@@ -65,7 +65,6 @@ impl Cluster {
             deletes: true,
             keeps_new: false,
             revival: None,
-            rules: MergeRules::UNSETTLED,
         };
         let actors = [1, 2, 3].map(|node| Actor::resumed(NodeId(node), 1));
         let random = SplitMix::new(seed);
@@ -73,10 +72,10 @@ impl Cluster {
         Self { records: Default::default(), actors, now, random, options, expiry_rule }
     }
 
-    /// Gives all replicas the golden CRDT of the first format that has this name.
-    fn open_first_format(&mut self, name: &str) {
-        let lines = include_str!("../../../src/versions/crdt/golden/first_format.jsonl").lines();
-        let mut all = lines.map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
+    /// Gives all replicas the golden CRDT that has this name. Its `format` is only read.
+    fn open(&mut self, format: &str, name: &str) {
+        let mut all =
+            format.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
         let saved = all.find(|saved| saved["name"] == name).unwrap();
         let hex = saved["records"][0].as_str().unwrap();
         let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
@@ -98,7 +97,6 @@ impl Cluster {
             context: read_context(&self.records[at], None).filter(|_| replaces),
             has_read: true,
             reconciliation: self.options.rule,
-            rules: self.options.rules,
             deletes: DeleteRule { wins: self.options.delete_wins, hints, ..DeleteRule::default() },
             ..PutCommand::new(self.expiry_rule.put_id(PutId(self.now.0.into())), action)
         };
@@ -261,26 +259,22 @@ impl Model {
 #[test]
 fn no_sequence_of_restores_counts_an_increment_twice() {
     let buckets = [
-        (Siblings, false, false),
-        (Lww, false, false),
-        (Lww, true, false),
-        (Siblings, false, true),
+        (Siblings, false, None),
+        (Lww, false, None),
+        (Lww, true, None),
+        (Siblings, false, Some((FIRST_FORMAT, "map with a sum"))),
+        (Siblings, false, Some((SECOND_FORMAT, "map that was rolled back by a difference"))),
     ];
     let seeds = 0..u64::from(simulation::strategy::count(SEEDS));
-    for (seed, (rule, delete_wins, is_first)) in seeds.zip(buckets.into_iter().cycle()) {
+    for (seed, (rule, delete_wins, golden)) in seeds.zip(buckets.into_iter().cycle()) {
         let run = std::panic::catch_unwind(|| {
             let cluster = Cluster::new(seed, rule, delete_wins);
             let mut model = Model { cluster, increments: 0, seen: 0, backups: Vec::new() };
-            if is_first {
-                model.cluster.open_first_format("map with a sum");
+            if let Some((format, name)) = golden {
+                model.cluster.open(format, name);
                 model.seen = 1;
             }
-            // The upgrade is finalized before the run, during it, or never.
-            let finalized = [0, 14, 28][usize::try_from(seed % 3).unwrap()];
-            for step in 0..28 {
-                model.cluster.options.rules = BOTH_RULES[usize::from(step >= finalized)];
-                model.step();
-            }
+            (0..28).for_each(|_| model.step());
         });
         assert!(run.is_ok(), "seed {seed}");
     }
@@ -288,23 +282,18 @@ fn no_sequence_of_restores_counts_an_increment_twice() {
 
 #[test]
 fn a_busy_counter_is_restored_by_one_write() {
-    for rules in BOTH_RULES {
-        let mut cluster = Cluster::new(1, Siblings, false);
-        cluster.options.rules = rules;
-        let count = |cluster: &mut Cluster| {
-            (0..120).for_each(|at| cluster.change(at % 3, r#"{"increment":1}"#, None));
-        };
-        cluster.change(0, r#"{"increment":1000000}"#, None);
-        let saved = cluster.back_up();
-        count(&mut cluster);
-        assert!(cluster.roll_back(&saved, count));
-        assert_eq!(cluster.values(), ["1000120"]);
-        // Version 7 writes a difference, which alone would be negative.
-        let is_done = cluster.roll_back(&saved, |cluster| cluster.write(1, Action::Delete));
-        assert_eq!(is_done, rules.allows_new_formats());
-        assert_eq!(cluster.values(), ["1000000"]);
-        assert_eq!(cluster.step(&saved), Step::Identical);
-    }
+    let mut cluster = Cluster::new(1, Siblings, false);
+    let count = |cluster: &mut Cluster| {
+        (0..120).for_each(|at| cluster.change(at % 3, r#"{"increment":1}"#, None));
+    };
+    cluster.change(0, r#"{"increment":1000000}"#, None);
+    let saved = cluster.back_up();
+    count(&mut cluster);
+    assert!(cluster.roll_back(&saved, count));
+    assert_eq!(cluster.values(), ["1000120"]);
+    assert!(cluster.roll_back(&saved, |cluster| cluster.write(1, Action::Delete)));
+    assert_eq!(cluster.values(), ["1000000"]);
+    assert_eq!(cluster.step(&saved), Step::Identical);
 }
 
 #[test]
@@ -395,7 +384,7 @@ fn a_removal_from_before_a_rollback_takes_effect_or_is_refused() {
         for (json, target, is_restored) in removals {
             let mut cluster = Cluster::new(1, rule, wins);
             let write = |cluster: &mut Cluster, golden, json| match is_first {
-                true => cluster.open_first_format(golden),
+                true => cluster.open(FIRST_FORMAT, golden),
                 false => cluster.change(0, json, None),
             };
             write(&mut cluster, "cart", saved_json);

@@ -26,8 +26,8 @@ use dynamo_core::versions::crdt::change::Change;
 use dynamo_core::versions::crdt::visible::{expiries, read_context};
 use dynamo_core::versions::name_state::NameState;
 use dynamo_core::versions::record::digest::RecordDigest;
-use dynamo_core::versions::record::{Record, Value};
-use dynamo_core::versions::rules::MergeRules;
+use dynamo_core::versions::record::{Record, Sibling, Value};
+use simulation::values::without_provenance;
 
 /// So many seconds into a test.
 fn second(number: u64) -> WallMs {
@@ -46,7 +46,7 @@ fn touch(until: u64) -> Action {
 
 fn command(at: u64, action: Action) -> PutCommand {
     let first = PutCommand::new(PutId(at.into()), action);
-    PutCommand { reconciliation: Lww, rules: MergeRules::UNSETTLED, has_read: true, ..first }
+    PutCommand { reconciliation: Lww, has_read: true, ..first }
 }
 
 /// Every write has a host of its own.
@@ -125,9 +125,8 @@ fn a_touch_from_before_a_logout_does_not_extend_the_next_login() {
 }
 
 #[test]
-fn a_touch_under_version_7_is_dropped_as_in_the_last_release() {
-    let old = PutCommand { rules: MergeRules::Version7, ..command(50, touch(110)) };
-    let record = merged(&saved(), &apply(&login(), 50, &old).unwrap());
+fn a_touch_from_before_version_8_is_dropped_as_it_was_then() {
+    let record = merged(&saved(), &without_provenance(&stale_touch()));
     assert_eq!((record.sibling_count(), shown(&record, 56)), (1, until(2, 70)));
 }
 
@@ -203,16 +202,14 @@ fn a_value_that_was_shed_too_early_stays_expired_at_all_replicas() {
 
 #[test]
 fn only_an_unsettled_last_write_waits_with_shedding() {
-    let at = |settled| MergeRules::Version8 { settled: second(settled) };
     let cases = [
-        (at(10), Lww, false, Some(second(10))),
-        (at(11), Lww, false, None),
-        (at(10), Lww, true, None),
-        (at(10), Siblings, false, None),
-        (MergeRules::Version7, Lww, false, None),
+        (second(10), Lww, false, Some(second(10))),
+        (second(11), Lww, false, None),
+        (second(10), Lww, true, None),
+        (second(10), Siblings, false, None),
     ];
-    for (rules, reconciliation, is_half_full, expected) in cases {
-        let settled = settled_for_shedding(rules, reconciliation, is_half_full);
+    for (settled, reconciliation, is_half_full, expected) in cases {
+        let settled = settled_for_shedding(settled, reconciliation, is_half_full);
         assert_eq!(awaited_time(&saved(), second(70), settled, false), expected);
         assert_eq!(awaited_time(&saved(), second(69), settled, false), None);
     }
@@ -227,7 +224,6 @@ fn a_restore_keeps_the_renewal() {
             saved_rule: Lww,
             rule,
             delete_wins: false,
-            rules: MergeRules::UNSETTLED,
             saved_at: second(80),
             is_in_place: false,
             deletes: true,
@@ -240,6 +236,15 @@ fn a_restore_keeps_the_renewal() {
         let earlier = Rollback { saved_at: second(20), ..rollback };
         assert_eq!(earlier.fate(&renewed(), &saved(), second(120)), Fate::Expired);
     }
+}
+
+/// The record `after` a write, if its new version is one from before cluster version 8.
+fn with_old_version(before: &Record, after: &Record) -> Record {
+    let version = |it: &Sibling| {
+        let provenance = it.provenance.clone().filter(|_| before.clock().covers(&it.dot));
+        Sibling { provenance, ..it.clone() }
+    };
+    Record::new(after.clock().clone(), after.siblings().map(version))
 }
 
 /// The records that four replicas have had during random writes and merges.
@@ -256,13 +261,13 @@ fn history(random: &mut SplitMix, is_mixed: bool) -> Vec<Record> {
         let [here, other] = [(); 2].map(|()| random.below(4) as usize);
         let is_old = is_mixed && random.chance(1, 3);
         let next = PutCommand {
-            rules: if is_old { MergeRules::Version7 } else { MergeRules::UNSETTLED },
             deletes: DeleteRule { wins: random.chance(1, 2), ..DeleteRule::default() },
             context: read_context(&replicas[here], None).filter(|_| random.chance(1, 2)),
             ..command(at, action)
         };
         if let Ok(record) = apply(&replicas[here], at, &next) {
-            replicas[here] = record;
+            replicas[here] =
+                if is_old { with_old_version(&replicas[here], &record) } else { record };
         }
         if random.chance(1, 3) {
             replicas[other] = merged(&replicas[other], &replicas[here]);

@@ -26,7 +26,6 @@ use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::idempotency::cache::DedupCache;
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
-use dynamo_core::versions::rules::MergeRules;
 use simulation::values::{node, put};
 
 const NOW: WallMs = WallMs(1_800_000_000_000);
@@ -77,7 +76,7 @@ fn attempt(id: u128, kind: WriteKind, delete_wins: bool, ahead_ms: u64) -> PutCo
         command.action = Action::Delete;
     }
     let attempt = Attempt { proposal: Some(proposal), ..Attempt::default() };
-    PutCommand { attempt, reconciliation: Lww, rules: MergeRules::UNSETTLED, key: KEY, ..command }
+    PutCommand { attempt, reconciliation: Lww, key: KEY, ..command }
 }
 
 fn value(id: u128, ahead_ms: u64) -> PutCommand {
@@ -205,7 +204,7 @@ fn the_reserve_is_limited_and_ends_when_the_retry_has_settled() {
     assert_eq!(step(later, Some(NOW)), ReserveStep::WaitFor(end));
     assert_eq!([step(later, Some(later)), step(later, None)], [ReserveStep::Drop; 2]);
 
-    replica.write(&PutCommand { rules: MergeRules::Version8 { settled: later }, ..value(10, 10) });
+    replica.write(&PutCommand { settled: later, ..value(10, 10) });
     assert_eq!(replica.record.without_reserve().retried(), None);
 }
 
@@ -240,15 +239,6 @@ fn a_bucket_that_now_has_siblings_shows_no_reserve() {
     for record in [&merged, &replica.record] {
         assert_eq!(Vec::from_iter(record.versions().map(|version| version.put_id.0)), [3]);
     }
-}
-
-#[test]
-fn version_7_records_no_retry() {
-    let [mut replica] = Replica::all();
-    for command in [value(1, 0), retry(value(2, 1))] {
-        replica.write(&PutCommand { rules: MergeRules::Version7, ..command });
-    }
-    assert!(!replica.record.needs_version8() && replica.record.reserve().is_empty());
 }
 
 #[test]

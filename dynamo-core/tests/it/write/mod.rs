@@ -31,7 +31,6 @@ use dynamo_core::versions::crdt::change::Change;
 use dynamo_core::versions::idempotency::cache::DedupCache;
 use dynamo_core::versions::messages::coordinate::Condition;
 use dynamo_core::versions::record::{Record, Value};
-use dynamo_core::versions::rules::MergeRules;
 use simulation::values::{context_of, node, put};
 
 const WALL: WallMs = WallMs(1_800_000_000_000);
@@ -153,7 +152,7 @@ impl Run {
             reaches_owners: !own.misses_an_owner,
             n: 3,
             has_fallbacks: true,
-            rules: MergeRules::UNSETTLED,
+            settled: WallMs(0),
         };
         let (op, effect) = WriteOp::start(write, plan, &mut own, now());
         Self { op, effect, own }

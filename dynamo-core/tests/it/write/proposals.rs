@@ -159,7 +159,6 @@ fn a_stalled_change_reads_again_after_a_delete_or_without_its_base() {
     let command = PutCommand {
         base: Some(Box::new(Base { record: Record::default(), rank: Rank::default() })),
         reconciliation: Lww,
-        rules: MergeRules::UNSETTLED,
         ..PutCommand::new(PutId(3), change(r#"{"add":["a"]}"#))
     };
     let refusal = coordinate_put(&deleted, &command, &mut stalled.actor, WALL);

@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::response::Response;
 use dynamo_core::versions::record::expiry::ExpiryRule;
 use dynamo_core::wire::headers::{EXPIRES_AT, META_PREFIX};
-use service_kit::http::error::{ErrorCode, Outcome, Problem};
+use service_kit::http::error::{ErrorCode, Problem};
 use service_kit::http::json::check_change;
 use service_kit::text::without_bom;
 
@@ -22,7 +22,7 @@ use crate::request::{bad_header, digest};
 pub(super) async fn change(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
     let (mut write, params) = head(call, call.object()?, &CHANGE_PARAMETERS)?;
     if params.keep_expiry {
-        write.session.expiry = keeping_rule(call, &write)?;
+        write.session.expiry = ExpiryRule::Kept;
     }
     let accept = checked_head(call)?;
     let (json, _in_flight) = read_body(call, &write, body).await?;
@@ -32,15 +32,6 @@ pub(super) async fn change(call: &Call<'_>, body: Body) -> Result<Response, Refu
     let expires_at = params.expires_at(call.app.clock.wall());
     let change = Action::Change { json, expires_at, convert: params.convert };
     respond(&write, &call.app.write(&write, change, call.origin()).await?, &accept)
-}
-
-fn keeping_rule(call: &Call<'_>, write: &Write) -> Result<ExpiryRule, Problem> {
-    let version = call.app.ring()?.view.cluster_version();
-    ExpiryRule::of_keeping(call.props(&write.object)?.ttl_s, version).ok_or_else(|| {
-        let detail = "in a bucket with a TTL, a change can keep the expiry only after \
-                      `atoll upgrade finalize`";
-        Problem::new(ErrorCode::NotImplemented, detail).outcome(Outcome::NotApplied)
-    })
 }
 
 /// Handles a PATCH.

@@ -1,19 +1,17 @@
 //! Finds the causes of known issues among the versions of a run. A cause is no violation: it only
-//! names one that [`crate::checks::edits`] finds. Under cluster version 8, only a bound is a cause.
+//! names one that [`crate::checks::edits`] finds. Only a bound is a cause.
 
 use crate::checks::edits::{Effect, Role};
 use crate::cluster::store::Key;
 use crate::cluster::world::World;
 use dynamo_core::id::PutId;
 use dynamo_core::limits::{
-    CRDT_RECEIPTS_BRIEF_MAX, CRDT_RECEIPTS_LASTING_MAX, PUT_ID_MEMORY_S, SHARE_IDLE_S,
-    SHARE_INCREMENTS_MAX,
+    CRDT_RECEIPTS_BRIEF_MAX, CRDT_RECEIPTS_LASTING_MAX, PUT_ID_MEMORY_S, SHARE_INCREMENTS_MAX,
 };
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::dot::Dot;
 use dynamo_core::versions::clock::dvv::Dvv;
-use dynamo_core::versions::rules::MergeRules;
 
 /// A version that a coordinator made.
 #[derive(Debug)]
@@ -31,14 +29,10 @@ pub(crate) struct Version {
     pub(super) is_retry: bool,
     /// The versions that its read has found at other replicas, if the key has any.
     pub(super) replicated: Option<Dvv>,
-    pub(super) rules: MergeRules,
+    pub(super) settled: WallMs,
 }
 
 impl Version {
-    fn is_version7(&self) -> bool {
-        self.rules == MergeRules::Version7
-    }
-
     fn has(&self, other: &Self) -> bool {
         self.dot == other.dot || self.known.covers(&other.dot)
     }
@@ -79,19 +73,19 @@ impl<'a> Versions<'a> {
             && adds.filter(|add| holder.has(add) && !attempt.has(add)).count() >= max
     }
 
-    /// True if `attempt` may have left the list of recent changes before it met `duplicate`. Version 8
+    /// True if `attempt` may have left the list of recent changes before it met `duplicate`. The list
     /// keeps a retry, and a first attempt that no read has found at another replica.
     fn may_be_unlisted(&self, attempt: &Version, duplicate: &Version) -> bool {
         let confirms = |it: &Version| {
             it.replicated.as_ref().is_none_or(|all| all.covers(&attempt.dot)) && !it.has(duplicate)
         };
-        attempt.is_version7() || (!attempt.is_retry && self.iter().any(confirms))
+        !attempt.is_retry && self.iter().any(confirms)
     }
 
     /// True if the process that took `first` has made a change while it remembered the ID, and while
-    /// `retry` was listed. Version 7 does not look.
+    /// `retry` was listed.
     fn is_looked_up(&self, first: &Version, retry: &Version) -> bool {
-        let is_unsettled = |it: &Version| it.rules.settled().is_some_and(|at| at < retry.at);
+        let is_unsettled = |it: &Version| it.settled < retry.at;
         let finds = |later: &Version| {
             later.dot.actor == first.dot.actor
                 && matches!(later.effect, Effect::Increment(_) | Effect::Add)
@@ -131,7 +125,6 @@ impl<'a> Versions<'a> {
                 || duplicate.known.covers(&other.dot) == seen.known.covers(&other.dot)
         };
         removal.has_shown(seen)
-            && (removal.has(seen) || !removal.is_version7())
             && seen.is_same_write(duplicate)
             && (!replaces || self.iter().all(is_alike))
             && !apart.any(is_forgotten)
@@ -144,16 +137,6 @@ impl World {
         let all = std::mem::take(&mut self.versions);
         for version in &all {
             let versions = Versions(all.iter().filter(|other| other.key == version.key).collect());
-            let entry = self.history.edits.get_mut(&version.put).expect("its effect is known");
-            let covers_no_crdt = |context: &CausalContext| {
-                context.seen.is_none()
-                    && !versions.iter().any(|it| it.is_crdt && context.clock.covers(&it.dot))
-            };
-            entry.predates_crdt |=
-                matches!(version.effect, Effect::Delete { has_context: true, .. })
-                    && version.is_version7()
-                    && !version.is_crdt
-                    && version.context.as_ref().is_some_and(covers_no_crdt);
             match &version.effect {
                 Effect::Increment(_) => self.note_recount(version, &versions),
                 Effect::Add if Role::of(version.key) == Role::Cart => {
@@ -185,28 +168,16 @@ impl World {
         for duplicate in versions.iter().filter(|v| v.put == increment.put && v.dot.actor != actor)
         {
             self.covered("increment taken by two coordinators");
-            let seems_idle = versions.iter().any(|later| {
-                later.is_version7()
-                    && later.has(increment)
-                    && !later.has(duplicate)
-                    && later.at.since(increment.at).as_secs() >= SHARE_IDLE_S
-            });
             let seems_reused = self.config.has_idempotency_key(duplicate.put)
                 && duplicate.at < increment.at
                 && !duplicate.is_same_write(increment);
-            match increment.effect {
-                Effect::Add if seems_reused => {
-                    self.covered("idempotency key of a cart's increment looked reused")
-                }
-                Effect::Increment(_) if seems_idle => {
-                    self.covered("share of a repeated increment looked idle")
-                }
-                _ => {}
+            if seems_reused && increment.effect == Effect::Add {
+                self.covered("idempotency key of a cart's increment looked reused");
             }
             let is_folded = folding.is_some_and(|folding| !folding.has(duplicate))
                 && versions.may_be_unlisted(increment, duplicate)
                 && !versions.is_looked_up(increment, duplicate);
-            if seems_reused || (seems_idle && increment.effect != Effect::Add) || is_folded {
+            if seems_reused || is_folded {
                 self.history.edits.entry(increment.put).and_modify(|entry| entry.recounts += 1);
                 return;
             }

@@ -252,7 +252,7 @@ impl World {
             is_crdt: is_crdt(sibling),
             is_retry: command.attempt.is_retry,
             replicated: command.replicated.as_deref().cloned(),
-            rules: command.rules,
+            settled: command.settled,
         });
     }
 

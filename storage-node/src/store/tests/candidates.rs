@@ -13,7 +13,6 @@ use dynamo_core::ring::Partitions;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::shed::early_removal_limit;
 use dynamo_core::versions::record::digest::RecordDigest;
-use dynamo_core::versions::rules::MergeRules;
 use proptest::prelude::*;
 
 use super::expiries::shed_all;
@@ -65,7 +64,6 @@ impl Scene {
         let mut command = PutCommand { action, ..command(self.writes, "", Some(seen)) };
         if is_session {
             command.reconciliation = Reconciliation::Lww;
-            command.rules = MergeRules::UNSETTLED;
             command.deletes.wins = step != 1;
         }
         put(&self.store, &key, command, Durability::Buffered).unwrap();

@@ -6,7 +6,6 @@ use dynamo_core::params::Reconciliation;
 use dynamo_core::repair::messages::reap::{ReapAction, ReapItem, ReapResult};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::record::digest::RecordDigest;
-use dynamo_core::versions::rules::MergeRules;
 
 use super::*;
 use crate::engine::memory::MemoryEngine;
@@ -114,7 +113,6 @@ fn a_session_keeps_its_bytes_for_an_early_removal_which_leaves_no_trace() {
         let value = Value { bytes: vec![b'x'; LARGE].into(), expires_at, ..Value::default() };
         let mut login = PutCommand::new(PutId(1), Content::Value(value));
         login.reconciliation = Reconciliation::Lww;
-        login.rules = MergeRules::UNSETTLED;
         login.deletes.wins = true;
         let record = put(&store, "k", login, Durability::Fsync).unwrap().record;
         shed_settled(&store, expiry + 2 * HOUR, &settled_at(expiry + 2 * HOUR));
@@ -191,8 +189,8 @@ fn a_reserve_goes_when_its_retry_has_settled() {
     let engine = Arc::new(MemoryEngine::new(MAIN_TABLES.len()));
     let (store, _) = store(engine.clone(), dir.path(), Actor::resumed(ME, 1));
     for id in [1, 2] {
-        let (reconciliation, rules) = (Reconciliation::Lww, MergeRules::UNSETTLED);
-        let mut command = PutCommand { reconciliation, rules, ..command(id, "value", None) };
+        let reconciliation = Reconciliation::Lww;
+        let mut command = PutCommand { reconciliation, ..command(id, "value", None) };
         command.attempt.is_retry = id == 2;
         put(&store, "k", command, Durability::Fsync).unwrap();
     }

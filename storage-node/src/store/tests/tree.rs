@@ -404,7 +404,7 @@ fn an_unreadable_tree_is_built_anew_and_ends_the_epoch() {
 }
 
 #[test]
-fn only_actors_that_nothing_needs_are_removed_from_a_clock() {
+fn a_marker_shortens_a_clock_and_keeps_the_tree_right() {
     let dir = tempfile::tempdir().unwrap();
     let engine = Arc::new(MemoryEngine::new(super::MAIN_TABLES.len()));
     let (store, metrics) = store(engine, dir.path(), Actor::restarted(ME, 0));
@@ -420,17 +420,14 @@ fn only_actors_that_nothing_needs_are_removed_from_a_clock() {
     block_on(store.merge(vec![merge], Durability::Fsync, None)).unwrap();
     let seen = context(&store.read(&object("k")).unwrap().unwrap());
     let minted = put(&store, "k", command(2, "new", Some(seen)), Durability::Fsync).unwrap();
-    let order = |actor, record| ReapItem {
-        object: object("k"),
-        digest: RecordDigest::of(record),
-        action: ReapAction::Truncate(vec![actor]),
-    };
-    let mine = vec![order(minted.dot.actor, &minted.record)];
-    assert_eq!(block_on(store.reap(mine, [].into())).unwrap(), [ReapResult::Changed], "a live dot");
-    let theirs = vec![order(stranger.id(), &minted.record)];
-    assert_eq!(block_on(store.reap(theirs, [].into())).unwrap(), [ReapResult::Done]);
+    let epochs = vec![stranger.id()];
+    let digest = RecordDigest::of_epochs(minted.record.clock(), &epochs).unwrap();
+    let order = ReapItem { object: object("k"), digest, action: ReapAction::Retire(epochs) };
+    for expected in [ReapResult::Done, ReapResult::Changed] {
+        assert_eq!(block_on(store.reap(vec![order.clone()], [].into())).unwrap(), [expected]);
+    }
     let shorter = store.read(&object("k")).unwrap().unwrap();
-    assert_eq!(shorter.clock().vector().count(), 1);
+    assert!(shorter.clock().markers().eq([stranger.id()]));
     assert_eq!(super::texts(&shorter), ["new"]);
     check(&store);
     let partitions = &metrics.store.partitions;

@@ -8,7 +8,6 @@
 //! - No sequence of restores counts a saved increment twice. A merge that would is refused.
 //! - A merge reports saved content that it cannot show.
 //! - A value is valid beyond its saved expiry only if the application has extended it, or on request.
-//! - A bucket gets no record that one of its hosts or regions may be unable to read.
 //! - A revival writes no object that is live, or whose record shows a later delete or change.
 
 pub mod forgotten;
@@ -26,20 +25,6 @@ use crate::versions::clock::hlc::Hlc;
 use crate::versions::crdt::RESTORER;
 use crate::versions::crdt::stored::joined;
 use crate::versions::record::Record;
-use crate::versions::rules::MergeRules;
-
-/// A saved record is too new for the bucket that is to get it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "this backup has records of cluster version 8, which the cluster does not allow yet; upgrade it \
-     and run `atoll upgrade finalize`, also in all linked regions, or move the data with `atoll export`"
-)]
-pub struct TooNew;
-
-/// Checks that `saved` may be restored into a bucket with these rules.
-pub fn check_format(saved: &Record, rules: MergeRules) -> Result<(), TooNew> {
-    if rules.allows_new_formats() || !saved.needs_version8() { Ok(()) } else { Err(TooNew) }
-}
 
 /// The author of one record.
 #[derive(Debug, Clone, Copy)]

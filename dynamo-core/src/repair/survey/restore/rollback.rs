@@ -15,7 +15,6 @@ use crate::versions::crdt::stored::{is_crdt, joined};
 use crate::versions::crdt::visible::distinct;
 use crate::versions::record::expiry::ExpiryRule;
 use crate::versions::record::{Content, Record, Sibling, Value};
-use crate::versions::rules::MergeRules;
 
 /// What is equal for all objects of a rollback.
 #[derive(Debug, Clone, Copy)]
@@ -36,8 +35,6 @@ pub struct Rollback {
     pub keeps_new: bool,
     /// The time to live of values that have expired since the backup, if they are restored.
     pub revival: Option<Duration>,
-    /// The rules for writes to the target.
-    pub rules: MergeRules,
 }
 
 /// What a rollback does with an object.
@@ -56,12 +53,12 @@ pub enum Step {
 }
 
 impl Step {
-    /// Marks its new versions as writes to `key` under `rules`.
+    /// Marks its new versions as writes to `key`.
     #[must_use]
-    pub fn written_under(self, rules: MergeRules, key: KeyHash) -> Self {
+    pub fn written_to(self, key: KeyHash) -> Self {
         match self {
-            Self::Restore(record) => Self::Restore(record.written_under(rules, key)),
-            Self::Delete(record) => Self::Delete(record.written_under(rules, key)),
+            Self::Restore(record) => Self::Restore(record.written_to(key)),
+            Self::Delete(record) => Self::Delete(record.written_to(key)),
             Self::Absent | Self::Identical | Self::Expired => self,
         }
     }
@@ -179,7 +176,7 @@ impl Rollback {
             stamp = Hlc::after(stamp, now);
             let (dot, put_id) = author.version(at);
             let put_id = it.as_ref().map_or(put_id, |shown| shown.expiry.put_id(put_id));
-            let write = Replacement { dot, stamp, put_id, now, rules: self.rules };
+            let write = Replacement { dot, stamp, put_id, now };
             let replace = |state: Crdt, saved| {
                 Content::Value(state.replaced(saved, joined(history).as_ref(), write))
             };

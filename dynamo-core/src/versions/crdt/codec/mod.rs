@@ -18,7 +18,7 @@
 //! folded = dot dot amount
 //! ```
 //!
-//! The first format is only read.
+//! The first two formats are only read.
 //! ² Not in the first format. ³ In the first format only the object itself has fields. ⁴ Only in the third.
 //!
 //! A share has no sum if its counter is 0. An increment has its counter and its amount. In the

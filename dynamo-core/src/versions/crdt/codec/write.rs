@@ -19,16 +19,14 @@ use crate::versions::crdt::life::Life;
 use crate::versions::crdt::receipts::{Attempt, Receipt};
 use crate::versions::crdt::removal::{Part, Removal};
 use crate::versions::crdt::share::{Increment, Share, Voided, Write};
-use crate::versions::crdt::{Crdt, Format, Mark};
+use crate::versions::crdt::{Crdt, Mark};
 
-/// Encodes `state` in its format, as [`Crdt::upgrade`] would leave it.
+/// Encodes `state` in the third format.
 pub fn encode(state: &Crdt, request: u128) -> Bytes {
     let seen = &state.life.seen;
-    let is_third = state.format == Format::Third;
     let out = Writer::with_capacity(256);
-    let mut form =
-        Encoder { is_third, out, actors: BTreeMap::new(), last_actor: None, writes: Vec::new() };
-    form.out.u8(if is_third { 3 } else { 2 });
+    let mut form = Encoder { out, actors: BTreeMap::new(), last_actor: None, writes: Vec::new() };
+    form.out.u8(3);
     form.out.u128(request);
     form.seen(seen);
     // The tables come before the rest, and are complete only after it.
@@ -51,8 +49,6 @@ pub fn encode(state: &Crdt, request: u128) -> Bytes {
 }
 
 struct Encoder {
-    /// False only before cluster version 8.
-    is_third: bool,
     out: Writer,
     /// The index of each actor.
     actors: BTreeMap<ActorId, usize>,
@@ -116,23 +112,18 @@ impl Encoder {
     fn life(&mut self, since: WallMs, life: &Life) {
         self.out.varint(since.0);
         self.field(&life.root);
-        let is_third = self.is_third;
         self.marks(&life.expiry, |out, expiry| {
             out.varint(expiry.at.map_or(0, |at| at.0.saturating_add(1)));
-            if is_third {
-                out.varint(expiry.written.0);
-            }
+            out.varint(expiry.written.0);
         });
         let receipts = life.receipts.0.iter().flat_map(|(dot, receipt)| {
             let Attempt { name, alias, .. } = receipt.attempt;
             alias.into_iter().chain([name]).map(move |name| (*dot, name, receipt))
         });
         self.list(receipts.collect::<Vec<_>>(), Self::receipt);
-        if is_third {
-            self.out.varint(life.removed_s);
-            self.out.varint(life.retired_s);
-            self.floors(&life.floors);
-        }
+        self.out.varint(life.removed_s);
+        self.out.varint(life.retired_s);
+        self.floors(&life.floors);
     }
 
     fn floors(&mut self, floors: &Floors) {
@@ -195,19 +186,13 @@ impl Encoder {
     fn share(&mut self, run: Dot, share: &Share) {
         self.dot(run);
         self.out.varint(share.older.as_ref().map_or(0, |sum| sum.at));
-        let is_third = self.is_third;
         if let Some(sum) = &share.older {
             self.out.varint(sum.first);
-            self.out.signed(sum.amount.wrapping_sub(if is_third { 0 } else { sum.voided.amount }));
+            self.out.signed(sum.amount);
             self.list(&sum.doubted, |form, own| form.increment(run.actor, *own));
         }
-        self.list(&share.recent, |form, own| {
-            let amount = if own.is_void && !is_third { 0 } else { own.amount };
-            form.increment(run.actor, Increment { amount, ..*own });
-        });
-        if is_third {
-            self.totals(share);
-        }
+        self.list(&share.recent, |form, own| form.increment(run.actor, *own));
+        self.totals(share);
     }
 
     fn totals(&mut self, share: &Share) {
@@ -228,7 +213,7 @@ impl Encoder {
 
     fn increment(&mut self, actor: ActorId, increment: Increment) {
         let Increment { at, amount, write, is_void } = increment;
-        self.out.varint(if self.is_third { at << 1 | u64::from(is_void) } else { at });
+        self.out.varint(at << 1 | u64::from(is_void));
         // Small amounts of both signs take one byte.
         self.out.varint(((amount << 1) ^ (amount >> 63)).cast_unsigned());
         let dot = Dot { actor, counter: at };
@@ -250,7 +235,7 @@ impl Encoder {
         for number in [turn, name, at_s, replaced] {
             self.out.varint(number);
         }
-        let retry = receipt.retry.as_ref().filter(|_| self.is_third);
+        let retry = receipt.retry.as_ref();
         let flags = retry.map_or(0, |_| IS_RETRY);
         self.out.u8(if is_lasting { flags | IS_LASTING } else { flags });
         if let Some(retry) = retry {
@@ -279,10 +264,8 @@ impl Encoder {
                 }
             }
         });
-        if self.is_third {
-            let nodes = NodeTable::of(removal.totals.actors());
-            nodes.write(&mut self.out);
-            removal.totals.write(&nodes, &mut self.out);
-        }
+        let nodes = NodeTable::of(removal.totals.actors());
+        nodes.write(&mut self.out);
+        removal.totals.write(&nodes, &mut self.out);
     }
 }

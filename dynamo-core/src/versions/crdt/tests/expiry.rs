@@ -164,11 +164,10 @@ fn a_request_keeps_its_stored_form() {
         Requested.put_id(PutId(u128::MAX)),
         PutId(0x0065_7870_ceb7_747b_e687_3ce6_5343_027f)
     );
-    let mut all = Replicas::version7(Lww);
-    all.ruled(0, Requested, Some(500), increment());
     let golden = include_str!("../golden/state_requested_expiry.txt").trim();
-    assert_eq!(hex(&codec::encode(&all.state(0), 7)), golden);
-    check_golden(golden, &all.state(0), "1");
+    let state = check_second_format(golden, "1");
+    assert!(state.has_requested_expiry());
+    assert_eq!(state.expires_at(), Some(WallMs(1_000_501)));
 }
 
 #[test]

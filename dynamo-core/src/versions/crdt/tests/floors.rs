@@ -47,11 +47,8 @@ fn a_delete_removes_every_increment_that_it_has_seen() {
 
 #[test]
 fn a_counter_of_the_second_format_is_reset_once_it_has_the_third() {
-    let mut all = Replicas::version7(Siblings);
-    all.count(0, 100);
-    all.heal();
+    let mut all = Replicas::in_second_format("busy counter");
     let page = all.page(0);
-    all.rules = MergeRules::UNSETTLED;
     all.put(1, None);
     all.count(0, 40);
     all.context = page;

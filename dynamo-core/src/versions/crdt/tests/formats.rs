@@ -1,9 +1,8 @@
-//! Both formats side by side: their bytes, their contexts, and the way from the first to the second.
+//! The earlier formats: their bytes, their contexts, and the way to the third.
 
 use super::second::book;
 use super::*;
 use crate::key::ObjectKey;
-use crate::limits::SHARE_IDLE_S;
 use crate::versions::clock::context::ContextKeys;
 use crate::versions::clock::dot::Dot;
 use crate::versions::crdt::removal::{Removal, Target};
@@ -20,16 +19,15 @@ fn a_register_and_a_counter_of_the_first_format_are_not_added() {
 }
 
 #[test]
-fn a_change_of_the_first_format_stores_the_second_before_version_8() {
-    let mut all =
-        Replicas { rules: MergeRules::Version7, ..Replicas::in_first_format("touched map") };
+fn a_change_of_the_first_format_stores_the_third() {
+    let mut all = Replicas::in_first_format("touched map");
     all.apply(0, json!({"update": {"pen": {"update": {}}}}));
     all.heal();
     all.apply(2, book(json!({"increment": 4})));
     assert_eq!(all.read(2), Some(json!({"book": 7, "pen": {}})));
     assert_eq!(
         (all.state(2).format, all.state(2).expires_at()),
-        (Format::Second, all.state(1).expires_at())
+        (Format::Third, all.state(1).expires_at())
     );
 }
 
@@ -46,11 +44,13 @@ fn a_retry_of_an_increment_in_the_first_format_counts_once() {
 }
 
 #[test]
-fn a_counter_of_the_first_format_is_compacted_only_when_idle() {
-    let mut all =
-        Replicas { rules: MergeRules::Version7, ..Replicas::in_first_format("busy counter") };
-    for (idle_s, listed) in [(1, SHARE_INCREMENTS_MAX), (SHARE_IDLE_S + 1, 1)] {
-        all.now.0 += idle_s * 1_000;
+fn a_counter_of_the_first_format_is_compacted_only_when_it_has_settled() {
+    let mut all = Replicas::in_first_format("busy counter");
+    for (has_settled, listed) in [(false, SHARE_INCREMENTS_MAX), (true, 1)] {
+        all.now.0 += 1_000 * DAY_S;
+        if has_settled {
+            all.settle();
+        }
         all.count(0, 1);
         let shares = all.state(0).life.root.counter.shares;
         let share = shares.value(&Dot { actor: all.actors[2].id(), counter: 1 }).unwrap();
@@ -78,7 +78,7 @@ fn a_context_with_only_a_clock_removes_old_members_or_is_refused() {
 
 #[test]
 fn the_token_of_a_crdt_is_hardly_longer_than_its_clock() {
-    let mut all = Replicas::version7(Siblings);
+    let mut all = Replicas::new(Siblings);
     all.count(1, 1);
     all.retire(1);
     for epoch in 1..100 {
@@ -95,12 +95,7 @@ fn the_token_of_a_crdt_is_hardly_longer_than_its_clock() {
 
 #[test]
 fn the_token_of_a_crdt_is_the_golden_one() {
-    let mut all = Replicas::version7(Siblings);
-    all.extend(0, 1, json!({"increment": 1}));
-    all.count(0, 1);
-    all.heal();
-    all.count(1, 1);
-    all.retire(1);
+    let all = Replicas::in_second_format("counter with a retired epoch");
     let keys = ContextKeys::derive([&b"secret"[..]]).unwrap();
     let object = ObjectKey::parse("carts", "alice").unwrap();
     let golden = include_str!("../golden/context_with_seen.txt").trim();
@@ -122,26 +117,10 @@ fn a_value_that_is_converted_in_both_formats_counts_once() {
 }
 
 #[test]
-fn the_form_is_that_of_version_2() {
-    let mut all = Replicas { has_idempotency_key: false, ..Replicas::version7(Siblings) };
-    all.extend(0, 10, json!({"add": ["past"]}));
-    all.now.0 += 20;
-    all.count(0, SHARE_INCREMENTS_MAX + 2);
-    all.retire(0);
-    all.count(1, SHARE_INCREMENTS_MAX + 1);
-    let counter = all.state(1);
-
-    let mut all = Replicas::version7(Siblings);
-    let fields = json!({"n": {"set": -2}, "r": {"set": [null]}, "s": {"add": ["a", "b"]}});
-    all.apply(0, book(json!({"update": fields})));
-    all.context = all.page(0);
-    all.extend(1, 60_000, book(json!({"drop": ["r"], "update": {"s": {"remove": ["a"]}}})));
-    all.heal();
-
+fn states_in_the_second_format_keep_their_values() {
     let golden = include_str!("../golden/state_v2.txt").lines();
-    let values = ["36", r#"{"book":{"n":-2,"s":["b"]}}"#];
-    for ((state, golden), value) in [counter, all.state(0)].iter().zip(golden).zip(values) {
-        check_golden(golden, state, value);
+    for (golden, value) in golden.zip(["36", r#"{"book":{"n":-2,"s":["b"]}}"#]) {
+        check_second_format(golden, value);
     }
 }
 

@@ -43,13 +43,14 @@ use crate::versions::crdt::action::ChangeAction;
 use crate::versions::crdt::visible::read_context;
 use crate::versions::idempotency::cache::DedupCache;
 use crate::versions::record::{Content, Record, Value};
-use crate::versions::rules::MergeRules;
+
+const DAY_S: u64 = 24 * 60 * 60;
 
 struct Replicas {
     actors: [Actor; 3],
     records: [Record; 3],
     rule: Reconciliation,
-    rules: MergeRules,
+    settled: WallMs,
     now: WallMs,
     /// The ids that all coordinators look up. None are remembered unless a test says so.
     cache: DedupCache,
@@ -89,7 +90,7 @@ impl Replicas {
             actors,
             records,
             rule,
-            rules: MergeRules::UNSETTLED,
+            settled: WallMs::default(),
             now,
             cache: DedupCache::default(),
             replicated: None,
@@ -105,15 +106,11 @@ impl Replicas {
         }
     }
 
-    fn version7(rule: Reconciliation) -> Self {
-        Self { rules: MergeRules::Version7, ..Self::new(rule) }
-    }
-
     /// Lets all writes arrive everywhere, and the coordinators know that.
     fn settle(&mut self) {
         self.heal();
         self.now.0 += 1_000;
-        self.rules = MergeRules::Version8 { settled: self.now };
+        self.settled = self.now;
     }
 
     /// Remembers the ids of the versions that a replica has now.
@@ -152,7 +149,7 @@ impl Replicas {
             has_read: self.has_read,
             reconciliation: self.rule,
             deletes: self.deletes,
-            rules: self.rules,
+            settled: self.settled,
             replicated: self.replicated.clone().map(Box::new),
             ..PutCommand::new(put_id, action)
         };
@@ -223,8 +220,6 @@ enum Op {
     Read,
     Send(usize),
     Restart,
-    /// The cluster version changes, as the next coordinators see it.
-    Finalized(bool),
 }
 
 fn ops() -> impl Strategy<Value = Vec<(usize, Op)>> {
@@ -238,7 +233,6 @@ fn ops() -> impl Strategy<Value = Vec<(usize, Op)>> {
         2 => Just(Op::Read),
         4 => (0..3usize).prop_map(Op::Send),
         1 => Just(Op::Restart),
-        1 => any::<bool>().prop_map(Op::Finalized),
     ];
     prop::collection::vec((0..3usize, op), 1..60)
 }
@@ -366,8 +360,6 @@ fn run(start: Start, ops: &[(usize, Op)]) -> Replicas {
                 replicas.send(from, at);
                 known[at] = &known[at] | &known[from];
             }
-            Op::Finalized(true) => replicas.rules = MergeRules::UNSETTLED,
-            Op::Finalized(false) => replicas.rules = MergeRules::Version7,
             Op::Restart => {
                 replicas.actors[at] =
                     Actor::restarted(NodeId(at as u128 + 1), replicas.now.0 + log.len() as u64)
@@ -396,23 +388,18 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().flat_map(|b| format!("{b:02x}").into_bytes()).map(char::from).collect()
 }
 
-/// The second format stores only a part of what a join knows, but that part does not change.
 fn check_round_trip(state: &Crdt) {
-    let bytes = codec::encode(state, 7);
-    let stored = codec::decode(bytes.clone()).unwrap();
-    assert_eq!((codec::encode(&stored, 7), stored.to_change()), (bytes, state.to_change()));
-    assert!(state.format != Format::Third || stored == *state, "{stored:?} {state:?}");
+    assert_eq!(codec::decode(codec::encode(state, 7)).as_ref(), Ok(state));
 }
 
-/// The golden bytes are those of `state`, except for the hashes that identify its writes.
-fn check_golden(golden: &str, state: &Crdt, value: &str) {
-    let stored = codec::decode(unhex(golden)).unwrap();
-    assert_eq!(hex(&codec::encode(&stored, 7)), golden);
-    check_round_trip(state);
-    let outline =
-        |it: &Crdt| (it.to_change(), it.life.seen.clone(), it.expires_at(), it.waiting.clone());
-    assert_eq!((outline(&stored), stored.format), (outline(state), state.format));
-    assert_eq!(stored.to_json(), value);
+/// The golden bytes in the second format have this value, also once they are stored in the third.
+fn check_second_format(golden: &str, value: &str) -> Crdt {
+    let mut state = codec::decode(unhex(golden)).unwrap();
+    assert_eq!(state.format, Format::Second);
+    assert_eq!(state.to_json(), value);
+    state.upgrade(Format::Third);
+    check_round_trip(&state);
+    state
 }
 
 proptest! {
@@ -424,13 +411,7 @@ proptest! {
     #[test]
     fn the_join_is_commutative_associative_and_idempotent(ops in ops()) {
         let replicas = run(Start::Empty(Siblings), &ops);
-        let [a, b, c] = [0, 1, 2].map(|at| replicas.state(at));
-        prop_assert_eq!(a.join(&b), b.join(&a));
-        prop_assert_eq!(a.join(&b).join(&c).to_change(), a.join(&b.join(&c)).to_change());
-        // A share that was converted twice keeps the totals of either conversion.
-        if !ops.iter().any(|(_, op)| matches!(op, Op::Finalized(false))) {
-            check_join([a, b, c]);
-        }
+        check_join([0, 1, 2].map(|at| replicas.state(at)));
     }
 
     #[test]
@@ -442,9 +423,9 @@ proptest! {
         let replicas = run(start, &ops);
         let mut state = replicas.state(0);
         let written = codec::encode(&state, 7);
-        state.upgrade();
+        state.upgrade(Format::Third);
         check_round_trip(&state);
-        // A stored version may be in the first format.
+        // A stored version may be in an earlier format.
         let bytes = match replicas.records[0].siblings().next().map(|it| &it.content) {
             Some(Content::Value(value)) => value.bytes.clone(),
             _ => written,

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::binary::DecodeError;
-use crate::limits::{CRDT_DEPTH_MAX, CRDT_REMOVALS_MAX, PUT_ID_MEMORY_S, SHARE_IDLE_S};
+use crate::limits::{CRDT_DEPTH_MAX, CRDT_REMOVALS_MAX, PUT_ID_MEMORY_S};
 use crate::versions::client_view::news::{context_at, next_expiry};
 use crate::versions::client_view::write_context;
 
@@ -40,9 +40,11 @@ pub(super) fn book(change: Json) -> Json {
 
 #[test]
 fn a_retry_in_a_receipt_needs_the_third_format() {
-    let mut all = Replicas::version7(Siblings);
-    all.count(0, 1);
-    let mut bytes = codec::encode(&all.state(0), 0).to_vec();
+    let all = Replicas::in_second_format("counter");
+    let Content::Value(value) = &all.records[0].siblings().next().unwrap().content else {
+        panic!()
+    };
+    let mut bytes = value.bytes.to_vec();
     // The flags of the only receipt precede the empty lists of past lives and of waiting removals.
     let flags = bytes.len() - 3;
     bytes[flags] |= 2;
@@ -267,7 +269,7 @@ fn a_counter_does_not_grow_with_epochs() {
     let mut sizes = vec![all.bytes(0); 30];
     for day in 30..90 {
         (0..3).for_each(|at| all.count(at, 20));
-        all.now.0 += 2_000 * SHARE_IDLE_S;
+        all.now.0 += 1_000 * DAY_S;
         all.settle();
         all.retire(day % 3);
         assert_eq!(all.read(0), Some(json!(61 * (day + 1))));

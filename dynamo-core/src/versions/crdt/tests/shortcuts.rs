@@ -68,7 +68,11 @@ fn states_that_are_decoded_together_have_the_same_join() {
     let mut common_fields = 0;
     for seed in 0..60 {
         let mut random = SplitMix::new(seed);
-        let mut all = if seed % 4 == 0 { Replicas::version7(Lww) } else { Replicas::new(Siblings) };
+        let mut all = match seed % 4 {
+            0 => Saved::history(Format::Second, seed as usize / 4 % HISTORIES).replicas(),
+            1 => Replicas::new(Lww),
+            _ => Replicas::new(Siblings),
+        };
         let mut page = None;
         for step in 0..150 {
             random_step(&mut all, &mut random, &mut page);

@@ -88,14 +88,14 @@ fn a_coordinator_that_remembers_the_first_attempt_finds_the_pair() {
 fn a_reused_key_is_no_duplicate_of_a_change_that_is_still_remembered() {
     let mut all = Replicas::new(Siblings);
     let json = json!({"increment": 1_000});
-    all.cache.follow(MergeRules::UNSETTLED, Mono(0), all.now);
+    all.cache.follow(WallMs::default(), Mono(0), all.now);
     let id = all.change(0, &json).unwrap();
     all.remember(0);
     all.count(0, 100);
     all.heal();
     let later = std::time::Duration::from_secs(2 * PUT_ID_MEMORY_S);
     all.now = all.now.plus(later);
-    all.cache.follow(MergeRules::UNSETTLED, Mono(0).plus(later), all.now);
+    all.cache.follow(WallMs::default(), Mono(0).plus(later), all.now);
     assert!(all.cache.puts().any(|put| put == id));
     all.repeats = Some(id);
     all.change(1, &json).unwrap();
@@ -201,22 +201,27 @@ fn duplicates_are_limited_while_nothing_settles() {
 }
 
 #[test]
-fn a_settled_cart_or_counter_is_hardly_larger_than_in_the_second_format() {
-    for (lines, changes) in [(0, 1), (0, 100), (1, 1), (3, 10), (10, 10), (100, 300)] {
-        let [before, after] = [MergeRules::Version7, MergeRules::UNSETTLED].map(|rules| {
-            let now = WallMs(1_800_000_000_000);
-            let mut all = Replicas { rules, now, ..Replicas::new(Siblings) };
-            for turn in 0..changes {
-                let line = format!("sku-{}", turn % lines.max(1));
-                let one = json!({"increment": 1});
-                all.heal();
-                all.replicated = Some(all.records[0].clock().clone());
-                all.apply(turn % 3, if lines == 0 { one } else { json!({"update": {line: one}}) });
-            }
+fn a_settled_cart_or_counter_is_small() {
+    let cases = [
+        (0, 1, 180),
+        (0, 100, 1_600),
+        (1, 1, 200),
+        (3, 10, 700),
+        (10, 10, 900),
+        (100, 300, 10_500),
+    ];
+    for (lines, changes, bytes_max) in cases {
+        let mut all = Replicas { now: WallMs(1_800_000_000_000), ..Replicas::new(Siblings) };
+        for turn in 0..changes {
+            let line = format!("sku-{}", turn % lines.max(1));
+            let one = json!({"increment": 1});
             all.heal();
-            all.bytes(0)
-        });
-        assert!(10 * after <= 12 * before, "{lines} lines, {changes} changes: {after}, {before}");
+            all.replicated = Some(all.records[0].clock().clone());
+            all.apply(turn % 3, if lines == 0 { one } else { json!({"update": {line: one}}) });
+        }
+        all.heal();
+        let bytes = all.bytes(0);
+        assert!(bytes <= bytes_max, "{lines} lines, {changes} changes: {bytes}");
     }
 }
 
@@ -240,6 +245,7 @@ fn the_form_is_that_of_version_3() {
     let token = keys.encode(&object, &all.page(0).unwrap()).unwrap();
     let golden = include_str!("../golden/state_v3.txt");
     assert_eq!(format!("{}\n{token}\n", hex(&codec::encode(&all.state(0), 7))), golden);
-    check_golden(golden.lines().next().unwrap(), &all.state(0), r#"{"book":56}"#);
+    check_round_trip(&all.state(0));
+    assert_eq!(all.state(0).to_json(), r#"{"book":56}"#);
     assert_eq!(keys.decode(&object, &token).ok(), all.page(0));
 }

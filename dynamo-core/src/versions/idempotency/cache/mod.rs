@@ -12,7 +12,7 @@
 //!
 //! Invariants:
 //! - Whoever stores a put, or a write that has [read it](crate::versions::clock::names), stores its id in the same
-//!   commit ([`DedupCache::unsaved`]). Before cluster version 8, a journal follows the commits instead.
+//!   commit ([`DedupCache::unsaved`]).
 //! - A replica keeps an id until the end of its ten minutes has settled ([`DedupCache::follow`]), so
 //!   every other attempt has arrived. If it gives up the key earlier, it
 //!   [hands the id over](super::hand_over).
@@ -52,7 +52,6 @@ use crate::versions::clock::names::NamedPut;
 use crate::versions::crdt::stored::{fingerprint, is_crdt};
 use crate::versions::record::fingerprint::Fingerprint;
 use crate::versions::record::{Content, Record, Sibling};
-use crate::versions::rules::MergeRules;
 
 const MEMORY: Duration = Duration::from_secs(PUT_ID_MEMORY_S);
 
@@ -74,7 +73,7 @@ pub struct AppliedPut {
     pub dot: Dot,
     pub content: Fingerprint,
     /// The stamp of the version; for a touch, its time. It is the default if the write made no version,
-    /// or was made under [`MergeRules::Version7`], whose messages have no place for it. A rank that has
+    /// or one without a provenance. A rank that has
     /// relied on fallbacks is left out too, because it must make no other attempt void.
     pub stamp: Hlc,
 }
@@ -150,7 +149,7 @@ pub struct DedupCache {
     now: Mono,
     /// A time of the queues, and the wall time at that moment.
     reading: (Mono, WallMs),
-    /// The settled time, as a time of the queues. `None` before cluster version 8.
+    /// The settled time, as a time of the queues. `None` until it is [given one](Self::follow).
     settled: Option<Mono>,
     unsaved: Option<Vec<CacheChange>>,
     /// The last time at which a put gained a second version, by the [class](class_of) of its object.
@@ -207,10 +206,9 @@ impl DedupCache {
         self.recent.evicted().map_or(MEMORY, |at| now.plus(QUEUE_LEAD).since(at).min(MEMORY))
     }
 
-    /// Takes the rules that hold for all buckets, and forgets the versions that they no longer need.
-    pub fn follow(&mut self, rules: MergeRules, now: Mono, wall: WallMs) {
-        let at = |settled| before(now.plus(QUEUE_LEAD), wall.since(settled));
-        self.settled = rules.settled().map(at);
+    /// Takes the settled time of all buckets, and forgets the versions that it no longer needs.
+    pub fn follow(&mut self, settled: WallMs, now: Mono, wall: WallMs) {
+        self.settled = Some(before(now.plus(QUEUE_LEAD), wall.since(settled)));
         self.set_time(now, wall);
     }
 
@@ -247,14 +245,6 @@ impl DedupCache {
     pub fn mark_saved(&mut self, count: usize) {
         if let Some(unsaved) = &mut self.unsaved {
             unsaved.drain(..count.min(unsaved.len()));
-        }
-    }
-
-    /// Lists the version that `change` has added as unsaved again, if it is still remembered.
-    pub fn save_again(&mut self, change: CacheChange) {
-        let CacheChange { key, put, applied, .. } = change;
-        if let Some(found) = self.entry(key, put, applied.dot).filter(|_| !change.is_removed) {
-            self.note(CacheChange::gain(key, put, found.applied, self.age_of(&found)));
         }
     }
 

@@ -267,7 +267,6 @@ impl Undo {
             context: read_context(seen, None),
             has_read: true,
             reconciliation: self.rollback.rule,
-            rules: self.rollback.rules,
             ..PutCommand::new(put_id, action)
         };
         command.deletes.hints.expiry = ExpiryRule::Kept;
