@@ -64,6 +64,7 @@ const VERSION_LAYERS: &[&str] = &[
     "clock",
     "record",
     "crdt",
+    "lww",
     "idempotency",
     "apply",
     "messages",

@@ -5,7 +5,7 @@
 use crate::repair::messages::reap::{ReapAction, ReapItem, ReapResult};
 use crate::repair::reap::candidate::dead_since;
 use crate::time::WallMs;
-use crate::versions::apply::delete_wins::retired;
+use crate::versions::apply::delete_wins::reset;
 use crate::versions::record::Record;
 
 /// The change of a store that reaps a record.
@@ -32,7 +32,7 @@ pub fn reap(
         _ if item.query().digest(stored) != Some(item.digest) => Err(ReapResult::Changed),
         ReapAction::Remove => {
             let died = dead_since(stored, now).ok_or(ReapResult::Changed)?;
-            Ok(Reaped { left: retired(stored, now), died: Some(died) })
+            Ok(Reaped { left: reset(stored, now), died: Some(died) })
         }
         // The lifespan is not checked again, because an equal copy may lack it.
         ReapAction::RemoveExpired if stored.has_expired(now) && stored.generation().is_first() => {

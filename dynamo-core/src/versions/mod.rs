@@ -7,6 +7,7 @@
 //! | [`clock`] | dots, version vectors, timestamps and causal contexts |
 //! | [`record`] | the siblings of one key, their join and their stored form |
 //! | [`crdt`] | counters, sets, registers and maps, and the values that a reader sees |
+//! | [`lww`] | last write wins: ranks, the winner, void attempts and the reserve |
 //! | [`idempotency`] | recognizing the attempts of one write |
 //! | [`apply`] | a write at its coordinator, and a merge at a replica |
 //! | [`messages`] | between a coordinator, its callers and the replicas |
@@ -31,6 +32,7 @@ pub mod clock;
 pub mod conditions;
 pub mod crdt;
 pub mod idempotency;
+pub mod lww;
 pub mod messages;
 pub mod name_state;
 pub mod record;

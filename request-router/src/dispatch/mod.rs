@@ -4,7 +4,7 @@
 //! If a coordinator cannot be reached, refuses without an effect, or is late, the router asks the
 //! next one. Sending a write twice is safe: both attempts carry the same put id, so readers see the
 //! write once. The first response wins; the other attempts are dropped. In a last-write-wins bucket
-//! the router also [proposes](dynamo_core::versions::apply::proposal) the rank for all attempts.
+//! the router also [proposes](dynamo_core::versions::lww::proposal) the rank for all attempts.
 //!
 //! | module | contents |
 //! |---|---|

@@ -128,7 +128,7 @@ impl World {
                     let puts = self.nodes[at].memory.of(object(key).position());
                     let notfound_ok = run.write.is_some_and(|(_, needs)| needs.notfound_ok);
                     let rules = (self.config.reconciliation, notfound_ok);
-                    let outcome = match outcome.settled(rules, puts, self.wall(at)) {
+                    let outcome = match outcome.reconciled(rules, puts, self.wall(at)) {
                         Ok(outcome) => outcome,
                         Err(failure) => {
                             self.covered("superseded duplicate on a fallback confirmed no absence");

@@ -21,9 +21,9 @@ use dynamo_core::requests::write::{
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::apply::command::{Action, Attempt};
-use dynamo_core::versions::apply::proposal::Round;
 use dynamo_core::versions::client_view::{version_set_etag, write_context};
 use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache};
+use dynamo_core::versions::lww::proposal::Round;
 use dynamo_core::versions::messages::coordinate::Condition;
 use dynamo_core::versions::record::{Content, Record};
 

@@ -250,7 +250,7 @@ impl Request<'_> {
                 GetEffect::Answer(outcome) => {
                     let puts = self.region.nodes[self.at].cache.of(self.object.position());
                     let rules = (self.props.reconciliation, notfound_ok);
-                    result = Some(outcome.settled(rules, puts, self.now));
+                    result = Some(outcome.reconciled(rules, puts, self.now));
                 }
                 GetEffect::Fail(failure) => result = Some(Err(failure)),
                 GetEffect::Repair { node, record } => drop(self.merge(node, &record)),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::regions::outages::Outages;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::apply::shed::{ReserveStep, reserve_step};
+use dynamo_core::versions::lww::reserve::{ReserveStep, reserve_step};
 use dynamo_core::versions::record::Record;
 
 use super::RegionMutant;

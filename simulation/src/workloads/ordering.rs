@@ -6,10 +6,10 @@ use dynamo_core::id::PutId;
 use dynamo_core::params::{Durability, Reconciliation};
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::{Action, Attempt, PutCommand};
-use dynamo_core::versions::apply::proposal::Round;
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::clock::rank::Rank;
 use dynamo_core::versions::crdt::stored::is_crdt;
+use dynamo_core::versions::lww::proposal::Round;
 use dynamo_core::versions::record::Record;
 
 use crate::checks::edits::FIRST_SESSION;

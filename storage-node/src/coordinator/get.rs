@@ -158,7 +158,7 @@ pub async fn gather(
         return Ok(outcome);
     }
     let (rules, cache) = ((plan.reconciliation, needs.notfound_ok), node.store.dedup_cache());
-    outcome.settled(rules, cache.of(request.object.position()), plan.wall)
+    outcome.reconciled(rules, cache.of(request.object.position()), plan.wall)
 }
 
 /// One running get.

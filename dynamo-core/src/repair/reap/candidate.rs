@@ -123,7 +123,7 @@ pub fn dead_since(record: &Record, now: WallMs) -> Option<WallMs> {
     let ends = record.siblings().map(|sibling| {
         written_expiry(&sibling.content).unwrap_or_default().max(written_at(sibling))
     });
-    // A write that meets a half-retired generation can leave no version at all.
+    // A write that meets a half-reset generation can leave no version at all.
     ends.max().or_else(|| record.clock().vector().map(|(_, entry)| entry.at).max())
 }
 

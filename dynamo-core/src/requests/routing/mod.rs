@@ -66,7 +66,7 @@ impl NodeLoad {
     }
 }
 
-/// True if a router [proposes](crate::versions::apply::proposal) the ranks of a bucket's writes. One
+/// True if a router [proposes](crate::versions::lww::proposal) the ranks of a bucket's writes. One
 /// that lacks the cluster's time or settings leaves that to the coordinator.
 pub fn is_proposer(status: HostStatus, reconciliation: Reconciliation) -> bool {
     status == HostStatus::Current && reconciliation == Reconciliation::Lww

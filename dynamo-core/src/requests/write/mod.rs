@@ -10,7 +10,7 @@
 //! read fails, the write is not applied, unless it is a plain put that needs only one copy. A touch
 //! may end after its read (`renewal.rs`).
 //!
-//! In a last-write-wins bucket, a write has a proposed rank; [`crate::versions::apply::proposal`]
+//! In a last-write-wins bucket, a write has a proposed rank; [`crate::versions::lww::proposal`]
 //! states the invariants. If the store refuses the rank, the write ends with a report to its
 //! [`Proposer`].
 //!
@@ -43,13 +43,13 @@ use crate::ring::ReplicaSets;
 use crate::time::{Mono, WallMs};
 use crate::versions::apply::command::{Action, Attempt, PutCommand};
 use crate::versions::apply::delete_wins::SessionHints;
-use crate::versions::apply::proposal::{Subject, WriteKind};
 use crate::versions::apply::put::{Minted, PutRefusal};
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::rank::Rank;
 use crate::versions::conditions::ConditionFailed;
 use crate::versions::crdt::EditRefusal;
 use crate::versions::idempotency::cache::DedupCache;
+use crate::versions::lww::proposal::{Subject, WriteKind};
 use crate::versions::messages::coordinate::Condition;
 use crate::versions::messages::operations::RankReport;
 use crate::versions::record::Record;

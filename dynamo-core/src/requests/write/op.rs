@@ -20,7 +20,6 @@ use crate::versions::apply::blind_delete::{context_to_delete, replies_needed};
 use crate::versions::apply::command::{Action, Base, PutCommand};
 use crate::versions::apply::delete_wins::{follows_deletes, local_delete};
 use crate::versions::apply::edit::{is_out_of_reach, to_touch};
-use crate::versions::apply::proposal::{Round, Subject};
 use crate::versions::apply::put::{Minted, PutRefusal};
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::rank::Rank;
@@ -29,6 +28,7 @@ use crate::versions::crdt::stored::is_crdt;
 use crate::versions::crdt::visible::read_context;
 use crate::versions::idempotency::cache::{AppliedPut, DedupCache};
 use crate::versions::idempotency::retry::is_applied;
+use crate::versions::lww::proposal::{Round, Subject};
 use crate::versions::messages::coordinate::Condition;
 use crate::versions::record::Record;
 
@@ -233,7 +233,7 @@ impl WriteOp {
         let (key, rules) = (self.plan.key, (self.plan.reconciliation, self.need != Need::Value));
         own.with_cache(|cache| {
             cache.learn_at(key, &read.record, &ids, now.mono, now.wall);
-            read.settled(rules, cache.of(key), now.wall)
+            read.reconciled(rules, cache.of(key), now.wall)
         })
     }
 

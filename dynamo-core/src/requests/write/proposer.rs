@@ -1,9 +1,9 @@
-//! Takes a last-write-wins write through its rounds at a router. [`crate::versions::apply::proposal`]
+//! Takes a last-write-wins write through its rounds at a router. [`crate::versions::lww::proposal`]
 //! states the rule, and the router's [`Race`](crate::requests::routing::Race) says when a round ends.
 
 use super::Outranked;
 use crate::time::{Mono, WallMs};
-use crate::versions::apply::proposal::{Proposal, Round, Subject};
+use crate::versions::lww::proposal::{Proposal, Round, Subject};
 
 /// The proposer of one write. `C` is a causal context: a router passes it on as a token.
 #[derive(Debug)]

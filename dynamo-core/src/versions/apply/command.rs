@@ -4,14 +4,12 @@ use crate::id::{KeyHash, PutId};
 use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::apply::delete_wins::DeleteRule;
-use crate::versions::apply::proposal::Proposal;
-use crate::versions::apply::ranking;
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::rank::Rank;
 use crate::versions::crdt::action::{ChangeAction, hash_edit};
+use crate::versions::lww::proposal::Proposal;
 use crate::versions::record::fingerprint::{Fingerprint, hash_value};
-use crate::versions::record::provenance::Provenance;
 use crate::versions::record::{Content, Record, Value};
 
 /// What a write does.
@@ -147,10 +145,5 @@ impl PutCommand {
             deletes: DeleteRule::default(),
             settled: WallMs::default(),
         }
-    }
-
-    /// The provenance of the version that it makes of `local` at `now`.
-    pub(crate) fn provenance(&self, local: &Record, now: WallMs) -> Provenance {
-        Provenance { retried: ranking::retried(local, self, now), ..Provenance::of(self.key) }
     }
 }

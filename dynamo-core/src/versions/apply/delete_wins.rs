@@ -10,7 +10,7 @@
 //! | without one | the latest generation at the replicas that respond ([`crate::requests::write`]) |
 //!
 //! A write that finds no record is in the first generation, and would lose against a deleted or
-//! expired record that some replica has not removed yet. So such a record is first [`retired`] at
+//! expired record that some replica has not removed yet. So such a record is first [`reset`] at
 //! all replicas.
 //!
 //! Invariant: the generation of a version is not later than its stamp.
@@ -28,14 +28,14 @@ use crate::versions::crdt::EditRefusal;
 use crate::versions::record::expiry::ExpiryRule;
 use crate::versions::record::{Content, Record, Sibling};
 
-/// The author of retired tombstones. No host has this id.
+/// The author of reset tombstones. No host has this id.
 pub(crate) const REAPER: NodeId = NodeId(u128::MAX - 1);
 
-/// The time of a retirement is rounded up to this, so that replicas nearly always make the same version.
-const RETIREMENT_MS: u64 = 60_000;
+/// The time of a reset is rounded up to this, so that replicas nearly always make the same version.
+const RESET_STEP_MS: u64 = 60_000;
 
-/// A retired tombstone is dated this much earlier, so that a login during the retirement wins.
-const BACKDATED_MS: u64 = 2 * RETIREMENT_MS;
+/// A reset tombstone is dated this much earlier, so that a login during the reset wins.
+const BACKDATED_MS: u64 = 2 * RESET_STEP_MS;
 
 /// What a router knows about a write, beyond its context.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -140,8 +140,8 @@ pub(crate) fn check(local: &Record, command: &PutCommand, now: WallMs) -> Result
 /// The tombstone of the first generation that replaces a deleted or expired record of a later one.
 /// It has a grace period of its own: a snapshot may still have the later generation. `None` if
 /// `record` can be removed at once.
-pub fn retired(record: &Record, now: WallMs) -> Option<Record> {
-    let dated = now.0.next_multiple_of(RETIREMENT_MS).saturating_sub(BACKDATED_MS);
+pub fn reset(record: &Record, now: WallMs) -> Option<Record> {
+    let dated = now.0.next_multiple_of(RESET_STEP_MS).saturating_sub(BACKDATED_MS);
     let stamp = Hlc::after(record.latest_stamp(), WallMs(dated));
     let tombstone = Sibling {
         dot: Dot { actor: ActorId { node: REAPER, epoch: stamp.0 }, counter: 1 },
@@ -154,7 +154,7 @@ pub fn retired(record: &Record, now: WallMs) -> Option<Record> {
     (!record.generation().is_first()).then(|| Record::new(record.clock().clone(), [tombstone]))
 }
 
-/// The time at which a version was written. For a retired tombstone that is after its stamp.
+/// The time at which a version was written. For a reset tombstone that is after its stamp.
 pub(crate) fn written_at(version: &Sibling) -> WallMs {
     let backdated = if version.dot.actor.node == REAPER { BACKDATED_MS } else { 0 };
     WallMs(version.stamp.wall().0.saturating_add(backdated))
@@ -162,7 +162,7 @@ pub(crate) fn written_at(version: &Sibling) -> WallMs {
 
 /// True if `record` has gone back to the first generation. A replica may still have the later one,
 /// so a new version must supersede that by its clock.
-pub(crate) fn was_retired(record: &Record) -> bool {
+pub(crate) fn was_reset(record: &Record) -> bool {
     record.clock().vector().last().is_some_and(|(actor, _)| actor.node == REAPER)
 }
 

@@ -1,16 +1,13 @@
 //! Writes that depend on the stored value: CRDT changes and touches.
-//!
-//! A touch sets the expiry. It copies a plain value with the *same* timestamp, so that it loses to
-//! every later write or delete on any node. Touches of one value are ordered by their own time,
-//! which is encoded in the copy's put id. A touch that loses can still extend the winner
-//! ([`Record::expiry_source`]).
 
 use crate::params::Reconciliation;
 use crate::time::WallMs;
+use crate::versions::apply::command::{Action, PutCommand};
+use crate::versions::apply::put::PutRefusal;
 use crate::versions::clock::context::CausalContext;
 use crate::versions::crdt::EditRefusal;
 use crate::versions::crdt::action::ChangeAction;
-use crate::versions::crdt::stored::{is_crdt, is_delete};
+use crate::versions::crdt::stored::{is_crdt, is_delete, is_joined};
 use crate::versions::record::{Record, Sibling};
 
 /// True if the coordinator of a change must first merge the records of the other replicas into its
@@ -60,4 +57,47 @@ pub fn to_touch(
         None if visible.is_empty() => Err(EditRefusal::Absent),
         None => Ok(None),
     }
+}
+
+/// A touch of a plain value.
+pub(super) struct Touch<'r> {
+    /// The record in which it was read.
+    pub(super) record: &'r Record,
+    pub(super) value: Sibling,
+    pub(super) expires_at: Option<WallMs>,
+}
+
+/// Finds what a write that is made from the stored version applies to. `None` if that is the CRDT in `local`.
+pub(super) fn plain_touch<'r>(
+    local: &'r Record,
+    command: &'r PutCommand,
+    now: WallMs,
+) -> Result<Option<Touch<'r>>, PutRefusal> {
+    let find = |record: &'r Record| {
+        let Action::Touch { expires_at } = command.action else { return Ok(None) };
+        let value = to_touch(record, command.reconciliation, now)?;
+        Ok(value.map(|value| Touch { record, value, expires_at }))
+    };
+    // The copy of the value that was read loses to every write that has arrived since.
+    if let Some(Ok(Some(touch))) = command.base.as_ref().map(|base| find(&base.record)) {
+        return Ok(Some(touch));
+    }
+    check_base(local, command)?;
+    find(local)
+}
+
+/// Refuses an edit if a put or delete has replaced its base. Changes of the same CRDT merge.
+///
+/// It is also refused if the base is gone: a coordinator that is no replica removes its record when it has
+/// delivered a hint.
+fn check_base(local: &Record, command: &PutCommand) -> Result<(), PutRefusal> {
+    let Some(base) = &command.base else { return Ok(()) };
+    let stored = local.rank();
+    // A tombstone would merge too, but it may have followed another attempt of the edit.
+    let is_in_base = |version: &Sibling| version.rank() <= base.rank && is_joined(local, version);
+    let merges = stored.generation == base.rank.generation
+        && local.siblings().all(|version| is_crdt(version) || is_in_base(version));
+    let is_replaced = stored > base.rank && !merges;
+    let is_gone = !local.clock().descends(base.record.clock());
+    if is_replaced || is_gone { Err(PutRefusal::Replaced(stored.max(base.rank))) } else { Ok(()) }
 }

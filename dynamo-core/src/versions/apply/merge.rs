@@ -55,7 +55,7 @@ fn merged(
     if local.contains(incoming) && local.versions().nth(1).is_none() {
         return Merged { record: local.clone(), changed: false, lost_epoch };
     }
-    let record = settled(joined(local, incoming, reconciliation), reconciliation, puts);
+    let record = reconciled_with(joined(local, incoming, reconciliation), reconciliation, puts);
     let changed = record != *local;
     Merged { record, changed, lost_epoch }
 }
@@ -70,9 +70,9 @@ pub fn joined(one: &Record, other: &Record, reconciliation: Reconciliation) -> R
 
 /// As [`reconciled`], and without the versions that are superseded or void according to `puts`, which a
 /// replica remembers of the object. Called before the record is stored, or shown to a client.
-pub fn settled(record: Record, reconciliation: Reconciliation, puts: PutsOf<'_>) -> Record {
+pub fn reconciled_with(record: Record, reconciliation: Reconciliation, puts: PutsOf<'_>) -> Record {
     match reconciliation {
-        Reconciliation::Siblings => duplicate::settle(record, puts),
+        Reconciliation::Siblings => duplicate::drop_remembered(record, puts),
         Reconciliation::Lww => record.last_write_knowing(|version| {
             puts.duplicates_of(version).filter_map(|it| it.stamp_as_attempt_of(version)).collect()
         }),

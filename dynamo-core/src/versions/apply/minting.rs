@@ -1,7 +1,7 @@
 //! Applies a put to the coordinator's local replica, using the node's epoch and deduplication
 //! cache.
 //!
-//! Not here: the new version itself ([`super::put`]).
+//! Not here: the write itself ([`super::put`]).
 
 use crate::id::{KeyHash, PutId};
 use crate::params::Reconciliation;

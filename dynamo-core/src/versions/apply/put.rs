@@ -1,25 +1,22 @@
-//! Applies a client's write to its coordinator's record, and mints the new version.
+//! The path of a client's write at its coordinator: it is replayed, refused, or gets a dot and a version.
 
 use crate::id::PutId;
 use crate::limits::{FORWARDED_IDS_MAX, RECORD_BYTES_MAX, SIBLINGS_MAX};
 use crate::params::Reconciliation;
 use crate::time::WallMs;
+use crate::versions::apply::accepted::Accepted;
 use crate::versions::apply::command::{Action, PutCommand};
-use crate::versions::apply::merge::reconciled;
-use crate::versions::apply::{delete_wins, edit, expansion, growth, ranking};
+use crate::versions::apply::{crdt, delete_wins, edit, expansion, last_write, siblings};
 use crate::versions::clock::actor::{Actor, lost_epoch};
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::{Dvv, Run};
 use crate::versions::clock::rank::Rank;
-use crate::versions::crdt::draft::{CrdtWrite, Draft, OnRestored, Operation};
 use crate::versions::crdt::stored::{self, fingerprint, has_receipt, is_crdt, is_deleted_as_crdt};
-use crate::versions::crdt::tombstones;
 use crate::versions::crdt::{Crdt, EditRefusal};
 use crate::versions::idempotency::cache::{AppliedPut, NO_VERSION, PutsOf};
-use crate::versions::idempotency::{duplicate, retry};
+use crate::versions::idempotency::retry;
+use crate::versions::record::Record;
 use crate::versions::record::fingerprint::Fingerprint;
-use crate::versions::record::provenance::Provenance;
-use crate::versions::record::{Record, Sibling};
 
 /// The result of a put at its coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,7 +39,7 @@ pub struct Minted {
 
 impl Minted {
     /// The result of a put that has the version `dot` already.
-    fn of_replay(local: &Record, dot: Dot, request: Fingerprint) -> Self {
+    pub(super) fn of_replay(local: &Record, dot: Dot, request: Fingerprint) -> Self {
         // The past of the first attempt is not stored by itself; the whole record is a safe delta.
         let delta = local.clone();
         Self {
@@ -107,7 +104,7 @@ pub enum PutRefusal {
     /// The stored value does not take this change or touch.
     #[error(transparent)]
     Edit(#[from] EditRefusal),
-    /// The proposed rank must be above this one ([`super::proposal`]).
+    /// The proposed rank must be above this one ([`crate::versions::lww::proposal`]).
     #[error("a later version is stored")]
     Outranked(Rank),
     /// A put or delete of this rank has arrived since the read of a change or a touch.
@@ -158,72 +155,44 @@ pub fn coordinate_put_in(
     if let Some(minted) = replayed(local, command, request, puts, now)? {
         return Ok(minted);
     }
+
+    // `None` if the version is made from the stored one.
+    let content = command.action.content().filter(|_| !deletes_crdt(local, command, now));
     delete_wins::check(local, command, now)?;
     check_blind_put(local, command, now)?;
-    let is_outranked = ranking::is_outranked(local, command);
-    let is_crdt_delete = command.action == Action::Delete
+    if let Some(proposal) = command.attempt.proposal {
+        // A delete without a context would take later writes.
+        let merges = command.action.is_edit() || (content.is_none() && !proposal.deletes_all);
+        proposal.check(local, command.read_rank, merges, now).map_err(PutRefusal::Outranked)?;
+    }
+    if content.is_none() {
+        expansion::check_removal(command)?;
+    }
+
+    let past = causal_past(local, command, now);
+    let dot = next_dot(local, &past, actor)?;
+    let write = Accepted { local, command, request, puts, past, dot, now };
+    let minted = match (content, command.reconciliation) {
+        (Some(content), Reconciliation::Siblings) => siblings::write(write, content)?,
+        (Some(content), Reconciliation::Lww) => last_write::write(write, content)?,
+        (None, _) => match edit::plain_touch(local, command, now)? {
+            Some(touch) => last_write::touch(write, touch),
+            None => crdt::write(write)?,
+        },
+    };
+    if !minted.replayed {
+        actor.mark_used();
+    }
+    Ok(minted)
+}
+
+/// True for a delete whose version is a CRDT, not a tombstone. One that is outranked must take no plain value.
+fn deletes_crdt(local: &Record, command: &PutCommand, now: WallMs) -> bool {
+    let is_outranked = || command.attempt.proposal.is_some_and(|it| it.is_outranked(local));
+    command.action == Action::Delete
         && !delete_wins::begins(command)
         && is_deleted_as_crdt(local, command.context.as_ref(), now)
-        && (!is_outranked || local.siblings().all(|version| stored::is_joined(local, version)));
-    ranking::check(local, command, is_crdt_delete, now)?;
-    let Some(mut content) = command.action.content().filter(|_| !is_crdt_delete) else {
-        let minted = edited(local, command, request, (actor, puts), now)?;
-        if !minted.replayed {
-            actor.mark_used();
-        }
-        return Ok(minted);
-    };
-    let mut past = causal_past(local, command, now);
-    // An outranked version loses, so it must supersede nothing by its clock either.
-    if !is_outranked {
-        for duplicate in duplicate::seen_by_duplicate(local, &past, puts) {
-            past.insert(duplicate.dot, duplicate.stamp.wall());
-        }
-    }
-    let observed = observes(command).then(|| tombstones::observed(local, &past));
-    let dot = next_dot(local, &past, actor)?;
-    let is_hinted = command.is_hinted;
-    let provenance = Provenance { observed, is_hinted, ..command.provenance(local, now) };
-    // The delete may turn out void, and what its read has found may have followed another attempt.
-    if deletes_all(command) && provenance.retried.is_some() {
-        past = Dvv::new();
-    }
-    if dot.counter > 1 && local.clock().highest(dot.actor) == 0 {
-        // The skipped counters name only reaped versions. As a gap they would stay in the clock.
-        past.insert_up_to(dot.actor, dot.counter - 1, now);
-    }
-    if command.reconciliation == Reconciliation::Siblings {
-        growth::absorb_equal(local, &mut content, &mut past, now);
-    } else if !is_outranked && delete_wins::was_retired(local) {
-        past.merge(local.clock());
-    }
-    let Rank { generation, stamp } = ranking::of_plain(local, command, now);
-    let provenance = Some(provenance);
-    let version = Sibling { dot, put_id: command.put_id, stamp, generation, provenance, content };
-    let mut delta = Record::new(past, [version.with_clock(now)]);
-    let mut record = reconciled(local.sync(&delta), command.reconciliation);
-    if record.sibling_count() > 1 && growth::is_full(&record) {
-        growth::absorb_dead(local, delta.clock_mut(), now);
-        record = local.sync(&delta);
-        if growth::outgrows_limits(local, &record, now) {
-            return Err(PutRefusal::TooManySiblings { record: Box::new(local.clone()) });
-        }
-    }
-    actor.mark_used();
-    Ok(Minted { record, delta, dot, replayed: false, request, entries: 0, told: Vec::new() })
-}
-
-/// True for a last-write-wins delete whose client has sent no context.
-fn deletes_all(command: &PutCommand) -> bool {
-    command.attempt.proposal.is_some_and(|proposal| proposal.deletes_all)
-}
-
-/// True for a delete whose tombstone records [what it has observed](tombstones). The clock in the context
-/// of a CRDT covers more than was shown.
-fn observes(command: &PutCommand) -> bool {
-    command.action == Action::Delete
-        && command.context.as_ref().is_some_and(|context| context.seen.is_none())
-        && !delete_wins::begins(command)
+        && (!is_outranked() || local.siblings().all(|version| stored::is_joined(local, version)))
 }
 
 /// Refuses a put without a context on a CRDT: it would break it as a sibling, or replace it unread.
@@ -231,97 +200,6 @@ fn check_blind_put(local: &Record, command: &PutCommand, now: WallMs) -> Result<
     let is_blind = command.context.is_none() && matches!(command.action, Action::Put(_));
     let live = is_blind.then(|| stored::current(local)).flatten().filter(|s| s.is_live(now));
     live.and_then(Crdt::kind).map_or(Ok(()), |kind| Err(EditRefusal::BlindPut(kind)))
-}
-
-/// The result of a change, a touch, or the delete of a CRDT.
-fn edited(
-    local: &Record,
-    command: &PutCommand,
-    request: Fingerprint,
-    (actor, puts): (&Actor, PutsOf<'_>),
-    now: WallMs,
-) -> Result<Minted, PutRefusal> {
-    expansion::check_removal(command)?;
-    let shown = causal_past(local, command, now);
-    let dot = next_dot(local, &shown, actor)?;
-    let provenance = Some(command.provenance(local, now));
-    let minted = |delta: Record, entries| {
-        let record = reconciled(local.sync(&delta), command.reconciliation);
-        Minted { record, delta, dot, replayed: false, request, entries, told: Vec::new() }
-    };
-    let touch = |record: &Record| -> Result<Option<Record>, EditRefusal> {
-        let Action::Touch { expires_at } = command.action else { return Ok(None) };
-        let value = edit::to_touch(record, command.reconciliation, now)?;
-        let at = ranking::time_of(command, now).max(record.renewed_at().next());
-        let copied = value.as_ref().map(Sibling::put_dot).filter(|_| !command.deletes.wins);
-        let provenance = provenance.clone().map(|it| Provenance { copied, ..it });
-        let copy = value.map(|it| it.touched(expires_at, dot, at));
-        let copy = copy.map(|copy| Sibling { provenance, ..copy }.with_clock(now));
-        Ok(copy.map(|copy| Record::new(past_of_touch(record, local, dot, now), [copy])))
-    };
-    // The copy of the value that was read loses to every write that has arrived since.
-    let of_base = command.base.as_ref().and_then(|base| touch(&base.record).ok()?);
-    if of_base.is_none() {
-        ranking::check_base(local, command)?;
-    }
-    if let Some(delta) = of_base.map_or_else(|| touch(local), |delta| Ok(Some(delta)))? {
-        return Ok(minted(delta, 0));
-    }
-    let mut past = Dvv::new();
-    past.insert_up_to(dot.actor, dot.counter, now);
-    let draft = Draft::of(local, crdt_write(command), now)?;
-    // An attempt without an effect must get no dot, or else it would be taken for a duplicate.
-    if let Some(earlier) = draft.earlier_attempt(request) {
-        return Ok(Minted::of_replay(local, earlier, request));
-    }
-    draft.supersede(&mut past, &shown);
-    let next = ranking::just_above(local, command);
-    let derived = ranking::of_derived(local, command, now);
-    let remembered = |put| puts.versions(put).map(|it| (it.dot, it.content)).collect();
-    let (content, entries) = draft.finish(dot, derived.stamp, request, &remembered)?;
-    // A touch only just outranks the CRDT that it copies, so that it loses against a later put.
-    let is_copy = matches!(command.action, Action::Touch { .. })
-        && command.reconciliation == Reconciliation::Lww;
-    let Rank { generation, stamp } = if is_copy { next } else { derived };
-    let version = Sibling { dot, put_id: command.put_id, stamp, generation, provenance, content };
-    Ok(minted(Record::new(past, [version]), entries))
-}
-
-/// The clock of `touched`, and the counters that `dot` skips, which name only reaped versions. It must
-/// keep every gap of that clock: a gap may be a delete that the touch has not read.
-fn past_of_touch(touched: &Record, local: &Record, dot: Dot, now: WallMs) -> Dvv {
-    let mut past = touched.clock().clone();
-    let is_new_actor = past.highest(dot.actor) == 0 && local.clock().highest(dot.actor) == 0;
-    let first = if is_new_actor { 1 } else { dot.counter };
-    past.insert_run(Run { actor: dot.actor, first, last: dot.counter, at: now });
-    past
-}
-
-fn crdt_write(command: &PutCommand) -> CrdtWrite<'_> {
-    CrdtWrite {
-        put_id: command.put_id,
-        operation: match &command.action {
-            Action::Change(action) => Operation::Change(action),
-            Action::Touch { expires_at } => Operation::Touch(*expires_at),
-            Action::Put(_) | Action::Delete => Operation::Delete,
-        },
-        context: command.context.as_ref(),
-        expiry: command.deletes.hints.expiry,
-        is_retry: command.attempt.is_retry,
-        has_idempotency_key: command.attempt.has_idempotency_key,
-        has_read: command.has_read,
-        deletes_all: command
-            .attempt
-            .proposal
-            .map_or(command.context.is_none(), |it| it.deletes_all),
-        on_restored: match command.deletes {
-            rule if rule.hints.is_partial => OnRestored::Keep,
-            rule if rule.wins => OnRestored::Remove,
-            _ => OnRestored::Refuse,
-        },
-        settled: command.settled,
-        replicated: command.replicated.as_deref(),
-    }
 }
 
 /// The dot of the next version, unless the causal past of its client shows a lost write.

@@ -94,25 +94,6 @@ pub fn shed(record: &Record, until: WallMs) -> Record {
         .with_lifespan(record.lifespan())
 }
 
-/// What becomes of the [reserve](crate::versions::record::reserve) of a record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ReserveStep {
-    /// There is none, or its time has not come.
-    Keep,
-    /// It stays until this time has settled.
-    WaitFor(WallMs),
-    Drop,
-}
-
-/// The step for the reserve of `record` at `until`. `settled` is from [`settled_for_shedding`].
-pub fn reserve_step(record: &Record, until: WallMs, settled: Option<WallMs>) -> ReserveStep {
-    match record.reserve_until().filter(|end| *end <= until) {
-        None => ReserveStep::Keep,
-        Some(end) if settled.is_some_and(|settled| end >= settled) => ReserveStep::WaitFor(end),
-        Some(_) => ReserveStep::Drop,
-    }
-}
-
 /// The latest expiry of the values that may release their space; `None` if too few clocks are
 /// known.
 ///

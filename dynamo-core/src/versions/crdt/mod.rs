@@ -27,7 +27,6 @@
 //! | `tombstones` | deletes of plain values beside a CRDT |
 //! | [`visible`] | the values of a record as a reader sees them |
 //! | `touches` | touches that renew a later value than they have read |
-//! | [`void`] | second attempts of a put that do not count, where the last write wins |
 //! | `draft` | the next version of a CRDT |
 //! | `restore` | the state that returns to a saved value |
 //! | `history` | the times of the writes that have made it |
@@ -58,7 +57,6 @@ mod tests;
 pub(crate) mod tombstones;
 mod touches;
 pub mod visible;
-pub mod void;
 
 use std::collections::BTreeMap;
 

@@ -31,7 +31,7 @@ pub(crate) fn joins_crdts(version: &Sibling) -> bool {
 }
 
 /// True if `loser` stays beside `winner` where the last write wins.
-pub(super) fn merges_with(loser: &Sibling, winner: &Sibling) -> bool {
+pub(crate) fn merges_with(loser: &Sibling, winner: &Sibling) -> bool {
     let clocks = winner.observed().zip(loser.observed());
     loser.generation == winner.generation
         && joins_crdts(winner)

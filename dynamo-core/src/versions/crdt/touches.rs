@@ -75,7 +75,7 @@ impl Crdt {
 
 impl Record {
     /// The touch that stays beside `winner`, the last write.
-    pub(super) fn renewal_of(&self, winner: &Sibling) -> Option<&Sibling> {
+    pub(crate) fn renewal_of(&self, winner: &Sibling) -> Option<&Sibling> {
         let peers = self.siblings().filter(|sibling| sibling.generation == winner.generation);
         peers.max_by_key(|touch| (touch.renewed_at(), touch.dot)).filter(|it| it.renews(winner))
     }

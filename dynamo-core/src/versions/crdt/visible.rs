@@ -3,12 +3,9 @@
 use super::Crdt;
 use super::shown::shows_crdt;
 use super::stored::{current, has_several, is_crdt, is_delete};
-use super::tombstones::merges_with;
-use super::void::without_void;
 use crate::id::NodeId;
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
-use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::names::NamedPuts;
 use crate::versions::clock::seen::SeenDots;
 use crate::versions::clock::totals::Totals;
@@ -52,40 +49,6 @@ impl Record {
         self.siblings().filter(move |sibling| {
             together.filter(|_| is_crdt(sibling)).unwrap_or_else(|| self.has_live(sibling, now))
         })
-    }
-
-    /// Keeps only the sibling with the greatest (generation, stamp, dot) among concurrent
-    /// versions. The clock still covers the dropped ones. Ranks follow causality, so
-    /// the outcome does not depend on the order of merges.
-    ///
-    /// A touch comes after the value whose stamp it has. If the winner is a CRDT, the other CRDTs
-    /// of its generation stay: they merge, also with [tombstones](super::tombstones). If it is a plain value, a later touch of an earlier one
-    /// stays, and may extend it. After a retry, the next best stay in [reserve](crate::versions::record::reserve).
-    pub fn last_write(self) -> Self {
-        self.last_write_knowing(|_| Vec::new())
-    }
-
-    /// As [`Self::last_write`], at a replica that remembers the stamps of other `attempts` of a version.
-    pub(crate) fn last_write_knowing(self, attempts: impl Fn(&Sibling) -> Vec<Hlc>) -> Self {
-        if self.versions().nth(1).is_none() || self.retried().is_none() {
-            return self.without_reserve().winners();
-        }
-        let record = without_void(self, attempts);
-        let record = record.keep_losers(Self::winners);
-        if record.retried().is_some() { record } else { record.without_reserve() }
-    }
-
-    fn winners(self) -> Self {
-        if self.sibling_count() < 2 {
-            return self;
-        }
-        let winner = self.siblings().max_by_key(|s| (s.generation, s.stamp, s.touched_at(), s.dot));
-        let Some(winner) = winner else { return self };
-        let renewal = self.renewal_of(winner).map(|touch| touch.dot);
-        let stays =
-            |s: &&Sibling| s.dot == winner.dot || Some(s.dot) == renewal || merges_with(s, winner);
-        let kept: Vec<_> = self.siblings().filter(stays).map(|version| version.dot).collect();
-        self.without(|version| !kept.contains(&version.dot))
     }
 }
 

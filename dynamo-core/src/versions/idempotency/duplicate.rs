@@ -13,7 +13,7 @@
 //! ([`crate::versions::apply::growth`]), so each of two puts may have superseded a version of the other.
 //!
 //! Not for last-write-wins records. Their siblings are dropped for the stamp of another one, so
-//! each of two replicas could drop the version that the other keeps. See [`crate::versions::crdt::void`].
+//! each of two replicas could drop the version that the other keeps. See [`crate::versions::lww::void`].
 
 use crate::limits::DUPLICATE_SPAN_MAX;
 use crate::versions::clock::dot::Dot;
@@ -42,7 +42,7 @@ pub fn join(a: &Record, b: &Record) -> Record {
 }
 
 /// Removes the siblings that have a superseded duplicate among the remembered `puts`.
-pub fn settle(record: Record, puts: PutsOf<'_>) -> Record {
+pub fn drop_remembered(record: Record, puts: PutsOf<'_>) -> Record {
     if record.sibling_count() < 2 {
         return record;
     }

@@ -30,9 +30,9 @@ use crate::limits::{
     TIMEOUT_MS_MAX,
 };
 use crate::time::{Mono, WallMs};
-use crate::versions::apply::proposal::{Proposal, Subject, WriteKind};
 use crate::versions::clock::context::peek_rank;
 use crate::versions::clock::rank::Rank;
+use crate::versions::lww::proposal::{Proposal, Subject, WriteKind};
 use crate::wire::frame::FrameError;
 
 /// `POST` of operations; returns a stream of their responses.

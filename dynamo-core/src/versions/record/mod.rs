@@ -13,7 +13,7 @@
 //! | [`digest`] | canonical digests of records and version sets |
 //! | [`fingerprint`] | the identity of a write's content |
 //! | [`provenance`] | what a version records about its write |
-//! | [`reserve`] | the losers of a last-write-wins record that may win again |
+//! | [`reserve`] | the place of the losers that may win again |
 //! | [`lifespan`] | the time by which all versions of a session have expired |
 //! | `siblings` | the list of the siblings, which remembers the join of their CRDTs |
 //! | [`expiry`] | the time at which a written value expires |

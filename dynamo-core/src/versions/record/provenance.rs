@@ -47,7 +47,7 @@ pub struct Provenance {
     #[serde(skip)]
     pub copied: Option<Dot>,
     /// The time of the last unsettled retry of a put or delete that the write is, or has seen. Only where the
-    /// last write wins, for the [reserve](super::reserve).
+    /// last write wins, for the [reserve](crate::versions::lww::reserve).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retried: Option<WallMs>,
     /// True if the read for its rank has relied on fallbacks, so that it may have missed an earlier write.

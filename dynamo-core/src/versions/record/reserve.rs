@@ -1,29 +1,14 @@
-//! The versions that have lost by their rank, but may win again.
+//! How a record holds its [reserve](crate::versions::lww::reserve): versions that are no siblings, but may
+//! become ones again.
 //!
-//! Where the last write wins, a second attempt of a put can outrank a write that has followed the first.
-//! A replica that finds this out drops the [void](crate::versions::crdt::void) attempt. Other
-//! replicas must not have destroyed the write in the meantime, so they keep it in *reserve*.
-//!
-//! Invariants:
-//! - Of two attempts with different ranks, at least one records that it is a retry
-//!   ([`Provenance::retried`](super::provenance::Provenance::retried)). So does every write that has seen
-//!   such a version, until the retry has settled.
-//! - A record with such a version keeps its best [`RESERVE_LEVELS`] losers. Any other record has no reserve.
-//! - Only a join looks at the reserve. It is never shown, and is no part of the record's digest or of a backup.
+//! Invariant: only a join looks at the reserve. It is never shown, and is no part of the record's digest or of
+//! a backup.
 
 use std::borrow::Cow;
-use std::time::Duration;
 
 use super::{Record, Sibling};
-use crate::limits::{PUT_ID_MEMORY_S, RECORD_BYTES_MAX, RESERVE_LEVELS};
 use crate::time::WallMs;
 use crate::versions::clock::dvv::Dvv;
-
-/// The time that must settle before the retry at `retried` is forgotten. No replica can prove an attempt
-/// void after that.
-pub fn end_of_retry(retried: WallMs) -> WallMs {
-    retried.plus(Duration::from_secs(PUT_ID_MEMORY_S))
-}
 
 impl Record {
     /// A record as it was read from a disk or a message. `None` if two versions have one dot, or if it has
@@ -64,11 +49,6 @@ impl Record {
         self.versions().filter_map(|version| version.provenance.as_ref()?.retried).max()
     }
 
-    /// The time that must settle before the reserve goes; `None` if there is none.
-    pub fn reserve_until(&self) -> Option<WallMs> {
-        (!self.reserve.is_empty()).then(|| end_of_retry(self.retried().unwrap_or_default()))
-    }
-
     /// The record without its reserve. The clock still covers it.
     #[must_use]
     pub fn without_reserve(self) -> Self {
@@ -92,28 +72,5 @@ impl Record {
             siblings.sort_by_key(|version| version.dot);
         }
         self
-    }
-
-    /// Splits the siblings into those that `winners` keeps and a reserve of the next best.
-    pub(crate) fn keep_losers(self, winners: impl Fn(Self) -> Self) -> Self {
-        let best = winners(self.clone());
-        let (mut rest, mut level, mut reserve) = (self, best.clone(), Vec::new());
-        let mut bytes = best.payload_bytes();
-        for _ in 0..RESERVE_LEVELS {
-            // The attempts of one round have the same rank, and are void together or not at all.
-            let is_taken = |version: &Sibling| {
-                let is_alike =
-                    |kept: &Sibling| kept.put_id == version.put_id && kept.rank() == version.rank();
-                level.siblings().any(is_alike)
-            };
-            rest = rest.without(is_taken);
-            level = winners(rest.clone());
-            bytes += level.payload_bytes();
-            if bytes > RECORD_BYTES_MAX {
-                break;
-            }
-            reserve.extend(level.siblings().cloned());
-        }
-        best.with_reserve(reserve)
     }
 }

@@ -19,7 +19,7 @@ use dynamo_core::versions::client_view::write_context;
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::crdt::stored::fingerprint;
 use dynamo_core::versions::idempotency::cache::{AppliedPut, DedupCache, PutsOf};
-use dynamo_core::versions::idempotency::duplicate::{join, settle};
+use dynamo_core::versions::idempotency::duplicate::{drop_remembered, join};
 use dynamo_core::versions::record::{Content, Record};
 use simulation::values::{context_of, node, put, text, text_of};
 
@@ -183,7 +183,7 @@ fn a_put_id_used_for_two_objects_is_two_puts() {
     for record in [
         merged(&q.record, &b.delta, puts).record,
         merged(&both, &q.delta, puts).record,
-        settle(q.record.sync(&b.record), puts),
+        drop_remembered(q.record.sync(&b.record), puts),
     ] {
         assert_eq!(values(&record), set(&["8", "something else"]));
     }

@@ -3,9 +3,9 @@
 use dynamo_core::limits::PROPOSAL_AGE_MAX;
 use dynamo_core::requests::write::{Outranked, Proposer};
 use dynamo_core::versions::apply::command::Base;
-use dynamo_core::versions::apply::proposal::{Proposal, Round};
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::crdt::visible::read_context;
+use dynamo_core::versions::lww::proposal::{Proposal, Round};
 
 use super::*;
 

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::time::WallMs;
-use dynamo_core::versions::apply::shed::{ReserveStep, awaited_time, reserve_step, shed};
+use dynamo_core::versions::apply::shed::{awaited_time, shed};
+use dynamo_core::versions::lww::reserve::{ReserveStep, reserve_step};
 use dynamo_core::versions::record::codec::encode_record;
 
 use super::{

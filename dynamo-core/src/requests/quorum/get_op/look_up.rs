@@ -1,5 +1,5 @@
 //! The second question of a get: whether the version that it would return is
-//! void (`versions::crdt::void`).
+//! void (`versions::lww::void`).
 //!
 //! A replica that has received that version has judged it already. One that has not may be the only one
 //! in the quorum that knows a lower attempt. It is asked only if the record has a reserve, so only after a retry.
@@ -11,7 +11,7 @@ use crate::id::{NodeId, PutId};
 use crate::limits::LOOKUP_WAIT_MS;
 use crate::params::Reconciliation;
 use crate::time::Mono;
-use crate::versions::crdt::void::{can_be_void, without_void};
+use crate::versions::lww::void::{can_be_void, without_void};
 use crate::versions::record::Sibling;
 
 /// The questions of one get.

@@ -6,7 +6,7 @@ use crate::params::Reconciliation;
 use crate::requests::quorum::report::{ReplicaReport, Reported};
 use crate::requests::quorum::tally::Open;
 use crate::time::WallMs;
-use crate::versions::apply::merge::{reconciled, settled};
+use crate::versions::apply::merge::{reconciled, reconciled_with};
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::crdt::stored::{is_crdt, is_delete};
 use crate::versions::idempotency::cache::{AppliedPut, PutsOf};
@@ -42,7 +42,7 @@ pub struct GetOutcome {
 impl GetOutcome {
     /// Removes the duplicates of versions that the coordinator remembers as superseded. If that
     /// leaves no value, the replies of fallbacks no longer count: they cannot confirm an absence.
-    pub fn settled(
+    pub fn reconciled(
         mut self,
         (reconciliation, notfound_ok): (Reconciliation, bool),
         puts: PutsOf<'_>,
@@ -50,7 +50,7 @@ impl GetOutcome {
     ) -> Result<Self, GetFailure> {
         let needs_value =
             !notfound_ok && self.primaries < self.asked && !self.record.is_deleted(now);
-        self.record = settled(self.record, reconciliation, puts);
+        self.record = reconciled_with(self.record, reconciliation, puts);
         if needs_value && self.record.is_deleted(now) {
             let Self { asked: required, primaries: got, replicas, .. } = self;
             return Err(GetFailure {

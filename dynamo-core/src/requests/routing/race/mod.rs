@@ -60,7 +60,7 @@ pub enum RaceKind {
 pub enum AttemptEnd<R> {
     Answered,
     /// The node has found a version that outranks the first proposal of the write
-    /// ([`crate::versions::apply::proposal`]). If `is_stored`, an earlier copy of the
+    /// ([`crate::versions::lww::proposal`]). If `is_stored`, an earlier copy of the
     /// attempt may have stored the write.
     Outranked {
         is_stored: bool,

@@ -4,7 +4,7 @@ use proptest::collection::vec;
 
 use super::*;
 use crate::key::ObjectKey;
-use crate::versions::apply::delete_wins::retired;
+use crate::versions::apply::delete_wins::reset;
 use crate::versions::clock::context::ContextKeys;
 use crate::versions::messages::record::{RecordDto, record_from_wire, record_to_wire};
 use crate::versions::record::codec::{decode_record, encode_record};
@@ -97,7 +97,7 @@ fn a_tombstone_that_is_half_reaped_removes_no_new_value() {
         for at in (0..3).cycle().take(steps) {
             // Each round follows a grace period.
             all.now.0 += if at == 0 { crate::limits::TOMBSTONE_GRACE_MS_DEFAULT } else { 0 };
-            all.records[at] = retired(&all.records[at], all.now).unwrap_or_default();
+            all.records[at] = reset(&all.records[at], all.now).unwrap_or_default();
         }
         assert_eq!(all.records[2].is_empty(), steps == 6);
         all.actors[0] = Actor::resumed(NodeId(1), 2);
@@ -107,14 +107,14 @@ fn a_tombstone_that_is_half_reaped_removes_no_new_value() {
 }
 
 #[test]
-fn a_login_wins_over_a_retirement_that_it_has_not_seen() {
+fn a_login_wins_over_a_reset_that_it_has_not_seen() {
     let mut all = Replicas::logged_out();
     all.heal();
     all.now.0 += crate::limits::TOMBSTONE_GRACE_MS_DEFAULT;
     // The last replica retires the tombstone in the next minute.
     all.now.0 = all.now.0.next_multiple_of(60_000) - 1;
     for at in 0..3 {
-        all.records[at] = retired(&all.records[at], all.now).unwrap();
+        all.records[at] = reset(&all.records[at], all.now).unwrap();
         all.now.0 += 1;
     }
     all.save(0, "2").unwrap();

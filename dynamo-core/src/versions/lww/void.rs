@@ -1,4 +1,4 @@
-//! Attempts of one put or delete that have different ranks, where the last write wins.
+//! Attempts of one put or delete that have different ranks.
 //!
 //! Each attempt ranks itself above all that was acknowledged before the put began. So the lowest rank is
 //! enough, and whatever follows the put is above it. A version with a higher rank is *void*: it counts only
@@ -10,7 +10,7 @@
 //! Invariants:
 //! - A void version is dropped only for one that wins over the lowest rank of its put. So something stays.
 //! - The clock still covers it. If one replica drops it, so do all that this one meets.
-//! - The write that it has outranked is still there ([`crate::versions::record::reserve`]).
+//! - The write that it has outranked is still there ([`super::reserve`]).
 //!
 //! A CRDT is never void, because it has other changes in it. Neither is a touch, which has another put id.
 

@@ -9,7 +9,7 @@
 //!   higher rank;
 //! - every proposal that is stored is above every version which a quorum had when the write began;
 //! - if the attempts of a put or delete store different ranks, only the lowest counts
-//!   (`crdt::void`). That happens if a client sends it to two routers, or if one attempt stores the first
+//!   (`void`). That happens if a client sends it to two routers, or if one attempt stores the first
 //!   proposal while another asks for a second.
 //!
 //! Together they let a write win over all writes that were acknowledged before it began, whatever the
@@ -24,7 +24,7 @@
 //!
 //! A CRDT cannot drop a concurrent write. So a version that is *derived* from the stored one, by a change, a
 //! touch or the delete of a CRDT, gets the proposed rank or the next one after the stored version. It is
-//! never derived from a put or delete that arrived after its read ([`Base`](super::command::Base)).
+//! never derived from a put or delete that arrived after its read ([`Base`](crate::versions::apply::command::Base)).
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -35,6 +35,7 @@ use crate::time::{Mono, WallMs};
 use crate::versions::clock::generation::Generation;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::rank::Rank;
+use crate::versions::record::Record;
 
 /// Stamps in one microsecond. A millisecond has 65,536.
 const STAMPS_PER_MICROSECOND: u64 = 64;
@@ -77,7 +78,7 @@ pub struct Proposal {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WriteKind {
     Put,
-    /// `is_partial` as in [`SessionHints`](super::delete_wins::SessionHints).
+    /// `is_partial` as in [`SessionHints`](crate::versions::apply::delete_wins::SessionHints).
     Delete {
         is_partial: bool,
     },
@@ -140,9 +141,31 @@ impl Proposal {
         self.rank.generation >= rank.generation && self.rank.stamp > rank.stamp
     }
 
+    /// True if `local` has a version of at least its rank.
+    pub(crate) fn is_outranked(&self, local: &Record) -> bool {
+        local.rank() >= self.rank
+    }
+
+    /// Checks that its write may be stored in `local`, or returns the rank that the proposer must exceed.
+    /// `read_rank` is what a read has found. A write that `merges` leaves concurrent ones in place.
+    pub(crate) fn check(
+        &self,
+        local: &Record,
+        read_rank: Rank,
+        merges: bool,
+        now: WallMs,
+    ) -> Result<(), Rank> {
+        if self.is_too_old(now) {
+            let present = Rank { stamp: Hlc::at(now), ..Rank::default() };
+            return Err(local.rank_to_exceed().join(present));
+        }
+        let found = local.rank_to_exceed().max(read_rank);
+        (self.round != Round::First || merges || self.follows(found)).ok_or(found)
+    }
+
     /// True if its attempt was delayed, or the router's clock is slow. A tombstone that it would
     /// lose against may be gone by now. A second proposal can be as old as the first, plus a round.
-    pub(crate) fn is_too_old(&self, now: WallMs) -> bool {
+    fn is_too_old(&self, now: WallMs) -> bool {
         let age = now.since(self.rank.stamp.wall());
         match self.round {
             Round::First => age > PROPOSAL_AGE_MAX,
