@@ -28,6 +28,7 @@
 //! | [`aged`] | years of a shop on such clusters, in accelerated time |
 //! | [`merges`] | concurrent changes, deletes and expiries of CRDTs on such clusters |
 //! | [`last_copy`] | hosts that give up damaged stores, in a simulation of their own |
+//! | [`undo`] | the undo of a span of time, from backups of one key |
 //! | [`feed_table`] | the feed indexes of a store |
 //! | [`scripted`] | steps that random runs take too rarely |
 //! | [`values`], [`strategy`], [`model`] | small values, random values and a naive model, for all tests |
@@ -85,6 +86,7 @@ pub mod put_ids;
 pub mod regions;
 pub mod scripted;
 pub mod strategy;
+pub mod undo;
 pub mod values;
 mod workloads;
 

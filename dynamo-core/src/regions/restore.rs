@@ -12,7 +12,7 @@
 //!   replicated bucket until its gap is closed.
 //! - A store gives records to a node only after that node has told its horizon. So what restored hosts serve
 //!   while they are alone does not reach a host with current data. A new store that only such hosts have
-//!   filled takes over their [last-use time](crate::repair::reap::spread::inherited_last_use).
+//!   filled takes over their [last-use time](inherited_last_use).
 //! - Until all nodes of the ring have responded, an answer lasts only [`AGE_ANSWER_LIFETIME`], and an outdated store passes
 //!   its proof on for as long before it is discarded. After a wipe, the [new store waits](wait_of_empty_store)
 //!   instead. So the answers of a store never admit the one that replaces it.
@@ -30,6 +30,9 @@ use crate::membership::cluster_view::ClusterView;
 use crate::repair::messages::reap::HorizonResponse;
 use crate::repair::reap::age::{AgeCheck, SetBack};
 use crate::repair::reap::pauses::{Pause, Pauses};
+use crate::repair::reap::spread::{
+    inherited, inherited_future_use, inherited_last_use, inherited_pause,
+};
 use crate::time::{Mono, WallMs};
 
 /// What is known about the age of a store.
@@ -61,6 +64,23 @@ pub struct UseTimes {
     pub set_back: Option<SetBack>,
     /// Even a store without the other times may have these.
     pub pauses: Pauses,
+}
+
+/// What a new store takes over from its peers. It must note these durably, in this order.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Inheritance {
+    pub last_use: Option<InheritedUse>,
+    pub pauses: Option<Pauses>,
+    pub spread_by: WallMs,
+}
+
+/// The last-use time of a new store, if that is not the present.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum InheritedUse {
+    /// All its sources may be snapshots. These are its [`UseTimes`].
+    Unchecked { in_use: WallMs, served: WallMs },
+    /// The cluster's time was set back from this one.
+    Future(WallMs),
 }
 
 /// The clocks of a process at one moment.
@@ -176,9 +196,36 @@ impl RestoreCheck {
         Pause::covering(self.pauses().iter())
     }
 
-    /// Takes over the [pause](crate::repair::reap::spread::inherited_pause) of the sources of the store of `me`.
-    pub fn inherit(&mut self, me: NodeId, pause: Pause) {
-        self.pauses.add(pause, BTreeSet::from([me]));
+    /// Lets the new store of `me` take over what its peers know of earlier removals. `responses` are from some
+    /// of its [`sources_of_spread`]. `None` if it must ask again.
+    pub fn inherit(
+        &mut self,
+        me: NodeId,
+        responses: &[HorizonResponse],
+        recovery: &Recovery,
+        view: &ClusterView,
+        now: ClockReading,
+    ) -> Option<Inheritance> {
+        let spread_by = inherited(responses, sources_of_spread(me, view)?.len(), now.wall)?;
+        let last_use = if let Some(in_use) = inherited_last_use(responses) {
+            let served = now.wall;
+            let times =
+                UseTimes { in_use: Some(in_use), served: Some(served), ..UseTimes::default() };
+            *self = Self::start(me, times, recovery, view, now).0;
+            Some(InheritedUse::Unchecked { in_use, served })
+        } else {
+            // Only a checked store may advance its last-use time.
+            let is_checked = self.conclude(view, now).is_checked();
+            inherited_future_use(responses, now.wall)
+                .filter(|_| is_checked)
+                .map(InheritedUse::Future)
+        };
+        let pauses = inherited_pause(responses).map(|pause| {
+            self.pauses.add(pause, BTreeSet::from([me]));
+            self.conclude(view, now);
+            self.pauses()
+        });
+        Some(Inheritance { last_use, pauses, spread_by })
     }
 
     /// The last-use time, while the store serves although some node has yet to respond. After the time was set
@@ -289,7 +336,7 @@ impl RestoreCheck {
     }
 }
 
-/// The peers from which the store of `me` [inherits](crate::repair::reap::spread::inherited), if it has no
+/// The peers from which the store of `me` [inherits](RestoreCheck::inherit), if it has no
 /// `spread_by`. `None` while rounds leave the node out.
 pub fn sources_of_spread(me: NodeId, view: &ClusterView) -> Option<Vec<NodeId>> {
     let nodes = view.nodes().filter(|node| node.status.may_hold()).map(|node| node.id);

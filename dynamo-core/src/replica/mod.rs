@@ -6,6 +6,7 @@
 //! | [`read`] | its reply to a read, with the hints that it keeps |
 //! | [`accept`] | whether it stores a record, keeps it as a hint, or refuses it |
 //! | [`reap`] | whether it removes a record, or shortens its clock |
+//! | [`stray`] | when it hands over a copy that does not belong to it |
 //! | [`damage`] | what it does with an unreadable record, and when it counts again for that key |
 //! | [`feed`] | its index of the changes of a bucket |
 //!
@@ -16,3 +17,4 @@ pub mod damage;
 pub mod feed;
 pub mod read;
 pub mod reap;
+pub mod stray;

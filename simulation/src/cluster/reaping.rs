@@ -13,13 +13,15 @@ use crate::config::SimConfig;
 use crate::mutant::Mutant;
 use dynamo_core::id::{NodeId, PartitionId};
 use dynamo_core::params::Durability;
+use dynamo_core::regions::restore::DataStatus;
 use dynamo_core::repair::messages::reap::{
     ReapCheckResponse, ReapItem, ReapPresence, ReapQuery, ReapResult,
 };
 use dynamo_core::repair::reap::candidate::dead_since;
-use dynamo_core::repair::reap::{Candidate, ReapEffect, ReapEvent, ReapRound, stray};
+use dynamo_core::repair::reap::{Candidate, ReapEffect, ReapEvent, ReapRound};
 use dynamo_core::replica::read::with_hints;
 use dynamo_core::replica::reap::{Reaped, reap};
+use dynamo_core::replica::stray::{Finder, is_search_due};
 use dynamo_core::ring::RingVersion;
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
@@ -200,20 +202,23 @@ impl World {
         let (Some(view), Some(inventory)) = (&node.agent.view, &node.inventory) else {
             return Vec::new();
         };
-        stray::hint_targets(node.id, view, inventory, object(key), presence)
+        let status = DataStatus::Verified;
+        let finder = Finder { me: node.id, view, inventory, status, gap: None };
+        finder.hint_targets(object(key), presence)
     }
 
-    /// True if `record` is a [stray copy](stray) on this node.
+    /// True if `record` is a [stray copy](dynamo_core::replica::stray) on this node.
     pub(crate) fn is_stray(&self, at: usize, key: Key, record: &Record) -> bool {
         let (digest, hint) = (Some(RecordDigest::of(record)), self.owes(at, key));
         !self.stray_targets(at, key, ReapPresence { digest, hint, ..Default::default() }).is_empty()
     }
 
-    /// Hands over the stray copies of a node that has no hints. That repairs what other faults leave
-    /// behind, so it waits until these have ended, and would hide the mutants of hints.
+    /// Hands over the stray copies of a node. That repairs what other faults leave behind. So half of the
+    /// runs search only after the faults have ended, and none with a mutant does.
     pub(crate) fn find_strays(&mut self, at: usize) {
         let store = &self.nodes[at].store;
-        if !self.healed || self.config.mutant.is_some() || store.hints().next().is_some() {
+        let is_on = self.config.mutant.is_none() && (self.healed || self.config.seed % 2 == 1);
+        if !is_on || !is_search_due(store.hints().next().is_some(), DataStatus::Verified) {
             return;
         }
         for key in store.keys().filter(|key| !self.nodes[at].accepts(*key)).collect::<Vec<_>>() {

@@ -1,8 +1,10 @@
 //! The driver of [`dynamo_core::regions::restore`]: the check of each node's disk from its start on.
 
 use dynamo_core::membership::cluster_view::ClusterView;
-use dynamo_core::regions::restore::{DataStatus, RestoreCheck, UseTimes, sources_of_spread};
-use dynamo_core::repair::reap::spread::{inherited, inherited_last_use, inherited_pause};
+use dynamo_core::regions::restore::{
+    DataStatus, Inheritance, InheritedUse, RestoreCheck, UseTimes, sources_of_spread,
+};
+use dynamo_core::repair::reap::age::SetBack;
 use dynamo_core::time::{Mono, WallMs};
 
 use super::cluster::Region;
@@ -22,10 +24,13 @@ impl Region {
     /// Starts a node whose agent has `view`. It has yet to ask any peer.
     pub(super) fn start_under(&mut self, index: usize, view: &ClusterView, now: WallMs) {
         let node = &mut self.nodes[index];
-        let Disk { in_use, served, .. } = node.disk;
+        let Disk { in_use, served, set_back, spread_by, .. } = node.disk;
         let mut times = UseTimes { in_use: Some(in_use), served, ..UseTimes::default() };
         if self.mutant != Some(RestoreMutant::PausesNotStored) {
             times.pauses = node.disk.pauses.clone();
+        }
+        if self.mutant != Some(RestoreMutant::SetBackNotNoted) {
+            times.set_back = set_back.map(|in_use| SetBack { in_use, spread_by });
         }
         let mut clocks = node.clocks(now);
         clocks.is_cluster_time |= self.mutant == Some(RestoreMutant::TrustsOwnClock);
@@ -106,22 +111,25 @@ impl Region {
             let reached = reached.filter(|peer| self.reaches(at, *peer));
             let responses: Vec<_> = reached.map(|peer| self.nodes[peer].horizon(now)).collect();
             let node = &mut self.nodes[at];
-            node.disk.spread_by = inherited(&responses, peers.len(), now);
-            if self.mutant == Some(RestoreMutant::PauseNotInherited) {
+            let (id, clocks) = (node.id(), node.clocks(now));
+            let inheritance =
+                node.check.inherit(id, &responses, &node.disk.recovery, &self.view, clocks);
+            let Some(Inheritance { last_use, pauses, spread_by }) = inheritance else { continue };
+            node.disk.spread_by = Some(spread_by);
+            if self.mutant == Some(RestoreMutant::OnlySpreadInherited) {
+                node.check = RestoreCheck::default();
                 continue;
             }
-            if let Some(in_use) = inherited_last_use(&responses) {
-                let times =
-                    UseTimes { in_use: Some(in_use), served: Some(now), ..UseTimes::default() };
-                let clocks = node.clocks(now);
-                node.disk.in_use = in_use;
-                node.check =
-                    RestoreCheck::start(node.id(), times, &node.disk.recovery, &self.view, clocks)
-                        .0;
+            match last_use {
+                Some(InheritedUse::Unchecked { in_use, served }) => {
+                    node.disk.in_use = in_use;
+                    node.disk.served = Some(served);
+                }
+                Some(InheritedUse::Future(in_use)) => node.disk.in_use = in_use,
+                None => {}
             }
-            if let Some(pause) = inherited_pause(&responses) {
-                node.check.inherit(node.id(), pause);
-                node.disk.pauses = node.check.pauses();
+            if let Some(pauses) = pauses {
+                node.disk.pauses = pauses;
             }
             node.status = node.check.conclude(&self.view, node.clocks(now));
         }

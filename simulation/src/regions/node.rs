@@ -15,6 +15,7 @@ use dynamo_core::repair::merkle::{KeyEntry, Leaf, Prefix, TreeDigest, entry_dige
 use dynamo_core::repair::messages::reap::{
     HorizonResponse, ReapCheckResponse, ReapItem, ReapPresence, ReapQuery, ReapResult,
 };
+use dynamo_core::repair::reap::age::SetBack;
 use dynamo_core::repair::reap::must_end_epoch;
 use dynamo_core::repair::reap::pauses::Pauses;
 use dynamo_core::replica::accept::{Accepted, Receiver, Refusal, add_to_hint};
@@ -66,6 +67,7 @@ pub(crate) struct Disk {
     /// The times of [`dynamo_core::repair::reap::age`].
     pub(crate) in_use: WallMs,
     pub(crate) served: Option<WallMs>,
+    pub(crate) set_back: Option<WallMs>,
     pub(crate) pauses: Pauses,
     pub(crate) horizon: Option<WallMs>,
     pub(crate) reaped_at: Option<WallMs>,
@@ -141,6 +143,7 @@ impl Node {
             is_unverified: status == DataStatus::Unverified,
             clock: Some(self.clocks(now).wall),
             unchecked_since: self.check.unchecked_since(),
+            in_use: Some(self.disk.in_use),
             paused: self.check.paused(),
             ..Default::default()
         }
@@ -177,14 +180,18 @@ impl Node {
         if !self.is_up {
             return self.disk.clone();
         }
-        let (in_use, served) = match self.status {
-            DataStatus::Unverified => (self.disk.in_use, self.disk.served),
-            DataStatus::Checking => (self.disk.in_use, Some(now)),
-            DataStatus::Restored | DataStatus::Verified => (now, None),
-        };
-        let pauses =
-            if self.status.is_checked() { self.check.pauses() } else { self.disk.pauses.clone() };
-        Disk { in_use, served, pauses, epoch: self.actor.id().epoch, ..self.disk.clone() }
+        let mut disk = Disk { epoch: self.actor.id().epoch, ..self.disk.clone() };
+        match self.status {
+            DataStatus::Unverified => {}
+            DataStatus::Checking => disk.served = Some(now),
+            DataStatus::Restored | DataStatus::Verified => {
+                disk.set_back = SetBack::is_due(disk.in_use, None, now).then_some(now);
+                disk.in_use = disk.in_use.max(now);
+                disk.served = None;
+                disk.pauses = self.check.pauses();
+            }
+        }
+        disk
     }
 
     pub(crate) fn stop(&mut self, now: WallMs) {

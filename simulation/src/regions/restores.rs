@@ -35,6 +35,9 @@ const HOSTS: usize = 5;
 const GRACE: Duration = Duration::from_secs(240);
 const STEP: Duration = Duration::from_secs(4);
 
+/// The time by which a cluster's clocks were fast.
+const CLOCK_ERROR: Duration = Duration::from_secs(6 * GRACE.as_secs());
+
 /// Steps after the last fault within which a tombstone must be gone: four grace periods.
 const STEPS_MAX: usize = 240;
 
@@ -55,8 +58,10 @@ pub enum RestoreMutant {
     AnswersLast,
     /// The store that a wipe has left takes records at once.
     WipedStoreDoesNotWait,
-    /// A new store that only snapshots have filled counts as current.
-    PauseNotInherited,
+    /// A new store takes over neither the last-use time nor the pauses of its sources.
+    OnlySpreadInherited,
+    /// A store whose last-use time is in the future does not note the right time.
+    SetBackNotNoted,
     /// The unchecked clock of a host decides that its store needs no check.
     TrustsOwnClock,
     /// The check ends with the nodes in the ring of the snapshot.
@@ -191,6 +196,34 @@ pub fn run_with_late_peer(
         Some(host) => Err(format!("a deleted value has returned for good, at host {host}")),
         None => Ok(()),
     }
+}
+
+/// Runs one seed in which a host gets a new disk after the cluster's time was set back. With an even seed, the
+/// host is then down until the wrong time has passed. With an odd one, it returns from a snapshot before that.
+pub fn run_after_set_back(seed: u64, mutant: Option<RestoreMutant>) -> Result<(), String> {
+    // With a linked region, the snapshot would not serve.
+    let mut run = Run::new(4 * seed, mutant);
+    let host = run.any_owner();
+    let now = run.world.now;
+    for node in &mut run.region().nodes {
+        node.disk.horizon = Some(now.plus(CLOCK_ERROR - GRACE));
+        node.disk.in_use = now.plus(CLOCK_ERROR);
+    }
+    run.region().lose_disk(host, true, now);
+    run.pass(GRACE / 2);
+    let now = run.world.now;
+    if seed.is_multiple_of(2) {
+        run.region().nodes[host].stop(now);
+        run.pass(CLOCK_ERROR);
+        let now = run.world.now;
+        let is_set_aside = run.region().start(&[host], now);
+        return (!is_set_aside)
+            .ok_or("a host that was only down has set its store aside".to_owned());
+    }
+    let snapshot = run.region().nodes[host].snapshot(now);
+    run.write(0, 0, Action::Delete);
+    run.until_reaped()?;
+    run.restore(host, snapshot, (host + 1) % HOSTS)
 }
 
 /// Runs one seed without any sweep. The tombstone must be reaped all the same.

@@ -22,6 +22,7 @@ mod regressions;
 mod restores;
 mod search;
 mod sessions;
+mod undo;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -45,7 +45,7 @@ const REGRESSIONS: &[Regression] = &[
     (STRICT, 2, &["strict read learns of a holder from a replica"]),
     (REBUILDING, 29, &["receiver of a running hint passed its record on"]),
     (REBUILDING, 368_902_582, &["strict write reaches only half of the old and new replicas"]),
-    (REAPING, 15, &["stray copy handed over", REAPED]),
+    (REAPING, 2, &["stray copy handed over", REAPED]),
     (REAPING, 47, &["older by its stamp than it is"]),
     (ONE_EPOCH, 2, &["first dot follows the reaped counters of another key"]),
     (BUFFERED, 414, &["hint flushed for a disk that loses data", BUFFER_LOST]),
@@ -54,7 +54,7 @@ const REGRESSIONS: &[Regression] = &[
     (EDITING, 626, &["touch read a gap in its coordinator's dots"]),
     (EDITING, 98, &["logout saw one of two attempts of a plain login"]),
     (RETRIES_AFTER_RESTART, 30, &["retry while all nodes that remember it are down"]),
-    (COPIES, 23, &["hinted copy left during a comparison"]),
+    (COPIES, 1, &["hinted copy left during a comparison"]),
     (COPIES, 110, &["strict write without a known holder"]),
     (COPIES, 2, &["strict write misses a quorum of former holders"]),
 ];

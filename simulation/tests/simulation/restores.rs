@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use simulation::regions::restores::{
-    Deception, RestoreMutant, run, run_with_late_peer, run_without_settling,
+    Deception, RestoreMutant, run, run_after_set_back, run_with_late_peer, run_without_settling,
 };
 use simulation::regions::{RegionMutant, lifespans};
 
@@ -15,14 +15,14 @@ const ONE_OF: u64 = 6;
 /// Each with the bug that lets it succeed.
 const DECEPTIONS: [(Deception, RestoreMutant); 9] = [
     (Deception::SecondSnapshot, RestoreMutant::SharesBeforeAsking),
-    (Deception::SecondSnapshotAndNewStore, RestoreMutant::PauseNotInherited),
+    (Deception::SecondSnapshotAndNewStore, RestoreMutant::OnlySpreadInherited),
     (Deception::SecondSnapshotIsRebuilt, RestoreMutant::AnswersLast),
     (Deception::SecondSnapshotIsWiped, RestoreMutant::WipedStoreDoesNotWait),
     (Deception::SlowClock, RestoreMutant::TrustsOwnClock),
-    (Deception::SlowClockAndNewStore, RestoreMutant::PauseNotInherited),
+    (Deception::SlowClockAndNewStore, RestoreMutant::OnlySpreadInherited),
     (Deception::OldRing, RestoreMutant::TrustsOwnRing),
     (Deception::OldRingAndRestart, RestoreMutant::PausesNotStored),
-    (Deception::OldRingAndNewStore, RestoreMutant::PauseNotInherited),
+    (Deception::OldRingAndNewStore, RestoreMutant::OnlySpreadInherited),
 ];
 
 #[test]
@@ -36,6 +36,20 @@ fn any_current_peer_detects_a_snapshot() {
         let (deception, _) = DECEPTIONS[seed as usize % DECEPTIONS.len()];
         let result = run_with_late_peer(seed, deception, None);
         result.unwrap_or_else(|broken| panic!("{deception:?}: {broken}\n{replay}"));
+    }
+}
+
+#[test]
+fn a_new_store_is_judged_right_after_the_time_was_set_back() {
+    for seed in 0..6 {
+        assert_eq!(run_after_set_back(seed, None), Ok(()), "seed {seed}");
+    }
+    for (seed, mutant, expected) in [
+        (0, RestoreMutant::OnlySpreadInherited, "a host that was only down"),
+        (1, RestoreMutant::SetBackNotNoted, "a snapshot serves a deleted value"),
+    ] {
+        let broken = run_after_set_back(seed, Some(mutant)).expect_err("the mutant is noticed");
+        assert!(broken.starts_with(expected), "{mutant:?}: {broken}");
     }
 }
 

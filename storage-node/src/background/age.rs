@@ -12,14 +12,11 @@ use dynamo_core::limits::AGE_ANSWER_LIFETIME;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::recovery::Gap;
 use dynamo_core::regions::restore::{
-    DataStatus, RestoreCheck, UseTimes, predates_announcements, sources_of_spread,
-    wait_of_empty_store,
+    DataStatus, Inheritance, InheritedUse, RestoreCheck, UseTimes, predates_announcements,
+    sources_of_spread, wait_of_empty_store,
 };
 use dynamo_core::repair::messages::reap::{HorizonResponse, REAP_HORIZON_PATH};
 use dynamo_core::repair::reap::age::{SetBack, is_note_due};
-use dynamo_core::repair::reap::spread::{
-    inherited, inherited_future_use, inherited_last_use, inherited_pause,
-};
 use dynamo_core::time::WallMs;
 use futures_util::future::join_all;
 use http::Method;
@@ -161,28 +158,22 @@ impl Node {
         let ask = |peer: &NodeId| horizon_of(self.peers.client(), view, *peer, SHORT_CALL_TIMEOUT);
         let responses: Vec<_> =
             join_all(peers.iter().map(ask)).await.into_iter().flatten().collect();
-        let now = self.clock.wall();
-        let Some(spread_by) = inherited(&responses, peers.len(), now) else { return Ok(()) };
-        if let Some(in_use) = inherited_last_use(&responses) {
-            let times = UseTimes { in_use: Some(in_use), served: Some(now), ..UseTimes::default() };
-            self.begin_check(times, view);
-            self.store.note_inherited_last_use(in_use, now).await?;
-        } else if let Some(in_use) = inherited_future_use(&responses, now)
-            && self.age.status().is_checked()
-        {
-            self.store.note_in_use(in_use).await?;
+        let recovery = self.store.stored_recovery().unwrap_or_default();
+        let now = self.age.now();
+        let inheritance = self.age.check().inherit(self.me, &responses, &recovery, view, now);
+        let Some(Inheritance { last_use, pauses, spread_by }) = inheritance else { return Ok(()) };
+        self.age.conclude(view);
+        match last_use {
+            Some(InheritedUse::Unchecked { in_use, served }) => {
+                self.store.note_inherited_last_use(in_use, served).await?;
+            }
+            Some(InheritedUse::Future(in_use)) => self.store.note_in_use(in_use).await?,
+            None => {}
         }
-        if let Some(pause) = inherited_pause(&responses) {
-            self.age.check().inherit(self.me, pause);
-            self.age.conclude(view);
-            self.note_pauses().await?;
+        if let Some(pauses) = pauses {
+            self.store.note_pauses(pauses).await?;
         }
         self.note_spread(spread_by).await
-    }
-
-    async fn note_pauses(&self) -> Result<(), StoreError> {
-        let pauses = self.age.check().pauses();
-        self.store.note_pauses(pauses).await
     }
 
     /// Raises the `spread_by` of the store durably.
@@ -221,7 +212,8 @@ impl Node {
         if !status.unwrap_or_else(|| self.age.status()).is_checked() {
             return Err(StoreError::Unavailable);
         }
-        self.note_pauses().await?;
+        let pauses = self.age.check().pauses();
+        self.store.note_pauses(pauses).await?;
         let in_use = self.store.in_use()?;
         if is_note_due(in_use, now) {
             self.store.note_in_use(now).await?;

@@ -1,4 +1,4 @@
-//! Hands [stray copies](dynamo_core::repair::reap::stray) over to their replicas. The Merkle tree shows
+//! Hands [stray copies](dynamo_core::replica::stray) over to their replicas. The Merkle tree shows
 //! which partitions have records that do not belong here, so only those are read.
 
 use std::error::Error;
@@ -12,7 +12,7 @@ use dynamo_core::params::Durability;
 use dynamo_core::repair::admission::Kind;
 use dynamo_core::repair::merkle::{Prefix, TreeDigest};
 use dynamo_core::repair::messages::reap::ReapPresence;
-use dynamo_core::repair::reap::stray::{hint_targets, may_be_stray};
+use dynamo_core::replica::stray::{Finder, is_search_due, may_be_stray};
 use dynamo_core::versions::record::digest::RecordDigest;
 use service_kit::shutdown::Shutdown;
 use tokio::task::spawn_blocking;
@@ -36,8 +36,7 @@ pub(crate) async fn run(node: Arc<Node>, shutdown: Shutdown) {
 }
 
 async fn pass(node: &Arc<Node>) -> Result<(), Box<dyn Error + Send + Sync>> {
-    // With hints, the tree would also show their records.
-    let is_due = node.hints.totals().is_empty() && node.age.status().is_checked();
+    let is_due = is_search_due(!node.hints.totals().is_empty(), node.age.status());
     let Some(view) = node.view.load_full().filter(|_| is_due) else { return Ok(()) };
     for partition in view.partitions().iter().filter(|it| has_suspects(node, &view, *it)) {
         let (first, last) = view.partitions().range(partition);
@@ -50,8 +49,6 @@ async fn pass(node: &Arc<Node>) -> Result<(), Box<dyn Error + Send + Sync>> {
                 let digest = record.as_ref().map(RecordDigest::of);
                 (object, ReapPresence { digest, ..ReapPresence::default() })
             });
-            let found =
-                found.filter(|(object, _)| node.check_fence(&view, object.bucket()).is_ok());
             hand_over(node, &view, found.collect()).await;
             next = page.next.map(Some);
         }
@@ -75,10 +72,13 @@ pub(crate) async fn hand_over(
     found: Vec<(&ObjectKey, ReapPresence)>,
 ) {
     let Some(inventory) = node.possession.inventory() else { return };
+    let gap = node.store.gap();
+    let status = node.age.status();
+    let finder = Finder { me: node.me, view, inventory: &inventory, status, gap: gap.as_ref() };
     let mut hints = Vec::new();
     for (object, presence) in found {
         let reconciliation = node.reconciliation(object.bucket());
-        for target in hint_targets(node.me, view, &inventory, object, presence) {
+        for target in finder.hint_targets(object, presence) {
             let what = KeepWhat::Reference;
             hints.push(KeepRequest { object: object.clone(), target, what, reconciliation });
         }

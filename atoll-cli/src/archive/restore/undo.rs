@@ -10,8 +10,8 @@ use std::time::{Duration, SystemTime};
 use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::repair::merkle::scan_order;
 use dynamo_core::repair::survey::restore::rollback::Rollback;
+use dynamo_core::repair::survey::restore::undo::evidence::{self, BackupRun};
 use dynamo_core::repair::survey::restore::undo::{Undo, Witness};
-use dynamo_core::time::WallMs;
 use dynamo_core::versions::record::Record;
 use futures_util::{StreamExt, TryStreamExt};
 
@@ -27,9 +27,6 @@ use crate::output::{Failure, complain};
 
 /// The time by which the end of a span may be ahead: the operator's clock may be.
 const AHEAD_MAX: Duration = Duration::from_secs(5);
-
-/// The time by which the clock of a host may be ahead of that of a backup, without any doubt.
-const STAMP_LEAD_MAX: Duration = Duration::from_millis(50);
 
 /// A time on the command line. Without a fraction, it stands for a whole second.
 #[derive(Debug, Clone, Copy)]
@@ -69,10 +66,12 @@ pub(super) async fn await_end(from: Moment, to: Moment, clock: &Clock) -> Result
 pub(super) struct Span {
     from: Moment,
     to: Moment,
-    /// The first backup that began in the span, and the first after it.
+    times: evidence::Span,
     witnesses: Vec<Source>,
-    /// True if a backup may lack writes that another region has taken before it.
-    may_lag: bool,
+}
+
+fn run_of(backup: &Summary) -> BackupRun {
+    BackupRun { began: wall(backup.began()), ended: wall(backup.ended()), hints: backup.hints }
 }
 
 impl Span {
@@ -97,16 +96,13 @@ impl Span {
                 && !it.is_from_future(now)
                 && !it.is_overtaken(&all)
         };
-        let first_since = |time| all.iter().filter(is_usable).find(|it| it.began() >= time);
-        let mut chosen: Vec<_> =
-            [from.first, to.last].into_iter().filter_map(first_since).collect();
-        // The operator may have made it within the last second of the span.
-        if chosen.len() < 2 {
-            chosen.extend(first_since(to.first));
-        }
-        chosen.dedup_by_key(|it| &it.id);
+        let stated_to = wall(to.first);
+        let times =
+            evidence::Span { from: wall(from.first), to: wall(to.last), stated_to, may_lag };
+        let later: Vec<&Summary> = all.iter().filter(is_usable).collect();
+        let chosen = times.choose_witnesses(&Vec::from_iter(later.iter().copied().map(run_of)));
         let mut witnesses = Vec::new();
-        for summary in chosen {
+        for summary in chosen.into_iter().map(|index| later[index]) {
             job.output.note(format!("reading {}", with_age(summary, &job.clock)));
             let source = Source::new(repository.clone(), repository.snapshot(&summary.id).await?);
             match check(&source, job).await {
@@ -116,22 +112,13 @@ impl Span {
                 checked => witnesses.push(checked.map(|()| source)?),
             }
         }
-        Ok(Self { from, to, witnesses, may_lag })
+        Ok(Self { from, to, times, witnesses })
     }
 
     pub(super) fn rules(&self, job: &Job<'_>, bucket: &Bucket, rollback: Rollback) -> Undo {
-        let (earlier, from) = (&job.source.summary, wall(self.from.first));
         let delete_wins =
             rollback.delete_wins || job.source.buckets.delete_wins.contains(bucket.as_str());
-        // With the time of the backup as FROM, the operator includes all that it lacks.
-        let begins_at_backup = earlier.ended() >= self.from.first;
-        Undo {
-            rollback: Rollback { saved_at: from, delete_wins, ..rollback },
-            from,
-            to: wall(self.to.last),
-            unsaved_from: if begins_at_backup { from } else { wall(earlier.began()) },
-            saved_until: wall(earlier.ended() + STAMP_LEAD_MAX),
-        }
+        self.times.undo(Rollback { delete_wins, ..rollback }, run_of(&job.source.summary))
     }
 
     /// The times, and the backups with their ages.
@@ -154,8 +141,8 @@ async fn check(source: &Source, job: &Job<'_>) -> Result<(), Failure> {
 struct Cursor<'a> {
     records: Records<'a>,
     next: Option<(ObjectKey, Record)>,
-    complete_until: WallMs,
-    ended_at: WallMs,
+    span: evidence::Span,
+    run: BackupRun,
 }
 
 /// One part of all witnesses.
@@ -165,17 +152,11 @@ pub(super) struct Witnesses<'a>(Vec<Cursor<'a>>);
 impl<'a> Witnesses<'a> {
     pub(super) fn new(span: Option<&'a Span>, part: usize) -> Self {
         let Some(span) = span else { return Self::default() };
-        let cursor = |source: &'a Source| {
-            // One that began in the last second of the span counts as the backup after it.
-            let is_after = source.summary.began() >= span.to.first;
-            let least = WallMs(if is_after { wall(span.to.last).0 + 1 } else { 0 });
-            let has_all = source.summary.hints == Some(0) && !span.may_lag;
-            Cursor {
-                records: source.records(part).fuse().boxed_local(),
-                next: None,
-                complete_until: if has_all { wall(source.summary.began()) } else { WallMs(0) },
-                ended_at: wall(source.summary.ended()).max(least),
-            }
+        let cursor = |source: &'a Source| Cursor {
+            records: source.records(part).fuse().boxed_local(),
+            next: None,
+            span: span.times,
+            run: run_of(&source.summary),
         };
         Self(span.witnesses.iter().map(cursor).collect())
     }
@@ -183,7 +164,7 @@ impl<'a> Witnesses<'a> {
     /// The objects must come in scan order.
     pub(super) async fn of(&mut self, object: &ObjectKey) -> Result<Vec<Witness>, Failure> {
         let mut found = Vec::new();
-        for Cursor { records, next, complete_until, ended_at } in &mut self.0 {
+        for Cursor { records, next, span, run } in &mut self.0 {
             while next.as_ref().is_none_or(|(next, _)| scan_order(next, object).is_lt()) {
                 *next = records.try_next().await?;
                 if next.is_none() {
@@ -192,7 +173,7 @@ impl<'a> Witnesses<'a> {
             }
             let record =
                 next.take_if(|(next, _)| next == object).map(|it| it.1).unwrap_or_default();
-            found.push(Witness { record, complete_until: *complete_until, ended_at: *ended_at });
+            found.push(span.witness(*run, record));
         }
         Ok(found)
     }

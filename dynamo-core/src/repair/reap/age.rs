@@ -71,7 +71,7 @@ pub struct AgeCheck {
     /// The peers that have reported a damaged store.
     damaged: BTreeSet<NodeId>,
     /// True if a peer has responded that would know of a removal.
-    has_witness: bool,
+    has_informed_peer: bool,
 }
 
 impl AgeCheck {
@@ -83,7 +83,7 @@ impl AgeCheck {
             started,
             answered: BTreeSet::from([me]),
             damaged: BTreeSet::new(),
-            has_witness: false,
+            has_informed_peer: false,
         }
     }
 
@@ -135,7 +135,7 @@ impl AgeCheck {
     pub fn must_wait(&self, view: &ClusterView, grace_ms: Option<u64>) -> bool {
         self.started.0.saturating_sub(self.served.0)
             >= grace_ms.unwrap_or(TOMBSTONE_GRACE_MS_DEFAULT)
-            && !self.has_witness
+            && !self.has_informed_peer
             && !self.open(view).is_empty()
     }
 
@@ -148,7 +148,7 @@ impl AgeCheck {
             return false;
         }
         self.answered.insert(node);
-        self.has_witness |= !response.is_empty && !response.is_uninformed;
+        self.has_informed_peer |= !response.is_empty && !response.is_uninformed;
         self.has_missed(response, self.started)
     }
 

@@ -25,7 +25,6 @@
 //! | [`retirement`] | the old epochs that a marker replaces in a long clock |
 //! | [`age`] | stores from old snapshots, which have not taken part in a removal |
 //! | [`spread`] | the time from which the grace period counts |
-//! | [`stray`] | copies outside the replicas, which would block a removal forever |
 //! | [`round`] | the nodes to ask, the removals that the responses allow, and their order |
 //!
 //! Not here: requests, and when a round begins: after the owners of a partition agreed.
@@ -37,7 +36,6 @@ pub mod pauses;
 pub mod retirement;
 pub mod round;
 pub mod spread;
-pub mod stray;
 
 pub use candidate::{Candidate, must_end_epoch};
 pub use round::{NotNow, ReapCounts, ReapEffect, ReapEvent, ReapRound};

@@ -13,7 +13,7 @@
 //! period old. An outage that stops the rounds as well does not count toward the limit.
 //!
 //! The invariant does not cover what is reaped beyond that limit, or was before 0.10.0. There, a snapshot is
-//! detected because it has missed a round, which needs all peers. A [stray copy](super::stray) is handed
+//! detected because it has missed a round, which needs all peers. A [stray copy](crate::replica::stray) is handed
 //! over long before a sweep ends, so a snapshot that has one is older than the `spread_by` of its tombstone.
 
 use std::collections::BTreeMap;

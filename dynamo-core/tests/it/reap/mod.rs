@@ -8,6 +8,7 @@ mod early;
 mod pauses;
 mod retirement;
 mod spread;
+mod strays;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -176,6 +176,8 @@ fn a_new_store_takes_a_pause_over_only_if_all_sources_have_one() {
     assert_eq!(inherited_pause(&[snapshot, snapshot, HorizonResponse::default()]), Some(pause));
     assert_eq!(inherited_pause(&[snapshot, current]), None);
     let mut check = RestoreCheck::default();
-    check.inherit(node(1), pause);
-    assert!(is_detected(check, in_pause(), reading(now(), true)));
+    let now = reading(now(), true);
+    let inherited = check.inherit(node(1), &[snapshot], &Recovery::default(), &ring(false), now);
+    assert!(inherited.unwrap().pauses.unwrap().iter().eq([pause]));
+    assert!(is_detected(check, in_pause(), now));
 }

@@ -6,6 +6,7 @@
 //! - It writes values, never differences, so a second undo doubles nothing.
 //! - Where deletes win, it brings back no object and no field.
 
+pub mod evidence;
 mod fields;
 mod timeline;
 
