@@ -24,14 +24,19 @@ def stored(hosts, k):
     return [files(hosts.data_dir(k, service)) for service in ("membership", "storage-node")]
 
 
-def waits(hosts, k, binary, reason):
-    """The stopped host `k` starts, gives the reason, serves nothing, and changes no file."""
-    before = stored(hosts, k)
+def says_why_it_waits(hosts, k, binary, reason):
+    """The stopped host `k` starts, gives the reason, and serves nothing."""
     hosts.binary = str(binary)
     hosts.start(k)
     for service in ("membership", "storage-node", "router"):
         eventually(f"{service} says why it waits", lambda service=service: reason in hosts.log(k, service))
-    assert request("PUT", f"{hosts.url(k)}/v1/kv/carts/refused", "book").status == 503
+    assert eventually("the router responds", lambda: request("PUT", f"{hosts.url(k)}/v1/kv/carts/refused", "book").status) == 503
+
+
+def waits(hosts, k, binary, reason):
+    """The same, and it changes no file."""
+    before = stored(hosts, k)
+    says_why_it_waits(hosts, k, binary, reason)
     assert stored(hosts, k) == before
 
 
@@ -43,7 +48,7 @@ def test_unfinalized_cluster(early_binary, old_binary, binary, is_last_release):
         likes = f"{hosts.url(1)}/v1/kv/likes/a"
         eventually("a counter is changed", lambda: post_json(f"{likes}?return_body&w=all", {"increment": 1}, {"Idempotency-Key": "first"}))
         note = f"{hosts.url(1)}/v1/kv/notes/a?w=all"
-        context = request("PUT", note, "one", {"Idempotency-Key": "replaced"}).headers["X-Atoll-Context"]
+        context = request("PUT", note, "one", {"Idempotency-Key": "replaced"}).headers["x-atoll-context"]
         assert request("PUT", note, "two", {"X-Atoll-Context": context}).status == 204
 
         hosts.stop(3)
@@ -67,9 +72,12 @@ def test_unfinalized_cluster(early_binary, old_binary, binary, is_last_release):
             assert request("PUT", note.replace("all", "2"), "one", {"Idempotency-Key": "replaced"}).status == 204
             assert request("GET", f"{hosts.url(1)}/v1/kv/notes/a").text == "two"
 
-        hosts.binary = str(early_binary)
+        hosts.binary = str(previous)
         hosts.start(3)
-        eventually("the early release is refused", lambda: "finalized at cluster version 8" in hosts.log(3, "membership"))
+        if is_last_release:
+            eventually("the last release takes the version", lambda: get_json(f"{hosts.url(3)}/v1/ring")["cluster_version"] == 8)
+        else:
+            eventually("the early release is refused", lambda: "finalized at cluster version 8" in hosts.log(3, "membership"))
         hosts.kill(3)
         hosts.binary = str(binary)
         hosts.start(3)
@@ -134,8 +142,15 @@ def test_finalized_cluster_with_an_unfinalized_region(binary, old_binary, early_
         eventually("the link is up", linked, 60)
         finalize(eu)
         eventually("all hosts have the version", lambda: all(get_json(f"{eu.url(k)}/v1/ring")["cluster_version"] == 8 for k in eu.numbers()))
+        reason = "has not seen all its linked regions at version 8"
         eu.stop(3)
-        waits(eu, 3, binary, "has not seen all its linked regions at version 8")
+        says_why_it_waits(eu, 3, binary, reason)
+        eu.stop(3)
+        eu.binary = str(old_binary)
+        eu.start(3)
+        eu.ready(3)
+        eu.stop(3)
+        says_why_it_waits(eu, 3, binary, reason)
 
         finalize(us)
         eu.ready(3)

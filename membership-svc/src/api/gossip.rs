@@ -68,6 +68,15 @@ async fn read(state: &ApiState, request: Request) -> Result<GossipMessage, Probl
     require_json(&parts.headers)?;
     let held = state.bodies.read(&parts.headers, body).await?;
     state.agent.metrics.bytes_received.inc_by(held.bytes().len() as u64);
+    // An older release may write another protocol, and is still told why it is refused.
+    if let Some(supports) = sender_supports(&parts.headers) {
+        let admitted = state.agent.view().cluster_version().admit(supports);
+        admitted.map_err(|error| {
+            tracing::warn!(%error, "rejected gossip from an older release");
+            // An agent logs the detail of a refusal only if it has this code.
+            Problem::new(ErrorCode::WrongCluster, error.to_string())
+        })?;
+    }
     let decoded = GossipMessage::decode(held.bytes()).map_err(|error| match error {
         GossipDecodeError::Json(_) => Problem::new(ErrorCode::BadJson, error.to_string()),
         GossipDecodeError::Checksum => Problem::new(ErrorCode::DigestMismatch, error.to_string()),
@@ -79,14 +88,6 @@ async fn read(state: &ApiState, request: Request) -> Result<GossipMessage, Probl
     let message = decoded?;
     if let Some(shown) = parts.extensions.get::<PeerCertificate>() {
         shown.check(message.from)?;
-    }
-    if let Some(supports) = sender_supports(&parts.headers) {
-        let admitted = state.agent.view().cluster_version().admit(supports);
-        admitted.map_err(|error| {
-            tracing::warn!(node = %message.from, %error, "rejected gossip from an older release");
-            // An agent logs the detail of a refusal only if it has this code.
-            Problem::new(ErrorCode::WrongCluster, error.to_string())
-        })?;
     }
     Ok(message)
 }
