@@ -46,7 +46,8 @@ pub enum Unsupported {
     /// The cluster is too old.
     #[error(
         "the cluster has version {0}, and Atoll {RELEASE} needs {lowest}: run `atoll upgrade finalize` \
-         once all hosts run {OLDEST_PEER_RELEASE}, or stop all hosts and start them with {RELEASE}",
+         once all hosts run {OLDEST_PEER_RELEASE}, or take a backup, stop all hosts and start them with \
+         {RELEASE}, which cannot be undone",
         lowest = ClusterVersion::LOWEST
     )]
     Unfinalized(ClusterVersion),
@@ -54,7 +55,8 @@ pub enum Unsupported {
     #[error(
         "the cluster has not seen all its linked regions at version {lowest}, which Atoll {RELEASE} \
          needs: run `atoll upgrade finalize` with {OLDEST_PEER_RELEASE} in all of them and check \
-         `atoll region list`, or stop all hosts and start them with {RELEASE}",
+         `atoll region list`, or take a backup, stop all hosts and start them with {RELEASE}, which \
+         cannot be undone",
         lowest = ClusterVersion::LOWEST
     )]
     RegionsUnfinalized,

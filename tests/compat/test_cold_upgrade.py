@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from tests.compat.test_upgrade import files
+from tests.compat.test_upgrade import command, files
 from tests.support.harness import eventually
 from tests.support.hosts import Hosts
 from tests.support.http import get_json, post_json, request
@@ -54,6 +54,9 @@ def test_unfinalized_cluster(early_binary, old_binary, binary, is_last_release):
         hosts.stop(3)
         waits(hosts, 3, binary, "an older release runs on host-1, host-2")
         assert post_json(f"{likes}?return_body", {"increment": 1}) == 2
+        if is_last_release:
+            advice = command(hosts, str(binary), "upgrade", "status").stderr
+            assert "host-3 runs 0.11.0 too early" in advice and "remove it" not in advice and "all hosts are upgraded" not in advice, advice
         hosts.stop(3)
         hosts.binary = str(previous)
         hosts.start(3)

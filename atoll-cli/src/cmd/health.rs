@@ -80,7 +80,7 @@ impl Health {
             }
             note_warnings(&health, output);
             if health.more.get("upgrade_unfinalized").is_some_and(|flag| *flag == true) {
-                output.note(super::upgrade::UNFINALIZED);
+                output.note(super::upgrade::unfinalized());
             }
         }
         let well = health.status == "healthy" || (health.status == "degraded" && !self.strict);

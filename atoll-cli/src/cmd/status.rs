@@ -56,7 +56,7 @@ pub(crate) async fn run(client: &Client, output: Output) -> Done {
         super::health::note_warnings(health, output);
     }
     if cluster.upgrade_unfinalized {
-        output.note(super::upgrade::UNFINALIZED);
+        output.note(super::upgrade::unfinalized());
     }
     if cluster.staged > 0 {
         output.note(format!("{} staged changes; see `atoll plan`", cluster.staged));

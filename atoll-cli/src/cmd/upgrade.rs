@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use atoll_client::{Client, ProcessState, UpgradeStatus};
 use clap::Subcommand;
-use dynamo_core::cluster_version::{RELEASE, Unsupported};
+use dynamo_core::cluster_version::{OLDEST_PEER_RELEASE, RELEASE, Unsupported};
 use dynamo_core::membership::buckets::quorums::session_warnings;
 use dynamo_core::membership::cluster_view::ClusterView;
 use serde_json::json;
@@ -14,8 +14,12 @@ use crate::exit;
 use crate::output::{Done, Failure, Output, table};
 
 /// The next step while an upgrade is not finalized.
-pub(crate) const UNFINALIZED: &str = "the upgrade is not finalized, so hosts can still go back to \
-    the last release; once `atoll upgrade status` shows all hosts upgraded, run `atoll upgrade finalize`";
+pub(crate) fn unfinalized() -> String {
+    format!(
+        "the upgrade is not finalized, so hosts can still go back, but not beyond {OLDEST_PEER_RELEASE}; \
+         once `atoll upgrade status` shows all hosts upgraded, run `atoll upgrade finalize`"
+    )
+}
 
 /// Time for the new version to reach every process. Gossip takes a few seconds.
 const SPREAD_TIME_MAX: Duration = Duration::from_secs(30);
@@ -43,17 +47,30 @@ pub enum UpgradeCommand {
 
 impl UpgradeCommand {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
-        let status = client.cluster().upgrade_status().await?;
+        let mut status = client.cluster().upgrade_status().await?;
+        let ring = client.cluster().ring().await?;
+        let warnings = session_warnings(&ring);
+        let view = ClusterView::from_snapshot(ring).ok();
+        let too_old = view.and_then(|view| view.check_current().err());
+        if too_old.is_some() {
+            name_waiting_hosts(&mut status);
+        }
         match self {
-            Self::Status => {
-                let ring = client.cluster().ring().await?;
-                let warnings = session_warnings(&ring);
-                let view = ClusterView::from_snapshot(ring).ok();
-                let too_old = view.and_then(|view| view.check_current().err());
-                show(&status, &warnings, too_old, output)
-            }
+            Self::Status => show(&status, &warnings, too_old, output),
             Self::Finalize { yes } => finalize(client, &status, yes, output).await,
         }
+    }
+}
+
+/// A host of this release waits in a cluster that is too old for it. The older router takes it for stopped.
+fn name_waiting_hosts(status: &mut UpgradeStatus) {
+    for process in status.processes.iter().filter(|it| it.release.as_deref() == Some(RELEASE)) {
+        let name = &process.name;
+        status.obstacles.retain(|obstacle| !obstacle.starts_with(&format!("{name} ")));
+        status.obstacles.push(format!(
+            "{name} runs {RELEASE} too early, and waits: install its previous release again, or \
+             upgrade the stopped cluster as a whole"
+        ));
     }
 }
 
@@ -86,14 +103,12 @@ fn show(
     for warning in warnings {
         output.note(format!("warning: {warning}"));
     }
-    if let Some(reason) = too_old {
-        output.note(reason.to_string());
-        output.note(format!("until then, a host that runs {RELEASE} waits, and does not respond"));
-    }
     for obstacle in obstacles {
         output.note(obstacle);
     }
-    if !finalized && obstacles.is_empty() {
+    if let Some(reason) = too_old {
+        output.note(reason.to_string());
+    } else if !finalized && obstacles.is_empty() {
         output.note("all hosts are upgraded; to end downgrades, run `atoll upgrade finalize`");
     }
     Ok(exit::OK)
@@ -123,6 +138,9 @@ async fn finalize(client: &Client, before: &UpgradeStatus, yes: bool, output: Ou
         let already = if done.changed { "" } else { "already " };
         let version = done.cluster_version;
         output.line(format!("the upgrade is {already}finalized: cluster version {version}"))?;
+        if !version.is_current() {
+            output.note(Unsupported::Unfinalized(version).to_string());
+        }
     }
     Ok(exit::OK)
 }

@@ -19,9 +19,9 @@ use crate::time::WallMs;
 pub enum Awaited {
     #[error(
         "a rolling upgrade needs a finalized {OLDEST_PEER_RELEASE}, but this cluster {}, and an older \
-         release runs on {}. The data of this host is unchanged. Either stop all hosts and start them \
-         with {RELEASE}, or install this host's previous release again, and run `atoll upgrade finalize` \
-         in every region once all hosts run {OLDEST_PEER_RELEASE}",
+         release runs on {}. The data of this host is unchanged. Install its previous release again, \
+         and run `atoll upgrade finalize` in every region once all hosts run {OLDEST_PEER_RELEASE}. Or take \
+         a backup, stop all hosts and start them with {RELEASE}, which cannot be undone",
         shortcoming(*version),
         names.join(", ")
     )]

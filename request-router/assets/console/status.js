@@ -72,7 +72,7 @@ function alarms(failing) {
 
 // An unfinalized upgrade is no trouble, but it has a next step.
 const upgradeNote = () => Boolean(sources.health.data?.upgrade_unfinalized) && h('div.note', { 'data-key': 'upgrade' },
-  h('p', {}, h('b', {}, 'The upgrade is not finalized'), ', so hosts can still go back to the last release. Once all hosts run the new release, run', h('code', {}, 'atoll upgrade finalize')));
+  h('p', {}, h('b', {}, 'The upgrade is not finalized'), ', so hosts can still go back by one release. Once all hosts run the new release, run', h('code', {}, 'atoll upgrade finalize')));
 
 function freshness(failing) {
   if (document.hidden) return state('none', 'paused');

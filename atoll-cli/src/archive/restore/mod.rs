@@ -183,7 +183,11 @@ impl Restore {
             );
         }
         let view = ClusterView::from_snapshot(ring.clone()).map_err(failed)?;
-        view.check_current().map_err(|error| Failure::new(exit::CONFLICT, error.to_string()))?;
+        view.check_current().map_err(|error| {
+            let message =
+                format!("restore with the `atoll` of the cluster's release, because {error}");
+            Failure::new(exit::CONFLICT, message)
+        })?;
         let partitions = view.partitions();
         if let Some(other) = self.partitions.iter().find(|it| **it >= partitions.get()) {
             let message = format!("the cluster has no partition {other}; see `atoll ring`");
