@@ -78,7 +78,10 @@ impl Regions {
         let hello = hello.map_err(explain)?;
         let call = (sent, self.runner.clock.wall());
         region.progress.lock().clock_skew_ms = hello.time_ms.map(|time| clock_skew_ms(call, time));
-        finalizing::check(&view, &hello).map_err(|refusal| refusal.to_string())?;
+        region.progress.lock().current =
+            hello.cluster_version.is_current().then_some(hello.cluster);
+        let current = self.all().iter().filter_map(|it| it.progress.lock().current).collect();
+        finalizing::check(&view, &hello, &current).map_err(|refusal| refusal.to_string())?;
         if linked != Some(hello.cluster) {
             let mut known = view.links().chain(view.forgotten_links()).map(|link| link.cluster);
             // In all other cases the agent refuses the link, and says why.
@@ -164,7 +167,8 @@ impl Regions {
                 if hello.cluster != probe.cluster {
                     return Err(format!("{url} leads to another cluster"));
                 }
-                finalizing::check(&view, &hello).map_err(|refusal| refusal.to_string())
+                let checked = finalizing::check(&view, &hello, &Default::default());
+                checked.map_err(|refusal| refusal.to_string())
             });
         }
         calls.join_all().await.into_iter().collect()

@@ -81,6 +81,8 @@ struct Progress {
     waiting: u64,
     is_refusing: bool,
     is_forgotten_there: bool,
+    /// Its cluster, if its last handshake has shown a version that this build writes.
+    current: Option<ClusterId>,
     comparisons: compare::Comparisons,
     /// Why some records of the last page of fresh rows got no response.
     failure: Option<String>,

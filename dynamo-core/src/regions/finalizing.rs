@@ -6,6 +6,8 @@
 //! Invariant: a cluster sends nothing to a region that may not read its shared buckets. Comparisons pass
 //! records on, so it makes no link with a neighbor of such a region either.
 
+use std::collections::BTreeSet;
+
 use super::messages::HandshakeResponse;
 use crate::cluster_version::ClusterVersion;
 use crate::id::ClusterId;
@@ -25,8 +27,8 @@ pub enum VersionRefusal {
     )]
     OlderHere(ClusterVersion),
     #[error(
-        "one of the two regions is linked with a third whose upgrade is not finalized; run \
-         `atoll upgrade finalize` in all regions first"
+        "one of the two regions is linked with a third that it has not seen finalized; run \
+         `atoll upgrade finalize` in all regions, and check `atoll region list` there"
     )]
     OlderThird,
 }
@@ -37,16 +39,24 @@ pub(super) fn version_beside(view: &ClusterView, other: ClusterId) -> ClusterVer
     if has_third { view.shared_version() } else { view.cluster_version() }
 }
 
-/// Checks that this cluster may link the region that said `there`, or go on sending to it.
-pub fn check(view: &ClusterView, there: &HandshakeResponse) -> Result<(), VersionRefusal> {
+/// Checks that this cluster may link the region that said `there`, or go on sending to it. `current` are the
+/// regions that it has seen at a version which this build writes.
+pub fn check(
+    view: &ClusterView,
+    there: &HandshakeResponse,
+    current: &BTreeSet<ClusterId>,
+) -> Result<(), VersionRefusal> {
     let is_new = view.links().all(|link| link.cluster != there.cluster);
     let needed = if is_new { view.cluster_version() } else { view.shared_version() };
     let beside = there.regions.version();
+    // The other region may have yet to hear what this one knows of a third.
+    let mut thirds = there.links.iter().filter(|it| !it.forgotten && it.cluster != view.cluster());
+    let has_old_third = !beside.is_current() && thirds.any(|it| !current.contains(&it.cluster));
     if there.cluster_version < needed {
         Err(VersionRefusal::OlderThere(there.cluster_version))
     } else if is_new && there.cluster_version > needed {
         Err(VersionRefusal::OlderHere(needed))
-    } else if !beside.is_current() || (is_new && beside != view.shared_version()) {
+    } else if has_old_third || (is_new && beside != view.shared_version()) {
         Err(VersionRefusal::OlderThird)
     } else {
         Ok(())

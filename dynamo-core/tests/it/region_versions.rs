@@ -42,7 +42,7 @@ fn finalized(cluster: ClusterId, links: &[ClusterId]) -> ClusterView {
 }
 
 fn verdict(here: &ClusterView, there: &ClusterView) -> Result<(), VersionRefusal> {
-    check(here, &hello(there, here.cluster()))
+    check(here, &hello(there, here.cluster()), &[].into())
 }
 
 #[test]
@@ -79,6 +79,8 @@ fn nothing_is_sent_to_a_region_that_still_writes_version_7() {
     let waiting = RingSnapshot { regions, ..snapshot(US, 8, &[EU, AP]) };
     let waiting = ClusterView::from_snapshot(waiting).unwrap();
     assert_eq!(verdict(&here, &waiting), Err(VersionRefusal::OlderThird));
+    let knowing_better = check(&here, &hello(&waiting, EU), &[US, AP].into());
+    assert_eq!(knowing_better, Ok(()), "this region has seen the third one finalized");
     let old = VersionRefusal::OlderThere(ClusterVersion(7));
     assert_eq!(verdict(&here, &region(US, 7, &[EU])), Err(old));
 }
