@@ -1,5 +1,6 @@
 """Clusters below the lowest cluster version, which are upgraded as a whole."""
 
+import json
 import secrets
 import shutil
 
@@ -152,8 +153,20 @@ def test_finalized_cluster_with_an_unfinalized_region(binary, old_binary, early_
         eu.binary = str(old_binary)
         eu.start(3)
         eu.ready(3)
+        warnings = json.loads(command(eu, str(binary), "upgrade", "status", "--json").stdout)["warnings"]
+        assert any(reason in warning for warning in warnings), warnings
+
+        # An agent without its files learns of the region only from its peers, and exits once.
         eu.stop(3)
-        says_why_it_waits(eu, 3, binary, reason)
+        shutil.rmtree(eu.data_dir(3, "membership"))
+        eu.binary = str(binary)
+        logged = len(eu.log(3, "membership"))
+
+        def waits_again():
+            eu.start(3)
+            return reason in eu.log(3, "membership")[logged:]
+
+        eventually("the empty agent waits", waits_again, 120, 1)
 
         finalize(us)
         eu.ready(3)

@@ -5,8 +5,10 @@ use std::time::{Duration, Instant};
 use atoll_client::{Client, ProcessState, UpgradeStatus};
 use clap::Subcommand;
 use dynamo_core::cluster_version::{OLDEST_PEER_RELEASE, RELEASE, Unsupported};
+use dynamo_core::id::NodeId;
 use dynamo_core::membership::buckets::quorums::session_warnings;
 use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::operators::messages::upgrade::ProcessUpgrade;
 use serde_json::json;
 
 use super::confirm::{can_ask, is_agreed};
@@ -47,24 +49,46 @@ pub enum UpgradeCommand {
 
 impl UpgradeCommand {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
-        let mut status = client.cluster().upgrade_status().await?;
-        let ring = client.cluster().ring().await?;
-        let warnings = session_warnings(&ring);
-        let view = ClusterView::from_snapshot(ring).ok();
-        let too_old = view.and_then(|view| view.check_current().err());
-        if too_old.is_some() {
-            name_waiting_hosts(&mut status);
-        }
+        let (status, too_old) = status_with_age(client).await?;
         match self {
-            Self::Status => show(&status, &warnings, too_old, output),
+            Self::Status => {
+                let warnings = session_warnings(&client.cluster().ring().await?);
+                show(&status, &warnings, too_old, output)
+            }
             Self::Finalize { yes } => finalize(client, &status, yes, output).await,
         }
     }
 }
 
-/// A host of this release waits in a cluster that is too old for it. The older router takes it for stopped.
-fn name_waiting_hosts(status: &mut UpgradeStatus) {
-    for process in status.processes.iter().filter(|it| it.release.as_deref() == Some(RELEASE)) {
+/// The reason why a host of this release cannot work in the cluster.
+async fn too_old(client: &Client) -> Result<Option<Unsupported>, Failure> {
+    let view = ClusterView::from_snapshot(client.cluster().ring().await?).ok();
+    Ok(view.and_then(|view| view.check_current().err()))
+}
+
+fn runs_this_release(process: &ProcessUpgrade) -> bool {
+    process.release.as_deref() == Some(RELEASE)
+}
+
+/// Refuses a new host of this release that would only wait.
+pub(crate) async fn check_joiner(client: &Client, node: NodeId) -> Result<(), Failure> {
+    let Some(reason) = too_old(client).await? else { return Ok(()) };
+    let status = client.cluster().upgrade_status().await?;
+    if status.processes.iter().any(|it| it.node == node && runs_this_release(it)) {
+        return Err(Failure::new(
+            exit::CONFLICT,
+            format!("the new host runs {RELEASE}, but {reason}"),
+        ));
+    }
+    Ok(())
+}
+
+/// The status, and why the cluster is [too old](too_old). A host of this release then waits, and an older
+/// router takes it for stopped.
+async fn status_with_age(client: &Client) -> Result<(UpgradeStatus, Option<Unsupported>), Failure> {
+    let mut status = client.cluster().upgrade_status().await?;
+    let too_old = too_old(client).await?;
+    for process in status.processes.iter().filter(|it| too_old.is_some() && runs_this_release(it)) {
         let name = &process.name;
         status.obstacles.retain(|obstacle| !obstacle.starts_with(&format!("{name} ")));
         status.obstacles.push(format!(
@@ -72,6 +96,7 @@ fn name_waiting_hosts(status: &mut UpgradeStatus) {
              upgrade the stopped cluster as a whole"
         ));
     }
+    Ok((status, too_old))
 }
 
 fn show(
@@ -82,7 +107,9 @@ fn show(
 ) -> Done {
     if output.is_json() {
         let mut document = json!(status);
-        document["warnings"] = json!(warnings);
+        document["warnings"] = json!(
+            warnings.iter().cloned().chain(too_old.map(|it| it.to_string())).collect::<Vec<_>>()
+        );
         output.document(&document)?;
         return Ok(exit::OK);
     }

@@ -180,7 +180,7 @@ impl Store {
         let me = NodeState {
             node: identity.node_id,
             stamp: Stamp { incarnation: identity.incarnation, life: 0, version: 0 },
-            name: identity.node_id.to_string(),
+            name: "this-host".to_owned(),
             zone: None,
             weight: WEIGHT_DEFAULT,
             addresses: Addresses::default(),

@@ -13,6 +13,7 @@ use super::commit_alone::{NotCommitted, commit_alone};
 use super::settle::{Goal, wait_for};
 use super::wish::Wish;
 use super::{Apply, check_asked, find};
+use crate::cmd::upgrade::check_joiner;
 use crate::exit;
 use crate::output::{Done, Failure, Output};
 
@@ -43,6 +44,7 @@ impl Join {
             if status == MemberStatus::Member {
                 break node;
             }
+            check_joiner(client, node).await?;
             let wishes = BTreeSet::from([Wish::Join { node }]);
             let Err(not) = commit_alone(client, &wishes, &self.apply, output).await else {
                 break node;
