@@ -18,6 +18,8 @@
 //!   instead. So the answers of a store never admit the one that replaces it.
 //! - The check trusts nothing that comes with the snapshot. Its ring may lack nodes, so the store remembers its
 //!   pauses. Its clock may be wrong, so only the cluster's time can show that no check is needed.
+//! - A node that joins later waits for that time only if the ring is large enough to have one. In a smaller
+//!   ring it is compared at once, unless its own clock would give another result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -27,6 +29,7 @@ use crate::cluster_version::ClusterVersion;
 use crate::id::{NodeId, StoreId};
 use crate::limits::{AGE_ANSWER_LIFETIME, RESTORED_MS};
 use crate::membership::cluster_view::ClusterView;
+use crate::membership::host_status::is_too_small;
 use crate::repair::messages::reap::HorizonResponse;
 use crate::repair::reap::age::{AgeCheck, SetBack};
 use crate::repair::reap::pauses::{Pause, Pauses};
@@ -266,7 +269,8 @@ impl RestoreCheck {
         self.date_start(now);
         let response = self.set_back.map_or(response, |it| it.evidence(response));
         let depends_on_clock = |age: &AgeCheck| age.depends_on_clock(response, now.wall);
-        let needs_date = |age: &AgeCheck| self.is_complete && !age.has_answered(peer);
+        let can_date = !is_too_small(view.members().count());
+        let needs_date = |age: &AgeCheck| can_date && self.is_complete && !age.has_answered(peer);
         let is_undecided = |age| (!now.is_cluster_time && depends_on_clock(age)) || needs_date(age);
         if self.age.as_ref().is_some_and(is_undecided) {
             // Either clock may be the wrong one, so the peer is asked again.
@@ -278,8 +282,9 @@ impl RestoreCheck {
             self.admitted_until.insert(peer, now.mono.plus(AGE_ANSWER_LIFETIME));
         }
         // While a node is awaited, the others may learn of a removal from it.
-        let is_open = !self.pauses.has_compared(peer) || self.pauses.awaits_node(view);
-        let has_missed = is_open && self.pauses.is_proof(response, self.told);
+        let pauses = if self.is_complete { self.pauses() } else { self.pauses.clone() };
+        let is_open = !pauses.has_compared(peer) || pauses.awaits_node(view);
+        let has_missed = is_open && pauses.is_proof(response, self.told);
         if self.is_too_old(peer, response, view, now.wall) || has_missed {
             self.proof.get_or_insert(response);
         } else if !response.is_damaged {

@@ -66,6 +66,8 @@ pub enum RestoreMutant {
     TrustsOwnClock,
     /// The check ends with the nodes in the ring of the snapshot.
     TrustsOwnRing,
+    /// A cluster of two hosts waits for the time of a majority, as a larger one does.
+    SmallClusterAwaitsMajority,
     /// A restart forgets the pauses of a store.
     PausesNotStored,
 }
@@ -170,7 +172,7 @@ pub fn run_with_late_peer(
             region.start(&[owners[0]], now);
         }
         Deception::OldRing | Deception::OldRingAndRestart | Deception::OldRingAndNewStore => {
-            let ring = region.ring_of_one(owners[0]);
+            let ring = region.ring_of(&owners[..1]);
             region.start_under(owners[0], &ring, now);
             if deception != Deception::OldRing {
                 region.nodes[owners[0]].stop(now);
@@ -224,6 +226,35 @@ pub fn run_after_set_back(seed: u64, mutant: Option<RestoreMutant>) -> Result<()
     run.write(0, 0, Action::Delete);
     run.until_reaped()?;
     run.restore(host, snapshot, (host + 1) % HOSTS)
+}
+
+/// Runs one seed in which a host starts alone, and then meets the only other one. No majority ever confirms
+/// its clock. It must share its records, unless it has returned from a snapshot, with a right or a slow clock.
+pub fn run_in_small_cluster(seed: u64, mutant: Option<RestoreMutant>) -> Result<(), String> {
+    let mut run = Run::new(4 * seed, mutant);
+    let taken_at = run.world.now;
+    let snapshot = run.region().nodes[0].snapshot(taken_at);
+    run.write(0, 0, Action::Delete);
+    run.until_reaped()?;
+    run.stop_all();
+    let now = run.world.now;
+    let region = run.region();
+    let is_snapshot = !seed.is_multiple_of(3);
+    if is_snapshot {
+        region.nodes[0].disk = snapshot;
+    }
+    let lag = if seed % 3 == 2 { now.since(taken_at) } else { Duration::ZERO };
+    region.nodes[0].unchecked_lag = Some(lag);
+    region.start_under(0, &region.ring_of(&[0]), now);
+    if mutant != Some(RestoreMutant::SmallClusterAwaitsMajority) {
+        region.view = region.ring_of(&[0, 1]);
+    }
+    region.start_under(1, &region.view.clone(), now);
+    match (region.admits(0, 1, now), is_snapshot) {
+        (false, false) => Err("a restarted host gives no data to a new one".to_owned()),
+        (true, true) => Err("a snapshot gives its records to a current host".to_owned()),
+        _ => Ok(()),
+    }
 }
 
 /// Runs one seed without any sweep. The tombstone must be reaped all the same.
@@ -423,10 +454,10 @@ impl Run {
 }
 
 impl Region {
-    /// The ring of a time in which `host` was the only one.
-    fn ring_of_one(&self, host: usize) -> Arc<ClusterView> {
+    /// The ring of a time in which these `hosts` were the only ones.
+    fn ring_of(&self, hosts: &[usize]) -> Arc<ClusterView> {
         let mut ring = self.view.to_snapshot();
-        ring.nodes.retain(|node| node.id == self.nodes[host].id());
+        ring.nodes.retain(|node| hosts.contains(&Self::index(node.id)));
         ring.owners.fill(Some(0));
         viewed(ring)
     }

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use simulation::regions::restores::{
-    Deception, RestoreMutant, run, run_after_set_back, run_with_late_peer, run_without_settling,
+    Deception, RestoreMutant, run, run_after_set_back, run_in_small_cluster, run_with_late_peer,
+    run_without_settling,
 };
 use simulation::regions::{RegionMutant, lifespans};
 
@@ -51,6 +52,15 @@ fn a_new_store_is_judged_right_after_the_time_was_set_back() {
         let broken = run_after_set_back(seed, Some(mutant)).expect_err("the mutant is noticed");
         assert!(broken.starts_with(expected), "{mutant:?}: {broken}");
     }
+}
+
+#[test]
+fn a_restarted_host_of_a_small_cluster_shares_its_records_and_a_snapshot_does_not() {
+    for seed in 0..9 {
+        assert_eq!(run_in_small_cluster(seed, None), Ok(()), "seed {seed}");
+    }
+    let broken = run_in_small_cluster(0, Some(RestoreMutant::SmallClusterAwaitsMajority));
+    assert!(broken.is_err_and(|what| what.starts_with("a restarted host gives no data")));
 }
 
 #[test]

@@ -103,7 +103,7 @@ impl RingSummary {
 }
 
 /// True if so few `members` cannot outvote a wrong clock. They do not wait for each other.
-fn is_too_small(members: usize) -> bool {
+pub(crate) fn is_too_small(members: usize) -> bool {
     members < CLOCKS_COMPARED_MIN
 }
 
