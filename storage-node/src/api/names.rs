@@ -7,7 +7,7 @@ use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
-use dynamo_core::key::Bucket;
+use dynamo_core::key::{Bucket, ObjectKey};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::replica::damage::lists_with_fragment;
 use dynamo_core::requests::listing::message::{NamesPage, NamesRequest, expiry_time};
@@ -58,6 +58,7 @@ fn read(
     deadline: Option<Mono>,
 ) -> Result<NamesPage, StoreError> {
     let before = held(node, view, &request.bucket);
+    let mut damaged = fragments(node, view, &request.bucket);
     let to = request.to.as_ref().map(|to| to.0.as_ref());
     let doubts_clock = node.status.doubts_clock();
     let now = expiry_time(doubts_clock, node.clock.wall());
@@ -70,21 +71,27 @@ fn read(
     };
     let found = node.store.names(&range, request.living, deadline)?;
     // A partition that came or went while the names were read may be there in part.
-    let held = held(node, view, &request.bucket).filtered(|partition| before.contains(partition));
+    let mut held =
+        held(node, view, &request.bucket).filtered(|partition| before.contains(partition));
+    damaged.extend(fragments(node, view, &request.bucket));
+    for object in damaged.iter().filter(|it| request.spans(it.key().as_ref(), found.end.as_deref()))
+    {
+        held.remove(view.ring().partition_of(object.position()));
+    }
     Ok(NamesPage { ring: view.version(), held, names: found.names, end: found.end, doubts_clock })
 }
 
-/// The partitions of which the index has all names of `bucket` in their true state; none while it is
-/// incomplete.
+/// The partitions of which the index has all names of `bucket`; none while it is incomplete.
 fn held(node: &Node, view: &ClusterView, bucket: &Bucket) -> PartitionSet {
     let Some(inventory) = node.possession.inventory().filter(|_| node.store.has_names()) else {
         return PartitionSet::empty(view.partitions());
     };
-    let mut held = inventory.confirmed(view, node.me, bucket);
-    for object in node.store.lost_objects().iter().filter(|object| object.bucket() == bucket) {
-        if node.store.has_fragment(object) && !lists_with_fragment(view.bucket(bucket).n) {
-            held.remove(view.ring().partition_of(object.position()));
-        }
-    }
-    held
+    inventory.confirmed(view, node.me, bucket)
+}
+
+/// The damaged objects of `bucket` whose names may not be in their true state.
+fn fragments(node: &Node, view: &ClusterView, bucket: &Bucket) -> Vec<ObjectKey> {
+    let counts = !lists_with_fragment(view.bucket(bucket).n);
+    let lost = node.store.lost_objects().into_iter();
+    lost.filter(|it| counts && it.bucket() == bucket && node.store.has_fragment(it)).collect()
 }

@@ -48,6 +48,14 @@ impl NamesRequest {
             && self.to.as_ref().is_none_or(|to| fits(&to.0))
             && (1..=NAMES_LIVING_MAX).contains(&self.living)
     }
+
+    /// True if the page for this request says anything about `name`. `end` is its [`NamesPage::end`].
+    pub fn spans(&self, name: &[u8], end: Option<&[u8]>) -> bool {
+        let is_reached = |end| if self.reverse { name >= end } else { name <= end };
+        name >= &self.from[..]
+            && self.to.as_ref().is_none_or(|to| name < to.0.as_ref())
+            && end.is_none_or(is_reached)
+    }
 }
 
 /// One name of a page.
@@ -63,7 +71,7 @@ pub struct Name {
 pub struct NamesPage {
     /// The ring that the node works with.
     pub ring: RingVersion,
-    /// The partitions of which it has every record of the bucket.
+    /// The partitions of which it has every record of the bucket, as far as the page [spans](NamesRequest::spans).
     pub held: PartitionSet,
     /// The names in the requested order, each once.
     pub names: Vec<Name>,
@@ -196,6 +204,20 @@ mod tests {
         assert_eq!(NamesPage::decode(frame.into(), false).unwrap(), page());
         let doubted = NamesPage { doubts_clock: true, ..page() }.encode().unwrap();
         assert!(doubted.ends_with(br#""end":1,"doubts_clock":true}aabb"#));
+    }
+
+    #[test]
+    fn a_page_spans_the_names_from_its_beginning_to_its_end() {
+        let spanned = |reverse, end: Option<&str>| {
+            let to = Some(Bound("e".into()));
+            let bucket = "b".parse().unwrap();
+            let request = NamesRequest { bucket, from: "b".into(), to, living: 1, reverse };
+            let spans = |name: &&str| request.spans(name.as_bytes(), end.map(str::as_bytes));
+            ["a", "b", "c", "d", "e"].into_iter().filter(spans).collect::<String>()
+        };
+        assert_eq!(spanned(false, None), "bcd");
+        assert_eq!(spanned(false, Some("c")), "bc");
+        assert_eq!(spanned(true, Some("c")), "cd");
     }
 
     #[test]
