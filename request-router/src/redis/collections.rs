@@ -274,9 +274,13 @@ impl Run<'_> {
         let emptied = found.take_if(|found| found.is_emptied());
         let (change, reply) = plan(addition, found.as_ref())?;
         let is_plain = found.as_ref().is_some_and(|found| found.view.kind.is_none());
-        // `HSET` stores a number as a string.
-        let convert =
-            is_plain || (found.is_some() && matches!(addition, Addition::FieldIncrement(..)));
+        let convert = match addition {
+            // A `SET` may come after the read.
+            Addition::Increment(_) => true,
+            // `HSET` stores a number as a string.
+            Addition::FieldIncrement(..) => found.is_some(),
+            Addition::Fields { .. } | Addition::Members(_) => is_plain,
+        };
         let expires_at = expires_at.or_else(|| self.longer_expiry(found.as_ref()?));
         let change = Action::Change { json: self.encoded(&change)?, expires_at, convert };
         if let Some(emptied) = emptied {
@@ -291,10 +295,19 @@ impl Run<'_> {
         // `HSET` also replaces the increments that came since the read.
         let replaces = matches!(addition, Addition::Fields { .. });
         let context = found.filter(|_| !is_plain && !replaces).and_then(|found| found.context);
-        let written = match self.write_unless_deleted(key, change.clone(), context, counts).await? {
-            Some(written) => written,
-            None => self.write(key, change, None, counts).await??,
+        let has_context = context.is_some();
+        let mut written = self.write(key, change.clone(), context, counts).await?;
+        let is_refused = |written: &Result<_, Problem>, code| {
+            written.as_ref().is_err_and(|problem| problem.code() == code)
         };
+        if has_context && is_refused(&written, ErrorCode::KeyDeleted) {
+            written = self.write(key, change, None, counts).await?;
+        }
+        if is_refused(&written, ErrorCode::WrongType) {
+            // Another value has come since the read. Redis has its own error for text that is no integer.
+            plan(addition, self.read(key, true).await?.as_ref())?;
+        }
+        let written = written?;
         // The coordinator may know of increments that came since the read.
         let value = written.values.first().and_then(|json| serde_json::from_slice(json).ok());
         let number = value.and_then(|value: Value| match addition {
