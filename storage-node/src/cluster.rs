@@ -37,17 +37,6 @@ use crate::store::StoreError;
 /// is up.
 pub const RING_READY: &str = "ring";
 
-/// Reasons for which a node stops by itself.
-#[derive(Debug, thiserror::Error)]
-pub enum ClusterError {
-    /// The data belongs to another cluster than the agent.
-    #[error(transparent)]
-    Foreign(#[from] NodeFileError),
-    /// A newer process of this node is running. This one must not write any more.
-    #[error("a newer process of this node is running, so this one stops: {0}")]
-    Fenced(String),
-}
-
 /// Reads a ring snapshot.
 pub fn parse_view(json: &[u8]) -> Result<ClusterView, String> {
     let snapshot: RingSnapshot = serde_json::from_slice(json).map_err(|e| e.to_string())?;
@@ -126,7 +115,7 @@ async fn call(
 
 /// Takes over every new ring, until the stop.
 ///
-/// Returns [`ClusterError::Foreign`] if the ring belongs to another cluster than the data.
+/// Returns [`NodeFileError::Foreign`] if the ring belongs to another cluster than the data.
 pub async fn follow(
     node: Arc<Node>,
     identity: PeerIdentity,
@@ -135,7 +124,7 @@ pub async fn follow(
     prober: Prober,
     changed: Arc<tokio::sync::Notify>,
     shutdown: Shutdown,
-) -> Result<(), ClusterError> {
+) -> Result<(), NodeFileError> {
     // They end with this function. New rings do not wait for silent peers.
     let mut tasks = JoinSet::new();
     if shutdown.unless_requested(catch_up(&node, &mut rings, &prober)).await.is_none() {
@@ -248,15 +237,13 @@ async fn adopt(node: &Node, view: &Arc<ClusterView>) -> Result<(), StoreError> {
 }
 
 /// Reports the store to the local agent each second and on every change, until the stop.
-///
-/// Returns [`ClusterError::Fenced`] if the agent knows a newer process of this node.
 pub async fn advertise(
     node: Arc<Node>,
     client: PeerClient,
     agent: String,
     changed: Arc<tokio::sync::Notify>,
     shutdown: Shutdown,
-) -> Result<(), ClusterError> {
+) {
     let mut healthy = true;
     let (mut bytes, mut size_due) = (None, node.clock.mono());
     loop {
@@ -291,9 +278,6 @@ pub async fn advertise(
                 *node.agent.lock() =
                     AgentContact { failing_since: None, join_obstacle, lacks_history };
             }
-            Err(problem) if problem.code() == ErrorCode::StaleIncarnation => {
-                return Err(ClusterError::Fenced(problem.detail().to_owned()));
-            }
             Err(problem) => {
                 node.agent.lock().failing_since.get_or_insert(sent);
                 // One line per outage, not one per second.
@@ -303,7 +287,7 @@ pub async fn advertise(
             }
         }
         tokio::select! {
-            () = shutdown.requested() => return Ok(()),
+            () = shutdown.requested() => return,
             () = changed.notified() => {}
             () = tokio::time::sleep(pause(healthy)) => {}
         }

@@ -27,7 +27,7 @@ use tokio_util::task::TaskTracker;
 use crate::background::load::RecentLoad;
 use crate::background::{self, Permits};
 use crate::background::{disk, measure};
-use crate::cluster::{ClusterError, RING_READY, advertise, follow, follow_successions, parse_view};
+use crate::cluster::{RING_READY, advertise, follow, follow_successions, parse_view};
 use crate::config::{BackgroundSettings, StorageConfig};
 use crate::data_dir::{OpenError, OpenedDir};
 use crate::engine::Engine;
@@ -95,7 +95,18 @@ pub async fn run(
     let Some((opened, space)) = opened else { return Ok(()) };
     wake_idle_workers(context.shutdown.clone()).map_err(|error| RunError::io("a thread", error))?;
     let parts = Parts::build(&context, opened, metrics, &Arc::new(space), custody, &secrets)?;
-    parts.serve(&context, on_bound).await
+    let put_ids = context.serve_health_during(restore_put_ids(&context, &parts.node)).await??;
+    parts.serve(&context, put_ids, on_bound).await
+}
+
+/// After an outage, this reads millions of ids.
+async fn restore_put_ids(context: &Context, node: &Arc<Node>) -> Result<PutIds, RunError> {
+    context.readiness.clear(STORE_READY, "reading the idempotency keys");
+    journal::move_to(&node.store, &context.config.data_dir).await;
+    let node = Arc::clone(node);
+    let cache_bytes = context.config.store.idempotency_bytes;
+    let restoring = tokio::task::spawn_blocking(move || PutIds::restore(&node, cache_bytes));
+    restoring.await.map_err(|error| RunError::Failed(format!("a task ended: {error}")))
 }
 
 /// A node, and the parts that only its process needs.
@@ -187,6 +198,7 @@ impl Parts {
     async fn serve(
         self,
         context: &Context,
+        put_ids: PutIds,
         on_bound: impl FnOnce(&Listeners) + Send,
     ) -> Result<(), RunError> {
         let Self { node, identity, client } = self;
@@ -198,13 +210,13 @@ impl Parts {
         let keys = ApiKeys::of_config(auth, clock, registry, reloads, AuditLog::off())?;
         let routes =
             crate::api::router(Arc::clone(&node), gate.clone(), keys.clone(), limits, registry)?;
-        journal::move_to(&node.store, &config.data_dir).await;
         let listeners = context.bind()?;
         on_bound(&listeners);
         // The background tasks stop after the API, because running requests may still need peers
         // and the ring.
         let stop = Shutdown::new();
         let mut tasks = spawn_tasks(context, &node, identity, gate, client, keys.clone(), &stop)?;
+        tasks.spawn(infallible(put_ids.run(stop.clone())));
         if let Some(keys) = keys {
             tasks.spawn(infallible(keys.follow(stop.clone())));
         }
@@ -311,8 +323,6 @@ fn spawn_tasks(
     let changed = Arc::clone(&node.possession.changed);
     let prober = Prober::of(node);
     let mut tasks = JoinSet::new();
-    let put_ids = PutIds::restore(node, config.store.idempotency_bytes);
-    tasks.spawn(infallible(put_ids.run(stop.clone())));
     let following = follow(
         Arc::clone(node),
         identity,
@@ -322,7 +332,9 @@ fn spawn_tasks(
         Arc::clone(&changed),
         stop.clone(),
     );
-    tasks.spawn(async move { following.await.map_err(cluster_failure) });
+    tasks.spawn(async move {
+        following.await.map_err(|error| open_failure(&OpenError::NodeFile(error)))
+    });
     tasks.spawn(infallible(follow_successions(gate, rings.subscribe(), stop.clone())));
     tasks.spawn(follow_links(Arc::clone(node), rings.clone(), stop.clone()));
     tasks.spawn(infallible(background::feed::run(Arc::clone(node), stop.clone())));
@@ -337,7 +349,7 @@ fn spawn_tasks(
     tasks.spawn(guard_last_copy(custodian, Arc::clone(&node.space), stop.clone()));
     let telling =
         advertise(Arc::clone(node), client, config.membership.clone(), changed, stop.clone());
-    tasks.spawn(async move { telling.await.map_err(cluster_failure) });
+    tasks.spawn(infallible(telling));
     tasks.spawn(infallible(prober.run(stop.clone())));
     tasks.spawn(infallible(handoff::run(Arc::clone(node), stop.clone())));
     let max_age = Duration::from_secs(config.hints.max_age_s);
@@ -401,13 +413,6 @@ async fn follow_links(
 ) -> Result<(), RunError> {
     stop.unless_requested(node.vault.follow(rings.subscribe())).await;
     Ok(())
-}
-
-fn cluster_failure(error: ClusterError) -> RunError {
-    match error {
-        ClusterError::Foreign(error) => open_failure(&OpenError::NodeFile(error)),
-        ClusterError::Fenced(_) => RunError::Failed(error.to_string()),
-    }
 }
 
 /// Finishes the work of answered requests, stops the tasks, and closes the files. The node file

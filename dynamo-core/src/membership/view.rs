@@ -85,9 +85,6 @@ pub enum ReportError {
     /// The report is about another node.
     #[error("the report is not for this agent's node")]
     OtherNode,
-    /// A newer storage process has reported.
-    #[error("a newer storage process has reported for this node")]
-    Stale,
     /// The report is invalid.
     #[error(transparent)]
     State(#[from] StateError),
@@ -262,16 +259,11 @@ impl Membership {
     /// The next state of this node, with the report of this host's storage node; `None` if the
     /// report says nothing new.
     ///
-    /// Returns [`ReportError`] if it is not for this node, not the latest, or invalid.
+    /// Returns [`ReportError`] if it is not for this node, or invalid. A lower incarnation than before counts:
+    /// the store may be a snapshot, and the lock on its directory allows only one process.
     pub fn report(&self, report: StorageReport) -> Result<Option<Delta>, ReportError> {
         if report.node != self.me {
             return Err(ReportError::OtherNode);
-        }
-        let known = self.my_state().store.as_ref();
-        if known.is_some_and(|known| {
-            known.store_id == report.store_id && known.incarnation > report.incarnation
-        }) {
-            return Err(ReportError::Stale);
         }
         let delta = self.describe(|state| state.store = Some(report.state()));
         if let Some(state) = delta.as_ref().and_then(|delta| delta.states.first()) {

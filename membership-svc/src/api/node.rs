@@ -54,16 +54,9 @@ pub async fn storage(
     }
     let agent = &state.agent;
     let reporting = agent.change_own_state(|view| view.report(report));
-    reporting.await.map_err(|error| problem(error, |error| error_of(&error)))?;
+    reporting.await.map_err(|error| {
+        problem(error, |error| Problem::new(ErrorCode::Unprocessable, error.to_string()))
+    })?;
     agent.heard_storage();
     Ok(Json(agent.node()))
-}
-
-fn error_of(error: &dynamo_core::membership::view::ReportError) -> Problem {
-    use dynamo_core::membership::view::ReportError;
-    let code = match error {
-        ReportError::OtherNode | ReportError::State(_) => ErrorCode::Unprocessable,
-        ReportError::Stale => ErrorCode::StaleIncarnation,
-    };
-    Problem::new(code, error.to_string())
 }

@@ -212,6 +212,13 @@ impl PeerGate {
     }
 
     fn check_incarnation(&self, sender: PeerSender) -> Result<(), Problem> {
+        // The lock on its directory allows only one storage process, and a snapshot may have a lower incarnation.
+        // Its agent then publishes that for all others.
+        let is_own_store =
+            sender.node == self.identity.node() && sender.role == ProcessRole::Storage;
+        if is_own_store && self.identity.role() == ProcessRole::Membership {
+            return Ok(());
+        }
         let mut seen = self.seen.lock();
         if seen.len() >= GATE_SENDERS_MAX && !seen.contains_key(&(sender.node, sender.role)) {
             seen.clear();
@@ -413,6 +420,18 @@ mod tests {
         gate.start_over(NodeId(7), Incarnation(3));
         assert!(gate.check_headers(&stamped(&identity(Some(1), 2))).is_err());
         assert!(gate.check_headers(&stamped(&identity(Some(1), 3))).is_ok());
+    }
+
+    #[test]
+    fn an_agent_accepts_any_incarnation_of_its_own_storage_node() {
+        for (node, is_accepted) in [(7, true), (8, false)] {
+            let role = ProcessRole::Membership;
+            let agent = PeerIdentity::new(NodeId(node), Incarnation(1), role, Some(ClusterId(1)));
+            let gate = PeerGate::register(agent, &Tls::off(), Clock::system(), &Registry::new());
+            let gate = gate.unwrap();
+            assert!(gate.check_headers(&stamped(&identity(Some(1), 5))).is_ok());
+            assert_eq!(gate.check_headers(&stamped(&identity(Some(1), 4))).is_ok(), is_accepted);
+        }
     }
 
     #[test]

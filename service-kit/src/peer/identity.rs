@@ -150,6 +150,10 @@ impl PeerIdentity {
         self.node
     }
 
+    pub fn role(&self) -> ProcessRole {
+        self.role
+    }
+
     /// The incarnation of this process.
     pub fn incarnation(&self) -> Incarnation {
         self.incarnation

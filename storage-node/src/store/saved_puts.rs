@@ -27,7 +27,7 @@ use super::tables::PUTS;
 use crate::engine::error::{EngineError, StoreError};
 use crate::engine::writer::JobOptions;
 use crate::engine::{Engine, Rows, Tables};
-use crate::limits::{PUT_IDS_PER_JOB, SCAN_BYTES_MAX};
+use crate::limits::{BACKGROUND_READERS_MAX, PUT_IDS_PER_JOB, SCAN_BYTES_MAX};
 
 const VERSION: u8 = 1;
 const FLAG_REMOVED: u8 = 1;
@@ -134,6 +134,7 @@ impl Store {
             }
             drop(cache);
             let Some(next) = number_of(last).checked_add(1) else { break };
+            self.preload_put_rows(next);
             rows = self.put_rows(next)?;
         }
         Ok(())
@@ -168,11 +169,24 @@ impl Store {
         Ok(has_more)
     }
 
+    /// Reads the page that begins at `from` with several readers. One would wait for each leaf in turn.
+    fn preload_put_rows(&self, from: u64) {
+        const ROWS: usize = PUT_IDS_PER_JOB / BACKGROUND_READERS_MAX;
+        let starts = Vec::from_iter((from..=u64::MAX).step_by(ROWS).take(BACKGROUND_READERS_MAX));
+        self.writer.readers().preload_blocking(&starts, |start| {
+            // The read that this prepares reports errors.
+            self.engine.page(PUTS, rows_from(*start), ROWS, SCAN_BYTES_MAX).ok();
+        });
+    }
+
     fn put_rows(&self, from: u64) -> Result<Rows, StoreError> {
-        let range = (Bound::Included(from.to_be_bytes().to_vec()), Bound::Unbounded);
-        let rows = self.engine.page(PUTS, range, PUT_IDS_PER_JOB, SCAN_BYTES_MAX);
+        let rows = self.engine.page(PUTS, rows_from(from), PUT_IDS_PER_JOB, SCAN_BYTES_MAX);
         rows.map_err(|error| self.read_failed(&error))
     }
+}
+
+fn rows_from(number: u64) -> (Bound<Vec<u8>>, Bound<Vec<u8>>) {
+    (Bound::Included(number.to_be_bytes().to_vec()), Bound::Unbounded)
 }
 
 fn number_of(key: &[u8]) -> u64 {
