@@ -57,6 +57,9 @@ class Hosts:
     one run.
     """
 
+    # The default replication factor of the cluster.
+    spacing = 3
+
     def __init__(self, binary, count, founders=None, settings=None, environment=None, data_dirs=None, beside=None, partitions=64):
         self.binary, self.count, self.founders = str(binary), count, founders or count
         self.settings, self.environment = settings or {}, environment or {}
@@ -349,7 +352,7 @@ class Hosts:
             text += "[advertise]\n"
             for name, other in [("router", ROUTER), ("storage", STORAGE), ("membership", MEMBERSHIP), ("worker", WORKER)]:
                 text += f'{name} = "{self.address(k, other)}"\n'
-            text += f"[founding]\npartitions = {self.partitions}\nspacing = 3\n"
+            text += f"[founding]\npartitions = {self.partitions}\nspacing = {self.spacing}\n"
         # The namespaces are the fence: scenarios speak to processes as operators do.
         text += '[peer_auth]\nmode = "none"\n'
         if service == "router":
