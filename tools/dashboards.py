@@ -336,6 +336,8 @@ NODE = {
               ("{{pod}}", "min by (pod) (atoll_idempotency_window_seconds{@})"), alerts=("AtollIdempotencyWindowShort",)),
         Panel("Idempotency memory", "bytes", "Memory for the idempotency keys of recent writes. Its limit is store.idempotency_bytes.",
               ("{{pod}}", "max by (pod) (atoll_idempotency_bytes{@})")),
+        Panel("Idempotency keys dropped", "ops", "Keys that a full memory has dropped before they had settled. A late duplicate of such a write is not recognized.",
+              ("{{pod}}", per_second("atoll_idempotency_evicted_total", "pod"))),
     ]],
     "Replica work": [[
         Panel("Peer latency, p99", "s", "Each host's p99 replica latency, as the lowest figure that its peers measured. Use it to find a slow host.",

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use dynamo_core::id::NodeId;
 use dynamo_core::membership::host_status::{HostStatus, is_overdue};
 use dynamo_core::operators::hosts::{Problem, diagnose};
 use dynamo_core::operators::messages::hosts::HostDocument;
@@ -87,6 +88,12 @@ impl Node {
         present.map(|(problem, _)| problem.as_str().to_owned()).collect()
     }
 
+    fn down_peers(&self) -> Vec<NodeId> {
+        let Some(view) = self.view.load_full() else { return Vec::new() };
+        let nodes = view.nodes().filter(|node| node.status.may_hold()).map(|node| node.id);
+        self.health.with(|detector| nodes.filter(|node| !detector.reachable(*node)).collect())
+    }
+
     /// The report. It needs neither the disk nor the agent.
     pub fn host_document(&self) -> HostDocument {
         use RequestEnd::{Deadline, Failed, Ok, Refused, Unavailable};
@@ -119,6 +126,7 @@ impl Node {
             join_obstacle,
             secret_fingerprints: self.vault.fingerprints(),
             expiry_warnings: self.tls.warnings(),
+            down_peers: self.down_peers(),
             settling_warning: self.settling_warning(),
             objects: total.objects,
             bytes: total.bytes,

@@ -13,7 +13,8 @@ const BUCKETS = {
   carts: null, sessions: ['--delete-wins'], audit: ['--w', 'all'], cache: ['--r', '1', '--w', 'any'], lenient: ['--notfound-ok', 'true'],
   pair: ['--n', '2'], single: ['--n', '1', '--r', '1', '--w', '1', '--notfound-ok', 'true'],
 };
-const KINDS = { writes: 'written', 'reads of stored keys': 'stored', 'reads of missing keys': 'missing' };
+const REMOVALS = 'removals without a context,';
+const KINDS = { writes: 'written', 'reads of stored keys': 'stored', 'reads of missing keys': 'missing', [REMOVALS]: 'cart' };
 const REQUESTS_AT_ONCE = 8;
 // With the time of one request, a recovery then shows within five seconds.
 const RETRY_MS_MAX = 2000;
@@ -43,7 +44,7 @@ async function statusOf(path, options) {
 async function real(bucket) {
   const failures = {};
   for (const [kind, prefix] of Object.entries(KINDS)) {
-    const [options, success] = { written: [{ method: 'PUT', body: 'v' }, 204], stored: [{}, 200], missing: [{}, 404] }[prefix];
+    const [options, success] = { written: [{ method: 'PUT', body: 'v' }, 204], stored: [{}, 200], missing: [{}, 404], cart: [{ method: 'POST', body: '{"drop":["pen"]}' }, 204] }[prefix];
     const waiting = paths(bucket, prefix);
     failures[kind] = 0;
     while (waiting.length > 0) {
@@ -59,7 +60,10 @@ async function announced(bucket) {
   const lines = await page.locator('#alarms li:has(.state.bad, .state.ok)').allTextContents();
   const line = lines.find((text) => new RegExp(`In the buckets? [^:]*\\b${bucket}[,:]`).test(text)) ?? lines.find((text) => /In all (other )?buckets/.test(text));
   return Object.fromEntries(Object.keys(KINDS).map((kind) => {
-    const [, result, count] = line ? line.match(new RegExp(`(?:${kind}|reads and writes|${kind.split(' ')[0]}) (succeed|fail)(?: in (\\d+) of ${partitions} partitions)?`)) : [];
+    // Removals are named only if they differ from other writes.
+    const named = kind === REMOVALS && !line?.includes(REMOVALS) ? 'writes' : kind;
+    const words = named === REMOVALS ? named : `${named}|reads and writes|${named.split(' ')[0]}`;
+    const [, result, count] = line ? line.match(new RegExp(`(?:${words}) (succeed|fail)(?: in (\\d+) of ${partitions} partitions)?`)) : [];
     return [kind, result === 'fail' ? Number(count ?? partitions) : 0];
   }));
 }
@@ -146,6 +150,7 @@ const steps = [
     await Promise.all(Object.entries(BUCKETS).map(([bucket, options]) => options && cluster.atoll('bucket', 'set', bucket, ...options, '--wait')));
     for (const bucket of Object.keys(BUCKETS)) {
       for (const path of paths(bucket, 'stored')) await cluster.request(`${path}?w=all&pw=all`, { method: 'PUT', body: 'v' });
+      for (const path of paths(bucket, 'cart')) await cluster.request(`${path}?w=all&pw=all`, { method: 'POST', body: '{"update":{"book":{"increment":1}}}' });
     }
     await page.goto(`${browser.origin}/console/#overview`);
   }],

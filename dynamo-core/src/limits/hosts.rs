@@ -28,6 +28,9 @@ pub const REMOVED_NODES_ASKED_MAX: usize = 8;
 /// Buckets that a sentence about failing requests names. It counts the others, and so stays readable.
 pub const IMPACT_BUCKETS_NAMED_MAX: usize = 4;
 
+/// Failures of a transfer after which health reports its error. One or two come from any restart of a peer.
+pub const TRANSFER_FAILURES_TOLD: u32 = 3;
+
 /// Time for which a starting agent tries to gossip and to compare clocks. It covers a name lookup
 /// and a lost packet. The host then serves with its own clock.
 pub const AGENT_START_MS: u64 = 3_000;

@@ -9,10 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::messages::hosts::{HostDocument, HostProblem};
 use super::messages::operations::NodeReport;
+use super::reachability::Reachability;
+use super::remedies::transfer_obstacle;
 use super::store_status::StoreStatus;
 use crate::id::NodeId;
 use crate::limits::{AGENT_SILENCE_MS, REMOVED_NODES_ASKED_MAX};
 use crate::membership::cluster_view::{ClusterView, MemberStatus, NodeInfo};
+use crate::repair::messages::worker::TransfersDocument;
 
 /// A reason why a host cannot do all of its job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,6 +58,10 @@ pub enum Problem {
     RouterUnavailable,
     /// The worker that it advertises does not respond.
     WorkerUnresponsive,
+    /// It cannot reach hosts that respond to the router.
+    PeersUnreachable,
+    /// It has to copy or hand over partitions, and cannot.
+    TransferBlocked,
 }
 
 impl Problem {
@@ -97,6 +104,8 @@ impl Problem {
             Self::SecretDiffers => "secret_differs",
             Self::RouterUnavailable => "router_unavailable",
             Self::WorkerUnresponsive => "worker_unresponsive",
+            Self::PeersUnreachable => "peers_unreachable",
+            Self::TransferBlocked => "transfer_blocked",
         }
     }
 
@@ -118,7 +127,9 @@ impl Problem {
             | Self::Removed
             | Self::SecretDiffers
             | Self::RouterUnavailable
-            | Self::WorkerUnresponsive => Availability::Up,
+            | Self::WorkerUnresponsive
+            | Self::PeersUnreachable
+            | Self::TransferBlocked => Availability::Up,
         }
     }
 }
@@ -230,6 +241,8 @@ pub(super) struct Finding<'a> {
     pub(super) node: &'a NodeInfo,
     pub(super) problem: Problem,
     report: Option<&'a HostDocument>,
+    /// The peers that it cannot reach, or what blocks its transfers.
+    pub(super) cause: String,
 }
 
 impl<'a> Diagnosis<'a> {
@@ -247,11 +260,11 @@ impl<'a> Diagnosis<'a> {
                 Some(&report) => (diagnose(Some(view), node.id, report), report),
                 None => (Vec::from_iter(node.status.may_hold().then_some(Problem::Down)), None),
             };
-            found.extend(problems.into_iter().map(|problem| Finding { node, problem, report }));
+            found.extend(problems.into_iter().map(|problem| Finding::new(node, problem, report)));
         }
         for id in with_other_secret(&reports) {
-            let (problem, report) = (Problem::SecretDiffers, None);
-            found.extend(view.node(id).map(|node| Finding { node, problem, report }));
+            found
+                .extend(view.node(id).map(|node| Finding::new(node, Problem::SecretDiffers, None)));
         }
         found.sort_by_key(|finding| &finding.node.name);
         Self { view, found }
@@ -263,10 +276,48 @@ impl<'a> Diagnosis<'a> {
         for &(id, problem) in failed {
             let is_down = self.has(id, Problem::Down);
             let node = self.view.node(id).filter(|node| node.status.may_hold() && !is_down);
-            self.found.extend(node.map(|node| Finding { node, problem, report: None }));
+            self.found.extend(node.map(|node| Finding::new(node, problem, None)));
         }
         self.found.sort_by_key(|finding| &finding.node.name);
         self
+    }
+
+    /// The peers that `host` takes for down, although they serve.
+    fn doubted_peers(&self, host: &NodeReport<HostDocument>) -> impl Iterator<Item = NodeId> {
+        let down = host.report.iter().flat_map(|report| &report.down_peers).copied();
+        down.filter(|peer| self.availability(*peer) > Availability::Down)
+    }
+
+    /// True if the `hosts` must ping each other. A failure detector alone may still remember a restart.
+    pub fn doubts_links(&self, hosts: &[NodeReport<HostDocument>]) -> bool {
+        hosts.iter().any(|host| self.doubted_peers(host).next().is_some())
+    }
+
+    /// Adds the links that both a failure detector and a ping have found broken.
+    pub fn add_links(&mut self, hosts: &[NodeReport<HostDocument>], pings: &Reachability) {
+        for host in hosts {
+            let cut = self.doubted_peers(host).filter(|peer| pings.misses(host.node, *peer));
+            let names = cut.filter_map(|peer| self.view.node(peer)).map(|peer| peer.name.as_str());
+            let names = Vec::from_iter(BTreeSet::from_iter(names));
+            if !names.is_empty() {
+                self.add(host.node, Problem::PeersUnreachable, names.join(", "));
+            }
+        }
+    }
+
+    /// Adds the transfers that cannot proceed, from the reports of the `workers`.
+    pub fn add_transfers(&mut self, workers: &[NodeReport<TransfersDocument>]) {
+        for worker in workers {
+            if let Some(cause) = worker.report.as_ref().and_then(transfer_obstacle) {
+                self.add(worker.node, Problem::TransferBlocked, cause);
+            }
+        }
+    }
+
+    fn add(&mut self, id: NodeId, problem: Problem, cause: String) {
+        let finding = |node| Finding { cause, ..Finding::new(node, problem, None) };
+        self.found.extend(self.view.node(id).map(finding));
+        self.found.sort_by_key(|finding| &finding.node.name);
     }
 
     /// The quorums that `node` counts for.
@@ -278,6 +329,11 @@ impl<'a> Diagnosis<'a> {
     /// True if `node` has responded, with the store that the ring lists. It may still serve nothing.
     pub fn is_reachable(&self, node: NodeId) -> bool {
         !self.has(node, Problem::Down) && !self.has(node, Problem::StoreReplaced)
+    }
+
+    /// True if the worker of `node` has responded.
+    pub fn has_worker(&self, node: NodeId) -> bool {
+        !self.has(node, Problem::Down) && !self.has(node, Problem::WorkerUnresponsive)
     }
 
     pub(super) fn has(&self, node: NodeId, problem: Problem) -> bool {
@@ -317,7 +373,11 @@ impl<'a> Diagnosis<'a> {
     }
 }
 
-impl Finding<'_> {
+impl<'a> Finding<'a> {
+    fn new(node: &'a NodeInfo, problem: Problem, report: Option<&'a HostDocument>) -> Self {
+        Self { node, problem, report, cause: String::new() }
+    }
+
     fn availability(&self) -> Availability {
         let is_closed = self.report.is_some_and(|report| report.store.is_closed());
         match self.problem {

@@ -13,6 +13,7 @@ use crate::membership::cluster_view::ClusterView;
 use crate::params::BucketProps;
 use crate::requests::quorum::tally::{FilledBy, Tally, WriteGoal};
 use crate::ring::{ReplicaSets, Replication};
+use crate::versions::apply::blind_delete::replies_needed;
 
 /// The number of partitions in which each kind of request fails, at the quorums of a bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -21,6 +22,8 @@ struct Impact {
     writes: u32,
     stored_reads: u32,
     missing_reads: u32,
+    /// The writes to stored keys that read first: touches, and deletes and removals without a context.
+    reading_writes: u32,
 }
 
 /// One sentence for each group of buckets in which some requests fail. Of the buckets with their own
@@ -95,21 +98,26 @@ impl Impact {
             let write = Tally::of_write(&sets, goal, props.pw);
             let is_written = is_reached(write, &sets.write_targets(), &sets, stores);
             let primaries = sets.readers_needed(props.pr);
-            let read = Tally::of_read(sets.readers(), sets.readers_needed(r), primaries);
-            let is_read = is_reached(read, sets.readers(), &sets, replies)
-                && (props.pr == 0 || sets.is_heard(props.pr, replies));
+            let has_replies = |r| {
+                let read = Tally::of_read(sets.readers(), sets.readers_needed(r), primaries);
+                is_reached(read, sets.readers(), &sets, replies)
+                    && (props.pr == 0 || sets.is_heard(props.pr, replies))
+            };
+            let is_read = has_replies(r);
             let has_copy = sets.holders.iter().any(|node| replies(*node));
             let is_absence_accepted = props.notfound_ok || sets.is_read_quorum(r, replies);
             impact.partitions += 1;
             impact.writes += u32::from(!is_written);
             impact.stored_reads += u32::from(!(is_read && has_copy));
             impact.missing_reads += u32::from(!(is_read && is_absence_accepted));
+            let is_found = has_copy && has_replies(replies_needed(r, goal.count()));
+            impact.reading_writes += u32::from(!(is_written && is_found));
         }
         impact
     }
 
     fn has_failures(self) -> bool {
-        self.writes + self.stored_reads + self.missing_reads > 0
+        self.writes + self.stored_reads + self.missing_reads + self.reading_writes > 0
     }
 }
 
@@ -138,23 +146,22 @@ impl fmt::Display for Impact {
             _ if failing == self.partitions => "fail".to_owned(),
             _ => format!("fail in {failing} of {} partitions", self.partitions),
         };
-        if [self.stored_reads, self.missing_reads] == [self.writes; 2] {
-            return write!(f, "reads and writes {}", result(self.writes));
-        }
-        if self.stored_reads == self.missing_reads {
-            return write!(
+        let [writes, stored, missing] =
+            [self.writes, self.stored_reads, self.missing_reads].map(result);
+        if stored != missing {
+            write!(
                 f,
-                "writes {}, and reads {}",
-                result(self.writes),
-                result(self.stored_reads)
-            );
+                "writes {writes}, reads of stored keys {stored}, and reads of missing keys {missing}"
+            )?;
+        } else if writes != stored {
+            write!(f, "writes {writes}, and reads {stored}")?;
+        } else {
+            write!(f, "reads and writes {writes}")?;
         }
-        write!(
-            f,
-            "writes {}, reads of stored keys {}, and reads of missing keys {}",
-            result(self.writes),
-            result(self.stored_reads),
-            result(self.missing_reads)
-        )
+        if self.reading_writes != self.writes {
+            let reading = result(self.reading_writes);
+            write!(f, "; touches, and deletes and removals without a context, {reading}")?;
+        }
+        Ok(())
     }
 }

@@ -27,8 +27,11 @@ impl Reachability {
 
     /// True if the link works in both directions. Otherwise the router of one host would fail.
     pub fn are_linked(&self, one: NodeId, other: NodeId) -> bool {
-        let misses = |from, to| self.0.get(&from).is_some_and(|silent| silent.contains(&to));
-        !misses(one, other) && !misses(other, one)
+        !self.misses(one, other) && !self.misses(other, one)
+    }
+
+    pub(super) fn misses(&self, from: NodeId, to: NodeId) -> bool {
+        self.0.get(&from).is_some_and(|silent| silent.contains(&to))
     }
 
     /// One sentence for each host that cannot reach others.

@@ -2,7 +2,9 @@
 
 use super::hosts::{Departure, Diagnosis, Finding, Problem};
 use crate::id::NodeId;
+use crate::limits::TRANSFER_FAILURES_TOLD;
 use crate::membership::cluster_view::{MemberStatus, NodeInfo};
+use crate::repair::messages::worker::{TransferState, TransfersDocument};
 
 const STORE_RETRIES: &str = "see its log, and check its disk. It retries, and rebuilds a store that \
                              stays damaged if other hosts have its data";
@@ -14,6 +16,14 @@ impl Diagnosis<'_> {
             Problem::Down => self.down(finding.node),
             Problem::RouterUnavailable => self.router_unavailable(finding.node),
             Problem::WorkerUnresponsive => worker_unresponsive(finding.node),
+            Problem::PeersUnreachable => format!(
+                "{name} cannot reach {}, so the loss of another host can be an outage: check the \
+                 network between them",
+                finding.cause
+            ),
+            Problem::TransferBlocked => {
+                format!("{name} cannot move its partitions: {}", finding.cause)
+            }
             Problem::AgentUnresponsive => format!(
                 "the membership agent of {name} does not respond, so the host misses changes of \
                  the ring and of buckets: see its log, and restart it"
@@ -184,4 +194,18 @@ fn worker_unresponsive(node: &NodeInfo) -> String {
 
 fn force_remove(node: NodeId) -> String {
     format!("atoll stage force-remove {node} && atoll commit")
+}
+
+/// What keeps the transfers of a worker from proceeding, with its remedy.
+pub(super) fn transfer_obstacle(worker: &TransfersDocument) -> Option<String> {
+    if worker.paused && !worker.partitions.is_empty() {
+        return Some("its worker is paused; run `atoll anti-entropy resume`".to_owned());
+    }
+    if worker.totals.contains_key(&TransferState::NoHolder) {
+        let remedy = "bring back one that had them, or run `atoll transfers accept-loss --all --data-is-lost`";
+        return Some(format!("no host has some of them; {remedy}"));
+    }
+    let failing = worker.partitions.iter().filter(|it| it.restarts >= TRANSFER_FAILURES_TOLD);
+    let error = failing.filter_map(|it| it.error.as_deref()).next()?;
+    Some(format!("they keep failing ({error}); see `atoll transfers`"))
 }

@@ -293,6 +293,17 @@ pub fn is_forgotten(links: &[RegionStatus]) -> bool {
 }
 
 impl RegionStatus {
+    /// The buckets that no comparison with the region covers. No shared bucket settles until one covers all.
+    pub fn settling_obstacle(&self) -> Option<String> {
+        let paused = self.held_back.iter().map(|bucket| format!("the bucket {bucket}"));
+        let too_many = self.without_quorum.iter().map(|n| format!("the buckets with n={n}"));
+        let buckets = Vec::from_iter(paused.chain(too_many)).join(", ");
+        let region = &self.region;
+        (!buckets.is_empty()).then(|| {
+            format!("no shared bucket can settle until region {region} replicates {buckets} again")
+        })
+    }
+
     /// What needs the attention of an operator, in sentences.
     pub fn warnings(&self) -> Vec<String> {
         let mut all = Vec::new();

@@ -13,6 +13,8 @@ use dynamo_core::operators::messages::hosts::{HostDocument, HostProblem};
 use dynamo_core::operators::messages::operations::{NodeReport, SafeToStop, StopReasonView};
 use dynamo_core::operators::stopping::{FullQuorum, StopRisk, stopping};
 use dynamo_core::regions::messages::RegionStatus;
+use dynamo_core::repair::messages::worker::{TRANSFERS_PATH, TransfersDocument};
+use http::Method;
 use serde::Serialize;
 use service_kit::auth::api_keys::ApiKeys;
 use service_kit::http::error::Problem;
@@ -20,6 +22,7 @@ use service_kit::http::error::Problem;
 use super::call::Call;
 use super::hosts::{check_links, survey};
 use super::{fresh_json, resolve};
+use crate::fan_out::{HostRequest, reports};
 use crate::limits::FAN_OUT_TIMEOUT;
 use crate::request::bad_parameter;
 use crate::request::query::Query;
@@ -97,9 +100,15 @@ async fn check(call: &Call<'_>) -> Result<Health, Problem> {
         app.ask_for_hints(&ring),
         links(call, view)
     );
-    let diagnosis = Diagnosis::new(view, &hosts).with_processes(&failed);
+    let mut diagnosis = Diagnosis::new(view, &hosts).with_processes(&failed);
+    let health = PartitionHealth::of_cluster(view, |node| diagnosis.availability(node));
+    if diagnosis.doubts_links(&hosts) {
+        diagnosis.add_links(&hosts, &check_links(app, view, &diagnosis).await);
+    }
+    if health.pending_moves > 0 {
+        diagnosis.add_transfers(&transfers(app, view, &diagnosis).await);
+    }
     let availability = |node| diagnosis.availability(node);
-    let health = PartitionHealth::of_cluster(view, availability);
     let clocks = || answers.iter().filter_map(|answer| answer.number("clock_ms"));
     let is_degraded = diagnosis.is_degraded() || links.iter().any(RegionStatus::is_degraded);
     let at_best = if is_degraded { HealthStatus::Degraded } else { HealthStatus::Healthy };
@@ -121,14 +130,28 @@ async fn check(call: &Call<'_>) -> Result<Health, Problem> {
         expiry_warnings: expiry_warnings(call, &hosts),
         regions: ring.view.links().map(|link| link.name.clone()).collect(),
         region_warnings: links.iter().flat_map(RegionStatus::warnings).collect(),
-        settling_warnings: settling_warnings(&hosts),
+        settling_warnings: settling_warnings(&hosts, &links),
     })
 }
 
+/// The transfers of the workers that are known to respond, so that no other delays the response again.
+async fn transfers(
+    app: &App,
+    view: &ClusterView,
+    diagnosis: &Diagnosis<'_>,
+) -> Vec<NodeReport<TransfersDocument>> {
+    let question = HostRequest::workers(Method::GET, TRANSFERS_PATH);
+    let running =
+        view.nodes().filter(|node| node.status.may_hold() && diagnosis.has_worker(node.id));
+    let questions = Vec::from_iter(running.map(|node| (node, question.clone())));
+    reports(app.ask_each(questions.into_iter()).await)
+}
+
 /// The hosts have their warning from one leader, so any of them will do.
-fn settling_warnings(hosts: &[NodeReport<HostDocument>]) -> Vec<String> {
+fn settling_warnings(hosts: &[NodeReport<HostDocument>], links: &[RegionStatus]) -> Vec<String> {
     let warning = hosts.iter().find_map(|host| host.report.as_ref()?.settling_warning.clone());
-    Vec::from_iter(warning)
+    let causes = warning.iter().flat_map(|_| links).filter_map(RegionStatus::settling_obstacle);
+    warning.iter().cloned().chain(causes).collect()
 }
 
 fn expiry_warnings(call: &Call<'_>, hosts: &[NodeReport<HostDocument>]) -> Vec<String> {

@@ -117,6 +117,8 @@ metrics! {
             "Retention of idempotency keys: 600, or less if their cache is full.";
         pub idempotency_bytes: IntGauge = "atoll_idempotency_bytes",
             "Bytes of memory used by the idempotency keys of recent writes.";
+        pub idempotency_evicted: IntCounter = "atoll_idempotency_evicted_total",
+            "Idempotency keys that a full cache has dropped before they had settled.";
         pub tree: TreeMetrics;
         pub names: NamesMetrics;
         pub partitions: PartitionMetrics;

@@ -48,6 +48,8 @@ impl Store {
         let (cache, metrics) = (self.shared.dedup_cache(), &self.shared.metrics);
         let window = cache.window(self.shared.clock.mono()).as_secs();
         metrics.idempotency_window.set(i64::try_from(window).unwrap_or(i64::MAX));
+        let evicted = &metrics.idempotency_evicted;
+        evicted.inc_by(cache.evictions().saturating_sub(evicted.get()));
         metrics.idempotency_bytes.set(i64::try_from(cache.bytes()).unwrap_or(i64::MAX));
     }
 

@@ -54,6 +54,9 @@ pub struct HostDocument {
     /// Its certificates that expire soon.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expiry_warnings: Vec<String>,
+    /// The peers that its failure detector takes for down.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub down_peers: Vec<NodeId>,
     /// What holds its settled time back, if that is clearly late.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settling_warning: Option<String>,

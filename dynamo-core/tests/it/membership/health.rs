@@ -10,6 +10,8 @@ use dynamo_core::operators::health::PartitionHealth;
 use dynamo_core::operators::hosts::{Availability, Diagnosis, Problem};
 use dynamo_core::operators::messages::hosts::HostDocument;
 use dynamo_core::operators::messages::operations::NodeReport;
+use dynamo_core::operators::messages::peers::PeerList;
+use dynamo_core::operators::reachability::Reachability;
 use dynamo_core::operators::stopping::stopping;
 use serde_json::{Value, json};
 
@@ -192,6 +194,78 @@ fn a_silent_router_or_worker_degrades_the_cluster_but_costs_no_quorum() {
         assert_eq!(of(&all).availability(node(2)), Availability::Up);
         let [stopped] = &of(&two).problems()[..] else { panic!("a host is down only once") };
         assert!(!stopped.detail.contains("force-remove"), "{stopped:?}");
+    }
+}
+
+#[test]
+fn a_link_is_cut_only_if_a_failure_detector_and_a_ping_agree() {
+    let view = at_rest(on_host(0, 0), 3, &[]).cluster_view().unwrap();
+    let doubting = running(0, &json!({ "down_peers": [node(2)] }));
+    let pings = |silent: &[usize]| {
+        let report = Some(PeerList { peers: silent.iter().copied().map(node).collect() });
+        let name = String::new();
+        Reachability::of(&[NodeReport {
+            node: node(0),
+            name,
+            reachable: true,
+            refused: None,
+            report,
+        }])
+    };
+    for (others, silent, expected) in [
+        (&[1, 2][..], &[2][..], &["n0 cannot reach n2"][..]),
+        (&[1, 2], &[1], &[]),
+        (&[1], &[2], &["n2 does not respond"]),
+    ] {
+        let hosts = [vec![doubting.clone()], healthy(others)].concat();
+        let mut diagnosis = Diagnosis::new(&view, &hosts);
+        assert_eq!(diagnosis.doubts_links(&hosts), others.contains(&2));
+        diagnosis.add_links(&hosts, &pings(silent));
+        let details = Vec::from_iter(diagnosis.problems().into_iter().map(|it| it.detail));
+        assert_eq!(details.len(), expected.len(), "{details:?}");
+        assert!(
+            details.iter().zip(expected).all(|(it, start)| it.starts_with(start)),
+            "{details:?}"
+        );
+        assert_eq!(diagnosis.is_degraded(), !expected.is_empty());
+    }
+}
+
+#[test]
+fn a_transfer_that_cannot_proceed_is_a_problem_of_its_host() {
+    let view = at_rest(on_host(0, 0), 3, &[]).cluster_view().unwrap();
+    let hosts = healthy(&[0, 1, 2]);
+    for (paused, state, restarts, error, expected) in [
+        (false, "copying", 1, Some("refused"), None),
+        (false, "copying", 9, None, None),
+        (false, "waiting", 3, Some("refused"), Some("keep failing (refused)")),
+        (false, "no_holder", 0, None, Some("no host has some of them")),
+        (true, "waiting", 0, None, Some("is paused")),
+    ] {
+        let partition = json!({
+            "partition": 1, "state": state, "records": 0, "bytes": 0, "restarts": restarts, "error": error,
+        });
+        let report = json!({
+            "node": node(1), "paused": paused, "totals": { state: 1 }, "records": 0, "bytes": 0,
+            "partitions": [partition],
+        });
+        let report = Some(serde_json::from_value(report).unwrap());
+        let name = String::new();
+        let mut diagnosis = Diagnosis::new(&view, &hosts);
+        diagnosis.add_transfers(&[NodeReport {
+            node: node(1),
+            name,
+            reachable: true,
+            refused: None,
+            report,
+        }]);
+        let detail = diagnosis.problems().pop().map(|it| it.detail);
+        assert_eq!(detail.is_some(), expected.is_some(), "{detail:?}");
+        assert!(
+            detail
+                .zip(expected)
+                .is_none_or(|(it, part)| it.starts_with("n1 ") && it.contains(part))
+        );
     }
 }
 

@@ -61,3 +61,11 @@ fn buckets_are_named_if_they_differ_from_the_others() {
     let of_others = "in all other buckets: reads and writes fail";
     assert_eq!(failures(&view, &[Down, Down]), [of_others, of_one]);
 }
+
+#[test]
+fn writes_that_read_first_fail_with_the_reads() {
+    let props = BucketProps { w: WriteQuorum::Of(Quorum::One), ..BucketProps::default() };
+    let expected = "in the bucket carts: writes succeed, and reads fail; touches, and deletes and \
+                    removals without a context, fail";
+    assert_eq!(failures(&view(3, &[("carts", props)]), &[Down, Down])[0], expected);
+}

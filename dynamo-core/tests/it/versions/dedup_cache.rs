@@ -136,6 +136,8 @@ fn at_the_limit_the_window_shrinks_and_then_recovers() {
         assert!(kept > bytes_max as u64 / 71, "{kept} writes in {bytes_max} bytes");
         assert!((load.writes - kept..load.writes).all(|n| load.remembers(n)));
         assert!(!load.remembers(load.writes - kept - rate / 5), "the window is accurate");
+        let forgotten = (0..load.writes).filter(|n| !load.remembers(*n)).count();
+        assert_eq!(load.cache.evictions(), forgotten as u64);
         load.run(10, PUT_ID_MEMORY_S);
         assert_eq!(load.cache.window(load.now), WINDOW);
     }

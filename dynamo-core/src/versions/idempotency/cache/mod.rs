@@ -206,6 +206,11 @@ impl DedupCache {
         self.recent.evicted().map_or(MEMORY, |at| now.plus(QUEUE_LEAD).since(at).min(MEMORY))
     }
 
+    /// The number of versions that it has forgotten at its limit, before they had settled.
+    pub fn evictions(&self) -> u64 {
+        self.recent.evictions + self.old.evictions
+    }
+
     /// Takes the settled time of all buckets, and forgets the versions that it no longer needs.
     pub fn follow(&mut self, settled: WallMs, now: Mono, wall: WallMs) {
         self.settled = Some(before(now.plus(QUEUE_LEAD), wall.since(settled)));

@@ -76,6 +76,8 @@ pub(super) struct Queue {
     bytes_max: usize,
     /// Arrival time of the newest entry that was dropped for lack of memory.
     evicted: Option<Mono>,
+    /// The number of such entries.
+    pub(super) evictions: u64,
 }
 
 impl Queue {
@@ -86,7 +88,7 @@ impl Queue {
 
     /// Forgets everything but the limit.
     pub(super) fn clear(&mut self) {
-        *self = Self { bytes_max: self.bytes_max, ..Self::default() };
+        *self = Self { bytes_max: self.bytes_max, evictions: self.evictions, ..Self::default() };
     }
 
     /// All bytes that the queue has allocated.
@@ -241,6 +243,7 @@ impl Queue {
         while self.bytes() > self.bytes_max && self.chunks.len() > 1 {
             let front = (self.front / CHUNK + 1) * CHUNK;
             self.evicted = self.arrival(front - 1);
+            self.evictions += front - self.front;
             self.advance(front);
         }
     }
