@@ -31,7 +31,7 @@ use crate::limits::{AGE_ANSWER_LIFETIME, RESTORED_MS};
 use crate::membership::cluster_view::ClusterView;
 use crate::membership::host_status::is_too_small;
 use crate::repair::messages::reap::HorizonResponse;
-use crate::repair::reap::age::{AgeCheck, SetBack};
+use crate::repair::reap::age::{AgeCheck, SetBack, is_note_due};
 use crate::repair::reap::pauses::{Pause, Pauses};
 use crate::repair::reap::spread::{
     inherited, inherited_future_use, inherited_last_use, inherited_pause,
@@ -116,6 +116,9 @@ pub struct RestoreCheck {
     restored_until: Mono,
     grace_ms: Option<u64>,
     set_back: Option<SetBack>,
+    me: Option<NodeId>,
+    /// A recent time of the cluster, and the nodes that the store knew then.
+    last_seen: Option<(WallMs, BTreeSet<NodeId>)>,
 }
 
 impl RestoreCheck {
@@ -137,6 +140,7 @@ impl RestoreCheck {
             undated_start: Some(now.mono),
             grace_ms: recovery.grace_ms,
             set_back,
+            me: Some(me),
             ..Self::default()
         };
         check.date_start(now);
@@ -150,6 +154,22 @@ impl RestoreCheck {
         if now.is_cluster_time {
             self.undated_start = None;
             self.age.take_if(|age| age.is_recent());
+        }
+    }
+
+    /// Notes a long step of the cluster's time as a pause. Restored hosts may have begun with the time of
+    /// their snapshot, and have confirmed it to each other.
+    fn note_step(&mut self, view: &ClusterView, now: ClockReading) {
+        let last = self.last_seen.as_ref().map(|(time, _)| *time).filter(|time| *time <= now.wall);
+        let Some(me) = self.me.filter(|_| now.is_cluster_time && is_note_due(last, now.wall))
+        else {
+            return;
+        };
+        let nodes = view.nodes().filter(|node| node.status.may_hold()).map(|node| node.id);
+        let seen = (now.wall, nodes.chain([me]).collect());
+        if let Some((from, mut known)) = self.last_seen.replace(seen) {
+            known.retain(|node| self.pauses.has_compared(*node));
+            self.pauses.add(Pause { from, until: now.wall }, known);
         }
     }
 
@@ -320,6 +340,7 @@ impl RestoreCheck {
     /// The status after the responses so far.
     pub fn conclude(&mut self, view: &ClusterView, now: ClockReading) -> DataStatus {
         self.date_start(now);
+        self.note_step(view, now);
         let responses = || Vec::from_iter(self.responses.values().copied());
         if self.pending().is_some_and(|age| age.has_missed_round(&responses())) {
             self.restored_until = now.mono.plus(Duration::from_millis(RESTORED_MS));

@@ -16,7 +16,7 @@ use dynamo_core::id::{NodeId, PutId, StoreId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::recovery::RecoveryUpdate;
-use dynamo_core::regions::restore::wait_of_empty_store;
+use dynamo_core::regions::restore::{RestoreCheck, wait_of_empty_store};
 use dynamo_core::repair::messages::reap::ReapResult;
 use dynamo_core::repair::reap::spread::{Cutoff, Observation, raised};
 use dynamo_core::repair::settling::Scope;
@@ -70,6 +70,8 @@ pub enum RestoreMutant {
     SmallClusterAwaitsMajority,
     /// A restart forgets the pauses of a store.
     PausesNotStored,
+    /// A step of the cluster's time leaves no pause.
+    StepIsNoPause,
 }
 
 /// Why a snapshot serves before it has met a host with current data.
@@ -92,6 +94,8 @@ pub enum Deception {
     OldRingAndRestart,
     /// The same, and a host with a new disk copies from it.
     OldRingAndNewStore,
+    /// The same, and the time of that ring is the snapshot's until it is corrected.
+    OldRingAndOldTime,
 }
 
 impl Deception {
@@ -179,6 +183,7 @@ pub fn run_with_late_peer(
                 region.start_under(owners[0], &ring, now);
             }
         }
+        Deception::OldRingAndOldTime => region.start_in_the_past(owners[0], taken_at, now),
     }
     let now = run.world.now;
     let region = run.region();
@@ -454,6 +459,17 @@ impl Run {
 }
 
 impl Region {
+    /// Starts `host` alone, in a ring whose time is corrected from `then` to `now`.
+    fn start_in_the_past(&mut self, host: usize, then: WallMs, now: WallMs) {
+        let ring = self.ring_of(&[host]);
+        self.start_under(host, &ring, then);
+        let node = &mut self.nodes[host];
+        node.status = node.check.conclude(&ring, node.clocks(now));
+        if self.mutant == Some(RestoreMutant::StepIsNoPause) {
+            node.check = RestoreCheck::default();
+        }
+    }
+
     /// The ring of a time in which these `hosts` were the only ones.
     fn ring_of(&self, hosts: &[usize]) -> Arc<ClusterView> {
         let mut ring = self.view.to_snapshot();

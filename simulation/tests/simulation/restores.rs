@@ -14,7 +14,7 @@ use super::{SEEDS, setting};
 const ONE_OF: u64 = 6;
 
 /// Each with the bug that lets it succeed.
-const DECEPTIONS: [(Deception, RestoreMutant); 9] = [
+const DECEPTIONS: [(Deception, RestoreMutant); 10] = [
     (Deception::SecondSnapshot, RestoreMutant::SharesBeforeAsking),
     (Deception::SecondSnapshotAndNewStore, RestoreMutant::OnlySpreadInherited),
     (Deception::SecondSnapshotIsRebuilt, RestoreMutant::AnswersLast),
@@ -24,6 +24,7 @@ const DECEPTIONS: [(Deception, RestoreMutant); 9] = [
     (Deception::OldRing, RestoreMutant::TrustsOwnRing),
     (Deception::OldRingAndRestart, RestoreMutant::PausesNotStored),
     (Deception::OldRingAndNewStore, RestoreMutant::OnlySpreadInherited),
+    (Deception::OldRingAndOldTime, RestoreMutant::StepIsNoPause),
 ];
 
 #[test]

@@ -3,6 +3,11 @@
 //! A snapshot brings its own ring, which lacks the hosts that have joined since. The check can therefore end
 //! without any host that knows of a removal. After that, the last-use time advances and proves nothing.
 //!
+//! A pause is the time between two runs, or a long step of the cluster's time during one.
+//!
+//! It would not do to ask only whether a later host has taken part in a round, although that needs no clock.
+//! Such a host may have merely inherited its `spread_by`, or have removed only what the snapshot had removed too.
+//!
 //! Invariant: a store keeps a pause until its own `spread_by` has passed the end, and compares it with every
 //! node of its ring. The pause is on disk before the last-use time advances, and a new store takes it over if
 //! all of its sources have one.

@@ -93,14 +93,39 @@ fn a_known_node_passes_the_proof_on_only_while_another_is_awaited() {
     assert!(check.proof().is_some());
 }
 
+#[test]
+fn a_snapshot_whose_clock_was_corrected_is_detected() {
+    let mut check = confirmed(THEN, &Pauses::default(), reading(THEN, true));
+    let corrected = reading(now(), true);
+    check.conclude(&ring(false), corrected);
+    assert!(check.may_reap(&ring(false)) && check.may_share_with(node(2), corrected.mono));
+    assert!(is_detected(check, in_pause(), corrected));
+}
+
+#[test]
+fn a_running_store_has_no_pause() {
+    let mut check = confirmed(THEN, &Pauses::default(), reading(THEN, true));
+    for step in 1..10 {
+        check.conclude(&ring(false), reading(THEN.plus(step * SHORT / 2), true));
+    }
+    assert!(check.is_over());
+}
+
+#[test]
+fn a_recent_snapshot_is_kept_beside_a_later_node_that_has_reaped() {
+    let mut check = restored();
+    let reaping = HorizonResponse { reaped_at: Some(in_pause()), ..told(THEN) };
+    check.on_response(node(LATE), reaping, &ring(true), reading(now(), true));
+    assert_eq!(check.proof(), None);
+}
+
 /// An expected failure: `snapshot-with-old-ring` in docs/known-issues.md.
 #[test]
 #[should_panic(expected = "the snapshot is not detected")]
 fn a_snapshot_with_a_slow_clock_is_detected() {
-    let mut check = confirmed(THEN, &Pauses::default(), reading(THEN, true));
-    let corrected = reading(now(), true);
-    check.conclude(&ring(false), corrected);
-    assert!(is_detected(check, in_pause(), corrected), "the snapshot is not detected");
+    let slow = reading(THEN, true);
+    let check = confirmed(THEN, &Pauses::default(), slow);
+    assert!(is_detected(check, in_pause(), slow), "the snapshot is not detected");
 }
 
 /// The same issue.
