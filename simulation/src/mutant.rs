@@ -64,6 +64,12 @@ pub enum Mutant {
     ReadersAloneConfirm,
     /// A get relies on a new owner that is still copying the partition.
     NewOwnerReadsEarly,
+    /// A pending owner does not stand in for a holder that is down.
+    NewDiskNeverStandsIn,
+    /// It stands in for a conditional put too.
+    ConditionTrustsNewDisk,
+    /// A change is stored in the generation that its coordinator finds.
+    ChangeTakesFoundGeneration,
     /// A get waits for one reply, whatever its quorum is.
     ReadQuorumTooSmall,
     /// A strict request counts a replica although that knows other owners.

@@ -3,6 +3,8 @@
 
 pub mod damage;
 pub mod former;
+pub mod logout;
+pub mod new_disk;
 
 use std::time::Duration;
 
@@ -13,6 +15,7 @@ use dynamo_core::params::Durability;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::{Action, Attempt, PutCommand};
 use dynamo_core::versions::apply::put::Minted;
+use dynamo_core::versions::messages::coordinate::Condition;
 
 use crate::checks::history::{PutEnd, PutEntry};
 use crate::cluster::network::{ClientOp, Request};
@@ -79,15 +82,25 @@ impl World {
 
     /// Has the node `at` begin to coordinate a put.
     fn begin_put(&mut self, at: usize, id: u128) {
-        let command = put(id, None);
+        self.begin_write(at, put(id, None), None, Attempt::default());
+    }
+
+    fn begin_write(
+        &mut self,
+        at: usize,
+        command: PutCommand,
+        condition: Option<Condition>,
+        attempt: Attempt,
+    ) {
         let body = command.action.content().as_ref().and_then(text_of);
-        self.history.puts.insert(PutId(id), PutEntry { body, ..PutEntry::begun(0, KEY, self.now) });
+        let entry = PutEntry { body, ..PutEntry::begun(0, KEY, self.now) };
+        self.history.puts.entry(command.put_id).or_insert(entry);
         let ask = ClientOp::Put {
             key: KEY,
             command,
-            condition: None,
+            condition,
             ring: self.nodes[at].agent.version(),
-            attempt: Attempt::default(),
+            attempt,
             proposer: None,
             timeout_ms: TIMEOUT_MS_DEFAULT,
             left_ms: TIMEOUT_MS_DEFAULT,

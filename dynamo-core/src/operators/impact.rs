@@ -95,7 +95,7 @@ impl Impact {
         let mut impact = Self::default();
         for partition in view.partitions().iter() {
             let sets = replication.replica_sets(partition);
-            let write = Tally::of_write(&sets, goal, props.pw);
+            let write = Tally::of_write(&sets, goal, props.pw).with_pending_stand_ins(&sets);
             let is_written = is_reached(write, &sets.write_targets(), &sets, stores);
             let primaries = sets.readers_needed(props.pr);
             let has_replies = |r| {
@@ -134,6 +134,8 @@ fn is_reached(
             tally.fill(place, FilledBy::Itself);
         } else if fallbacks.next().is_some() {
             tally.fill(place, FilledBy::StandIn);
+        } else {
+            tally.give_up(place);
         }
     }
     tally.is_reached()

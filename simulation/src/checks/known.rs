@@ -51,11 +51,6 @@ known_issues! {
     SnapshotServesDeletedValues = "snapshot-serves-deleted-values",
     /// Hosts that were restored to an earlier, smaller ring run for a time without the later hosts.
     SnapshotWithOldRing = "snapshot-with-old-ring",
-    /// A write needs both remaining holders while a disk is rebuilt, and three hosts have no fallback.
-    WriteRefusedBesideNewDisk = "write-refused-beside-new-disk",
-    /// A change has lost against a concurrent delete, and its hedge is applied after that delete. The stamp
-    /// of its fast clock then outranks a later write.
-    HedgedChangeOutranksDelete = "hedged-change-outranks-delete",
     /// A force-removed node that still coordinates acknowledges writes that the cluster refuses.
     RemovedHostAcknowledgesWrites = "removed-host-acknowledges-writes",
     /// A CRDT drops an expired life with its removals, although another host has kept renewing it.

@@ -52,6 +52,11 @@ impl World {
             pw: self.strict_quorums(at, terms.key).1,
             durability: self.config.durability,
             stand_in: terms.stand_in,
+            is_conditional: match self.config.mutant {
+                Some(Mutant::NewDiskNeverStandsIn) => true,
+                Some(Mutant::ConditionTrustsNewDisk) => false,
+                _ => terms.is_conditional,
+            },
             replicas: self.sets(at, terms.key),
             deadline: terms.deadline,
         }

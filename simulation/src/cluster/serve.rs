@@ -201,7 +201,15 @@ impl World {
                 let deadlines = Deadlines::new([timeout_ms], self.now, Some(of_message));
                 let deadline = deadlines.of(Some(timeout_ms)).unwrap_or(deadline);
                 let proposer = proposer.unwrap_or_else(|| self.number());
-                let terms = Terms { key, asker, stand_in: theirs == ring, deadline, proposer };
+                let is_conditional = condition.is_some();
+                let terms = Terms {
+                    key,
+                    asker,
+                    stand_in: theirs == ring,
+                    is_conditional,
+                    deadline,
+                    proposer,
+                };
                 self.start_write(at, terms, write_of(command, condition, attempt));
             }
         }

@@ -10,6 +10,7 @@ use crate::cluster::store::{Key, Ticket};
 use crate::cluster::world::World;
 use crate::config::Workload;
 use crate::mutant::Mutant;
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::NodeId;
 use dynamo_core::id::PutId;
 use dynamo_core::params::Reconciliation;
@@ -34,6 +35,7 @@ pub(crate) struct Terms {
     pub(crate) asker: Requester,
     /// True if the sender has used the coordinator's ring.
     pub(crate) stand_in: bool,
+    pub(crate) is_conditional: bool,
     pub(crate) deadline: Mono,
     /// The number of the request at which its rank is proposed.
     pub(crate) proposer: u64,
@@ -124,6 +126,10 @@ impl World {
             bucket_w: w.max(1),
             touch_interval_s: 0,
             settled: self.settled_time(at),
+            cluster_version: match self.config.mutant {
+                Some(Mutant::ChangeTakesFoundGeneration) => ClusterVersion::V0_10,
+                _ => ClusterVersion::LATEST,
+            },
             has_fallbacks: !self.sets(at, key).fallbacks.is_empty(),
             delete_wins: self.delete_wins(at, key),
             reaches_owners: reaches_owners(node.id, self.sets(at, key), |peer| {

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::{NodeId, PutId};
 use dynamo_core::key::ObjectKey;
@@ -156,6 +157,7 @@ impl Request<'_> {
             bucket_w: w,
             settled: self.settled,
             has_fallbacks: !self.sets.fallbacks.is_empty(),
+            cluster_version: ClusterVersion::LATEST,
             delete_wins: self.region.view.delete_wins(self.object.bucket()),
             touch_interval_s: self.region.view.touch_interval_s(self.object.bucket()),
             reaches_owners: reaches_owners(self.me(), &self.sets, |node| self.state(node)),
@@ -281,6 +283,7 @@ impl Request<'_> {
             pw: self.props.pw,
             durability: self.props.durability,
             stand_in: true,
+            is_conditional: false,
             replicas: &self.sets,
             deadline: self.deadline(),
         };

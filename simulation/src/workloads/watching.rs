@@ -151,7 +151,14 @@ impl World {
                 command.reconciliation = self.config.reconciliation;
                 let asker = Requester { client: self.watcher_endpoint(0), request: 0 };
                 let deadline = self.now.plus(Duration::from_millis(TIMEOUT_MS_DEFAULT));
-                let terms = Terms { key, asker, stand_in: false, deadline, proposer: 0 };
+                let terms = Terms {
+                    key,
+                    asker,
+                    stand_in: false,
+                    is_conditional: false,
+                    deadline,
+                    proposer: 0,
+                };
                 self.start_write(by, terms, write_of(command, None, Attempt::default()));
             }
             let pause = Duration::from_micros(self.rng.below(3_000));

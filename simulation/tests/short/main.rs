@@ -7,6 +7,7 @@ mod former_replicas;
 mod last_copy;
 mod listing_checks;
 mod order_checks;
+mod outages;
 
 use simulation::kinds::KINDS;
 use simulation::{regions, run};

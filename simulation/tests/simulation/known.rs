@@ -1,16 +1,6 @@
 //! The known issues, and their page in the manual.
 
-use dynamo_core::id::PutId;
-use dynamo_core::params::Reconciliation;
-use dynamo_core::time::WallMs;
-use dynamo_core::versions::apply::command::{Action, PutCommand};
-use dynamo_core::versions::apply::put::coordinate_put;
-use dynamo_core::versions::clock::actor::Actor;
-use dynamo_core::versions::clock::rank::Rank;
-use dynamo_core::versions::lww::proposal::{Subject, WriteKind};
-use dynamo_core::versions::record::{Record, Value};
 use simulation::checks::known::KnownIssue;
-use simulation::values::{change_action, node};
 use simulation::{SimConfig, put_ids, run};
 
 const PAGE: &str = include_str!("../../../docs/known-issues.md");
@@ -63,33 +53,6 @@ fn retry_applied_twice() {
 fn retry_outranks_next_write() {
     let name = KnownIssue::RetryOutranksNextWrite.name();
     assert_eq!(put_ids::retry_above_the_next_put(None, false), [1], "{name} no longer occurs");
-}
-
-/// No check excuses this one, so it also fails any random run that shows it.
-#[test]
-fn hedged_change_outranks_delete() {
-    let now = WallMs(1_800_000_000_000);
-    let write = |host, local: &Record, (id, kind, action), ahead_ms| {
-        let subject = Subject { id: PutId(id), kind, context: None, delete_wins: true };
-        let found = if kind == WriteKind::Edit { Rank::default() } else { local.rank_to_exceed() };
-        let mut command = PutCommand::new(PutId(id), action);
-        command.reconciliation = Reconciliation::Lww;
-        command.deletes.wins = true;
-        command.has_read = true;
-        command.attempt.proposal = Some(subject.only_proposal(found, WallMs(now.0 + ahead_ms)));
-        coordinate_put(local, &command, &mut Actor::resumed(node(host), 1), now).unwrap().record
-    };
-    let delete = (1, WriteKind::Delete { is_partial: false }, Action::Delete);
-    let change = (2, WriteKind::Edit, change_action(r#"{"increment":1}"#, None));
-    let save = (3, WriteKind::Put, Action::Put(Value::default()));
-
-    let logout = write(1, &Record::default(), delete, 0);
-    let stalled = write(1, &logout, change.clone(), 500);
-    let acknowledged = write(2, &Record::default(), change, 500).sync(&logout).last_write();
-    let saved = write(2, &acknowledged, save, 10);
-    let shown = saved.sync(&stalled).last_write();
-    let name = KnownIssue::HedgedChangeOutranksDelete.name();
-    assert!(shown.siblings().map(|it| it.put_id).eq([PutId(2)]), "{name} no longer occurs");
 }
 
 /// It needs a wrong clock, which random runs rarely combine with a duplicate.

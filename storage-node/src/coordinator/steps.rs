@@ -101,6 +101,7 @@ fn write_plan(node: &Node, request: &Request, put_plan: &PutPlan<'_>) -> WritePl
         n: put_plan.n,
         has_fallbacks: !request.replicas.fallbacks.is_empty(),
         settled: request.view.settled_time(request.object.bucket()),
+        cluster_version: request.view.cluster_version(),
     }
 }
 

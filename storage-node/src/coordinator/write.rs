@@ -160,6 +160,7 @@ fn plan<'r>(
         pw: request.strict("pw", message.pw, request.props.pw)?,
         durability: message.durability.unwrap_or(request.props.durability),
         stand_in: request.is_same_ring(),
+        is_conditional: message.condition.is_some(),
         replicas: &request.replicas,
         deadline: request.deadline,
     })

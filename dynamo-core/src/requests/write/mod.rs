@@ -37,6 +37,7 @@ use super::quorum::{
     GetFailure, GetFailureKind, GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind,
     PutLookup, PutOutcome,
 };
+use crate::cluster_version::ClusterVersion;
 use crate::id::{KeyHash, NodeId, PutId};
 use crate::params::Reconciliation;
 use crate::ring::ReplicaSets;
@@ -105,6 +106,7 @@ pub struct WritePlan {
     pub has_fallbacks: bool,
     /// The settled time of the bucket.
     pub settled: WallMs,
+    pub cluster_version: ClusterVersion,
 }
 
 /// True if the `w` replicas that respond to the node `me` can be expected to include one of the

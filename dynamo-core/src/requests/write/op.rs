@@ -28,7 +28,7 @@ use crate::versions::crdt::stored::is_crdt;
 use crate::versions::crdt::visible::read_context;
 use crate::versions::idempotency::cache::{AppliedPut, DedupCache};
 use crate::versions::idempotency::retry::is_applied;
-use crate::versions::lww::proposal::{Round, Subject};
+use crate::versions::lww::proposal::{Proposal, Round, Subject};
 use crate::versions::messages::coordinate::Condition;
 use crate::versions::record::Record;
 
@@ -407,9 +407,13 @@ impl WriteOp {
         WriteEffect::Respond(Ok(Written { outcome, minted, context, checked, is_skipped: false }))
     }
 
-    /// The store has refused the proposal. There is only one more, so it must exceed a whole quorum.
+    /// The store has refused the proposal. A put or delete gets only one more, so that must exceed a whole
+    /// quorum. A change gets another for each delete that comes in between.
     fn on_outranked(&mut self, stored: Rank, own: &mut impl OwnReplica) -> WriteEffect {
-        if !self.is_in_round(Round::First) {
+        let is_passed = |proposal: Proposal| proposal.rank.generation < stored.generation;
+        let follows_delete = self.command.deletes.keeps_generation
+            && self.command.attempt.proposal.is_some_and(is_passed);
+        if !self.is_in_round(Round::First) && !follows_delete {
             return self.fail(WriteFailure::Store(STORE_DEADLINE.to_owned()));
         }
         if self.need >= Need::Quorum {

@@ -3,7 +3,7 @@
 
 use super::Outranked;
 use crate::time::{Mono, WallMs};
-use crate::versions::lww::proposal::{Proposal, Round, Subject};
+use crate::versions::lww::proposal::{Proposal, Subject};
 
 /// The proposer of one write. `C` is a causal context: a router passes it on as a token.
 #[derive(Debug)]
@@ -12,7 +12,7 @@ pub struct Proposer<C> {
     proposal: Proposal,
     /// What the first round of a delete without a context has found.
     found: Option<C>,
-    /// The fallbacks that the first round has relied on.
+    /// The fallbacks that the earlier rounds have relied on.
     hinted: u8,
 }
 
@@ -23,13 +23,12 @@ impl<C> Proposer<C> {
         Self { subject, proposal, found: None, hinted: 0 }
     }
 
-    /// Begins the second round, after `report` has ended the first.
+    /// Begins the next round, after `report` has ended one. Only a change can have more than two.
     pub fn on_outranked(&mut self, report: Outranked<C>) {
-        debug_assert_eq!(self.proposal.round, Round::First, "only a first proposal is reported");
         self.proposal = self.subject.second_proposal(self.proposal, report.rank);
-        self.proposal.is_hinted = report.hinted > 0;
+        self.hinted = self.hinted.max(report.hinted);
+        self.proposal.is_hinted = self.hinted > 0;
         self.found = report.context;
-        self.hinted = report.hinted;
     }
 
     /// The proposal for all attempts of the present round.

@@ -62,6 +62,7 @@ mod tests {
             pw: 0,
             durability: Durability::Fsync,
             stand_in: false,
+            is_conditional: false,
             replicas: &replicas,
             deadline: Mono(0).plus(Duration::from_secs(2)),
         };

@@ -3,6 +3,7 @@
 use crate::params::Reconciliation;
 use crate::versions::apply::accepted::Accepted;
 use crate::versions::apply::command::{Action, PutCommand};
+use crate::versions::apply::delete_wins;
 use crate::versions::apply::put::{Minted, PutRefusal};
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::rank::Rank;
@@ -11,7 +12,8 @@ use crate::versions::crdt::draft::{CrdtWrite, Draft, OnRestored, Operation};
 /// Makes a version of the join of the stored CRDTs, with the write applied to it.
 pub(super) fn write(mut write: Accepted<'_>) -> Result<Minted, PutRefusal> {
     let Accepted { local, command, request, puts, dot, now, .. } = write;
-    let draft = Draft::of(local, crdt_write(command), now)?;
+    let emptied = delete_wins::emptied(local, command);
+    let draft = Draft::of(emptied.as_ref().unwrap_or(local), crdt_write(command), now)?;
     // An attempt without an effect must get no dot, or else it would be taken for a duplicate.
     if let Some(earlier) = draft.earlier_attempt(request) {
         return Ok(Minted::of_replay(local, earlier, request));

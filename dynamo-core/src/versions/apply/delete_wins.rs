@@ -9,6 +9,10 @@
 //! | with a context | the generation of that context |
 //! | without one | the latest generation at the replicas that respond ([`crate::requests::write`]) |
 //!
+//! All attempts of a write must win or lose against a delete together. Otherwise one could be acknowledged and
+//! lose, while another outranks the next write. So a change, too, is stored only in the generation of its
+//! router's proposal. A coordinator that has a later one reports it, and the router proposes that.
+//!
 //! A write that finds no record is in the first generation, and would lose against a deleted or
 //! expired record that some replica has not removed yet. So such a record is first [`reset`] at
 //! all replicas.
@@ -78,6 +82,8 @@ pub struct DeleteRule {
     /// The only delete to which [`SessionHints::overlap_ms`] applies. The coordinator names it before
     /// the put is queued, and a delete from another region may arrive in between.
     pub local_delete: Generation,
+    /// True for a change that is stored in the generation of its router's proposal, or not at all.
+    pub keeps_generation: bool,
 }
 
 /// The generation of `record`, if a delete at a node that `is_local` began it. Otherwise the first.
@@ -107,6 +113,19 @@ pub(crate) fn of_write(local: &Record, command: &PutCommand, stamp: Hlc) -> Gene
     }
     let shown = command.context.as_ref().map(|context| context.generation).unwrap_or_default();
     local.generation().max(shown).min(Generation(stamp))
+}
+
+/// True if `command` needs a proposal in the later generation of `local`.
+pub(crate) fn is_behind(local: &Record, command: &PutCommand) -> bool {
+    let proposal = command.attempt.proposal.filter(|_| command.deletes.keeps_generation);
+    proposal.is_some_and(|it| it.rank.generation < local.generation())
+}
+
+/// The record without its versions, if `command` is a change that follows a delete which `local` lacks.
+pub(crate) fn emptied(local: &Record, command: &PutCommand) -> Option<Record> {
+    let proposal = command.attempt.proposal.filter(|_| matches!(command.action, Action::Change(_)));
+    let is_ahead = proposal.is_some_and(|it| it.rank.generation > local.generation());
+    is_ahead.then(|| Record::new(local.clock().clone(), []))
 }
 
 /// Refuses a write that is known not to have seen the latest delete. It could only lose.

@@ -165,6 +165,9 @@ pub fn coordinate_put_in(
         let merges = command.action.is_edit() || (content.is_none() && !proposal.deletes_all);
         proposal.check(local, command.read_rank, merges, now).map_err(PutRefusal::Outranked)?;
     }
+    if delete_wins::is_behind(local, command) {
+        return Err(PutRefusal::Outranked(local.rank()));
+    }
     if content.is_none() {
         expansion::check_removal(command)?;
     }

@@ -23,8 +23,9 @@
 //! | only | above what the coordinator has read | the same |
 //!
 //! A CRDT cannot drop a concurrent write. So a version that is *derived* from the stored one, by a change, a
-//! touch or the delete of a CRDT, gets the proposed rank or the next one after the stored version. It is
-//! never derived from a put or delete that arrived after its read ([`Base`](crate::versions::apply::command::Base)).
+//! touch or the delete of a CRDT, gets the proposed rank or the next one after the stored version. A change
+//! keeps the [proposed generation](crate::versions::apply::delete_wins). No version is ever
+//! derived from a put or delete that arrived after its read ([`Base`](crate::versions::apply::command::Base)).
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;

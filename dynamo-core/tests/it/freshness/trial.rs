@@ -120,6 +120,7 @@ impl Trial<'_> {
             pw: 0,
             durability: Durability::Fsync,
             stand_in: false,
+            is_conditional: false,
             replicas,
             deadline,
         };

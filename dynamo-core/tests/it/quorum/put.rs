@@ -45,6 +45,7 @@ impl Operation for PutOp {
             pw: plan.small("pw", 0),
             durability: if buffered { Durability::Buffered } else { Durability::Fsync },
             stand_in: plan.flag("stand_in"),
+            is_conditional: plan.flag("conditional"),
             replicas: &replicas,
             deadline: at_ms(plan.number("deadline", REPLICATION_MS_MIN)),
         };

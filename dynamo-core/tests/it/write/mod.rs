@@ -7,6 +7,7 @@ mod sessions;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::NodeId;
 use dynamo_core::id::{KeyHash, PutId};
 use dynamo_core::params::Reconciliation::{self, Lww, Siblings};
@@ -152,6 +153,7 @@ impl Run {
             reaches_owners: !own.misses_an_owner,
             n: 3,
             has_fallbacks: true,
+            cluster_version: ClusterVersion::LATEST,
             settled: WallMs(0),
         };
         let (op, effect) = WriteOp::start(write, plan, &mut own, now());

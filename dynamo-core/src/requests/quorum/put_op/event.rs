@@ -26,6 +26,9 @@ pub struct PutPlan<'a> {
     /// differ. This node may not have talked to the dead primary yet: then it would refuse such
     /// puts forever.
     pub stand_in: bool,
+    /// True if the write has a condition. Its read accepts the reply of an empty pending owner, so that
+    /// owner must not stand in for a holder.
+    pub is_conditional: bool,
     /// The nodes that take part.
     pub replicas: &'a ReplicaSets,
     /// Deadline of the response.

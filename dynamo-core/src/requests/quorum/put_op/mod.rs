@@ -14,6 +14,9 @@
 //! write may be unknown at that time. The store reports it in the end, and the operation lasts until
 //! then.
 //!
+//! While a partition is rebuilt or moves, there may be no fallback for a holder that fails. A pending owner
+//! then [stands in](Tally::with_pending_stand_ins) for it, so that three hosts take the writes that four take.
+//!
 //! A coordinator may itself be a fallback, because its primaries are down. It then keeps the
 //! replica in its main store, which has its counters, and a hint by reference for the primary that
 //! it replaces.
@@ -97,6 +100,12 @@ impl PutOp {
             participants.prefer_stand_in(plan.me);
         }
         participants.replace_unreachable();
+        let mut tally = Tally::of_write(plan.replicas, plan.w, plan.pw);
+        if !plan.is_conditional && !plan.replicas.is_settled() {
+            tally = tally.with_pending_stand_ins(plan.replicas);
+            let holders = plan.replicas.holders.iter().copied();
+            holders.filter(|it| !participants.is_place_open(*it)).for_each(|it| tally.give_up(it));
+        }
         let op = Self {
             me: plan.me,
             n: plan.n,
@@ -108,7 +117,7 @@ impl PutOp {
                 .plus(Duration::from_millis(REPLICATION_MS_MIN))
                 .max(plan.deadline),
             holders: plan.replicas.holders.clone(),
-            tally: Tally::of_write(plan.replicas, plan.w, plan.pw),
+            tally,
             participants,
             other_rings: OtherRings::new(&plan.replicas.owners, plan.pw),
             local: Local::Writing,
@@ -223,17 +232,19 @@ impl PutOp {
     fn on_failure(&mut self, from: NodeId, failure: ReplicaFailure) {
         let Some(place) = self.participants.fail(from, failure) else { return };
         let is_wanted = self.participants.is_backed(place) && !self.tally.is_filled(place);
-        if is_wanted && !self.participants.is_place_open(place) {
-            self.stand_in(place);
+        if is_wanted && !self.participants.is_place_open(place) && !self.stand_in(place) {
+            self.tally.give_up(place);
         }
     }
 
-    fn stand_in(&mut self, place: NodeId) {
+    /// Returns false if no fallback is left.
+    fn stand_in(&mut self, place: NodeId) -> bool {
         let found = self.participants.stand_in(place).is_some()
             || self.participants.reassign_stand_in(place);
         if !found && !self.lacking.contains(&place) {
             self.lacking.push(place);
         }
+        found
     }
 
     /// Moves on as far as possible. Only this function decides how the put ends.
@@ -301,8 +312,13 @@ impl PutOp {
                 !self.concluded && now < self.deadline && !self.tally.is_filled(late.place);
             if is_open && !self.participants.is_stand_in_open(late.place) {
                 let is_needed = !self.tally.is_possible(|place| self.participants.prompt(place));
-                if !self.participants.bypass(late, is_needed, may_bypass, now) {
-                    self.stand_in(late.place);
+                let is_replaced = self.participants.bypass(late, is_needed, may_bypass, now)
+                    || self.stand_in(late.place);
+                if !is_replaced
+                    && self.tally.takes_pending()
+                    && (!late.was_given_time || may_bypass(late.node))
+                {
+                    self.tally.give_up(late.place);
                 }
             }
         }
@@ -402,7 +418,7 @@ impl PutOp {
             asked: self.w.count(),
             primaries: self.tally.primaries(),
             n: self.n,
-            hinted: u8::try_from(hinted.count()).unwrap_or(u8::MAX),
+            hinted: u8::try_from(hinted.count()).unwrap_or(u8::MAX).max(self.tally.given_up()),
             replicas: self.reports(),
         }
     }

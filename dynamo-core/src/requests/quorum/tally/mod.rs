@@ -43,6 +43,9 @@ impl WriteGoal {
     }
 }
 
+/// The bit of the pending owners in [`Place::sets`]. It belongs to no set.
+const PENDING: u8 = 1 << 7;
+
 /// One set in which a quorum is needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct QuorumSet {
@@ -50,6 +53,8 @@ struct QuorumSet {
     bit: u8,
     needed: usize,
     primaries_needed: usize,
+    /// True if pending owners stand in for the members that are given up.
+    takes_pending: bool,
 }
 
 /// The kind of node that fills a place.
@@ -70,6 +75,8 @@ struct Place {
     sets: u8,
     by_itself: bool,
     by_stand_in: bool,
+    /// True if its node fails or is late, and no fallback is left.
+    is_given_up: bool,
 }
 
 impl Place {
@@ -112,8 +119,8 @@ impl Tally {
     /// three disks could not be written until it is restored.
     ///
     /// One of two holders is not enough, although the owners' quorum overlaps every read. If that holder
-    /// lost its disk too, reads would not wait for the pending owner that has the write. The read of a
-    /// conditional put also relies on this set, because it accepts the reply of an empty pending owner.
+    /// lost its disk too, reads would not wait for the pending owner that has the write. So such an owner
+    /// counts here only [as a fallback does](Self::with_pending_stand_ins).
     ///
     /// If no holder is known, `pw` cannot be met. Holders may exist all the same, and a strict read
     /// could rely on them alone after the next ring change.
@@ -153,6 +160,39 @@ impl Tally {
         tally
     }
 
+    /// The tally of a put in which a pending owner that has stored the write fills the place of a holder
+    /// that is [given up](Self::give_up), among the holders only.
+    ///
+    /// Invariant: it promises what a fallback would. The copy is no primary's, the write is reported as
+    /// hinted, and the goal still needs as many different nodes among the owners.
+    #[must_use]
+    pub fn with_pending_stand_ins(mut self, replicas: &ReplicaSets) -> Self {
+        let has_holders = !replicas.pending.is_empty() && !replicas.holders.is_empty();
+        if let Some(holders) = self.sets[1].as_mut().filter(|_| has_holders) {
+            holders.takes_pending = true;
+            for owner in &replicas.pending {
+                self.place(*owner).sets |= PENDING;
+            }
+        }
+        self
+    }
+
+    /// True if [giving a place up](Self::give_up) can help to reach the quorum.
+    pub fn takes_pending(&self) -> bool {
+        self.sets().any(|set| set.takes_pending)
+    }
+
+    /// Notes that no fallback is left for `place`. Its own node may still fill it.
+    pub fn give_up(&mut self, place: NodeId) {
+        self.place(place).is_given_up = true;
+    }
+
+    /// Number of places that are given up and still empty, if pending owners can stand in for them.
+    pub fn given_up(&self) -> u8 {
+        let empty = self.places.iter().filter(|place| place.is_given_up && !place.is_filled());
+        small(empty.filter(|_| self.takes_pending()).count())
+    }
+
     fn without_sets(any: bool) -> Self {
         Self { sets: [None; 4], places: Vec::new(), extra: false, any }
     }
@@ -161,7 +201,7 @@ impl Tally {
         let index = self.sets().count();
         let (free, bit) = (self.sets.get_mut(index), 1 << index);
         *free.expect("there are only owners, readers, holders and their union") =
-            Some(QuorumSet { bit, needed, primaries_needed });
+            Some(QuorumSet { bit, needed, primaries_needed, takes_pending: false });
         for member in members {
             self.place(*member).sets |= bit;
         }
@@ -170,7 +210,13 @@ impl Tally {
     /// The place of `node`. It is added if it is new.
     fn place(&mut self, node: NodeId) -> &mut Place {
         if !self.places.iter().any(|place| place.node == node) {
-            self.places.push(Place { node, sets: 0, by_itself: false, by_stand_in: false });
+            self.places.push(Place {
+                node,
+                sets: 0,
+                by_itself: false,
+                by_stand_in: false,
+                is_given_up: false,
+            });
         }
         self.places.iter_mut().find(|place| place.node == node).expect("it was just added")
     }
@@ -268,13 +314,15 @@ impl Tally {
 
     /// Places of the set that are filled or open, and those of them that count as primaries.
     fn counts(&self, set: &QuorumSet, open: &impl Fn(NodeId) -> Open) -> (usize, usize) {
-        let (mut total, mut own) = (0, 0);
-        for member in self.places.iter().filter(|place| place.sets & set.bit != 0) {
-            let open = open(member.node);
-            total += usize::from(member.is_filled() || open.itself || open.stand_in);
-            own += usize::from(member.by_itself || open.itself);
+        let with = |bit: u8| self.places.iter().filter(move |place| place.sets & bit != 0);
+        let counts = |place: &&Place| place.is_filled() || open(place.node) != Open::default();
+        let mut total = with(set.bit).filter(counts).count();
+        if set.takes_pending {
+            let given_up = with(set.bit).filter(|place| place.is_given_up && !counts(place));
+            total += given_up.count().min(with(PENDING).filter(counts).count());
         }
-        (total, own)
+        let own = with(set.bit).filter(|place| place.by_itself || open(place.node).itself);
+        (total, own.count())
     }
 
     fn sets(&self) -> impl Iterator<Item = &QuorumSet> {

@@ -66,13 +66,21 @@ fn a_set_of_holders_that_is_too_small_needs_all_it_has() {
     check(write(&replicas(&[1, 2], &[1, 2]), 3, 0), &[1, 2], &[(1, false), (2, false)]);
 }
 
-/// An expected failure: `write-refused-beside-new-disk` in docs/known-issues.md.
 #[test]
-#[should_panic(expected = "the write is refused")]
-fn a_holder_and_a_new_disk_take_a_write() {
-    let tally = write(&replicas(&[1, 2, 3], &[1, 3]), 2, 0);
-    let open = |node| Open { itself: node != NodeId(3), stand_in: false };
-    assert!(tally.is_possible(open), "the write is refused");
+fn a_new_disk_stands_in_for_one_holder_that_is_given_up() {
+    let rebuilding = replicas(&[1, 2, 3], &[1, 3]);
+    for (stored, given_up, pw, is_reached) in [
+        (&[1, 2][..], &[3][..], 0, true),
+        (&[1, 2], &[], 0, false),
+        (&[1, 2], &[3], 2, false),
+        (&[1], &[3], 0, false),
+        (&[2], &[1, 3], 0, false),
+    ] {
+        let mut tally = write(&rebuilding, 2, pw).with_pending_stand_ins(&rebuilding);
+        given_up.iter().for_each(|node| tally.give_up(NodeId(*node)));
+        stored.iter().for_each(|node| tally.fill(NodeId(*node), FilledBy::Itself));
+        assert_eq!(tally.is_reached(), is_reached, "{stored:?} {given_up:?} {pw}");
+    }
 }
 
 #[test]

@@ -59,7 +59,7 @@ pub enum RaceKind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AttemptEnd<R> {
     Answered,
-    /// The node has found a version that outranks the first proposal of the write
+    /// The node has found a version that outranks the proposal of the write
     /// ([`crate::versions::lww::proposal`]). If `is_stored`, an earlier copy of the
     /// attempt may have stored the write.
     Outranked {
@@ -378,7 +378,7 @@ impl<R> Race<R> {
         self.go_on(nodes, now)
     }
 
-    /// Starts again at `node`, which has just responded. A coordinator reports only first proposals.
+    /// Starts again at `node`, which has just responded.
     fn on_outranked(
         &mut self,
         node: NodeId,
@@ -397,6 +397,10 @@ impl<R> Race<R> {
         self.is_unknown |= !self.running.is_empty();
         self.order.retain(|other| *other != node);
         self.order.insert(0, node);
+        // Another node could acknowledge the edit of the earlier round, while this one stores a higher rank.
+        if self.is_unknown && matches!(self.kind, RaceKind::Edit(_)) {
+            self.order.truncate(1);
+        }
         self.running.clear();
         self.declined.clear();
         (self.next, self.next_declined, self.sent) = (0, 0, 0);

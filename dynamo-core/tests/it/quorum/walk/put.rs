@@ -29,6 +29,7 @@ pub(super) fn walk(seed: u64) {
         pw,
         durability: if buffered { Durability::Buffered } else { Durability::Fsync },
         stand_in: world.rng.chance(1, 2),
+        is_conditional: world.rng.chance(1, 2),
         replicas: &replicas,
         deadline: at_ms(DEADLINE_MS),
     };
@@ -153,7 +154,7 @@ impl<'a> PutLog<'a> {
                     assert!(self.minted);
                     let acked = |report: &ReplicaReport| report.reported == Reported::Acked;
                     let extra = self.durable || outcome.acks > 0;
-                    assert!(self.is_enough(&outcome.replicas, acked) && extra);
+                    assert!(self.is_enough(&outcome.replicas, acked, outcome.hinted) && extra);
                 }
                 PutEffect::Fail(failure) => {
                     self.conclusions += 1;
@@ -164,7 +165,7 @@ impl<'a> PutLog<'a> {
                         is_open(report) || report.reported == Reported::Acked
                     };
                     let own_copy = self.plan.w == WriteGoal::Any && !self.local_failed;
-                    let possible = self.is_enough(&failure.replicas, counts);
+                    let possible = self.is_enough(&failure.replicas, counts, u8::MAX);
                     assert!(late || !applied || !possible || (self.is_any() && !own_copy));
                     if !late && applied && !self.local_failed {
                         let places = self.plan.replicas.write_targets();
@@ -192,10 +193,12 @@ impl<'a> PutLog<'a> {
         self.plan.w == WriteGoal::Any
     }
 
+    /// At most `hinted` pending owners count among the holders.
     fn is_enough(
         &self,
         reports: &[ReplicaReport],
         counts: impl Fn(&ReplicaReport) -> bool,
+        hinted: u8,
     ) -> bool {
         if self.plan.pw > 0 && self.plan.replicas.holders.is_empty() {
             return false;
@@ -213,8 +216,12 @@ impl<'a> PutLog<'a> {
             return false;
         }
         let sets = self.plan.replicas.write_sets();
+        let (pending, _) = recount(&self.plan.replicas.pending, reports, &counts, |_| true);
         sets.iter().enumerate().all(|(index, set)| {
-            let (any, own) = recount(set, reports, &counts, |_| true);
+            let (mut any, own) = recount(set, reports, &counts, |_| true);
+            if index > 0 && !self.plan.is_conditional {
+                any += pending.min(hinted.into());
+            }
             let most = if index == 0 { usize::MAX } else { set.len() };
             let w = if self.is_any() { 0 } else { usize::from(self.plan.w.count()) };
             any >= w.min(most) && own >= usize::from(self.plan.pw).min(most)

@@ -1,4 +1,4 @@
-//! One attempt of a change loses to a logout and is acknowledged, while a stalled one follows that logout.
+//! One attempt of a change loses to a logout and is acknowledged, while a stalled one finds that logout.
 
 use super::*;
 
@@ -15,26 +15,23 @@ fn raced(change_ms: i64, logout_ms: i64, next: Write) -> Host {
     let logout = proposed(numbered(2, Action::Delete), logout_ms, true);
     host.receive(&stalled.send(&logout).expect("the logout").delta);
     host.complete(next);
-    host.receive(&stalled.send(&first).expect("its other attempt").delta);
+    assert!(matches!(stalled.send(&first), Err(WriteFailure::Outranked(_))));
+    host.receive(&stalled.own.record);
     host
 }
 
-/// An expected failure: `hedged-change-outranks-delete` in docs/known-issues.md.
 #[test]
-#[should_panic(expected = "the put is lost")]
 fn the_next_put_wins() {
-    assert_eq!(raced(400, 0, numbered(5, value())).winner(), [5], "the put is lost");
+    assert_eq!(raced(400, 0, numbered(5, value())).winner(), [5]);
 }
 
-/// The same issue. Both changes get the stamp that just follows the logout.
 #[test]
-#[should_panic(expected = "the change is lost")]
 fn the_next_change_wins_after_a_logout_with_a_fast_clock() {
     let host = raced(0, 400, numbered(5, change(SET_NEW)));
-    assert_eq!(host.members(), r#"{"f":"new"}"#, "the change is lost");
+    assert_eq!(host.members(), r#"{"f":"new"}"#);
 }
 
-/// Exceeding the loser's stamp is no remedy for that issue. The next logout would be dated ahead, and
+/// Exceeding the loser's stamp would be no remedy. The next logout would be dated ahead, and
 /// a stale save could undo it.
 #[test]
 fn a_loser_with_a_fast_clock_leaves_later_stamps_in_the_present() {
@@ -44,4 +41,17 @@ fn a_loser_with_a_fast_clock_leaves_later_stamps_in_the_present() {
         host.receive(&Host::new(2, true).complete(numbered(2, Action::Delete)).delta);
         assert_eq!(host.complete(next).record.latest_stamp().wall(), WALL);
     }
+}
+
+#[test]
+fn a_change_gets_another_round_for_each_logout() {
+    let mut host = Host::new(1, true);
+    let mut write = proposed(numbered(9, change(SET_NEW)), 0, true);
+    for logout in 1..=3 {
+        host.complete(numbered(logout, Action::Delete));
+        let report = host.report(&write);
+        write = second_round(write, &report, true);
+    }
+    host.send(&write).expect("the change");
+    assert_eq!(host.members(), r#"{"f":"new"}"#);
 }

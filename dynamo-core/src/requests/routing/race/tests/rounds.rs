@@ -44,3 +44,16 @@ fn no_second_round_follows_a_refusal_of_the_write() {
     ];
     check(WRITE, script);
 }
+
+#[test]
+fn an_edit_that_may_be_stored_stays_at_one_node_in_its_next_round() {
+    let script: &[(_, _, &[_])] = &[
+        (1, ended(1, AttemptEnd::Outranked { is_stored: true }), &[SecondRound, again(1, Second)]),
+        (
+            2,
+            ended(1, AttemptEnd::Unable { refusal: "no", outcome: Unknown }),
+            &[pass_on("no", Unknown)],
+        ),
+    ];
+    check(EDIT, script);
+}
