@@ -21,7 +21,7 @@ use crate::cmd::accept_loss;
 use crate::exit;
 use crate::output::{Done, Failure, Output};
 
-/// Time for which `--lost` waits for the new nodes. Gossip makes a running node known in less.
+/// Time to wait for the new nodes. Gossip makes a running node known in less.
 const UNKNOWN_MAX: Duration = Duration::from_secs(15);
 
 /// Pause between two polls for them.
@@ -103,15 +103,13 @@ impl Replace {
         Ok(exit::OK)
     }
 
-    /// Resolves the names. The replacements of lost hosts may have been started a moment ago.
+    /// Resolves the names. The replacements may have been started a moment ago.
     async fn find_pairs(&self, client: &Client) -> Result<Vec<Pair>, Failure> {
         let started = Instant::now();
         loop {
             match self.resolve(client).await {
                 Err(failure)
-                    if self.lost
-                        && failure.exit == exit::NOT_FOUND
-                        && started.elapsed() < UNKNOWN_MAX =>
+                    if failure.exit == exit::NOT_FOUND && started.elapsed() < UNKNOWN_MAX =>
                 {
                     tokio::time::sleep(POLL).await;
                 }
