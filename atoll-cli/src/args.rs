@@ -167,6 +167,8 @@ pub enum Command {
     Replace(membership::replace::Replace),
     /// Remove several members at once
     Decommission(membership::decommission::Decommission),
+    /// Keep three replicas in a cluster that began with one or two hosts
+    RaiseReplicas(membership::raise_replicas::RaiseReplicas),
     /// Smoke-test a cluster as a client, using one key
     Smoke(cmd::smoke::Smoke),
     /// Show or change the log levels of the processes

@@ -105,6 +105,7 @@ async fn run_with_client(command: Command, global: &Global, output: Output) -> D
         Command::Backup(args) => args.run(&client, output).await,
         Command::Restore(args) => args.run(&client, output).await,
         Command::SafeToStop(args) => args.run(&client, output).await,
+        Command::RaiseReplicas(args) => args.run(&client, output).await,
         Command::Join(args) => args.run(&client, output).await,
         Command::Leave(args) => args.run(&client, output).await,
         Command::Replace(args) => args.run(&client, output).await,

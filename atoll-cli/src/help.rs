@@ -10,7 +10,7 @@ const GROUPS: [(&str, &str); 8] = [
     ("Objects", "get put change touch delete list watch feed"),
     ("Bulk data", "load export import backup restore"),
     ("Diagnosis", "health status top peers explain ring hints transfers log-level smoke"),
-    ("Membership", "join leave replace decommission stage plan commit set-aside"),
+    ("Membership", "join leave replace decommission raise-replicas stage plan commit set-aside"),
     ("Maintenance", "safe-to-stop upgrade repair verify anti-entropy compact damaged audit"),
     ("Services", "router storage-node membership anti-entropy-worker"),
     ("Other", "bench completions version"),

@@ -1,6 +1,7 @@
 """A shop's cluster and the routine steps of its operator, as the manual gives them. No step is a fault."""
 
 import itertools
+import json
 import random
 import shutil
 import threading
@@ -150,6 +151,7 @@ class Day:
             self.replace: has_address,
             self.replace_lost: min(factors) > 1,
             self.change_copies: size > 1,
+            self.raise_replicas: size >= 3 and self.is_finalized,
             self.change_ttl: True,
             self.back_up_and_restore: True,
         }
@@ -258,6 +260,16 @@ class Day:
         bucket = self.random.choice(BUCKETS)
         self.copies[bucket] = self.random.choice([n for n in range(1, min(len(self.site.running), 4) + 1) if n != self.copies[bucket]])
         self.site.atoll("bucket", "set", bucket, "--n", str(self.copies[bucket]), "--wait", "--timeout-s", "240")
+        return False
+
+    def raise_replicas(self):
+        is_named = "raise-replicas" in "".join(self.site.health(self.site.running[0]).get("replica_warnings", []))
+        assert is_named == (self.site.spacing < 3)
+        self.site.atoll("raise-replicas", "--timeout-s", "240")
+        self.site.spacing = 3
+        self.copies = {bucket: max(n, 3) for bucket, n in self.copies.items()}
+        for bucket, n in self.copies.items():
+            assert json.loads(self.site.atoll("bucket", "get", bucket, "--json"))["props"]["n"] == n
         return False
 
     def change_ttl(self):

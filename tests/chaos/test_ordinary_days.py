@@ -30,7 +30,9 @@ def live_through(site, binary, seed, choose_steps):
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize(("size", "names"), [(1, "restart_one join back_up_and_restore"), (2, "restart_all replace_lost change_ttl")])
+@pytest.mark.parametrize(
+    ("size", "names"), [(1, "restart_one join back_up_and_restore join raise_replicas restart_one"), (2, "restart_all replace_lost change_ttl replace")]
+)
 def test_a_small_cluster_grows_and_replaces_a_host(binary, size, names):
     with Site(binary, size) as site:
         live_through(site, binary, 0, lambda day: [getattr(day, name) for name in names.split()])

@@ -25,6 +25,7 @@ use dynamo_core::limits::REGION_TROUBLE_MAX;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::regions::linking::Access;
 use dynamo_core::regions::messages::{HandshakeResponse, RegionStatus};
+use dynamo_core::regions::mismatch::awaiting_replicas;
 use dynamo_core::regions::mismatched_links::MismatchedLinks;
 use dynamo_core::regions::outages::Outages;
 use dynamo_core::regions::outbox::Lane;
@@ -279,7 +280,9 @@ impl Regions {
             let lag = progress.oldest.map(|at| now.0.saturating_sub(at.0));
             let config_problem = progress.config_failure.filter(|_| link.is_ok());
             let hello = region.hello.load_full().filter(|_| link.is_ok());
-            let links = view.as_ref().zip(hello).map(|(view, of)| MismatchedLinks::new(view, &of));
+            let both = view.as_deref().zip(hello.as_deref());
+            let links = both.map(|(view, hello)| MismatchedLinks::new(view, hello));
+            let awaiting = both.map(|(view, hello)| awaiting_replicas(view, hello));
             let problem = link.err().or(progress.failure);
             RegionStatus {
                 region: region.name.clone(),
@@ -292,6 +295,8 @@ impl Regions {
                 refusing: progress.is_refusing || progress.comparisons.remainder.refused > 0,
                 omitted: progress.comparisons.remainder.omitted,
                 without_quorum: progress.without_quorum,
+                hosts: hello.as_ref().and_then(|hello| hello.hosts),
+                awaiting_replicas: awaiting.unwrap_or_default(),
                 syncing,
                 last_equal_ms: progress.last_equal.filter(|e| Some(e.0) == cluster).map(|e| e.1),
                 dead_kept: dead_kept.values().sum(),

@@ -197,7 +197,8 @@ impl Set {
         let steps = Steps::of(&self.patch(), &before, known.delete_wins);
         let mut bucket = self.send(client, &steps.first).await?;
         if steps.waits_for_move {
-            self.await_move(client, &bucket, &steps.quorums, output).await?;
+            let change = bucket_wait::LaterQuorums::announce(bucket, steps.quorums, output);
+            change.await_move(client, self.wait.timeout_s, output).await?;
             bucket = self.send(client, &steps.quorums).await?;
         }
         add_strict_warning(&mut bucket, &before);
@@ -226,27 +227,6 @@ impl Set {
             }
             other => other.map_err(unforced),
         }
-    }
-
-    /// Waits until the new replicas can meet the `quorums`.
-    async fn await_move(
-        &self,
-        client: &Client,
-        bucket: &BucketDocument,
-        quorums: &BucketPatch,
-        output: Output,
-    ) -> Result<(), Failure> {
-        let BucketProps { pr, pw, .. } = quorums.apply(bucket.props);
-        let rest = format!("atoll bucket set {} --pr {pr} --pw {pw}", self.bucket);
-        output.note(format!(
-            "the strict quorums are raised once the data has moved; if you interrupt this command, \
-             wait for that with `atoll transfers --watch`, and run: {rest}"
-        ));
-        let waited = bucket_wait::wait(client, bucket, false, self.wait.timeout_s, output).await;
-        waited.map(drop).map_err(|failure| {
-            let message = format!("{}; once the data has moved, run: {rest}", failure.message);
-            Failure { message, ..failure }
-        })
     }
 }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use atoll_client::{BucketDocument, Client, TransferState};
+use atoll_client::{BucketDocument, BucketPatch, BucketProps, Client, TransferState};
 use dynamo_core::id::PartitionId;
 use dynamo_core::key::Bucket;
 use dynamo_core::membership::cluster_view::ClusterView;
@@ -16,10 +16,84 @@ use dynamo_core::repair::messages::worker::TransfersDocument;
 
 use super::obstacles::Obstacles;
 use crate::exit;
-use crate::output::{Done, Output};
+use crate::output::{Done, Failure, Output};
+use crate::retry::with_retries;
 
 /// Pause between two polls.
 const POLL: Duration = Duration::from_millis(500);
+
+/// The strict quorums that a bucket gets once its new replicas can meet them.
+pub(super) struct LaterQuorums {
+    pub(super) bucket: BucketDocument,
+    pub(super) quorums: BucketPatch,
+    /// The command that sets them.
+    command: String,
+}
+
+impl LaterQuorums {
+    /// Says how to complete the change after an interruption.
+    pub(super) fn announce(bucket: BucketDocument, quorums: BucketPatch, output: Output) -> Self {
+        let BucketProps { pr, pw, .. } = quorums.apply(bucket.props);
+        let command = format!("atoll bucket set {} --pr {pr} --pw {pw}", bucket.bucket);
+        output.note(format!(
+            "the strict quorums are raised once the data has moved; if you interrupt this command, \
+             wait for that with `atoll transfers --watch`, and run: {command}"
+        ));
+        Self { bucket, quorums, command }
+    }
+
+    /// Waits for the new replicas, also for those of the regions that will adopt the quorums.
+    pub(super) async fn await_move(
+        &self,
+        client: &Client,
+        timeout_s: u64,
+        output: Output,
+    ) -> Result<(), Failure> {
+        let end = deadline(timeout_s);
+        let waited = async {
+            wait(client, &self.bucket, false, timeout_s, output).await?;
+            self.await_regions(client, end, output).await
+        };
+        waited.await.map_err(|failure| {
+            let message =
+                format!("{}; once the data has moved, run: {}", failure.message, self.command);
+            Failure { message, ..failure }
+        })
+    }
+
+    async fn await_regions(
+        &self,
+        client: &Client,
+        end: Instant,
+        output: Output,
+    ) -> Result<(), Failure> {
+        let name = &self.bucket.bucket;
+        let mut said = None;
+        while self.bucket.regions.is_all() {
+            let regions = with_retries(async || client.cluster().regions().await).await?;
+            let mut linked = regions.iter().filter(|it| it.cluster.is_some());
+            let late = linked.find(|it| !it.reachable || it.awaiting_replicas.contains(name));
+            let Some(late) = late else { break };
+            let message = format!(
+                "the region {} has not confirmed its replicas of {name}; see `atoll region list`",
+                late.region
+            );
+            if Instant::now() >= end {
+                return Err(Failure::new(exit::UNAVAILABLE, message));
+            }
+            if said.as_ref() != Some(&message) {
+                output.note(format!("{message}; waiting"));
+                said = Some(message);
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        Ok(())
+    }
+}
+
+fn deadline(timeout_s: u64) -> Instant {
+    Instant::now() + Duration::from_secs(timeout_s.min(u32::MAX.into()))
+}
 
 /// Exit 75 after `timeout_s`. If N was lowered just now, any host may be a former replica, so one
 /// that gives no report is waited for. Otherwise it only causes a warning.
@@ -31,7 +105,7 @@ pub(super) async fn wait(
     output: Output,
 ) -> Done {
     let progress = output.progress(None, "{elapsed} {msg}");
-    let end = Instant::now() + Duration::from_secs(timeout_s.min(u32::MAX.into()));
+    let end = deadline(timeout_s);
     let mut obstacles = Obstacles::of_workers(client, output);
     let mut is_drop_announced = false;
     output.note("waiting for the replicas of the bucket to move");

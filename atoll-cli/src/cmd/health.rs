@@ -94,15 +94,21 @@ pub(super) fn host_problems(health: &atoll_client::Health) -> Vec<HostProblem> {
     serde_json::from_value(problems).unwrap_or_default()
 }
 
-/// Prints which requests fail, the problems with other regions, what holds back the settled time, and
-/// what expires soon.
+/// Prints which requests fail, a low number of replicas, the problems with other regions, what holds back
+/// the settled time, and what expires soon.
 pub(super) fn note_warnings(health: &atoll_client::Health, output: Output) {
-    ["request_failures", "region_warnings", "settling_warnings", "expiry_warnings"]
-        .into_iter()
-        .filter_map(|name| health.more.get(name)?.as_array())
-        .flatten()
-        .filter_map(serde_json::Value::as_str)
-        .for_each(|text| output.note(text));
+    [
+        "request_failures",
+        "replica_warnings",
+        "region_warnings",
+        "settling_warnings",
+        "expiry_warnings",
+    ]
+    .into_iter()
+    .filter_map(|name| health.more.get(name)?.as_array())
+    .flatten()
+    .filter_map(serde_json::Value::as_str)
+    .for_each(|text| output.note(text));
 }
 
 /// The nodes respond within a second, so a smaller difference means nothing.

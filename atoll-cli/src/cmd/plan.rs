@@ -44,6 +44,7 @@ fn staged(change: &Change, plan: &PlanDocument) -> Option<String> {
             format!("set {} --zone {}", name(node), zone.as_deref().unwrap_or("(unknown)"))
         }
         Change::SetAddress { node, .. } => format!("set the addresses of {}", name(node)),
+        Change::RaiseReplicas { n } => format!("raise the default number of replicas to {n}"),
     })
 }
 

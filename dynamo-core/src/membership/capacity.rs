@@ -46,7 +46,8 @@ pub(super) fn check_replicas(
     after: &Fold,
     changes: &[StagedChange],
 ) -> Option<Note> {
-    let (nodes, n) = (after.ring.nodes().len(), before.n_max());
+    let nodes = after.ring.nodes().len();
+    let n = before.n_max().max(after.spacing);
     let shrinks =
         changes.iter().any(StagedChange::removes_replicas) && nodes < before.ring().nodes().len();
     (shrinks && nodes < usize::from(n)).then(|| {
@@ -75,7 +76,7 @@ pub(super) fn check_space(before: &ClusterView, after: &Fold, disks: &Disks) -> 
         (bytes.saturating_add(disk.data), copies + held(*node))
     });
     let Some(partition_bytes) = bytes.checked_div(copies as u64) else { return notes };
-    let wanted = replicas(after, default.n);
+    let wanted = replicas(after, after.defaults.n);
     for member in after.members.values() {
         let name = &member.name;
         let more = wanted.get(&member.node).map_or(0, |all| all.saturating_sub(held(member.node)));

@@ -51,6 +51,7 @@ impl StageRequest {
                     _ => return Err(StageError::Invalid),
                 }
             }
+            Self::RaiseReplicas {} => StagedChange::RaiseReplicas,
         })
     }
 }
@@ -62,7 +63,8 @@ impl ClusterDocument {
         let fold = view.fold();
         let shares = fold.map(|fold| {
             let members = fold.claim_members();
-            let diff = RingDiff::between(&fold.ring, &fold.ring, fold.spacing, &members);
+            let ring = (&*fold.ring, fold.spacing);
+            let diff = RingDiff::between(ring, ring, &members);
             diff.unwrap_or_default()
         });
         let snapshot = view.snapshot();

@@ -232,6 +232,11 @@ impl Fold {
                 member.addresses = addresses.clone().or(&member.addresses);
                 Ok(())
             }
+            Change::RaiseReplicas { n } => {
+                self.spacing = self.spacing.max(*n);
+                self.defaults.n = self.defaults.n.max(*n);
+                Ok(())
+            }
         }
     }
 

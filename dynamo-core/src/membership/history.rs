@@ -115,6 +115,8 @@ pub enum Change {
         /// Its addresses; absent ones stay as they are.
         addresses: Addresses,
     },
+    /// The spacing and the default N rise to `n`, where they are lower. From cluster version 9 on.
+    RaiseReplicas { n: u8 },
 }
 
 impl Change {
@@ -219,7 +221,8 @@ fn check_change(change: &Change) -> Result<(), EventError> {
             check_weight(joiner.weight)?;
             Ok(joiner.addresses.check()?)
         }
-        Change::Leave { .. } => Ok(()),
+        Change::RaiseReplicas { n } if *n > REPLICAS_MAX => Err(EventError::Parameters),
+        Change::Leave { .. } | Change::RaiseReplicas { .. } => Ok(()),
         Change::SetWeight { weight, .. } => Ok(check_weight(*weight)?),
         Change::SetZone { zone, .. } => Ok(check_zone(zone.as_deref())?),
         Change::SetAddress { addresses, .. } => Ok(addresses.check()?),

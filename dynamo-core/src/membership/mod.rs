@@ -16,6 +16,7 @@
 //! | [`stage`](mod@stage), [`plan`](mod@plan) | stage, plan, commit |
 //! | [`capacity`], [`reservation`] | whether a plan fits, also beside a concurrent one |
 //! | [`auto_join`](mod@auto_join) | joining without an administrator, once |
+//! | [`raising`] | three replicas for a cluster that began with fewer |
 //! | [`finalize`](mod@finalize) | raising the cluster version |
 //! | [`gossip`] | exchange of knowledge between two agents |
 //! | [`host_status`] | whether a host has the cluster's time and settings |
@@ -55,6 +56,7 @@ pub mod member;
 pub mod messages;
 pub mod moves;
 pub mod plan;
+pub mod raising;
 mod reconcile;
 pub mod registers;
 pub mod reservation;

@@ -17,6 +17,7 @@ use super::cluster_view::ClusterView;
 use super::fold::Fold;
 use super::history::{Change, Event, EventId, Joiner};
 use super::host_checks::check_hosts;
+use super::raising::RAISED_N;
 use super::registers::{StagedChange, StagedEntry};
 use super::stage::{check, is_force_removed};
 use super::view::{Delta, Membership};
@@ -163,8 +164,10 @@ pub fn plan(
     refusals.extend(skipped(&after, id));
     refusals.extend(reused_spare(&event));
     refusals.extend(structural(view, &event, &after));
-    let diff = RingDiff::between(&old, &after.ring, after.spacing, &after.claim_members())
-        .expect("a cluster keeps its number of partitions for life");
+    let old_n = before.map_or(after.spacing, |fold| fold.spacing);
+    let diff =
+        RingDiff::between((&old, old_n), (&after.ring, after.spacing), &after.claim_members())
+            .expect("a cluster keeps its number of partitions for life");
     let mut warnings = warnings(view, &after, &diff);
     check_hosts(view, &event, &after, &mut refusals, &mut warnings);
     let mut lost = Vec::new();
@@ -248,22 +251,23 @@ fn changes(view: &Membership, founding: FoundingParams, refusals: &mut Vec<Note>
     }
     for staged in view.staged() {
         if let Err(error) = check(view, staged) {
-            refusals.push(Note::new("impossible", format!("{}: {error}", staged.node())));
+            let subject = staged.node().map(|node| format!("{node}: ")).unwrap_or_default();
+            refusals.push(Note::new("impossible", format!("{subject}{error}")));
             continue;
         }
         match change(view, staged) {
-            Some(change) => changes.push(change),
-            None => {
-                let detail = format!("node {} is no longer known", staged.node());
-                refusals.push(Note::new("unknown_node", detail));
+            Ok(change) => changes.push(change),
+            Err(node) => {
+                refusals.push(Note::new("unknown_node", format!("node {node} is no longer known")));
             }
         }
     }
     changes
 }
 
-fn change(view: &Membership, staged: &StagedChange) -> Option<Change> {
-    Some(match staged.clone() {
+/// The error is a node that is not known.
+fn change(view: &Membership, staged: &StagedChange) -> Result<Change, NodeId> {
+    Ok(match staged.clone() {
         StagedChange::Join { node, zone, weight } => {
             let said = joiner(view, node)?;
             let weight = weight.unwrap_or(said.weight);
@@ -277,6 +281,7 @@ fn change(view: &Membership, staged: &StagedChange) -> Option<Change> {
         StagedChange::SetWeight { node, weight } => Change::SetWeight { node, weight },
         StagedChange::SetZone { node, zone } => Change::SetZone { node, zone },
         StagedChange::SetAddress { node, addresses } => Change::SetAddress { node, addresses },
+        StagedChange::RaiseReplicas => Change::RaiseReplicas { n: RAISED_N },
     })
 }
 
@@ -293,9 +298,9 @@ fn successor(view: &Membership, old: NodeId, new: Joiner) -> Joiner {
 }
 
 /// A node as it describes itself.
-fn joiner(view: &Membership, node: NodeId) -> Option<Joiner> {
-    let state = view.states().get(node)?;
-    Some(Joiner {
+fn joiner(view: &Membership, node: NodeId) -> Result<Joiner, NodeId> {
+    let state = view.states().get(node).ok_or(node)?;
+    Ok(Joiner {
         node,
         name: state.name.clone(),
         zone: state.zone.clone(),

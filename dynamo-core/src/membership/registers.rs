@@ -186,6 +186,8 @@ pub enum StagedChange {
         /// The addresses; absent ones stay.
         addresses: Addresses,
     },
+    /// See [`super::raising`].
+    RaiseReplicas,
 }
 
 impl StagedChange {
@@ -195,8 +197,8 @@ impl StagedChange {
         matches!(self, Self::Leave { .. } | Self::SetWeight { weight: 0, .. })
     }
 
-    /// The node that the change is about.
-    pub fn node(&self) -> NodeId {
+    /// The node that the change is about, if it is about one.
+    pub fn node(&self) -> Option<NodeId> {
         match self {
             Self::Join { node, .. }
             | Self::Leave { node }
@@ -204,7 +206,8 @@ impl StagedChange {
             | Self::ForceRemove { node, .. }
             | Self::SetWeight { node, .. }
             | Self::SetZone { node, .. }
-            | Self::SetAddress { node, .. } => *node,
+            | Self::SetAddress { node, .. } => Some(*node),
+            Self::RaiseReplicas => None,
         }
     }
 
@@ -217,7 +220,10 @@ impl StagedChange {
             Self::SetWeight { weight, .. } => check_weight(*weight),
             Self::SetZone { zone, .. } => check_zone(zone.as_deref()),
             Self::SetAddress { addresses, .. } => addresses.check(),
-            Self::Leave { .. } | Self::Replace { .. } | Self::ForceRemove { .. } => Ok(()),
+            Self::Leave { .. }
+            | Self::Replace { .. }
+            | Self::ForceRemove { .. }
+            | Self::RaiseReplicas => Ok(()),
         }
     }
 }

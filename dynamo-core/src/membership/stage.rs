@@ -2,6 +2,7 @@
 //! staged changes. Nothing moves until a plan of all staged changes is committed.
 
 use super::member::MemberStatus;
+use super::raising::{Obstacle, check_cluster};
 use super::registers::{StagedChange, StagedEntry};
 use super::view::{Delta, Membership};
 use crate::id::NodeId;
@@ -26,6 +27,8 @@ pub enum StageError {
     /// The weight, zone or address is invalid.
     #[error("invalid weight, zone or address")]
     Invalid,
+    #[error(transparent)]
+    Replicas(#[from] Obstacle),
     /// Too many changes are staged.
     #[error("at most {CHANGES_MAX} changes can be staged; commit or drop them first")]
     TooMany,
@@ -105,7 +108,7 @@ pub fn drop_staged(view: &Membership, wall: WallMs) -> Option<Delta> {
 /// True if the forced removal of `node` is staged.
 pub(super) fn is_force_removed(view: &Membership, node: NodeId) -> bool {
     let is_forced = |change: &StagedChange| matches!(change, StagedChange::ForceRemove { .. });
-    view.staged().iter().any(|change| is_forced(change) && change.node() == node)
+    view.staged().iter().any(|change| is_forced(change) && change.node() == Some(node))
 }
 
 /// Checks the nodes of a change against their status.
@@ -133,5 +136,9 @@ pub(super) fn check(view: &Membership, change: &StagedChange) -> Result<(), Stag
         | StagedChange::SetWeight { node, .. }
         | StagedChange::SetZone { node, .. }
         | StagedChange::SetAddress { node, .. } => member(*node),
+        StagedChange::RaiseReplicas => {
+            let hosts = view.fold().map_or(0, |fold| fold.ring.nodes().len());
+            Ok(check_cluster(view.cluster_version(), hosts)?)
+        }
     }
 }

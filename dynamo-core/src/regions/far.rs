@@ -12,6 +12,7 @@ use crate::key::{Bucket, ObjectKey};
 use crate::limits::TREE_KEYS_MAX;
 use crate::membership::cluster_view::ClusterView;
 use crate::membership::links::RegionsVersion;
+use crate::membership::moves::Moves;
 use crate::repair::merkle::{KeyEntry, Leaf, Prefix};
 use crate::repair::messages::reap::{ReapCheckResponse, ReapItem, ReapPresence, ReapResult};
 use crate::repair::reap::round::may_miss_leaving_node;
@@ -85,6 +86,8 @@ pub fn hello(view: &ClusterView, from: ClusterId) -> HandshakeResponse {
         defaults: bucket_rules(view, None),
         time_ms: None,
         without_quorum: BTreeSet::new(),
+        hosts: Some(view.ring().nodes().len()),
+        is_moving: Moves::of(view).unsettled() > 0,
         buckets: view.buckets().map(rules).collect(),
         is_linked: view.links().any(|link| link.cluster == from),
         cluster_version: view.cluster_version(),

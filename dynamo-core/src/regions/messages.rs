@@ -136,6 +136,12 @@ pub struct HandshakeResponse {
     /// See [`without_quorum`](super::far::without_quorum).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub without_quorum: BTreeSet<u8>,
+    /// The hosts in its ring. Release 0.10.0 does not state them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hosts: Option<usize>,
+    /// True while an owner there lacks a partition.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_moving: bool,
     /// Decides which formats the region reads.
     #[serde(default, skip_serializing_if = "ClusterVersion::is_first")]
     pub cluster_version: ClusterVersion,
@@ -260,6 +266,12 @@ pub struct RegionStatus {
     /// Buckets with these values of `n` lack a quorum there, and are not compared.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub without_quorum: BTreeSet<u8>,
+    /// The hosts in its ring; `None` if that is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hosts: Option<usize>,
+    /// Buckets with custom properties that may not have all their `n` replicas there yet.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub awaiting_replicas: BTreeSet<String>,
     /// What the last comparison has [omitted](super::mismatch::omitted). Only hosts report it.
     #[serde(default, skip_serializing_if = "BucketSet::is_empty")]
     pub omitted: BucketSet,
@@ -435,6 +447,8 @@ impl RegionStatus {
             all.recovering |= report.recovering;
             all.refusing |= report.refusing;
             all.without_quorum.extend(&report.without_quorum);
+            all.hosts = all.hosts.into_iter().chain(report.hosts).min();
+            all.awaiting_replicas.extend(report.awaiting_replicas.iter().cloned());
             all.held_back.extend(report.held_back.iter().cloned());
             let skews = all.clock_skew_ms.into_iter().chain(report.clock_skew_ms);
             all.clock_skew_ms = skews.max_by_key(|skew| skew.unsigned_abs());

@@ -43,6 +43,16 @@ pub fn unlike(view: &ClusterView, there: &HandshakeResponse) -> BucketSet {
     select(view, there, |here, there| here != there && !there.class.is_local())
 }
 
+/// The buckets with custom properties whose strict quorums must not rise yet. The region would adopt
+/// them, and refuse reads until its new replicas have their data.
+pub fn awaiting_replicas(view: &ClusterView, hello: &HandshakeResponse) -> BTreeSet<String> {
+    let awaiting = select(view, hello, |here, there| {
+        !there.class.is_local() && (hello.is_moving || here.class != there.class)
+    });
+    let own = view.buckets().map(|(name, _)| name);
+    own.filter(|name| *awaiting.get(Some(name))).map(Bucket::to_string).collect()
+}
+
 /// The buckets that both regions replicate, but that cannot be compared now.
 pub fn omitted(view: &ClusterView, there: &HandshakeResponse) -> BucketSet {
     let lacking = &there.without_quorum;

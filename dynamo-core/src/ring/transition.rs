@@ -79,14 +79,13 @@ pub struct RingDiffError {
 }
 
 impl RingDiff {
-    /// Compares two rings for `n` replicas. `members` are those of the new ring; they give weights
-    /// and zones.
+    /// Compares two rings, each with its number of replicas. `members` are those of the new ring; they
+    /// give weights and zones.
     ///
     /// Returns [`RingDiffError`] if the rings have different numbers of partitions.
     pub fn between(
-        old: &Ring,
-        new: &Ring,
-        n: u8,
+        (old, old_n): (&Ring, u8),
+        (new, n): (&Ring, u8),
         members: &[ClaimMember],
     ) -> Result<Self, RingDiffError> {
         if old.partitions() != new.partitions() {
@@ -94,7 +93,7 @@ impl RingDiff {
         }
         let mut diff = Self::default();
         for partition in new.partitions().iter() {
-            let before = old.preference_list(partition).primaries(n);
+            let before = old.preference_list(partition).primaries(old_n);
             let after = new.preference_list(partition).primaries(n);
             diff.count(before, after);
             let mut lost = before.iter().copied().filter(|node| !after.contains(node));

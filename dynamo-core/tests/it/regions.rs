@@ -112,7 +112,10 @@ fn region_messages_v1() {
         format!("routes {LINK_HELLO_PATH} {}\n", of_nodes.map(|p| link_path(p).unwrap()).join(" ")),
         format!("{CALLER_HEADER}: {caller}\n"),
         line("greeting", &HandshakeRequest { from: LINKED, force_removed: None }),
-        line("hello", &HandshakeResponse { links: Vec::new(), ..far::hello(&view, LINKED) }),
+        line(
+            "hello",
+            &HandshakeResponse { links: Vec::new(), hosts: None, ..far::hello(&view, LINKED) },
+        ),
         line("check answer", &presence(&view, object("carts"))),
         line("link request", &LinkRequest { cluster: LINKED, cluster_version: Default::default() }),
         line("links of a ring", &links()),
@@ -190,6 +193,21 @@ fn a_mismatch_holds_back_only_its_bucket() {
             held
         );
     }
+}
+
+#[test]
+fn a_shared_bucket_awaits_its_replicas_until_the_region_has_its_n_and_is_at_rest() {
+    let awaiting =
+        |there: &HandshakeResponse| Vec::from_iter(mismatch::awaiting_replicas(&view(), there));
+    let at_rest = far::hello(&view(), LINKED);
+    assert!(awaiting(&at_rest).is_empty());
+    assert_eq!(
+        awaiting(&HandshakeResponse { buckets: BTreeMap::new(), ..at_rest.clone() }),
+        ["pairs"]
+    );
+    let moving = HandshakeResponse { is_moving: true, ..at_rest };
+    assert_eq!(awaiting(&moving), ["pairs"]);
+    assert!(serde_json::to_string(&moving).unwrap().contains(r#""hosts":4,"is_moving":true"#));
 }
 
 #[test]

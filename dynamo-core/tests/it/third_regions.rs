@@ -77,6 +77,7 @@ fn mismatched_links_are_reported_with_their_fix() {
 #[test]
 fn region_links_v1() {
     let hello = far::hello(&view(US, &[forgotten("ap", AP), linked("sa", ClusterId(4))]), EU);
+    let hello = HandshakeResponse { hosts: None, ..hello };
     let status = RegionStatus { forgotten_there: true, ..status(&[linked("ap", AP)], &hello) };
     check("region_links_v1.txt", &[line("hello", &hello), line("status", &status)].concat());
 }

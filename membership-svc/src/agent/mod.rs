@@ -473,5 +473,6 @@ pub fn describe(change: &Change) -> (&'static str, String) {
         Change::SetWeight { node, .. } => ("set_weight", node.to_string()),
         Change::SetZone { node, .. } => ("set_zone", node.to_string()),
         Change::SetAddress { node, .. } => ("set_address", node.to_string()),
+        Change::RaiseReplicas { .. } => ("raise_replicas", String::new()),
     }
 }

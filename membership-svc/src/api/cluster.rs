@@ -176,6 +176,7 @@ fn refused_stage(error: &StageError) -> Problem {
         StageError::Ambiguous
         | StageError::NotCandidate(..)
         | StageError::NotMember(..)
+        | StageError::Replicas(_)
         | StageError::TooMany => ErrorCode::Conflict,
     };
     Problem::new(code, error.to_string())

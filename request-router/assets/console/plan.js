@@ -16,6 +16,7 @@ export function changeWords(change, byId) {
     case 'set_weight': return `${name(change.node)} gets weight ${change.weight}`;
     case 'set_zone': return `${name(change.node)} is in zone ${change.zone ?? 'unknown'}`;
     case 'set_address': return `${name(change.node)} has new addresses`;
+    case 'raise_replicas': return `The default number of replicas rises to ${change.n}`;
     default: return change.kind;
   }
 }

@@ -34,7 +34,7 @@ pub async fn cluster(State(app): State<App>, request: Request) -> Response {
 
 /// Stage a change of the membership
 ///
-/// One of join, leave, replace, set and force_remove. Nothing happens until commit.
+/// One of join, leave, replace, set, force_remove and raise_replicas. Nothing happens until commit.
 #[utoipa::path(post, path = "/v1/cluster/stage", tag = "cluster",
     request_body(content = Object, description = "{\"join\":{\"node\":\"host-4\"}}"),
     responses((status = 200, description = "The staged changes", body = Object),

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use dynamo_core::membership::cluster_view::ClusterView;
+use dynamo_core::membership::raising;
 use dynamo_core::operators::health::{HealthStatus, PartitionHealth};
 use dynamo_core::operators::hosts::Diagnosis;
 use dynamo_core::operators::impact::request_failures;
@@ -65,6 +66,10 @@ pub struct Health {
     /// It names only buckets that the caller may see, and does not affect `status`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     request_failures: Vec<String>,
+    /// Says that the cluster has three hosts or more, but keeps fewer replicas by default. It does not
+    /// affect `status`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    replica_warnings: Vec<String>,
     /// Certificates and API keys that expire soon. They do not affect `status`. Only an admin sees
     /// the keys of others.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -127,6 +132,7 @@ async fn check(call: &Call<'_>) -> Result<Health, Problem> {
         upgrade_unfinalized: !ring.view.cluster_version().is_finalized(),
         host_problems: diagnosis.problems(),
         request_failures: request_failures(view, availability, |it| call.sees(it.as_str())),
+        replica_warnings: Vec::from_iter(raising::warning(view)),
         expiry_warnings: expiry_warnings(call, &hosts),
         regions: ring.view.links().map(|link| link.name.clone()).collect(),
         region_warnings: links.iter().flat_map(RegionStatus::warnings).collect(),

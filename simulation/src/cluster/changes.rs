@@ -45,7 +45,7 @@ impl World {
             if self.config.stalled_agents {
                 let any = self.rng.below(self.nodes.len() as u64) as usize;
                 let is_join = matches!(change, StagedChange::Join { .. });
-                let node = if is_join { any } else { index_of(change.node()) };
+                let node = change.node().filter(|_| !is_join).map_or(any, index_of);
                 let stall = Duration::from_millis(self.rng.below(15_000));
                 self.nodes[node].stalled_until = self.now.plus(stall);
             }

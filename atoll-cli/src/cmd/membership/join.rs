@@ -12,7 +12,7 @@ use serde_json::json;
 use super::commit_alone::{NotCommitted, commit_alone};
 use super::settle::{Goal, wait_for};
 use super::wish::Wish;
-use super::{Apply, check_asked, find};
+use super::{Apply, check_asked, find, raise_replicas};
 use crate::cmd::upgrade::check_joiner;
 use crate::exit;
 use crate::output::{Done, Failure, Output};
@@ -69,6 +69,7 @@ impl Join {
             )?;
         }
         output.note(format!("{} is a member", self.node));
+        raise_replicas::offer(client, node, &self.apply, output).await;
         Ok(exit::OK)
     }
 

@@ -7,6 +7,7 @@ pub(crate) mod commit_alone;
 pub(crate) mod decommission;
 pub(crate) mod join;
 pub(crate) mod leave;
+pub(crate) mod raise_replicas;
 pub(crate) mod replace;
 pub(crate) mod settle;
 pub(crate) mod wish;

@@ -6,6 +6,7 @@ use atoll_client::{ClusterDocument, Stage};
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::history::Change;
 use dynamo_core::membership::member::MemberStatus;
+use dynamo_core::membership::raising::RAISED_N;
 
 use super::listed;
 use crate::exit;
@@ -18,6 +19,7 @@ pub(crate) enum Wish {
     Leave { node: NodeId },
     Replace { node: NodeId, with: NodeId },
     ForceRemove { node: NodeId, accept_data_loss: bool },
+    RaiseReplicas,
 }
 
 impl Wish {
@@ -31,6 +33,7 @@ impl Wish {
             Self::ForceRemove { node, accept_data_loss } => {
                 Stage::ForceRemove { node: node.to_string(), accept_data_loss }
             }
+            Self::RaiseReplicas => Stage::RaiseReplicas {},
         }
     }
 
@@ -44,6 +47,7 @@ impl Wish {
             (Self::Replace { node, with }, Change::Replace { node: old, joiner }) => {
                 (node, with) == (*old, joiner.node)
             }
+            (Self::RaiseReplicas, Change::RaiseReplicas { .. }) => true,
             _ => false,
         }
     }
@@ -79,6 +83,7 @@ impl Wish {
                 _ if status(node) != Some(Member) => refusal(node, "it cannot be replaced"),
                 _ => Ok(false),
             },
+            Self::RaiseReplicas => Ok(cluster.spacing >= Some(RAISED_N)),
         }
     }
 }

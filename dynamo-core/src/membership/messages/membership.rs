@@ -90,6 +90,8 @@ pub enum StageRequest {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         addresses: Option<Addresses>,
     },
+    /// The spacing and the default `n` rise to 3.
+    RaiseReplicas {},
 }
 
 /// The staged changes.

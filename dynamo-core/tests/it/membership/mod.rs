@@ -18,6 +18,7 @@ mod last_copy;
 mod links;
 mod majority;
 mod plan;
+mod raising;
 mod removed;
 mod replacement;
 mod shared;

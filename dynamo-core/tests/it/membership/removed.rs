@@ -90,7 +90,12 @@ fn region_removed_v1() {
         line("request", &removed::handshake(&eu, node(0))),
         line(
             "response",
-            &HandshakeResponse { cluster_version: ClusterVersion(5), ..hello(&eu, EU) },
+            &HandshakeResponse {
+                cluster_version: ClusterVersion(5),
+                hosts: None,
+                is_moving: false,
+                ..hello(&eu, EU)
+            },
         ),
         line("register", &state(&mut us, node(0), &[node(3)])),
         line("links of a ring", &us.snapshot().unwrap().links),

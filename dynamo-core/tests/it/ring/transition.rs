@@ -21,7 +21,7 @@ fn a_joiner_gains_the_partitions_that_others_drop() {
     let (old, new) = (in_order(&[0, 0, 1, 2, 3, 4, 5, 6]), in_order(&[0, 9, 1, 2, 3, 4, 5, 6]));
     let mut all = members(7);
     all.push(ClaimMember { node: node(9), weight: 100, zone: None });
-    let diff = RingDiff::between(&old, &new, 3, &all).unwrap();
+    let diff = RingDiff::between((&old, 3), (&new, 3), &all).unwrap();
     let incoming = |partition: u32, replaces: usize| Move {
         partition: PartitionId(partition),
         to: node(9),
@@ -44,7 +44,7 @@ fn gains_and_losses_add_up() {
     let before = claim_on(&[None; 64], &all[..8], 3);
     let after = claim_on(&before.owners, &all, 3);
     let (old, new) = (ring_of(&before.owners), ring_of(&after.owners));
-    let diff = RingDiff::between(&old, &new, 3, &all).unwrap();
+    let diff = RingDiff::between((&old, 3), (&new, 3), &all).unwrap();
     let gained: u32 = diff.shares.values().map(|share| share.gained).sum();
     let lost: u32 = diff.shares.values().map(|share| share.lost).sum();
     assert_eq!((gained, lost), (diff.moves.len() as u32, gained));
@@ -61,10 +61,10 @@ fn gains_and_losses_add_up() {
 fn a_first_ring_only_gains_and_an_equal_ring_moves_nothing() {
     let all = members(3);
     let new = ring_of(&claim_on(&[None; 16], &all, 3).owners);
-    let diff = RingDiff::between(&Ring::empty(new.partitions()), &new, 3, &all).unwrap();
+    let diff = RingDiff::between((&Ring::empty(new.partitions()), 3), (&new, 3), &all).unwrap();
     assert_eq!(diff.moves.len(), 48);
     assert!(diff.moves.iter().all(|incoming| incoming.replaces.is_none()));
-    assert_eq!(RingDiff::between(&new, &new, 3, &all).unwrap().moves, []);
+    assert_eq!(RingDiff::between((&new, 3), (&new, 3), &all).unwrap().moves, []);
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn lists_with_too_few_zones_are_reported() {
     // Two zones. Nodes 0 and 1, which are neighbours, are in the same one.
     let all = [in_zone(0, 0), in_zone(1, 0), in_zone(2, 1), in_zone(3, 1)];
     let ring = in_order(&[0, 1, 2, 3]);
-    let diff = RingDiff::between(&ring, &ring, 2, &all).unwrap();
+    let diff = RingDiff::between((&ring, 2), (&ring, 2), &all).unwrap();
     assert_eq!(diff.spread.partitions_short, [PartitionId(0), PartitionId(2)]);
     assert_eq!(diff.spread.partitions_spread, 2);
 }
@@ -80,7 +80,7 @@ fn lists_with_too_few_zones_are_reported() {
 #[test]
 fn rings_of_different_size_are_refused() {
     let (small, large) = (in_order(&[0, 1]), in_order(&[0, 1, 2, 3]));
-    assert!(RingDiff::between(&small, &large, 3, &members(4)).is_err());
+    assert!(RingDiff::between((&small, 3), (&large, 3), &members(4)).is_err());
 }
 
 #[test]
