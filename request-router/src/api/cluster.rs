@@ -20,7 +20,7 @@ use crate::request::query::Query;
 use crate::state::App;
 
 /// Changes that can be staged.
-const CHANGES: [&str; 5] = ["join", "leave", "replace", "set", "force_remove"];
+const CHANGES: [&str; 6] = ["join", "leave", "replace", "set", "force_remove", "raise_replicas"];
 
 /// The cluster
 ///
