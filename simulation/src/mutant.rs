@@ -184,7 +184,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 82] = [
+    pub const ALL: [Self; 85] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -213,6 +213,9 @@ impl Mutant {
         Self::ReleasesOnAdvertisement,
         Self::ReadersAloneConfirm,
         Self::NewOwnerReadsEarly,
+        Self::NewDiskNeverStandsIn,
+        Self::ConditionTrustsNewDisk,
+        Self::ChangeTakesFoundGeneration,
         Self::ReadQuorumTooSmall,
         Self::OtherRingsIgnored,
         Self::SmallStrictQuorumKept,
@@ -358,9 +361,7 @@ impl Mutant {
             }
             Self::SettlesWithoutHints => SimConfig::sweeping(2 * seed),
             Self::SettlesWithoutComparing => SimConfig::sweeping(2 * seed + 1),
-            Self::ReadFallbacksUncounted | Self::ReadRankIgnored => {
-                SimConfig::stalling(6 * seed + 1)
-            }
+            Self::ReadFallbacksUncounted => SimConfig::stalling(6 * seed + 1),
             _ => return None,
         })
     }

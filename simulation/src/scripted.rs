@@ -3,8 +3,8 @@
 
 pub mod damage;
 pub mod former;
-pub mod logout;
 pub mod new_disk;
+pub mod rounds;
 
 use std::time::Duration;
 

@@ -42,11 +42,11 @@ const SEEDS_MAX: u64 = 1_000;
 /// core makes other runs of them, the test takes longer. A seed above [`SEEDS_MAX`] must be replaced.
 const NOTICED_AT: &[(Mutant, u64)] = &[
     (Mutant::DoubtfulReadIsSloppy, 253),
-    (Mutant::EditIgnoresBase, 175),
+    (Mutant::EditIgnoresBase, 400),
     (Mutant::EmptyDeleteForgotten, 160),
     (Mutant::ExpiresUndeliveredHint, 12),
     (Mutant::FallbackConfirmsDelete, 6),
-    (Mutant::FirstVersionRemembered, 42),
+    (Mutant::FirstVersionRemembered, 32),
     (Mutant::HintWaitsForAllOwners, 13),
     (Mutant::KeepsEpochOnRemoval, 251),
     (Mutant::LeaverDropsAll, 6),
@@ -60,8 +60,7 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
     (Mutant::PutsForgotten, 24),
     (Mutant::RaisedCountsAsHeld, 97),
     (Mutant::LoweredCopiesStay, 10),
-    (Mutant::ReadFallbacksUncounted, 64),
-    (Mutant::ReadRankIgnored, 118_716_674),
+    (Mutant::ReadFallbacksUncounted, 125),
     (Mutant::RefusalForgetsFirstCopy, 69),
     (Mutant::ReplacesUnconfirmed, 151),
     (Mutant::ResponseBeforeHint, 76),
@@ -385,6 +384,10 @@ fn every_mutant_is_noticed() {
         Mutant::InquiryAwaitsNoWrite,
         Mutant::StraysStay,
         Mutant::ReadersAloneConfirm,
+        Mutant::ReadRankIgnored,
+        Mutant::NewDiskNeverStandsIn,
+        Mutant::ConditionTrustsNewDisk,
+        Mutant::ChangeTakesFoundGeneration,
     ];
     let has_script = |mutant| scripted.contains(&mutant) || put_ids::catches(mutant);
     for mutant in Mutant::ALL.into_iter().filter(is_chosen).filter(|mutant| !has_script(*mutant)) {

@@ -52,7 +52,7 @@ const REGRESSIONS: &[Regression] = &[
     (BUFFERED_AT_FALLBACKS, 6, &["stray copy flushed", BUFFER_LOST]),
     (EDITING, 309, &["idempotency key of a cart's increment looked reused"]),
     (EDITING, 626, &["touch read a gap in its coordinator's dots"]),
-    (EDITING, 98, &["logout saw one of two attempts of a plain login"]),
+    (EDITING, 138, &["logout saw one of two attempts of a plain login"]),
     (RETRIES_AFTER_RESTART, 30, &["retry while all nodes that remember it are down"]),
     (COPIES, 1, &["hinted copy left during a comparison"]),
     (COPIES, 110, &["strict write without a known holder"]),

@@ -1,4 +1,4 @@
-//! A change races with a logout at a host that fails before the others have either.
+//! Scripts that take the writes of a session bucket through their rounds, as a router does.
 
 use dynamo_core::id::PutId;
 use dynamo_core::params::{Durability, Reconciliation};
@@ -8,7 +8,7 @@ use dynamo_core::versions::apply::command::{Action, Attempt, PutCommand};
 use dynamo_core::versions::record::{Content, Record};
 
 use super::KEY;
-use crate::cluster::world::World;
+use crate::cluster::world::{World, index_of};
 use crate::cluster::writing::write_of;
 use crate::config::{SimConfig, Workload};
 use crate::mutant::Mutant;
@@ -28,6 +28,17 @@ struct Routed {
 }
 
 impl World {
+    fn with_sessions(mutant: Option<Mutant>, nodes: usize) -> Self {
+        Self::started(SimConfig {
+            mutant,
+            nodes,
+            strict: true,
+            workload: Workload::AllWrites,
+            reconciliation: Reconciliation::Lww,
+            ..SimConfig::calm(SEED)
+        })
+    }
+
     fn route(&self, command: PutCommand, ahead_ms: u64) -> Routed {
         let subject = write_of(command.clone(), None, Attempt::default()).subject(true);
         let wall = WallMs(self.wall(0).0 + ahead_ms);
@@ -75,21 +86,14 @@ pub struct Ending {
     pub keeps_save: bool,
 }
 
-/// The router repeats the change at a second host, which acknowledges it. The client then saves the session,
-/// and the first host returns.
+/// A change races with a logout at a host that fails before the others have either. The router repeats the
+/// change at a second host, which acknowledges it. The client then saves the session, and the first host returns.
 ///
 /// # Panics
 /// If the change or the save is refused.
 #[must_use]
 pub fn save_after_repeated_change(mutant: Option<Mutant>) -> Ending {
-    let mut world = World::started(SimConfig {
-        mutant,
-        nodes: 3,
-        strict: true,
-        workload: Workload::AllWrites,
-        reconciliation: Reconciliation::Lww,
-        ..SimConfig::calm(SEED)
-    });
+    let mut world = World::with_sessions(mutant, 3);
     let [failing, second, third] = world.owners(KEY)[..] else { panic!("N is 3") };
     let mut login = world.route(change(PutId(1), r#"{"add":["old"]}"#), 0);
     world.acknowledge_routed(second, &mut login, false);
@@ -120,4 +124,25 @@ pub fn save_after_repeated_change(mutant: Option<Mutant>) -> Ending {
     });
     let keeps_save = world.nodes[second].store.peek(KEY).siblings().any(|it| it.put_id == PutId(4));
     Ending { has_old_member, keeps_save }
+}
+
+/// A fallback coordinates a put, and removes its record between the read and the put, as it does after it has
+/// delivered a hint. Returns true if the put is acknowledged below the version that its read has found.
+#[must_use]
+pub fn put_after_a_fallback_has_dropped_its_record(mutant: Option<Mutant>) -> bool {
+    let mut world = World::with_sessions(mutant, 4);
+    let owner = world.owners(KEY)[0];
+    let fallback = index_of(world.sets(0, KEY).fallbacks[0]);
+    let mut earlier = world.route(put(1, None), AHEAD_MS);
+    world.acknowledge_routed(owner, &mut earlier, false);
+    let stored = world.nodes[owner].store.peek(KEY);
+    world.merge(fallback, KEY, &stored, Durability::Fsync);
+
+    let proposal = Some(world.route(put(2, None), 0).proposer.proposal());
+    world.stall(fallback);
+    world.begin_write(fallback, put(2, None), None, Attempt { proposal, ..Attempt::default() });
+    world.run_until("the put waits for the disk", |world| !world.nodes[fallback].puts.is_empty());
+    world.nodes[fallback].store.remove(KEY, true);
+    world.end_stall(fallback);
+    world.end_put(fallback, 2)
 }
