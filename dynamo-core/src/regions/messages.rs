@@ -312,7 +312,10 @@ impl RegionStatus {
         let buckets = Vec::from_iter(paused.chain(too_many)).join(", ");
         let region = &self.region;
         (!buckets.is_empty()).then(|| {
-            format!("no shared bucket can settle until region {region} replicates {buckets} again")
+            format!(
+                "the settled time of all shared buckets stands still until region {region} replicates \
+                 {buckets} again; requests are not affected"
+            )
         })
     }
 

@@ -211,6 +211,14 @@ fn a_shared_bucket_awaits_its_replicas_until_the_region_has_its_n_and_is_at_rest
 }
 
 #[test]
+fn a_paused_bucket_is_named_as_the_obstacle_to_settling() {
+    let mut status = RegionStatus { region: "us".to_owned(), ..RegionStatus::default() };
+    assert_eq!(status.settling_obstacle(), None);
+    status.held_back.insert("notes".to_owned());
+    assert!(status.settling_obstacle().unwrap().contains("us replicates the bucket notes again"));
+}
+
+#[test]
 fn only_a_linked_cluster_is_admitted() {
     let view = view();
     let good = Caller { from: LINKED, to: view.cluster(), mesh: far::mesh(&view) };

@@ -79,7 +79,7 @@ pub struct Health {
     /// Problems with other regions. After ten seconds they make the cluster `degraded`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     region_warnings: Vec<String>,
-    /// The host or link that holds back the settled time, once that is clearly late. It does not affect
+    /// The host, link or bucket that holds back the settled time, once that is clearly late. It does not affect
     /// `status`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     settling_warnings: Vec<String>,
@@ -153,11 +153,13 @@ async fn transfers(
     reports(app.ask_each(questions.into_iter()).await)
 }
 
-/// The hosts have their warning from one leader, so any of them will do.
+/// The hosts have their warning from one leader, so any of them will do. It would blame a host for a
+/// bucket that a region does not take.
 fn settling_warnings(hosts: &[NodeReport<HostDocument>], links: &[RegionStatus]) -> Vec<String> {
     let warning = hosts.iter().find_map(|host| host.report.as_ref()?.settling_warning.clone());
     let causes = warning.iter().flat_map(|_| links).filter_map(RegionStatus::settling_obstacle);
-    warning.iter().cloned().chain(causes).collect()
+    let causes = Vec::from_iter(causes);
+    if causes.is_empty() { Vec::from_iter(warning) } else { causes }
 }
 
 fn expiry_warnings(call: &Call<'_>, hosts: &[NodeReport<HostDocument>]) -> Vec<String> {

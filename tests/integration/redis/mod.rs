@@ -1,6 +1,7 @@
 //! The Redis listener on real clusters. `tests/sessions` has real applications, and the comparison
 //! with a real Valkey.
 
+mod counters;
 mod expiries;
 mod failover;
 mod frameworks;
