@@ -70,6 +70,8 @@ pub enum Mutant {
     ConditionTrustsNewDisk,
     /// A change is stored in the generation that its coordinator finds.
     ChangeTakesFoundGeneration,
+    /// A put still needs a former holder that has refused it as no replica.
+    ReleaseFailsWrite,
     /// A get waits for one reply, whatever its quorum is.
     ReadQuorumTooSmall,
     /// A strict request counts a replica although that knows other owners.
@@ -184,7 +186,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 85] = [
+    pub const ALL: [Self; 86] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -213,6 +215,7 @@ impl Mutant {
         Self::ReleasesOnAdvertisement,
         Self::ReadersAloneConfirm,
         Self::NewOwnerReadsEarly,
+        Self::ReleaseFailsWrite,
         Self::NewDiskNeverStandsIn,
         Self::ConditionTrustsNewDisk,
         Self::ChangeTakesFoundGeneration,

@@ -118,6 +118,8 @@ pub(crate) enum Reply {
     Read(ReplicaReply),
     /// The node did not carry out the request.
     Failed,
+    /// It is no replica of the record that it was sent.
+    NotOwner,
     Merged,
     Pong,
     Names(Box<NamesPage>),

@@ -151,6 +151,9 @@ impl World {
                 self.peer_changed(at, change);
             }
             (Purpose::Announcement, _) => {}
+            (purpose, Reply::NotOwner) => {
+                self.call_failed(at, from, purpose, &ReplicaFailure::not_owner());
+            }
             (purpose, _) => {
                 self.call_failed(at, from, purpose, &ReplicaFailure::Refused("corrupt".to_owned()));
             }

@@ -133,6 +133,9 @@ impl World {
                 return self.reply(at, from, call, Reply::Failed);
             }
             Ok(Accepted::Hint(target)) => self.keep_copy(at, target, key, record, durability),
+            Err(Refusal::NotOwner) if !self.config.is(Mutant::ReleaseFailsWrite) => {
+                return self.reply(at, from, call, Reply::NotOwner);
+            }
             Err(_) => return self.reply(at, from, call, Reply::Failed),
         };
         let is_hint = matches!(

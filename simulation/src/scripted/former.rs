@@ -1,8 +1,11 @@
-//! Scripts in which a former replica coordinates a write, because it reaches no owner.
+//! Scripts with a write just after a former replica has released its partition.
 
 use dynamo_core::id::PutId;
+use dynamo_core::membership::buckets;
+use dynamo_core::params::BucketProps;
 
 use super::KEY;
+use crate::cluster::founding::object;
 use crate::cluster::world::{World, id_of};
 use crate::config::SimConfig;
 use crate::mutant::Mutant;
@@ -65,4 +68,20 @@ pub fn put_before_the_deletion(mutant: Option<Mutant>) -> bool {
         world.network.cut(former, other);
     }
     world.keeps_put_of(former)
+}
+
+/// N is lowered to one, and the last replica has not heard of a release yet. Returns true if it acknowledges a
+/// strict put.
+#[must_use]
+pub fn strict_put_before_the_release_is_known(mutant: Option<Mutant>) -> bool {
+    let config = SimConfig { mutant, nodes: 3, copies: true, strict: true, ..SimConfig::calm(0) };
+    let mut world = World::started(config);
+    let [owner, former, _] = world.owners(KEY)[..] else { panic!("N is 3") };
+    let single = Some(BucketProps { n: 1, ..BucketProps::default() });
+    let membership = &world.nodes[owner].agent.membership;
+    let lowered = buckets::set(membership, object(KEY).bucket(), single, world.wall(owner));
+    world.learn(owner, lowered.expect("N is valid").expect("N changes"));
+    world.run_until("the release", |world| !world.nodes[former].confirms(KEY));
+    assert!(world.sets(owner, KEY).holders.contains(&id_of(former)));
+    world.put_with_quorum(owner, 1)
 }

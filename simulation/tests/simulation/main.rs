@@ -385,6 +385,7 @@ fn every_mutant_is_noticed() {
         Mutant::StraysStay,
         Mutant::ReadersAloneConfirm,
         Mutant::ReadRankIgnored,
+        Mutant::ReleaseFailsWrite,
         Mutant::NewDiskNeverStandsIn,
         Mutant::ConditionTrustsNewDisk,
         Mutant::ChangeTakesFoundGeneration,

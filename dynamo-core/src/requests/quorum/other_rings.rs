@@ -76,6 +76,11 @@ impl OtherRings {
         Some(asked)
     }
 
+    /// True if `node` has reported other owners.
+    pub(super) fn differs_at(&self, node: NodeId) -> bool {
+        self.reports.iter().any(|(from, _)| *from == node)
+    }
+
     /// `tally` without the primaries that do not count yet. `None` if all of them do.
     pub(super) fn discount(
         &self,

@@ -19,6 +19,13 @@ pub enum ReplicaFailure {
     Refused(String),
 }
 
+impl ReplicaFailure {
+    /// The refusal of a node that neither needs nor holds the partition, and whose ring is not behind.
+    pub fn not_owner() -> Self {
+        Self::Refused("not_owner".to_owned())
+    }
+}
+
 /// State of one replica at one moment of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reported {

@@ -16,6 +16,8 @@
 //!
 //! While a partition is rebuilt or moves, there may be no fallback for a holder that fails. A pending owner
 //! then [stands in](Tally::with_pending_stand_ins) for it, so that three hosts take the writes that four take.
+//! A former holder that has released the partition refuses the put before gossip has told the coordinator.
+//! The put then goes on as if it had known.
 //!
 //! A coordinator may itself be a fallback, because its primaries are down. It then keeps the
 //! replica in its main store, which has its counters, and a hint by reference for the primary that
@@ -41,6 +43,7 @@ use crate::requests::quorum::other_rings::OtherRings;
 use crate::requests::quorum::participants::{MayBypass, Participants, ParticipantsPlan};
 use crate::requests::quorum::report::{ReplicaFailure, ReplicaReport, Reported};
 use crate::requests::quorum::tally::{FilledBy, Open, Tally, WriteGoal};
+use crate::ring::ReplicaSets;
 use crate::time::Mono;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,6 +64,9 @@ pub struct PutOp {
     deadline: Mono,
     replication_deadline: Mono,
     holders: Vec<NodeId>,
+    /// The nodes of a partition that is not at rest.
+    moving: Option<Box<ReplicaSets>>,
+    is_conditional: bool,
     participants: Participants<()>,
     tally: Tally,
     other_rings: OtherRings,
@@ -73,6 +79,11 @@ pub struct PutOp {
     concluded: bool,
     done: bool,
     timer: Option<Mono>,
+}
+
+fn tally_of(replicas: &ReplicaSets, (w, pw): (WriteGoal, u8), is_conditional: bool) -> Tally {
+    let tally = Tally::of_write(replicas, w, pw);
+    if is_conditional { tally } else { tally.with_pending_stand_ins(replicas) }
 }
 
 impl PutOp {
@@ -100,9 +111,8 @@ impl PutOp {
             participants.prefer_stand_in(plan.me);
         }
         participants.replace_unreachable();
-        let mut tally = Tally::of_write(plan.replicas, plan.w, plan.pw);
-        if !plan.is_conditional && !plan.replicas.is_settled() {
-            tally = tally.with_pending_stand_ins(plan.replicas);
+        let mut tally = tally_of(plan.replicas, (plan.w, plan.pw), plan.is_conditional);
+        if tally.takes_pending() {
             let holders = plan.replicas.holders.iter().copied();
             holders.filter(|it| !participants.is_place_open(*it)).for_each(|it| tally.give_up(it));
         }
@@ -117,6 +127,8 @@ impl PutOp {
                 .plus(Duration::from_millis(REPLICATION_MS_MIN))
                 .max(plan.deadline),
             holders: plan.replicas.holders.clone(),
+            moving: (!plan.replicas.is_at_rest()).then(|| Box::new(plan.replicas.clone())),
+            is_conditional: plan.is_conditional,
             tally,
             participants,
             other_rings: OtherRings::new(&plan.replicas.owners, plan.pw),
@@ -230,10 +242,25 @@ impl PutOp {
     }
 
     fn on_failure(&mut self, from: NodeId, failure: ReplicaFailure) {
+        let has_released = self.moving.is_some() && failure == ReplicaFailure::not_owner();
         let Some(place) = self.participants.fail(from, failure) else { return };
+        if has_released {
+            self.forget_holder(from);
+        }
         let is_wanted = self.participants.is_backed(place) && !self.tally.is_filled(place);
         if is_wanted && !self.participants.is_place_open(place) && !self.stand_in(place) {
             self.tally.give_up(place);
+        }
+    }
+
+    /// Takes a former holder out of the quorums. One that has released the partition for other owners stays
+    /// in them: without it, a strict put could miss those owners.
+    fn forget_holder(&mut self, node: NodeId) {
+        let Some(replicas) = &mut self.moving else { return };
+        if !replicas.owners.contains(&node) && !self.other_rings.differs_at(node) {
+            replicas.holders.retain(|holder| *holder != node);
+            let tally = tally_of(replicas, (self.w, self.pw), self.is_conditional);
+            self.tally = tally.continuing(&self.tally);
         }
     }
 

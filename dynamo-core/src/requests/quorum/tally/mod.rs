@@ -177,6 +177,16 @@ impl Tally {
         self
     }
 
+    /// This new tally, with all that `earlier` has counted.
+    #[must_use]
+    pub fn continuing(mut self, earlier: &Self) -> Self {
+        for counted in &earlier.places {
+            let place = self.place(counted.node);
+            *place = Place { sets: place.sets, ..*counted };
+        }
+        Self { extra: earlier.extra, ..self }
+    }
+
     /// True if [giving a place up](Self::give_up) can help to reach the quorum.
     pub fn takes_pending(&self) -> bool {
         self.sets().any(|set| set.takes_pending)
