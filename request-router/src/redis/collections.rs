@@ -24,7 +24,7 @@ use super::reply::Reply;
 use super::run::{Found, Run};
 use super::spring;
 use super::wire::integer;
-use crate::limits::REDIS_ENTRY_NAMES_BYTES_MAX;
+use crate::limits::{REDIS_ENTRY_NAMES_BYTES_MAX, REDIS_TYPE_RACES_MAX};
 use crate::operations::Action;
 
 /// The fields of a hash that a read has returned, each as the change that makes it.
@@ -270,6 +270,23 @@ impl Run<'_> {
         addition: &Addition,
         expires_at: Option<WallMs>,
     ) -> Result<Reply, Failure> {
+        for _ in 1..REDIS_TYPE_RACES_MAX {
+            match self.try_add(key, addition, expires_at).await? {
+                // Another value has come since the read.
+                Err(problem) if problem.code() == ErrorCode::WrongType => {}
+                added => return Ok(added?),
+            }
+        }
+        Ok(self.try_add(key, addition, expires_at).await??)
+    }
+
+    /// The inner error is the refusal of the change.
+    async fn try_add(
+        &self,
+        key: &Bytes,
+        addition: &Addition,
+        expires_at: Option<WallMs>,
+    ) -> Result<Result<Reply, Problem>, Failure> {
         let mut found = self.read(key, true).await?;
         let emptied = found.take_if(|found| found.is_emptied());
         let (change, reply) = plan(addition, found.as_ref())?;
@@ -289,7 +306,7 @@ impl Run<'_> {
         }
         if spring::is_session_update(key, addition) {
             let context = found.and_then(|found| found.context);
-            return self.update_session(key, change, context).await.map(|()| reply);
+            return self.update_session(key, change, context).await.map(|()| Ok(reply));
         }
         let counts = matches!(addition, Addition::Increment(_) | Addition::FieldIncrement(..));
         // `HSET` also replaces the increments that came since the read.
@@ -297,24 +314,20 @@ impl Run<'_> {
         let context = found.filter(|_| !is_plain && !replaces).and_then(|found| found.context);
         let has_context = context.is_some();
         let mut written = self.write(key, change.clone(), context, counts).await?;
-        let is_refused = |written: &Result<_, Problem>, code| {
-            written.as_ref().is_err_and(|problem| problem.code() == code)
-        };
-        if has_context && is_refused(&written, ErrorCode::KeyDeleted) {
+        if has_context && written.as_ref().is_err_and(|it| it.code() == ErrorCode::KeyDeleted) {
             written = self.write(key, change, None, counts).await?;
         }
-        if is_refused(&written, ErrorCode::WrongType) {
-            // Another value has come since the read. Redis has its own error for text that is no integer.
-            plan(addition, self.read(key, true).await?.as_ref())?;
-        }
-        let written = written?;
+        let written = match written {
+            Ok(written) => written,
+            Err(problem) => return Ok(Err(problem)),
+        };
         // The coordinator may know of increments that came since the read.
         let value = written.values.first().and_then(|json| serde_json::from_slice(json).ok());
         let number = value.and_then(|value: Value| match addition {
             Addition::FieldIncrement(field, _) => value.get(name(field).ok()?)?.as_i64(),
             _ => value.as_i64(),
         });
-        Ok(number.map_or(reply, Reply::Number))
+        Ok(Ok(number.map_or(reply, Reply::Number)))
     }
 
     /// Writes a change that loses to the delete of its session, whether the read that gave

@@ -8,6 +8,7 @@ use service_kit::http::error::ErrorCode;
 use super::failure::Failure;
 use super::reply::Reply;
 use super::run::{Found, Run};
+use crate::limits::REDIS_TYPE_RACES_MAX;
 use crate::operations::{Action, Value};
 
 impl Run<'_> {
@@ -64,14 +65,19 @@ impl Run<'_> {
 
     /// Stores a value in place of any other. Only a put with a context replaces a CRDT.
     pub(super) async fn replace(&self, key: &Bytes, value: Value) -> Result<(), Failure> {
-        match self.write(key, Action::Put(value.clone()), None, false).await? {
-            Err(problem) if problem.code() == ErrorCode::WrongType => {
-                let context = self.read(key, false).await?.and_then(|found| found.context);
-                self.write_unless_deleted(key, Action::Put(value), context, false).await?
+        let (put, mut context) = (Action::Put(value), None);
+        for _ in 1..REDIS_TYPE_RACES_MAX {
+            match self.write(key, put.clone(), None, false).await? {
+                Err(problem) if problem.code() == ErrorCode::WrongType => {}
+                written => return Ok(written.map(drop)?),
             }
-            written => Some(written?),
-        };
-        Ok(())
+            // The CRDT may have been deleted since, and another may come.
+            context = self.read(key, false).await?.and_then(|found| found.context);
+            if context.is_some() {
+                break;
+            }
+        }
+        self.write_unless_deleted(key, put, context, false).await.map(drop)
     }
 }
 

@@ -5,15 +5,16 @@ use tests::harness::redis::Client;
 use crate::scene::scene;
 
 #[test]
-fn an_increment_converts_a_number_that_is_set_at_the_same_time() {
+fn a_number_may_be_set_deleted_and_increased_at_the_same_time() {
     let cluster = &scene(1);
+    let commands = ["SET k 5", "INCR k", "INCR k", "DEL k", "HSET h a 5", "HINCRBY h a 1", "DEL h"];
     std::thread::scope(|scope| {
-        for command in ["SET k 5", "INCR k", "SET k 5", "INCR k"] {
+        for command in commands {
             let mut redis = Client::new(cluster, 1);
             scope.spawn(move || {
-                for _ in 0..100 {
+                for _ in 0..50 {
                     let reply = redis.call(command);
-                    assert!(command != "INCR k" || !reply.contains("WRONGTYPE"), "{reply}");
+                    assert!(!reply.contains("WRONGTYPE"), "{command}: {reply}");
                 }
             });
         }
