@@ -18,7 +18,7 @@ use crate::requests::quorum::{
 use crate::time::WallMs;
 use crate::versions::apply::blind_delete::{context_to_delete, replies_needed};
 use crate::versions::apply::command::{Action, Base, PutCommand};
-use crate::versions::apply::delete_wins::{follows_deletes, local_delete};
+use crate::versions::apply::delete_wins::{self, follows_deletes, local_delete};
 use crate::versions::apply::edit::{is_out_of_reach, to_touch};
 use crate::versions::apply::put::{Minted, PutRefusal};
 use crate::versions::clock::context::CausalContext;
@@ -28,7 +28,7 @@ use crate::versions::crdt::stored::is_crdt;
 use crate::versions::crdt::visible::read_context;
 use crate::versions::idempotency::cache::{AppliedPut, DedupCache};
 use crate::versions::idempotency::retry::is_applied;
-use crate::versions::lww::proposal::{Proposal, Round, Subject};
+use crate::versions::lww::proposal::{Round, Subject};
 use crate::versions::messages::coordinate::Condition;
 use crate::versions::record::Record;
 
@@ -265,6 +265,14 @@ impl WriteOp {
             self.command.replicated = read.replicated.clone().map(Box::new);
         }
         self.note_ranks(&read);
+        // The store would report this too, but only after it has waited for its disk. A change that it would
+        // refuse as deleted must get no later generation.
+        if delete_wins::is_behind(&self.command, self.read_rank)
+            && !is_replay
+            && delete_wins::check(seen, &self.command, now.wall).is_ok()
+        {
+            return self.on_outranked(self.read_rank, own);
+        }
         if self.plan.reconciliation == Reconciliation::Lww && self.command.action.is_edit() {
             self.command.base = Some(Box::new(Base { record: seen.clone(), rank: self.read_rank }));
         }
@@ -408,12 +416,9 @@ impl WriteOp {
     }
 
     /// The store has refused the proposal. A put or delete gets only one more, so that must exceed a whole
-    /// quorum. A change gets another for each delete that comes in between.
+    /// quorum. A change gets a third if a delete comes in between.
     fn on_outranked(&mut self, stored: Rank, own: &mut impl OwnReplica) -> WriteEffect {
-        let is_passed = |proposal: Proposal| proposal.rank.generation < stored.generation;
-        let follows_delete = self.command.deletes.keeps_generation
-            && self.command.attempt.proposal.is_some_and(is_passed);
-        if !self.is_in_round(Round::First) && !follows_delete {
+        if !self.is_in_round(Round::First) && !delete_wins::is_behind(&self.command, stored) {
             return self.fail(WriteFailure::Store(STORE_DEADLINE.to_owned()));
         }
         if self.need >= Need::Quorum {

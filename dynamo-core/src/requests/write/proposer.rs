@@ -23,7 +23,7 @@ impl<C> Proposer<C> {
         Self { subject, proposal, found: None, hinted: 0 }
     }
 
-    /// Begins the next round, after `report` has ended one. Only a change can have more than two.
+    /// Begins the next round, after `report` has ended one. Only a change can have a third.
     pub fn on_outranked(&mut self, report: Outranked<C>) {
         self.proposal = self.subject.second_proposal(self.proposal, report.rank);
         self.hinted = self.hinted.max(report.hinted);

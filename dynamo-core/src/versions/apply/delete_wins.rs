@@ -12,6 +12,7 @@
 //! All attempts of a write must win or lose against a delete together. Otherwise one could be acknowledged and
 //! lose, while another outranks the next write. So a change, too, is stored only in the generation of its
 //! router's proposal. A coordinator that has a later one reports it, and the router proposes that.
+//! If that happens twice, the last round takes any generation, and no attempt follows one that may be applied.
 //!
 //! A write that finds no record is in the first generation, and would lose against a deleted or
 //! expired record that some replica has not removed yet. So such a record is first [`reset`] at
@@ -28,6 +29,7 @@ use crate::versions::apply::command::{Action, PutCommand};
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::generation::Generation;
 use crate::versions::clock::hlc::Hlc;
+use crate::versions::clock::rank::Rank;
 use crate::versions::crdt::EditRefusal;
 use crate::versions::record::expiry::ExpiryRule;
 use crate::versions::record::{Content, Record, Sibling};
@@ -115,10 +117,10 @@ pub(crate) fn of_write(local: &Record, command: &PutCommand, stamp: Hlc) -> Gene
     local.generation().max(shown).min(Generation(stamp))
 }
 
-/// True if `command` needs a proposal in the later generation of `local`.
-pub(crate) fn is_behind(local: &Record, command: &PutCommand) -> bool {
+/// True if `command` needs a proposal in the later generation that was `found`.
+pub(crate) fn is_behind(command: &PutCommand, found: Rank) -> bool {
     let proposal = command.attempt.proposal.filter(|_| command.deletes.keeps_generation);
-    proposal.is_some_and(|it| it.rank.generation < local.generation())
+    proposal.is_some_and(|it| it.rank.generation < found.generation)
 }
 
 /// The record without its versions, if `command` is a change that follows a delete which `local` lacks.

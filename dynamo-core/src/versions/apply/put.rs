@@ -165,7 +165,7 @@ pub fn coordinate_put_in(
         let merges = command.action.is_edit() || (content.is_none() && !proposal.deletes_all);
         proposal.check(local, command.read_rank, merges, now).map_err(PutRefusal::Outranked)?;
     }
-    if delete_wins::is_behind(local, command) {
+    if delete_wins::is_behind(command, local.rank()) {
         return Err(PutRefusal::Outranked(local.rank()));
     }
     if content.is_none() {

@@ -48,6 +48,9 @@ pub enum Round {
     #[default]
     First,
     Second,
+    /// The round of a change after another delete has passed its second. It takes the generation that it finds,
+    /// so that deletes cannot starve it, and has at most one attempt that may be applied.
+    Last,
     /// The proposal of a coordinator. Other attempts may have had other proposers.
     Only,
 }
@@ -113,7 +116,8 @@ impl Subject {
 
     /// The proposal that follows `first`, after a coordinator has reported the rank `found`.
     pub fn second_proposal(self, first: Proposal, found: Rank) -> Proposal {
-        Proposal { rank: self.above(found, first.rank.stamp), round: Round::Second, ..first }
+        let round = if first.round == Round::First { Round::Second } else { Round::Last };
+        Proposal { rank: self.above(found, first.rank.stamp), round, ..first }
     }
 
     /// The proposal of a coordinator that knows versions up to the rank `found`.
@@ -170,7 +174,7 @@ impl Proposal {
         let age = now.since(self.rank.stamp.wall());
         match self.round {
             Round::First => age > PROPOSAL_AGE_MAX,
-            Round::Second => age > 2 * PROPOSAL_AGE_MAX,
+            Round::Second | Round::Last => age > 2 * PROPOSAL_AGE_MAX,
             Round::Only => false,
         }
     }

@@ -12,7 +12,11 @@
 //! Not here: the order of the coordinators ([`super::coordinator_order`]), and what their responses
 //! say about their health.
 
+mod event;
+
 use std::time::Duration;
+
+pub use event::{AttemptCause, AttemptEnd, RaceEffect, RaceEvent, RaceFailure, RaceKind};
 
 use crate::id::NodeId;
 use crate::limits::{ATTEMPTS_MAX, DEADLINE_HOP_MS, HEDGE_DELAY_MS_MAX};
@@ -41,133 +45,6 @@ pub trait Coordinators {
     /// Takes one extra attempt out of the budget: a hedge, or a retry after the refusal of a live
     /// node. False if the budget is empty.
     fn may_repeat(&self, now: Mono) -> bool;
-}
-
-/// The kind of a request, as far as its attempts depend on it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RaceKind {
-    Read,
-    /// A put or a delete, with the bytes of its value.
-    Write(usize),
-    /// A change or a touch, with its bytes. It is not hedged: if two coordinators take a change, a
-    /// checkout may see only one of the two. Its coordinator may
-    /// [withdraw](crate::requests::write::withdrawal_time) it instead.
-    Edit(usize),
-}
-
-/// The end of one attempt. `R` is a refusal as the caller passes it on.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum AttemptEnd<R> {
-    Answered,
-    /// The node has found a version that outranks the proposal of the write
-    /// ([`crate::versions::lww::proposal`]). If `is_stored`, an earlier copy of the
-    /// attempt may have stored the write.
-    Outranked {
-        is_stored: bool,
-    },
-    /// It has reached no node.
-    NotSent,
-    /// The node has done nothing, because its host is not
-    /// [current](crate::membership::host_status).
-    Declined,
-    /// It was sent, and no response came.
-    Lost,
-    /// The response cannot be read.
-    Unusable,
-    /// The node is no replica of the key. It may use another ring than the router.
-    NotOwner {
-        has_other_ring: bool,
-    },
-    /// The node refused for a reason of its own, so another one may do better.
-    Unable {
-        refusal: R,
-        outcome: Outcome,
-    },
-    /// The node has not applied the write, because its disk is stalled or has failed. That is no sign
-    /// of load, so the next attempt needs no budget.
-    Unwritable(R),
-    /// The request itself was refused.
-    Refused {
-        refusal: R,
-        outcome: Outcome,
-    },
-}
-
-impl<R> AttemptEnd<R> {
-    /// The same end for a message that was sent twice, after its connection broke. A refusal tells
-    /// only about the second copy. The first may have been applied.
-    fn of_resent(self) -> Self {
-        let outcome = Outcome::Unknown;
-        match self {
-            Self::NotSent | Self::NotOwner { .. } => Self::Lost,
-            Self::Unable { refusal, .. } | Self::Unwritable(refusal) => {
-                Self::Unable { refusal, outcome }
-            }
-            Self::Refused { refusal, .. } => Self::Refused { refusal, outcome },
-            Self::Outranked { .. } => Self::Outranked { is_stored: true },
-            Self::Answered | Self::Declined | Self::Lost | Self::Unusable => self,
-        }
-    }
-}
-
-/// Something that has happened.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum RaceEvent<R> {
-    /// The time of [`Race::timer`] has come.
-    Timer,
-    Ended {
-        node: NodeId,
-        end: AttemptEnd<R>,
-        /// True if the message was sent again after its connection broke.
-        is_resent: bool,
-    },
-    /// The response to [`RaceEffect::RefreshRing`]: the order under a newer ring, or none.
-    Order(Vec<NodeId>),
-}
-
-/// The reason for an attempt.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AttemptCause {
-    First,
-    /// The last coordinator has failed, or is down.
-    Retry,
-    /// The last coordinator is late.
-    Hedge,
-    /// The second round begins.
-    SecondRound,
-}
-
-/// Something to do.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum RaceEffect<R> {
-    /// Send the request to `node`. `is_retry` if an earlier attempt may have arrived.
-    Ask { node: NodeId, cause: AttemptCause, is_retry: bool },
-    /// The node takes longer than it was given.
-    Overdue(NodeId),
-    /// The budget has allowed no hedge.
-    HedgeDenied,
-    /// Look for a newer ring, and send [`RaceEvent::Order`] before any other event.
-    RefreshRing,
-    /// Drop all attempts, and ignore their responses. Further ones carry the second proposal.
-    SecondRound,
-    /// Pass on the response that has just come, and drop the other attempts.
-    Answer { cause: AttemptCause, attempts: usize },
-    /// Refuse the request, and drop the other attempts.
-    Fail { failure: RaceFailure<R>, outcome: Outcome },
-}
-
-/// The reason why a request has failed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum RaceFailure<R> {
-    /// A coordinator's error. Its outcome applies to that attempt only.
-    Refused(R),
-    Deadline,
-    /// The nodes that were asked did not respond.
-    Silent,
-    /// No node that may coordinate was reached.
-    Unreachable,
-    /// A response cannot be read.
-    Unusable,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -208,6 +85,12 @@ pub struct Race<R> {
     refusal: Option<R>,
     /// True if the request itself was refused, so that no further coordinator is asked.
     is_final: bool,
+    has_had_round: bool,
+    /// True if an attempt of this round may have been applied.
+    is_round_unknown: bool,
+    /// True for an edit in its last round, or after a round that may have stored it. A further attempt could be
+    /// acknowledged in an earlier generation than one that may be applied.
+    is_last_chance: bool,
 }
 
 impl<R> Race<R> {
@@ -234,6 +117,9 @@ impl<R> Race<R> {
             is_denied: false,
             refusal: None,
             is_final: false,
+            has_had_round: false,
+            is_round_unknown: false,
+            is_last_chance: false,
         };
         let effect = race.ask_or_fail(AttemptCause::First, nodes, now);
         (race, vec![effect])
@@ -325,6 +211,8 @@ impl<R> Race<R> {
     ) -> Option<RaceEffect<R>> {
         let at = self.running.iter().position(|attempt| attempt.node == node)?;
         let cause = self.running.remove(at).cause;
+        self.is_round_unknown |=
+            matches!(end, AttemptEnd::Lost | AttemptEnd::Unable { outcome: Outcome::Unknown, .. });
         match end {
             AttemptEnd::Answered => return Some(RaceEffect::Answer { cause, attempts: self.sent }),
             AttemptEnd::NotSent => self.sent -= 1,
@@ -397,10 +285,9 @@ impl<R> Race<R> {
         self.is_unknown |= !self.running.is_empty();
         self.order.retain(|other| *other != node);
         self.order.insert(0, node);
-        // Another node could acknowledge the edit of the earlier round, while this one stores a higher rank.
-        if self.is_unknown && matches!(self.kind, RaceKind::Edit(_)) {
-            self.order.truncate(1);
-        }
+        let is_edit = matches!(self.kind, RaceKind::Edit(_));
+        self.is_last_chance = is_edit && (self.is_unknown || self.has_had_round);
+        (self.has_had_round, self.is_round_unknown) = (true, false);
         self.running.clear();
         self.declined.clear();
         (self.next, self.next_declined, self.sent) = (0, 0, 0);
@@ -419,8 +306,13 @@ impl<R> Race<R> {
         self.sent - self.misdirected
     }
 
+    fn may_ask(&self) -> bool {
+        let may_be_applied = self.is_round_unknown || !self.running.is_empty();
+        !(self.is_final || (self.is_last_chance && may_be_applied))
+    }
+
     fn has_untried(&self) -> bool {
-        !self.is_final && (self.next < self.order.len() || self.next_declined < self.declined.len())
+        self.may_ask() && (self.next < self.order.len() || self.next_declined < self.declined.len())
     }
 
     /// A node that has declined comes before those that are down. It is no hedge for a node that
@@ -438,7 +330,7 @@ impl<R> Race<R> {
     /// The coordinator to ask next, if a further attempt is allowed. Unless it is silent too, it may
     /// replace a late attempt at a silent node: a network partition can cut off all owners.
     fn next_at(&self, nodes: &impl Coordinators, now: Mono) -> Option<NodeId> {
-        let next = self.untried(nodes).filter(|_| !self.is_final && now < self.deadline)?;
+        let next = self.untried(nodes).filter(|_| self.may_ask() && now < self.deadline)?;
         let is_replaceable = |attempt: &&Attempt| {
             attempt.is_late && nodes.is_silent(attempt.node) && !nodes.is_silent(next)
         };

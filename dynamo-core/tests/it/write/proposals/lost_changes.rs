@@ -1,5 +1,7 @@
 //! One attempt of a change loses to a logout and is acknowledged, while a stalled one finds that logout.
 
+use dynamo_core::versions::crdt::visible::read_context;
+
 use super::*;
 
 const SET_OLD: &str = r#"{"update":{"f":{"set":"old"}}}"#;
@@ -44,14 +46,24 @@ fn a_loser_with_a_fast_clock_leaves_later_stamps_in_the_present() {
 }
 
 #[test]
-fn a_change_gets_another_round_for_each_logout() {
+fn logouts_cannot_starve_a_change() {
     let mut host = Host::new(1, true);
     let mut write = proposed(numbered(9, change(SET_NEW)), 0, true);
-    for logout in 1..=3 {
+    for logout in 1..=2 {
         host.complete(numbered(logout, Action::Delete));
         let report = host.report(&write);
         write = second_round(write, &report, true);
     }
+    host.complete(numbered(3, Action::Delete));
     host.send(&write).expect("the change");
     assert_eq!(host.members(), r#"{"f":"new"}"#);
+}
+
+#[test]
+fn a_change_with_a_context_from_before_the_logout_gets_no_second_round() {
+    let mut host = Host::new(1, true);
+    let context = read_context(&host.complete(numbered(1, change(SET_OLD))).record, None);
+    host.complete(numbered(2, Action::Delete));
+    let stale = proposed(Write { context, ..numbered(3, change(SET_NEW)) }, 0, true);
+    assert!(matches!(host.send(&stale), Err(WriteFailure::Put(_))));
 }

@@ -46,14 +46,21 @@ fn no_second_round_follows_a_refusal_of_the_write() {
 }
 
 #[test]
-fn an_edit_that_may_be_stored_stays_at_one_node_in_its_next_round() {
+fn after_two_attempts_that_may_be_stored_an_edit_goes_to_no_other_node() {
     let script: &[(_, _, &[_])] = &[
         (1, ended(1, AttemptEnd::Outranked { is_stored: true }), &[SecondRound, again(1, Second)]),
-        (
-            2,
-            ended(1, AttemptEnd::Unable { refusal: "no", outcome: Unknown }),
-            &[pass_on("no", Unknown)],
-        ),
+        (2, ended(1, unable("no", NotApplied)), &[again(2, AttemptCause::Retry)]),
+        (3, ended(2, unable("no", Unknown)), &[pass_on("no", Unknown)]),
+    ];
+    check(EDIT, script);
+}
+
+#[test]
+fn the_last_round_of_an_edit_has_one_attempt_that_may_be_stored() {
+    let script: &[(_, _, &[_])] = &[
+        (1, ended(1, REPORT), &[SecondRound, ask(1, Second)]),
+        (2, ended(1, REPORT), &[SecondRound, ask(1, Second)]),
+        (3, ended(1, unable("no", Unknown)), &[pass_on("no", Unknown)]),
     ];
     check(EDIT, script);
 }
