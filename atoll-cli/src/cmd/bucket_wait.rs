@@ -35,9 +35,16 @@ impl LaterQuorums {
     pub(super) fn announce(bucket: BucketDocument, quorums: BucketPatch, output: Output) -> Self {
         let BucketProps { pr, pw, .. } = quorums.apply(bucket.props);
         let command = format!("atoll bucket set {} --pr {pr} --pw {pw}", bucket.bucket);
+        // Only for a session bucket can the same command tell that it was interrupted.
+        let rest = if bucket.delete_wins {
+            "run it again".to_owned()
+        } else {
+            format!("wait for that with `atoll transfers --watch`, and run: {command}")
+        };
         output.note(format!(
-            "the strict quorums are raised once the data has moved; if you interrupt this command, \
-             wait for that with `atoll transfers --watch`, and run: {command}"
+            "the strict quorums of {} are raised once the data has moved; if you interrupt this \
+             command, {rest}",
+            bucket.bucket
         ));
         Self { bucket, quorums, command }
     }

@@ -7,8 +7,11 @@
 //! properties of their own follow in the [steps](super::buckets::quorums::Steps) of any change of N. Linked
 //! regions adopt those properties, but each has its own history, and raises its own default.
 
+use super::buckets::quorums::{awaits_quorums, session_warning};
 use super::cluster_view::ClusterView;
+use super::moves::Moves;
 use crate::cluster_version::ClusterVersion;
+use crate::key::Bucket;
 use crate::limits::QUORUM_SURVIVES_FROM;
 
 /// The N that a small cluster is raised to.
@@ -72,4 +75,15 @@ pub fn warning(view: &ClusterView) -> Option<String> {
         "the cluster has {hosts} hosts, but its default is n={n}, so requests can fail while one host is \
          down{loss}; for {RAISED_N} replicas, run {finalize}`atoll raise-replicas`"
     ))
+}
+
+/// A warning for each `shown` session bucket whose strict quorums were not raised after its data had moved.
+pub fn unfinished(view: &ClusterView, is_shown: impl Fn(&Bucket) -> bool) -> Vec<String> {
+    let sessions = view.buckets().filter(|(name, _)| view.delete_wins(name) && is_shown(name));
+    sessions
+        .filter(|(name, props)| {
+            awaits_quorums(props) && Moves::of_bucket(view, name).unsettled() == 0
+        })
+        .filter_map(|(name, props)| session_warning(name.as_str(), &props))
+        .collect()
 }

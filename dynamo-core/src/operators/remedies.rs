@@ -4,6 +4,7 @@ use super::hosts::{Departure, Diagnosis, Finding, Problem};
 use crate::id::NodeId;
 use crate::limits::TRANSFER_FAILURES_TOLD;
 use crate::membership::cluster_view::{MemberStatus, NodeInfo};
+use crate::repair::merkle::exchange::ExchangeFailure;
 use crate::repair::messages::worker::{TransferState, TransfersDocument};
 
 const STORE_RETRIES: &str = "see its log, and check its disk. It retries, and rebuilds a store that \
@@ -16,14 +17,8 @@ impl Diagnosis<'_> {
             Problem::Down => self.down(finding.node),
             Problem::RouterUnavailable => self.router_unavailable(finding.node),
             Problem::WorkerUnresponsive => worker_unresponsive(finding.node),
-            Problem::PeersUnreachable => format!(
-                "{name} cannot reach {}, so the loss of another host can be an outage: check the \
-                 network between them",
-                finding.cause
-            ),
-            Problem::TransferBlocked => {
-                format!("{name} cannot move its partitions: {}", finding.cause)
-            }
+            Problem::PeersUnreachable => peers_unreachable(name, &finding.cause),
+            Problem::TransferBlocked => format!("{name} cannot move partitions: {}", finding.cause),
             Problem::AgentUnresponsive => format!(
                 "the membership agent of {name} does not respond, so the host misses changes of \
                  the ring and of buckets: see its log, and restart it"
@@ -62,11 +57,7 @@ impl Diagnosis<'_> {
                 "the data of {name} is older than the tombstone grace period, so it serves no \
                  replicated bucket until it is synced with the other regions: see `atoll region list`"
             ),
-            Problem::DiskStalled => {
-                format!(
-                    "the disk of {name} is stalled, so writes there fail or wait: check its volume"
-                )
-            }
+            Problem::DiskStalled => disk_stalled(name),
             Problem::DiskFull if self.has(*id, Problem::InodesExhausted) => {
                 format!("{name} cannot create files, so it refuses writes until inodes are free")
             }
@@ -192,6 +183,17 @@ fn worker_unresponsive(node: &NodeInfo) -> String {
     )
 }
 
+fn peers_unreachable(name: &str, peers: &str) -> String {
+    format!(
+        "{name} cannot reach {peers}, so the loss of another host can be an outage: check the network \
+         between them"
+    )
+}
+
+fn disk_stalled(name: &str) -> String {
+    format!("the disk of {name} is stalled, so writes there fail or wait: check its volume")
+}
+
 fn force_remove(node: NodeId) -> String {
     format!("atoll stage force-remove {node} && atoll commit")
 }
@@ -206,6 +208,33 @@ pub(super) fn transfer_obstacle(worker: &TransfersDocument) -> Option<String> {
         return Some(format!("no host has some of them; {remedy}"));
     }
     let failing = worker.partitions.iter().filter(|it| it.restarts >= TRANSFER_FAILURES_TOLD);
-    let error = failing.filter_map(|it| it.error.as_deref()).next()?;
+    // Every change of a bucket's N makes the hosts build a tree, which ends by itself.
+    let building = ExchangeFailure::Building.to_string();
+    let error = failing.filter_map(|it| it.error.as_deref()).find(|it| !it.ends_with(&building))?;
     Some(format!("they keep failing ({error}); see `atoll transfers`"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_transfer_is_blocked_only_by_an_error_that_does_not_pass() {
+        let is_blocked = |restarts: u32, error: &str| {
+            let transfer = json!({
+                "partition": 1, "state": "releasing", "records": 0, "bytes": 0,
+                "restarts": restarts, "error": error,
+            });
+            let report = json!({
+                "node": NodeId(1), "paused": false, "totals": {}, "records": 0, "bytes": 0,
+                "partitions": [transfer],
+            });
+            transfer_obstacle(&serde_json::from_value(report).unwrap()).is_some()
+        };
+        assert!(is_blocked(TRANSFER_FAILURES_TOLD, "Far: no response"));
+        assert!(!is_blocked(TRANSFER_FAILURES_TOLD - 1, "Far: no response"));
+        assert!(!is_blocked(100, &format!("Far: {}", ExchangeFailure::Building)));
+    }
 }

@@ -66,8 +66,8 @@ pub struct Health {
     /// It names only buckets that the caller may see, and does not affect `status`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     request_failures: Vec<String>,
-    /// Says that the cluster has three hosts or more, but keeps fewer replicas by default. It does not
-    /// affect `status`.
+    /// Says that the cluster has three hosts or more, but keeps fewer replicas by default, or that a
+    /// session bucket still has the strict quorums of fewer replicas. It does not affect `status`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     replica_warnings: Vec<String>,
     /// Certificates and API keys that expire soon. They do not affect `status`. Only an admin sees
@@ -132,7 +132,10 @@ async fn check(call: &Call<'_>) -> Result<Health, Problem> {
         upgrade_unfinalized: !ring.view.cluster_version().is_finalized(),
         host_problems: diagnosis.problems(),
         request_failures: request_failures(view, availability, |it| call.sees(it.as_str())),
-        replica_warnings: Vec::from_iter(raising::warning(view)),
+        replica_warnings: raising::warning(view)
+            .into_iter()
+            .chain(raising::unfinished(view, |it| call.sees(it.as_str())))
+            .collect(),
         expiry_warnings: expiry_warnings(call, &hosts),
         regions: ring.view.links().map(|link| link.name.clone()).collect(),
         region_warnings: links.iter().flat_map(RegionStatus::warnings).collect(),

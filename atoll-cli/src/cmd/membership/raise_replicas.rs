@@ -52,7 +52,7 @@ impl RaiseReplicas {
         let apply = Apply { yes: true, force: self.force, wait: true, timeout_s: self.timeout_s };
         if raises_default || !buckets.is_empty() {
             check(client, &view).await?;
-            self.confirm(&view, &buckets, output)?;
+            self.confirm(client, &view, &buckets, output).await?;
         }
         if raises_default {
             commit_alone(client, &BTreeSet::from([Wish::RaiseReplicas]), &apply, output).await?;
@@ -81,9 +81,9 @@ impl RaiseReplicas {
         let has_own = |name: &Bucket| view.buckets().any(|(own, _)| own == name);
         if let Some(name) = self.keep.iter().find(|name| !has_own(name)) {
             let message = format!(
-                "the bucket {name} has no custom properties, so it follows the default; to keep its n, \
-                 first run: atoll bucket set {name} --n {}",
-                view.defaults().n
+                "--keep: no bucket with custom properties is named {name}; see `atoll bucket list`. \
+                 A bucket with the default properties keeps its n only if you first set that with \
+                 `atoll bucket set`"
             );
             return Err(Failure::new(exit::NOT_FOUND, message));
         }
@@ -98,22 +98,30 @@ impl RaiseReplicas {
         Ok(changes)
     }
 
-    fn confirm(
+    async fn confirm(
         &self,
+        client: &Client,
         view: &ClusterView,
         buckets: &[(Bucket, Steps)],
         output: Output,
     ) -> Result<(), Failure> {
+        let rise = |what: String, n: u8| format!("{what} rises from n={n} to n={RAISED_N}");
+        let mut lines = Vec::new();
         if raising::is_default_low(view) {
-            output.note(format!("the default rises from n={} to n={RAISED_N}", view.defaults().n));
+            let n = view.defaults().n;
+            lines.push(rise("the default for new buckets".to_owned(), n));
+            let plain = client.cluster().bucket_list().await?.list.into_iter().filter(|it| !it.own);
+            lines.extend(plain.map(|it| rise(format!("the bucket {}", it.bucket), n)));
         }
-        for (name, _) in buckets {
-            output.note(match view.bucket(name).n {
-                RAISED_N => format!("the bucket {name} gets its strict quorums"),
-                n => format!("the bucket {name} rises from n={n} to n={RAISED_N}"),
-            });
+        lines.extend(buckets.iter().map(|(name, _)| match view.bucket(name).n {
+            RAISED_N => format!("the bucket {name} gets its strict quorums"),
+            n => rise(format!("the bucket {name}"), n),
+        }));
+        if self.yes || !can_ask() {
+            lines.iter().for_each(|line| output.note(line));
+            return Ok(());
         }
-        if self.yes || is_agreed(&format!("keep {RAISED_N} replicas from now on?"))? {
+        if is_agreed(&format!("{}\nkeep {RAISED_N} replicas from now on?", lines.join("\n")))? {
             return Ok(());
         }
         Err(Failure::new(exit::CONFLICT, "nothing was changed"))

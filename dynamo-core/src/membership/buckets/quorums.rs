@@ -75,8 +75,7 @@ impl Steps {
         let was_interrupted = delete_wins
             && patch.n == Some(before.n)
             && (patch.pr, patch.pw) == (None, None)
-            && before.pr.min(before.pw) > 0
-            && !reads_overlap(before);
+            && awaits_quorums(before);
         if was_interrupted {
             wanted.pr = Some(before.pr.max(majority(before.n)));
             wanted.pw = Some(before.pw.max(majority(before.n)));
@@ -94,6 +93,11 @@ impl Steps {
         let pw = meanwhile(after.pw, before.pw);
         Self { first: BucketPatch { pr, pw, ..*patch }, waits_for_move: true, quorums }
     }
+}
+
+/// True for the properties of a session bucket between its [`Steps`].
+pub(crate) fn awaits_quorums(props: &BucketProps) -> bool {
+    props.pr.min(props.pw) > 0 && !reads_overlap(props)
 }
 
 fn reads_overlap(props: &BucketProps) -> bool {

@@ -1,15 +1,20 @@
 //! A cluster that was founded with one replica gets three.
 
+use dynamo_core::by_bucket::ByBucket;
 use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::ClusterId;
 use dynamo_core::membership::capacity::Disks;
+use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::membership::history::Change;
 use dynamo_core::membership::plan::{self, FoundingParams, Plan};
-use dynamo_core::membership::raising::{Obstacle, check_cluster, check_region, warning};
+use dynamo_core::membership::raising::{
+    Obstacle, check_cluster, check_region, unfinished, warning,
+};
 use dynamo_core::membership::registers::StagedChange;
 use dynamo_core::membership::stage::{StageError, stage};
 use dynamo_core::membership::view::{Delta, Membership};
 use dynamo_core::params::BucketProps;
+use dynamo_core::ring::PartitionSet;
 use dynamo_core::time::Mono;
 
 use crate::membership::support::{WALL, founding, node, state};
@@ -74,4 +79,20 @@ fn the_change_has_its_golden_forms() {
     assert_eq!(committed, r#"{"kind":"raise_replicas","n":3}"#);
     let staged = serde_json::to_string(&StagedChange::RaiseReplicas).unwrap();
     assert_eq!(staged, r#"{"kind":"raise_replicas"}"#);
+}
+
+#[test]
+fn a_session_bucket_with_the_quorums_of_one_replica_is_named_once_its_data_has_moved() {
+    let is_named = |quorum: u8, has_moved: bool| {
+        let mut ring = grown(3).cluster_view().unwrap().to_snapshot();
+        let props = BucketProps { n: 3, pr: quorum, pw: quorum, ..BucketProps::default() };
+        ring.buckets.insert("sessions".to_owned(), props);
+        ring.delete_wins.insert("sessions".to_owned());
+        for host in &mut ring.nodes {
+            host.buckets = has_moved.then(|| ByBucket::all(PartitionSet::full(ring.partitions)));
+        }
+        !unfinished(&ClusterView::from_snapshot(ring).unwrap(), |_| true).is_empty()
+    };
+    assert_eq!([0, 1, 2].map(|quorum| is_named(quorum, true)), [false, true, false]);
+    assert!(!is_named(1, false));
 }
