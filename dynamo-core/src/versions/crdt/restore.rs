@@ -105,7 +105,7 @@ impl Crdt {
     }
 
     /// True if `later` has a difference that a rollback wrote in this state, without the shares to which
-    /// it belongs, or beside another that it has not seen.
+    /// it belongs, or beside another that it has not seen, or if it has those shares on another rollback's base.
     pub(crate) fn is_split_in(&self, later: &Self) -> bool {
         self.life.root.any(&later.life.root, &|own, later| {
             let differences = |field: &Field| {
@@ -114,9 +114,14 @@ impl Crdt {
                 dots.filter(|dot| dot.actor.node == RESTORER).collect::<Vec<_>>()
             };
             let all = differences(later);
-            differences(own).iter().any(|dot| all.contains(dot))
-                && (own.counter.beginnings().any(|first| !later.counter.may_have(first))
-                    || all.iter().any(|dot| !self.life.seen.covers(*dot)))
+            let written = differences(own);
+            let has_share = |first| later.counter.may_have(first);
+            let has_other = all.iter().any(|dot| !self.life.seen.covers(*dot));
+            if written.iter().any(|dot| all.contains(dot)) {
+                has_other || !own.counter.beginnings().all(has_share)
+            } else {
+                has_other && !written.is_empty() && own.counter.beginnings().any(has_share)
+            }
         })
     }
 
