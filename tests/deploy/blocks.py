@@ -68,10 +68,10 @@ READ = {
 }
 # Blocks that a test runs in its own words, with the sum of the text that it had in mind.
 TOLD = {
-    ("docker/README.md", "docker build"): ("dockerfile", "b863c4b0"),
+    ("docker/README.md", "docker build"): ("dockerfile", "dc21cc53"),
     ("docker/README.md", "sudo docker/make-secrets"): ("compose", "4205c630"),
     ("docker/README.md", "docker compose"): ("compose", "395ecd2e"),
-    ("docker/README.md", "docker run"): ("compose", "87e8bb22"),
+    ("docker/README.md", "docker run"): ("compose", "874bd894"),
     ("docs/redis.md", "atoll import"): ("migration", "2b780131"),
     ("docs/runbooks/AtollDiskProblem.md", "atoll damaged"): ("last_copy", "8858cd1c"),
     ("helm/atoll/README.md", "helm install"): ("kubernetes", "44c7a552"),

@@ -39,4 +39,5 @@ pub mod recovery;
 pub mod removed;
 pub mod restore;
 pub mod sending;
+mod status;
 pub mod sync;

@@ -20,6 +20,7 @@ pub(crate) mod requests;
 pub mod restores;
 pub mod sessions;
 pub(crate) mod settling;
+mod spread;
 mod workers;
 pub(crate) mod world;
 
