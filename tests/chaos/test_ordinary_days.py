@@ -1,6 +1,7 @@
 """Random sequences of routine steps on clusters of every small size, while a shop works. After each step the cluster comes to rest, has all
 data, and serves every kind of request. No request fails during a step, unless the manual says so."""
 
+import threading
 import time
 
 import pytest
@@ -50,3 +51,24 @@ def test_random_days(binary, old_binary, size, seed, steps=6):
 
     with Site(old_binary if seed % 2 else binary, size) as site:
         live_through(site, binary, seed, choose_steps)
+
+
+def test_a_host_joins_only_when_its_storage_node_serves(binary):
+    """With two replicas, every request needs the new host from the commit on."""
+
+    def choose_steps(day):
+        def join_early():
+            site, k = day.site, day.site.unused.pop(0)
+            site.start(k)
+            site.kill(k, "storage-node")
+            late = threading.Timer(4, site.start, [k])
+            late.start()
+            site.atoll("join", f"host-{k}", "--wait", "--timeout-s", "120")
+            late.join()
+            site.running.append(k)
+            return False
+
+        yield join_early
+
+    with Site(binary, 2) as site:
+        live_through(site, binary, 0, choose_steps)

@@ -12,7 +12,7 @@ use serde_json::json;
 use super::commit_alone::{NotCommitted, commit_alone};
 use super::settle::{Goal, wait_for};
 use super::wish::Wish;
-use super::{Apply, check_asked, find, raise_replicas};
+use super::{Apply, await_storage, check_asked, find, raise_replicas};
 use crate::cmd::upgrade::check_joiner;
 use crate::exit;
 use crate::output::{Done, Failure, Output};
@@ -45,6 +45,7 @@ impl Join {
                 break node;
             }
             check_joiner(client, node).await?;
+            await_storage(client, node, output).await;
             let wishes = BTreeSet::from([Wish::Join { node }]);
             let Err(not) = commit_alone(client, &wishes, &self.apply, output).await else {
                 break node;

@@ -15,13 +15,14 @@ pub(crate) mod wish;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use atoll_client::{Client, ClusterDocument, MemberView};
+use atoll_client::{Client, ClusterDocument, ClusterHosts, MemberView};
 use clap::Args;
 use dynamo_core::id::NodeId;
 use dynamo_core::membership::member::MemberStatus;
+use dynamo_core::operators::hosts::Problem;
 
 use crate::exit;
-use crate::output::Failure;
+use crate::output::{Failure, Output};
 
 /// Options of every change.
 #[derive(Debug, Clone, Args)]
@@ -60,6 +61,33 @@ fn check_asked(cluster: &ClusterDocument) -> Result<(), Failure> {
         );
         Err(Failure::new(exit::CONFLICT, message))
     })
+}
+
+/// Time to wait for the storage node of a host that has just been started, and the pause between two looks.
+const START_MAX: Duration = Duration::from_secs(15);
+const START_POLL: Duration = Duration::from_millis(200);
+
+/// Waits until the storage node of a new host serves. With one or two replicas, requests need it from the
+/// commit on, but its agent is known sooner.
+async fn await_storage(client: &Client, node: NodeId, output: Output) {
+    let serves = |hosts: ClusterHosts| {
+        let has = |kind: Problem| {
+            hosts.problems.iter().any(|found| found.node == node && found.problem == kind.as_str())
+        };
+        let is_member = hosts.nodes.iter().any(|host| host.node == node);
+        is_member
+            || ((has(Problem::NotMember) || has(Problem::NotReplaced)) && !has(Problem::NoRing))
+    };
+    let started = async {
+        while !client.cluster().hosts().await.is_ok_and(serves) {
+            tokio::time::sleep(START_POLL).await;
+        }
+    };
+    if tokio::time::timeout(START_MAX, started).await.is_err() {
+        output.note(format!(
+            "warning: the storage node of {node} does not respond yet; check its log"
+        ));
+    }
 }
 
 /// The nodes that have or had this id or name. Unlike the cluster's status, the ring keeps those that

@@ -16,7 +16,7 @@ use super::commit_alone::commit_alone;
 use super::leave::unknown;
 use super::settle::{Goal, wait_for};
 use super::wish::Wish;
-use super::{Apply, ever_named, listed};
+use super::{Apply, await_storage, ever_named, listed};
 use crate::cmd::accept_loss;
 use crate::exit;
 use crate::output::{Done, Failure, Output};
@@ -68,6 +68,9 @@ impl Replace {
         }
         let mut wishes = BTreeSet::new();
         for &Pair { node, with } in &pairs {
+            if !self.lost {
+                await_storage(client, with, output).await;
+            }
             let removal = Wish::ForceRemove { node, accept_data_loss: self.accept_data_loss };
             wishes.insert(Wish::Replace { node, with });
             wishes.extend(self.lost.then_some(removal));
