@@ -274,9 +274,14 @@ pub async fn advertise(
                 healthy = true;
                 let view = serde_json::from_slice::<NodeView>(&response.body).ok();
                 let lacks_history = view.as_ref().is_some_and(|view| view.lacks_history);
+                let awaits_cluster = view.as_ref().is_some_and(|view| view.cluster.is_none());
                 let join_obstacle = view.and_then(|view| view.join_obstacle);
-                *node.agent.lock() =
-                    AgentContact { failing_since: None, join_obstacle, lacks_history };
+                *node.agent.lock() = AgentContact {
+                    failing_since: None,
+                    join_obstacle,
+                    lacks_history,
+                    awaits_cluster,
+                };
             }
             Err(problem) => {
                 node.agent.lock().failing_since.get_or_insert(sent);

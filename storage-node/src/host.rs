@@ -29,6 +29,8 @@ pub struct AgentContact {
     pub join_obstacle: Option<String>,
     /// True if the agent has lost the membership history.
     pub lacks_history: bool,
+    /// True if the agent has said that it knows no cluster yet.
+    pub awaits_cluster: bool,
 }
 
 impl Node {
@@ -76,7 +78,7 @@ impl Node {
         let is_unverified = self.age.status() == DataStatus::Unverified;
         let is_fenced = self.store.gap().is_some_and(|gap| gap.fences_most());
         let conditions = [
-            (Problem::NoRing, has_joined && !has_ring),
+            (Problem::NoRing, !has_ring && (has_joined || !agent.awaits_cluster)),
             (Problem::DataUnverified, is_unverified),
             (Problem::AwaitsRegions, is_fenced),
             (Problem::DiskStalled, self.space.has_late_call() && !self.space.is_stalled()),

@@ -71,12 +71,14 @@ const START_POLL: Duration = Duration::from_millis(200);
 /// commit on, but its agent is known sooner.
 async fn await_storage(client: &Client, node: NodeId, output: Output) {
     let serves = |hosts: ClusterHosts| {
-        let has = |kind: Problem| {
-            hosts.problems.iter().any(|found| found.node == node && found.problem == kind.as_str())
+        let has = |kinds: [Problem; 2]| {
+            let mut own = hosts.problems.iter().filter(|found| found.node == node);
+            own.any(|found| kinds.iter().any(|kind| found.problem == kind.as_str()))
         };
+        // A store that is still being opened counts as failed.
+        let is_starting = has([Problem::StoreFailed, Problem::NoRing]);
         let is_member = hosts.nodes.iter().any(|host| host.node == node);
-        is_member
-            || ((has(Problem::NotMember) || has(Problem::NotReplaced)) && !has(Problem::NoRing))
+        is_member || (has([Problem::NotMember, Problem::NotReplaced]) && !is_starting)
     };
     let started = async {
         while !client.cluster().hosts().await.is_ok_and(serves) {
