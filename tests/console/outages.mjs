@@ -41,11 +41,12 @@ async function statusOf(path, options) {
 }
 
 // The number of partitions in which each kind of request fails.
-async function real(bucket) {
+async function real(bucket, stopped) {
   const failures = {};
   for (const [kind, prefix] of Object.entries(KINDS)) {
     const [options, success] = { written: [{ method: 'PUT', body: 'v' }, 204], stored: [{}, 200], missing: [{}, 404], cart: [{ method: 'POST', body: '{"drop":["pen"]}' }, 204] }[prefix];
-    const waiting = paths(bucket, prefix);
+    // Each outage has its own carts, because a removal leaves a copy on a fallback.
+    const waiting = paths(bucket, prefix === 'cart' ? `cart${stopped}` : prefix);
     failures[kind] = 0;
     while (waiting.length > 0) {
       const statuses = await Promise.all(waiting.splice(0, REQUESTS_AT_ONCE).map((path) => statusOf(path, options)));
@@ -73,7 +74,7 @@ async function compare(stopped, buckets = Object.keys(BUCKETS)) {
   await browser.tile('Nodes reachable').filter({ hasText: `${HOSTS - stopped} of ${HOSTS}` }).waitFor();
   for (const bucket of buckets) {
     await cluster.until(`agreed on ${bucket}`, async () => {
-      const got = await real(bucket);
+      const got = await real(bucket, stopped);
       assert.deepEqual(await announced(bucket), got);
       console.log(`   ${bucket} fails in: ${JSON.stringify(got)}`);
       return true;
@@ -150,7 +151,8 @@ const steps = [
     await Promise.all(Object.entries(BUCKETS).map(([bucket, options]) => options && cluster.atoll('bucket', 'set', bucket, ...options, '--wait')));
     for (const bucket of Object.keys(BUCKETS)) {
       for (const path of paths(bucket, 'stored')) await cluster.request(`${path}?w=all&pw=all`, { method: 'PUT', body: 'v' });
-      for (const path of paths(bucket, 'cart')) await cluster.request(`${path}?w=all&pw=all`, { method: 'POST', body: '{"update":{"book":{"increment":1}}}' });
+      const carts = Array.from({ length: HOSTS }, (_, stopped) => paths(bucket, `cart${stopped}`)).flat();
+      for (const path of carts) await cluster.request(`${path}?w=all&pw=all`, { method: 'POST', body: '{"update":{"book":{"increment":1}}}' });
     }
     await page.goto(`${browser.origin}/console/#overview`);
   }],
