@@ -4,6 +4,13 @@
 /// that one dies before it commits or gives up; other removals then wait this long.
 pub const RESERVATION_MS: u64 = 10_000;
 
+/// Time for which the change of a bucket keeps other changes of it away. It is twice the time that its read
+/// may take, and only matters if its agent dies.
+pub const BUCKET_CLAIM_TIME: std::time::Duration = std::time::Duration::from_secs(2);
+
+/// Ended claims of buckets that an agent remembers, so that it ignores a late request for one.
+pub const BUCKET_CLAIMS_ENDED_MAX: usize = 256;
+
 /// Margin on the estimate of the data that a node receives, in percent. Partitions differ in size,
 /// and files need room to grow. A plan that leaves less is refused.
 pub const PLAN_MARGIN_PERCENT: u64 = 10;

@@ -78,6 +78,10 @@ pub const HOST_CLOCK: &str = "x-atoll-clock";
 /// The [status](crate::membership::host_status) of a host. An agent sends it with the ring and with
 /// its gossip, and a coordinator when it declines. A poll of the ring has the last one received.
 pub const HOST_STATUS: &str = "x-atoll-host-status";
+
+/// In gossip that is part of a bucket's change, its [claim step](crate::membership::buckets::claims::ClaimStep).
+/// The response has it, with the value `busy`, only if the agent does not hold the claim.
+pub const BUCKET_CLAIM: &str = "x-atoll-bucket-claim";
 /// 1 if the clock of some peer is near that of the host, else 0. An agent sends it with the ring, and a
 /// poll of the ring has the last one received.
 pub const CLOCK_SECONDED: &str = "x-atoll-clock-seconded";

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use dynamo_core::id::{ClusterId, NodeId};
 use dynamo_core::limits::OUTDATED_AFTER_MS;
+use dynamo_core::membership::buckets::claims::BucketClaims;
 use dynamo_core::membership::fold::Fold;
 use dynamo_core::membership::gossip::{Gossip, GossipEffect, GossipEvent, GossipRefusal, seal};
 use dynamo_core::membership::history::{Change, Event};
@@ -115,6 +116,8 @@ pub struct Agent {
     storage_heard_at: Mutex<Option<Mono>>,
     /// The reason why the last attempt to join automatically failed.
     join_obstacle: Mutex<Option<String>>,
+    /// The buckets that are being changed, here or at other agents.
+    pub(crate) bucket_claims: Mutex<BucketClaims>,
     pub metrics: Metrics,
     /// The clock of this process.
     pub clock: Clock,
@@ -135,6 +138,7 @@ impl Agent {
             view: RwLock::new(parts.view),
             gossip: Mutex::new(Gossip::new()),
             turn: Arc::default(),
+            bucket_claims: Mutex::default(),
             store: parts.store,
             is_in_doubt: AtomicBool::new(false),
             disk_work: TaskTracker::new(),

@@ -1,7 +1,8 @@
-//! Properties of buckets. Every change keeps some properties, so it first reads them from a majority.
+//! Properties of buckets. Every change keeps some properties, so it first claims them at a majority.
 //! Without one it is refused, unless it has `?force=true` or is a proposal, which undoes nothing.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 
 use axum::Json;
 use axum::extract::{Path, RawQuery, State};
@@ -21,7 +22,7 @@ use service_kit::http::warning_headers;
 
 use super::{ApiState, no_query, problem};
 use crate::gossip::announce;
-use crate::majority::{self, Timeouts};
+use crate::majority::{self, Claim, Timeouts};
 
 /// `GET /v1/buckets`.
 ///
@@ -161,9 +162,13 @@ async fn change(
     let ApiState { agent, client, .. } = state;
     agent.view().fold().ok_or_else(not_founded)?;
     let names = [bucket.to_string()];
-    let timeouts = if kind == Kind::Proposal { Timeouts::PROPOSAL } else { Timeouts::CHANGE };
-    let read = majority::read(agent, client, &names, timeouts).await;
-    let read = read.map_err(|error| problem(error, |never| match never {}))?;
+    let failed = |error| problem(error, |never: Infallible| match never {});
+    let (claim, read) = if kind == Kind::Proposal {
+        (None, majority::read(agent, client, &names, Timeouts::PROPOSAL).await.map_err(failed)?)
+    } else {
+        let taken = Claim::take(agent, client, bucket.as_str()).await.map_err(failed)?;
+        taken.map(|(claim, read)| (Some(claim), read)).ok_or_else(busy)?
+    };
     if kind == Kind::Checked {
         read.map_err(no_majority)?;
     }
@@ -172,9 +177,12 @@ async fn change(
     let changing = agent.change(|view| {
         feed_before = view.registers().buckets.get(bucket.as_str()).and_then(|entry| entry.feed);
         props_before = view.bucket(bucket);
-        decide(view, agent.clock.wall())
+        if kind == Kind::Checked && claim.as_ref().is_some_and(Claim::has_lapsed) {
+            return Err(busy());
+        }
+        decide(view, agent.clock.wall()).map_err(|error| refused(&error))
     });
-    let is_changed = changing.await.map_err(|error| problem(error, |error| refused(&error)))?;
+    let is_changed = changing.await.map_err(|error| problem(error, |refusal| refusal))?;
     let mut document = document(state, bucket, props_before)?;
     let BucketDocument { own, regions, feed_s, .. } = document;
     document.warnings.extend(buckets::feed_warning(feed_before.map(|feed| feed.seconds), feed_s));
@@ -194,13 +202,30 @@ async fn change(
         return Ok(document);
     }
     // Also if nothing has changed: an earlier attempt may have reached only this agent.
-    let (written, ()) = tokio::join!(majority::write(agent, client, &names, timeouts), announcing);
-    if !matches!(written, Ok(Ok(()))) {
+    let writing = async {
+        match claim {
+            Some(claim) => claim.write().await,
+            None => Some(majority::write(agent, client, &names, Timeouts::PROPOSAL).await),
+        }
+    };
+    let (written, ()) = tokio::join!(writing, announcing);
+    if !matches!(written.ok_or_else(overtaken)?, Ok(Ok(()))) {
         let warning = "a majority of the hosts has not stored the change yet; until then, a change of \
                        this bucket at another host can undo it";
         document.warnings.push(warning.to_owned());
     }
     Ok(document)
+}
+
+fn busy() -> Problem {
+    let detail = "another change of this bucket is running, or a host is slow; try again";
+    Problem::new(ErrorCode::Conflict, detail).retryable(true)
+}
+
+fn overtaken() -> Problem {
+    let detail = "the change was slow, and another change of this bucket may have overlapped with it; \
+                  check the properties, because either may be undone";
+    Problem::new(ErrorCode::DeadlineExceeded, detail).outcome(Outcome::Unknown)
 }
 
 fn no_majority(lack: NoMajority) -> Problem {

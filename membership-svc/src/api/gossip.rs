@@ -5,11 +5,12 @@ use std::net::SocketAddr;
 use axum::body::Body;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::response::{IntoResponse, Response};
+use dynamo_core::membership::buckets::claims::ClaimStep;
 use dynamo_core::membership::gossip::GossipRefusal;
 use dynamo_core::membership::messages::gossip::{
     GOSSIP_PROTOCOL, GossipDecodeError, GossipMessage,
 };
-use dynamo_core::wire::headers::{HOST_CLOCK, HOST_STATUS, TIME};
+use dynamo_core::wire::headers::{BUCKET_CLAIM, HOST_CLOCK, HOST_STATUS, TIME};
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use service_kit::http::error::{ErrorCode, Problem};
@@ -35,10 +36,20 @@ use super::{ApiState, problem};
 pub async fn receive(State(state): State<ApiState>, request: Request) -> Result<Response, Problem> {
     let client = request.extensions().get::<ConnectInfo<SocketAddr>>();
     let ip = client.map(|ConnectInfo(address)| address.ip().to_canonical());
+    let step = request.headers().get(BUCKET_CLAIM).map(HeaderValue::as_bytes);
+    let step = step.and_then(|json| serde_json::from_slice(json).ok());
+    let claims = &state.agent.bucket_claims;
+    let mut is_held = true;
     let received = read(&state, request).await;
     let answered = match received {
         Ok(message) => {
+            if let Some(ClaimStep::Take(claim)) = &step {
+                is_held = claims.lock().take(claim, state.agent.clock.mono());
+            }
             let handled = state.agent.on_request(message, ip).await;
+            if let Some(ClaimStep::End(claim)) = &step {
+                is_held = claims.lock().end(claim);
+            }
             handled.map_err(|error| problem(error, refused))
         }
         Err(refusal) => Err(refusal),
@@ -55,6 +66,9 @@ pub async fn receive(State(state): State<ApiState>, request: Request) -> Result<
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     headers.insert(HOST_STATUS, HeaderValue::from_static(state.agent.status_for_peers().as_str()));
+    if !is_held {
+        headers.insert(BUCKET_CLAIM, HeaderValue::from_static("busy"));
+    }
     let reading = state.agent.time.reading();
     headers.insert(HOST_CLOCK, HeaderValue::from(reading.shown.0));
     if let Some(median) = reading.median {

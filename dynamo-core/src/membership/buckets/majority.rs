@@ -5,7 +5,7 @@
 //! Registers for single properties would not help: `n=1` and `r=3` merge into an invalid bucket.
 //!
 //! Invariant: if a change has reached a majority, a change that begins later and reaches a majority of
-//! the same members builds on it. Changes that overlap in time are ordered only within one agent.
+//! the same members builds on it. Changes that overlap in time are ordered by [`super::claims`].
 //!
 //! An exchange is the second step of a gossip round, limited to these registers. A peer responds to it
 //! once it has stored them. It takes none of the rounds of [`crate::membership::gossip`], which silent peers use up.
@@ -32,12 +32,18 @@ pub struct Exchange {
     members: BTreeSet<NodeId>,
     reached: BTreeSet<NodeId>,
     is_behind: bool,
+    is_busy: bool,
 }
 
 impl Exchange {
     pub fn new(view: &Membership) -> Self {
         let members = view.fold().into_iter().flat_map(|fold| fold.members.keys().copied());
-        Self { members: members.collect(), reached: [view.me()].into(), is_behind: false }
+        Self {
+            members: members.collect(),
+            reached: [view.me()].into(),
+            is_behind: false,
+            is_busy: false,
+        }
     }
 
     /// The message for each member. It asks for the registers of `buckets`, and with `sends_own` it
@@ -72,6 +78,16 @@ impl Exchange {
             self.reached.insert(response.from);
         }
         Some(judged.accept).filter(|delta| !delta.is_empty())
+    }
+
+    /// Notes a member that does not hold the claim of the change. Its response does not count.
+    pub fn on_busy(&mut self) {
+        self.is_busy = true;
+    }
+
+    /// True if a majority is missing, and another change may be the cause.
+    pub fn is_contended(&self) -> bool {
+        self.is_busy && self.check().is_err()
     }
 
     /// True if a member knows of other members or formats. Its response does not count. The agent

@@ -1,6 +1,7 @@
 //! Properties of buckets, as an administrator sets them. They are checked against the cluster,
 //! stamped, and then gossiped with the membership.
 
+pub mod claims;
 pub mod majority;
 pub mod quorums;
 
